@@ -1,7 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import { type Client, CommandError, connect } from '../../src/client/index.ts'
 import { type Pool, Pools } from '../simulator/workload.ts'
-import { type KeyValueAsk, keyValueWorkload } from '../simulator/workload-key-value.ts'
+import { type KeyValueClientInput, keyValueWorkload } from '../simulator/workload-key-value.ts'
 import type { Random } from '../support/random.ts'
 import type { KeyValueOperation } from './history-file.ts'
 import { RedisClient } from './redis-client.ts'
@@ -29,7 +29,7 @@ export interface Count {
 }
 
 /** How a client has an operation done: resolves with the result in the words of the workload. */
-type Doing = (input: KeyValueAsk) => Promise<string>
+type Doing = (input: KeyValueClientInput) => Promise<string>
 
 /** Clients at every replica, with and without sessions, and those of Redis, and the history that they see. */
 export class Clients {
@@ -126,13 +126,13 @@ export class Clients {
     }
   }
 
-  #draw(): KeyValueAsk {
+  #draw(): KeyValueClientInput {
     const pool = this.#pool(this.#pools.draw(this.#random, performance.now() - this.#startedAt))
     return workload.draw(this.#random, pool, `v${++this.#operations}`)
   }
 
   /** Resolves with whether there was an answer. */
-  async #ask(act: Doing, process: number, input: KeyValueAsk): Promise<boolean> {
+  async #ask(act: Doing, process: number, input: KeyValueClientInput): Promise<boolean> {
     const calledAt = performance.now()
     const result = await this.#outcome(() => act(input))
     const returnedAt = performance.now()

@@ -1,8 +1,8 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import type { Operation } from '../linearizability/history.ts'
-import type { KeyValueAsk } from '../simulator/workload-key-value.ts'
+import type { KeyValueClientInput } from '../simulator/workload-key-value.ts'
 
-export type KeyValueOperation = Operation<KeyValueAsk, string>
+export type KeyValueOperation = Operation<KeyValueClientInput, string>
 
 /** One operation per line, as JSON. JSON has no infinity: an infinite time is null. */
 export function writeHistory(path: string, history: readonly KeyValueOperation[]): void {

@@ -2,7 +2,7 @@ import { connect, type Socket } from 'node:net'
 import { CommandError } from '../../src/consensus/errors.ts'
 import { ResultOutcome } from '../../src/store/command-results.ts'
 import { endOf } from '../server/redis/conversation.ts'
-import type { KeyValueAsk } from '../simulator/workload-key-value.ts'
+import type { KeyValueClientInput } from '../simulator/workload-key-value.ts'
 
 /** A replica that is stopped answers nothing: whatever it was asked may be done. */
 const TIMEOUT_MS = 3000
@@ -23,12 +23,12 @@ export class RedisClient {
   }
 
   /** Whether Redis has a command for it. */
-  static can(input: KeyValueAsk): boolean {
+  static can(input: KeyValueClientInput): boolean {
     return input.f !== 'transaction'
   }
 
   /** Resolves with the result in the words of the workload. Rejects with a `CommandError`. */
-  async ask(input: KeyValueAsk): Promise<string> {
+  async ask(input: KeyValueClientInput): Promise<string> {
     if (input.f === 'transaction') throw new Error('this is not possible')
     if (input.f === 'cas') return await this.#compareAndSet(input.key, input.from, input.to)
     const { operation } = input

@@ -14,7 +14,7 @@ const versionOf = ({ runner }: Replica) => runner?.members?.clusterVersion
 /** Restarts a replica with this binary, and waits until it participates. */
 async function restart(world: World, replica: Replica, binary = LATER): Promise<void> {
   replica.crash()
-  replica.program = binary
+  replica.binary = binary
   replica.start()
   await reached(world, () => replica.ready && world.running.every(({ ready }) => ready), 'it takes part again')
 }
@@ -32,7 +32,7 @@ test('members get the new binary one by one, may roll back, and upgrade together
   await reached(world, () => world.running.every((one) => one.ready && one.epoch === 1), 'the next epoch')
   for (const replica of world.replicas) {
     assert.equal(versionOf(replica), LATER)
-    assert.not(replica.mayGoBack)
+    assert.not(replica.mayRollBack)
   }
   assert.is(await settled(world, two.change(UPGRADE)), null, 'there is nothing more')
   assert.is(two.epoch, 1)
@@ -67,13 +67,13 @@ test('a member that rolls back after reporting support for a version blocks the 
   const upgraded = zero.change(UPGRADE)
   await world.run(20)
   two.crash()
-  two.program = EARLIER
+  two.binary = EARLIER
   two.start()
   for (const other of [zero, one]) world.network.heal(other.memberId, two.memberId)
   assert.is(await settled(world, upgraded), 'bad_change')
   await reached(world, () => world.running.every(({ ready }) => ready), 'all take part')
   for (const replica of world.replicas) assert.equal(versionOf(replica), EARLIER)
-  assert.not(zero.mayGoBack, 'it has written the level down')
+  assert.not(zero.mayRollBack, 'it has written the level down')
   await restart(world, two)
   assert.is(await settled(world, two.change(UPGRADE)), null)
 })
@@ -100,7 +100,7 @@ test('a forced upgrade proceeds without a member, which follows with the new bin
   two.crash()
   for (const replica of [zero, one]) {
     replica.crash()
-    replica.program = LATER
+    replica.binary = LATER
     replica.start()
     await reached(world, () => zero.ready && one.ready, 'both take part')
   }
@@ -121,9 +121,9 @@ test('a member that runs the old binary stops before the change, and continues w
   for (const replica of [zero, one]) await restart(world, replica)
   two.excused.add('outdated')
   assert.is(await settled(world, one.change(UPGRADE, true)), null)
-  await reached(world, () => two.ended === 'outdated' || two.program === LATER, 'it stops')
+  await reached(world, () => two.ended === 'outdated' || two.binary === LATER, 'it stops')
   two.excused.clear()
-  two.program = LATER
+  two.binary = LATER
   two.start()
   await reached(world, () => world.running.length === 3 && two.ready, 'it takes part again')
   assert.equal(versionOf(two), LATER)
@@ -138,13 +138,13 @@ test('the old binary is outdated even if only the checkpoint has the new version
   await reached(world, () => two.ready && two.epoch === 1, 'the next epoch')
   // A member that missed a forced upgrade writes the checkpoint first, and may crash before it records the version.
   two.crash()
-  two.directory.level = EARLIER
-  two.program = EARLIER
+  two.directory.requiredVersion = EARLIER
+  two.binary = EARLIER
   two.excused.add('outdated')
   two.start()
   await reached(world, () => two.ended === 'outdated', 'it stops')
   await restart(world, two)
-  assert.not(two.mayGoBack)
+  assert.not(two.mayRollBack)
 })
 
 test('a replica that belongs to no cluster, or runs the old binary, cannot upgrade a cluster', async () => {
@@ -155,7 +155,7 @@ test('a replica that belongs to no cluster, or runs the old binary, cannot upgra
   waiting.crash()
   for (const replica of [one, two]) await restart(world, replica)
   assert.is(await settled(world, zero.change(UPGRADE, true)), 'bad_change')
-  assert.ok(zero.mayGoBack, 'its program opens its directory')
+  assert.ok(zero.mayRollBack, 'its program opens its directory')
   assert.ok(zero.ready)
 })
 
@@ -178,14 +178,14 @@ test('a replica that would have bootstrapped with a newer version adopts that of
   two.crash()
   const later = emptied(world, two, 2)
   later.crash()
-  later.program = LATER
-  later.directory.level = LATER
+  later.binary = LATER
+  later.directory.requiredVersion = LATER
   later.start()
   await world.run(5000)
   assert.is(await settled(world, one.change({ kind: 'replace', id: 2, address: later.address })), null)
   await reached(world, () => later.ready && zero.ready && one.ready, 'it takes part')
   await world.run(3000)
-  for (const replica of [zero, one, later]) assert.ok(replica.mayGoBack, `replica ${replica.id}`)
+  for (const replica of [zero, one, later]) assert.ok(replica.mayRollBack, `replica ${replica.id}`)
 })
 
 test('a replica that crashes after an upgrade, before recording the version, records it on restart', async () => {
@@ -194,10 +194,10 @@ test('a replica that crashes after an upgrade, before recording the version, rec
   const [zero] = world.replicas as [Replica]
   assert.is(await settled(world, zero.change(UPGRADE)), null)
   zero.crash()
-  zero.directory.level = EARLIER
+  zero.directory.requiredVersion = EARLIER
   zero.start()
   await reached(world, () => zero.ready, 'it takes part again')
-  assert.not(zero.mayGoBack)
+  assert.not(zero.mayRollBack)
 })
 
 test.run()

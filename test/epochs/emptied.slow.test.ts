@@ -80,7 +80,7 @@ test('bootstraps a cluster with other empty replicas when no member that knows i
   for (const replica of replicas) replica.crash()
   world.epochs.begin()
   const others = [0, 1].map((id) => emptied(world, replicas[id] as Replica, id))
-  for (const { directory } of [two, ...others]) directory.found(world.founders)
+  for (const { directory } of [two, ...others]) directory.bootstrap(world.initialMembers)
   await reached(world, () => [two, ...others].every(({ ready }) => ready), 'a new cluster')
 })
 

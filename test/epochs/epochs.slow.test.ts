@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { CommandError } from '../../src/consensus/errors.ts'
-import type { Life } from '../simulator/life.ts'
+import type { ReplicaRun } from '../simulator/replica-run.ts'
 import type { World } from '../simulator/world.ts'
 import {
   add,
@@ -91,8 +91,8 @@ test('a replica that closes an epoch keeps its state; one that follows installs 
   const world = await bootstrapped(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   const restores = [0, 0, 0]
-  for (const [i, { life }] of [zero, one, two].entries()) {
-    const { machine } = life as Life
+  for (const [i, { run: life }] of [zero, one, two].entries()) {
+    const { machine } = life as ReplicaRun
     const restore = machine.restore.bind(machine)
     machine.restore = (chunks) => {
       restores[i] = (restores[i] as number) + 1

@@ -11,8 +11,8 @@ import { SILENT } from '../../src/consensus/node/logger.ts'
 import { isSuperseded } from '../../src/consensus/node/member/epoch-end.ts'
 import { initialMembership, type Membership } from '../../src/consensus/protocol/membership.ts'
 import type { CheckpointReader, CheckpointStore } from '../../src/consensus/storage/checkpoints.ts'
-import type { Life } from '../simulator/life.ts'
 import { ListMachine } from '../simulator/list-machine.ts'
+import type { ReplicaRun } from '../simulator/replica-run.ts'
 import type { World } from '../simulator/world.ts'
 import { MemoryCheckpoints } from '../support/memory-checkpoints.ts'
 import { ask, bootstrapped, idsOf, load, type Replica, reached, settled, startLearner } from './steps.ts'
@@ -202,7 +202,7 @@ test('a learner whose state machine throws stops, and the members continue', asy
   const world = await bootstrapped(3)
   const [zero] = world.replicas as [Replica]
   const replica = await startLearner(world)
-  ;(replica.life as Life).machine.apply = () => {
+  ;(replica.run as ReplicaRun).machine.apply = () => {
     throw new Error('an old machine')
   }
   let isOver = false

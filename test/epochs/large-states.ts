@@ -1,7 +1,7 @@
 import * as assert from 'uvu/assert'
 import type { IncrementalSnapshot } from '../../src/consensus/execution/machine.ts'
 import { MessageType } from '../../src/consensus/protocol/messages.ts'
-import type { Life } from '../simulator/life.ts'
+import type { ReplicaRun } from '../simulator/replica-run.ts'
 import type { World } from '../simulator/world.ts'
 import { add, ask, bootstrapped, holds, type Replica, reached, settled } from './steps.ts'
 
@@ -19,7 +19,7 @@ export const LARGE_STATES: { readonly [what: string]: () => Promise<void> } = {
   'a peer that is killed when it is asked for the state is left at once': () =>
     silentSender((sender) => sender.crash(), 400),
   'a peer that is stopped when it is asked for the state is left soon': () =>
-    silentSender((sender) => sender.life?.process.pause(), 1000),
+    silentSender((sender) => sender.run?.process.pause(), 1000),
 }
 
 async function fill(world: World, replica: Replica): Promise<void> {
@@ -28,8 +28,8 @@ async function fill(world: World, replica: Replica): Promise<void> {
 }
 
 /** Makes the machine produce its snapshot in many chunks, while commands continue. */
-function divide({ life }: Replica): void {
-  const { machine } = life as Life
+function divide({ run: life }: Replica): void {
+  const { machine } = life as ReplicaRun
   const capture = (): IncrementalSnapshot => {
     const bytes = Buffer.concat([...machine.snapshot()])
     function* chunks() {

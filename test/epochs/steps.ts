@@ -6,9 +6,9 @@ import { ResultReader } from '../../src/consensus/execution/results.ts'
 import { OtherEpochLinks } from '../../src/consensus/node/epochs/other-epoch-links.ts'
 import { initialMembership } from '../../src/consensus/protocol/membership.ts'
 import { SimulatedClient } from '../simulator/client.ts'
-import { laterForeignDirectory, startStranger } from '../simulator/foreign-directory.ts'
+import { laterForeignDirectory, startForeignReplica } from '../simulator/foreign-directory.ts'
 import { judge } from '../simulator/judge.ts'
-import { type Quiet, quietOptions } from '../simulator/quiet.ts'
+import { type QuietOverrides, quietOptions } from '../simulator/quiet.ts'
 import type { SimulatedReplica } from '../simulator/simulated-replica.ts'
 import { World } from '../simulator/world.ts'
 import { referenceEngine } from '../support/engine-makers.ts'
@@ -53,7 +53,7 @@ export async function settled<T>(world: World, promise: Promise<T>): Promise<T> 
   return (value as { readonly is: T }).is
 }
 
-export interface Scene extends Quiet {
+export interface Scene extends QuietOverrides {
   readonly network?: Partial<MemoryNetworkOptions>
 }
 
@@ -92,7 +92,7 @@ export function load(world: World): () => Promise<void> {
   return async () => {
     for (const client of clients) client.stop()
     await reached(world, () => clients.every(({ waiting }) => waiting === 0), 'the clients come to rest')
-    assert.ok(world.record.answers > 20, 'there was load')
+    assert.ok(world.record.responses > 20, 'there was load')
     await reached(world, () => world.running.some(({ ready }) => ready), 'an epoch has begun')
     const ready = world.running.filter((replica) => replica.ready)
     await reached(world, () => new Set(ready.map(({ runner }) => runner?.stateHash)).size === 1, 'one state')
@@ -120,7 +120,7 @@ export async function add(world: World, asked: Replica): Promise<Replica> {
 /** Starts a member of another cluster, in a later epoch, whose members are at the addresses of these ones. */
 export async function foreigner(world: World): Promise<string> {
   const address = 'foreign:7100'
-  startStranger(world, { id: 100, number: 1, directory: await laterForeignDirectory(world, 1, address), address })
+  startForeignReplica(world, { id: 100, number: 1, directory: await laterForeignDirectory(world, 1, address), address })
   return address
 }
 

@@ -6,7 +6,7 @@ import { parseArgs } from 'node:util'
 import { REFUSAL_MS } from '../../src/consensus/node/clients/time-hold.ts'
 import type { ScenarioName } from '../simulator/applications/applications.ts'
 import { drawOptions, type Options, withRelay } from '../simulator/options.ts'
-import { type Outcome, Simulation } from '../simulator/simulation.ts'
+import { Simulation, type SimulationOutcome } from '../simulator/simulation.ts'
 import {
   withAbsences,
   withApplications,
@@ -15,7 +15,7 @@ import {
   withoutFaults,
   withSlews,
   withStrings,
-  withTwoPrograms,
+  withTwoBinaries,
 } from '../simulator/variants.ts'
 import { referenceEngine, wasmEngine } from '../support/engine-makers.ts'
 import type { Variant } from './mutant.ts'
@@ -39,7 +39,7 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   'no faults': (options) => withChanges(withManyLocks(options)),
   strings: withStrings,
   changes: (options) => withChanges(withStrings(options)),
-  'two programs': (options) => withTwoPrograms(withChanges({ ...options, machine: 'list' })),
+  'two programs': (options) => withTwoBinaries(withChanges({ ...options, machine: 'list' })),
   'clocks apart': (options) => withClocksApart({ ...options, machine: 'kv' }),
   writes: withScenario('writes'),
   reads: withLostCommits,
@@ -111,7 +111,7 @@ async function main(): Promise<void> {
   const startedAt = performance.now()
   const end = startedAt + Number(values.minutes) * 60_000
   let seeds = 0
-  let outcome: Outcome | null = null
+  let outcome: SimulationOutcome | null = null
   for (let seed = 1; performance.now() < end && outcome?.failure == null; seed++) {
     const options = VARIANTS[(values.variant as Variant | undefined) ?? 'drawn'](drawOptions(seed, DURATION_MS))
     if (options === null) continue

@@ -4,7 +4,7 @@ import { wideScript } from '../../src/store/script-command.ts'
 import { clearCommand } from '../../src/store/string-commands.ts'
 import type { Random } from '../support/random.ts'
 import { replyOf, script } from './scripts.ts'
-import type { Play, Step } from './string-clients.ts'
+import type { KeyWorkload, Step } from './string-clients.ts'
 import { Violation } from './violation.ts'
 import type { World } from './world.ts'
 
@@ -24,7 +24,7 @@ const decoder = new TextDecoder()
  * Accounts whose sum is always 0, because what changes several of them does so at once: sequences, scripts, `clear`.
  * And a counter that is read, and written if it is unchanged: no increment is lost.
  */
-export class Accounts implements Play {
+export class Accounts implements KeyWorkload {
   readonly #world: World
   /** Increments of the watched counter that were done, and those that may have been. */
   #done = 0
@@ -42,12 +42,12 @@ export class Accounts implements Play {
       const command = random.pick([null, ...ofScripts])
       return command === null ? this.#total() : this.#totalOfScript(command)
     }
-    if (choice < 0.6) return { command: clearCommand({ prefix: PREFIX }), heard: () => null }
+    if (choice < 0.6) return { command: clearCommand({ prefix: PREFIX }), onResult: () => null }
     const from = random.pick(ACCOUNTS)
     const to = random.pick(ACCOUNTS)
     const by = 1 + random.below(9)
     if (random.chance(0.5)) {
-      return { command: sequenceCommand([incrementCommand(from, -by), incrementCommand(to, by)]), heard: () => null }
+      return { command: sequenceCommand([incrementCommand(from, -by), incrementCommand(to, by)]), onResult: () => null }
     }
     return this.#transfer(script(TRANSFER, random.chance(0.5) ? [from, to] : [from], [String(by), to]))
   }
@@ -56,7 +56,7 @@ export class Accounts implements Play {
   #transfer(command: Uint8Array): Step {
     return {
       command,
-      heard: (result) => {
+      onResult: (result) => {
         if (readResult(result).outcome === ResultOutcome.undeclared) {
           this.#world.counters.add('scripts taken back')
           return this.#transfer(wideScript(command))
@@ -71,7 +71,7 @@ export class Accounts implements Play {
   #total(): Step {
     return {
       command: sequenceCommand(ACCOUNTS.map(getCommand)),
-      heard: (result) => {
+      onResult: (result) => {
         const values = readTransactionResult(result).results.map(({ value }) => decoder.decode(value))
         const sum = values.reduce((sum, value) => sum + Number(value), 0)
         if (sum !== 0) throw new Violation('Atomicity', `the accounts have ${values}`)
@@ -83,7 +83,7 @@ export class Accounts implements Play {
   #totalOfScript(command: Uint8Array): Step {
     return {
       command,
-      heard: (result) => {
+      onResult: (result) => {
         if (replyOf(result) !== ':0') throw new Violation('Atomicity', `a script sees the sum ${replyOf(result)}`)
         return null
       },
@@ -94,10 +94,10 @@ export class Accounts implements Play {
     return {
       command: statCommand(WATCHED, { value: true }),
       isRead: true,
-      heard: (result) => {
-        const look = readStat(readResult(result))
-        const next = Number(decoder.decode(look?.value)) + 1
-        return this.#increment(next, look?.tag ?? NO_TAG)
+      onResult: (result) => {
+        const stat = readStat(readResult(result))
+        const next = Number(decoder.decode(stat?.value)) + 1
+        return this.#increment(next, stat?.tag ?? NO_TAG)
       },
     }
   }
@@ -109,7 +109,7 @@ export class Accounts implements Play {
       refused: () => {
         this.#open--
       },
-      heard: (result) => {
+      onResult: (result) => {
         const isDone = readTransactionResult(result).outcome === ResultOutcome.done
         this.#open--
         if (isDone) this.#done++
@@ -122,7 +122,7 @@ export class Accounts implements Play {
   last(): Step {
     return {
       command: sequenceCommand([...ACCOUNTS, WATCHED].map(getCommand)),
-      heard: (result) => {
+      onResult: (result) => {
         const { results } = readTransactionResult(result)
         const [value, ...accounts] = results.map(({ value }) => Number(decoder.decode(value))).reverse()
         if (accounts.reduce((sum, account) => sum + account, 0) !== 0) {

@@ -5,7 +5,7 @@ import { ITERATIONS } from '../../src/store/credentials.ts'
 import { ALL_ROLES, parseGrant, Roles } from '../../src/store/roles.ts'
 import { ID_BYTES, putUserCommand } from '../../src/store/users.ts'
 import type { Random } from '../support/random.ts'
-import type { Play, Step } from './string-clients.ts'
+import type { KeyWorkload, Step } from './string-clients.ts'
 import { Violation } from './violation.ts'
 import type { World } from './world.ts'
 
@@ -16,26 +16,26 @@ const ROLES = [ALL_ROLES, new Roles([parseGrant('read')])]
  * Changes of users. Each is for the users that some replica has: whether it is allowed was checked for these. No users
  * come twice, because each change brings a new password. So at most one change for the same users may be done.
  */
-export class Administrators implements Play {
+export class Administrators implements KeyWorkload {
   readonly #world: World
   /** The users of a replica that runs; null if that one is down. */
-  readonly #look: (random: Random) => Lanes | null
+  readonly #usersOf: (random: Random) => Lanes | null
   /** The hashes of users for whom a change was done. */
   readonly #changed = new Set<string>()
 
-  constructor(world: World, look: (random: Random) => Lanes | null) {
+  constructor(world: World, usersOf: (random: Random) => Lanes | null) {
     this.#world = world
-    this.#look = look
+    this.#usersOf = usersOf
   }
 
   draw(random: Random): Step {
-    const users = this.#look(random)
+    const users = this.#usersOf(random)
     if (users === null) return this.last()
     const bytes = (length: number) => Uint8Array.from({ length }, () => random.below(256))
     const credentials = { salt: bytes(16), iterations: ITERATIONS, storedKey: bytes(32), serverKey: bytes(32) }
     return {
       command: putUserCommand(random.pick(USERS), credentials, random.pick(ROLES), users, bytes(ID_BYTES)),
-      heard: (result) => {
+      onResult: (result) => {
         const { outcome } = readResult(result)
         if (outcome === ResultOutcome.unmet) this.#world.counters.add('changes of users that came too late')
         else if (outcome === ResultOutcome.done) this.#done(users)
@@ -47,7 +47,7 @@ export class Administrators implements Play {
 
   /** The replicas are compared with each other, users included. */
   last(): Step {
-    return { command: getCommand(USERS[0] as string), isRead: true, heard: () => null }
+    return { command: getCommand(USERS[0] as string), isRead: true, onResult: () => null }
   }
 
   #done({ lo, hi }: Lanes): void {

@@ -9,7 +9,7 @@ import type { World } from './world.ts'
 const NEVER = 0.01
 
 /** A majority of the members answers by then, whatever the size of the state: on slow networks and disks, too. */
-const ANSWERED_MS = 20_000
+const RESPONSE_MS = 20_000
 const TRY_MS = 500
 
 /** A change that takes longer is not waited for. */
@@ -47,7 +47,7 @@ export class Aftermath {
     world.onStage = (_, stage) => {
       if (stage === 'closes') world.bytesPerMs = NEVER
     }
-    if (await this.#change(away)) await this.#goOnWithout(away)
+    if (await this.#change(away)) await this.#continueWithout(away)
     world.onStage = () => {}
     world.bytesPerMs = bytesPerMs
     for (const replica of world.replicas) if (replica.mayComeBack) replica.start()
@@ -56,12 +56,12 @@ export class Aftermath {
   }
 
   /** As many of them as may be down, or fewer, at random. */
-  #some(replicas: readonly SimulatedReplica[], least = 0): SimulatedReplica[] {
+  #some(replicas: readonly SimulatedReplica[], min = 0): SimulatedReplica[] {
     const { epochs } = this.#world
-    const { quorums } = epochs.membersOf(epochs.latest) ?? this.#world.founders
-    const most = quorums.replicas - quorums.slow
+    const { quorums } = epochs.membersOf(epochs.latest) ?? this.#world.initialMembers
+    const max = quorums.replicas - quorums.slow
     const ranked = replicas.map((replica) => ({ replica, rank: this.#random.next() })).sort((a, b) => a.rank - b.rank)
-    const count = Math.min(most, Math.max(least, this.#random.below(most + 1)))
+    const count = Math.min(max, Math.max(min, this.#random.below(max + 1)))
     return ranked.slice(0, count).map(({ replica }) => replica)
   }
 
@@ -88,7 +88,7 @@ export class Aftermath {
   }
 
   /** Who was away comes back, and others go down: a majority is there, and must answer. */
-  async #goOnWithout(away: readonly SimulatedReplica[]): Promise<void> {
+  async #continueWithout(away: readonly SimulatedReplica[]): Promise<void> {
     const world = this.#world
     const { counters, record } = world
     await world.run(this.#random.next() * 1000)
@@ -97,11 +97,11 @@ export class Aftermath {
     for (const replica of down) replica.crash()
     for (const replica of away) replica.start()
     if (away.length > 0 && down.length > 0) counters.add('changes that some miss before others go down')
-    const { answers } = record
-    this.#client.bePatient()
-    for (const endMs = world.time.now + ANSWERED_MS; world.time.now < endMs; ) {
-      for (const { id, ready } of world.replicas) if (ready) this.#client.askSomething(id)
-      if (await world.until(() => record.answers > answers, TRY_MS)) return
+    const { responses } = record
+    this.#client.useFullTimeout()
+    for (const endMs = world.time.now + RESPONSE_MS; world.time.now < endMs; ) {
+      for (const { id, ready } of world.replicas) if (ready) this.#client.sendAny(id)
+      if (await world.until(() => record.responses > responses, TRY_MS)) return
       if (world.failure !== null) return
     }
     throw new Violation('Liveness', `a majority answers nobody: ${world.state}`)

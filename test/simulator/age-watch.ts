@@ -16,7 +16,7 @@ export class AgeWatch {
   readonly #counters: Counters
   readonly #time: VirtualTime
   /** The minimum length of a tick in virtual time; 0 if clocks of a majority jump. */
-  readonly #leastMs: number
+  readonly #minMs: number
   /** What the end of each tick did where it was first executed, and when that was. */
   readonly #ends: { readonly aged: ExpiredSessions; readonly atMs: number }[] = []
   /** When each request was first executed anywhere, and by session the last of these times. */
@@ -39,7 +39,7 @@ export class AgeWatch {
     const fastestFirst = rates.sort((a, b) => b - a)
     // The slowest of the fastest majority ends a tick; where the members change, that may be any one.
     const slowest = changes === undefined ? Math.floor(replicas / 2) : 0
-    this.#leastMs = sessionTtlMs / TTL_TICKS / (fastestFirst[slowest] as number)
+    this.#minMs = sessionTtlMs / TTL_TICKS / (fastestFirst[slowest] as number)
   }
 
   /** `session#number` was applied. */
@@ -62,15 +62,15 @@ export class AgeWatch {
     this.#counters.add('ticks of sessions')
     this.#counters.add('sessions that aged', aged.sessions.length)
     const lastedMs = atMs - (this.#ends[tick - 1]?.atMs ?? 0)
-    if (lastedMs < this.#leastMs - ROUNDING_MS) {
-      throw new Violation('Sweeps', `tick ${tick} lasted ${lastedMs} ms, not ${this.#leastMs}`)
+    if (lastedMs < this.#minMs - ROUNDING_MS) {
+      throw new Violation('Sweeps', `tick ${tick} lasted ${lastedMs} ms, not ${this.#minMs}`)
     }
     for (const session of aged.sessions) this.#checkAge(session, atMs)
   }
 
   #checkAge(session: string, atMs: number): void {
     const usedMs = this.#usedMs.get(session)
-    if (usedMs === undefined || atMs - usedMs >= TTL_TICKS * this.#leastMs - ROUNDING_MS) return
+    if (usedMs === undefined || atMs - usedMs >= TTL_TICKS * this.#minMs - ROUNDING_MS) return
     throw new Violation('Exactly once', `${session} is forgotten ${atMs - usedMs} ms after its last use`)
   }
 }

@@ -12,7 +12,7 @@ import type { World } from './world.ts'
 /** Between two looks whether the client has its answer. */
 const PAUSE_MS = 0.5
 
-interface Taken {
+interface TakenBackup {
   /** The moment of the call. */
   readonly calledAt: number
   /** It names the instances whose effects the backup has. */
@@ -22,7 +22,7 @@ interface Taken {
 /** Takes backups, and checks that each is the state as of one moment of the whole cluster. */
 export class Backups {
   readonly #world: World
-  readonly #taken: Taken[] = []
+  readonly #taken: TakenBackup[] = []
   readonly #client: SimulatedClient
   readonly #random: Random
   #transfers = 0
@@ -61,14 +61,14 @@ export class Backups {
     time.after(PAUSE_MS, () => this.#transfer())
   }
 
-  #take({ life }: SimulatedReplica): void {
+  #take({ run }: SimulatedReplica): void {
     const { counters, record } = this.#world
-    if (life?.boot.kind !== 'own') return
+    if (run?.boot.kind !== 'own') return
     const calledAt = record.now
-    life.backup().then(
+    run.backup().then(
       (backup) => {
         // Nobody listens to it, and it may not know what has happened since.
-        if (life.overtaken) return backup.close()
+        if (run.overtaken) return backup.close()
         counters.add('backups')
         this.#taken.push({ calledAt, header: readBackup(backup).header })
       },

@@ -2,7 +2,7 @@ import { MessageType } from '../../src/consensus/protocol/messages.ts'
 import { ENDS } from '../consensus/protocol/steps.ts'
 import type { EngineMaker } from '../support/engine-makers.ts'
 import { Counters } from './counters.ts'
-import { RISEN } from './epochs.ts'
+import { UPGRADED } from './epochs.ts'
 import {
   CHANGE_KINDS,
   CHECKPOINT_FAULT_KINDS,
@@ -12,7 +12,7 @@ import {
   SPACE_FAULT_KINDS,
 } from './fault-plan.ts'
 import { drawOptions, type Options } from './options.ts'
-import { type Outcome, Simulation } from './simulation.ts'
+import { Simulation, type SimulationOutcome } from './simulation.ts'
 import { Violation } from './violation.ts'
 
 /** Messages that are always there, and those that only some variants send. */
@@ -91,7 +91,7 @@ export const CHANGE_PATHS: readonly string[] = [
 
 /** What a campaign must have reached: one that never did has not tested what it claims. */
 export const RARE_PATHS: readonly string[] = [
-  ...[RISEN, 'upgraded programs', 'programs that go back', 'programs that cannot go back'],
+  ...[UPGRADED, 'upgraded programs', 'programs that go back', 'programs that cannot go back'],
   'programs that go back between the two steps',
   'fast',
   'slow',
@@ -163,8 +163,8 @@ export const RARE_PATHS: readonly string[] = [
 ]
 
 /** Runs the options with each engine, which must give the same trace. */
-export async function runWith(options: Options, engines: readonly EngineMaker[]): Promise<Outcome> {
-  let first: Outcome | null = null
+export async function runWith(options: Options, engines: readonly EngineMaker[]): Promise<SimulationOutcome> {
+  let first: SimulationOutcome | null = null
   for (const engine of engines) {
     const outcome = await new Simulation(options, engine).run()
     if (first !== null && outcome.traceHash !== first.traceHash) {
@@ -174,13 +174,13 @@ export async function runWith(options: Options, engines: readonly EngineMaker[])
     first = outcome
     if (first.failure !== null) break
   }
-  return first as Outcome
+  return first as SimulationOutcome
 }
 
 /** Sums up many simulations. */
 export class Campaign {
   readonly counters = new Counters()
-  readonly failures: Outcome[] = []
+  readonly failures: SimulationOutcome[] = []
   runs = 0
   events = 0
   virtualMs = 0
@@ -198,7 +198,7 @@ export class Campaign {
     this.#altered = altered
   }
 
-  async run(seed: number): Promise<Outcome> {
+  async run(seed: number): Promise<SimulationOutcome> {
     const outcome = await runWith(this.#altered(drawOptions(seed, this.#durationMs)), this.#engines)
     this.runs++
     this.events += outcome.events

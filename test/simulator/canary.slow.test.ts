@@ -6,14 +6,14 @@ import { drawOptions } from './options.ts'
 import type { Sabotage } from './sabotage.ts'
 import { SABOTAGES } from './sabotages.ts'
 import { Shrinker } from './shrink.ts'
-import { type Outcome, Simulation } from './simulation.ts'
+import { Simulation, type SimulationOutcome } from './simulation.ts'
 
 const test = suite('what the simulator must find')
 
-const MOST_SEEDS = 60
+const MAX_SEEDS = 60
 
-async function firstFailure(sabotage: Sabotage): Promise<Outcome | null> {
-  for (let seed = 1; seed <= MOST_SEEDS; seed++) {
+async function firstFailure(sabotage: Sabotage): Promise<SimulationOutcome | null> {
+  for (let seed = 1; seed <= MAX_SEEDS; seed++) {
     volume('simulations of sabotaged replicas', 1)
     const outcome = await new Simulation(drawOptions(seed, 2000), wasmEngine, sabotage).run()
     if (outcome.failure !== null) return outcome
@@ -30,7 +30,7 @@ for (const { name, sabotage } of SABOTAGES) {
 
 test('cuts a failure down to less, which still fails', async () => {
   const { sabotage } = SABOTAGES[0] as (typeof SABOTAGES)[number]
-  const found = (await firstFailure(sabotage)) as Outcome
+  const found = (await firstFailure(sabotage)) as SimulationOutcome
   const { outcome } = await new Shrinker(found, wasmEngine, sabotage).run()
   assert.ok(outcome.failure !== null)
   assert.ok(outcome.events < found.events)

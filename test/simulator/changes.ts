@@ -16,15 +16,15 @@ export interface ChangeOptions {
 }
 
 /** Most members at a time. */
-const MOST = 7
+const MAX_MEMBERS = 7
 
 /** A joiner has to start before anybody is asked to take it in. */
 const START_MS = 5
 
 /** Whoever is asked may end, and then never answers. */
-const ANSWERED_MS = 8000
+const RESPONSE_MS = 8000
 const LATE = 'late'
-const AGAIN_MS = 300
+const RETRY_MS = 300
 
 /** Changes the members while everything else goes on (protocol.md §11), as operators do. */
 export class Changes {
@@ -40,7 +40,7 @@ export class Changes {
 
   /** Asks a replica; returns whether it could be asked. */
   change(asked: SimulatedReplica, fault: Fault & { readonly kind: 'change' }): boolean {
-    const { members } = asked.life?.runner.members ?? { members: [] }
+    const { members } = asked.run?.runner.members ?? { members: [] }
     // Whoever removes a member while another one has lost its disk may leave too few.
     if (!asked.ready || members.length === 0 || this.#isLost) return false
     const { id } = members[fault.member % members.length] as { readonly id: number }
@@ -66,14 +66,14 @@ export class Changes {
     // Who never met a member cannot know that its copy is one.
     const mayJoin = !this.#world.replicas.some(({ runsCopy }) => runsCopy)
     if (what === 'replace' && mayJoin) return { kind: 'replace', id, address: this.#world.join().address }
-    if ((members > 1 && what === 'remove') || members >= MOST || !mayJoin) return { kind: 'remove', id }
+    if ((members > 1 && what === 'remove') || members >= MAX_MEMBERS || !mayJoin) return { kind: 'remove', id }
     return { kind: 'add', address: this.#world.join().address }
   }
 
   async #ask(asked: SimulatedReplica, request: ChangeRequest, force = false): Promise<string | null> {
     await this.#pause(START_MS)
     // The process may end before it answers.
-    const late = this.#pause(ANSWERED_MS).then(() => LATE)
+    const late = this.#pause(RESPONSE_MS).then(() => LATE)
     const code = await Promise.race([asked.change(request, force), late])
     this.#world.counters.add(`${request.kind}: ${code ?? 'done'}`)
     if (code === 'busy') this.#world.counters.add('one of two changes at a time is refused')
@@ -82,9 +82,9 @@ export class Changes {
 
   /** No client changes anything for so long; then writes are resumed, whatever happens meanwhile. */
   async endWrites(forMs: number): Promise<void> {
-    await this.#insist(() => ({ kind: 'writes', isReadOnly: true }))
+    await this.#retryUntilDone(() => ({ kind: 'writes', isReadOnly: true }))
     await this.#pause(forMs)
-    await this.#insist(() => ({ kind: 'writes', isReadOnly: false }))
+    await this.#retryUntilDone(() => ({ kind: 'writes', isReadOnly: false }))
     this.#world.counters.add('read-only epochs')
   }
 
@@ -95,14 +95,14 @@ export class Changes {
   loseDisk(replica: SimulatedReplica): boolean {
     const { epochs, members, replicas } = this.#world
     const isWhole = ({ away, directory, mayComeBack }: SimulatedReplica) =>
-      directory.refresh().founded && directory.durableEpoch === epochs.latest && mayComeBack && !away
+      directory.refresh().isBootstrapped && directory.durableEpoch === epochs.latest && mayComeBack && !away
     const isOne = members.includes(replica) && members.length > 2 && members.every(isWhole)
     if (!isOne || this.#isLost || this.#open > 0 || replicas.some(({ runsCopy }) => runsCopy)) return false
     const id = replica.memberId
     this.#isLost = true
     replica.loseDisk()
     const isMember = () => epochs.membersOf(epochs.latest)?.members.some((member) => member.id === id)
-    void this.#insist(() => (isMember() ? { kind: 'replace', id } : null)).then(() => {
+    void this.#retryUntilDone(() => (isMember() ? { kind: 'replace', id } : null)).then(() => {
       this.#world.counters.add('members with lost disks that were replaced')
       this.#isLost = false
     })
@@ -110,7 +110,7 @@ export class Changes {
   }
 
   /** Asks one after the other, until one has done it, or nothing is left to do. */
-  async #insist(requestOf: () => ChangeRequest | null): Promise<void> {
+  async #retryUntilDone(requestOf: () => ChangeRequest | null): Promise<void> {
     const { replicas } = this.#world
     for (let at = 0; this.#world.failure === null; at++) {
       const request = requestOf()
@@ -118,7 +118,7 @@ export class Changes {
       const asked = ready[at % Math.max(1, ready.length)]
       if (request === null) return
       if (asked !== undefined && (await this.#ask(asked, request)) === null) return
-      await this.#pause(AGAIN_MS)
+      await this.#pause(RETRY_MS)
     }
   }
 

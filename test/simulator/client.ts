@@ -11,7 +11,7 @@ import { type Recorded, sessionGroup } from './record.ts'
 import type { SimulatedReplica } from './simulated-replica.ts'
 import { Violation } from './violation.ts'
 import { WeakReads } from './weak-reads.ts'
-import type { Ask } from './workload.ts'
+import type { ClientInput } from './workload.ts'
 import type { World } from './world.ts'
 
 interface ClientSession {
@@ -19,11 +19,11 @@ interface ClientSession {
   readonly name: string
   /** The number of the next command, and the unanswered numbers below it. */
   next: number
-  readonly unanswered: Set<number>
+  readonly outstanding: Set<number>
 }
 
 function openSession(name: string): ClientSession {
-  return { name, next: 1, unanswered: new Set() }
+  return { name, next: 1, outstanding: new Set() }
 }
 
 /** What a client waits for: commands that were sent together, or the expiry of its session. */
@@ -52,7 +52,7 @@ interface Request {
 /** Between a client and a replica, one way, in ms. */
 const HOP_MS = 0.5
 /** A client without think time still lets time advance. */
-const LEAST_PAUSE_MS = 0.2
+const MIN_PAUSE_MS = 0.2
 /** The pause after a refusal, before it tries elsewhere. */
 const PAUSE_MS = 20
 const MAX_GROUP = 3
@@ -92,7 +92,7 @@ export class SimulatedClient {
   #left: number
   #draws = 0
   #stopped = false
-  #isPatient = false
+  #usesFullTimeout = false
   #expiring = false
   #opening = false
   #last: Request | null = null
@@ -120,7 +120,7 @@ export class SimulatedClient {
 
   start(): void {
     const { thinkMs, window } = this.#world.options.clients
-    this.#world.time.after(LEAST_PAUSE_MS + 2 * this.#random.next() * thinkMs, () => {
+    this.#world.time.after(MIN_PAUSE_MS + 2 * this.#random.next() * thinkMs, () => {
       if (this.#stopped || this.#left === 0) return
       if (this.#hasSession && this.#session.name === '') this.#openSession()
       else if (this.#open.size < window && !this.#expiring) this.#ask()
@@ -145,18 +145,18 @@ export class SimulatedClient {
   }
 
   /** Sends this to a replica, whatever is in flight. */
-  ask(input: Ask, replica: number): void {
+  ask(input: ClientInput, replica: number): void {
     this.#target = replica
     this.#send(this.#request([input]))
   }
 
   /** From now on it waits as long as a replica does: on a slow network it may give up each request too early. */
-  bePatient(): void {
-    this.#isPatient = true
+  useFullTimeout(): void {
+    this.#usesFullTimeout = true
   }
 
   /** Sends anything to a replica, if the session is open. */
-  askSomething(replica: number): void {
+  sendAny(replica: number): void {
     if (!this.#expiring) this.ask(this.#draw(), replica)
   }
 
@@ -170,12 +170,12 @@ export class SimulatedClient {
     if (request.repeatable && this.#random.chance(hedge)) this.#attempt(request, this.#other())
   }
 
-  #draw(): Ask {
+  #draw(): ClientInput {
     const { pools, workload, time } = this.#world
     return workload.draw(this.#random, pools.draw(this.#random, time.now), `${this.id}x${++this.#draws}`)
   }
 
-  #request(inputs: readonly Ask[]): Request {
+  #request(inputs: readonly ClientInput[]): Request {
     const { workload } = this.#world
     const commands = inputs.map(workload.command)
     if (commands.every((command) => this.#readsOneKey(command)) && this.#readRandom.chance(UNLOGGED)) {
@@ -193,10 +193,10 @@ export class SimulatedClient {
       return { ...FRESH, session: this.#session, operations, marked, group, first: 0, repeatable: false }
     }
     const session = this.#session
-    const { name, next: first, unanswered } = session
+    const { name, next: first, outstanding } = session
     session.next += commands.length
-    for (let number = first; number < session.next; number++) unanswered.add(number)
-    const acknowledged = Math.min(...unanswered) - 1
+    for (let number = first; number < session.next; number++) outstanding.add(number)
+    const acknowledged = Math.min(...outstanding) - 1
     const group = encodeGroup(commands, { session: fromLatin1(name), first, acknowledged })
     const operations = inputs.map((input, i) => this.#call(input, sessionGroup(name, first), `${name}#${first + i}`))
     return { ...FRESH, session, operations, group, first, repeatable: true }
@@ -258,7 +258,7 @@ export class SimulatedClient {
     this.#send({ ...FRESH, session, operations: [], group, first: 0, repeatable: true, whenDone })
   }
 
-  #call(input: Ask, group: string, request: string | null): Recorded {
+  #call(input: ClientInput, group: string, request: string | null): Recorded {
     const keys = new FootprintBuilder()
     const command = this.#world.workload.command(input)
     this.#machine.footprint(command, 0, command.length, keys)
@@ -287,14 +287,14 @@ export class SimulatedClient {
     this.#world.happened('asks', this.id, replica, ...request.operations.map(({ input }) => input.text))
     let heard = false
     time.after(HOP_MS, () => {
-      const life = this.#world.replicas[replica]?.life
+      const run = this.#world.replicas[replica]?.run
       this.#world.replicas[replica]?.submit(
         request.group,
         { consistency: request.how, min: '' },
-        (answer) => {
+        (response) => {
           // Of the process that was asked: another one may be the replica by now.
-          const own = life?.requests.token ?? ''
-          const copy = answer.outcome === 'done' ? { ...answer, results: answer.results.slice() } : answer
+          const own = run?.requests.token ?? ''
+          const copy = response.outcome === 'done' ? { ...response, results: response.results.slice() } : response
           time.after(HOP_MS, () => {
             heard = true
             this.#token = union(own, this.#token)
@@ -308,17 +308,17 @@ export class SimulatedClient {
           }),
       )
     })
-    time.after(Math.max(options.clients.patienceMs, this.#isPatient ? options.requestTimeoutMs : 0), () => {
+    time.after(Math.max(options.clients.timeoutMs, this.#usesFullTimeout ? options.requestTimeoutMs : 0), () => {
       if (!heard) this.#unknown(request, attempt)
     })
   }
 
-  #heard(request: Request, attempt: number, answer: GroupResponse): void {
+  #heard(request: Request, attempt: number, response: GroupResponse): void {
     if (!request.open) return
-    if (answer.outcome === 'done') return this.#done(request, answer.results)
-    if (answer.outcome === 'unknown') return this.#unknown(request, attempt)
-    if (!this.#isRetried(answer.code)) throw new Violation('Answers', `${answer.code}: ${answer.message}`)
-    this.#world.counters.add(`refused: ${answer.code}`)
+    if (response.outcome === 'done') return this.#done(request, response.results)
+    if (response.outcome === 'unknown') return this.#unknown(request, attempt)
+    if (!this.#isRetried(response.code)) throw new Violation('Answers', `${response.code}: ${response.message}`)
+    this.#world.counters.add(`refused: ${response.code}`)
     if (this.#stopped && !request.repeatable) {
       for (const operation of request.operations) this.#world.record.refused(operation)
       return this.#close(request)
@@ -390,7 +390,7 @@ export class SimulatedClient {
     }
     const output = this.#world.workload.output(input, result)
     this.#world.happened('answered', this.id, input.text, output)
-    this.#world.record.answered(operation, output, this.#world.time.now)
+    this.#world.record.responded(operation, output, this.#world.time.now)
     if (operation.onlyReads || this.#stopped) return
     this.#written.push(operation)
     if (this.#readRandom.chance(this.#chases)) this.#chase(operation)
@@ -412,7 +412,7 @@ export class SimulatedClient {
   }
 
   /** Reads of one key each, of all keys that the update may have changed. */
-  #readsOf(update: Recorded): Ask[] {
+  #readsOf(update: Recorded): ClientInput[] {
     const { workload, pools } = this.#world
     const all = workload.readAll(pools.named(update.input.pool))
     return all.filter((ask) => this.#readsOneKey(workload.command(ask)))
@@ -434,7 +434,7 @@ export class SimulatedClient {
   #close(request: Request): void {
     request.open = false
     this.#open.delete(request)
-    for (let i = 0; i < request.operations.length; i++) request.session.unanswered.delete(request.first + i)
+    for (let i = 0; i < request.operations.length; i++) request.session.outstanding.delete(request.first + i)
   }
 }
 

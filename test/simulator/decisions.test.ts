@@ -26,10 +26,10 @@ test('two that do not know of each other are a violation, unless one ran everywh
   }
   const decisions = oneAt(REPLICAS)
   decisions.committed(0, 0, 1, [0, 0, 0])
-  assert.is(decisions.strangers, 1)
+  assert.is(decisions.unorderedPairs, 1)
   const aware = oneAt(0)
   aware.committed(0, 0, 1, [0, 1, 0])
-  assert.is(aware.strangers, 0)
+  assert.is(aware.unorderedPairs, 0)
 })
 
 test('a restarted replica that executes such a pair in the other order is a violation', () => {

@@ -47,7 +47,7 @@ export function eachKey(footprint: Footprint, visit: (key: string, writes: boole
 export class Decisions {
   readonly #decided = new Map<string, Decision>()
   readonly #replicas: number
-  readonly #lives: Execution[] = []
+  readonly #runs: Execution[] = []
   readonly #executed = new Set<string>()
   readonly #payloads = new Map<string, Footprint>()
   readonly #byKey = new Map<string, Holder[]>()
@@ -56,7 +56,7 @@ export class Decisions {
   readonly #readers = new Map<string, Map<string, number>>()
 
   /** Pairs that do not know of each other, because one had run everywhere before the other was decided. */
-  strangers = 0
+  unorderedPairs = 0
 
   constructor(replicas: number) {
     this.#replicas = replicas
@@ -111,7 +111,7 @@ export class Decisions {
     if (includes(a.deps as Vector, b.row, b.slot) || includes(b.deps as Vector, a.row, a.slot)) return
     // The one that is being decided has not executed anywhere.
     if (this.#ranEverywhere(b)) {
-      this.strangers++
+      this.unorderedPairs++
       return
     }
     throw new Violation('Visibility', `${a.row}.${a.slot} and ${b.row}.${b.slot} do not know of each other`)
@@ -119,7 +119,7 @@ export class Decisions {
 
   /** Whether every replica has executed it, in whatever life. */
   #ranEverywhere({ row, slot }: Decision): boolean {
-    const where = this.#lives.filter((life) => life.has(row, slot)).map(({ replica }) => replica)
+    const where = this.#runs.filter((run) => run.has(row, slot)).map(({ replica }) => replica)
     return new Set(where).size === this.#replicas
   }
 
@@ -141,9 +141,9 @@ export class Decisions {
 
   /** One life of a replica, from its first execution on. */
   execution(replica: number): Execution {
-    const life = new Execution(replica, this)
-    this.#lives.push(life)
-    return life
+    const run = new Execution(replica, this)
+    this.#runs.push(run)
+    return run
   }
 
   /** Returns whether no replica has executed it before. */

@@ -7,7 +7,7 @@ import type { CheckpointStore } from '../../src/consensus/storage/checkpoints.ts
 import type { MemoryCheckpoints } from '../support/memory-checkpoints.ts'
 import type { MemoryDisk } from '../support/memory-disk.ts'
 import type { DirectoryEpochs } from './epochs.ts'
-import type { Life } from './life.ts'
+import type { ReplicaRun } from './replica-run.ts'
 import { DiskSpace } from './simulated-space.ts'
 
 export interface Disks {
@@ -19,7 +19,7 @@ export interface Disks {
 export interface DirectoryOf {
   readonly incarnation: Uint8Array
   /** Of a founder; null for a replica that joins. */
-  readonly founder: { readonly id: number; readonly members: Membership } | null
+  readonly initialMember: { readonly id: number; readonly members: Membership } | null
 }
 
 /** A data directory: a disk, its incarnation, and what its durable records say about the members. */
@@ -33,9 +33,9 @@ export class Directory implements DirectoryEpochs {
   undo: () => void = () => {}
   readonly space: DiskSpace
   /** What a program must know to open it. */
-  level = MIN_CLUSTER_VERSION
+  requiredVersion = MIN_CLUSTER_VERSION
   /** The process that uses it. */
-  life: Life | null = null
+  run: ReplicaRun | null = null
   /** Recorded starts. */
   starts = 0
   readonly peers = new Map<number, PeerRecord>()
@@ -46,8 +46,8 @@ export class Directory implements DirectoryEpochs {
 
   constructor(of: DirectoryOf, makeDisks: (directory: () => Directory) => Disks) {
     this.of = of
-    if (of.founder !== null) {
-      this.#members = of.founder.members
+    if (of.initialMember !== null) {
+      this.#members = of.initialMember.members
       this.durableEpoch = 0
       this.epoch = 0
     }
@@ -62,8 +62,8 @@ export class Directory implements DirectoryEpochs {
   }
 
   /** The id of a founder; null for a replica that joins. */
-  get founder(): number | null {
-    return this.of.founder?.id ?? null
+  get initialMember(): number | null {
+    return this.of.initialMember?.id ?? null
   }
 
   /** It is a copy of another directory: it knows what the trimmed part of the journal said. */
@@ -76,12 +76,12 @@ export class Directory implements DirectoryEpochs {
     this.epoch = other.epoch
     this.#members = other.#members
     this.#readUpTo = other.#readUpTo
-    this.level = other.level
+    this.requiredVersion = other.requiredVersion
     return this
   }
 
   /** All disks of its cluster are lost: it founds another one. */
-  found(members: Membership): void {
+  bootstrap(members: Membership): void {
     this.#members = members
     this.durableEpoch = 0
   }
@@ -136,7 +136,7 @@ export class Directory implements DirectoryEpochs {
     else if (record.type === RecordType.start) this.starts = record.number
   }
 
-  get founded(): boolean {
+  get isBootstrapped(): boolean {
     if (this.durableEpoch !== 0) return this.durableEpoch > 0
     return this.met.size === (this.#members as Membership).members.length - 1 && this.starts > 0
   }

@@ -32,7 +32,7 @@ class Case {
 }
 
 function directoryOf(id: number): DirectoryEpochs {
-  return { incarnation: bytesOf(`${id}`), founder: id, durableEpoch: 0, epoch: 0 }
+  return { incarnation: bytesOf(`${id}`), initialMember: id, durableEpoch: 0, epoch: 0 }
 }
 
 function epochOf(epoch: number, ids: readonly number[]): Membership {
@@ -149,7 +149,7 @@ function claim(id: number, incarnation: string, number: number, nonce: string): 
 finds(
   'a copy that is admitted by who knows better',
   ({ watch }) => {
-    watch.stranger(bytesOf('copy'))
+    watch.foreignReplica(bytesOf('copy'))
     watch.admits('zero', 0, claim(1, '1', 2, 'one'))
     watch.admits('two', 0, claim(1, '1', 2, 'copy'))
     watch.admits('zero', 0, claim(1, '1', 3, 'copy'))
@@ -159,7 +159,7 @@ finds(
 
 finds(
   'another directory that is admitted',
-  ({ watch }) => watch.stranger(bytesOf('stranger')),
+  ({ watch }) => watch.foreignReplica(bytesOf('stranger')),
   ({ watch }) => watch.admits('zero', 0, claim(1, 'another', 1, 'stranger')),
 )
 

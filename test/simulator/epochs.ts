@@ -24,7 +24,7 @@ const VOTES: ReadonlySet<number> = new Set([
 export interface DirectoryEpochs {
   readonly incarnation: Uint8Array
   /** Its id if it is that of a founder; otherwise null. */
-  readonly founder: number | null
+  readonly initialMember: number | null
   /** The epoch of its newest whole checkpoint. */
   durableEpoch: number
   /** The latest epoch in which a process on it was. */
@@ -32,7 +32,7 @@ export interface DirectoryEpochs {
 }
 
 /** Counts the epochs whose level is higher than that of the one before. */
-export const RISEN = 'epochs of a higher level'
+export const UPGRADED = 'epochs of a higher level'
 
 /** What must hold in every run whose members change, checked while it runs (protocol.md §11). */
 export class Epochs {
@@ -40,9 +40,9 @@ export class Epochs {
   /** The latest epoch that has begun anywhere. */
   latest = 0
   /** Some keys may expire. */
-  hasLifetimes = false
+  hasTtls = false
   /** Called with the members of an epoch when the next one has a higher level. */
-  risen: (before: Membership) => void = () => {}
+  onUpgraded: (before: Membership) => void = () => {}
   readonly #fail: (what: string) => void
   readonly #directories = new Map<string, DirectoryEpochs>()
   readonly #memberships = new Map<number, Membership>()
@@ -51,7 +51,7 @@ export class Epochs {
   /** By epoch: the state with which it ended. */
   readonly #closings = new Map<number, string>()
   /** Nonces of the starts of replicas that nobody may admit. */
-  readonly #strangers = new Set<string>()
+  readonly #foreignReplicas = new Set<string>()
   /** By the name of a replica and the directory of another: the highest start that it has admitted. */
   readonly #met = new Map<string, number>()
   /** By epoch. */
@@ -92,18 +92,18 @@ export class Epochs {
   }
 
   /** Whether the epoch before has the same members. */
-  isRenewal(members: Membership): boolean {
+  isRollover(members: Membership): boolean {
     const before = this.#memberships.get(members.epoch - 1)
     return before !== undefined && haveSameMembers(before, members)
   }
 
   /** A member proposes the next epoch. Returns whether it is a renewal. */
   proposed(next: Membership): boolean {
-    const isRenewal = this.isRenewal(next)
+    const isRollover = this.isRollover(next)
     const proposals = this.#proposals.get(next.epoch) ?? new Set()
-    this.#proposals.set(next.epoch, proposals.add(isRenewal))
+    this.#proposals.set(next.epoch, proposals.add(isRollover))
     if (proposals.size > 1) this.counters.add('a renewal while another change is proposed')
-    return isRenewal
+    return isRollover
   }
 
   /** A replica knows these members, from a process or a disk. */
@@ -114,8 +114,8 @@ export class Epochs {
       const before = this.#memberships.get(members.epoch - 1)
       this.#memberships.set(members.epoch, members)
       if (before === undefined || isSameClusterVersion(before.clusterVersion, members.clusterVersion)) return
-      this.counters.add(RISEN)
-      this.risen(before)
+      this.counters.add(UPGRADED)
+      this.onUpgraded(before)
     } else if (known !== members && !isSameMembership(known, members))
       this.#fail(`members: ${who} has others in epoch ${members.epoch}: ${idsOf(members)}, not ${idsOf(known)}`)
   }
@@ -135,7 +135,7 @@ export class Epochs {
     // Keys expire all the same.
     const before = this.#closings.get(epoch - 1)
     const [members, earlier] = [this.#memberships.get(epoch), this.#memberships.get(epoch - 1)]
-    if (before === undefined || this.hasLifetimes || members?.isReadOnly !== true) return
+    if (before === undefined || this.hasTtls || members?.isReadOnly !== true) return
     // Another level may have other hashes.
     if (earlier !== undefined && !isSameClusterVersion(earlier.clusterVersion, members.clusterVersion)) return
     if (dataOf(state) !== dataOf(before))
@@ -174,9 +174,9 @@ export class Epochs {
   }
 
   /** The replica ends because it was removed. */
-  left(who: string, { incarnation, founder }: DirectoryEpochs): void {
+  left(who: string, { incarnation, initialMember }: DirectoryEpochs): void {
     const isIts = (members: Membership) =>
-      members.epoch === 0 ? founder !== null : memberWith(members, incarnation) !== null
+      members.epoch === 0 ? initialMember !== null : memberWith(members, incarnation) !== null
     const memberships = [...this.#memberships.values()]
     const last = Math.max(0, ...memberships.filter(isIts).map(({ epoch }) => epoch))
     const isHeld = ({ epoch, members, quorums }: Membership) =>
@@ -190,8 +190,8 @@ export class Epochs {
   }
 
   /** Nobody may admit the start with this nonce. */
-  stranger(nonce: Uint8Array): void {
-    this.#strangers.add(hex(nonce))
+  foreignReplica(nonce: Uint8Array): void {
+    this.#foreignReplicas.add(hex(nonce))
   }
 
   /**
@@ -204,7 +204,7 @@ export class Epochs {
     const directory = `${who} ${hex(incarnation)}`
     const met = this.#met.get(directory) ?? 0
     const isOwn = this.#directories.has(hex(incarnation))
-    if (!this.#strangers.has(hex(start.nonce))) {
+    if (!this.#foreignReplicas.has(hex(start.nonce))) {
       // Nothing that somebody from another epoch says counts, so nothing of it is kept.
       if (isMember) this.#met.set(directory, Math.max(met, start.number))
     } else if ((isMember && met >= start.number) || (!isOwn && !this.#mayJoin(id, replicas))) {

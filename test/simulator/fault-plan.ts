@@ -1,6 +1,6 @@
 import type { Cut } from '../support/memory-links.ts'
 import type { Random } from '../support/random.ts'
-import type { Stage } from './life.ts'
+import type { Stage } from './replica-run.ts'
 import type { SpaceLimits } from './simulated-space.ts'
 import { MAX_SLEW } from './slew.ts'
 
@@ -16,7 +16,7 @@ export type Fault = Planned &
     | {
         readonly kind: 'crashSpeaking'
         readonly replica: number
-        readonly saying: 'preAccept' | 'commit'
+        readonly messageType: 'preAccept' | 'commit'
         readonly afterMs: number
         readonly forMs: number
       }
@@ -30,9 +30,9 @@ export type Fault = Planned &
       }
     /** Some crash as soon as the others have installed and kept what they gave them. */
     | {
-        readonly kind: 'givenAway'
-        readonly givers: readonly number[]
-        readonly takers: readonly number[]
+        readonly kind: 'afterTransfer'
+        readonly senders: readonly number[]
+        readonly receivers: readonly number[]
         readonly forMs: number
       }
     /** All replicas at once. */
@@ -73,7 +73,7 @@ export type Fault = Planned &
         readonly forMs: number
       }
     /** It comes back with a damaged checkpoint, which must be detected, and then with the undamaged one. */
-    | { readonly kind: 'damageCheckpoint'; readonly replica: number; readonly forMs: number }
+    | { readonly kind: 'corruptCheckpoint'; readonly replica: number; readonly forMs: number }
     /** Nothing of a checkpoint can be written. */
     | { readonly kind: 'fullCheckpoints'; readonly replica: number; readonly forMs: number }
     /** A copy of its directory is started beside it, while it is stopped; then it goes on. */
@@ -136,7 +136,7 @@ export const FAULT_KINDS: readonly FaultKind[] = [
 export const SPACE_FAULT_KINDS = ['shortDisk'] as const satisfies FaultKind[]
 
 /** See {@link drawCheckpointFaults}. */
-export const CHECKPOINT_FAULT_KINDS = ['damageCheckpoint', 'fullCheckpoints'] as const satisfies FaultKind[]
+export const CHECKPOINT_FAULT_KINDS = ['corruptCheckpoint', 'fullCheckpoints'] as const satisfies FaultKind[]
 
 /** See {@link drawClockFaults}. */
 export const CLOCK_FAULT_KINDS = ['wrongClock', 'sleep'] as const satisfies FaultKind[]
@@ -151,7 +151,7 @@ type RareKind =
   | (typeof CLOCK_FAULT_KINDS)[number]
   | (typeof CHANGE_KINDS)[number]
 /** What {@link drawFault} makes. */
-type DrawnKind = Exclude<FaultKind, 'givenAway' | 'longTurns' | RareKind>
+type DrawnKind = Exclude<FaultKind, 'afterTransfer' | 'longTurns' | RareKind>
 const DRAWN_KINDS = FAULT_KINDS.filter((kind): kind is DrawnKind => kind !== 'longTurns')
 /** Faults of data directories, besides losing one. */
 export const DIRECTORY_FAULT_KINDS = ['copyBeside', 'copyBack', 'stranger'] as const satisfies FaultKind[]
@@ -323,8 +323,8 @@ function drawFault(random: Random, kind: DrawnKind, atMs: number, scene: Scene):
     case 'stranger':
       return { atMs, kind, replica, forMs }
     case 'crashSpeaking': {
-      const saying = random.pick(['preAccept', 'preAccept', 'commit'] as const)
-      return { atMs, kind, replica, saying, afterMs: random.pick([0, 1, 5, 30]), forMs }
+      const messageType = random.pick(['preAccept', 'preAccept', 'commit'] as const)
+      return { atMs, kind, replica, messageType, afterMs: random.pick([0, 1, 5, 30]), forMs }
     }
     case 'duel': {
       const ranked = Array.from({ length: scene.replicas }, (_, id) => ({ id, rank: random.next() }))

@@ -5,9 +5,9 @@ import type { Changes } from './changes.ts'
 import type { SimulatedClient } from './client.ts'
 import type { Directory } from './directory.ts'
 import type { Fault } from './fault-plan.ts'
-import { foreignDirectory, laterForeignDirectory, startStranger } from './foreign-directory.ts'
-import type { Life, Stage } from './life.ts'
+import { foreignDirectory, laterForeignDirectory, startForeignReplica } from './foreign-directory.ts'
 import { stream } from './options.ts'
+import type { ReplicaRun, Stage } from './replica-run.ts'
 import type { SimulatedReplica } from './simulated-replica.ts'
 import type { World } from './world.ts'
 
@@ -15,16 +15,16 @@ import type { World } from './world.ts'
 const SURELY_NOTICED_MS = 1.5 * STALL_MS
 
 /** Strangers listen where nobody dials them. */
-const STRANGER_ADDRESS = 100
+const FOREIGN_ADDRESS = 100
 
 /** Makes the planned faults happen. Their own ends repair what they break, or the healing of the world does. */
 export class Faults {
   readonly #world: World
   readonly #clients: readonly SimulatedClient[]
-  readonly #strangers = new Set<Life>()
+  readonly #foreignReplicas = new Set<ReplicaRun>()
   readonly #changes: Changes
   readonly #atStage = new Map<Stage, Fault & { readonly kind: 'atStage' }>()
-  #strangerNumber = 0
+  #foreignNumber = 0
 
   constructor(world: World, clients: readonly SimulatedClient[], changes: Changes) {
     this.#changes = changes
@@ -59,8 +59,8 @@ export class Faults {
         return this.#duel(fault)
       case 'blackout':
         return this.#blackout(fault.forMs)
-      case 'givenAway':
-        this.#whenGivenAway(fault)
+      case 'afterTransfer':
+        this.#crashAfterTransfer(fault)
         return true
       case 'cut':
         return this.#cut([[this.#replicaOf(fault.from), this.#replicaOf(fault.to)]], fault)
@@ -73,7 +73,7 @@ export class Faults {
         this.#atStage.set(fault.stage, fault)
         return true
       case 'stranger':
-        return this.#stranger(fault.replica % this.#world.options.replicas, fault.forMs)
+        return this.#foreignReplica(fault.replica % this.#world.options.replicas, fault.forMs)
       case 'clientEnds':
         this.#clients[fault.client]?.restart()
         return true
@@ -94,9 +94,9 @@ export class Faults {
         this.#setTrap(replica, fault)
         return true
       case 'pause': {
-        const { life } = replica
-        life?.process.pause()
-        this.#later(fault.forMs, () => life?.process.resume())
+        const { run } = replica
+        run?.process.pause()
+        this.#later(fault.forMs, () => run?.process.resume())
         return true
       }
       case 'longTurns':
@@ -131,9 +131,9 @@ export class Faults {
         return true
       }
       case 'damage':
-        return this.#damage(replica, fault)
-      case 'damageCheckpoint':
-        return this.#damageCheckpoint(replica, fault)
+        return this.#corruption(replica, fault)
+      case 'corruptCheckpoint':
+        return this.#corruptCheckpoint(replica, fault)
       case 'fullCheckpoints': {
         const { checkpoints } = replica.directory
         checkpoints.full = true
@@ -146,7 +146,7 @@ export class Faults {
         return true
       }
       case 'jump':
-        replica.life?.process.jump(fault.byMs)
+        replica.run?.process.jump(fault.byMs)
         return true
       case 'wrongClock':
         replica.wallOffMs += fault.offMs
@@ -158,10 +158,10 @@ export class Faults {
       case 'slew':
         return replica.slew.begin(this.#world.time.now, fault.rate, fault.forMs)
       case 'sleep': {
-        const { life } = replica
-        if (life === null || life.process.paused) return false
-        life.process.sleep()
-        this.#later(fault.forMs, () => life.process.resume())
+        const { run } = replica
+        if (run === null || run.process.paused) return false
+        run.process.sleep()
+        this.#later(fault.forMs, () => run.process.resume())
         return true
       }
       default:
@@ -177,11 +177,11 @@ export class Faults {
   }
 
   #longTurn(replica: SimulatedReplica, fault: Fault & { kind: 'longTurns' }, times: number): void {
-    const { life } = replica
-    if (life === null || times === 0) return
-    life.process.pause()
+    const { run } = replica
+    if (run === null || times === 0) return
+    run.process.pause()
     this.#later(fault.turnMs, () => {
-      life.process.resume()
+      run.process.resume()
       this.#later(fault.gapMs, () => this.#longTurn(replica, fault, times - 1))
     })
   }
@@ -209,23 +209,23 @@ export class Faults {
     } else this.#later(afterMs, () => (what === 'crashAll' ? this.#blackout(forMs) : this.#crash(replica, forMs)))
   }
 
-  #whenGivenAway(fault: Fault & { kind: 'givenAway' }): void {
-    const hasTaken = (id: number): boolean => {
-      const runner = this.#world.replicas[id]?.life?.runner
+  #crashAfterTransfer(fault: Fault & { kind: 'afterTransfer' }): void {
+    const hasInstalled = (id: number): boolean => {
+      const runner = this.#world.replicas[id]?.run?.runner
       return runner !== undefined && runner.metrics.checkpointsInstalled > 0 && !runner.member.core.durably.isBlocked
     }
-    if (!fault.takers.every(hasTaken)) return this.#later(1, () => this.#whenGivenAway(fault))
-    for (const id of fault.givers) this.#crash(this.#world.replicas[id] as SimulatedReplica, fault.forMs)
+    if (!fault.receivers.every(hasInstalled)) return this.#later(1, () => this.#crashAfterTransfer(fault))
+    for (const id of fault.senders) this.#crash(this.#world.replicas[id] as SimulatedReplica, fault.forMs)
   }
 
   #duel({ proposers, silent, afterMs, forMs }: Fault & { kind: 'duel' }): boolean {
     for (const [i, id] of proposers.entries()) {
-      this.#clients[i % this.#clients.length]?.askSomething(this.#replicaOf(id).id)
+      this.#clients[i % this.#clients.length]?.sendAny(this.#replicaOf(id).id)
     }
     for (const id of silent) {
       const replica = this.#replicaOf(id)
       if (!replica.up) continue
-      if (proposers.includes(id)) this.#setTrap(replica, { saying: 'preAccept', afterMs, forMs })
+      if (proposers.includes(id)) this.#setTrap(replica, { messageType: 'preAccept', afterMs, forMs })
       else this.#later(2 * afterMs, () => this.#crash(replica, forMs))
     }
     return true
@@ -239,15 +239,15 @@ export class Faults {
 
   #setTrap(
     replica: SimulatedReplica,
-    fault: { readonly saying: 'preAccept' | 'commit'; readonly afterMs: number; readonly forMs: number },
+    fault: { readonly messageType: 'preAccept' | 'commit'; readonly afterMs: number; readonly forMs: number },
   ): void {
     replica.trap = {
-      saying: fault.saying,
-      spring: (life) => {
+      messageType: fault.messageType,
+      spring: (run) => {
         this.#world.counters.add('coordinators crashed in mid-sentence')
-        life.muted = fault.afterMs === 0
+        run.muted = fault.afterMs === 0
         this.#later(fault.afterMs, () => {
-          if (replica.life === life) this.#crash(replica, fault.forMs)
+          if (replica.run === run) this.#crash(replica, fault.forMs)
         })
       },
     }
@@ -258,7 +258,7 @@ export class Faults {
    * all founders lose theirs: they need no later member to bootstrap another cluster (`--no-bootstrap` prevents that).
    */
   #amnesia(replica: SimulatedReplica, forMs: number): boolean {
-    if (replica.away || this.#isLastFounder(replica) || this.#isLast(replica)) return false
+    if (replica.away || this.#isLastInitialMember(replica) || this.#isLast(replica)) return false
     const own = replica.directory
     replica.lose()
     const { directory } = replica
@@ -271,9 +271,11 @@ export class Faults {
   }
 
   /** Whether the replica is a founder, and every other founder runs on an empty directory. */
-  #isLastFounder(replica: SimulatedReplica): boolean {
-    const founders = this.#world.replicas.slice(0, this.#world.options.replicas)
-    return founders.includes(replica) && founders.every((other) => other === replica || !this.#hasOwn(other))
+  #isLastInitialMember(replica: SimulatedReplica): boolean {
+    const initialMembers = this.#world.replicas.slice(0, this.#world.options.replicas)
+    return (
+      initialMembers.includes(replica) && initialMembers.every((other) => other === replica || !this.#hasOwn(other))
+    )
   }
 
   /** Whether no other replica has the directory with which it is a member. */
@@ -286,7 +288,7 @@ export class Faults {
   }
 
   #hasOwn(replica: SimulatedReplica): boolean {
-    return !this.#world.operator.founded || this.#world.operator.choose(replica) === replica.directory
+    return !this.#world.operator.isBootstrapped || this.#world.operator.choose(replica) === replica.directory
   }
 
   /**
@@ -296,14 +298,14 @@ export class Faults {
    */
   #copyBeside(replica: SimulatedReplica, forMs: number): boolean {
     if (!this.#mayCopy(replica)) return false
-    const { life: original } = replica
-    if (original?.boot.kind !== 'own' || original.boot.damage !== null || !original.listens) return false
+    const { run: original } = replica
+    if (original?.boot.kind !== 'own' || original.boot.corruption !== null || !original.listens) return false
     const { starts } = replica.directory.refresh()
     replica.startCopyBeside()
-    const { life } = replica
+    const { run } = replica
     const noticesAtMs = this.#world.time.now + SURELY_NOTICED_MS
     const look = (): void => {
-      if (replica.life !== life || life === null) return
+      if (replica.run !== run || run === null) return
       const isEarly = this.#world.time.now < noticesAtMs
       if (isEarly || !this.#world.operator.allKnowLater(replica, starts)) return this.#later(20, look)
       this.#world.counters.add('copies beside a process')
@@ -337,45 +339,45 @@ export class Faults {
    * 1220004111).
    */
   #mayCopy(replica: SimulatedReplica): boolean {
-    if (replica.away || this.#isLast(replica) || !this.#world.operator.founded) return false
+    if (replica.away || this.#isLast(replica) || !this.#world.operator.isBootstrapped) return false
     return !this.#world.replicas.some(({ runsCopy }) => runsCopy)
   }
 
-  #stranger(row: number, forMs: number): boolean {
+  #foreignReplica(row: number, forMs: number): boolean {
     const { options } = this.#world
     if (options.replicas === 1) return false
-    const number = ++this.#strangerNumber
-    const address = memberAddress(STRANGER_ADDRESS + number)
+    const number = ++this.#foreignNumber
+    const address = memberAddress(FOREIGN_ADDRESS + number)
     if (this.#world.epochs.latest === 0) this.#visit(foreignDirectory(this.#world, row, number), row, address, forMs)
     else {
       const directory = laterForeignDirectory(this.#world, number, address)
-      void directory.then((later) => this.#visit(later, STRANGER_ADDRESS + number, address, forMs))
+      void directory.then((later) => this.#visit(later, FOREIGN_ADDRESS + number, address, forMs))
     }
     return true
   }
 
   #visit(directory: Directory, id: number, address: string, forMs: number): void {
-    const life = startStranger(this.#world, { id, number: this.#strangerNumber, directory, address })
-    this.#strangers.add(life)
+    const run = startForeignReplica(this.#world, { id, number: this.#foreignNumber, directory, address })
+    this.#foreignReplicas.add(run)
     this.#later(forMs, () => {
-      if (this.#strangers.delete(life)) life.end()
+      if (this.#foreignReplicas.delete(run)) run.end()
     })
   }
 
   /** What ends at once when the world heals. */
   end(): void {
-    for (const life of this.#strangers) life.end()
-    this.#strangers.clear()
+    for (const run of this.#foreignReplicas) run.end()
+    this.#foreignReplicas.clear()
   }
 
-  #damage(replica: SimulatedReplica, fault: Fault & { kind: 'damage' }): boolean {
+  #corruption(replica: SimulatedReplica, fault: Fault & { kind: 'damage' }): boolean {
     replica.crash()
     if (!replica.hasWritten) {
       replica.start()
       return false
     }
     replica.excused.add(ErrorCode.corrupt)
-    replica.start({ damage: fault })
+    replica.start({ corruption: fault })
     this.#later(fault.forMs, () => {
       replica.crash()
       replica.excused.delete(ErrorCode.corrupt)
@@ -385,9 +387,9 @@ export class Faults {
   }
 
   /** It may also start from the checkpoint before, or from its journal alone. */
-  #damageCheckpoint(replica: SimulatedReplica, { atMs, forMs }: Fault & { kind: 'damageCheckpoint' }): boolean {
-    const { life, directory } = replica
-    if (life?.boot.kind !== 'own' || life.boot.damage !== null || replica.away) return false
+  #corruptCheckpoint(replica: SimulatedReplica, { atMs, forMs }: Fault & { kind: 'corruptCheckpoint' }): boolean {
+    const { run, directory } = replica
+    if (run?.boot.kind !== 'own' || run.boot.corruption !== null || replica.away) return false
     // One at a time: only the last damage of a directory is repaired.
     if (replica.excused.has(ErrorCode.corrupt)) return false
     replica.crash()

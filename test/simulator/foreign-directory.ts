@@ -11,15 +11,15 @@ import { emptySnapshot, emptySnapshotHead } from '../../src/consensus/protocol/s
 import { MemoryCheckpoints } from '../support/memory-checkpoints.ts'
 import { MemoryDisk } from '../support/memory-disk.ts'
 import { Directory } from './directory.ts'
-import { type Boot, bytesOf, CLUSTER, Life } from './life.ts'
 import { stream } from './options.ts'
+import { type Boot, bytesOf, CLUSTER, ReplicaRun } from './replica-run.ts'
 import { EARLIER } from './upgrades.ts'
 import { Violation } from './violation.ts'
 import type { World } from './world.ts'
 
 /** The directory of a member of another cluster, which is founded. */
 export function foreignDirectory(world: World, row: number, number: number): Directory {
-  const { founders, options } = world
+  const { initialMembers, options } = world
   const random = stream(options.seed, `foreign ${row} ${number}`)
   const records: MemberRecord[] = [{ type: RecordType.start, number: 1, nonce: bytesOf(random) }]
   for (let peer = 0; peer < options.replicas; peer++) {
@@ -28,17 +28,20 @@ export function foreignDirectory(world: World, row: number, number: number): Dir
     records.push({ type: RecordType.peer, id: peer, incarnation: bytesOf(random), start, heard: 1 })
     records.push({ type: RecordType.met, id: peer })
   }
-  return new Directory({ incarnation: bytesOf(random), founder: { id: row, members: founders } }, (directory) => {
-    const disk = new MemoryDisk({ schedule: scheduleOf(world, directory) })
-    disk.open().append(encodeRecords(records, OWN_CLUSTER_VERSION))
-    disk.sync()
-    disk.crash()
-    return { disk, checkpoints: new MemoryCheckpoints({ schedule: scheduleOf(world, directory) }) }
-  })
+  return new Directory(
+    { incarnation: bytesOf(random), initialMember: { id: row, members: initialMembers } },
+    (directory) => {
+      const disk = new MemoryDisk({ schedule: scheduleOf(world, directory) })
+      disk.open().append(encodeRecords(records, OWN_CLUSTER_VERSION))
+      disk.sync()
+      disk.crash()
+      return { disk, checkpoints: new MemoryCheckpoints({ schedule: scheduleOf(world, directory) }) }
+    },
+  )
 }
 
 function scheduleOf({ time }: World, directory: () => Directory): (written: () => void) => void {
-  return (written) => time.after(1, () => directory().life?.process.run(written))
+  return (written) => time.after(1, () => directory().run?.process.run(written))
 }
 
 /** The epoch in which a replica of another cluster is: later than any here. */
@@ -47,7 +50,7 @@ const FOREIGN_EPOCH = 1000
 /** A replica of another cluster has an id that nobody here has. */
 const FOREIGN_ID = 5000
 
-const MOST_KNOWN = 6
+const MAX_KNOWN = 6
 
 /**
  * The same in a much later epoch, whose members are at the addresses of these ones: its replica, which listens at
@@ -57,7 +60,7 @@ export async function laterForeignDirectory(world: World, number: number, addres
   const random = stream(world.options.seed, `foreign ${number}`)
   const incarnation = bytesOf(random)
   const id = FOREIGN_ID + number
-  const addresses = [...new Set(world.replicas.map((replica) => replica.address))].slice(-MOST_KNOWN)
+  const addresses = [...new Set(world.replicas.map((replica) => replica.address))].slice(-MAX_KNOWN)
   const others = addresses.map((at, i) => ({ id: i, address: at, incarnation: bytesOf(random) }))
   const members = [...others, { id, address, incarnation }]
   const present = membership(FOREIGN_EPOCH, members)
@@ -80,22 +83,25 @@ export async function laterForeignDirectory(world: World, number: number, addres
   }
   await writer.finish()
   await store.close()
-  return new Directory({ incarnation, founder: null }, (directory) => ({
+  return new Directory({ incarnation, initialMember: null }, (directory) => ({
     disk: new MemoryDisk({ schedule: scheduleOf(world, directory) }),
     checkpoints: checkpoints.copy({ schedule: scheduleOf(world, directory) }),
   }))
 }
 
 /** Starts a replica that nobody may believe. */
-export function startStranger(world: World, boot: Pick<Boot, 'id' | 'number' | 'directory' | 'address'>): Life {
-  const life = new Life(
+export function startForeignReplica(
+  world: World,
+  boot: Pick<Boot, 'id' | 'number' | 'directory' | 'address'>,
+): ReplicaRun {
+  const run = new ReplicaRun(
     world,
-    { ...boot, ...boot.directory.open(), kind: 'stranger', damage: null, line: null, program: EARLIER },
+    { ...boot, ...boot.directory.open(), kind: 'stranger', corruption: null, line: null, binary: EARLIER },
     {
       ...{ said: () => {}, reached: () => {}, warned: () => {} },
       stopped: (error) => world.fail(new Violation('Strangers', `a stranger stops: ${error.message}`)),
     },
   )
-  life.start()
-  return life
+  run.start()
+  return run
 }

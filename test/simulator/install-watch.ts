@@ -4,7 +4,7 @@ import type { Counters } from './counters.ts'
 export class InstallWatch {
   readonly #counters: Counters
   /** Who gave its checkpoint to whom, the last time; by the receiver. */
-  readonly #givers = new Map<number, number>()
+  readonly #senders = new Map<number, number>()
   readonly #down = new Set<number>()
 
   constructor(counters: Counters) {
@@ -12,7 +12,7 @@ export class InstallWatch {
   }
 
   installed(by: number, from: number): void {
-    this.#givers.set(by, from)
+    this.#senders.set(by, from)
   }
 
   started(id: number): void {
@@ -22,7 +22,7 @@ export class InstallWatch {
   ended(id: number): void {
     this.#down.add(id)
     const gone = new Set<number>()
-    for (const [by, from] of this.#givers) if (!this.#down.has(by) && this.#down.has(from)) gone.add(from)
+    for (const [by, from] of this.#senders) if (!this.#down.has(by) && this.#down.has(from)) gone.add(from)
     if (gone.size > 1 && gone.has(id)) this.#counters.add('two givers crashed after installs')
   }
 }

@@ -3,7 +3,7 @@ import { ResultOutcome, readResult } from '../../src/store/command-results.ts'
 import { wideScript } from '../../src/store/script-command.ts'
 import type { Random } from '../support/random.ts'
 import { replyOf, script } from './scripts.ts'
-import type { Play, Step } from './string-clients.ts'
+import type { KeyWorkload, Step } from './string-clients.ts'
 import { Violation } from './violation.ts'
 
 const QUEUE = '~jobs'
@@ -11,7 +11,7 @@ const QUEUE = '~jobs'
 const TAKE = "local jobs = redis.call('rpop', KEYS[1], ARGV[1]) redis.call('incr', ARGV[2]) return jobs"
 
 /** A queue of jobs. Each is taken at most once, and none is lost but by a worker that got no answer. */
-export class Jobs implements Play {
+export class Jobs implements KeyWorkload {
   /** Those whose producer got an answer, and those that a worker has. */
   readonly #accepted = new Set<string>()
   readonly #taken = new Set<string>()
@@ -29,7 +29,7 @@ export class Jobs implements Play {
   #add(jobs: readonly string[]): Step {
     return {
       command: collectionCommand('lpush', [QUEUE], jobs, 2),
-      heard: () => {
+      onResult: () => {
         for (const job of jobs) this.#accepted.add(job)
         return null
       },
@@ -42,7 +42,7 @@ export class Jobs implements Play {
       refused: () => {
         this.#open -= count
       },
-      heard: (result) => {
+      onResult: (result) => {
         if (readResult(result).outcome === ResultOutcome.undeclared) return this.#take(wideScript(command), count)
         this.#open -= count
         for (const job of jobsIn(result)) {
@@ -57,7 +57,7 @@ export class Jobs implements Play {
   last(): Step {
     return {
       command: collectionCommand('lrange', [QUEUE], ['0', '-1'], 2),
-      heard: (result) => {
+      onResult: (result) => {
         const left = new Set(jobsIn(result))
         const again = [...left].filter((job) => this.#taken.has(job))
         if (again.length > 0) throw new Violation('Jobs', `${again} were taken, and are there`)

@@ -3,7 +3,7 @@ import type { Operation } from '../linearizability/history.ts'
 import type { Executed, Recorded } from './record.ts'
 import { Violation } from './violation.ts'
 import type { WeakRead } from './weak-reads.ts'
-import type { Ask, Workload } from './workload.ts'
+import type { ClientInput, Workload } from './workload.ts'
 
 /** Operations shown before the one that has no place. */
 const SHOWN = 12
@@ -92,7 +92,7 @@ const SEARCHED_CONCURRENCY = 6
  */
 export function search(workload: Workload, executed: readonly Executed[], reads: readonly Recorded[]): boolean {
   const seen = new Set<Recorded>()
-  const history: Operation<Ask, string>[] = [...reads]
+  const history: Operation<ClientInput, string>[] = [...reads]
   for (const { operation, executedAt } of executed) {
     const unseen = operation.output === null && operation.onlyReads
     if (seen.has(operation) || unseen) continue
@@ -100,22 +100,22 @@ export function search(workload: Workload, executed: readonly Executed[], reads:
     history.push(operation.output === null ? { ...operation, returnedAt: executedAt } : operation)
   }
   if (concurrency(history) > SEARCHED_CONCURRENCY) return false
-  const verdict = check<Ask, string, unknown>(workload.model, history)
+  const verdict = check<ClientInput, string, unknown>(workload.model, history)
   if (!verdict.linearizable) throw new Violation('Linearizability', `no order explains\n${verdict.window}`)
   return true
 }
 
 /** The most operations that were in flight at one time. */
-function concurrency(history: readonly Operation<Ask, string>[]): number {
+function concurrency(history: readonly Operation<ClientInput, string>[]): number {
   const ends = history.flatMap(({ calledAt, returnedAt }) => [
     { at: calledAt, change: 1 },
     { at: returnedAt, change: -1 },
   ])
   let now = 0
-  let most = 0
+  let max = 0
   for (const { change } of ends.sort((a, b) => a.at - b.at)) {
     now += change
-    most = Math.max(most, now)
+    max = Math.max(max, now)
   }
-  return most
+  return max
 }

@@ -1,7 +1,7 @@
 import { ResultOutcome } from '../../src/store/command-results.ts'
 import type { Condition, Operation, Transaction } from '../../src/store/commands.ts'
 import type { Model } from '../linearizability/history.ts'
-import type { KeyValueAsk, KeyValueInput } from './workload-key-value.ts'
+import type { KeyValueClientInput, KeyValueInput } from './workload-key-value.ts'
 
 /** Values by key: never changed, only replaced. */
 type State = ReadonlyMap<string, string>
@@ -15,7 +15,7 @@ interface Step {
  * The key-value store as surface.md describes it, written independently of it: a sequential object per pool of keys,
  * with results in the words of the workload.
  */
-export const keyValueModel: Model<KeyValueAsk, string, State> = {
+export const keyValueModel: Model<KeyValueClientInput, string, State> = {
   partition: ({ pool }) => pool,
   initial: new Map(),
   key: (state) => [...state].sort(([a], [b]) => (a < b ? -1 : 1)).join(';'),

@@ -3,7 +3,7 @@ import { sequenceCommand } from '../../src/store/commands.ts'
 import { existsCommand, setCommand } from '../../src/store/string-commands.ts'
 import type { Random } from '../support/random.ts'
 import { replyOf, script } from './scripts.ts'
-import type { Play, Step } from './string-clients.ts'
+import type { KeyWorkload, Step } from './string-clients.ts'
 import { Violation } from './violation.ts'
 import type { World } from './world.ts'
 
@@ -21,7 +21,7 @@ const EXTEND = `if redis.call('get', KEYS[1]) ~= ARGV[1] then return 0 end
 return redis.call('pexpire', KEYS[1], ARGV[2])`
 
 /** A holder that has no answer after this part of the lifetime goes on at another replica: his lock would end. */
-const PATIENCE = 0.25
+const TIMEOUT_FRACTION = 0.25
 
 /** Until he asks there, at most: he may be refused at once. */
 const MOMENT_MS = 50
@@ -35,13 +35,13 @@ interface Lease {
   /** One of his extensions got no answer, and may be done at any time. He keeps the lock for long, to meet that. */
   readonly awaitsLate: boolean
   /** He got it before this time, in true ms. */
-  readonly answeredMs: number
+  readonly respondedMs: number
   /** He has it until this time, or gives it back then. */
   untilMs: number
 }
 
 /** Locks as clients of Redis take them: set if absent, with a lifetime. No lock has two holders at a time. */
-export class Locks implements Play {
+export class Locks implements KeyWorkload {
   readonly #world: Pick<World, 'counters' | 'time'>
   readonly #leases: Lease[] = []
 
@@ -52,17 +52,17 @@ export class Locks implements Play {
   draw(random: Random, owner: string): Step {
     const { counters, time } = this.#world
     const lock = random.pick(LOCKS)
-    const inMs = drawLifetime(random)
+    const inMs = drawTtl(random)
     const untilMs = time.now + inMs
     const isScript = random.chance(0.3)
     return {
       command: isScript
         ? script(TAKE, [lock], [owner, String(inMs)])
         : setCommand(lock, owner, { onlyIf: 'absent', ttl: { inMs } }),
-      heard: (result) => {
+      onResult: (result) => {
         if (isScript ? replyOf(result) !== ':1' : readResult(result).outcome !== ResultOutcome.done) return null
         counters.add('locks taken')
-        return this.#took({ lock, owner, inMs, awaitsLate: false, answeredMs: time.now, untilMs }, random)
+        return this.#took({ lock, owner, inMs, awaitsLate: false, respondedMs: time.now, untilMs }, random)
       },
     }
   }
@@ -83,24 +83,24 @@ export class Locks implements Play {
     const sentMs = time.now + afterMs
     lease.untilMs = Math.min(untilMs, sentMs)
     let isGivenUp = false
-    const goOn = () => {
+    const proceed = () => {
       isGivenUp = true
       if (time.now >= untilMs) return null
       counters.add('locks extended again')
       return this.#extend({ ...lease, awaitsLate: true, untilMs }, random.next() * MOMENT_MS, random)
     }
     return {
-      ...{ afterMs, patienceMs: PATIENCE * inMs },
+      ...{ afterMs, timeoutMs: TIMEOUT_FRACTION * inMs },
       command: script(EXTEND, [lease.lock], [lease.owner, String(inMs)]),
-      heard: (result) => {
+      onResult: (result) => {
         if (isGivenUp) return null
         // The replica did not know the time.
-        if (replyOf(result).startsWith('-')) return goOn()
+        if (replyOf(result).startsWith('-')) return proceed()
         if (!this.#wasHeld(lease, untilMs, result)) return null
         counters.add('locks extended')
-        return this.#took({ ...lease, answeredMs: time.now, untilMs: sentMs + inMs }, random)
+        return this.#took({ ...lease, respondedMs: time.now, untilMs: sentMs + inMs }, random)
       },
-      unheard: goOn,
+      onNoResponse: proceed,
     }
   }
 
@@ -111,7 +111,7 @@ export class Locks implements Play {
     return {
       afterMs,
       command: script(RELEASE, [lock], [owner]),
-      heard: (result) => {
+      onResult: (result) => {
         if (this.#wasHeld(lease, untilMs, result)) counters.add('locks released')
         return null
       },
@@ -131,7 +131,7 @@ export class Locks implements Play {
   last(): Step {
     return {
       command: sequenceCommand(LOCKS.map(existsCommand)),
-      heard: (result) => {
+      onResult: (result) => {
         const { results } = readTransactionResult(result)
         const late = LOCKS.filter((_, i) => results[i]?.outcome !== ResultOutcome.absent)
         if (late.length > 0) throw new Violation('Lifetimes', `${late} should have expired long ago`)
@@ -153,10 +153,10 @@ export class Locks implements Play {
 
 /** Whether `next` may have got the lock when `lease` had ended. */
 function mayFollow(lease: Lease, next: Lease): boolean {
-  return next.answeredMs >= lease.untilMs - EARLY_MS
+  return next.respondedMs >= lease.untilMs - EARLY_MS
 }
 
 /** In ms. */
-export function drawLifetime(random: Random): number {
+export function drawTtl(random: Random): number {
   return 50 + random.below(LONGEST_MS - 50)
 }

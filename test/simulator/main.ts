@@ -20,7 +20,7 @@ import { Campaign, runWith } from './campaign.ts'
 import { drawOptions, type Options } from './options.ts'
 import { countersText, failureText, outcomeLine } from './report.ts'
 import { Shrinker } from './shrink.ts'
-import type { Outcome } from './simulation.ts'
+import type { SimulationOutcome } from './simulation.ts'
 import { withAbsences, withApplications, withChanges, withStrings, withUpgrades } from './variants.ts'
 
 const { values } = parseArgs({
@@ -70,7 +70,7 @@ if (
 if (values.options === undefined) await campaign(engines, isWanted)
 else await one(await runWith(JSON.parse(values.options) as Options, engines), engines)
 
-async function one(outcome: Outcome, engines: readonly EngineMaker[]): Promise<void> {
+async function one(outcome: SimulationOutcome, engines: readonly EngineMaker[]): Promise<void> {
   console.log(`options: ${JSON.stringify(outcome.options)}`)
   console.log(countersText(outcome.counters))
   console.log(outcomeLine(outcome))
@@ -107,7 +107,7 @@ async function campaign(engines: readonly EngineMaker[], isWanted: (options: Opt
   if (failures.length > 0 || missed.length > 0) process.exitCode = 1
 }
 
-async function failed(outcome: Outcome, engines: readonly EngineMaker[]): Promise<void> {
+async function failed(outcome: SimulationOutcome, engines: readonly EngineMaker[]): Promise<void> {
   if (outcome.failure === null) return
   process.exitCode = 1
   console.log(failureText(outcome))

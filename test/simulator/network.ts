@@ -8,7 +8,7 @@ import type { Counters } from './counters.ts'
 import { type Options, stream } from './options.ts'
 import type { VirtualTime } from './time.ts'
 
-export interface Weather {
+export interface NetworkContext {
   readonly options: Options
   readonly time: VirtualTime
   readonly counters: Counters
@@ -22,8 +22,8 @@ export interface Weather {
  *
  * @param others instead of what is drawn
  */
-export function makeNetwork(weather: Weather, others: Partial<MemoryNetworkOptions>): MemoryNetwork {
-  const { options, time } = weather
+export function makeNetwork(context: NetworkContext, others: Partial<MemoryNetworkOptions>): MemoryNetwork {
+  const { options, time } = context
   const { replicas, seed, network } = options
   const random = stream(seed, 'network')
   const distances = Array.from({ length: replicas * replicas }, () => random.next() * network.distanceMs)
@@ -46,23 +46,23 @@ export function makeNetwork(weather: Weather, others: Partial<MemoryNetworkOptio
     },
     fate: (from, to, frame) => {
       const delays = [delay(from, to)]
-      if (weather.healed) return delays
-      const { loss, late } = chancesOf(weather, to, frame)
+      if (context.healed) return delays
+      const { loss, late } = chancesOf(context, to, frame)
       if (random.chance(loss)) {
-        weather.counters.add('frames lost')
+        context.counters.add('frames lost')
         return []
       }
       if (random.chance(late)) return [delay(from, to) + random.next() * LATE_MS]
       if (random.chance(network.duplicate)) {
-        weather.counters.add('duplicates')
+        context.counters.add('duplicates')
         delays.push(delay(from, to) + random.next() * 10 * network.jitterMs)
       }
       return delays
     },
     ordered: network.ordered,
-    bytesPerMs: () => (weather.healed || network.bytesPerMs === 0 ? Number.POSITIVE_INFINITY : network.bytesPerMs),
+    bytesPerMs: () => (context.healed || network.bytesPerMs === 0 ? Number.POSITIVE_INFINITY : network.bytesPerMs),
     // A link that is closed loses what is on it.
-    maxBufferedBytes: () => (weather.healed ? MAX_BACKPRESSURE_BYTES : network.mostBufferedBytes),
+    maxBufferedBytes: () => (context.healed ? MAX_BACKPRESSURE_BYTES : network.mostBufferedBytes),
     random: stream(seed, 'dialling').next,
     ...others,
   })
@@ -72,12 +72,12 @@ export function makeNetwork(weather: Weather, others: Partial<MemoryNetworkOptio
 const LATE_MS = 300
 
 /** The probability that a frame is lost, and that a frame that is not lost is late. */
-function chancesOf(weather: Weather, to: number, frame: Uint8Array): { loss: number; late: number } {
-  const { loss, lostCommit, lostOk, deaf } = weather.options.network
+function chancesOf(context: NetworkContext, to: number, frame: Uint8Array): { loss: number; late: number } {
+  const { loss, lostCommit, lostOk, deaf } = context.options.network
   const chances = { loss, late: 0 }
   if (lostCommit + lostOk + deaf === 0) return chances
   const { content, epoch } = unsealed(frame) as Unsealed
-  const members = weather.membersOf(epoch)
+  const members = context.membersOf(epoch)
   if (members === null) return chances
   const row = rowOf(members, to)
   decodeFrame(content, members, (message: AnyMessage) => {

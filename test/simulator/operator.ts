@@ -6,10 +6,10 @@ import { Violation } from './violation.ts'
 import type { World } from './world.ts'
 
 /** Between two looks. */
-const LOOK_MS = 250
+const POLL_MS = 250
 
 /** A founding that cannot end begins again after this time. */
-const PATIENCE_MS = 1000
+const TIMEOUT_MS = 1000
 
 /**
  * What operators do with data directories, and what must hold for them (protocol.md §9). Founding needs all members, so
@@ -20,25 +20,25 @@ const PATIENCE_MS = 1000
 export class Operator {
   readonly #world: World
   /** Those that found the cluster. */
-  readonly #founders: readonly SimulatedReplica[]
+  readonly #initialMembers: readonly SimulatedReplica[]
   /** The members' incarnations by row, once some directory is founded. */
   #members: readonly Uint8Array[] | null = null
   #stuckSinceMs: number | null = null
   /** By receiver and row: the latest start of the row from which the receiver took a message. */
-  readonly #heard = new Map<string, { readonly start: number; readonly life: number }>()
+  readonly #heard = new Map<string, { readonly start: number; readonly run: number }>()
 
   constructor(world: World) {
     this.#world = world
-    this.#founders = [...world.replicas]
+    this.#initialMembers = [...world.replicas]
   }
 
-  get founded(): boolean {
-    this.#look()
+  get isBootstrapped(): boolean {
+    this.#detectBootstrap()
     return this.#members !== null
   }
 
   begin(): void {
-    this.#world.time.after(LOOK_MS, () => {
+    this.#world.time.after(POLL_MS, () => {
       this.#act()
       this.begin()
     })
@@ -46,12 +46,12 @@ export class Operator {
 
   /** The directory of a replica that its next start should use. */
   choose(replica: SimulatedReplica): Directory {
-    this.#look()
+    this.#detectBootstrap()
     const members = this.#members
     const belongs = (directory: Directory) =>
       members === null ? this.#isMet(replica.id, directory) : isSame(members[replica.id], directory.incarnation)
     const found = replica.kept.findLast(belongs)
-    if (found !== undefined || replica.id < this.#founders.length) return found ?? replica.directory
+    if (found !== undefined || replica.id < this.#initialMembers.length) return found ?? replica.directory
     // One that joins has one true directory: its first, unless it was taken in with another one.
     const { epochs } = this.#world
     const latest = epochs.membersOf(epochs.latest) as Membership
@@ -78,23 +78,23 @@ export class Operator {
    * A member takes a message of a life. Checks that everybody has recorded whose it is, that each row has one such
    * directory, and that the earlier of two starts is not heard after the later one.
    */
-  takes(receiver: number, row: number, directory: Directory, life: number): void {
+  accepts(receiver: number, row: number, directory: Directory, run: number): void {
     const start = directory.refresh().starts
     const key = `${receiver} ${row}`
     const before = this.#heard.get(key)
-    if (before?.life === life) return
+    if (before?.run === run) return
     if (before !== undefined && before.start >= start) {
       throw new Violation('Copies', `${receiver} hears start ${start} of ${row} after start ${before.start}`)
     }
-    this.#heard.set(key, { start, life })
+    this.#heard.set(key, { start, run })
     // Later epochs name the directories of their members. Who has lost its disk founds a cluster only with others.
-    if (this.#world.epochs.latest > 0 || directory.founder === null) return
-    this.#look()
+    if (this.#world.epochs.latest > 0 || directory.initialMember === null) return
+    this.#detectBootstrap()
     if (this.#members === null) throw new Violation('Founding', `${row} speaks before any directory is founded`)
     if (!isSame(this.#members[row], directory.incarnation)) {
       throw new Violation('Founding', `${row} speaks with a directory that is none of the members'`)
     }
-    for (const { id, kept } of this.#founders) {
+    for (const { id, kept } of this.#initialMembers) {
       const member = kept.filter(({ incarnation }) => isSame(this.#members?.[id], incarnation))
       if (id !== row && !member.some((other) => other.refresh().knows(row, directory.incarnation))) {
         throw new Violation('Founding', `${row} speaks, and ${id} has not written down its incarnation`)
@@ -103,21 +103,21 @@ export class Operator {
   }
 
   #act(): void {
-    this.#look()
+    this.#detectBootstrap()
     for (const replica of this.#world.replicas) if (replica.gaveUp) replica.start()
-    if (this.#members !== null) return this.#putRight()
+    if (this.#members !== null) return this.#restoreDirectories()
     const isStuck = this.#isStuck()
     if (!isStuck) this.#stuckSinceMs = null
     else if (this.#stuckSinceMs === null) this.#stuckSinceMs = this.#world.time.now
-    else if (this.#world.time.now >= this.#stuckSinceMs + PATIENCE_MS) this.#beginAgain()
+    else if (this.#world.time.now >= this.#stuckSinceMs + TIMEOUT_MS) this.#bootstrapAgain()
   }
 
-  #look(): void {
+  #detectBootstrap(): void {
     if (this.#members !== null) return
-    for (const { id, kept } of this.#founders) {
+    for (const { id, kept } of this.#initialMembers) {
       for (const directory of kept) {
-        if (!directory.refresh().founded) continue
-        this.#members = this.#founders.map((_, row) =>
+        if (!directory.refresh().isBootstrapped) continue
+        this.#members = this.#initialMembers.map((_, row) =>
           row === id ? directory.incarnation : (directory.peers.get(row)?.incarnation as Uint8Array),
         )
         return
@@ -125,7 +125,7 @@ export class Operator {
     }
   }
 
-  #putRight(): void {
+  #restoreDirectories(): void {
     for (const replica of this.#world.replicas) {
       if (!replica.away && this.choose(replica) !== replica.directory) replica.use(this.choose(replica))
     }
@@ -142,12 +142,12 @@ export class Operator {
     )
   }
 
-  #beginAgain(): void {
+  #bootstrapAgain(): void {
     this.#stuckSinceMs = null
     this.#world.counters.add('foundings that never end')
     this.#world.happened('begins again')
     for (const replica of this.#world.replicas) replica.crash()
-    for (const replica of this.#world.replicas) replica.beginAgain()
+    for (const replica of this.#world.replicas) replica.bootstrapAgain()
   }
 
   #isMet(row: number, { incarnation }: Directory): boolean {

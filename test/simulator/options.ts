@@ -32,7 +32,7 @@ export interface ClientOptions {
   readonly thinkMs: number
   readonly operations: number
   /** A request without an answer for this long is sent elsewhere, or given up if there is no session. */
-  readonly patienceMs: number
+  readonly timeoutMs: number
   /** The probability that a request goes to two replicas at once. */
   readonly hedge: number
   /** The probability that a session is expired before the next request. */
@@ -88,8 +88,8 @@ export interface NetworkOptions {
 }
 
 export interface DiskOptions {
-  readonly leastMs: number
-  readonly mostMs: number
+  readonly minMs: number
+  readonly maxMs: number
   /** Whether some of what was not synced survives a crash. */
   readonly keeps: boolean
 }
@@ -181,7 +181,7 @@ export function drawOptions(seed: number, durationMs?: number): Options {
   const network = { ...drawNetwork(random, duel), ...drawBandwidth(stream(seed, 'bandwidth')), farMs: 0 }
   const disk = drawDisk(random)
   // There and back, and onto both disks: with shorter timeouts nobody ever finishes.
-  const roundMs = 2 * (network.distanceMs + network.jitterMs + disk.mostMs)
+  const roundMs = 2 * (network.distanceMs + network.jitterMs + disk.maxMs)
   const space = stream(seed, 'space').chance(0.2) ? SPACE_LIMITS : null
   const scene = { replicas, crashes, durationMs: lasting, clients: clients.count, duel }
   const options: Options = {
@@ -199,7 +199,7 @@ export function drawOptions(seed: number, durationMs?: number): Options {
     slotsAhead: MAX_SLOTS_AHEAD,
     clients,
     sessions: drawSessions(stream(seed, 'sessions')),
-    sessionTtlMs: drawLifetime(stream(seed, 'lifetime of sessions'), clients),
+    sessionTtlMs: drawTtl(stream(seed, 'lifetime of sessions'), clients),
     keys: drawKeys(random, duel),
     network,
     disk,
@@ -234,7 +234,7 @@ function withBackups(options: Options, random: Random): Options {
     ...options,
     backups: drawBackups(random, replicas, durationMs),
     network: { ...network, farMs, distanceMs: Math.min(distanceMs, 5), jitterMs: Math.min(jitterMs, 1) },
-    disk: { ...disk, mostMs: Math.min(disk.mostMs, disk.leastMs + 2) },
+    disk: { ...disk, maxMs: Math.min(disk.maxMs, disk.minMs + 2) },
     checkpoints: { ...checkpoints, bytesPerMs: 10 },
     timing: {
       ...timing,
@@ -283,20 +283,20 @@ export function withRelay(options: Options): Options {
         [y, x],
       ] as const,
   )
-  const givenAway: readonly Fault[] = [
+  const afterTransfer: readonly Fault[] = [
     ...cuts.map(
       ([from, to]) => ({ atMs: backMs - 100, kind: 'cut', from, to, how: 'silent', forMs: durationMs }) as const,
     ),
-    { atMs: backMs, kind: 'givenAway', givers: [a, b], takers: [c, d], forMs: durationMs },
+    { atMs: backMs, kind: 'afterTransfer', senders: [a, b], receivers: [c, d], forMs: durationMs },
   ]
   return {
     ...options,
     ...{ replicas: 5, fastCrashes: 2, durationMs, timing: DEFAULT_TIMING, requestTimeoutMs: 1000, space: null },
     // A small state, which is soon less than the journal.
-    ...{ machine: 'kv', disk: { ...options.disk, mostMs: options.disk.leastMs + 0.1 }, turnMs: 0.01 },
+    ...{ machine: 'kv', disk: { ...options.disk, maxMs: options.disk.minMs + 0.1 }, turnMs: 0.01 },
     // So few that a member that is away lacks more.
     slotsAhead: 16,
-    clients: { ...options.clients, count: 4, withSession: 4, window: 4, thinkMs: 20, operations: 400, patienceMs: 700 },
+    clients: { ...options.clients, count: 4, withSession: 4, window: 4, thinkMs: 20, operations: 400, timeoutMs: 700 },
     keys: { ...options.keys, pools: new Array(20).fill(1), hot: 0, transactions: 0, rotateMs: 1e6 },
     network: {
       ...options.network,
@@ -314,7 +314,7 @@ export function withRelay(options: Options): Options {
     faults: [
       ...[c, d].map((replica) => ({ atMs: 600, kind: 'crash', replica, forMs: backMs - 600 }) as const),
       ...(takes
-        ? givenAway
+        ? afterTransfer
         : [a, b].map((replica) => ({ atMs: backMs, kind: 'crash', replica, forMs: durationMs }) as const)),
     ],
     survivors: [c, d, e].sort((x, y) => x - y),
@@ -341,7 +341,7 @@ function drawClients(random: Random, durationMs: number, duel: boolean): Omit<Cl
     window: random.pick([1, 1, 4, 16]),
     thinkMs,
     operations: Math.ceil(random.pick([20, 40, 80]) * Math.max(1, durationMs / 10_000)),
-    patienceMs: random.pick([200, 700, 2500]),
+    timeoutMs: random.pick([200, 700, 2500]),
     hedge: random.pick([0, 0, 0.1]),
     expire: random.pick([0, 0.02]),
   }
@@ -361,7 +361,7 @@ function drawSessions(random: Random): SessionLimits {
  * A lifetime shorter than a run would let late duplicates be applied again, as it may: names that clients choose open
  * anew then. Names that a command has made do not.
  */
-function drawLifetime(random: Random, { opens }: ClientOptions): number {
+function drawTtl(random: Random, { opens }: ClientOptions): number {
   return opens && random.chance(0.4) ? random.pick([1200, 3000]) : SESSION_TTL_MS
 }
 
@@ -422,8 +422,8 @@ function drawBandwidth(random: Random): Bandwidth {
 }
 
 function drawDisk(random: Random): DiskOptions {
-  const leastMs = random.pick([0.05, 0.2])
-  return { leastMs, mostMs: leastMs + random.pick([0.1, 2, 20]), keeps: random.chance(0.7) }
+  const minMs = random.pick([0.05, 0.2])
+  return { minMs, maxMs: minMs + random.pick([0.1, 2, 20]), keeps: random.chance(0.7) }
 }
 
 function drawCheckpoints(random: Random): CheckpointLimits {

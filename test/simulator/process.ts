@@ -20,7 +20,7 @@ const BOOT_MS = 50
 export const WALL_MS = 1_800_000_000_000
 
 /** A turn takes no longer. */
-const MOST_WORK_MS = 100
+const MAX_WORK_MS = 100
 
 /**
  * One life of a simulated process: its clock, and whether it runs. What reaches it while it is paused waits; what
@@ -57,14 +57,14 @@ export class SimulatedProcess implements Clock {
     this.#missedSlewMs = this.slew.gainedMs(time.now)
   }
 
-  /** Stops it until {@link letGo}, whoever resumes it meanwhile. */
+  /** Stops it until {@link release}, whoever resumes it meanwhile. */
   hold(): void {
     this.#wake()
     this.#held = true
     this.pause()
   }
 
-  letGo(): void {
+  release(): void {
     this.#held = false
     this.resume()
   }
@@ -143,7 +143,7 @@ export class SimulatedProcess implements Clock {
     const slewedMs = this.slew.gainedMs(time) - this.#missedSlewMs
     const nowMs = BOOT_MS + (time - this.#bornMs - this.sleptMs) * rate + this.#jumpedMs + slewedMs
     if (readingMs === 0) return nowMs
-    this.#lastMs = Math.max(nowMs, Math.min(this.#lastMs + readingMs, nowMs + MOST_WORK_MS))
+    this.#lastMs = Math.max(nowMs, Math.min(this.#lastMs + readingMs, nowMs + MAX_WORK_MS))
     return this.#lastMs
   }
 

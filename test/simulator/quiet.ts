@@ -9,7 +9,7 @@ import type { ChangeOptions } from './changes.ts'
 import type { Options } from './options.ts'
 
 /** What a test may want otherwise. */
-export interface Quiet extends Partial<ChangeOptions> {
+export interface QuietOverrides extends Partial<ChangeOptions> {
   readonly requestTimeoutMs?: number
   readonly sessionTtlMs?: number
   /** See `EpochRunnerOptions`. */
@@ -21,7 +21,7 @@ export interface Quiet extends Partial<ChangeOptions> {
 }
 
 /** Lists on a good network and usual disks, and no faults: what happens is what a test does. */
-export function quietOptions(replicas: number, quiet: Quiet = {}): Options {
+export function quietOptions(replicas: number, quiet: QuietOverrides = {}): Options {
   const { requestTimeoutMs = 2000, sessionTtlMs = SESSION_TTL_MS, bytesPerMs = 250 } = quiet
   const { upgradeAfterMs = UPGRADE_AFTER_MS, never = -1, ...changes } = quiet
   const ids = Array.from({ length: replicas }, (_, id) => id)
@@ -31,7 +31,7 @@ export function quietOptions(replicas: number, quiet: Quiet = {}): Options {
     ...{ slotsAhead: MAX_SLOTS_AHEAD, thrifty: null, sessions: SESSION_LIMITS, sessionTtlMs },
     clients: {
       ...{ count: 4, withSession: 4, window: 1, thinkMs: 40, operations: Number.POSITIVE_INFINITY },
-      ...{ patienceMs: 2500, hedge: 0, expire: 0, opens: false },
+      ...{ timeoutMs: 2500, hedge: 0, expire: 0, opens: false },
     },
     keys: { pools: [1, 1, 1], hot: 0, reads: 0.4, transactions: 0, rotateMs: 1e9 },
     upgrades: { everyMs: Number.POSITIVE_INFINITY, afterMs: upgradeAfterMs, never },
@@ -41,7 +41,7 @@ export function quietOptions(replicas: number, quiet: Quiet = {}): Options {
       ...{ lostCommit: 0, lostOk: 0, bytesPerMs: 0, behindBytes: BEHIND_BYTES },
       mostBufferedBytes: MAX_BACKPRESSURE_BYTES,
     },
-    disk: { leastMs: 0.2, mostMs: 1.2, keeps: true },
+    disk: { minMs: 0.2, maxMs: 1.2, keeps: true },
     checkpoints: { minBytes: 4000, minInstances: 40, sliceBytes: 1000, sliceMs: 3, longFactor: 4, bytesPerMs },
     space: { nearlyFullBytes: 50_000, fullBytes: 20_000 },
     ...{ clockRates: ids.map(() => 1), faults: [], backups: [], firstStarts: ids.map(() => 0), survivors: ids },

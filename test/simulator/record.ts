@@ -3,12 +3,12 @@ import { GroupKind, GroupReader } from '../../src/consensus/execution/groups.ts'
 import { Code } from '../../src/store/commands.ts'
 import { Violation } from './violation.ts'
 import type { WeakRead } from './weak-reads.ts'
-import type { Ask } from './workload.ts'
+import type { ClientInput } from './workload.ts'
 
 /** An operation as a client sees it, so far. */
 export interface Recorded {
   readonly process: number
-  readonly input: Ask
+  readonly input: ClientInput
   /** Of the group that it went out in: the same however often that is sent. */
   readonly group: string
   /** Its session and number, where it updates something in a session; null where it does not. */
@@ -25,7 +25,7 @@ export interface Recorded {
   isGone: boolean
   returnedAt: number
   /** In virtual ms; infinite without an answer. */
-  answeredMs: number
+  respondedMs: number
 }
 
 /**
@@ -57,7 +57,7 @@ export class Record {
   readonly operations: Recorded[] = []
   readonly weakReads: WeakRead[] = []
   /** How many operations were answered. */
-  answers = 0
+  responses = 0
   /** By group: each instance that it was part of, by when that was first executed anywhere. */
   readonly #executedAt = new Map<string, number[]>()
   /** The same instances. */
@@ -86,14 +86,14 @@ export class Record {
   call(called: Called): Recorded {
     const operation: Recorded = {
       ...{ ...called, unlogged: false, calledAt: ++this.#moment, output: null, isGone: false },
-      ...{ returnedAt: Number.POSITIVE_INFINITY, answeredMs: Number.POSITIVE_INFINITY },
+      ...{ returnedAt: Number.POSITIVE_INFINITY, respondedMs: Number.POSITIVE_INFINITY },
     }
     this.operations.push(operation)
     return operation
   }
 
   /** A read without the log is called. */
-  read(process: number, input: Ask): Recorded {
+  read(process: number, input: ClientInput): Recorded {
     const operation = this.call({ process, input, group: '', onlyReads: true, request: null, writes: [] })
     return this.#replaceLast({ ...operation, unlogged: true })
   }
@@ -114,10 +114,10 @@ export class Record {
   }
 
   /** The last first execution of an update of the key that was answered before this time; 0 if there is none. */
-  answeredBefore(ms: number, key: string): number {
+  acknowledgedBefore(ms: number, key: string): number {
     let last = 0
     for (const operation of this.operations) {
-      if (operation.answeredMs >= ms || operation.isGone || !operation.writes.includes(key)) continue
+      if (operation.respondedMs >= ms || operation.isGone || !operation.writes.includes(key)) continue
       last = Math.max(last, this.firstExecuted(operation) ?? 0)
     }
     return last
@@ -128,10 +128,10 @@ export class Record {
     return this.operations.filter(({ unlogged, output }) => unlogged && output !== null)
   }
 
-  answered(operation: Recorded, output: string, nowMs: number): void {
-    this.answers++
+  responded(operation: Recorded, output: string, nowMs: number): void {
+    this.responses++
     operation.output = output
-    operation.answeredMs = nowMs
+    operation.respondedMs = nowMs
     operation.returnedAt = ++this.#moment
   }
 

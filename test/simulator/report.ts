@@ -1,8 +1,8 @@
 import type { Counters } from './counters.ts'
-import type { Outcome } from './simulation.ts'
+import type { SimulationOutcome } from './simulation.ts'
 
 /** Everything needed to understand and repeat a failure: seed, property, options, the last events. */
-export function failureText({ options, failure, lastEvents, virtualMs, events }: Outcome): string {
+export function failureText({ options, failure, lastEvents, virtualMs, events }: SimulationOutcome): string {
   return [
     `seed ${options.seed} failed at ${virtualMs.toFixed(3)} ms of virtual time, after ${events} events`,
     `options: ${JSON.stringify(options)}`,
@@ -13,7 +13,7 @@ export function failureText({ options, failure, lastEvents, virtualMs, events }:
 }
 
 /** Seed, short options, virtual time and the hash of the trace, in one line. */
-export function outcomeLine({ options, failure, virtualMs, events, traceHash, counters }: Outcome): string {
+export function outcomeLine({ options, failure, virtualMs, events, traceHash, counters }: SimulationOutcome): string {
   const { seed, replicas, fastCrashes, machine, faults, clients } = options
   const verdict = failure === null ? 'ok' : `FAILED ${failure.message.split('\n')[0]}`
   return (

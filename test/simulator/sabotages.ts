@@ -12,19 +12,23 @@ import type { Sabotage } from './sabotage.ts'
 export const SABOTAGES: readonly { readonly name: string; readonly sabotage: Sabotage }[] = [
   {
     name: 'a disk that says durable before it is',
-    sabotage: { journal: (journal, process) => hasty(journal, process, () => true) },
+    sabotage: { journal: (journal, process) => prematurelyDurable(journal, process, () => true) },
   },
   {
     name: 'fast commits that nothing waits for',
-    sabotage: { journal: (journal, process) => hasty(journal, process, isCommitOnly) },
+    sabotage: { journal: (journal, process) => prematurelyDurable(journal, process, isCommitOnly) },
   },
   { name: 'sessions that know only the highest request', sabotage: { member: forgetfulSessions } },
   { name: 'components ordered as it comes', sabotage: { engine: arbitraryOrder() } },
-  { name: 'dependencies without the newest of the first row', sabotage: { engine: shortSighted } },
+  { name: 'dependencies without the newest of the first row', sabotage: { engine: missingNewestDependency } },
 ]
 
 /** Reports values behind the durable ones as durable at once, as far as `skips` allows for each. */
-function hasty(journal: Journal, process: SimulatedProcess, skips: (value: Uint8Array) => boolean): Journal {
+function prematurelyDurable(
+  journal: Journal,
+  process: SimulatedProcess,
+  skips: (value: Uint8Array) => boolean,
+): Journal {
   let durable = journal.last
   let reported = durable
   const skipped = new Set<number>()
@@ -119,7 +123,7 @@ function backwards(order: Float64Array): Float64Array {
   return Float64Array.from(result)
 }
 
-function shortSighted(engine: Engine): Engine {
+function missingNewestDependency(engine: Engine): Engine {
   const dependencies = engine.dependencies.bind(engine)
   return patched(engine, 'dependencies', (row, slot, footprint) =>
     dependencies(row, slot, footprint).map((highest, r) => (r === 0 && row !== 0 ? Math.max(0, highest - 1) : highest)),

@@ -1,10 +1,10 @@
 import type { EngineMaker } from '../support/engine-makers.ts'
 import type { Options } from './options.ts'
 import type { Sabotage } from './sabotage.ts'
-import { type Outcome, Simulation } from './simulation.ts'
+import { Simulation, type SimulationOutcome } from './simulation.ts'
 
 export interface Shrunk {
-  readonly outcome: Outcome
+  readonly outcome: SimulationOutcome
   /** Simulations run so far. */
   readonly runs: number
 }
@@ -16,10 +16,10 @@ export interface Shrunk {
 export class Shrinker {
   readonly #engine: EngineMaker
   readonly #sabotage: Sabotage
-  #best: Outcome
+  #best: SimulationOutcome
   #runs = 0
 
-  constructor(failed: Outcome, engine: EngineMaker, sabotage: Sabotage = {}) {
+  constructor(failed: SimulationOutcome, engine: EngineMaker, sabotage: Sabotage = {}) {
     this.#best = failed
     this.#engine = engine
     this.#sabotage = sabotage
@@ -74,7 +74,7 @@ const SIMPLER: readonly ((options: Options) => Options)[] = [
   (o) => ({ ...o, network: { ...o.network, ordered: true } }),
   (o) => ({ ...o, network: { ...o.network, split: false } }),
   (o) => ({ ...o, disk: { ...o.disk, keeps: false } }),
-  (o) => ({ ...o, disk: { ...o.disk, mostMs: o.disk.leastMs } }),
+  (o) => ({ ...o, disk: { ...o.disk, maxMs: o.disk.minMs } }),
   (o) => ({ ...o, clockRates: o.clockRates.map(() => 1) }),
   (o) => ({ ...o, backups: o.backups.slice(0, o.backups.length / 2) }),
   (o) => ({ ...o, backups: o.backups.slice(o.backups.length / 2) }),

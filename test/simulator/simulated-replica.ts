@@ -8,18 +8,18 @@ import { MessageType } from '../../src/consensus/protocol/messages.ts'
 import { memberAddress } from '../support/members.ts'
 import { MemoryCheckpoints } from '../support/memory-checkpoints.ts'
 import { MemoryDisk, type MemoryDiskOptions } from '../support/memory-disk.ts'
-import type { Damage } from './damaged-journal.ts'
+import type { Corruption } from './corrupt-journal.ts'
 import { Directory } from './directory.ts'
 import { Excuses } from './excuses.ts'
-import { type Boot, bytesOf, type How, Life, type LifeKind } from './life.ts'
 import { stream } from './options.ts'
+import { type Boot, bytesOf, type ReadMode, ReplicaRun, type RunKind } from './replica-run.ts'
 import { Slew } from './slew.ts'
 import { EARLIER, FORCED, LATER } from './upgrades.ts'
 import { Violation } from './violation.ts'
 import type { World } from './world.ts'
 
 /** Copies of the disk of a stopped replica that are kept to be put back. */
-const MOST_BACKUPS = 3
+const MAX_BACKUPS = 3
 
 export interface ReplicaOptions {
   /** One of its own if left out. */
@@ -41,7 +41,7 @@ export class SimulatedReplica {
   /** Writes take this much longer. */
   addedDiskMs = 0
   /** Springs when the replica says such a thing. */
-  trap: { readonly saying: 'preAccept' | 'commit'; readonly spring: (life: Life) => void } | null = null
+  trap: { readonly messageType: 'preAccept' | 'commit'; readonly spring: (run: ReplicaRun) => void } | null = null
   /** The one that starts use. */
   directory: Directory
   /** All that an operator has of this replica. */
@@ -63,22 +63,22 @@ export class SimulatedReplica {
   /** Its process began as one that was removed. */
   #leftBefore = false
   #wallOffMs: number
-  #lives = 0
+  #runs = 0
   #directories = 0
-  #life: Life | null = null
+  #run: ReplicaRun | null = null
   /** The copy of an earlier time that {@link runOn} runs on; null before the first. */
   #copy: Directory | null = null
   /** A process that a copy was started beside. */
-  #original: Life | null = null
+  #original: ReplicaRun | null = null
   /** The highest level that the program knows which is started. */
-  program = EARLIER
+  binary = EARLIER
 
   constructor(world: World, id: number, { address = memberAddress(id), line = null }: ReplicaOptions = {}) {
     this.#world = world
     this.#line = line
     this.id = id
     this.address = address
-    this.#memberId = id < world.founders.members.length ? id : -1
+    this.#memberId = id < world.initialMembers.members.length ? id : -1
     this.#wallOffMs = world.options.strings?.wallOffMs[id] ?? 0
     this.directory = this.newDirectory()
     this.kept = []
@@ -92,30 +92,30 @@ export class SimulatedReplica {
 
   set wallOffMs(ms: number) {
     this.#wallOffMs = ms
-    if (this.#life !== null) this.#life.process.wallOffMs = ms
+    if (this.#run !== null) this.#run.process.wallOffMs = ms
   }
 
   /** The life that runs, if one does. */
-  get life(): Life | null {
-    return this.#life
+  get run(): ReplicaRun | null {
+    return this.#run
   }
 
   get up(): boolean {
-    return this.#life !== null
+    return this.#run !== null
   }
 
   get ready(): boolean {
-    return this.#life?.ready ?? false
+    return this.#run?.ready ?? false
   }
 
   /** Null where it does not run. */
   get runner(): EpochRunner | null {
-    return this.#life?.runner ?? null
+    return this.#run?.runner ?? null
   }
 
   /** The epoch in which it is; -1 where it does not run, or is no member. */
   get epoch(): number {
-    return this.#life?.epoch ?? -1
+    return this.#run?.epoch ?? -1
   }
 
   /** False if it was removed and has left, or if its disk is lost. */
@@ -125,11 +125,11 @@ export class SimulatedReplica {
 
   /** -1 before it is a member. */
   get memberId(): number {
-    return this.#life?.runner.id ?? this.#memberId
+    return this.#run?.runner.id ?? this.#memberId
   }
 
   isIn(members: Membership): boolean {
-    if (members.epoch === 0) return this.directory.founder !== null
+    if (members.epoch === 0) return this.directory.initialMember !== null
     return this.kept.some(({ incarnation }) => memberWith(members, incarnation) !== null)
   }
 
@@ -138,12 +138,12 @@ export class SimulatedReplica {
    * before.
    */
   change(request: ChangeRequest, force = false): Promise<string | null> {
-    const { life } = this
+    const { run } = this
     return new Promise((resolve) => {
-      if (life === null) return resolve('down')
-      life.process.run(() => {
-        const { epoch } = life
-        life.runner.change(request, force).then(
+      if (run === null) return resolve('down')
+      run.process.run(() => {
+        const { epoch } = run
+        run.runner.change(request, force).then(
           () => {
             this.#world.epochs.changed(`replica ${this.id}`, epoch, request)
             resolve(null)
@@ -155,8 +155,8 @@ export class SimulatedReplica {
   }
 
   /** Whether the earlier program opens its directory. */
-  get mayGoBack(): boolean {
-    return supports(EARLIER, this.directory.level)
+  get mayRollBack(): boolean {
+    return supports(EARLIER, this.directory.requiredVersion)
   }
 
   /** Whether a process runs on a copy that must not be believed, will be started on it again, or runs beside one. */
@@ -183,19 +183,19 @@ export class SimulatedReplica {
   }
 
   /** Starts the process, unless it runs. */
-  start(how: { readonly directory?: Directory; readonly kind?: LifeKind; readonly damage?: Damage } = {}): void {
-    if (this.#life !== null || this.ended === LOST) return
+  start(how: { readonly directory?: Directory; readonly kind?: RunKind; readonly corruption?: Corruption } = {}): void {
+    if (this.#run !== null || this.ended === LOST) return
     this.ended = null
-    const { directory = this.directory, kind = 'own', damage = null } = how
+    const { directory = this.directory, kind = 'own', corruption = null } = how
     this.gaveUp = false
-    const number = ++this.#lives
+    const number = ++this.#runs
     this.#world.installs.started(this.id)
-    this.#world.happened('starts', this.id, kind, damage ? 'with a damaged journal' : '')
+    this.#world.happened('starts', this.id, kind, corruption ? 'with a damaged journal' : '')
     if (number > 1) this.#world.counters.add('restarts')
     const opened = this.#open(directory)
     if (opened === null) return
-    if (!supports(this.program, directory.level)) this.program = LATER
-    const life: Life = new Life(
+    if (!supports(this.binary, directory.requiredVersion)) this.binary = LATER
+    const run: ReplicaRun = new ReplicaRun(
       this.#world,
       {
         ...opened,
@@ -204,33 +204,33 @@ export class SimulatedReplica {
           number,
           directory,
           kind,
-          damage,
+          corruption,
           address: this.address,
           line: this.#line,
-          program: this.program,
+          binary: this.binary,
         },
       },
       {
         warned: (message) => this.warnings.push(message),
         reached: (stage) => this.#world.onStage(this, stage),
         said: (message) => {
-          if (this.#life !== life) return
-          const saying = message.type === MessageType.commit && message.ballot === 0 ? 'commit' : 'preAccept'
-          if (message.type !== MessageType.preAccept && saying !== 'commit') return
-          if (this.trap?.saying !== saying) return
+          if (this.#run !== run) return
+          const messageType = message.type === MessageType.commit && message.ballot === 0 ? 'commit' : 'preAccept'
+          if (message.type !== MessageType.preAccept && messageType !== 'commit') return
+          if (this.trap?.messageType !== messageType) return
           const { spring } = this.trap
           this.trap = null
-          spring(life)
+          spring(run)
         },
-        stopped: (error) => this.#stopped(life, error),
+        stopped: (error) => this.#stopped(run, error),
       },
     )
-    this.#life = life
-    this.#leftBefore = life.runner.isLeaving
-    life.process.wallOffMs = this.#wallOffMs
-    this.#world.onLife(life)
-    this.#world.timeWatch?.watch(this, life)
-    life.start()
+    this.#run = run
+    this.#leftBefore = run.runner.isLeaving
+    run.process.wallOffMs = this.#wallOffMs
+    this.#world.onRun(run)
+    this.#world.timeWatch?.watch(this, run)
+    run.start()
   }
 
   /** Null if a damaged checkpoint does not say in which epoch the directory is: no process starts on it. */
@@ -250,17 +250,17 @@ export class SimulatedReplica {
   /** Ends the process, if it runs: what was not on its disk is lost. */
   crash(): void {
     this.endOriginal()
-    const life = this.#life
-    if (life === null) return
+    const run = this.#run
+    if (run === null) return
     this.#world.happened('crashes', this.id)
-    this.#end(life)
-    if (life.boot.kind !== 'own' || this.backups.length === MOST_BACKUPS) return
-    this.backups.push(this.#copyOf(life.boot.directory))
+    this.#end(run)
+    if (run.boot.kind !== 'own' || this.backups.length === MAX_BACKUPS) return
+    this.backups.push(this.#copyOf(run.boot.directory))
   }
 
   /** It ends, and its disk is gone for good; returns what is started in its place by the same command line. */
   loseDisk(): SimulatedReplica {
-    const line = this.directory.founder ?? this.#line
+    const line = this.directory.initialMember ?? this.#line
     this.crash()
     this.ended = LOST
     return this.#world.join({ address: this.address, line })
@@ -284,7 +284,7 @@ export class SimulatedReplica {
   }
 
   /** All that it had is thrown away. */
-  beginAgain(): void {
+  bootstrapAgain(): void {
     this.crash()
     this.away = false
     this.kept = []
@@ -314,11 +314,11 @@ export class SimulatedReplica {
    * taken. The copy is the replica from now on.
    */
   startCopyBeside(): void {
-    const original = this.#life as Life
+    const original = this.#run as ReplicaRun
     original.process.hold()
     original.loseAddress()
     this.#original = original
-    this.#life = null
+    this.#run = null
     this.trap = null
     this.kept = this.kept.filter((directory) => directory !== this.directory)
     this.directory = this.#copyOf(this.directory)
@@ -330,7 +330,7 @@ export class SimulatedReplica {
   continueOriginal(): void {
     if (this.#original === null) return
     this.#original.overtaken = true
-    this.#original.process.letGo()
+    this.#original.process.release()
   }
 
   endOriginal(): void {
@@ -340,43 +340,43 @@ export class SimulatedReplica {
   }
 
   /** As a connection to the replica. */
-  submit(group: Uint8Array, how: How, respond: Respond, lost: () => void): void {
-    if (this.#life === null) lost()
-    else this.#life.submit(group, how, respond, lost)
+  submit(group: Uint8Array, how: ReadMode, respond: Respond, lost: () => void): void {
+    if (this.#run === null) lost()
+    else this.#run.submit(group, how, respond, lost)
   }
 
-  #end(life: Life): void {
-    this.#life = null
-    this.#memberId = life.runner.id
+  #end(run: ReplicaRun): void {
+    this.#run = null
+    this.#memberId = run.runner.id
     this.trap = null
-    life.end()
+    run.end()
     this.#world.installs.ended(this.id)
   }
 
-  #stopped(life: Life, error: Error): void {
-    const isOriginal = this.#original === life
-    if (this.#life !== life && !isOriginal) return
+  #stopped(run: ReplicaRun, error: Error): void {
+    const isOriginal = this.#original === run
+    if (this.#run !== run && !isOriginal) return
     const code = error instanceof EpaxosError ? error.code : null
     this.#world.happened('stops', this.id, error.message)
     this.ended = code ?? 'internal'
-    if (code === 'removed') return this.#leaves(life)
-    if (code === ErrorCode.outdated) this.program = LATER
+    if (code === 'removed') return this.#leaves(run)
+    if (code === ErrorCode.outdated) this.binary = LATER
     // Who is not founded has nothing that could be missed; who is must be a copy.
     const isRefused = code === ErrorCode.refusedByPeers
-    const mayBeRefused = isOriginal || life.boot.kind === 'copy' || life.runner.clusterId === null
+    const mayBeRefused = isOriginal || run.boot.kind === 'copy' || run.runner.clusterId === null
     const isLeft = code === ErrorCode.outdated && this.#world.counters.get(FORCED) > 0
     if (code !== null && (this.excused.has(code) || isLeft || (isRefused && mayBeRefused))) {
       this.#world.counters.add(`stopped: ${code}`)
       if (isOriginal) this.endOriginal()
-      else this.#end(life)
+      else this.#end(run)
       this.gaveUp = (isRefused || code === ErrorCode.outdated) && !this.away && !isOriginal
     } else this.#world.fail(error instanceof Violation ? error : asFailure(this.id, error))
   }
 
   /** It was removed, and nobody needs it any more. */
-  #leaves(life: Life): void {
+  #leaves(run: ReplicaRun): void {
     const { counters, epochs } = this.#world
-    this.#end(life)
+    this.#end(run)
     epochs.left(`replica ${this.id}`, this.directory)
     counters.add('removed replicas that leave')
     if (this.#leftBefore) counters.add('removed replicas that start again, and leave')
@@ -396,9 +396,9 @@ export class SimulatedReplica {
   newDirectory(): Directory {
     const name = `incarnation ${this.id} ${++this.#directories}`
     const incarnation = bytesOf(stream(this.#world.options.seed, name))
-    const { founders } = this.#world
-    const founder = this.id < founders.members.length ? { id: this.id, members: founders } : null
-    return new Directory({ incarnation, founder }, (directory) => ({
+    const { initialMembers } = this.#world
+    const initialMember = this.id < initialMembers.members.length ? { id: this.id, members: initialMembers } : null
+    return new Directory({ incarnation, initialMember }, (directory) => ({
       disk: new MemoryDisk(this.#diskOptions(directory)),
       checkpoints: new MemoryCheckpoints(this.#diskOptions(directory)),
     }))
@@ -424,13 +424,13 @@ export class SimulatedReplica {
     }
   }
 
-  #write({ life }: Directory, written: () => void): void {
+  #write({ run }: Directory, written: () => void): void {
     const { time, options, diskRandom } = this.#world
-    const { leastMs, mostMs } = options.disk
-    time.after(leastMs + diskRandom.next() * (mostMs - leastMs) + this.addedDiskMs, () => {
+    const { minMs, maxMs } = options.disk
+    time.after(minMs + diskRandom.next() * (maxMs - minMs) + this.addedDiskMs, () => {
       // The write is done whatever the process does; that it hears of it is another matter.
-      if (life === null) written()
-      else life.process.run(written)
+      if (run === null) written()
+      else run.process.run(written)
     })
   }
 }

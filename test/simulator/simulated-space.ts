@@ -35,15 +35,15 @@ export class SimulatedSpace implements Space {
   readonly nearlyFullBytes: number
   readonly fullBytes: number
   readonly #disk: DiskSpace
-  readonly #ask: (answer: () => void) => void
+  readonly #ask: (callback: () => void) => void
   /** The replica knows that the disk is full: it must take no part. */
-  saysFull = false
+  reportsFull = false
   /** How often it was told so for the first time, and how often there was space again. */
-  readonly told = { nearlyFull: 0, full: 0, space: 0 }
+  readonly transitions = { nearlyFull: 0, full: 0, space: 0 }
   #level: 'space' | 'nearlyFull' | 'full' = 'space'
 
   /** @param ask calls back when the operating system has answered */
-  constructor(disk: DiskSpace, { nearlyFullBytes, fullBytes }: SpaceLimits, ask: (answer: () => void) => void) {
+  constructor(disk: DiskSpace, { nearlyFullBytes, fullBytes }: SpaceLimits, ask: (callback: () => void) => void) {
     this.nearlyFullBytes = nearlyFullBytes
     this.fullBytes = fullBytes
     this.#disk = disk
@@ -57,10 +57,10 @@ export class SimulatedSpace implements Space {
   }
 
   #count(free: number): void {
-    const isFull = free < this.fullBytes || (this.saysFull && free < this.nearlyFullBytes)
+    const isFull = free < this.fullBytes || (this.reportsFull && free < this.nearlyFullBytes)
     const level = isFull ? 'full' : free < this.nearlyFullBytes ? 'nearlyFull' : 'space'
-    if (level !== this.#level) this.told[level]++
+    if (level !== this.#level) this.transitions[level]++
     this.#level = level
-    this.saysFull = isFull
+    this.reportsFull = isFull
   }
 }

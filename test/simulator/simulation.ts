@@ -13,12 +13,12 @@ import { judge, search } from './judge.ts'
 import { type Options, stream } from './options.ts'
 import type { Sabotage } from './sabotage.ts'
 import type { SimulatedReplica } from './simulated-replica.ts'
-import { allPlays, StringClients } from './string-clients.ts'
+import { allKeyWorkloads, StringClients } from './string-clients.ts'
 import { Upgrades } from './upgrades.ts'
 import { Violation } from './violation.ts'
 import { World } from './world.ts'
 
-export interface Outcome {
+export interface SimulationOutcome {
   readonly options: Options
   /** Null where everything held. */
   readonly failure: Error | null
@@ -51,14 +51,14 @@ export class Simulation {
     const world = new World(options, engine, sabotage)
     this.#world = world
     this.#clients = Array.from({ length: options.clients.count }, (_, id) => new SimulatedClient(world, id))
-    this.#stringClients = new StringClients(world, allPlays(world))
+    this.#stringClients = new StringClients(world, allKeyWorkloads(world))
     this.#applications = options.applications === undefined ? null : new Applications(world, options.applications)
     this.#faults = new Faults(world, this.#clients, new Changes(world))
     this.#backups = new Backups(world)
     this.#upgrades = new Upgrades(world)
   }
 
-  async run(): Promise<Outcome> {
+  async run(): Promise<SimulationOutcome> {
     const world = this.#world
     try {
       await this.#safetyPhase()
@@ -83,7 +83,7 @@ export class Simulation {
     this.#backups.plan(options.backups)
     this.#upgrades.begin()
     await time.run(time.now + options.durationMs, () => this.#world.failure !== null)
-    for (const replica of replicas) replica.life?.lookAtAll()
+    for (const replica of replicas) replica.run?.checkAll()
   }
 
   /** See `StringOptions.absence`. The member comes back while clients are there. */
@@ -115,8 +115,8 @@ export class Simulation {
     const { operator, options, replicas } = world
     if (world.failure !== null) return
     // Founding needs all members, until one of those that go on has heard of it.
-    const isFounded = (id: number) => operator.choose(replicas[id] as SimulatedReplica).refresh().founded
-    const survivors = options.survivors.some(isFounded) ? options.survivors : replicas.map(({ id }) => id)
+    const isBootstrapped = (id: number) => operator.choose(replicas[id] as SimulatedReplica).refresh().isBootstrapped
+    const survivors = options.survivors.some(isBootstrapped) ? options.survivors : replicas.map(({ id }) => id)
     world.happened('the faults are over', survivors.join())
     world.healed = true
     this.#faults.end()
@@ -126,7 +126,7 @@ export class Simulation {
     this.#backups.end()
     // Who must come to rest without the others is drawn before anybody knows who the members will be.
     const isLive = ({ id }: SimulatedReplica) => options.changes !== undefined || survivors.includes(id)
-    for (const replica of replicas) this.#mend(replica, isLive(replica))
+    for (const replica of replicas) this.#repair(replica, isLive(replica))
     world.network.healAll()
     this.#upgrades.bringBack()
     await this.#untilAtRest(isLive)
@@ -141,22 +141,22 @@ export class Simulation {
     await this.#untilAtRest()
     if (options.changes !== undefined) {
       await new Aftermath(world, this.#clients[0] as SimulatedClient).run()
-      await this.#untilForgotten()
+      await this.#untilSessionsExpire()
       await this.#untilAtRest()
     }
     if (world.failure === null) this.#checkStates()
   }
 
   /** Sessions that nobody uses are forgotten, whoever the members are. */
-  async #untilForgotten(): Promise<void> {
+  async #untilSessionsExpire(): Promise<void> {
     const world = this.#world
     if (world.options.sessionTtlMs === SESSION_TTL_MS || world.failure !== null) return
-    const sizes = () => world.members.map(({ life }) => life?.member?.executor?.sessions.size)
+    const sizes = () => world.members.map(({ run }) => run?.member?.executor?.sessions.size)
     if (await world.until(() => sizes().every((size) => size === 0), SETTLE_MS)) return
     if (world.failure === null) throw new Violation('Sweeps', `sessions are never forgotten: ${sizes()}`)
   }
 
-  #mend(replica: SimulatedReplica, lives: boolean): void {
+  #repair(replica: SimulatedReplica, survives: boolean): void {
     const { operator } = this.#world
     replica.trap = null
     for (const { disk, checkpoints, space, undo } of replica.kept) {
@@ -166,16 +166,16 @@ export class Simulation {
       undo()
     }
     replica.addedDiskMs = 0
-    const { life } = replica
-    const isBroken = life !== null && (life.boot.kind !== 'own' || life.boot.damage !== null || life.muted)
+    const { run } = replica
+    const isBroken = run !== null && (run.boot.kind !== 'own' || run.boot.corruption !== null || run.muted)
     const isOther = operator.choose(replica) !== replica.directory
-    if (!lives || isBroken || replica.away || isOther) replica.crash()
+    if (!survives || isBroken || replica.away || isOther) replica.crash()
     replica.endOriginal()
     replica.away = false
     replica.directory = operator.choose(replica)
     replica.excused.clear()
-    if (!lives) return
-    life?.process.resume()
+    if (!survives) return
+    run?.process.resume()
     if (replica.mayComeBack) replica.start()
   }
 
@@ -196,19 +196,19 @@ export class Simulation {
     for (const pool of pools.used) {
       for (const input of workload.readAll(pool)) client?.ask(input, random.below(replicas.length))
     }
-    const isAnswered = () => this.#world.failure !== null || client?.waiting === 0
-    if (await time.run(time.now + SETTLE_MS, isAnswered)) return
+    const hasResponse = () => this.#world.failure !== null || client?.waiting === 0
+    if (await time.run(time.now + SETTLE_MS, hasResponse)) return
     throw new Violation('Liveness', `the last reads are not answered; ${this.#world.state}`)
   }
 
   #checkStates(): void {
     const { members, replicas } = this.#world
-    const hashes = members.map(({ life }) => life?.runner.stateHash)
+    const hashes = members.map(({ run }) => run?.runner.stateHash)
     for (const hash of hashes) {
       if (hash !== hashes[0]) throw new Violation('State', `replicas have executed the same, and differ: ${hashes}`)
     }
-    for (const replica of replicas) replica.life?.lookAtAll()
-    const [machine] = members.map(({ life }) => life?.machine)
+    for (const replica of replicas) replica.run?.checkAll()
+    const [machine] = members.map(({ run }) => run?.machine)
     const strays = machine instanceof KeyValueMachine ? strayPages(machine) : 0
     if (strays > 0) throw new Violation('State', `${strays} pages belong to no key`)
   }
@@ -223,16 +223,16 @@ export class Simulation {
     if (search(workload, executed, reads)) counters.add('histories searched')
   }
 
-  #outcome(): Outcome {
+  #outcome(): SimulationOutcome {
     const { counters, epochs, failure, options, record, time, trace } = this.#world
     for (const { decisions, ends } of epochs.watchers) {
       counters.addAll(ends)
       counters.add('instances decided', decisions.count)
       counters.add('no-ops decided', decisions.noops)
-      counters.add('decided without knowing what ran everywhere', decisions.strangers)
+      counters.add('decided without knowing what ran everywhere', decisions.unorderedPairs)
     }
     counters.add('operations', record.operations.length)
-    counters.add('operations answered', record.answers)
+    counters.add('operations answered', record.responses)
     return {
       ...{ options, failure, counters, virtualMs: time.now },
       ...{ lastEvents: trace.lines(), traceHash: trace.hash, events: trace.length },

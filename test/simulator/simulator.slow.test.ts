@@ -7,7 +7,7 @@ import { rounds, some, volume } from '../support/volumes.ts'
 import { APPLICATION_PATHS, Campaign, RARE_PATHS, runWith } from './campaign.ts'
 import { drawOptions, type Options } from './options.ts'
 import { failureText } from './report.ts'
-import { withChanges, withStrings, withTwoPrograms, withUpgrades } from './variants.ts'
+import { withChanges, withStrings, withTwoBinaries, withUpgrades } from './variants.ts'
 
 const test = suite('simulated clusters')
 
@@ -39,7 +39,7 @@ const WAITING_SEEDS = [71000074, 71004948, 71000075, 71000391]
  * The copy of a process decides otherwise; a founding is not heard of by a member that comes back; nor from the only
  * one that is founded.
  */
-const FOUNDING_SEEDS = [312, 1684597297, 2141]
+const BOOTSTRAP_SEEDS = [312, 1684597297, 2141]
 
 /** Two have been away, and those that had everything crash; see `withRelay`. */
 const RELAY_SEEDS = [114, 127]
@@ -62,7 +62,7 @@ const STRING_SEEDS = [94, 108, 136, 178, 2011, 3086, 748, 1593]
 const CHANGE_SEEDS = [15, 25, 37, 38, 51, 61, 81]
 
 /** Members run two programs, some go back to the earlier one, and the cluster rises to what the later one has. */
-const LEVEL_SEEDS = [15, 6, 19]
+const UPGRADE_SEEDS = [15, 6, 19]
 
 /**
  * With two programs: a member that was away followed its peers, and they began the next epoch, and started anew,
@@ -81,11 +81,11 @@ const chosen = new Campaign([wasmEngine], DURATION_MS, steady)
 const whole = new Campaign([wasmEngine], undefined, withStrings)
 const strings = new Campaign([wasmEngine], DURATION_MS, withStrings)
 const changes = new Campaign([wasmEngine], 3000, withAll)
-const withLevels = (isRestless: boolean) => (options: Options) =>
-  withTwoPrograms(withChanges({ ...options, machine: 'list' }), isRestless)
-const levels = new Campaign([wasmEngine], 3000, withLevels(false))
-const campaigns = [chosen, whole, strings, changes, levels]
-const overtaken = new Campaign([wasmEngine], DURATION_MS, withLevels(true))
+const withVersions = (restartsOften: boolean) => (options: Options) =>
+  withTwoBinaries(withChanges({ ...options, machine: 'list' }), restartsOften)
+const upgrades = new Campaign([wasmEngine], 3000, withVersions(false))
+const campaigns = [chosen, whole, strings, changes, upgrades]
+const overtaken = new Campaign([wasmEngine], DURATION_MS, withVersions(true))
 const fresh = new Campaign([wasmEngine], DURATION_MS, (options) => withUpgrades(withAll(options)))
 
 /** What has not run. */
@@ -118,7 +118,7 @@ test('keep them on every rare path', async () => {
 })
 
 test('keep them where directories were copied or damaged, and where a founding was hard to hear of', async () => {
-  await runAll(FOUNDING_SEEDS)
+  await runAll(BOOTSTRAP_SEEDS)
   for (const seed of some('seeds of the simulator', LONG_SEEDS, 1)) {
     const { failure } = await runWith(drawOptions(seed), [wasmEngine])
     assert.is(failure, null, String(failure?.stack))
@@ -156,7 +156,7 @@ test('keep them while members come and go, epochs are renewed, and crashes come 
 })
 
 test('keep them while members are upgraded one after the other, and back', async () => {
-  await runAll(LEVEL_SEEDS, levels)
+  await runAll(UPGRADE_SEEDS, upgrades)
 })
 
 test('follow peers that begin a later epoch, and start anew, before the checkpoint of this one is there', async () => {

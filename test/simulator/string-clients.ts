@@ -9,8 +9,8 @@ import { Accounts } from './accounts.ts'
 import { Administrators } from './administrators.ts'
 import { Jobs } from './jobs.ts'
 import { LONGEST_MS, Locks } from './locks.ts'
+import { MixedCommands } from './mixed-commands.ts'
 import { stream } from './options.ts'
-import { Scraps } from './scraps.ts'
 import type { SimulatedReplica } from './simulated-replica.ts'
 import { Violation } from './violation.ts'
 import type { World } from './world.ts'
@@ -22,18 +22,18 @@ export interface Step {
   readonly isRead?: boolean
   /** The client waits for so long before. */
   readonly afterMs?: number
-  /** For so long it waits for an answer; {@link PATIENCE_MS} if left out. */
-  readonly patienceMs?: number
+  /** For so long it waits for an answer; {@link TIMEOUT_MS} if left out. */
+  readonly timeoutMs?: number
   /** Called with the result, however late it comes. Returns what the client asks next; null if that was all. */
-  readonly heard: (result: Uint8Array) => Step | null
+  readonly onResult: (result: Uint8Array) => Step | null
   /** It is certainly not done. */
   readonly refused?: () => void
   /** Called once if the client gets no answer in time, or none at all. Returns what it asks next, instead. */
-  readonly unheard?: () => Step | null
+  readonly onNoResponse?: () => Step | null
 }
 
 /** What some clients do with keys of their own, and the rules that must hold for these. */
-export interface Play {
+export interface KeyWorkload {
   /** @param unique occurs nowhere else */
   draw(random: Random, unique: string): Step
   /** Judges the keys, some time after everything has come to rest. */
@@ -43,38 +43,38 @@ export interface Play {
 /** Between a client and a replica, one way, in ms. */
 const HOP_MS = 0.5
 /** A client that has no answer after this time goes on with something else. */
-const PATIENCE_MS = 1500
+const TIMEOUT_MS = 1500
 /** Once the cluster is at rest, no key stays for longer than this behind its deadline. */
 const LATE_MS = 5000
 /** The last commands are sent again after this time. */
-const AGAIN_MS = 500
+const RETRY_MS = 500
 const REFUSALS: ReadonlySet<string> = new Set(['not_ready', 'busy', 'disk_full', 'clock', 'read_only', 'closed'])
 
 /** All that there are. */
-export function allPlays(world: World): readonly Play[] {
+export function allKeyWorkloads(world: World): readonly KeyWorkload[] {
   const usersOf = (random: Random) => {
-    const machine = random.pick(world.replicas).life?.machine
+    const machine = random.pick(world.replicas).run?.machine
     return machine instanceof KeyValueMachine ? machine.users.hash : null
   }
-  return [new Locks(world), new Accounts(world), new Scraps(), new Jobs(), new Administrators(world, usersOf)]
+  return [new Locks(world), new Accounts(world), new MixedCommands(), new Jobs(), new Administrators(world, usersOf)]
 }
 
 /**
  * Clients that use what the key-value store has besides: lifetimes, operations on strings, sequences, conditions,
- * scripts and users. What they see is judged by the rules of each {@link Play}, not by a model: clocks decide when a
+ * scripts and users. What they see is judged by the rules of each {@link KeyWorkload}, not by a model: clocks decide when a
  * key expires.
  */
 export class StringClients {
   readonly #world: World
   readonly #random: Random
-  readonly #plays: readonly Play[]
+  readonly #workloads: readonly KeyWorkload[]
   #names = 0
   #stopped = false
 
-  constructor(world: World, plays: readonly Play[]) {
+  constructor(world: World, workloads: readonly KeyWorkload[]) {
     this.#world = world
     this.#random = stream(world.options.seed, 'string clients')
-    this.#plays = plays
+    this.#workloads = workloads
   }
 
   start(): void {
@@ -92,13 +92,13 @@ export class StringClients {
     if (options.strings === undefined) return
     const hasFailed = () => this.#world.failure !== null
     await time.run(time.now + LONGEST_MS + LATE_MS, hasFailed)
-    let open = this.#plays.length
-    for (const play of this.#plays) {
-      this.#insist(play.last(), () => {
+    let open = this.#workloads.length
+    for (const workload of this.#workloads) {
+      this.#retryUntilDone(workload.last(), () => {
         open--
       })
     }
-    if (await time.run(time.now + 20 * AGAIN_MS, () => open === 0 || hasFailed())) return
+    if (await time.run(time.now + 20 * RETRY_MS, () => open === 0 || hasFailed())) return
     throw new Violation('Liveness', 'the last commands of clients without a session are not answered')
   }
 
@@ -106,7 +106,7 @@ export class StringClients {
     const { options, time } = this.#world
     time.after(HOP_MS + 2 * this.#random.next() * (options.strings?.thinkMs ?? 0), () => {
       if (this.#stopped) return
-      this.#ask(this.#random.pick(this.#plays).draw(this.#random, this.#name()), () => this.#live())
+      this.#ask(this.#random.pick(this.#workloads).draw(this.#random, this.#name()), () => this.#live())
     })
   }
 
@@ -117,7 +117,7 @@ export class StringClients {
   #ask(step: Step, ended: () => void): void {
     const { time } = this.#world
     let waits = true
-    const goOn = (next: Step | null): void => {
+    const proceed = (next: Step | null): void => {
       if (!waits) return
       waits = false
       if (next !== null && next.afterMs === undefined) return this.#ask(next, ended)
@@ -128,34 +128,34 @@ export class StringClients {
     time.after(step.afterMs ?? 0, () => {
       if (this.#stopped) return ended()
       const giveUp = () => {
-        if (waits) goOn(step.unheard?.() ?? null)
+        if (waits) proceed(step.onNoResponse?.() ?? null)
       }
-      this.#send(step, (result) => (result === null ? giveUp() : goOn(step.heard(result))))
-      time.after(step.patienceMs ?? PATIENCE_MS, giveUp)
+      this.#send(step, (result) => (result === null ? giveUp() : proceed(step.onResult(result))))
+      time.after(step.timeoutMs ?? TIMEOUT_MS, giveUp)
     })
   }
 
   /** Sends a step that changes nothing until it is answered. */
-  #insist(step: Step, ended: () => void): void {
-    let isAnswered = false
-    const answered = (result: Uint8Array | null): void => {
-      if (result === null || isAnswered) return
-      isAnswered = true
-      step.heard(result)
+  #retryUntilDone(step: Step, ended: () => void): void {
+    let hasResponse = false
+    const responded = (result: Uint8Array | null): void => {
+      if (result === null || hasResponse) return
+      hasResponse = true
+      step.onResult(result)
       ended()
     }
     const send = (): void => {
-      if (isAnswered || this.#world.failure !== null) return
+      if (hasResponse || this.#world.failure !== null) return
       // Most replicas may be ones that wait in vain to be taken in.
-      this.#send(step, answered, this.#world.members)
-      this.#world.time.after(AGAIN_MS, send)
+      this.#send(step, responded, this.#world.members)
+      this.#world.time.after(RETRY_MS, send)
     }
     send()
   }
 
   #send(
     step: Step,
-    heard: (result: Uint8Array | null) => void,
+    onResult: (result: Uint8Array | null) => void,
     replicas: readonly SimulatedReplica[] = this.#world.replicas,
   ): void {
     const { time } = this.#world
@@ -164,19 +164,19 @@ export class StringClients {
     // The first command identifies its group, because it occurs once.
     const group = encodeGroup(isAlone ? [step.command] : [getCommand(this.#name()), step.command])
     this.#world.happened('asks', replica.id, shown(step.command))
-    const respond = (answer: GroupResponse): void => {
-      const copy = answer.outcome === 'done' ? { ...answer, results: answer.results.slice() } : answer
-      time.after(HOP_MS, () => heard(this.#resultOf(copy, step, isAlone)))
+    const respond = (response: GroupResponse): void => {
+      const copy = response.outcome === 'done' ? { ...response, results: response.results.slice() } : response
+      time.after(HOP_MS, () => onResult(this.#resultOf(copy, step, isAlone)))
     }
     time.after(HOP_MS, () =>
-      replica.submit(group, { consistency: isAlone ? 'linearizable' : 'log', min: '' }, respond, () => heard(null)),
+      replica.submit(group, { consistency: isAlone ? 'linearizable' : 'log', min: '' }, respond, () => onResult(null)),
     )
   }
 
   /** Null if it is refused, or if its outcome is unknown. */
-  #resultOf(answer: GroupResponse, { refused }: Step, isAlone: boolean): Uint8Array | null {
-    if (answer.outcome === 'done') {
-      const reader = new ResultReader(answer.results)
+  #resultOf(response: GroupResponse, { refused }: Step, isAlone: boolean): Uint8Array | null {
+    if (response.outcome === 'done') {
+      const reader = new ResultReader(response.results)
       if (!isAlone) reader.next()
       reader.next()
       if (reader.status !== Status.applied) return null
@@ -184,9 +184,9 @@ export class StringClients {
       this.#world.counters.add('answers without a model')
       return reader.result
     }
-    if (answer.outcome === 'unknown') return null
-    if (!REFUSALS.has(answer.code)) throw new Violation('Answers', `${answer.code}: ${answer.message}`)
-    this.#world.counters.add(`refused: ${answer.code}`)
+    if (response.outcome === 'unknown') return null
+    if (!REFUSALS.has(response.code)) throw new Violation('Answers', `${response.code}: ${response.message}`)
+    this.#world.counters.add(`refused: ${response.code}`)
     refused?.()
     return null
   }

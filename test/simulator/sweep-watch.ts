@@ -31,8 +31,8 @@ export class SweepWatch {
     return this.#lost[kind].has(session)
   }
 
-  /** The table of a new life. `isBelieved`: false while a copy runs beside it: what it decides then counts nowhere. */
-  watch(table: SessionTable, isBelieved: () => boolean): void {
+  /** The table of a new life. `isTrusted`: false while a copy runs beside it: what it decides then counts nowhere. */
+  watch(table: SessionTable, isTrusted: () => boolean): void {
     const sweep = table.sweep.bind(table)
     table.sweep = (generation) => {
       const swept = sweep(generation)
@@ -47,7 +47,7 @@ export class SweepWatch {
       for (const session of aged.sessions) this.#lost.expired.add(session)
       return aged
     }
-    this.#watchRequests(table, isBelieved)
+    this.#watchRequests(table, isTrusted)
   }
 
   #onSwept(generation: number, swept: SweepResult): void {
@@ -64,7 +64,7 @@ export class SweepWatch {
     }
   }
 
-  #watchRequests(table: SessionTable, isBelieved: () => boolean): void {
+  #watchRequests(table: SessionTable, isTrusted: () => boolean): void {
     const open = table.open.bind(table)
     const applied = new Set<string>()
     const watched = new WeakSet<Session>()
@@ -75,7 +75,7 @@ export class SweepWatch {
       const judge = session.classify.bind(session)
       session.classify = (number, acknowledged) => {
         const status = judge(number, acknowledged)
-        if (status === Status.applied && isBelieved()) this.#onApplied(`${id}#${number}`, applied)
+        if (status === Status.applied && isTrusted()) this.#onApplied(`${id}#${number}`, applied)
         return status
       }
       return session

@@ -2,8 +2,8 @@ import { FootprintBuilder } from '../../src/consensus/engine/footprint.ts'
 import { ErrorCode } from '../../src/consensus/errors.ts'
 import type { Respond } from '../../src/consensus/node/requests.ts'
 import type { Fault } from './fault-plan.ts'
-import type { Life } from './life.ts'
 import { WALL_MS } from './process.ts'
+import type { ReplicaRun } from './replica-run.ts'
 import type { SimulatedReplica } from './simulated-replica.ts'
 import { Violation } from './violation.ts'
 import type { World } from './world.ts'
@@ -40,14 +40,14 @@ export class TimeWatch {
   }
 
   /** A process of the replica is about to start. */
-  watch(replica: SimulatedReplica, { machine, boot, requests }: Life): void {
+  watch(replica: SimulatedReplica, { machine, boot, requests }: ReplicaRun): void {
     const { options, time } = this.#world
     if (boot.number > 1 || (options.firstStarts[replica.id] ?? 0) > 0) this.#returnedMs.set(replica, time.now)
     const read = requests.read.bind(requests)
     requests.read = (group, mode, respond, min) => {
-      const watched: Respond = (answer) => {
-        if (answer.outcome === 'refused' && answer.code === ErrorCode.clock) this.#lacksTime(replica)
-        respond(answer)
+      const watched: Respond = (response) => {
+        if (response.outcome === 'refused' && response.code === ErrorCode.clock) this.#lacksTime(replica)
+        respond(response)
       }
       read(group, mode, watched, min)
     }

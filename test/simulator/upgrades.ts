@@ -12,7 +12,7 @@ export interface UpgradeOptions {
   /** See `EpochRunnerOptions.upgradeAfterMs`. */
   readonly afterMs: number
   /** Replicas are restarted all the time. Otherwise the operator waits until the cluster is ready to rise. */
-  readonly isRestless?: boolean
+  readonly restartsOften?: boolean
   /** This replica lets the cluster rise only when an operator says so. */
   readonly never?: number
 }
@@ -22,7 +22,7 @@ export const EARLIER = OWN_CLUSTER_VERSION
 export const LATER: ClusterVersion = { format: OWN_CLUSTER_VERSION.format + 1, machine: 1 }
 
 /** Whoever founds, follows or joins comes first. */
-const RISEN_MS = 60_000
+const UPGRADE_MS = 60_000
 
 /** So long a member hears nothing before it goes back. */
 const UNHEARD_MS = 20
@@ -43,7 +43,7 @@ export class Upgrades {
     this.#world = world
     this.#random = stream(world.options.seed, 'upgrades')
     this.#betweenSteps = stream(world.options.seed, 'between the steps')
-    world.epochs.risen = (before) => this.#risen(before)
+    world.epochs.onUpgraded = (before) => this.#onUpgraded(before)
   }
 
   begin(): void {
@@ -66,7 +66,7 @@ export class Upgrades {
 
   #upgradeAll(): void {
     for (const replica of this.#world.replicas) {
-      if (replica.up && replica.program === EARLIER) this.#restart(replica, LATER)
+      if (replica.up && replica.binary === EARLIER) this.#restart(replica, LATER)
     }
   }
 
@@ -75,66 +75,66 @@ export class Upgrades {
     const world = this.#world
     if (world.options.upgrades === undefined || world.failure !== null) return
     this.#upgradeAll()
-    for (const endMs = world.time.now + RISEN_MS; world.time.now < endMs; ) {
-      await world.until(() => world.isAtRest(), RISEN_MS)
+    for (const endMs = world.time.now + UPGRADE_MS; world.time.now < endMs; ) {
+      await world.until(() => world.isAtRest(), UPGRADE_MS)
       const [asked] = world.members.filter(({ ready }) => ready)
       let code: string | null | undefined
-      void asked?.change({ kind: 'upgrade' }).then((answer) => {
-        code = answer
+      void asked?.change({ kind: 'upgrade' }).then((response) => {
+        code = response
       })
       // A change that was still under way may remove it: then it ends without an answer.
-      await world.until(() => code !== undefined || asked?.up === false, RISEN_MS)
-      if (code === null) await world.until(() => world.isAtRest(), RISEN_MS)
+      await world.until(() => code !== undefined || asked?.up === false, UPGRADE_MS)
+      if (code === null) await world.until(() => world.isAtRest(), UPGRADE_MS)
       if (code === null || world.failure !== null) return
     }
     throw new Violation('Liveness', `the cluster does not rise: ${world.state}`)
   }
 
-  #act({ isRestless = false }: UpgradeOptions): void {
-    const own = this.#world.replicas.filter(({ away, life }) => !away && life?.boot.kind === 'own')
-    const [earlier, later] = [EARLIER, LATER].map((program) => own.filter((one) => one.program === program)) as [
+  #act({ restartsOften = false }: UpgradeOptions): void {
+    const own = this.#world.replicas.filter(({ away, run }) => !away && run?.boot.kind === 'own')
+    const [earlier, later] = [EARLIER, LATER].map((binary) => own.filter((one) => one.binary === binary)) as [
       SimulatedReplica[],
       SimulatedReplica[],
     ]
     const asked = later.filter(({ ready }) => ready)
     if (earlier.length > 0 && this.#random.chance(0.7)) this.#restart(this.#random.pick(earlier), LATER)
-    else if (asked.length > 0 && this.#random.chance(0.8)) void this.#rise(this.#random.pick(asked))
-    else if (later.length > 0 && (isRestless || this.#random.chance(0.1))) {
+    else if (asked.length > 0 && this.#random.chance(0.8)) void this.#finalize(this.#random.pick(asked))
+    else if (later.length > 0 && (restartsOften || this.#random.chance(0.1))) {
       this.#restart(this.#random.pick(later), EARLIER)
     }
   }
 
-  #restart(replica: SimulatedReplica, program: ClusterVersion): void {
+  #restart(replica: SimulatedReplica, binary: ClusterVersion): void {
     // Its directory may need the later one by now.
-    if (program === EARLIER && !replica.mayGoBack) return this.#world.counters.add('programs that cannot go back')
+    if (binary === EARLIER && !replica.mayRollBack) return this.#world.counters.add('programs that cannot go back')
     replica.crash()
-    replica.program = program
+    replica.binary = binary
     replica.start()
-    this.#world.counters.add(program === LATER ? 'upgraded programs' : 'programs that go back')
+    this.#world.counters.add(binary === LATER ? 'upgraded programs' : 'programs that go back')
   }
 
   /** The rest then need the later program to come back, whoever they are. */
-  async #rise(asked: SimulatedReplica): Promise<void> {
+  async #finalize(asked: SimulatedReplica): Promise<void> {
     const force = this.#random.chance(0.2)
     this.#world.counters.add(ASKED)
     if (force) this.#world.counters.add(FORCED)
-    if (this.#betweenSteps.chance(0.5)) this.#goBackUnheard(asked)
+    if (this.#betweenSteps.chance(0.5)) this.#rollBackUnnotified(asked)
     const code = await asked.change({ kind: 'upgrade' }, force)
     this.#world.counters.add(`level: ${code ?? 'done'}`)
   }
 
   /** A member that knows the level hears nothing of the rise, and comes back with the earlier program. */
-  #goBackUnheard(asked: SimulatedReplica): void {
+  #rollBackUnnotified(asked: SimulatedReplica): void {
     const { counters, members, network, time } = this.#world
-    const mayGoBack = (one: SimulatedReplica) => one.ready && one.program === LATER && one.mayGoBack && !one.away
-    const [member] = members.filter((one) => one !== asked && mayGoBack(one))
+    const mayRollBack = (one: SimulatedReplica) => one.ready && one.binary === LATER && one.mayRollBack && !one.away
+    const [member] = members.filter((one) => one !== asked && mayRollBack(one))
     // Otherwise the rise is refused before its first step.
     if (member === undefined || asked.runner?.upgrade.lacking.length !== 0) return
-    const { life, memberId } = member
+    const { run, memberId } = member
     const others = members.filter((one) => one !== member).map((one) => one.memberId)
     for (const other of others) network.cut(other, memberId, 'silent')
     time.after(UNHEARD_MS, () => {
-      if (!this.#world.healed && member.life === life && mayGoBack(member)) {
+      if (!this.#world.healed && member.run === run && mayRollBack(member)) {
         counters.add('programs that go back between the two steps')
         this.#restart(member, EARLIER)
       }
@@ -144,9 +144,11 @@ export class Upgrades {
   }
 
   /** No member of the epoch before the rise can go back; by force f of them can. */
-  #risen(before: Membership): void {
+  #onUpgraded(before: Membership): void {
     const { counters, replicas } = this.#world
-    const free = replicas.filter((one) => one.isIn(before) && one.kept.every(({ level }) => supports(EARLIER, level)))
+    const free = replicas.filter(
+      (one) => one.isIn(before) && one.kept.every(({ requiredVersion: level }) => supports(EARLIER, level)),
+    )
     if (free.length <= (counters.get(FORCED) > 0 ? before.quorums.crashes : 0)) return
     this.#world.fail(new Violation('Epochs', `the level has risen, and ${free.map(({ id }) => id)} can still go back`))
   }

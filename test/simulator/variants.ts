@@ -30,7 +30,7 @@ export function withAbsences(options: Options): Options {
 }
 
 /** Larger clusters take too long, and show no more: members that join make them larger. */
-const MOST_FOUNDERS = 5
+const MAX_INITIAL_MEMBERS = 5
 
 /** In half of the runs, the same while the members change. */
 export function withChanges(options: Options): Options {
@@ -39,7 +39,7 @@ export function withChanges(options: Options): Options {
   if (network.farMs > 0 || slotsAhead < MAX_SLOTS_AHEAD || strings?.absence !== undefined || random.chance(0.3)) {
     return options
   }
-  const replicas = Math.min(options.replicas, MOST_FOUNDERS)
+  const replicas = Math.min(options.replicas, MAX_INITIAL_MEMBERS)
   const ofThese = <T>(all: readonly T[]) => all.slice(0, replicas)
   return {
     ...options,
@@ -59,24 +59,24 @@ export function withChanges(options: Options): Options {
 /** In some of the runs with changing members, they also run two programs. */
 export function withUpgrades(options: Options): Options {
   const isDrawn = options.changes !== undefined && stream(options.seed, 'upgrades or not').chance(0.3)
-  return isDrawn ? withTwoPrograms(options) : options
+  return isDrawn ? withTwoBinaries(options) : options
 }
 
 /**
  * Where messages are lost and replicas restarted all the time, a cluster is seldom ready to rise before the faults are
  * over. So in most runs the operator is patient, and the network is good: then the faults come around the rise.
  */
-export function withTwoPrograms(options: Options, isRestless?: boolean): Options {
+export function withTwoBinaries(options: Options, restartsOften?: boolean): Options {
   const random = stream(options.seed, 'two programs')
   const [everyMs, afterMs] = [random.pick([100, 300]), random.pick([500, 1e9])]
-  if (isRestless ?? random.chance(0.2)) return { ...options, upgrades: { everyMs, afterMs, isRestless: true } }
+  if (restartsOften ?? random.chance(0.2)) return { ...options, upgrades: { everyMs, afterMs, restartsOften: true } }
   const { network, disk } = options
   const [distanceMs, jitterMs] = [Math.min(network.distanceMs, 5), Math.min(network.jitterMs, 1)]
   return {
     ...options,
     upgrades: { everyMs: everyMs / 2, afterMs },
     network: { ...network, distanceMs, jitterMs, loss: 0, lostCommit: 0, lostOk: 0, deaf: 0 },
-    disk: { ...disk, mostMs: Math.min(disk.mostMs, disk.leastMs + 2) },
+    disk: { ...disk, maxMs: Math.min(disk.maxMs, disk.minMs + 2) },
   }
 }
 

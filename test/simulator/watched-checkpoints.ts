@@ -16,7 +16,7 @@ export interface CheckpointWatch {
   finished(header: CheckpointHeader): void
   abandoned(): void
   /** What it reads is not what was written. */
-  damaged(): void
+  corrupted(): void
   /** The replica begins to read one. */
   read(header: CheckpointHeader): void
   /** It begins to fetch one of a peer. */
@@ -55,7 +55,7 @@ export class WatchedCheckpoints implements CheckpointStore {
       const chunks = reader.chunks.bind(reader)
       return Object.assign(reader, { chunks: (section: string) => this.#checked(chunks(section)) })
     } catch (error) {
-      if (isDamage(error)) this.#watch.damaged()
+      if (isCorruption(error)) this.#watch.corrupted()
       throw error
     }
   }
@@ -131,7 +131,7 @@ export class WatchedCheckpoints implements CheckpointStore {
     try {
       yield* chunks
     } catch (error) {
-      if (isDamage(error)) this.#watch.damaged()
+      if (isCorruption(error)) this.#watch.corrupted()
       throw error
     }
   }
@@ -145,6 +145,6 @@ export class WatchedCheckpoints implements CheckpointStore {
   }
 }
 
-function isDamage(error: unknown): boolean {
+function isCorruption(error: unknown): boolean {
   return error instanceof EpaxosError && error.code === ErrorCode.corrupt
 }

@@ -10,7 +10,7 @@ import type { CheckpointHeader } from '../../src/consensus/storage/checkpoints.t
 import type { Sent } from '../support/cluster.ts'
 import { Violation } from './violation.ts'
 import { WatchedEngine } from './watched-engine.ts'
-import type { WatchedLife, Watcher } from './watcher.ts'
+import type { WatchedRun, Watcher } from './watcher.ts'
 import type { World } from './world.ts'
 
 /** Whose member it is. */
@@ -41,7 +41,7 @@ export class WatchedMember {
   #said: Sent[] = []
   /** The parts of the member, and what is known of them; null until it is made. */
   #parts: { readonly core: Core; readonly executor: Executor; readonly reads: ServingParts['reads'] } | null = null
-  #watched: WatchedLife | null = null
+  #watched: WatchedRun | null = null
 
   constructor(world: World, members: Membership, of: MemberOf) {
     this.#world = world
@@ -53,14 +53,14 @@ export class WatchedMember {
   }
 
   /** The member is made, and nothing has executed yet. */
-  begin(answering: ServingParts): void {
+  begin(serving: ServingParts): void {
     // The member gives its whole core and executor.
-    const core = answering.core as Core
-    const executor = answering.executor as Executor
-    this.#parts = { core, executor, reads: answering.reads }
+    const core = serving.core as Core
+    const executor = serving.executor as Executor
+    this.#parts = { core, executor, reads: serving.reads }
     this.#world.sabotage.member?.({ executor })
     this.#world.sweeps.watch(executor.sessions, () => !this.#of.isOvertaken())
-    this.#watched = this.#watcher.life(this.#of.row, core, this.#of.isOwn)
+    this.#watched = this.#watcher.startRun(this.#of.row, core, this.#of.isOwn)
     this.#watchState(core, this.#watched)
     const batchToExecute = core.batchToExecute.bind(core)
     // An instance executes when its batch is asked for.
@@ -87,14 +87,14 @@ export class WatchedMember {
   }
 
   /** Runs after everything that happens to the process. */
-  look(): void {
+  check(): void {
     if (this.#parts?.executor.betweenComponents === false) {
       this.#world.counters.add('turns that end within a component')
     }
     const said = this.#said
     this.#said = []
-    if (this.#of.isOwn) this.#watcher.said(said)
-    this.#watched?.look(said.length > 0)
+    if (this.#of.isOwn) this.#watcher.sent(said)
+    this.#watched?.check(said.length > 0)
     this.#checkComparisons()
   }
 
@@ -107,8 +107,8 @@ export class WatchedMember {
     }
   }
 
-  lookAtAll(): void {
-    this.#watched?.lookAtAll()
+  checkAll(): void {
+    this.#watched?.checkAll()
   }
 
   /** It ends: what it has counted. */
@@ -175,7 +175,7 @@ export class WatchedMember {
     if (this.#of.isOvertaken()) return
     const { epoch } = this.members
     this.#world.happened('executes', this.#of.id, row, slot)
-    const isFirst = (this.#watched as WatchedLife).execution.executed(row, slot)
+    const isFirst = (this.#watched as WatchedRun).execution.executed(row, slot)
     const commands = core.instance(row, slot)?.batch?.commands
     if (isFirst && commands !== undefined) this.#world.record.executed(commands, { epoch, row, slot })
   }
@@ -183,14 +183,14 @@ export class WatchedMember {
   /** A checkpoint of this epoch is as of now. */
   captures(header: CheckpointHeader): void {
     if (this.#parts?.executor.betweenComponents !== true) throw new Violation('Checkpoints', 'within a component')
-    this.#watcher.decisions.keep(header, (this.#watched as WatchedLife).execution)
+    this.#watcher.decisions.keep(header, (this.#watched as WatchedRun).execution)
   }
 
   /**
    * The state is replaced at the moment when the core takes over what has executed: from the own checkpoint after a
    * start, or from that of a peer.
    */
-  #watchState(core: Core, watched: WatchedLife): void {
+  #watchState(core: Core, watched: WatchedRun): void {
     const { decisions } = this.#watcher
     const restore = core.restore.bind(core)
     core.restore = (part) => {
@@ -217,10 +217,10 @@ export class WatchedMember {
     if ('row' in message) this.#watched?.touch(message.row, message.slot)
   }
 
-  says(to: number, message: AnyMessage): void {
+  sends(to: number, message: AnyMessage): void {
     if (message.type === MessageType.heartbeat) {
       if (this.#of.isOwn && !this.#of.isOvertaken()) {
-        const closedWith = this.executor?.closed === true ? (this.#watched as WatchedLife).execution : null
+        const closedWith = this.executor?.closed === true ? (this.#watched as WatchedRun).execution : null
         this.#world.judge(() => this.#watcher.announces(this.#of.row, message, closedWith))
       }
       return

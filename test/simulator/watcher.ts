@@ -7,7 +7,7 @@ import { Decisions, type Execution } from './decisions.ts'
 import { Violation } from './violation.ts'
 
 /** With more open instances than this, only those named in messages are checked. */
-const OPEN_LOOKED_AT = 64
+const MAX_OPEN_CHECKED = 64
 
 /** An instance of which nothing is known. */
 const NOTHING = 'phase 0 ballots 0, 0 [] []'
@@ -33,7 +33,7 @@ export class Watcher {
   }
 
   /** Everything that a replica sent in one turn, by receiver, in the order of the ballots. */
-  said(sent: readonly Sent[]): void {
+  sent(sent: readonly Sent[]): void {
     const inOrder = sent.length < 2 ? sent : [...sent].sort((a, b) => rank(a.message) - rank(b.message))
     asViolation('Promises', () => {
       for (const one of inOrder) this.#promises.sent(one)
@@ -64,14 +64,14 @@ export class Watcher {
   }
 
   /** A replica begins a life. */
-  life(replica: number, core: Core, isOwn: boolean): WatchedLife {
+  startRun(replica: number, core: Core, isOwn: boolean): WatchedRun {
     if (isOwn) this.#cores[replica] = core
-    return new WatchedLife(core, this.decisions.execution(replica), this.ends, isOwn ? this.#promises : null)
+    return new WatchedRun(core, this.decisions.execution(replica), this.ends, isOwn ? this.#promises : null)
   }
 }
 
 /** One life of a replica as the {@link Watcher} sees it. */
-export class WatchedLife {
+export class WatchedRun {
   readonly execution: Execution
   readonly #core: Core
   readonly #steps: Steps
@@ -95,18 +95,18 @@ export class WatchedLife {
   }
 
   /** Checks what was touched since the last check, and everything that is open if anything was sent. */
-  look(spoke: boolean): void {
-    if (spoke && this.#open.size <= OPEN_LOOKED_AT) for (const [id, at] of this.#open) this.#touched.set(id, at)
-    for (const [id, at] of this.#touched) this.#lookAt(id, at)
+  check(spoke: boolean): void {
+    if (spoke && this.#open.size <= MAX_OPEN_CHECKED) for (const [id, at] of this.#open) this.#touched.set(id, at)
+    for (const [id, at] of this.#touched) this.#checkInstance(id, at)
     this.#touched.clear()
   }
 
   /** Checks every instance that was ever touched. */
-  lookAtAll(): void {
+  checkAll(): void {
     for (const [row, highest] of this.#highest.entries()) {
       for (let slot = 1; slot <= highest; slot++) this.touch(row, slot)
     }
-    this.look(true)
+    this.check(true)
   }
 
   /**
@@ -138,7 +138,7 @@ export class WatchedLife {
   #openAsText(): Map<string, string> {
     const texts = new Map<string, string>()
     for (const [row, highest] of this.#highest.entries()) {
-      for (let slot = 1; slot <= highest + OPEN_LOOKED_AT; slot++) {
+      for (let slot = 1; slot <= highest + MAX_OPEN_CHECKED; slot++) {
         const instance = this.#core.instance(row, slot)
         if (instance === undefined || instance.committed) continue
         const { phase, ballot, voteBallot, deps, initDeps } = instance
@@ -151,7 +151,7 @@ export class WatchedLife {
     return texts
   }
 
-  #lookAt(id: string, at: readonly [number, number]): void {
+  #checkInstance(id: string, at: readonly [number, number]): void {
     const instance = this.#core.instance(...at)
     if (instance === undefined) return
     asViolation('Steps', () => this.#steps.look(instance))
@@ -169,9 +169,9 @@ function rank(message: Message): number {
   return 2 * ballot + (votes ? 1 : 0)
 }
 
-function asViolation(property: string, look: () => void): void {
+function asViolation(property: string, check: () => void): void {
   try {
-    look()
+    check()
   } catch (error) {
     throw new Violation(property, (error as Error).message)
   }

@@ -3,15 +3,15 @@ import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../src/consensus/execution/results.ts'
 import type { GroupResponse } from '../../src/consensus/node/requests.ts'
 import type { Random } from '../support/random.ts'
-import type { Life } from './life.ts'
 import type { Recorded } from './record.ts'
+import type { ReplicaRun } from './replica-run.ts'
 import type { SimulatedReplica } from './simulated-replica.ts'
-import type { Ask } from './workload.ts'
+import type { ClientInput } from './workload.ts'
 import type { World } from './world.ts'
 
 /** A read that may lack some of what was answered before, but not everything. */
 export interface WeakRead {
-  readonly input: Ask
+  readonly input: ClientInput
   readonly output: string | null
   /** It must see all updates of its key whose first execution anywhere was up to this moment. */
   readonly calledAt: number
@@ -30,35 +30,35 @@ export class WeakReads {
   }
 
   /** After the answer to an update, which brought the token. */
-  follow(update: Recorded, token: string, reads: readonly Ask[], random: Random): void {
+  follow(update: Recorded, token: string, reads: readonly ClientInput[], random: Random): void {
     const { record } = this.#world
     const own = reads.filter((input) => update.writes.includes(this.#keyOf(input)))
     const since = record.firstExecuted(update)
     if (own.length > 0 && since !== null) this.#read(random.pick(own), random, token, () => since)
     if (reads.length === 0) return
     const input = random.pick(reads)
-    this.#read(input, random, '', (life) => this.#sinceOf(input, life))
+    this.#read(input, random, '', (run) => this.#sinceOf(input, run))
   }
 
-  #read(input: Ask, random: Random, min: string, sinceOf: (life: Life) => number): void {
+  #read(input: ClientInput, random: Random, min: string, sinceOf: (run: ReplicaRun) => number): void {
     const { counters, record, replicas, time, workload } = this.#world
     const replica = replicas[random.below(replicas.length)] as SimulatedReplica
     const consistency = min === '' ? 'stale' : 'min'
-    const respond = (life: Life, answer: GroupResponse): void => {
-      if (answer.outcome !== 'done') return counters.add(`${consistency} reads refused: ${answer.code}`)
-      const reader = new ResultReader(answer.results)
+    const respond = (run: ReplicaRun, response: GroupResponse): void => {
+      if (response.outcome !== 'done') return counters.add(`${consistency} reads refused: ${response.code}`)
+      const reader = new ResultReader(response.results)
       reader.next()
       if (reader.status !== Status.applied) return
       counters.add(`${consistency} reads`)
       const output = workload.output(input, reader.result)
-      record.weak({ input, output, calledAt: sinceOf(life) })
+      record.weak({ input, output, calledAt: sinceOf(run) })
     }
     time.after(random.next(), () => {
-      const { life } = replica
-      if (life === null) return
+      const { run } = replica
+      if (run === null) return
       // The process that is asked: when it answers, another one may be the replica.
-      const answered = (answer: GroupResponse): void => respond(life, answer)
-      replica.submit(encodeGroup([workload.command(input)]), { consistency, min }, answered, () => {})
+      const responded = (response: GroupResponse): void => respond(run, response)
+      replica.submit(encodeGroup([workload.command(input)]), { consistency, min }, responded, () => {})
     })
   }
 
@@ -66,17 +66,17 @@ export class WeakReads {
    * What was answered before the state is said to be fresh. The clock of the replica may be fast or slow, and the
    * sleep of its machine does not count.
    */
-  #sinceOf(input: Ask, { boot, process, requests }: Life): number {
+  #sinceOf(input: ClientInput, { boot, process, requests }: ReplicaRun): number {
     const { counters, record, time } = this.#world
     const { ageMs } = requests
     if (ageMs === null) return 0
     counters.add('stale reads with an age')
     const slowestRate = this.#world.clockRate(boot.id) - Math.abs(process.slew.rate)
     const freshMs = time.now - ageMs / slowestRate - process.sleptMs
-    return record.answeredBefore(freshMs, this.#keyOf(input))
+    return record.acknowledgedBefore(freshMs, this.#keyOf(input))
   }
 
-  #keyOf(input: Ask): string {
+  #keyOf(input: ClientInput): string {
     const { workload } = this.#world
     const command = workload.command(input)
     const keys = new FootprintBuilder()

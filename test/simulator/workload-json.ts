@@ -3,7 +3,7 @@ import { jsonMachine } from '../../src/store/json/machine.ts'
 import { agreedTime } from '../../src/store/json/run.ts'
 import type { KeyOptions } from './options.ts'
 import type { Workload } from './workload.ts'
-import { type ListAsk, listWorkload } from './workload-list.ts'
+import { type ListInput, listWorkload } from './workload-list.ts'
 
 const oneKey = (key: string) => [key]
 
@@ -44,8 +44,8 @@ export type JsonStore = typeof STORE
 const UNSTAMPED = '\0'.repeat(9)
 
 /** The workload of lists, on a `jsonMachine`. */
-export function jsonWorkload(keys: KeyOptions): Workload<ListAsk> {
-  const callOf = ({ key, value }: Pick<ListAsk, 'key' | 'value'>) =>
+export function jsonWorkload(keys: KeyOptions): Workload<ListInput> {
+  const callOf = ({ key, value }: Pick<ListInput, 'key' | 'value'>) =>
     value === null ? jsonCall('list', [key]) : jsonCall('append', [key, value])
   return {
     ...listWorkload(keys),

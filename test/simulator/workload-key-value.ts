@@ -14,7 +14,7 @@ import {
 import { Random } from '../support/random.ts'
 import { keyValueModel } from './key-value-model.ts'
 import type { KeyOptions } from './options.ts'
-import type { Ask, Pool, Workload } from './workload.ts'
+import type { ClientInput, Pool, Workload } from './workload.ts'
 
 /** An operation of the machine, with keys and values as strings. */
 type StringOperation =
@@ -28,19 +28,19 @@ export type KeyValueInput =
   | { readonly f: 'cas'; readonly key: string; readonly from: string | null; readonly to: string }
   | { readonly f: 'transaction'; readonly transaction: Transaction }
 
-export type KeyValueAsk = Ask & KeyValueInput
+export type KeyValueClientInput = ClientInput & KeyValueInput
 
 const decoder = new TextDecoder()
 
 /** Everything that the key-value store can do, on registers and counters alike. */
-export function keyValueWorkload({ reads, transactions }: KeyOptions): Workload<KeyValueAsk> {
+export function keyValueWorkload({ reads, transactions }: KeyOptions): Workload<KeyValueClientInput> {
   /** What was last put anywhere: a guess for conditions. */
-  const rumours = new Map<string, string>()
+  const lastValues = new Map<string, string>()
   const seeds = new Random(1)
   return {
     machine: () => new KeyValueStore(() => seeds.next()),
     draw: (random, pool, unique) => {
-      const input = drawInput(random, pool, unique, { reads, transactions, rumours })
+      const input = drawInput(random, pool, unique, { reads, transactions, lastValues })
       return { ...input, pool: pool.name, text: JSON.stringify(input) }
     },
     command,
@@ -52,47 +52,47 @@ export function keyValueWorkload({ reads, transactions }: KeyOptions): Workload<
   }
 }
 
-interface Drawing {
+interface DrawContext {
   readonly reads: number
   readonly transactions: number
-  readonly rumours: Map<string, string>
+  readonly lastValues: Map<string, string>
 }
 
-function drawInput(random: Random, pool: Pool, unique: string, drawing: Drawing): KeyValueInput {
-  const { rumours } = drawing
+function drawInput(random: Random, pool: Pool, unique: string, drawing: DrawContext): KeyValueInput {
+  const { lastValues } = drawing
   const key = random.pick(pool.keys)
   if (random.chance(drawing.transactions))
-    return { f: 'transaction', transaction: drawTransaction(random, pool, unique, rumours) }
+    return { f: 'transaction', transaction: drawTransaction(random, pool, unique, lastValues) }
   if (random.chance(drawing.reads)) return { f: 'operation', operation: { get: key } }
   const choice = random.next()
   if (choice < 0.2) {
-    const from = random.chance(0.8) ? (rumours.get(key) ?? null) : null
-    rumours.set(key, unique)
+    const from = random.chance(0.8) ? (lastValues.get(key) ?? null) : null
+    lastValues.set(key, unique)
     return { f: 'cas', key, from, to: unique }
   }
-  return { f: 'operation', operation: drawUpdate(random, key, unique, rumours) }
+  return { f: 'operation', operation: drawUpdate(random, key, unique, lastValues) }
 }
 
-function drawUpdate(random: Random, key: string, unique: string, rumours: Map<string, string>): StringOperation {
+function drawUpdate(random: Random, key: string, unique: string, lastValues: Map<string, string>): StringOperation {
   const choice = random.next()
   if (choice < 0.45) return { increment: key, by: 1 + random.below(3) }
   if (choice < 0.6) return { delete: key }
   // Other clients use numbers as counters.
   const value = random.chance(0.4) ? String(random.below(100)) : unique
-  rumours.set(key, value)
+  lastValues.set(key, value)
   return { put: key, value }
 }
 
-function drawTransaction(random: Random, { keys }: Pool, unique: string, rumours: Map<string, string>): Transaction {
-  const draw = <T>(most: number, one: () => T): T[] => Array.from({ length: random.below(most + 1) }, one)
+function drawTransaction(random: Random, { keys }: Pool, unique: string, lastValues: Map<string, string>): Transaction {
+  const draw = <T>(max: number, one: () => T): T[] => Array.from({ length: random.below(max + 1) }, one)
   const operation = (): Operation => {
     const key = random.pick(keys)
-    return random.chance(0.4) ? { get: key } : drawUpdate(random, key, unique, rumours)
+    return random.chance(0.4) ? { get: key } : drawUpdate(random, key, unique, lastValues)
   }
   const condition = (): Condition => {
     const key = random.pick(keys)
-    const rumour = rumours.get(key)
-    if (rumour !== undefined && random.chance(0.5)) return { key, equals: rumour }
+    const lastValue = lastValues.get(key)
+    if (lastValue !== undefined && random.chance(0.5)) return { key, equals: lastValue }
     return random.chance(0.5) ? { key, absent: true } : { key, present: true }
   }
   return { if: draw(2, condition), then: draw(3, operation), else: draw(2, operation) }

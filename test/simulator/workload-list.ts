@@ -1,18 +1,18 @@
 import { ListMachine } from './list-machine.ts'
 import type { KeyOptions } from './options.ts'
-import type { Ask, Workload } from './workload.ts'
+import type { ClientInput, Workload } from './workload.ts'
 
-export interface ListAsk extends Ask {
+export interface ListInput extends ClientInput {
   readonly key: string
   /** Null to read. */
   readonly value: string | null
 }
 
 /** Appends of values that occur once, and reads of whole lists. */
-export function listWorkload({ reads }: KeyOptions): Workload<ListAsk> {
+export function listWorkload({ reads }: KeyOptions): Workload<ListInput> {
   const encoder = new TextEncoder()
   const decoder = new TextDecoder()
-  const read = (pool: string, key: string): ListAsk => ({ pool, key, value: null, text: `r ${key}` })
+  const read = (pool: string, key: string): ListInput => ({ pool, key, value: null, text: `r ${key}` })
   return {
     machine: () => new ListMachine(),
     draw: (random, pool, unique) => {

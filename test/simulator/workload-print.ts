@@ -1,11 +1,11 @@
 import { PrintingMachine } from '../../src/store/printing.ts'
-import type { Ask, Workload } from './workload.ts'
+import type { ClientInput, Workload } from './workload.ts'
 
 /** Lines of one transcript: everything interferes, and the number of each line is its place. */
 export function printWorkload(): Workload {
   const encoder = new TextEncoder()
   const decoder = new TextDecoder()
-  const line = (text: string): Ask => ({ pool: 'transcript', text })
+  const line = (text: string): ClientInput => ({ pool: 'transcript', text })
   return {
     machine: () => new PrintingMachine(),
     draw: (_random, _pool, unique) => line(unique),

@@ -8,14 +8,14 @@ import { listWorkload } from './workload-list.ts'
 import { printWorkload } from './workload-print.ts'
 
 /** What a client requests, as data; `pool` names the keys that are judged together. */
-export interface Ask {
+export interface ClientInput {
   readonly pool: string
   /** For people. */
   readonly text: string
 }
 
 /** What clients do with one state machine. */
-export interface Workload<Input extends Ask = Ask> {
+export interface Workload<Input extends ClientInput = ClientInput> {
   readonly machine: () => StateMachine
   /** The next operation of a client; `unique` occurs in no other operation. */
   readonly draw: (random: Random, pool: Pool, unique: string) => Input

@@ -12,11 +12,11 @@ import { AgeWatch } from './age-watch.ts'
 import { Counters } from './counters.ts'
 import { Epochs } from './epochs.ts'
 import { InstallWatch } from './install-watch.ts'
-import type { Life, Stage } from './life.ts'
 import { makeNetwork } from './network.ts'
 import { Operator } from './operator.ts'
 import { type Options, stream } from './options.ts'
 import { Record } from './record.ts'
+import type { ReplicaRun, Stage } from './replica-run.ts'
 import type { Sabotage } from './sabotage.ts'
 import { type ReplicaOptions, SimulatedReplica } from './simulated-replica.ts'
 import { SweepWatch } from './sweep-watch.ts'
@@ -39,7 +39,7 @@ export class World {
   /** All that ever were there; those that found the cluster come first. */
   readonly replicas: SimulatedReplica[]
   /** The members of epoch 0. */
-  readonly founders: Membership
+  readonly initialMembers: Membership
   /** What must hold over all epochs, and in each of them. */
   readonly epochs: Epochs
   readonly operator: Operator
@@ -63,9 +63,9 @@ export class World {
   /** Called when a replica is at such a point. */
   onStage: (replica: SimulatedReplica, stage: Stage) => void = () => {}
   /** Called when a process of a replica is about to start. */
-  onLife: (life: Life) => void = () => {}
+  onRun: (run: ReplicaRun) => void = () => {}
   /** Called when a process begins to take part in an epoch. */
-  onMember: (life: Life, member: ServingParts) => void = () => {}
+  onMember: (run: ReplicaRun, member: ServingParts) => void = () => {}
   #present: { readonly members: Membership | null; readonly replicas: readonly SimulatedReplica[] }
 
   /** @param network instead of what the options say */
@@ -80,10 +80,10 @@ export class World {
     this.record = new Record(this.workload.unstamped)
     this.sweeps = new SweepWatch(this.counters, this.record, new AgeWatch(this.counters, this.time, options))
     this.makeEngine = engine.make
-    this.founders = members(options.replicas, options.fastCrashes)
+    this.initialMembers = members(options.replicas, options.fastCrashes)
     this.epochs = new Epochs((what) => this.fail(new Violation('Epochs', what)), this.counters)
-    this.epochs.members('the founders', this.founders)
-    this.epochs.hasLifetimes = options.strings !== undefined
+    this.epochs.members('the founders', this.initialMembers)
+    this.epochs.hasTtls = options.strings !== undefined
     this.timeWatch = options.strings !== undefined || options.machine === 'json' ? new TimeWatch(this) : null
     this.sabotage = sabotage
     this.network = makeNetwork(this, network)
@@ -132,25 +132,25 @@ export class World {
    */
   isAtRest(among: (replica: SimulatedReplica) => boolean = () => true): boolean {
     const members = this.members.filter(among)
-    if (!members.every(({ life }) => life?.ready && life.atRest)) return false
-    const executed = new Set(members.map(({ life }) => life?.member?.executor?.executed.vector.join()))
+    if (!members.every(({ run }) => run?.ready && run.atRest)) return false
+    const executed = new Set(members.map(({ run }) => run?.member?.executor?.executed.vector.join()))
     return executed.size === 1 && !this.replicas.some((replica) => this.#lingers(replica))
   }
 
   /** Whether it was removed, is still there, and can hear that it is not needed any more. */
   #lingers(replica: SimulatedReplica): boolean {
     // One that was never a member waits until it is taken in.
-    if (replica.life === null || replica.directory.durableEpoch < 0 || this.members.includes(replica)) return false
+    if (replica.run === null || replica.directory.durableEpoch < 0 || this.members.includes(replica)) return false
     // One whose program is too old is refused, until it gets the later one.
     const { clusterVersion: level } = this.epochs.membersOf(this.epochs.latest) as Membership
-    if (!supports(replica.program, level) || !this.#mayHear(replica, new Set([replica]))) return false
+    if (!supports(replica.binary, level) || !this.#mayHear(replica, new Set([replica]))) return false
     // One that was removed before it had recorded the bootstrap is refused like a stranger.
-    return replica.directory.refresh().founded
+    return replica.directory.refresh().isBootstrapped
   }
 
   /** Whether somebody that it knows is in the latest epoch, or can hear of it from others. */
-  #mayHear({ life }: SimulatedReplica, asked: Set<SimulatedReplica>): boolean {
-    const known = life?.runner.members?.members ?? []
+  #mayHear({ run }: SimulatedReplica, asked: Set<SimulatedReplica>): boolean {
+    const known = run?.runner.members?.members ?? []
     const others = this.running.filter(
       (other) => !asked.has(other) && known.some(({ address }) => address === other.address),
     )
@@ -160,11 +160,11 @@ export class World {
 
   /** What each replica does, for people. */
   get state(): string {
-    const states = this.replicas.map(({ id, ended, life }) => {
-      if (life === null) return `${id} is ${ended ?? 'down'}`
-      const { core, executor } = life.member ?? {}
+    const states = this.replicas.map(({ id, ended, run }) => {
+      if (run === null) return `${id} is ${ended ?? 'down'}`
+      const { core, executor } = run.member ?? {}
       return (
-        `${id}: ${life.runner.notReady ?? 'ready'} in epoch ${life.epoch}, committed ${core?.committed}, ` +
+        `${id}: ${run.runner.notReady ?? 'ready'} in epoch ${run.epoch}, committed ${core?.committed}, ` +
         `executed ${executor?.executed.vector}, open for ${core?.oldestUncommittedMs} ms`
       )
     })

@@ -1,5 +1,5 @@
 import { CommandError } from '../../../src/consensus/errors.ts'
-import type { Life } from '../life.ts'
+import type { ReplicaRun } from '../replica-run.ts'
 import { Violation } from '../violation.ts'
 import type { World } from '../world.ts'
 import { Host } from './host.ts'
@@ -7,7 +7,7 @@ import { Leases } from './leases.ts'
 import { LibraryClient } from './library-client.ts'
 import { Queues } from './queues.ts'
 import { ReadOrder } from './read-order.ts'
-import { type Command, Failure, RedisClient, type Reply } from './redis-client.ts'
+import { Failure, RedisClient, type RedisCommand, type Reply } from './redis-client.ts'
 import { APP, type Inspector, type Scenario } from './scenario.ts'
 import { Servers } from './servers.ts'
 import { Transactions } from './transactions.ts'
@@ -40,7 +40,7 @@ const RETRY_MS = 100
 export class Applications {
   readonly #world: World
   readonly #options: ApplicationOptions
-  readonly #servers = new Map<Life, Servers>()
+  readonly #servers = new Map<ReplicaRun, Servers>()
   readonly #queues: Queues
   readonly #scenarios: readonly Scenario[]
   readonly #hosts: Host[] = []
@@ -62,8 +62,8 @@ export class Applications {
     this.#scenarios = [...new Set(options.scenarios)].map((name) => all[name])
     // Both the servers and the library go on in microtasks.
     world.time.unsettled++
-    world.onLife = (life) => this.#serve(life)
-    world.onMember = (life, { proposals }) => this.#queues.watch(life, proposals)
+    world.onRun = (run) => this.#serve(run)
+    world.onMember = (run, { proposals }) => this.#queues.watch(run, proposals)
     world.record.isForeign = (group) => {
       if (!group.includes(APP)) return false
       this.#queues.executed(group)
@@ -99,10 +99,10 @@ export class Applications {
     return this.#world.options.machine === 'json'
   }
 
-  #serve(life: Life): void {
-    const servers = new Servers(this.#world, life)
+  #serve(run: ReplicaRun): void {
+    const servers = new Servers(this.#world, run)
     servers.onRedisWrite = (bytes) => this.#queues.written(bytes)
-    this.#servers.set(life, servers)
+    this.#servers.set(run, servers)
   }
 
   #run(name: string, application: (host: Host) => Promise<void>): void {
@@ -170,7 +170,7 @@ class LastClient implements Inspector {
     return this.#host.world.members.map((replica) => new RedisClient(this.#host, replica, LIVENESS_MS))
   }
 
-  async insist(...commands: readonly Command[]): Promise<readonly Reply[]> {
+  async retryUntilDone(...commands: readonly RedisCommand[]): Promise<readonly Reply[]> {
     const { world, random } = this.#host
     for (; ; await this.sleep(RETRY_MS)) {
       const client = new RedisClient(this.#host, random.pick(world.members), 4 * world.options.requestTimeoutMs)

@@ -30,7 +30,7 @@ test('a job that is gone although every pop got its reply is a violation', async
   const host = { random: new Random(1), unique: () => `redis0.${++jobs}` }
   const client = { host, call: async () => 1, pipeline: async () => [null, null] } as unknown as RedisClient
   while (jobs === 0) await queues.redis(client)
-  const inspector = { insist: async () => [[], []], sleep: async () => {} } as unknown as Inspector
+  const inspector = { retryUntilDone: async () => [[], []], sleep: async () => {} } as unknown as Inspector
   const error = await queues.checkStore(inspector).catch((caught) => caught)
   assert.match(String(error?.message), /^Jobs: .* are lost/)
 })

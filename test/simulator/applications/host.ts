@@ -1,7 +1,7 @@
 import type { Random } from '../../support/random.ts'
-import type { Life } from '../life.ts'
 import { stream } from '../options.ts'
 import { SimulatedProcess } from '../process.ts'
+import type { ReplicaRun } from '../replica-run.ts'
 import type { SimulatedReplica } from '../simulated-replica.ts'
 import type { World } from '../world.ts'
 import type { Servers } from './servers.ts'
@@ -16,10 +16,10 @@ export class Host {
   readonly name: string
   readonly random: Random
   readonly process: SimulatedProcess
-  readonly #servers: ReadonlyMap<Life, Servers>
+  readonly #servers: ReadonlyMap<ReplicaRun, Servers>
   #names = 0
 
-  constructor(world: World, name: string, servers: ReadonlyMap<Life, Servers>) {
+  constructor(world: World, name: string, servers: ReadonlyMap<ReplicaRun, Servers>) {
     this.world = world
     this.name = name
     this.random = stream(world.options.seed, `application ${name}`)
@@ -39,9 +39,9 @@ export class Host {
 
   /** Opens a connection. Returns null if the replica is down. */
   dial(replica: SimulatedReplica | undefined): { readonly wire: Wire; readonly servers: Servers } | null {
-    const life = replica?.life ?? null
-    if (life === null) return null
-    const wire = new Wire(this.world, this.random, this.process, life.process)
-    return { wire, servers: this.#servers.get(life) as Servers }
+    const run = replica?.run ?? null
+    if (run === null) return null
+    const wire = new Wire(this.world, this.random, this.process, run.process)
+    return { wire, servers: this.#servers.get(run) as Servers }
   }
 }

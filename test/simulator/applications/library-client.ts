@@ -95,18 +95,18 @@ export class LibraryClient {
     const replica = world.replicas.findLast(({ address, up }) => up && urlOf(address) === url)
     const dialled = this.host.dial(replica)
     world.happened('connects', name, url)
-    const unanswered = new Set<number>()
+    const outstanding = new Set<number>()
     let isOpen = true
     const close = () => {
       if (!isOpen) return
       isOpen = false
-      if (unanswered.size > 0) this.#disturb('library links lost with requests in flight')
+      if (outstanding.size > 0) this.#disturb('library links lost with requests in flight')
       end?.close()
       process.soon(() => socket.onclose?.())
     }
     const data = (bytes: Uint8Array) => {
       if (!isOpen) return
-      this.#tap(bytes, unanswered)
+      this.#tap(bytes, outstanding)
       socket.onmessage?.({ data: bytes })
     }
     const end = dialled?.wire.client({ data, end: close, reset: close })
@@ -115,7 +115,7 @@ export class LibraryClient {
       bufferedAmount: 0,
       send(bytes) {
         decodeFromClient(bytes, (message) => {
-          if (message.type === ClientMessageType.request && message.consistency === 'log') unanswered.add(message.id)
+          if (message.type === ClientMessageType.request && message.consistency === 'log') outstanding.add(message.id)
         })
         end?.send(bytes)
       },
@@ -131,10 +131,10 @@ export class LibraryClient {
   }
 
   /** Looks at the responses to requests that go through the log. */
-  #tap(frame: Uint8Array, unanswered: Set<number>): void {
+  #tap(frame: Uint8Array, outstanding: Set<number>): void {
     const { world, name } = this.host
     decodeFromServer(frame, (message) => {
-      if (message.type !== ClientMessageType.response || !unanswered.delete(message.id)) return
+      if (message.type !== ClientMessageType.response || !outstanding.delete(message.id)) return
       const { outcome, code, results } = message
       world.happened('response', name, message.id, code)
       if (outcome === ResponseOutcome.done) {

@@ -1,9 +1,9 @@
 import { latin1 } from '../../../src/consensus/execution/bytes.ts'
 import type { Proposals } from '../../../src/consensus/node/clients/proposals.ts'
-import type { Life } from '../life.ts'
+import type { ReplicaRun } from '../replica-run.ts'
 import { Violation } from '../violation.ts'
 import type { World } from '../world.ts'
-import { type Command, Failure, type RedisClient, show } from './redis-client.ts'
+import { Failure, type RedisClient, type RedisCommand, show } from './redis-client.ts'
 import { APP, type Inspector, type Scenario } from './scenario.ts'
 
 const LIST = `${APP}list`
@@ -11,7 +11,7 @@ const SORTED = `${APP}sorted`
 const JOB = /job-[a-z]+\d+\.\d+/g
 
 /** With how many jobs each takes at most. */
-const POPS: readonly (readonly [Command, number])[] = [
+const POPS: readonly (readonly [RedisCommand, number])[] = [
   [['RPOP', LIST], 1],
   [['LPOP', LIST, 2], 2],
   [['LMPOP', 1, LIST, 'RIGHT'], 1],
@@ -28,7 +28,7 @@ const PUT_BACK_MS = 3000
 
 /** A replica has executed a pop for one of its own clients, and knows which job that took. */
 interface Pop {
-  readonly life: Life
+  readonly run: ReplicaRun
   readonly atMs: number
   /** The job was written to the socket of the client. */
   isWritten: boolean
@@ -45,7 +45,7 @@ export class Queues implements Scenario {
   /** By job: its pop, unless it was put back since. */
   readonly #pops = new Map<string, Pop>()
   /** How many jobs the pops without a reply may have taken. */
-  #unanswered = 0
+  #outstanding = 0
 
   constructor(world: World) {
     this.#world = world
@@ -57,7 +57,7 @@ export class Queues implements Scenario {
   }
 
   /** Watches the results that a replica gets for the instances that it has proposed. */
-  watch(life: Life, proposals: Proposals): void {
+  watch(run: ReplicaRun, proposals: Proposals): void {
     const executed = proposals.executed.bind(proposals)
     proposals.executed = (slot, results, nowMs) => {
       const { running } = proposals.load
@@ -65,7 +65,7 @@ export class Queues implements Scenario {
       // An instance that an earlier process of the replica has proposed is not among those that run.
       if (proposals.load.running === running) return
       const atMs = this.#world.time.now
-      for (const job of jobsIn(latin1(results))) this.#pops.set(job, { life, atMs, isWritten: false })
+      for (const job of jobsIn(latin1(results))) this.#pops.set(job, { run, atMs, isWritten: false })
     }
   }
 
@@ -84,25 +84,25 @@ export class Queues implements Scenario {
 
   async checkStore(inspector: Inspector): Promise<void> {
     // A replica puts nothing back while the cluster is read-only.
-    await inspector.insist(['DEL', `${APP}empty`])
+    await inspector.retryUntilDone(['DEL', `${APP}empty`])
     await inspector.sleep(PUT_BACK_MS)
     const pops = new Map(this.#pops)
-    const left = jobsIn(show(await inspector.insist(['LRANGE', LIST, 0, -1], ['ZRANGE', SORTED, 0, -1])))
+    const left = jobsIn(show(await inspector.retryUntilDone(['LRANGE', LIST, 0, -1], ['ZRANGE', SORTED, 0, -1])))
     for (const job of left) this.#deliver(job)
     const lost = [...this.#accepted].filter((job) => !this.#delivered.has(job))
     for (const job of lost) this.#world.counters.add(`jobs lost: ${this.#excuse(job, pops.get(job))}`)
-    if (lost.length <= this.#unanswered) return
-    throw new Violation('Jobs', `${lost} are lost, and pops without a reply took at most ${this.#unanswered}`)
+    if (lost.length <= this.#outstanding) return
+    throw new Violation('Jobs', `${lost} are lost, and pops without a reply took at most ${this.#outstanding}`)
   }
 
   #excuse(job: string, pop: Pop | undefined): string {
     if (pop === undefined) return 'no result at the replica'
     if (pop.isWritten) return 'the connection died'
-    if (pop.life.process.ended || pop.life.runner.isLeaving) return 'the replica died'
+    if (pop.run.process.ended || pop.run.runner.isLeaving) return 'the replica died'
     const when = `at ${pop.atMs.toFixed(3)} ms`
     throw new Violation(
       'Jobs',
-      `${job} is lost: replica ${pop.life.boot.id} popped it ${when}, and sent it to no client`,
+      `${job} is lost: replica ${pop.run.boot.id} popped it ${when}, and sent it to no client`,
     )
   }
 
@@ -122,7 +122,7 @@ export class Queues implements Scenario {
     const replies = await client.pipeline(pops.map(([command]) => command))
     for (const [i, [, count]] of pops.entries()) {
       const reply = replies[i]
-      if (reply instanceof Failure && reply.isUnknown) this.#unanswered += count
+      if (reply instanceof Failure && reply.isUnknown) this.#outstanding += count
       for (const job of jobsIn(show(reply))) {
         this.#deliver(job)
         this.#world.counters.add('jobs delivered')

@@ -20,7 +20,7 @@ export class Failure {
 
 export type Reply = string | number | null | Failure | readonly Reply[]
 
-export type Command = readonly (string | number)[]
+export type RedisCommand = readonly (string | number)[]
 
 const DISCONNECTED = new Failure('UNKNOWN the connection was closed')
 
@@ -68,12 +68,12 @@ export class RedisClient {
     return this.#isOpen
   }
 
-  async call(...command: Command): Promise<Reply> {
+  async call(...command: RedisCommand): Promise<Reply> {
     return (await this.pipeline([command]))[0] as Reply
   }
 
   /** Sends all commands at once, sometimes cut in two at any byte, and resolves with their replies. */
-  async pipeline(commands: readonly Command[]): Promise<Reply[]> {
+  async pipeline(commands: readonly RedisCommand[]): Promise<Reply[]> {
     if (!this.#isOpen) return commands.map(() => DISCONNECTED)
     const { world, random, process, name } = this.host
     world.happened('sends', name, commands.map((command) => command.join(' ')).join('; '))
@@ -81,15 +81,15 @@ export class RedisClient {
     const cut = random.chance(0.2) ? 1 + random.below(bytes.length - 1) : bytes.length
     this.#end?.send(bytes.subarray(0, cut))
     if (cut < bytes.length) this.#end?.send(bytes.subarray(cut))
-    let isAnswered = false
-    process.after(this.#timeoutMs, () => isAnswered || this.close())
+    let hasReplies = false
+    process.after(this.#timeoutMs, () => hasReplies || this.close())
     const replies = await Promise.all(commands.map(() => new Promise<Reply>((resolve) => this.#pending.push(resolve))))
-    isAnswered = true
+    hasReplies = true
     return replies
   }
 
   /** Sends the commands in `MULTI`, and resolves with the reply to `EXEC`. */
-  async transaction(commands: readonly Command[]): Promise<Reply> {
+  async transaction(commands: readonly RedisCommand[]): Promise<Reply> {
     return (await this.pipeline([['MULTI'], ...commands, ['EXEC']])).at(-1) as Reply
   }
 
@@ -131,7 +131,7 @@ export function show(reply: Reply | undefined): string {
   return JSON.stringify(reply)
 }
 
-function encode(command: Command): string {
+function encode(command: RedisCommand): string {
   return `*${command.length}\r\n${command.map((word) => `$${String(word).length}\r\n${word}\r\n`).join('')}`
 }
 

@@ -1,5 +1,5 @@
 import type { LibraryClient } from './library-client.ts'
-import type { Command, RedisClient, Reply } from './redis-client.ts'
+import type { RedisClient, RedisCommand, Reply } from './redis-client.ts'
 
 /** Every command of an application contains this text, in a key or in an argument. */
 export const APP = 'app:'
@@ -23,7 +23,7 @@ export interface Inspector {
   /** Opens a connection to each member. */
   connectAll(): RedisClient[]
   /** Sends the commands in one transaction until it succeeds, and resolves with their replies. */
-  insist(...commands: readonly Command[]): Promise<readonly Reply[]>
+  retryUntilDone(...commands: readonly RedisCommand[]): Promise<readonly Reply[]>
   /** Reads numbers of the `jsonMachine` atomically, until that succeeds. */
   numbers(...keys: readonly string[]): Promise<readonly number[]>
   sleep(ms: number): Promise<void>

@@ -9,8 +9,8 @@ import { RedisPort } from '../../../src/server/redis/server.ts'
 import { KeyValueMachine } from '../../../src/store/key-value.ts'
 import type { StoreRequests } from '../../../src/store/requests.ts'
 import { Users } from '../../../src/store/users.ts'
-import type { Life } from '../life.ts'
 import { stream } from '../options.ts'
+import type { ReplicaRun } from '../replica-run.ts'
 import { Violation } from '../violation.ts'
 import type { World } from '../world.ts'
 import { runtimeOf } from './runtime.ts'
@@ -25,27 +25,27 @@ export function urlOf(address: string): string {
 export class Servers {
   /** Called with all that the Redis port writes to an open socket. */
   onRedisWrite: (bytes: Buffer) => void = () => {}
-  readonly #life: Life
+  readonly #run: ReplicaRun
   readonly #links: ClientLinks
   /** Null unless the state machine is the key-value store. */
   readonly #redis: RedisPort | null
   readonly #wires = new Set<Wire>()
 
-  constructor(world: World, life: Life) {
-    const { id, number, address } = life.boot
-    const runtime = runtimeOf(life.process, stream(world.options.seed, `servers ${id} ${number}`))
-    const replica = requestsOf(life)
+  constructor(world: World, run: ReplicaRun) {
+    const { id, number, address } = run.boot
+    const runtime = runtimeOf(run.process, stream(world.options.seed, `servers ${id} ${number}`))
+    const replica = requestsOf(run)
     const logger: Logger = {
       ...SILENT,
       error: (fields, message) => world.fail(new Violation('Failure', `${message}: ${JSON.stringify(fields)}`)),
     }
-    this.#life = life
+    this.#run = run
     this.#links = new ClientLinks(replica, new Accounts(replica, null, logger), null, logger, runtime)
     replica.onTurn(() => this.#links.flush())
     const options = { host: '127.0.0.1', port: 6379, advertise: address, secret: null, logger }
     this.#redis = replica.keys === null ? null : new RedisPort(replica, options, runtime)
     this.#redis?.start()
-    life.onEnd(() => {
+    run.onEnd(() => {
       for (const wire of this.#wires) wire.break()
     })
   }
@@ -107,7 +107,7 @@ export class Servers {
 
   #accept(wire: Wire, accept: () => void): void {
     this.#wires.add(wire)
-    this.#life.process.run(accept)
+    this.#run.process.run(accept)
   }
 }
 
@@ -118,7 +118,7 @@ type Unused = 'backup' | 'change' | 'status' | 'quickStatus' | 'instances' | 'me
  * What `Replica` is for its servers, on the runner of a simulated process. It has no users, whichever the state has:
  * passwords are hashed on other threads, which no seed controls.
  */
-function requestsOf({ runner, process, machine, boot }: Life): StoreRequests {
+function requestsOf({ runner, process, machine, boot }: ReplicaRun): StoreRequests {
   const keys = machine instanceof KeyValueMachine ? machine : null
   const idOf = () => (runner.members === null ? null : runner.id)
   const urls = new ClientUrls(idOf, urlOf(boot.address))

@@ -3,7 +3,7 @@ import { CommandError } from '../../../src/consensus/errors.ts'
 import { Violation } from '../violation.ts'
 import { Counter } from './counter.ts'
 import type { LibraryClient } from './library-client.ts'
-import { type Command, Failure, type RedisClient, type Reply, show } from './redis-client.ts'
+import { Failure, type RedisClient, type RedisCommand, type Reply, show } from './redis-client.ts'
 import { APP, type Inspector, type Scenario } from './scenario.ts'
 
 /** They share a hash tag, so a script that declares one of them may touch all. */
@@ -17,7 +17,7 @@ const TRANSFER_SHA = createHash('sha1').update(TRANSFER).digest('hex')
 const EVENTS = `${APP}events`
 
 /** Each adds one entry to the stream, and needs the agreed time for its id. */
-const ADD_EVENT: readonly Command[] = [
+const ADD_EVENT: readonly RedisCommand[] = [
   ['XADD', EVENTS, '*', 'f', 'v'],
   ['EVAL', "return redis.call('xadd', KEYS[1], '*', 'f', 'v')", 1, EVENTS],
 ]
@@ -66,7 +66,7 @@ export class Transactions implements Scenario {
   }
 
   async checkStore(inspector: Inspector): Promise<void> {
-    const [watched, ...state] = await inspector.insist(['GET', this.#watched.key], ...this.#reads)
+    const [watched, ...state] = await inspector.retryUntilDone(['GET', this.#watched.key], ...this.#reads)
     checkState(state)
     this.#events.check(Number(state[0]))
     this.#watched.check(Number(watched))
@@ -77,7 +77,7 @@ export class Transactions implements Scenario {
   }
 
   /** See {@link checkState}. */
-  get #reads(): readonly Command[] {
+  get #reads(): readonly RedisCommand[] {
     return [['GET', this.#events.key], ['XLEN', EVENTS], ...ACCOUNTS.map((key) => ['GET', key])]
   }
 

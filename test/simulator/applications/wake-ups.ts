@@ -1,6 +1,6 @@
 import { Violation } from '../violation.ts'
 import type { World } from '../world.ts'
-import { type Command, Failure, type RedisClient, show } from './redis-client.ts'
+import { Failure, type RedisClient, type RedisCommand, show } from './redis-client.ts'
 import { APP, type Inspector, type Scenario } from './scenario.ts'
 
 /** Commands have reached their replicas after this time. */
@@ -8,7 +8,7 @@ const ARRIVED_MS = 200
 
 /** At rest, every replica has executed an acknowledged write, and served its clients, after this time. */
 const SERVED_MS = 20_000
-const LOOK_MS = 100
+const POLL_MS = 100
 
 /** Notices may be lost, for example while a link is opened again; at rest, not so many in a row. */
 const MAX_PUBLISHES = 50
@@ -17,9 +17,9 @@ const CHANNEL = `${APP}channel`
 
 /** How a client blocks on a key, and how one element for it is added. */
 interface Kind {
-  readonly prepare?: (key: string) => Command
-  readonly block: (key: string, client: number) => Command
-  readonly add: (key: string, element: number) => Command
+  readonly prepare?: (key: string) => RedisCommand
+  readonly block: (key: string, client: number) => RedisCommand
+  readonly add: (key: string, element: number) => RedisCommand
 }
 
 const KINDS: readonly Kind[] = [
@@ -61,10 +61,10 @@ export class WakeUps implements Scenario {
     await inspector.sleep(ARRIVED_MS)
     replies.push(await producer.transaction(clients.map((_, i) => add(key, i))))
     const hasFailed = () => replies.some((reply) => reply instanceof Failure)
-    for (let ms = 0; replies.length <= clients.length && !hasFailed(); ms += LOOK_MS) {
+    for (let ms = 0; replies.length <= clients.length && !hasFailed(); ms += POLL_MS) {
       const served = `${replies.length - 1} of ${clients.length} blocked clients are served`
       if (ms > SERVED_MS) throw new Violation('Liveness', `${served}: ${show(block(key, 0))}`)
-      await inspector.sleep(LOOK_MS)
+      await inspector.sleep(POLL_MS)
     }
     for (const client of clients) client.close()
     if (!hasFailed()) this.#world.counters.add('blocked clients woken', clients.length)

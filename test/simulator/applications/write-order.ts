@@ -3,7 +3,7 @@ import { CommandError } from '../../../src/consensus/errors.ts'
 import { Violation } from '../violation.ts'
 import { Counter } from './counter.ts'
 import type { LibraryClient } from './library-client.ts'
-import { type Command, Failure, type RedisClient, type Reply } from './redis-client.ts'
+import { Failure, type RedisClient, type RedisCommand, type Reply } from './redis-client.ts'
 import { APP, type Inspector, type Scenario } from './scenario.ts'
 
 const INCREMENT = "return redis.call('incr', KEYS[1])"
@@ -15,7 +15,7 @@ const TTL_MS = 500
 
 /** One operation in a pipeline. The last reply of its commands holds the value of the counter. */
 interface Operation {
-  readonly commands: readonly Command[]
+  readonly commands: readonly RedisCommand[]
   readonly isRead?: boolean
 }
 
@@ -72,7 +72,7 @@ export class WriteOrder implements Scenario {
   }
 
   async checkStore(inspector: Inspector): Promise<void> {
-    const values = await inspector.insist(...this.#counters.map(({ key }) => ['GET', key]))
+    const values = await inspector.retryUntilDone(...this.#counters.map(({ key }) => ['GET', key]))
     for (const [i, counter] of this.#counters.entries()) counter.check(Number(values[i]))
   }
 

@@ -7,7 +7,7 @@ import { MessageType } from '../../src/consensus/protocol/messages.ts'
 import type { CheckpointHeader, CheckpointStore } from '../../src/consensus/storage/checkpoints.ts'
 import type { Claim, HandshakeState, Transport } from '../../src/consensus/transport/transport.ts'
 import { isSame } from './directory.ts'
-import type { Life, LifeHandlers } from './life.ts'
+import type { ReplicaRun, RunHandlers } from './replica-run.ts'
 import { Violation } from './violation.ts'
 import { WatchedCheckpoints } from './watched-checkpoints.ts'
 import { WatchedMember } from './watched-member.ts'
@@ -15,17 +15,17 @@ import { WatchedTransport } from './watched-transport.ts'
 import type { World } from './world.ts'
 
 /** What is watched of one life of a replica over its epochs: its members, its checkpoints and its links. */
-export class LifeWatch {
+export class RunWatch {
   readonly #world: World
-  readonly #life: Life
-  readonly #handlers: LifeHandlers
+  readonly #run: ReplicaRun
+  readonly #handlers: RunHandlers
   /** That of the present epoch, or the last one; null at a joiner. */
   #member: WatchedMember | null = null
   /** When it had its last turn before it gave way to a later epoch. */
   #followsMs = -1
   /** For an epoch that may begin. */
   #nextMember: WatchedMember | null = null
-  /** Seen by {@link look}. */
+  /** Seen by {@link check}. */
   #seen: Member | null = null
   /** A checkpoint is being written. */
   #checkpointing = false
@@ -34,47 +34,47 @@ export class LifeWatch {
   /** Of the checkpoint of a peer that is being installed. */
   #installing: CheckpointHeader | null = null
 
-  constructor(world: World, life: Life, handlers: LifeHandlers) {
+  constructor(world: World, run: ReplicaRun, handlers: RunHandlers) {
     this.#world = world
-    this.#life = life
+    this.#run = run
     this.#handlers = handlers
   }
 
   /** For a member of this epoch, or to execute the end of the epoch before once more. */
   prepare(members: Membership): WatchedMember {
-    const { id, directory, kind, line } = this.#life.boot
+    const { id, directory, kind, line } = this.#run.boot
     const isIts = ({ incarnation }: Membership['members'][number]) =>
       isSame(directory.incarnation, incarnation ?? NOBODY)
     this.#nextMember = new WatchedMember(this.#world, members, {
-      ...{ id, row: members.epoch === 0 ? (directory.founder ?? line ?? -1) : members.members.findIndex(isIts) },
+      ...{ id, row: members.epoch === 0 ? (directory.initialMember ?? line ?? -1) : members.members.findIndex(isIts) },
       isOwn: kind === 'own',
-      isOvertaken: () => this.#life.overtaken,
+      isOvertaken: () => this.#run.overtaken,
       installs: () => this.#installs(),
       said: (message) => this.#handlers.said(message),
     })
     return this.#nextMember
   }
 
-  begin(answering: ServingParts): void {
+  begin(serving: ServingParts): void {
     this.#member?.count()
     this.#closing = 'no'
     // An epoch begins like a restart: the disk is full only below its limit, whatever it was before.
-    if (this.#life.space !== null) this.#life.space.saysFull = false
+    if (this.#run.space !== null) this.#run.space.reportsFull = false
     this.#member = this.#nextMember as WatchedMember
-    this.#member.begin(answering)
+    this.#member.begin(serving)
   }
 
   #installs(): CheckpointHeader {
     const header = this.#installing as CheckpointHeader
     this.#world.counters.add('checkpoints installed')
-    this.#world.installs.installed(this.#life.boot.id, header.id)
-    this.#world.happened('installs a checkpoint', this.#life.boot.id, header.id, header.journal)
+    this.#world.installs.installed(this.#run.boot.id, header.id)
+    this.#world.happened('installs a checkpoint', this.#run.boot.id, header.id, header.journal)
     return header
   }
 
   /** Whether it takes part in its epoch: between two epochs the next member is not made yet. */
   get #isMember(): boolean {
-    return this.#member?.members.epoch === this.#life.epoch && !this.#life.runner.isLeaving
+    return this.#member?.members.epoch === this.#run.epoch && !this.#run.runner.isLeaving
   }
 
   /** Of the present epoch; null if there is none. */
@@ -83,21 +83,21 @@ export class LifeWatch {
   }
 
   /** Runs after everything that happens to the process. */
-  look(): void {
-    if (this.#world.failure !== null || this.#life.overtaken) return
+  check(): void {
+    if (this.#world.failure !== null || this.#run.overtaken) return
     this.#world.judge(() => {
-      this.#lookAtEpoch()
-      this.#member?.look()
+      this.#checkEpoch()
+      this.#member?.check()
     })
   }
 
-  lookAtAll(): void {
-    this.#member?.lookAtAll()
+  checkAll(): void {
+    this.#member?.checkAll()
   }
 
   /** The runner may be in another epoch, or have another member. */
-  #lookAtEpoch(): void {
-    const { runner, boot } = this.#life
+  #checkEpoch(): void {
+    const { runner, boot } = this.#run
     const { members } = runner
     const { counters, epochs } = this.#world
     // It has given up to found a cluster.
@@ -105,7 +105,7 @@ export class LifeWatch {
     if (boot.kind !== 'own' || members === null) return
     const isNew = members.epoch > boot.directory.epoch
     epochs.isIn(this.#name, boot.directory, members.epoch)
-    if (isNew && epochs.isRenewal(members)) counters.add('renewals')
+    if (isNew && epochs.isRollover(members)) counters.add('renewals')
     if (isNew && runner.isLeaving) this.#handlers.reached('leaves')
     if (!this.#isMember || runner.member === this.#seen) return
     const { member } = runner
@@ -136,7 +136,7 @@ export class LifeWatch {
   }
 
   get #name(): string {
-    return `replica ${this.#life.boot.id}`
+    return `replica ${this.#run.boot.id}`
   }
 
   count(): void {
@@ -145,20 +145,21 @@ export class LifeWatch {
     if (this.#checkpointing) counters.add('checkpoints that a crash interrupts')
     if (this.#closing === 'begun') counters.add('closing checkpoints that a crash interrupts')
     if (this.#closing === 'whole') counters.add('crashes between closing and the next epoch')
-    if (this.#life.runner.members === null && this.#life.runner.notReady?.startsWith('joining') === true) {
+    if (this.#run.runner.members === null && this.#run.runner.notReady?.startsWith('joining') === true) {
       counters.add('joiners that crash while they fetch')
     }
-    for (const [level, count] of Object.entries(this.#life.space?.told ?? {})) counters.add(`disks: ${level}`, count)
+    for (const [level, count] of Object.entries(this.#run.space?.transitions ?? {}))
+      counters.add(`disks: ${level}`, count)
   }
 
   checkpoints(store: CheckpointStore): WatchedCheckpoints {
-    const { directory, id } = this.#life.boot
+    const { directory, id } = this.#run.boot
     const { counters, options } = this.#world
     return new WatchedCheckpoints(store, {
       begun: (header) => {
         this.#checkpointing = true
         if (header.epoch === this.#member?.members.epoch) {
-          if (!this.#life.overtaken) this.#member.captures(header)
+          if (!this.#run.overtaken) this.#member.captures(header)
         } else if (this.#closes(header)) {
           this.#closing = 'begun'
           this.#handlers.reached('closes')
@@ -178,25 +179,25 @@ export class LifeWatch {
         this.#checkpointing = false
         this.#closing = 'no'
       },
-      damaged: () => counters.add('checkpoints found damaged'),
+      corrupted: () => counters.add('checkpoints found damaged'),
       read: ({ journal }) => {
         counters.add('checkpoints read')
         this.#world.happened('restores a checkpoint', id, journal)
       },
       receives: () => this.#handlers.reached('fetches'),
-      reads: () => this.#life.process.works(options.changes?.readMs ?? 0),
+      reads: () => this.#run.process.works(options.changes?.readMs ?? 0),
       installs: (header) => {
         this.#installing = header
       },
-      unsettled: () => this.#life.unsettle(),
-      settled: () => this.#life.settle(),
+      unsettled: () => this.#run.unsettle(),
+      settled: () => this.#run.settle(),
     })
   }
 
   /** Whether it is of the state with which this member ends its epoch: a checkpoint in which nothing has executed. */
   #closes({ epoch, journal, executed }: CheckpointHeader): boolean {
     return (
-      this.#life.epoch >= 0 && epoch === this.#life.epoch + 1 && journal === 0 && executed.every((slot) => slot === 0)
+      this.#run.epoch >= 0 && epoch === this.#run.epoch + 1 && journal === 0 && executed.every((slot) => slot === 0)
     )
   }
 
@@ -204,44 +205,44 @@ export class LifeWatch {
   #hasEpoch(header: CheckpointHeader, store: CheckpointStore): void {
     const { counters, epochs } = this.#world
     const isOwn = this.#closes(header)
-    const members = this.#life.boot.directory.enter(store)
+    const members = this.#run.boot.directory.enter(store)
     if (members !== null) epochs.members(this.#name, members)
     if (isOwn) {
       this.#closing = 'whole'
       counters.add('epochs closed by the own checkpoint')
-      epochs.closed(this.#name, header.epoch - 1, this.#life.runner.stateHash)
+      epochs.closed(this.#name, header.epoch - 1, this.#run.runner.stateHash)
       this.#handlers.reached('has closed')
-    } else if (this.#life.epoch >= 0) {
+    } else if (this.#run.epoch >= 0) {
       counters.add("epochs entered by a peer's checkpoint")
-      if (members !== null && rowOf(members, this.#life.runner.id) < 0)
+      if (members !== null && rowOf(members, this.#run.runner.id) < 0)
         counters.add('removed replicas that learn it late')
     }
   }
 
   transport(inner: Transport): WatchedTransport {
     const { counters, epochs, options } = this.#world
-    const { id } = this.#life.boot
+    const { id } = this.#run.boot
     return new WatchedTransport({
       inner,
-      process: this.#life.process,
+      process: this.#run.process,
       membersOf: (epoch) => this.#world.membersOf(epoch),
       split: options.network.split,
       watch: {
-        isMuted: () => this.#life.muted,
+        isMuted: () => this.#run.muted,
         sent: (to, messages, bytes, taken) => {
           const epoch = epochOf(bytes) as number
           // What the end of an epoch rests on is written all the same: there is room for that.
           const isOver = this.#member?.executor?.closed === true || this.#followsMs === this.#world.time.now
-          if (epoch !== GUEST_EPOCH && this.#life.space?.saysFull && !isOver) {
+          if (epoch !== GUEST_EPOCH && this.#run.space?.reportsFull && !isOver) {
             throw new Violation('Space', `${id} takes part although its disk is full`)
           }
           if (taken && epoch !== GUEST_EPOCH) this.#mayBeHeard(to)
           for (const message of messages) {
             counters.add(`message ${MESSAGE_NAMES.get(message.type)}`)
-            if (epoch === this.#member?.members.epoch) this.#member.says(to, message)
+            if (epoch === this.#member?.members.epoch) this.#member.sends(to, message)
           }
-          if (this.#life.boot.kind === 'own')
-            epochs.sent(this.#name, this.#life.boot.directory, this.#life.runner.id, epoch, messages)
+          if (this.#run.boot.kind === 'own')
+            epochs.sent(this.#name, this.#run.boot.directory, this.#run.runner.id, epoch, messages)
           this.#world.trace.bytes(bytes)
         },
         buffered: (bytes) => {
@@ -255,38 +256,36 @@ export class LifeWatch {
         claims: (standing) => this.#world.judge(() => this.#claims(standing)),
         admits: (peer, claim) => this.#world.judge(() => this.#admits(peer, claim)),
         refused: (reason) => {
-          const { kind } = this.#life.boot
+          const { kind } = this.#run.boot
           if (kind === 'stranger' && reason === 'foreign') counters.add('strangers refused')
           counters.add(`refused as ${reason}`)
           if (reason === 'copy') counters.add('copies refused')
-          if (reason === 'amnesiac' && !this.#world.operator.founded) counters.add('amnesiacs before founding')
+          if (reason === 'amnesiac' && !this.#world.operator.isBootstrapped) counters.add('amnesiacs before founding')
         },
-        unsettled: () => this.#life.unsettle(),
-        settled: () => this.#life.settle(),
+        unsettled: () => this.#run.unsettle(),
+        settled: () => this.#run.settle(),
       },
     })
   }
 
   #claims({ start }: HandshakeState): void {
-    const { directory, id, kind } = this.#life.boot
-    if (kind !== 'own') this.#world.epochs.stranger(start.nonce)
+    const { directory, id, kind } = this.#run.boot
+    if (kind !== 'own') this.#world.epochs.foreignReplica(start.nonce)
     // Who tries to found a cluster although there is one takes no part in anything.
     if (!this.#isMember || directory.durableEpoch < 0 || directory.refresh().starts === start.number) return
     throw new Violation('Start', `${id} is linked before its start is durable`)
   }
 
   #admits(peer: number, claim: Claim): void {
-    const { directory, id, kind } = this.#life.boot
+    const { directory, id, kind } = this.#run.boot
     // Who is no member yet knows nobody: what it fetches must name it.
     if (!this.#isMember || directory.durableEpoch < 0) return
     // Who has lost its disk has met nobody.
     const who = `${this.#name} (${Buffer.from(directory.incarnation).toString('hex', 0, 4)})`
-    if (kind === 'own') this.#world.epochs.admits(who, this.#life.epoch, claim)
+    if (kind === 'own') this.#world.epochs.admits(who, this.#run.epoch, claim)
     // Nothing that others say counts.
     const isPeer =
-      claim.epoch === this.#life.epoch &&
-      claim.replicas > 0 &&
-      rowOf(this.#life.runner.members as Membership, peer) >= 0
+      claim.epoch === this.#run.epoch && claim.replicas > 0 && rowOf(this.#run.runner.members as Membership, peer) >= 0
     if (!isPeer) return
     const known = directory.refresh().peers.get(peer)
     if (isSame(known?.incarnation, claim.incarnation) && isSame(known?.start.nonce, claim.start.nonce)) return
@@ -294,10 +293,10 @@ export class LifeWatch {
   }
 
   #mayBeHeard(by: number): void {
-    const { id, kind, directory, number } = this.#life.boot
-    if (kind !== 'own' || this.#life.overtaken)
+    const { id, kind, directory, number } = this.#run.boot
+    if (kind !== 'own' || this.#run.overtaken)
       throw new Violation('Copies', `${by} listens to ${id}, a copy or a stranger`)
-    this.#world.operator.takes(by, id, directory, number)
+    this.#world.operator.accepts(by, id, directory, number)
   }
 }
 

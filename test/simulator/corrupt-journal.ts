@@ -1,6 +1,6 @@
 import type { Journal } from '../../src/consensus/storage/journal.ts'
 
-export interface Damage {
+export interface Corruption {
   /** True: the last value is cut off. False: one bit of some value is flipped. */
   readonly torn: boolean
   /** Which value, and which place in it, in [0, 1). */
@@ -9,15 +9,15 @@ export interface Damage {
 }
 
 /** A journal that reads back other bytes than were written. */
-export class DamagedJournal implements Journal {
+export class CorruptJournal implements Journal {
   readonly #journal: Journal
-  readonly #damage: Damage
+  readonly #corruption: Corruption
   /** A damaged value was read. */
   wasRead = false
 
-  constructor(journal: Journal, damage: Damage) {
+  constructor(journal: Journal, corruption: Corruption) {
     this.#journal = journal
-    this.#damage = damage
+    this.#corruption = corruption
   }
 
   get last(): number {
@@ -53,11 +53,11 @@ export class DamagedJournal implements Journal {
   }
 
   *scan(from: number): Iterable<{ readonly number: number; readonly value: Uint8Array }> {
-    const { torn, value: place } = this.#damage
-    const damaged = torn ? this.last : from + Math.floor(place * (this.last + 1 - from))
+    const { torn, value: place } = this.#corruption
+    const corrupted = torn ? this.last : from + Math.floor(place * (this.last + 1 - from))
     for (const { number, value } of this.#journal.scan(from)) {
-      this.wasRead ||= number === damaged
-      yield { number, value: number === damaged ? this.#damaged(value) : value }
+      this.wasRead ||= number === corrupted
+      yield { number, value: number === corrupted ? this.#corrupted(value) : value }
     }
   }
 
@@ -73,8 +73,8 @@ export class DamagedJournal implements Journal {
     return this.#journal.close()
   }
 
-  #damaged(value: Uint8Array): Uint8Array {
-    const { torn, bit } = this.#damage
+  #corrupted(value: Uint8Array): Uint8Array {
+    const { torn, bit } = this.#corruption
     if (torn) return value.slice(0, Math.floor(bit * value.length))
     const flipped = value.slice()
     const place = Math.floor(bit * flipped.length * 8)

@@ -6,7 +6,7 @@ import { runWith } from './campaign.ts'
 import type { Fault } from './fault-plan.ts'
 import { drawOptions, type Options } from './options.ts'
 import { failureText } from './report.ts'
-import type { Outcome } from './simulation.ts'
+import type { SimulationOutcome } from './simulation.ts'
 
 const test = suite('first starts of simulated clusters')
 
@@ -29,11 +29,11 @@ function optionsOf({ replicas = 3, starts, faults = [] }: FirstStart): Options {
     firstStarts: starts ?? ids.map(() => 0),
     clients: { ...usual.clients, count: 2, operations: 10, thinkMs: 50, hedge: 0 },
     network: { ...usual.network, distanceMs: 5, jitterMs: 1, loss: 0, duplicate: 0, lostCommit: 0, lostOk: 0, deaf: 0 },
-    disk: { leastMs: 0.5, mostMs: 5, keeps: false },
+    disk: { minMs: 0.5, maxMs: 5, keeps: false },
   }
 }
 
-async function founded(first: FirstStart): Promise<Outcome> {
+async function bootstrapped(first: FirstStart): Promise<SimulationOutcome> {
   const outcome = await runWith(optionsOf(first), [wasmEngine])
   volume('first starts simulated', 1)
   assert.is(outcome.failure, null, outcome.failure === null ? '' : failureText(outcome))
@@ -65,7 +65,7 @@ const KINDS: readonly (readonly [string, FirstStart])[] = [
 
 for (const [name, first] of KINDS) {
   test(name, async () => {
-    const { counters } = await founded(first)
+    const { counters } = await bootstrapped(first)
     assert.ok(counters.get('operations answered') > 0)
   })
 }
@@ -79,21 +79,21 @@ test('the notices of Redis ports do not make a replica believe that the bootstra
 })
 
 test('a disk lost at any step: it comes back, or all begin again, and nothing answered is lost', async () => {
-  let begunAgain = 0
+  let bootstrappedAgain = 0
   const losses = [2, 3, 5].flatMap((replicas) =>
     Array.from({ length: 9 }, (_, step) => ({ replicas, atMs: 5 + 45 * step })),
   )
   for (const { replicas, atMs } of some('first starts with a lost disk', losses, 9)) {
     const starts = Array.from({ length: replicas }, (_, id) => 40 * id)
-    const outcome = await founded({ replicas, starts, faults: [wipe(atMs % replicas, atMs, 100)] })
-    begunAgain += outcome.counters.get('foundings that never end')
+    const outcome = await bootstrapped({ replicas, starts, faults: [wipe(atMs % replicas, atMs, 100)] })
+    bootstrappedAgain += outcome.counters.get('foundings that never end')
   }
-  assert.ok(begunAgain > 0)
+  assert.ok(bootstrappedAgain > 0)
 })
 
 test('disks of several that are lost at any step', async () => {
   for (let atMs = 5; atMs < 400; atMs += 50) {
-    await founded({ starts: [0, 30, 60], faults: [wipe(1, atMs, 300), wipe(2, atMs + 10, 100)] })
+    await bootstrapped({ starts: [0, 30, 60], faults: [wipe(1, atMs, 300), wipe(2, atMs + 10, 100)] })
   }
 })
 

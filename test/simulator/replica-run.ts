@@ -13,11 +13,11 @@ import type { Journal } from '../../src/consensus/storage/journal.ts'
 import { memberAddress } from '../support/members.ts'
 import { MemoryTransport } from '../support/memory-links.ts'
 import type { Random } from '../support/random.ts'
-import { type Damage, DamagedJournal } from './damaged-journal.ts'
+import { type Corruption, CorruptJournal } from './corrupt-journal.ts'
 import type { Directory } from './directory.ts'
-import { LifeWatch } from './life-watch.ts'
 import { stream } from './options.ts'
 import { SimulatedProcess } from './process.ts'
+import { RunWatch } from './run-watch.ts'
 import { SimulatedSpace } from './simulated-space.ts'
 import { Violation } from './violation.ts'
 import type { WatchedMember } from './watched-member.ts'
@@ -29,13 +29,13 @@ export const CLUSTER = 'simulated'
  * `copy`: runs on an earlier copy of its replica's directory. `stranger`: a member of another cluster. Nobody may
  * listen to either.
  */
-export type LifeKind = 'own' | 'copy' | 'stranger'
+export type RunKind = 'own' | 'copy' | 'stranger'
 
 /** What a replica does when the members change. */
 export type Stage = 'closes' | 'has closed' | 'fetches' | 'renews' | 'leaves'
 
 /** How a request is answered; with the token of a min read. */
-export interface How {
+export interface ReadMode {
   readonly consistency: Consistency
   readonly min: string
 }
@@ -49,19 +49,19 @@ export interface Boot {
   /** Its checkpoints, and the epoch in which the newest one is. */
   readonly store: CheckpointStore
   readonly newest: { readonly start: EpochStart; readonly id: number } | null
-  readonly kind: LifeKind
+  readonly kind: RunKind
   /** Where it listens. */
   readonly address: string
   /** The id in the command line of a replica that has lost its disk; null for any other one. */
   readonly line: number | null
   /** The highest level that its program knows. */
-  readonly program: ClusterVersion
+  readonly binary: ClusterVersion
   /** Its journal is damaged, and must not be believed. */
-  readonly damage: Damage | null
+  readonly corruption: Corruption | null
 }
 
 /** What the owner of a life learns about it. */
-export interface LifeHandlers {
+export interface RunHandlers {
   /** It sent something, reported for the first receiver. */
   said(message: Message): void
   reached(stage: Stage): void
@@ -71,14 +71,14 @@ export interface LifeHandlers {
 }
 
 /** One life of a replica: the shipped runner on a simulated process, disk and network, watched. */
-export class Life {
+export class ReplicaRun {
   readonly boot: Boot
   readonly process: SimulatedProcess
   readonly machine: StateMachine
   readonly runner: EpochRunner
   readonly #world: World
-  readonly #handlers: LifeHandlers
-  readonly #watch: LifeWatch
+  readonly #handlers: RunHandlers
+  readonly #watch: RunWatch
   readonly #transport: MemoryTransport
   /** Null where nobody looks. */
   readonly space: SimulatedSpace | null
@@ -96,14 +96,14 @@ export class Life {
   /** Nothing that it sends leaves it any more. */
   muted = false
 
-  constructor(world: World, boot: Boot, handlers: LifeHandlers) {
+  constructor(world: World, boot: Boot, handlers: RunHandlers) {
     const { options, time } = world
-    const { id, number, directory, damage, address, store, newest } = boot
+    const { id, number, directory, corruption, address, store, newest } = boot
     const { disk, incarnation } = directory
-    directory.life = this
+    directory.run = this
     this.#world = world
     this.#handlers = handlers
-    this.#watch = new LifeWatch(world, this, handlers)
+    this.#watch = new RunWatch(world, this, handlers)
     this.boot = boot
     this.process = new SimulatedProcess(time, {
       rate: world.clockRate(id),
@@ -111,18 +111,18 @@ export class Life {
       turnMs: options.turnMs,
       readingMs: options.changes?.readingMs ?? 0,
     })
-    const opened = damage === null ? disk.open() : new DamagedJournal(disk.open(), damage)
+    const opened = corruption === null ? disk.open() : new CorruptJournal(disk.open(), corruption)
     this.#journal = opened
-    const named = directory.founder ?? boot.line
+    const named = directory.initialMember ?? boot.line
     const self = {
       cluster: CLUSTER,
-      members: newest?.start.members ?? (named === null ? null : world.founders),
+      members: newest?.start.members ?? (named === null ? null : world.initialMembers),
       id: newest?.id ?? named ?? -1,
       incarnation,
       // A stranger says that it is the replica that it stands for.
       address: boot.kind === 'stranger' && newest === null ? memberAddress(id) : address,
       clientUrl: '',
-      known: boot.program,
+      known: boot.binary,
       autoUpgrade: options.upgrades?.never !== id,
     }
     // Who comes back without a disk cannot know whether it is new.
@@ -133,7 +133,7 @@ export class Life {
     this.#transport = new MemoryTransport(world.network, { identity, address, ...peers })
     const { space } = options
     this.space =
-      space === null ? null : new SimulatedSpace(directory.space, space, (answer) => this.#answerLater(answer))
+      space === null ? null : new SimulatedSpace(directory.space, space, (response) => this.#respondLater(response))
     const { sabotage } = world
     this.machine = world.workload.machine()
     this.runner = new EpochRunner({
@@ -175,12 +175,12 @@ export class Life {
     })
     const { requests } = this.runner
     const begin = requests.begin.bind(requests)
-    requests.begin = (answering) => {
-      begin(answering)
-      this.#begin(answering)
+    requests.begin = (serving) => {
+      begin(serving)
+      this.#begin(serving)
     }
     if (members !== null && !this.runner.isLeaving) this.#begin(this.runner.member)
-    this.process.afterwards = () => this.#watch.look()
+    this.process.afterwards = () => this.#watch.check()
   }
 
   #begin(member: ServingParts): void {
@@ -193,12 +193,12 @@ export class Life {
     const { directory } = this.boot
     return {
       get requiredVersion() {
-        return directory.level
+        return directory.requiredVersion
       },
       raiseVersion: (level, joins = false) =>
         new Promise((resolve) => {
-          this.#world.time.after(this.#world.options.disk.mostMs, () => {
-            if (joins || !supports(directory.level, level)) directory.level = level
+          this.#world.time.after(this.#world.options.disk.maxMs, () => {
+            if (joins || !supports(directory.requiredVersion, level)) directory.requiredVersion = level
             this.process.run(resolve)
           })
         }),
@@ -215,7 +215,7 @@ export class Life {
     this.runner
       .start()
       .then(() => {
-        const isFound = !(this.#journal instanceof DamagedJournal) || !this.#journal.wasRead
+        const isFound = !(this.#journal instanceof CorruptJournal) || !this.#journal.wasRead
         if (!isFound) throw new Violation('Checksum', `${this.boot.id} believes a damaged journal`)
       })
       .catch((error) => this.#handlers.stopped(error))
@@ -249,7 +249,7 @@ export class Life {
     const { options, diskRandom } = this.#world
     this.#watch.count()
     this.process.end()
-    this.boot.directory.life = null
+    this.boot.directory.run = null
     const { disk, checkpoints } = this.boot.directory
     const kept = options.disk.keeps ? diskRandom.next : undefined
     disk.crash(kept === undefined ? {} : { kept })
@@ -265,13 +265,13 @@ export class Life {
   }
 
   /** Gives a request to the member; calls `lost` instead of `respond` if the process ends before the answer. */
-  submit(group: Uint8Array, { consistency, min }: How, respond: Respond, lost: () => void): void {
+  submit(group: Uint8Array, { consistency, min }: ReadMode, respond: Respond, lost: () => void): void {
     this.#held.add(lost)
     this.process.run(() => {
-      const answered: Respond = (answer) => {
-        if (this.#held.delete(lost)) respond(answer)
+      const responded: Respond = (response) => {
+        if (this.#held.delete(lost)) respond(response)
       }
-      this.runner.requests.read(group, consistency, answered, min)
+      this.runner.requests.read(group, consistency, responded, min)
     })
   }
 
@@ -285,8 +285,8 @@ export class Life {
     return this.#watch.member
   }
 
-  lookAtAll(): void {
-    this.#watch.lookAtAll()
+  checkAll(): void {
+    this.#watch.checkAll()
   }
 
   /** The epoch in which it is; -1 before it is a member. */
@@ -304,14 +304,14 @@ export class Life {
   }
 
   /** The operating system answers a question that needs the disk, when the process runs. */
-  #answerLater(answer: () => void): void {
+  #respondLater(response: () => void): void {
     const { time } = this.#world
     this.unsettle()
-    const answered = () => {
-      answer()
+    const responded = () => {
+      response()
       time.after(0, () => this.settle())
     }
-    time.after(SPACE_MS, () => this.process.run(answered))
+    time.after(SPACE_MS, () => this.process.run(responded))
   }
 
   unsettle(): void {

@@ -15,27 +15,27 @@ import {
   setRangeCommand,
 } from '../../src/store/string-commands.ts'
 import type { Random } from '../support/random.ts'
-import { drawLifetime } from './locks.ts'
-import type { Play, Step } from './string-clients.ts'
+import { drawTtl } from './locks.ts'
+import type { KeyWorkload, Step } from './string-clients.ts'
 import { Violation } from './violation.ts'
 
 const PREFIX = '~scrap'
 const KEYS = [0, 1, 2, 3].map((i) => `${PREFIX}${i}`)
 
 /** Any command, on few keys: the replicas must have equal states in the end, in which nothing has a deadline. */
-export class Scraps implements Play {
+export class MixedCommands implements KeyWorkload {
   draw(random: Random, unique: string): Step {
     const count = random.chance(0.7) ? 1 : 2 + random.below(3)
     const commands = Array.from({ length: count }, () => drawCommand(random, unique))
-    return { command: count === 1 ? (commands[0] as Uint8Array) : sequenceCommand(commands), heard: () => null }
+    return { command: count === 1 ? (commands[0] as Uint8Array) : sequenceCommand(commands), onResult: () => null }
   }
 
   last(): Step {
     return {
       command: sequenceCommand(KEYS.map((key) => statCommand(key))),
-      heard: (result) => {
-        const looks = readTransactionResult(result).results.map(readStat)
-        const late = KEYS.filter((_, i) => typeof looks[i]?.expiresAt === 'number')
+      onResult: (result) => {
+        const stats = readTransactionResult(result).results.map(readStat)
+        const late = KEYS.filter((_, i) => typeof stats[i]?.expiresAt === 'number')
         if (late.length > 0) throw new Violation('Lifetimes', `${late} should have expired long ago`)
         return null
       },
@@ -45,7 +45,7 @@ export class Scraps implements Play {
 
 /** Collections of many elements: so that they have pages, which are divided and joined. */
 function drawCollection(random: Random, key: string, other: string, unique: string): Uint8Array {
-  const some = (most: number) => Array.from({ length: 1 + random.below(most) }, (_, i) => `${unique}/${i}`)
+  const some = (max: number) => Array.from({ length: 1 + random.below(max) }, (_, i) => `${unique}/${i}`)
   const members = () => Array.from({ length: 1 + random.below(60) }, () => `member ${random.below(300)}`)
   const scored = () => members().flatMap((member) => [String(random.below(100)), member])
   const place = () => String(random.below(90) - 20)
@@ -61,7 +61,7 @@ function drawCollection(random: Random, key: string, other: string, unique: stri
     () => ['zadd', scored()],
     () => [random.pick(['zpopmin', 'zpopmax']), [String(random.below(40))]],
     () => ['hset', members().flatMap((member) => [member, unique])],
-    () => ['hpexpire', [String(drawLifetime(random)), 'FIELDS', '2', 'member 1', 'member 2']],
+    () => ['hpexpire', [String(drawTtl(random)), 'FIELDS', '2', 'member 1', 'member 2']],
     () => ['hdel', members()],
     () => ['xadd', ['MAXLEN', '50', '*', 'field', unique]],
     () => ['xgroup|create', ['group', '0', 'MKSTREAM']],
@@ -73,7 +73,7 @@ function drawCollection(random: Random, key: string, other: string, unique: stri
 function drawCommand(random: Random, unique: string): Uint8Array {
   const key = random.pick(KEYS)
   const other = random.pick(KEYS)
-  const ttl = random.chance(0.8) ? { inMs: drawLifetime(random) } : 'persist'
+  const ttl = random.chance(0.8) ? { inMs: drawTtl(random) } : 'persist'
   const onlyIf = random.pick(['always', 'none', 'some', 'later', 'earlier', 'someEarlier'] as const)
   const make = random.pick([
     ...Array.from({ length: 12 }, () => () => drawCollection(random, key, other, unique)),
