@@ -7,33 +7,36 @@ import type { Operation } from './history.ts'
 import { register, type StringsInput, strings } from './models.ts'
 import { parseRegister, parseStrings } from './recorded.ts'
 
-const folder = process.env.EPAXOS_HISTORIES ?? new URL('../../../shared/histories/', import.meta.url).pathname
+const directory = process.env.EPAXOS_HISTORIES ?? new URL('../../../shared/histories/', import.meta.url).pathname
 
 const test = suite('recorded histories')
 
-if (!existsSync(folder)) {
+if (!existsSync(directory)) {
   console.log('skipped: no recorded histories here (EPAXOS_HISTORIES names their folder)')
   test.skip('the checker gives the known answer for every recorded history', () => {})
 } else {
-  const answers = JSON.parse(readFileSync(`${folder}/answers.json`, 'utf8')) as Record<string, Record<string, boolean>>
+  const verdicts = JSON.parse(readFileSync(`${directory}/answers.json`, 'utf8')) as Record<
+    string,
+    Record<string, boolean>
+  >
 
   test('the checker gives the known answer for every recorded history', () => {
     const wrong: string[] = []
-    for (const name of readdirSync(`${folder}/register`)) {
-      const history = parseRegister(readFileSync(`${folder}/register/${name}`, 'utf8'))
-      if (check(register, history).linearizable !== answers.register?.[name]) wrong.push(name)
+    for (const name of readdirSync(`${directory}/register`)) {
+      const history = parseRegister(readFileSync(`${directory}/register/${name}`, 'utf8'))
+      if (check(register, history).linearizable !== verdicts.register?.[name]) wrong.push(name)
       volume('recorded histories', 1)
     }
-    for (const name of readdirSync(`${folder}/kv`)) {
-      const history = parseStrings(readFileSync(`${folder}/kv/${name}`, 'utf8'))
-      if (check(strings, history).linearizable !== answers.kv?.[name]) wrong.push(name)
+    for (const name of readdirSync(`${directory}/kv`)) {
+      const history = parseStrings(readFileSync(`${directory}/kv/${name}`, 'utf8'))
+      if (check(strings, history).linearizable !== verdicts.kv?.[name]) wrong.push(name)
       volume('recorded histories', 1)
     }
     assert.equal(wrong, [])
   })
 
   test('a good history with one read altered is rejected, with a picture', () => {
-    const history = parseStrings(readFileSync(`${folder}/kv/c50-ok.txt`, 'utf8'))
+    const history = parseStrings(readFileSync(`${directory}/kv/c50-ok.txt`, 'utf8'))
     const reads = history.flatMap((op, i) => (op.input.f === 'get' && op.output ? [i] : []))
     for (const read of reads.filter((_, i) => i % 40 === 0)) {
       const altered = history.map(

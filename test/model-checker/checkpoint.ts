@@ -18,7 +18,7 @@ export function checkpointOf(core: Core, executed: readonly string[]): Checkpoin
 }
 
 /** What a peer gets of it. Whoever installs it keeps its own open instances, and reads no others. */
-export function givenOf({ head, parts, executed }: Checkpoint): Checkpoint {
+export function transferredPart({ head, parts, executed }: Checkpoint): Checkpoint {
   return { head, parts: parts.filter(({ kind }) => kind !== 'open'), executed }
 }
 
@@ -44,6 +44,6 @@ export function checkpointText({ head, parts, executed }: Checkpoint): string {
     const payload = `${footprint === null ? ' unseen' : ''}${batch === null ? '' : ' batch'}`
     return [`${row}.${slot}=${isNoop ? 'noop' : `[${deps}]`}${payload}`]
   })
-  const forgotten = head.floor.some((slot) => slot > 0) ? ` floor=[${head.floor}] dropped=[${head.dropped}]` : ''
-  return `${outcomes.join(' ')} executed=${executed}${forgotten}`
+  const truncated = head.floor.some((slot) => slot > 0) ? ` floor=[${head.floor}] dropped=[${head.dropped}]` : ''
+  return `${outcomes.join(' ')} executed=${executed}${truncated}`
 }

@@ -36,7 +36,7 @@ export class EpochReplica {
   readonly closed = new Map<number, string>()
   executed: string[] = []
   readonly #setup: Setup
-  readonly #founders: Membership
+  readonly #initialMembers: Membership
   #epochs: Epochs
   #checkpoint: Checkpoint
   /** By epoch. There is one, or none once this replica has been removed. */
@@ -52,8 +52,8 @@ export class EpochReplica {
     this.id = id
     this.#setup = setup
     this.#mortal = setup.restarts
-    this.#founders = members(setup.joins === true ? setup.replicas - 1 : setup.replicas)
-    this.#checkpoint = { members: this.#founders, executed: [] }
+    this.#initialMembers = members(setup.joins === true ? setup.replicas - 1 : setup.replicas)
+    this.#checkpoint = { members: this.#initialMembers, executed: [] }
     this.#epochs = new Epochs(this.#checkpoint.members, id)
     this.#eraOf(0)
   }
@@ -87,8 +87,8 @@ export class EpochReplica {
     return this.#present?.instance(row, slot)
   }
 
-  impatient(): Instance[] {
-    return this.#present?.impatient() ?? []
+  awaitingMore(): Instance[] {
+    return this.#present?.awaitingMore() ?? []
   }
 
   text(): string {
@@ -198,20 +198,22 @@ export class EpochReplica {
     if (isMember) this.#eraOf(this.epoch)
     const again = isMember ? open.filter((name) => !this.executed.includes(name) && !isChange(name)) : []
     return [
-      ...this.#tellJoiner(),
-      ...(isMember ? this.#tellRemoved() : []),
+      ...this.#notifyLearner(),
+      ...(isMember ? this.#notifyRemoved() : []),
       ...again.flatMap((name) => this.#proposeNamed(name)),
     ]
   }
 
-  #tellJoiner(): Output[] {
-    const joined = this.#epochs.members.members.filter(({ id }) => rowOf(this.#founders, id) < 0 && id !== this.id)
+  #notifyLearner(): Output[] {
+    const joined = this.#epochs.members.members.filter(
+      ({ id }) => rowOf(this.#initialMembers, id) < 0 && id !== this.id,
+    )
     return joined.map(({ id }) => ({ to: id, message: this.#closedMessage(0) }))
   }
 
   /** Only a removed replica has a use for it. */
-  #tellRemoved(): Output[] {
-    const removed = this.#founders.members.filter(({ id }) => rowOf(this.#epochs.members, id) < 0)
+  #notifyRemoved(): Output[] {
+    const removed = this.#initialMembers.members.filter(({ id }) => rowOf(this.#epochs.members, id) < 0)
     return removed.map(({ id }) => ({ to: id, message: { type: 'holds', epoch: this.epoch } }))
   }
 
@@ -263,7 +265,7 @@ export class EpochReplica {
   }
 
   #membersOf(epoch: number): Membership {
-    if (epoch === 0) return this.#founders
+    if (epoch === 0) return this.#initialMembers
     // Only wrong rules ask for the members of an epoch that has not begun here.
     return epoch === this.epoch ? this.#epochs.members : this.#changeBy(this.#setup.changers?.[0] as number)
   }
@@ -277,12 +279,12 @@ export class EpochReplica {
 
   /** The changer i removes the replica after the next one: the first change of two at 3 replicas removes 2. */
   #changeBy(changer: number): Membership {
-    const { nextId, quorums } = this.#founders
+    const { nextId, quorums } = this.#initialMembers
     const id = (changer + 2) % quorums.replicas
-    const joiner = { address: memberAddress(nextId), incarnation: incarnationOf(nextId) }
+    const learner = { address: memberAddress(nextId), incarnation: incarnationOf(nextId) }
     const change: MembershipChange =
-      this.#setup.joins === true ? { kind: 'replace', id, learner: joiner } : { kind: 'remove', id }
-    return applyChange(this.#founders, change, (member) => incarnationOf(member.id))
+      this.#setup.joins === true ? { kind: 'replace', id, learner } : { kind: 'remove', id }
+    return applyChange(this.#initialMembers, change, (member) => incarnationOf(member.id))
   }
 
   #send(epoch: number, outputs: readonly Output[]): readonly Output[] {

@@ -87,7 +87,7 @@ function contradiction(a: Facts, b: Facts): string {
     for (const [otherId, its] of b.decisions) {
       if (otherId === id || decision === 'noop' || its === 'noop' || epochOf(id) !== epochOf(otherId)) continue
       if (names(decision, otherId) || names(its, id)) continue
-      if (!isForgotten(otherId, id, a, b) && !isForgotten(id, otherId, a, b))
+      if (!isTruncated(otherId, id, a, b) && !isTruncated(id, otherId, a, b))
         return `Visibility: ${id} ${decision} and ${otherId} ${its}`
     }
   }
@@ -104,7 +104,7 @@ function contradiction(a: Facts, b: Facts): string {
  * What has executed everywhere may be forgotten, and what is decided after that need not know of it (protocol.md §10).
  * Whether it executes first everywhere is checked all the same.
  */
-function isForgotten(id: string, later: string, ...replicas: readonly Facts[]): boolean {
+function isTruncated(id: string, later: string, ...replicas: readonly Facts[]): boolean {
   return replicas.every(({ decisions, executedBefore }) => {
     return !decisions.has(later) || (executedBefore.get(later)?.includes(id) ?? false)
   })

@@ -22,16 +22,16 @@ export interface Holds {
 }
 
 /** The sender gives a checkpoint, which is durable there, to a peer of the same epoch (protocol.md §10). */
-export interface Given {
+export interface CheckpointTransfer {
   readonly type: 'given'
   readonly epoch: number
   readonly checkpoint: Checkpoint
 }
 
-export type Wire = Message | Closed | Holds | Given
+export type Wire = Message | Closed | Holds | CheckpointTransfer
 
 /** What a heartbeat says of forgetting (protocol.md §10), per row. */
-export interface Said {
+export interface Announcement {
   readonly committed: Vector
   readonly executed: Vector
   readonly floor: Vector
@@ -46,7 +46,7 @@ export type Input =
   /** Begins a recovery here, as a nudge or a due check does. */
   | { readonly kind: 'recover' | 'expire'; readonly row: number; readonly slot: number; readonly text: string }
   /** Hears the last heartbeat of each peer, if there is one, forgets what it may, and sends a heartbeat itself. */
-  | { readonly kind: 'beat'; readonly heard: readonly (Said | null)[]; readonly text: string }
+  | { readonly kind: 'beat'; readonly heard: readonly (Announcement | null)[]; readonly text: string }
   /** The link to a crashed peer goes down here. */
   | { readonly kind: 'unlink'; readonly peer: number; readonly text: string }
   /**
@@ -60,7 +60,7 @@ export type Input =
 
 const names = new Map(Object.entries(MessageType).map(([name, type]) => [type as number, name]))
 
-const UNSAID = new Set(['type', 'epoch', 'row', 'slot'])
+const NO_ANNOUNCEMENT = new Set(['type', 'epoch', 'row', 'slot'])
 
 /**
  * The whole content of a message as readable text: messages with equal texts have equal effects. The ballot of a Commit
@@ -75,7 +75,7 @@ export function textOf(message: Wire): string {
   if (message.epoch > 0) text += ` epoch=${message.epoch}`
   for (const [key, value] of Object.entries(message)) {
     if (
-      UNSAID.has(key) ||
+      NO_ANNOUNCEMENT.has(key) ||
       (key === 'mode' && value === Mode.all) ||
       (key === 'ballot' && message.type === MessageType.commit)
     )

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import type { AllFacts } from './facts.ts'
-import { deliverText, type Input, type Said, textOf } from './inputs.ts'
+import { type Announcement, deliverText, type Input, textOf } from './inputs.ts'
 import { MessageSets } from './message-sets.ts'
 import type { Output, Setup } from './replica.ts'
 import { isSettled, isSpent } from './settled.ts'
@@ -21,7 +21,7 @@ export interface LocalState {
   readonly crashed: boolean
   readonly doomed: boolean
   /** Its last heartbeat. */
-  readonly said: Said | null
+  readonly said: Announcement | null
   /** What it has executed in any of its lives. */
   readonly ever: ReadonlySet<string>
   /** Inputs that end the wait for more answers. */
@@ -42,7 +42,7 @@ export interface Step {
 /** What a set of messages, all of which may arrive at a replica at any time, means to it in a local state. */
 export interface Inbox {
   /** By receiver: everything that is answered without a change of state. */
-  readonly answers: readonly number[]
+  readonly responses: readonly number[]
   readonly silent: boolean
   /** The messages that change the state; in a plain search also those that are only answered. */
   readonly moves: readonly Step[]
@@ -123,31 +123,31 @@ export class LocalStates {
   #openPlainly(local: number, set: number): Inbox {
     const steps = this.sets.of(set).map((input) => this.step(local, input))
     const moves = steps.filter((step) => step.next !== local || !step.silent)
-    return { answers: this.#nothing, silent: true, moves, rest: set }
+    return { responses: this.#nothing, silent: true, moves, rest: set }
   }
 
   #open(local: number, set: number, spent: boolean): Inbox {
     if (this.#setup.plain === true) return this.#openPlainly(local, set)
     const moves = new Map<string, Step>()
-    const answers = [...this.#nothing]
+    const responses = [...this.#nothing]
     const rest: number[] = []
     for (const input of this.sets.of(set)) {
       const step = this.step(local, input)
       const moved = step.next !== local
-      if (!moved && !step.silent) this.#add(answers, step.sent)
+      if (!moved && !step.silent) this.#add(responses, step.sent)
       const { message } = this.inputs[input] as Extract<Input, { kind: 'deliver' }>
       const hopeless = isSpent(message, spent) || (!moved && isSettled(this.#borrow(local), message, step.silent))
       if (hopeless) continue
       rest.push(input)
       if (moved) moves.set(`${step.next} ${step.sent} ${step.violation}`, step)
     }
-    const silent = answers.every((sent) => sent === 0)
-    return { answers, silent, moves: [...moves.values()], rest: this.sets.number(rest) }
+    const silent = responses.every((sent) => sent === 0)
+    return { responses, silent, moves: [...moves.values()], rest: this.sets.number(rest) }
   }
 
-  #add(answers: number[], sent: readonly number[]): void {
+  #add(responses: number[], sent: readonly number[]): void {
     for (let to = 0; to < sent.length; to++) {
-      answers[to] = (this.#peers[to] as LocalStates).sets.union(answers[to] as number, sent[to] as number)
+      responses[to] = (this.#peers[to] as LocalStates).sets.union(responses[to] as number, sent[to] as number)
     }
   }
 
@@ -181,7 +181,7 @@ export class LocalStates {
       number = this.all.length
       this.#numbers.set(text, number)
       const { slot, crashed, doomed } = replica
-      const expiries = replica.impatient().map(({ row, slot }) => {
+      const expiries = replica.awaitingMore().map(({ row, slot }) => {
         return this.input({ kind: 'expire', row, slot, text: `expire ${this.#id} ${row}.${slot}` })
       })
       const ever = new Set(replica.ever)

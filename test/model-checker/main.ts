@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { HELP, type Options, readOptions } from './options.ts'
 import { replay } from './replay.ts'
-import { type Found, search } from './search.ts'
+import { type SearchResult, search } from './search.ts'
 import { walk } from './walk.ts'
 
 function main(options: Options): void {
@@ -27,11 +27,11 @@ function main(options: Options): void {
   )
 }
 
-function progress(found: Found): void {
+function progress(found: SearchResult): void {
   console.error(figures(found))
 }
 
-function figures({ states, transitions, depth, seconds, cpuSeconds, localStates, runs }: Found): string {
+function figures({ states, transitions, depth, seconds, cpuSeconds, localStates, runs }: SearchResult): string {
   return (
     `states ${states}, transitions ${transitions}, depth ${depth}, ${seconds.toFixed(1)} s ` +
     `(${cpuSeconds.toFixed(1)} of the processor; ` +
@@ -39,7 +39,7 @@ function figures({ states, transitions, depth, seconds, cpuSeconds, localStates,
   )
 }
 
-function report({ bounds }: Options, found: Found): void {
+function report({ bounds }: Options, found: SearchResult): void {
   console.log(figures(found))
   const { violation } = found
   if (violation === null) return console.log(found.exhausted ? 'exhausted, no violation' : 'no violation so far')

@@ -5,7 +5,7 @@ import { some, volume } from '../support/volumes.ts'
 import { AllFacts } from './facts.ts'
 import { OPENINGS } from './openings.ts'
 import { replay } from './replay.ts'
-import { type Found, search } from './search.ts'
+import { type SearchResult, search } from './search.ts'
 import type { Subject } from './subject.ts'
 import type { Bounds } from './system.ts'
 import { walk } from './walk.ts'
@@ -16,7 +16,7 @@ const LIMITS = { states: 1e6, minutes: 1 }
 
 const ONE: Bounds = { replicas: 3, instances: 1, proposers: [0], recoveries: 1, crashes: 0, restarts: 0 }
 
-function exhaust(bounds: Bounds, opening: readonly string[] = []): Found {
+function exhaust(bounds: Bounds, opening: readonly string[] = []): SearchResult {
   const found = search(bounds, LIMITS, {}, opening)
   volume('model checker states', found.states)
   assert.is(found.violation, null)

@@ -37,7 +37,7 @@ export const OPENINGS: Readonly<Record<string, readonly string[]>> = {
     ...[1, 4].map((id) => `deliver ${id}→3 validateOk 0.1`),
   ],
   /** Three replicas have executed 0.1, and forget it; the PreAccept of 1.1 is from before, and does not name it. */
-  forgotten: [
+  truncated: [
     'propose 1',
     'propose 0',
     'deliver 0→2 preAccept 0.1',
@@ -82,7 +82,7 @@ export const OPENINGS: Readonly<Record<string, readonly string[]>> = {
     'beat 1',
   ],
   /** 3 takes the place of 2. Both others have begun the next epoch, and 1 proposes; 3 has heard nothing yet. */
-  joiner: [
+  learner: [
     'propose 0',
     'deliver 0→1 preAccept 0.1',
     'deliver 1→0 preAcceptOk 0.1',

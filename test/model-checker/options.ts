@@ -52,7 +52,7 @@ export function readOptions(args: readonly string[]): Options {
       beats: text,
       checkpoints: text,
       changers: text,
-      joiner: { type: 'boolean' },
+      learner: { type: 'boolean' },
       limit: text,
       minutes: text,
       walks: text,
@@ -63,15 +63,15 @@ export function readOptions(args: readonly string[]): Options {
       help: { type: 'boolean' },
     },
   })
-  const founders = whole('--replicas', values.replicas ?? '3', 9)
-  const replicas = values.joiner === true ? founders + 1 : founders
+  const initialMembers = whole('--replicas', values.replicas ?? '3', 9)
+  const replicas = values.learner === true ? initialMembers + 1 : initialMembers
   if (values.opening !== undefined && values.walks !== undefined) throw new RangeError('--opening is for a search')
   const alone = [values.reads, values.beats, values.changers].filter((value) => value !== undefined)
   if (alone.length > 1) throw new RangeError('--reads, --beats or --changers')
   if (values.changers !== undefined && values.checkpoints !== undefined) {
     throw new RangeError('--checkpoints or --changers')
   }
-  if (values.joiner === true && values.changers === undefined) throw new RangeError('--joiner is for --changers')
+  if (values.learner === true && values.changers === undefined) throw new RangeError('--joiner is for --changers')
   return {
     bounds: {
       replicas,
@@ -85,8 +85,8 @@ export function readOptions(args: readonly string[]): Options {
       ...(values.reads !== undefined && { reads: whole('--reads', values.reads, 15) }),
       ...(values.beats !== undefined && { beats: whole('--beats', values.beats, 15) }),
       ...(values.checkpoints !== undefined && { checkpoints: whole('--checkpoints', values.checkpoints, 15) }),
-      ...(values.changers !== undefined && { changers: idsOf('--changers', values.changers, founders) }),
-      ...(values.joiner === true && { joins: true }),
+      ...(values.changers !== undefined && { changers: idsOf('--changers', values.changers, initialMembers) }),
+      ...(values.learner === true && { joins: true }),
     },
     limits: {
       states: whole('--limit', values.limit ?? '100000000', 400_000_000),
@@ -101,10 +101,10 @@ export function readOptions(args: readonly string[]): Options {
   }
 }
 
-function whole(name: string, text: string, most: number): number {
+function whole(name: string, text: string, max: number): number {
   const value = Number(text)
-  if (text === '' || !Number.isInteger(value) || value < 0 || value > most) {
-    throw new RangeError(`${name}: a whole number from 0 to ${most}, not ${text}`)
+  if (text === '' || !Number.isInteger(value) || value < 0 || value > max) {
+    throw new RangeError(`${name}: a whole number from 0 to ${max}, not ${text}`)
   }
   return value
 }

@@ -83,7 +83,7 @@ class Run {
       const input = { kind, text, row, slot, peer: Number(second), mustSee, heard }
       this.#give(Number(first), input as unknown as Input, true)
     }
-    for (let more = this.#answer(); more !== null; more = this.#answer()) this.#give(more.to, more.input, false)
+    for (let more = this.#respond(); more !== null; more = this.#respond()) this.#give(more.to, more.input, false)
   }
 
   violation(): string {
@@ -96,21 +96,21 @@ class Run {
   }
 
   /** A message that changes nothing where it arrives, and produces an answer that was not sent before. */
-  #answer(): Sent | null {
+  #respond(): Sent | null {
     for (const sent of this.#sent.values()) {
-      const answers = this.#answersTo(sent)
-      if (answers.some((text) => !this.#sent.has(text))) return sent
+      const responses = this.#responsesTo(sent)
+      if (responses.some((text) => !this.#sent.has(text))) return sent
     }
     return null
   }
 
-  #answersTo({ to, input }: Sent): string[] {
+  #responsesTo({ to, input }: Sent): string[] {
     const trial = this.#fresh(to)
     for (const given of this.#given[to] as Input[]) trial.apply(given)
     const before = trial.text()
     try {
-      const answers = trial.apply(input)
-      return trial.text() === before ? answers.map((output) => textOfOutput(to, output)) : []
+      const responses = trial.apply(input)
+      return trial.text() === before ? responses.map((output) => textOfOutput(to, output)) : []
     } catch {
       // A violation is a step of its own.
       return []

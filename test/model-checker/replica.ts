@@ -7,9 +7,9 @@ import { CommandKind, type Message, MessageType } from '../../src/consensus/prot
 import { DEFAULT_TIMING, type Timing } from '../../src/consensus/protocol/timing.ts'
 import { batch, nameOf } from '../support/batches.ts'
 import { members } from '../support/members.ts'
-import { type Checkpoint, checkpointOf, executedBy, givenOf, mayInstall } from './checkpoint.ts'
+import { type Checkpoint, checkpointOf, executedBy, mayInstall, transferredPart } from './checkpoint.ts'
 import { Disk } from './disk.ts'
-import type { Input, Said, Wire } from './inputs.ts'
+import type { Announcement, Input, Wire } from './inputs.ts'
 import { checkState, checkStep, type Snapshot, snapshot } from './invariants.ts'
 import { stateText } from './state-text.ts'
 import { TrackedReads } from './tracked-reads.ts'
@@ -105,12 +105,12 @@ export class Replica {
   /** The same in any of its lives. */
   readonly ever = new Set<string>()
   #reads = new TrackedReads()
-  #lives = 0
+  #runs = 0
   /** Its last heartbeat, and the floor that the next one will announce. */
-  said: Said | null = null
-  #saysNext = ''
+  said: Announcement | null = null
+  #nextFloor = ''
   /** By peer: what heartbeats of it have said. */
-  #heard: Said[] = []
+  #heard: Announcement[] = []
   /** For each decision: what had executed here before. */
   readonly executedBefore = new Map<string, readonly string[]>()
 
@@ -190,7 +190,7 @@ export class Replica {
   }
 
   /** The instances that wait for more answers than they need. */
-  impatient(): Instance[] {
+  awaitingMore(): Instance[] {
     return this.#instances().filter(
       ({ attempt }) => attempt !== null && 'deadlineMs' in attempt && attempt.deadlineMs > 0,
     )
@@ -242,12 +242,12 @@ export class Replica {
     this.executed = [...this.#disk.executed]
     this.#unsettled = null
     this.said = null
-    this.#saysNext = ''
+    this.#nextFloor = ''
     this.#heard = []
     this.#reads = new TrackedReads()
     this.#reserved = 0
     this.#rowFloors = []
-    this.#lives++
+    this.#runs++
     this.#engine = new ReferenceEngine(this.#replicas)
     this.#core = new Core({
       id: this.id,
@@ -255,7 +255,7 @@ export class Replica {
       engine: this.#engine,
       timing: this.#setup.beats === undefined ? TIMING : { ...TIMING, heartbeatMs: 0, idleHeartbeatMs: 0 },
       random: () => 0.5,
-      start: this.#lives,
+      start: this.#runs,
       slotsReserved: 1,
       isThrifty: () => this.#setup.thrifty?.includes(this.id) === true,
       readBatch: (number, index) => this.#disk.readBatch(number, index),
@@ -297,7 +297,7 @@ export class Replica {
     this.#core.tick(NOW_MS)
   }
 
-  #beat(heard: readonly (Said | null)[]): void {
+  #beat(heard: readonly (Announcement | null)[]): void {
     const { epoch } = this.#members
     const nothing = {
       type: MessageType.heartbeat,
@@ -315,21 +315,22 @@ export class Replica {
       if (said === null) continue
       this.#core.receive(peer, { ...nothing, ...said })
       const before = this.#heard[peer] ?? said
-      const union = (name: keyof Said) => said[name].map((slot, row) => Math.max(slot, before[name][row] as number))
+      const union = (name: keyof Announcement) =>
+        said[name].map((slot, row) => Math.max(slot, before[name][row] as number))
       this.#heard[peer] = { committed: said.committed, executed: union('executed'), floor: union('floor') }
     }
-    for (const { attempt } of this.impatient()) (attempt as { deadlineMs: number }).deadlineMs = NEVER_MS
+    for (const { attempt } of this.awaitingMore()) (attempt as { deadlineMs: number }).deadlineMs = NEVER_MS
     for (const other of this.#instances()) other.dueMs = 0
     this.#core.tick(NOW_MS)
     this.said = null
     this.#flush()
-    this.#saysNext = `${this.#core.floor}`
+    this.#nextFloor = `${this.#core.floor}`
   }
 
   /** A checkpoint is given when it is durable, with everything that it rests on. */
   #give(): void {
     if (this.#doomed || this.#unsettled !== null) return
-    const checkpoint = givenOf(checkpointOf(this.#core, this.executed))
+    const checkpoint = transferredPart(checkpointOf(this.#core, this.executed))
     const message = { type: 'given', epoch: this.#members.epoch, checkpoint } as const
     for (let to = 0; to < this.#replicas; to++) if (to !== this.id) this.#outputs.push({ to, message })
   }
@@ -353,7 +354,7 @@ export class Replica {
 
   /** The instance no longer waits for more answers; the others still do. */
   #expire(row: number, slot: number): void {
-    for (const instance of this.impatient()) {
+    for (const instance of this.awaitingMore()) {
       instance.dueMs = 0
       const attempt = instance.attempt as { deadlineMs: number }
       attempt.deadlineMs = instance.row === row && instance.slot === slot ? NOW_MS : NEVER_MS
@@ -385,7 +386,7 @@ export class Replica {
     }
     for (const instance of effects.commits) this.#commit(instance)
     if (effects.commits.length > 0) this.#execute()
-    for (const read of effects.reads) this.#reads.answered(read, this.executed)
+    for (const read of effects.reads) this.#reads.completed(read, this.executed)
     // What has executed may be what reads waited for.
     if (effects.commits.length > 0 && this.#setup.reads !== undefined) this.#flush()
   }
@@ -439,18 +440,18 @@ export class Replica {
   #stateText(): string {
     let links = ''
     for (let peer = 0; peer < this.#replicas; peer++) links += this.#core.alive(peer) ? '+' : '-'
-    const reads = this.#setup.reads === undefined ? '' : ` life ${this.#lives}${this.#reads.text()}`
+    const reads = this.#setup.reads === undefined ? '' : ` life ${this.#runs}${this.#reads.text()}`
     const unsettled = this.#unsettled === null ? '' : ` installed after ${this.#unsettled}`
     const instances = stateText(this.#instances(), this.#core.durableNumber, this.#engine)
     const slots = `${this.#core.slot} reserved ${this.#reserved} closed ${this.#rowFloors}`
-    return `${slots}${links}${reads}${unsettled}${this.#forgettingText()}${instances}`
+    return `${slots}${links}${reads}${unsettled}${this.#truncationText()}${instances}`
   }
 
-  #forgettingText(): string {
+  #truncationText(): string {
     if (this.#setup.beats === undefined) return ''
     const heard = this.#heard.map((said) => VECTORS.map((name) => said[name]).join(';')).join(' ')
     const said = this.said === null ? '' : VECTORS.map((name) => this.said?.[name]).join(';')
-    return ` floor ${this.#core.floor} dropped ${this.#core.dropped} said ${said} next ${this.#saysNext} heard ${heard}`
+    return ` floor ${this.#core.floor} dropped ${this.#core.dropped} said ${said} next ${this.#nextFloor} heard ${heard}`
   }
 
   /** The replica as it would come back after a restart. */
@@ -458,7 +459,7 @@ export class Replica {
     const era = this.#era === null ? null : { ...this.#era, executed: () => {}, isOpen: () => true }
     const restored = new Replica({ ...this.#setup, restarts: false }, this.id, era)
     restored.#disk = this.#disk.survivor()
-    restored.#lives = this.#lives
+    restored.#runs = this.#runs
     restored.#start()
     return restored
   }

@@ -7,7 +7,7 @@ export interface Limits {
   readonly minutes: number
 }
 
-export interface Found {
+export interface SearchResult {
   readonly states: number
   readonly transitions: number
   /** Steps from the first state to the last state visited. */
@@ -26,7 +26,7 @@ export interface Found {
 /** Looks on. */
 export interface Watch {
   /** Every million states. */
-  readonly progress?: (found: Found) => void
+  readonly progress?: (found: SearchResult) => void
   /** Called for each state with what each replica handed to its execution. */
   readonly outcome?: (outcome: string) => void
 }
@@ -41,7 +41,12 @@ export interface Violation {
  * Visits the states within the bounds, nearest to the end of the opening first, until all were visited, a property is
  * violated, or a limit is reached.
  */
-export function search(bounds: Bounds, limits: Limits, watch: Watch = {}, opening: readonly string[] = []): Found {
+export function search(
+  bounds: Bounds,
+  limits: Limits,
+  watch: Watch = {},
+  opening: readonly string[] = [],
+): SearchResult {
   const system = new System(bounds)
   const table = new StateTable(system.width)
   const state = new Uint32Array(system.width)
@@ -50,7 +55,7 @@ export function search(bounds: Bounds, limits: Limits, watch: Watch = {}, openin
   let transitions = 0
   let [current, depth, levelEnd] = [0, 0, 1]
   let violated: { readonly property: string; readonly input: Input } | null = null
-  const found = (exhausted: boolean): Found => ({
+  const found = (exhausted: boolean): SearchResult => ({
     states: table.size,
     transitions,
     depth,
@@ -99,7 +104,7 @@ function pathTo(system: System, table: StateTable, number: number): string[] {
   return path
 }
 
-export function secondsSince(startedAt: number, cpuAt: NodeJS.CpuUsage): Pick<Found, 'seconds' | 'cpuSeconds'> {
+export function secondsSince(startedAt: number, cpuAt: NodeJS.CpuUsage): Pick<SearchResult, 'seconds' | 'cpuSeconds'> {
   const { user, system } = process.cpuUsage(cpuAt)
   return { seconds: (performance.now() - startedAt) / 1000, cpuSeconds: (user + system) / 1e6 }
 }

@@ -1,6 +1,6 @@
 import type { Instance } from '../../src/consensus/protocol/instance.ts'
 import { EpochReplica } from './epoch-replica.ts'
-import type { Input, Said } from './inputs.ts'
+import type { Announcement, Input } from './inputs.ts'
 import { type Output, Replica, type Setup } from './replica.ts'
 
 /** What the search needs of a replica, whether its members change or not. */
@@ -21,13 +21,13 @@ export interface Subject {
   /** For each decision: what had executed there before; left out where nothing is forgotten. */
   readonly executedBefore?: ReadonlyMap<string, readonly string[]>
   /** Its last heartbeat; left out where nothing is forgotten. */
-  readonly said?: Said | null
+  readonly said?: Announcement | null
   readonly closed: ReadonlyMap<number, string>
   /** Of the present epoch. */
   instance(row: number, slot: number): Instance | undefined
   apply(input: Input): readonly Output[]
   text(): string
-  impatient(): readonly Instance[]
+  awaitingMore(): readonly Instance[]
 }
 
 export function newSubject(setup: Setup, id: number): Subject {

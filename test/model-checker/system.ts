@@ -26,7 +26,7 @@ const CRASH = 8
 const RESTART = 12
 const READ = 16
 const BEAT = 20
-const GIFT = 24
+const TRANSFER = 24
 const COUNTED: Partial<Record<Input['kind'], number>> = {
   propose: PROPOSAL,
   recover: RECOVERY,
@@ -34,7 +34,7 @@ const COUNTED: Partial<Record<Input['kind'], number>> = {
   doom: RESTART,
   read: READ,
   beat: BEAT,
-  give: GIFT,
+  give: TRANSFER,
 }
 
 /**
@@ -156,7 +156,7 @@ export class System {
     if (this.bounds.changers !== undefined) {
       inputs.push({ kind: 'close', text: `close ${id}` }, { kind: 'leave', text: `leave ${id}` })
     }
-    if (this.#used(state, GIFT) < checkpoints) inputs.push({ kind: 'give', text: `give ${id}` })
+    if (this.#used(state, TRANSFER) < checkpoints) inputs.push({ kind: 'give', text: `give ${id}` })
     if (checkpoints > 0 && restarts > 0) inputs.push({ kind: 'keep', text: `keep ${id}` })
     if (this.#used(state, BEAT) < beats) {
       const heard = this.locals.map((_, other) => (other === id ? null : this.#local(state, other).said))
@@ -230,7 +230,7 @@ export class System {
     this.#dirty[id] = ~(1 << id)
     this.#send(child, id, step.sent)
     this.#count(child, input.kind)
-    this.#answer(child)
+    this.#respond(child)
     this.#drop(child)
     const same = this.#local(child, id).facts === this.#local(state, id).facts
     visit(child, input, same ? '' : this.#violation(child, id))
@@ -272,7 +272,7 @@ export class System {
   }
 
   /** Gives all answers that do not change the answering replica, and the answers to those. */
-  #answer(child: Uint32Array): void {
+  #respond(child: Uint32Array): void {
     const n = this.bounds.replicas
     const spent = this.#spent(child)
     for (let id = this.#next(); id >= 0; id = this.#next()) {
@@ -282,8 +282,8 @@ export class System {
       for (let from = 0; from < n; from++) {
         const set = child[from * n + id] as number
         if (from === id || set === 0 || (dirty & (1 << from)) === 0) continue
-        const { answers, silent } = this.#locals(id).inbox(child[id * n + id] as number, set, spent)
-        if (!silent) this.#send(child, id, answers)
+        const { responses, silent } = this.#locals(id).inbox(child[id * n + id] as number, set, spent)
+        if (!silent) this.#send(child, id, responses)
       }
     }
   }

@@ -14,7 +14,7 @@ interface TrackedRead extends Read {
   /** Its probe, and everything that its further way depends on besides the state of the instances. */
   readonly began: string
   /** The first answer of each peer. */
-  readonly answers: Map<number, string>
+  readonly responses: Map<number, string>
   done: boolean
 }
 
@@ -33,7 +33,7 @@ export class TrackedReads {
       wanted: true,
       mustSee,
       began,
-      answers: new Map(),
+      responses: new Map(),
       done: false,
     }
     this.#reads.push(read)
@@ -44,11 +44,11 @@ export class TrackedReads {
     if (message.type !== MessageType.probeOk) return
     // Numbers count from 1 in each life.
     const read = this.#reads[message.number - 1]
-    if (read !== undefined && !read.done && !read.answers.has(from)) read.answers.set(from, textOf(message))
+    if (read !== undefined && !read.done && !read.responses.has(from)) read.responses.set(from, textOf(message))
   }
 
   /** Throws if the state lacks what the read must see. */
-  answered(read: Read, executed: readonly string[]): void {
+  completed(read: Read, executed: readonly string[]): void {
     const tracked = read as TrackedRead
     tracked.done = true
     const missing = tracked.mustSee.filter((name) => !executed.includes(name))
@@ -57,7 +57,7 @@ export class TrackedReads {
 
   text(): string {
     return this.#reads
-      .map(({ done, began, answers }) => (done ? '\nread' : `\nread ${began} ${[...answers].sort().join()}`))
+      .map(({ done, began, responses }) => (done ? '\nread' : `\nread ${began} ${[...responses].sort().join()}`))
       .join('')
   }
 }

@@ -1,6 +1,6 @@
 import { Random } from '../support/random.ts'
 import type { Input } from './inputs.ts'
-import { type Found, type Limits, secondsSince } from './search.ts'
+import { type Limits, type SearchResult, secondsSince } from './search.ts'
 import { type Bounds, System } from './system.ts'
 
 export interface Walks {
@@ -18,11 +18,11 @@ export function walk(
   bounds: Bounds,
   { walks, steps, seed }: Walks,
   limits: Limits,
-): Found & { readonly walks: number } {
+): SearchResult & { readonly walks: number } {
   const system = new System({ ...bounds, plain: true })
   const [startedAt, cpuAt] = [performance.now(), process.cpuUsage()]
   let [done, transitions, depth] = [0, 0, 0]
-  let violation: Found['violation'] = null
+  let violation: SearchResult['violation'] = null
   while (done < walks && violation === null && performance.now() - startedAt < limits.minutes * 60_000) {
     const trace: string[] = []
     const property = new Walk(system, new Random(seed + done), trace).go(steps)

@@ -19,7 +19,7 @@ const LOST_DISK = 'a member that was down for long forms a quorum with the only 
 const STATE = 'the journal of an epoch that has ended stays until a checkpoint has the state'
 
 /** Reads end although the epoch is closed, and are answered. */
-const ANSWERED = {
+const RESPONDED = {
   file: 'consensus/node/member/turns.ts',
   from: '    if (!executor.closed) {\n      for (const read of effects',
   to: '    {\n      for (const read of effects',
@@ -167,12 +167,12 @@ export const CHANGES: readonly Mutant[] = [
   },
   {
     name: 'a read that waited for the change answered in the closed epoch',
-    patches: [ANSWERED],
+    patches: [RESPONDED],
     hunter: { by: 'story', story: READ },
   },
   {
     name: 'a group of reads that waited for the change answered in part in the closed epoch',
-    patches: [ANSWERED],
+    patches: [RESPONDED],
     hunter: { by: 'story', story: GROUP },
   },
   {

@@ -11,27 +11,27 @@ const PARTS = [
 ]
 
 /** Runs `body` with a copy of the project that contains the patches. */
-export function inCopy<T>(patches: readonly Patch[], body: (folder: string) => T): T {
-  const folder = copyWith(patches)
+export function inCopy<T>(patches: readonly Patch[], body: (directory: string) => T): T {
+  const directory = copyWith(patches)
   try {
-    return body(folder)
+    return body(directory)
   } finally {
-    rmSync(folder, { recursive: true, force: true })
+    rmSync(directory, { recursive: true, force: true })
   }
 }
 
 /** A folder with a copy of the project that contains the patches: the caller removes it. */
 export function copyWith(patches: readonly Patch[]): string {
-  const folder = mkdtempSync(join(tmpdir(), 'epaxos-mutant-'))
+  const directory = mkdtempSync(join(tmpdir(), 'epaxos-mutant-'))
   try {
     for (const part of PARTS) {
-      cpSync(join(ROOT, part), join(folder, part), { recursive: true, filter: isSource })
+      cpSync(join(ROOT, part), join(directory, part), { recursive: true, filter: isSource })
     }
-    symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'))
-    for (const { file, from, to } of patches) patch(join(folder, 'src', file), from, to)
-    return folder
+    symlinkSync(join(ROOT, 'node_modules'), join(directory, 'node_modules'))
+    for (const { file, from, to } of patches) patch(join(directory, 'src', file), from, to)
+    return directory
   } catch (error) {
-    rmSync(folder, { recursive: true, force: true })
+    rmSync(directory, { recursive: true, force: true })
     throw error
   }
 }

@@ -1,7 +1,7 @@
 import type { Mutant } from './mutant.ts'
 
 const SUMS = 'consensus/protocol/change-sums.ts'
-const IMAGE = 'consensus/protocol/snapshot.ts'
+const SNAPSHOT = 'consensus/protocol/snapshot.ts'
 
 /** Defects in the detection of divergence (protocol.md §9). Those that the simulator finds raise false alarms. */
 export const DIVERGENCE: readonly Mutant[] = [
@@ -36,7 +36,7 @@ export const DIVERGENCE: readonly Mutant[] = [
     name: 'a restart loses the sums of changes',
     patches: [
       {
-        file: IMAGE,
+        file: SNAPSHOT,
         from: '  restoreSums(context, head)\n  context.engine.restart(dropped)\n',
         to: '  restoreSums(context, { ...head, sums: head.sums.map(() => 0) })\n  context.engine.restart(dropped)\n',
       },
@@ -45,14 +45,14 @@ export const DIVERGENCE: readonly Mutant[] = [
   },
   {
     name: 'a checkpoint omits the changes after a gap',
-    patches: [{ file: IMAGE, from: '.map((slot) => sums.earlyChange(slot))', to: '.map(() => 0)' }],
+    patches: [{ file: SNAPSHOT, from: '.map((slot) => sums.earlyChange(slot))', to: '.map(() => 0)' }],
     hunter: { by: 'test', file: 'consensus/protocol/states.test.ts' },
   },
   {
     name: 'an install keeps the local sums of changes',
     patches: [
       {
-        file: IMAGE,
+        file: SNAPSHOT,
         from: '  context.floor = union(context.floor, head.floor)\n  restoreSums(context, head)\n',
         to: '  context.floor = union(context.floor, head.floor)\n',
       },

@@ -15,25 +15,25 @@ export function hunt(mutant: Mutant, minutes: number): Hunted {
 }
 
 function huntInCopy({ patches, hunter }: Mutant, minutes: number): Hunted {
-  return inCopy(patches, (folder) => {
+  return inCopy(patches, (directory) => {
     if (hunter.by === 'model-check')
-      return checked(run(folder, 'model-checker/main.ts', hunter.bounds.split(' '), minutes))
-    if (hunter.by === 'test') return tested(folder, hunter.file, minutes)
-    if (hunter.by === 'story') return simulated(run(folder, 'mutants/story.ts', ['--story', hunter.story], minutes))
+      return checked(run(directory, 'model-checker/main.ts', hunter.bounds.split(' '), minutes))
+    if (hunter.by === 'test') return tested(directory, hunter.file, minutes)
+    if (hunter.by === 'story') return simulated(run(directory, 'mutants/story.ts', ['--story', hunter.story], minutes))
     const engine = ['--engine', hunter.engine ?? 'wasm']
     const replicas = hunter.replicas === undefined ? [] : ['--replicas', `${hunter.replicas}`]
     const variant = hunter.variant === undefined ? [] : ['--variant', hunter.variant]
-    return simulated(run(folder, 'mutants/simulate.ts', [...engine, ...replicas, ...variant], minutes))
+    return simulated(run(directory, 'mutants/simulate.ts', [...engine, ...replicas, ...variant], minutes))
   })
 }
 
 function run(
-  folder: string,
+  directory: string,
   program: string,
   flags: readonly string[],
   minutes: number,
 ): { text: string; found: boolean } {
-  const args = [...process.execArgv, join(folder, 'test', program), ...flags, '--minutes', `${minutes}`]
+  const args = [...process.execArgv, join(directory, 'test', program), ...flags, '--minutes', `${minutes}`]
   // A defect may turn a turn into an endless loop.
   const timeout = minutes * 60_000 + GRACE_MS
   const { stdout, stderr, status } = spawnSync(process.execPath, args, { encoding: 'utf8', timeout })
@@ -42,9 +42,9 @@ function run(
 }
 
 /** A test that fails counts; one that breaks off proves nothing. */
-function tested(folder: string, file: string, minutes: number): Hunted {
+function tested(directory: string, file: string, minutes: number): Hunted {
   const startedAt = performance.now()
-  const args = [...process.execArgv, join(folder, 'test/support/run-file.ts'), join(folder, 'test', file)]
+  const args = [...process.execArgv, join(directory, 'test/support/run-file.ts'), join(directory, 'test', file)]
   const { stdout, output } = spawnSync(process.execPath, args, {
     stdio: ['ignore', 'pipe', 'inherit', 'pipe'],
     encoding: 'utf8',

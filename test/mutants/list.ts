@@ -1,17 +1,14 @@
 import { APPLICATIONS } from './applications.ts'
 import { CHANGES } from './changes.ts'
 import { CHECKPOINTS } from './checkpoints.ts'
+import { CLUSTER_VERSIONS } from './cluster-versions.ts'
 import { COLLECTIONS } from './collections.ts'
 import { DIVERGENCE } from './divergence.ts'
 import { DURABILITY } from './durability.ts'
 import { EPOCH_RULES } from './epochs.ts'
 import { EXECUTION } from './execution.ts'
 import { FAILURE_FREE } from './failure-free.ts'
-import { FORGETTING } from './forgetting.ts'
-import { GIVERS } from './givers.ts'
 import { INSTALLS } from './installs.ts'
-import { LEVELS } from './levels.ts'
-import { LIFETIMES } from './lifetimes.ts'
 import { MEMBERS } from './members.ts'
 import type { Mutant } from './mutant.ts'
 import { ONE_SYNC } from './one-sync.ts'
@@ -19,8 +16,11 @@ import { READ_MUTANTS } from './reads.ts'
 import { RECOVERY } from './recovery.ts'
 import { REPLICA } from './replica.ts'
 import { SCRIPTS } from './scripts.ts'
+import { STATE_TRANSFER } from './state-transfer.ts'
 import { THRIFTY } from './thrifty.ts'
 import { TIME } from './time.ts'
+import { TRUNCATION } from './truncation.ts'
+import { TTLS } from './ttls.ts'
 import { WATCHING } from './watches.ts'
 
 export const MUTANTS: readonly Mutant[] = [
@@ -29,14 +29,14 @@ export const MUTANTS: readonly Mutant[] = [
   ...DURABILITY,
   ...ONE_SYNC,
   ...THRIFTY,
-  ...FORGETTING,
+  ...TRUNCATION,
   ...CHECKPOINTS,
-  ...GIVERS,
+  ...STATE_TRANSFER,
   ...INSTALLS,
   ...MEMBERS,
   ...EPOCH_RULES,
   ...CHANGES,
-  ...LEVELS,
+  ...CLUSTER_VERSIONS,
   ...EXECUTION,
   ...DIVERGENCE,
   ...REPLICA,
@@ -45,6 +45,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...READ_MUTANTS,
   ...WATCHING,
   ...TIME,
-  ...LIFETIMES,
+  ...TTLS,
   ...APPLICATIONS,
 ]

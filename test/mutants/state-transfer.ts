@@ -3,7 +3,7 @@ import type { Mutant } from './mutant.ts'
 const FETCHER = 'consensus/node/checkpoints/checkpoint-fetcher.ts'
 
 /** Defects that leave a replica without the state that it waits for, although a peer has it (protocol.md §10, §11). */
-export const GIVERS: readonly Mutant[] = [
+export const STATE_TRANSFER: readonly Mutant[] = [
   {
     name: 'a state that a peer needs is written as slowly as if nobody waited',
     patches: [

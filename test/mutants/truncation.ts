@@ -1,7 +1,7 @@
 import type { Mutant } from './mutant.ts'
 
 /** Defects of forgetting (protocol.md §10). */
-export const FORGETTING: readonly Mutant[] = [
+export const TRUNCATION: readonly Mutant[] = [
   {
     name: 'members that lag do not vote',
     patches: [

@@ -1,11 +1,11 @@
 import type { Mutant } from './mutant.ts'
 
-const TWO_PROGRAMS = { by: 'simulator', variant: 'two programs' } as const
+const TWO_BINARIES = { by: 'simulator', variant: 'two programs' } as const
 
 const LIST_MACHINE = '../test/simulator/list-machine.ts'
 
 /** The machine of the simulator learns what its program knows, and goes by that in one place. */
-function followsProgram(name: string, from: string): Mutant {
+function followsBinary(name: string, from: string): Mutant {
   const patches = [
     {
       file: 'consensus/node/member/member-parts.ts',
@@ -14,11 +14,11 @@ function followsProgram(name: string, from: string): Mutant {
     },
     { file: LIST_MACHINE, from, to: from.replace('#isLater', 'isLaterProgram') },
   ]
-  return { name, patches, hunter: TWO_PROGRAMS }
+  return { name, patches, hunter: TWO_BINARIES }
 }
 
 /** Defects of the rise to a higher level (protocol.md §11, Levels). */
-export const LEVELS: readonly Mutant[] = [
+export const CLUSTER_VERSIONS: readonly Mutant[] = [
   {
     name: 'the state machine follows the binary, not the epoch',
     patches: [
@@ -28,10 +28,10 @@ export const LEVELS: readonly Mutant[] = [
         to: 'machine.useVersion?.(identity.known ?? members.clusterVersion)',
       },
     ],
-    hunter: TWO_PROGRAMS,
+    hunter: TWO_BINARIES,
   },
-  followsProgram('a footprint follows the program', 'encoder.encode(this.#isLater ?'),
-  followsProgram('the hash of the state follows the program', 'if (this.#isLater) lines.reverse()'),
+  followsBinary('a footprint follows the program', 'encoder.encode(this.#isLater ?'),
+  followsBinary('the hash of the state follows the program', 'if (this.#isLater) lines.reverse()'),
   {
     name: 'a record has the format of the binary',
     patches: [
@@ -41,7 +41,7 @@ export const LEVELS: readonly Mutant[] = [
         to: 'new JournalWriter({ ...parts, members: { ...members, clusterVersion: identity.known ?? members.clusterVersion }, journal })',
       },
     ],
-    hunter: TWO_PROGRAMS,
+    hunter: TWO_BINARIES,
   },
   {
     name: 'the cluster version is raised before the members have recorded it',
@@ -52,6 +52,6 @@ export const LEVELS: readonly Mutant[] = [
         to: '.filter(() => false)',
       },
     ],
-    hunter: TWO_PROGRAMS,
+    hunter: TWO_BINARIES,
   },
 ]

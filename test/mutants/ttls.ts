@@ -11,7 +11,7 @@ const BY_ITSELF = {
 }
 
 /** Defects of keys that expire, and of the time on which the members agree. */
-export const LIFETIMES: readonly Mutant[] = [
+export const TTLS: readonly Mutant[] = [
   {
     name: 'an expiry does not compare the deadline',
     patches: [
