@@ -121,7 +121,7 @@ test('a learner starts with the state that it has replicated, also over a slow n
   await world.run(500)
   assert.is(await settled(world, zero.change({ kind: 'add', address: replica.address })), null)
   await reached(world, () => replica.ready, 'it takes part')
-  assert.is(world.counters.get('joiners that begin with what they learned'), 1)
+  assert.is(world.counters.get('learners that join with the replicated state'), 1)
   await unload()
 })
 

@@ -53,9 +53,9 @@ test('there is one rollover, although several members reach the limit at the sam
 async function proposer(world: World): Promise<Replica> {
   let found: Replica | null = null
   world.onStage = (replica, stage) => {
-    if (stage === 'renews') found ??= replica
+    if (stage === 'rolls over') found ??= replica
   }
-  await reached(world, () => found !== null, 'renews')
+  await reached(world, () => found !== null, 'rolls over')
   return found as unknown as Replica
 }
 

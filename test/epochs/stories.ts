@@ -283,7 +283,7 @@ async function lateEnd(): Promise<void> {
   isLate = false
   assert.is(await settled(world, change), null)
   await reached(world, () => three.ready, 'it takes part')
-  assert.is(world.counters.get('joiners that begin with what they learned'), 1)
+  assert.is(world.counters.get('learners that join with the replicated state'), 1)
   assert.is(await settled(world, ask(three, 'r k')), 'x')
 }
 
@@ -301,7 +301,7 @@ async function loadedOnce(): Promise<void> {
   assert.is(await settled(world, change), null)
   await settled(world, Promise.all(writes))
   await reached(world, () => three.ready, 'it takes part')
-  assert.is(world.counters.get('joiners that begin with what they learned'), 1)
+  assert.is(world.counters.get('learners that join with the replicated state'), 1)
   await reached(world, () => three.runner?.stateHash === zero.runner?.stateHash, 'one state')
 }
 

@@ -12,7 +12,7 @@ interface Event {
   readonly isCall: boolean
   previous: Event | null
   next: Event | null
-  /** Of a call: its return, null if there is none. */
+  /** For a call: its return, or null if there is none. */
   match: Event | null
 }
 
@@ -118,7 +118,7 @@ function unlink(event: Event): void {
   if (event.next !== null) event.next.previous = event.previous
 }
 
-/** In the reverse order of {@link lift}. */
+/** Reverses {@link lift}, in the opposite order. */
 function unlift(call: Event): void {
   if (call.match !== null) relink(call.match)
   relink(call)

@@ -13,14 +13,14 @@ const test = suite('recorded histories')
 
 if (!existsSync(directory)) {
   console.log('skipped: no recorded histories here (EPAXOS_HISTORIES names their folder)')
-  test.skip('the checker gives the known answer for every recorded history', () => {})
+  test.skip('the checker gives the known verdict for every recorded history', () => {})
 } else {
   const verdicts = JSON.parse(readFileSync(`${directory}/answers.json`, 'utf8')) as Record<
     string,
     Record<string, boolean>
   >
 
-  test('the checker gives the known answer for every recorded history', () => {
+  test('the checker gives the known verdict for every recorded history', () => {
     const wrong: string[] = []
     for (const name of readdirSync(`${directory}/register`)) {
       const history = parseRegister(readFileSync(`${directory}/register/${name}`, 'utf8'))

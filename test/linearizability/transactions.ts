@@ -10,9 +10,9 @@ export type TransactionOutput = readonly Step[] | 'done'
 type Transaction = Operation<readonly Step[], TransactionOutput>
 
 /**
- * Transactions of reads, writes and appends over any keys, judged as a whole: a history is linearizable here exactly if
- * it is strictly serializable. A key is either written or appended to, not both. The model first looks for the longest
- * list read of each key: every append has its place there, which spares the search detours.
+ * Transactions of reads, writes and appends over any keys, checked as a whole: a history is linearizable here exactly
+ * if it is strictly serializable. A key is either written or appended to, not both. The model first finds the longest
+ * list read of each key: that fixes the position of every append, which prunes the search.
  */
 export function transactionsOf(history: readonly Transaction[]): Model<readonly Step[], TransactionOutput, Values> {
   const longest = longestLists(history)
@@ -58,9 +58,9 @@ function longestLists(history: readonly Transaction[]): Map<string, readonly unk
 }
 
 /**
- * Removes guesses from a history in which every written or appended value is unique in its key. If somebody saw an
- * effect of a transaction of unknown outcome, it was done before the first such observer returned; if nobody saw an
- * effect, it may as well not have been done. The verdict stays the same.
+ * Removes guesses from a history in which every written or appended value is unique in its key. If a client saw an
+ * effect of a transaction of unknown outcome, it was applied before the first such observer returned; if no client saw
+ * an effect, it may as well not have been applied. The verdict stays the same.
  */
 export function settled(history: readonly Transaction[]): Transaction[] {
   const seenAt = new Map<string, number>()

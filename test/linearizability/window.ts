@@ -1,6 +1,6 @@
 import type { Model, Operation } from './history.ts'
 
-/** Operations shown before and after the one that has no place. */
+/** The number of operations shown before and after the one that cannot be linearized. */
 const AROUND = 8
 
 /**

@@ -6,7 +6,7 @@ import type { SnapshotHead, SnapshotPart } from '../../src/consensus/protocol/sn
 export interface Checkpoint {
   readonly head: SnapshotHead
   readonly parts: readonly SnapshotPart[]
-  /** What it holds of the machine here: the commands that had executed, in order. */
+  /** The state machine's part: the commands that had executed, in order. */
   readonly executed: readonly string[]
 }
 
@@ -17,12 +17,12 @@ export function checkpointOf(core: Core, executed: readonly string[]): Checkpoin
   return { head: image.head, parts, executed: [...executed] }
 }
 
-/** What a peer gets of it. Whoever installs it keeps its own open instances, and reads no others. */
+/** Returns the part that a peer receives. The receiver keeps its own open instances, and reads no others. */
 export function transferredPart({ head, parts, executed }: Checkpoint): Checkpoint {
   return { head, parts: parts.filter(({ kind }) => kind !== 'open'), executed }
 }
 
-/** What the driver asks first: whether it contains everything that has executed here, and more. */
+/** The driver's precondition for an install: the checkpoint contains everything that has executed here, and more. */
 export function mayInstall(core: Core, { head }: Checkpoint): boolean {
   const [here, there] = [executedBy(core), executedOf(head.executed, head.beyond)]
   return contains(there, here) && !contains(here, there)

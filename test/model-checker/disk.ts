@@ -20,7 +20,7 @@ export class Disk {
     return this.#durable
   }
 
-  /** What the checkpoint holds of the machine. */
+  /** The commands that had executed in the checkpoint. */
   get executed(): readonly string[] {
     return this.#checkpoint?.executed ?? []
   }
@@ -34,13 +34,13 @@ export class Disk {
     this.#durable = this.#journal.length
   }
 
-  /** The checkpoint is whole and synced, and so is all that it contains of the journal. */
+  /** Stores a checkpoint that is complete and synced, as is the part of the journal that it contains. */
   keep(checkpoint: Checkpoint): void {
     this.#checkpoint = checkpoint
     this.#number = this.#journal.length
   }
 
-  /** What a restart finds. */
+  /** Returns the disk as a restart finds it. */
   survivor(): Disk {
     const disk = new Disk()
     disk.#journal = this.#journal.slice(0, this.#durable)

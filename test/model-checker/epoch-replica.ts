@@ -13,20 +13,20 @@ import { memberAddress, members } from '../support/members.ts'
 import type { Closed, Input } from './inputs.ts'
 import { type Era, type Output, Replica, type Setup } from './replica.ts'
 
-/** What a checkpoint holds of the machine here: the commands that had executed, in order. */
+/** The state machine's part of a checkpoint: the commands that had executed, in order. */
 interface Checkpoint {
   readonly members: Membership
   readonly executed: readonly string[]
 }
 
 /**
- * One replica through a change of the members: the shipped rules of epochs around one shipped core per epoch. What a
- * node does beside them is modelled: it executes nothing of a closed epoch, makes the closing checkpoint durable
- * (`close`), forgets the core of the old epoch, answers its requests with the checkpoint, and proposes void commands
- * again. A peer takes the checkpoint from that answer in one step, durably; so does a replica that joins, which gets it
- * from everybody who holds it.
+ * One replica across a membership change: the shipped epoch rules around one shipped core per epoch. The rest of a node
+ * is modelled: it executes nothing of a closed epoch, makes the closing checkpoint durable (`close`), discards the core
+ * of the old epoch, responds to that epoch's requests with the checkpoint, and proposes void commands again. A peer
+ * durably installs the checkpoint from that response in one step; so does a learner, which gets it from every replica
+ * that holds it.
  *
- * Ids are those of the founders, who number 0 to n − 1, and n for one that joins; inputs name rows by them as well.
+ * The initial members have ids 0 to n − 1, and a learner has n; inputs name rows by these ids as well.
  */
 export class EpochReplica {
   readonly id: number
@@ -41,7 +41,7 @@ export class EpochReplica {
   #checkpoint: Checkpoint
   /** By epoch. There is one, or none once this replica has been removed. */
   readonly #eras = new Map<number, Replica>()
-  /** Own commands that were proposed in this life and have not executed here. */
+  /** Own commands that were proposed in this run and have not executed here. */
   readonly #open = new Set<string>()
   #doomed = false
   #mortal: boolean
@@ -211,7 +211,7 @@ export class EpochReplica {
     return joined.map(({ id }) => ({ to: id, message: this.#closedMessage(0) }))
   }
 
-  /** Only a removed replica has a use for it. */
+  /** Only a removed replica needs this notification. */
   #notifyRemoved(): Output[] {
     const removed = this.#initialMembers.members.filter(({ id }) => rowOf(this.#epochs.members, id) < 0)
     return removed.map(({ id }) => ({ to: id, message: { type: 'holds', epoch: this.epoch } }))
@@ -247,7 +247,7 @@ export class EpochReplica {
     return this.#send(this.epoch, this.#present?.apply(input) ?? [])
   }
 
-  /** A core that knows nothing, if there is none of this epoch: rules that ask for one have forgotten its votes. */
+  /** Returns an empty core if there is none for this epoch: rules that ask for one have discarded its votes. */
   #eraOf(epoch: number): Replica | undefined {
     const known = this.#eras.get(epoch)
     const of = this.#membersOf(epoch)

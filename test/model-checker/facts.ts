@@ -56,7 +56,7 @@ export class AllFacts {
     return this.#leaving(numbers)
   }
 
-  /** The next epoch of three founders has two members or three: two of them are its quorum. */
+  /** The epoch after three initial members has two or three members, so two of them are its quorum. */
   #leaving(numbers: readonly number[]): string {
     const facts = numbers.map((number) => this.#facts[number] as Facts)
     if (!facts.some(({ left }) => left)) return ''
@@ -101,8 +101,8 @@ function contradiction(a: Facts, b: Facts): string {
 }
 
 /**
- * What has executed everywhere may be forgotten, and what is decided after that need not know of it (protocol.md §10).
- * Whether it executes first everywhere is checked all the same.
+ * What has executed everywhere may be truncated, and later decisions need not depend on it (protocol.md §10). That it
+ * executes first everywhere is still checked.
  */
 function isTruncated(id: string, later: string, ...replicas: readonly Facts[]): boolean {
   return replicas.every(({ decisions, executedBefore }) => {

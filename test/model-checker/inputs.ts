@@ -5,8 +5,8 @@ import { nameOf } from '../support/batches.ts'
 import { type Checkpoint, checkpointText } from './checkpoint.ts'
 
 /**
- * The answer of a replica that has left the epoch of a request, with the closing checkpoint of that epoch: what had
- * executed in it, in order, and the members that follow.
+ * The response of a replica that has left the epoch of a request, with the closing checkpoint of that epoch: what had
+ * executed in it, in order, and the next members.
  */
 export interface Closed {
   readonly type: 'closed'
@@ -21,7 +21,7 @@ export interface Holds {
   readonly epoch: number
 }
 
-/** The sender gives a checkpoint, which is durable there, to a peer of the same epoch (protocol.md §10). */
+/** A checkpoint, which is durable at the sender, for a peer of the same epoch (protocol.md §10). */
 export interface CheckpointTransfer {
   readonly type: 'given'
   readonly epoch: number
@@ -30,7 +30,7 @@ export interface CheckpointTransfer {
 
 export type Wire = Message | Closed | Holds | CheckpointTransfer
 
-/** What a heartbeat says of forgetting (protocol.md §10), per row. */
+/** What a heartbeat announces for truncation (protocol.md §10), per row. */
 export interface Announcement {
   readonly committed: Vector
   readonly executed: Vector
@@ -45,17 +45,17 @@ export type Input =
   | { readonly kind: 'read'; readonly mustSee: readonly string[]; readonly text: string }
   /** Begins a recovery here, as a nudge or a due check does. */
   | { readonly kind: 'recover' | 'expire'; readonly row: number; readonly slot: number; readonly text: string }
-  /** Hears the last heartbeat of each peer, if there is one, forgets what it may, and sends a heartbeat itself. */
+  /** Receives the last heartbeat of each peer, if there is one, truncates what it may, and sends a heartbeat. */
   | { readonly kind: 'beat'; readonly heard: readonly (Announcement | null)[]; readonly text: string }
   /** The link to a crashed peer goes down here. */
   | { readonly kind: 'unlink'; readonly peer: number; readonly text: string }
   /**
-   * `doom`: from now on nothing that it journals becomes durable. `restart`: it comes back with what is durable.
-   * `settle`: it will never restart, so its journal no longer matters. `crash`: it stops for good. `close`: its closing
-   * checkpoint is durable. `leave`: it was removed, and is switched off.
+   * `doom`: from now on nothing that the replica journals becomes durable. `restart`: it restarts with what is durable.
+   * `settle`: it will never restart, so its journal no longer matters. `crash`: it stops permanently. `close`: its
+   * closing checkpoint is durable. `leave`: it was removed, and is switched off.
    */
   | { readonly kind: 'doom' | 'restart' | 'settle' | 'crash' | 'close' | 'leave'; readonly text: string }
-  /** `give`: it gives a checkpoint to all peers. `keep`: its own checkpoint after an install is durable. */
+  /** `give`: the replica sends a checkpoint to all peers. `keep`: its own checkpoint after an install is durable. */
   | { readonly kind: 'give' | 'keep'; readonly text: string }
 
 const names = new Map(Object.entries(MessageType).map(([name, type]) => [type as number, name]))

@@ -20,18 +20,18 @@ export interface LocalState {
   readonly slot: number
   readonly crashed: boolean
   readonly doomed: boolean
-  /** Its last heartbeat. */
+  /** The replica's last heartbeat. */
   readonly said: Announcement | null
-  /** What it has executed in any of its lives. */
+  /** What the replica has executed in any of its runs. */
   readonly ever: ReadonlySet<string>
-  /** Inputs that end the wait for more answers. */
+  /** Inputs that end the wait for more responses. */
   readonly expiries: readonly number[]
 }
 
 /** The effect of an input on a local state. */
 export interface Step {
   readonly input: number
-  /** Equal to the state itself if the input only produces answers; -1 for a violation. */
+  /** Equal to the state itself if the input only produces responses; -1 for a violation. */
   readonly next: number
   readonly violation: string
   /** By receiver: the set of messages that the input sends. */
@@ -41,12 +41,12 @@ export interface Step {
 
 /** What a set of messages, all of which may arrive at a replica at any time, means to it in a local state. */
 export interface Inbox {
-  /** By receiver: everything that is answered without a change of state. */
+  /** By receiver: all responses that are sent without a change of state. */
   readonly responses: readonly number[]
   readonly silent: boolean
-  /** The messages that change the state; in a plain search also those that are only answered. */
+  /** The messages that change the state; in a plain search also those that only produce a response. */
   readonly moves: readonly Step[]
-  /** The messages that can still have an effect, now or later, after they have been answered. */
+  /** The messages that can still have an effect, now or later, after their responses were sent. */
   readonly rest: number
 }
 
@@ -58,7 +58,7 @@ export interface Inbox {
 export class LocalStates {
   readonly all: LocalState[] = []
   readonly inputs: Input[] = []
-  /** Of messages to this replica. */
+  /** The sets of messages to this replica. */
   readonly sets = new MessageSets()
   /** Inputs given to the shipped core. */
   runs = 0

@@ -63,12 +63,12 @@ test('a quorum read at any time sees what has executed before: beside a recovery
   assert.ok(exhaust({ ...ONE, recoveries: 0, restarts: 1, reads: 1 }).states > 1000)
 })
 
-test('an instance that all have forgotten, a PreAccept from before that, and two recoveries', () => {
+test('an instance that all have truncated, a PreAccept from before that, and two recoveries', () => {
   const bounds = { ...ONE, instances: 2, proposers: [0, 1], recoveries: 2, beats: 10 }
-  assert.ok(exhaust(bounds, OPENINGS.forgotten).states > 10_000)
+  assert.ok(exhaust(bounds, OPENINGS.truncated).states > 10_000)
 })
 
-test('whoever is behind installs a checkpoint: beside two instances, a recovery, and a restart', () => {
+test('a lagging replica installs a checkpoint: beside two instances, a recovery, and a restart', () => {
   const bounds = [
     { ...ONE, instances: 2, proposers: [0, 1], recoveries: 0, checkpoints: 1 },
     { ...ONE, restarts: 1, checkpoints: 1 },
@@ -76,20 +76,20 @@ test('whoever is behind installs a checkpoint: beside two instances, a recovery,
   for (const one of some('searches with a checkpoint', bounds, 1)) assert.ok(exhaust(one).states > 10_000)
 })
 
-test('a no-op comes by a checkpoint of somebody who has never seen its payload, at five replicas', () => {
+test('a no-op arrives in a checkpoint of a replica that has never seen its payload, at five replicas', () => {
   const bounds = { ...ONE, replicas: 5, instances: 2, proposers: [0, 2], recoveries: 2, checkpoints: 1 }
   assert.ok(exhaust(bounds, OPENINGS['installed-noop']).states > 5000)
 })
 
-test('a restart undoes an install that was not durable yet: nobody has forgotten what it needs again', () => {
+test('a restart undoes an install that was not durable yet: no peer has truncated what it needs again', () => {
   const bounds = { ...ONE, recoveries: 0, restarts: 1, checkpoints: 2, beats: 9 }
   assert.ok(exhaust(bounds, OPENINGS['install-undone']).states > 2000)
 })
 
 test('a replica that joins takes the closing checkpoint, and votes in the next epoch', () => {
   const bounds = { ...ONE, replicas: 4, joins: true, instances: 2, proposers: [0, 1], changers: [0] }
-  assert.ok(exhaust(bounds, OPENINGS.joiner).states > 5000)
-  const joined = outcomes(bounds, OPENINGS.joiner).map((outcome) => outcome.split(' | ')[3] as string)
+  assert.ok(exhaust(bounds, OPENINGS.learner).states > 5000)
+  const joined = outcomes(bounds, OPENINGS.learner).map((outcome) => outcome.split(' | ')[3] as string)
   assert.ok(joined.some((outcome) => outcome.includes('change 0.1@0,1.1@1')))
 })
 
@@ -131,7 +131,7 @@ test('random walks of five replicas find no violation', () => {
   assert.is(found.violation, null)
 })
 
-test('a trace is replayed, step by step, with the answers that it needs', () => {
+test('a trace is replayed, step by step, with the responses that it needs', () => {
   const trace = [
     'propose 0',
     'deliver 0→1 preAccept 0.1 initDeps=[0,0,0] batch',

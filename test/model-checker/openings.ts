@@ -15,8 +15,8 @@ const WAITS = [
 ]
 
 /**
- * Beginnings of runs of five or seven replicas that no search reaches by itself; the states after them are searched as
- * usual. The beginning of its text names a step.
+ * Prefixes of runs of five or seven replicas that no search reaches by itself; the states after them are searched as
+ * usual. A step is identified by a prefix of its text.
  */
 export const OPENINGS: Readonly<Record<string, readonly string[]>> = {
   /**
@@ -36,7 +36,7 @@ export const OPENINGS: Readonly<Record<string, readonly string[]>> = {
     ...[1, 4].map((id) => `deliver 3→${id} validate 0.1`),
     ...[1, 4].map((id) => `deliver ${id}→3 validateOk 0.1`),
   ],
-  /** Three replicas have executed 0.1, and forget it; the PreAccept of 1.1 is from before, and does not name it. */
+  /** Three replicas have executed 0.1, and truncate it; the PreAccept of 1.1 is older, and does not name it. */
   truncated: [
     'propose 1',
     'propose 0',
@@ -81,7 +81,7 @@ export const OPENINGS: Readonly<Record<string, readonly string[]>> = {
     'beat 0',
     'beat 1',
   ],
-  /** 3 takes the place of 2. Both others have begun the next epoch, and 1 proposes; 3 has heard nothing yet. */
+  /** 3 replaces 2. Both others have started the next epoch, and 1 proposes; 3 has received nothing yet. */
   learner: [
     'propose 0',
     'deliver 0→1 preAccept 0.1',
@@ -137,7 +137,7 @@ export const OPENINGS: Readonly<Record<string, readonly string[]>> = {
     'deliver 3→0 preAcceptOk 0.1',
     ...recovered(0, 2, [3, 4]),
   ],
-  /** All three agree on 0.1, so 0 commits it and forgets that. It promises a ballot of 1, and is restarted again. */
+  /** All three agree on 0.1, so 0 commits it and loses the commit. It promises a ballot of 1, and restarts again. */
   'forgotten-commit': [
     'propose 0',
     'deliver 0→1 preAccept 0.1',
@@ -162,8 +162,8 @@ export const OPENINGS: Readonly<Record<string, readonly string[]>> = {
     'expire 0 0.1',
   ],
   /**
-   * 0.1 is thrifty and needs 1 and 2, which are slow to answer. So 3 hears of it, too, and names its own 3.1; then 1
-   * and 2 answer.
+   * 0.1 is thrifty and needs 1 and 2, which are slow to respond. So 3 receives it, too, and names its own 3.1; then 1
+   * and 2 respond.
    */
   outsider: [
     'propose 3',
@@ -175,7 +175,7 @@ export const OPENINGS: Readonly<Record<string, readonly string[]>> = {
     'deliver 1→0 preAcceptOk 0.1',
     'deliver 2→0 preAcceptOk 0.1',
   ],
-  /** What 0 writes is lost. The four others have pre-accepted 0.1, and 0 hears of it. */
+  /** What 0 writes is lost. The four others have pre-accepted 0.1, and 0 receives their responses. */
   undurable: [
     'doom 0',
     'propose 0',
@@ -205,8 +205,9 @@ export const OPENINGS: Readonly<Record<string, readonly string[]>> = {
     'deliver 4→1 waiting 6.1',
   ],
   /**
-   * 0, 1 and 4 commit 0.1 on the fast path, and nobody else hears of it. 1.1 depends on it; its recoverer, 2, accepts
-   * 1.1 as a no-op, and a no-op depends on nothing. 4 recovers 0.1 with 2 and 3, and 2 reports what it knows of 1.1.
+   * 0, 1 and 4 commit 0.1 on the fast path, and no other replica learns of it. 1.1 depends on it; its recoverer, 2,
+   * accepts 1.1 as a no-op, and a no-op depends on nothing. 4 recovers 0.1 with 2 and 3, and 2 reports what it knows of
+   * 1.1.
    */
   'accepted-noop': [
     'propose 0',
@@ -221,11 +222,11 @@ export const OPENINGS: Readonly<Record<string, readonly string[]>> = {
   ],
   /** The recovery of 3.1 finds one replica that agrees. */
   'waits-for-one': [...WAITS, ...recovered(3, 4, [0, 1])],
-  /** The coordinator of 3.1 answers its recovery. */
+  /** The coordinator of 3.1 responds to its recovery. */
   'waits-for-coordinator': [...WAITS, ...recovered(3, 4, [3, 1])],
 }
 
-/** A recovery of the first instance of a row, decided by these answers. */
+/** A recovery of the first instance of a row, decided by the responses of these replicas. */
 function recovered(row: number, by: number, of: readonly number[]): string[] {
   return [
     `recover ${by} ${row}.1`,

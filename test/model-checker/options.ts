@@ -6,19 +6,19 @@ import type { Bounds } from './system.ts'
 export const HELP = `Visits every state of a small cluster of the shipped core, the nearest first.
 
 npm run model-check -- [--replicas 3] [--instances 2] [--proposers 0,1] [--recoveries 2] [--crashes 0] [--restarts 0]
-                       [--thrifty IDS] [--reads 0] [--beats 0] [--checkpoints 0] [--changers IDS] [--joiner]
+                       [--thrifty IDS] [--reads 0] [--beats 0] [--checkpoints 0] [--changers IDS] [--learner]
                        [--limit STATES] [--minutes M] [--walks N --steps 200 --seed S] [--opening NAME] [--replay FILE]
 
 --proposers   the replicas that propose interfering commands, --instances in total; by default the first two
 --recoveries  the number of recoveries in total, by any replica, of any instance
---crashes     replicas that stop for good; runs without it have the same effect: messages that never arrive
+--crashes     replicas that stop permanently; runs without it have the same effect: messages that never arrive
 --restarts    replicas that lose what is not durable, and come back
 --thrifty     the proposers whose proposals are thrifty (protocol.md §12); by default none are
 --reads       the number of quorum reads in total, at any replica
---beats       the number of heartbeats in total: three of each replica forget what all have executed
---checkpoints the number of them that replicas give to their peers, in total: whoever is behind installs them
---changers    the proposers whose proposals change the members: i removes (i + 2) mod n; by default nobody does
---joiner      with --changers: one more replica, which takes the place of the one that is removed
+--beats       the number of heartbeats in total: after three of each replica they truncate what all have executed
+--checkpoints the number of checkpoints that replicas send to their peers, in total: a lagging replica installs them
+--changers    the proposers whose proposals change the members: i removes (i + 2) mod n; by default none does
+--learner      with --changers: one more replica, which takes the place of the one that is removed
 --walks       N random walks within the same bounds, instead of a search
 --opening     where to begin: ${Object.keys(OPENINGS).join(', ')} (openings.ts); by default an empty cluster
 --replay      replays the steps of a trace, one per line, in the format of a printed violation
@@ -71,7 +71,7 @@ export function readOptions(args: readonly string[]): Options {
   if (values.changers !== undefined && values.checkpoints !== undefined) {
     throw new RangeError('--checkpoints or --changers')
   }
-  if (values.learner === true && values.changers === undefined) throw new RangeError('--joiner is for --changers')
+  if (values.learner === true && values.changers === undefined) throw new RangeError('--learner is for --changers')
   return {
     bounds: {
       replicas,
@@ -104,7 +104,7 @@ export function readOptions(args: readonly string[]): Options {
 function whole(name: string, text: string, max: number): number {
   const value = Number(text)
   if (text === '' || !Number.isInteger(value) || value < 0 || value > max) {
-    throw new RangeError(`${name}: a whole number from 0 to ${max}, not ${text}`)
+    throw new RangeError(`invalid ${name}: must be an integer from 0 to ${max}, got ${text}`)
   }
   return value
 }

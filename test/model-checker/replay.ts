@@ -4,19 +4,19 @@ import type { Output } from './replica.ts'
 import { newSubject, type Subject } from './subject.ts'
 import type { Bounds } from './system.ts'
 
-/** A step delivers a message that nobody has sent. */
+/** A step delivers a message that no replica has sent. */
 export class NotInFlight extends Error {}
 
 export interface Replayed {
   /** The property that the steps violate, '' for none. */
   readonly property: string
-  /** What happened. It includes deliveries that the search makes implicitly, if a later step needs their answers. */
+  /** What happened. It includes deliveries that the search makes implicitly, if a later step needs their responses. */
   readonly steps: readonly string[]
 }
 
 /**
- * Gives the steps of a trace to plain replicas, one after the other, without anything that the search remembers, merges
- * or drops. As in the search, answers that do not change the answering replica are given at once.
+ * Applies the steps of a trace to plain replicas, one after the other, without anything that the search remembers,
+ * merges or drops. As in the search, responses that do not change the responding replica are sent immediately.
  */
 export function replay(bounds: Bounds, trace: readonly string[]): Replayed {
   const run = new Run(bounds)
@@ -31,7 +31,7 @@ export function replay(bounds: Bounds, trace: readonly string[]): Replayed {
   return { property, steps: needed(run.done) }
 }
 
-/** Without the answers that nobody hears. */
+/** Returns the steps without the responses that no replica receives. */
 function needed(done: readonly Done[]): string[] {
   const heard = new Set<string>()
   const kept = [...done].reverse().filter(({ text, asked, sent }) => {
@@ -95,7 +95,7 @@ class Run {
     return newSubject({ ...this.#bounds, restarts: this.#bounds.restarts > 0 }, id)
   }
 
-  /** A message that changes nothing where it arrives, and produces an answer that was not sent before. */
+  /** Returns a message that changes nothing at its receiver, and produces a response that was not sent before. */
   #respond(): Sent | null {
     for (const sent of this.#sent.values()) {
       const responses = this.#responsesTo(sent)

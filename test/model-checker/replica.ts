@@ -16,21 +16,21 @@ import { TrackedReads } from './tracked-reads.ts'
 
 export interface Setup {
   readonly replicas: number
-  /** Whose proposals in epoch 0 are changes of the members (epoch-replica.ts); nobody's if empty. */
+  /** The replicas whose proposals in epoch 0 are membership changes (epoch-replica.ts); none if empty. */
   readonly changers?: readonly number[]
-  /** The last replica is no founder: a change puts it in the place of the one that is removed. */
+  /** The last replica is not an initial member: a change puts it in the place of the one that is removed. */
   readonly joins?: boolean
   /** Proposals in total. All write one key, so all interfere. */
   readonly instances: number
   /** Whether replicas restart, so that their journals matter. */
   readonly restarts: boolean
-  /** Heartbeats in total: with them replicas forget what all have executed. */
+  /** The total number of heartbeats, by which replicas truncate what all have executed. */
   readonly beats?: number
   /** Quorum reads in total. */
   readonly reads?: number
-  /** Checkpoints that replicas give to their peers, in total. */
+  /** The total number of checkpoints that replicas send to their peers. */
   readonly checkpoints?: number
-  /** Whose proposals are thrifty. */
+  /** The replicas whose proposals are thrifty. */
   readonly thrifty?: readonly number[]
   readonly fastCrashes?: number
   /** Without the shortcuts of the search (see System), for comparison. */
@@ -42,7 +42,7 @@ export interface Output {
   readonly message: Wire
 }
 
-/** The epoch for which a replica is made, and what it tells of its execution; see epoch-replica.ts. */
+/** The epoch for which a replica is created, and what it reports of its execution; see epoch-replica.ts. */
 export interface Era {
   readonly members: Membership
   executed(name: string): void
@@ -90,26 +90,26 @@ export class Replica {
   /** What had executed before an install that is not durable yet; null if there is none. */
   #unsettled: string | null = null
   #doomed = false
-  /** It may still restart: the contents of its disk are part of its state. */
+  /** The replica may still restart, so the contents of its disk are part of its state. */
   #mortal: boolean
-  /** If it is doomed: the last own slot that is durably reserved. */
+  /** If the replica is doomed: the last own slot that is durably reserved. */
   #reserved = 0
-  /** By peer: own slots that it names always, as it has said. */
+  /** By peer: the row floor that it has announced. */
   #rowFloors: number[] = []
   #crashed = false
   #outputs: Output[] = []
-  /** What it has handed to the execution in any of its lives: `row.slot` with `noop` or the dependencies. */
+  /** What the replica has handed to the execution in any of its runs: `row.slot` with `noop` or the dependencies. */
   readonly decisions = new Map<string, string>()
-  /** The names of the commands that it has executed in this life, in order. */
+  /** The names of the commands that the replica has executed in this run, in order. */
   executed: string[] = []
-  /** The same in any of its lives. */
+  /** The names of the commands that the replica has executed in any of its runs. */
   readonly ever = new Set<string>()
   #reads = new TrackedReads()
   #runs = 0
-  /** Its last heartbeat, and the floor that the next one will announce. */
+  /** The replica's last heartbeat, and the floor that the next one will announce. */
   said: Announcement | null = null
   #nextFloor = ''
-  /** By peer: what heartbeats of it have said. */
+  /** By peer: what its heartbeats have announced. */
   #heard: Announcement[] = []
   /** For each decision: what had executed here before. */
   readonly executedBefore = new Map<string, readonly string[]>()
@@ -189,7 +189,7 @@ export class Replica {
     return `${flags}${this.#stateText()}${disk}`
   }
 
-  /** The instances that wait for more answers than they need. */
+  /** The instances that wait for more responses than they need. */
   awaitingMore(): Instance[] {
     return this.#instances().filter(
       ({ attempt }) => attempt !== null && 'deadlineMs' in attempt && attempt.deadlineMs > 0,
@@ -265,23 +265,32 @@ export class Replica {
     this.#core.start(this.#disk.values, NOW_MS)
     for (let peer = 0; peer < this.#replicas; peer++) if (peer !== this.id) this.#core.linkUp(peer)
     this.#finishTurn()
-    // It matters to those who propose later.
+    // The row floor matters to replicas that propose later.
     if (this.#core.slot > 0 && this.#setup.instances > 1) this.#announce()
   }
 
-  /** The first heartbeat after a restart says which of its slots it names from now on, and nothing else here. */
+  /** The first heartbeat after a restart announces the row floor, and nothing else in this model. */
   #announce(): void {
     const none = new Array<number>(this.#replicas).fill(0)
     const message: Message = {
-      ...{ type: MessageType.heartbeat, epoch: this.#members.epoch, sentMs: 1, echoMs: 0, journal: 0, state: 0 },
-      ...{ committed: none, executed: none, floor: none, sums: none, rowFloor: this.#core.slot, wallMs: 0, refuses: 0 },
+      type: MessageType.heartbeat,
+      epoch: this.#members.epoch,
+      sentMs: 1,
+      echoMs: 0,
+      journal: 0,
+      state: 0,
+      committed: none,
+      executed: none,
+      floor: none,
+      sums: none,
+      rowFloor: this.#core.slot,
+      wallMs: 0,
+      refuses: 0,
     }
     for (let to = 0; to < this.#replicas; to++) if (to !== this.id) this.#outputs.push({ to, message })
   }
 
-  /**
-   * A nudge recovers an instance that nobody coordinates here; a check that finds it due restarts a running recovery.
-   */
+  /** A nudge recovers an instance that has no attempt here; a check that finds it due restarts a running recovery. */
   #recover(row: number, slot: number): void {
     const instance = this.#core.instance(row, slot)
     if (instance?.committed) return
@@ -327,7 +336,7 @@ export class Replica {
     this.#nextFloor = `${this.#core.floor}`
   }
 
-  /** A checkpoint is given when it is durable, with everything that it rests on. */
+  /** A checkpoint is sent when it is durable, with everything that it relies on. */
   #give(): void {
     if (this.#doomed || this.#unsettled !== null) return
     const checkpoint = transferredPart(checkpointOf(this.#core, this.executed))
@@ -343,7 +352,7 @@ export class Replica {
     for (const name of this.executed) this.ever.add(name)
   }
 
-  /** After an install it makes a checkpoint of its own. Until that is durable, a restart undoes the install. */
+  /** After an install the replica makes its own checkpoint. Until that is durable, a restart undoes the install. */
   #keep(): void {
     if (this.#doomed || this.#unsettled === null) return
     const checkpoint = checkpointOf(this.#core, this.executed)
@@ -352,7 +361,7 @@ export class Replica {
     this.#unsettled = null
   }
 
-  /** The instance no longer waits for more answers; the others still do. */
+  /** The instance no longer waits for more responses; the others still do. */
   #expire(row: number, slot: number): void {
     for (const instance of this.awaitingMore()) {
       instance.dueMs = 0

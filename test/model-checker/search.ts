@@ -23,9 +23,9 @@ export interface SearchResult {
   readonly violation: Violation | null
 }
 
-/** Looks on. */
+/** Observes a search. */
 export interface Watch {
-  /** Every million states. */
+  /** Called every million states. */
   readonly progress?: (found: SearchResult) => void
   /** Called for each state with what each replica handed to its execution. */
   readonly outcome?: (outcome: string) => void

@@ -3,22 +3,20 @@ import { MessageType, Phase } from '../../src/consensus/protocol/messages.ts'
 import type { Wire } from './inputs.ts'
 import type { Subject } from './subject.ts'
 
-/**
- * If nobody begins recoveries any more, a Nack only hastens the slow path, and the end of patience does that as well.
- */
+/** If no more recoveries can start, a Nack only hastens the slow path, and the quorum timeout does that as well. */
 export function isSpent(message: Wire, spent: boolean): boolean {
   return spent && message.type === MessageType.nack
 }
 
 /**
- * Whether a message that changes nothing at its receiver, and has been answered, can never have an effect there: then
- * it need not stay in flight. `silent`: there is no answer to it now.
+ * Whether a message that changes nothing at its receiver, and whose response was sent, can never have an effect there:
+ * then it need not stay in flight. `silent`: it produces no response now.
  */
 export function isSettled(replica: Subject, message: Wire, silent: boolean): boolean {
-  // What is not durable may be forgotten.
+  // What is not durable may be lost.
   if (replica.doomed) return false
   if (replica.crashed) return true
-  // It never goes back to an epoch, and what it answers there is always the same.
+  // A replica never returns to an epoch, and its response for that epoch is always the same.
   if (message.epoch !== replica.epoch) return message.epoch < replica.epoch
   // What has executed here and not there, or in both, stays so unless a restart undoes an install.
   if (message.type === 'given') return !replica.mortal
@@ -39,7 +37,7 @@ export function isSettled(replica: Subject, message: Wire, silent: boolean): boo
     case MessageType.acceptOk:
     case MessageType.recoverOk:
     case MessageType.validateOk:
-      // A ballot begins once: answers to a ballot that is no longer coordinated here come too late.
+      // A ballot starts once: responses to a ballot that is no longer coordinated here come too late.
       return silent && instance.ballot >= message.ballot
     case MessageType.waiting:
     case MessageType.nack:

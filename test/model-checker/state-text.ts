@@ -24,7 +24,7 @@ const IGNORED = new Set([
   'waiting',
 ])
 
-/** Fields without meaning once the instance is committed: from then on the answer to every request is its Commit. */
+/** Fields without meaning once the instance is committed: from then on the response to every request is its Commit. */
 const OVER = new Set(['ballot', 'voteBallot', 'initDeps', 'seenBallot', 'waitings', 'mayHaveCommitted'])
 
 const PRISTINE = fieldsText(new Instance(0, 1), 0)

@@ -10,20 +10,20 @@ export interface Subject {
   /** Own slots in use. */
   readonly slot: number
   readonly crashed: boolean
-  /** It was removed and switched off. */
+  /** The replica was removed and switched off. */
   readonly left: boolean
   readonly doomed: boolean
   readonly mortal: boolean
   readonly decisions: ReadonlyMap<string, string>
   readonly executed: readonly string[]
-  /** In any of its lives; left out where nobody reads. */
+  /** What the replica has executed in any of its runs; absent if there are no reads. */
   readonly ever?: ReadonlySet<string>
-  /** For each decision: what had executed there before; left out where nothing is forgotten. */
+  /** For each decision: what had executed there before; absent if nothing is truncated. */
   readonly executedBefore?: ReadonlyMap<string, readonly string[]>
-  /** Its last heartbeat; left out where nothing is forgotten. */
+  /** The replica's last heartbeat; absent if nothing is truncated. */
   readonly said?: Announcement | null
   readonly closed: ReadonlyMap<number, string>
-  /** Of the present epoch. */
+  /** Returns an instance of the current epoch. */
   instance(row: number, slot: number): Instance | undefined
   apply(input: Input): readonly Output[]
   text(): string

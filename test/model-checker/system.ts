@@ -5,7 +5,7 @@ import type { Setup } from './replica.ts'
 
 /** What may happen in a run, and how often. */
 export interface Bounds extends Omit<Setup, 'restarts'> {
-  /** Who may propose. */
+  /** The replicas that may propose. */
   readonly proposers: readonly number[]
   /** Recoveries begun, in total. */
   readonly recoveries: number
@@ -42,8 +42,8 @@ const COUNTED: Partial<Record<Input['kind'], number>> = {
  * (i, j) is the set of messages that i has sent to j, and the last word counts how much of the bounds is used.
  *
  * A message stays in flight: it may arrive at any time, again or never, which covers loss, delay, reordering and
- * duplication. So answers that do not change the answering replica are given at once (a run that can do without them
- * can also have them), and messages that can no longer have an effect are dropped. Neither removes a reachable
+ * duplication. So responses that do not change the responding replica are sent immediately (a run that can do without
+ * them can also have them), and messages that can no longer have an effect are dropped. Neither removes a reachable
  * decision.
  */
 export class System {
@@ -215,7 +215,7 @@ export class System {
     const locals = this.#locals(id)
     const local = state[id * this.bounds.replicas + id] as number
     const step = locals.step(local, locals.input(input))
-    // Nobody asks for a checkpoint that is given, so it is no answer that could have been given at once.
+    // A checkpoint is sent unsolicited, so it is not a response that could have been sent immediately.
     const silent = this.bounds.plain === true || input.kind === 'give' ? step.silent : true
     if (step.next !== local || !silent) this.#become(state, id, step, visit)
   }
@@ -240,7 +240,7 @@ export class System {
     const bound = COUNTED[kind]
     if (bound !== undefined) child[this.width - 1] = (child[this.width - 1] as number) + (1 << bound)
     if (kind === 'doom' || kind === 'restart') this.#settle(child)
-    // Whatever no longer matters once nobody recovers can go, everywhere.
+    // Once no more recoveries can start, messages that no longer matter are dropped everywhere.
     if (kind === 'recover' && this.#spent(child)) this.#dirty.fill(-1)
   }
 
@@ -271,7 +271,7 @@ export class System {
     }
   }
 
-  /** Gives all answers that do not change the answering replica, and the answers to those. */
+  /** Sends all responses that do not change the responding replica, and the responses to those. */
   #respond(child: Uint32Array): void {
     const n = this.bounds.replicas
     const spent = this.#spent(child)
@@ -294,7 +294,7 @@ export class System {
     return -1
   }
 
-  /** Drops what can no longer have an effect from the sets that {@link #answer} checked. */
+  /** Drops what can no longer have an effect from the sets that {@link #respond} checked. */
   #drop(child: Uint32Array): void {
     const n = this.bounds.replicas
     const spent = this.#spent(child)

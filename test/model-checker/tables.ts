@@ -92,7 +92,7 @@ export class StateTable {
   }
 
   #growStates(): void {
-    // By half: the old and the new arrays are in memory together.
+    // Grows only by half, because the old and the new arrays are in memory together.
     const states = Math.floor(this.size * 1.5)
     const words = new Uint32Array(states * this.width)
     words.set(this.#words)

@@ -11,14 +11,14 @@ const KEY = new TextEncoder().encode('a')
 interface TrackedRead extends Read {
   /** What had executed anywhere when it began. */
   readonly mustSee: readonly string[]
-  /** Its probe, and everything that its further way depends on besides the state of the instances. */
+  /** The read's probe, and everything else that its progress depends on besides the state of the instances. */
   readonly began: string
-  /** The first answer of each peer. */
+  /** The first response of each peer. */
   readonly responses: Map<number, string>
   done: boolean
 }
 
-/** The quorum reads of one life of a replica: what they must see, and their part in its state. */
+/** The quorum reads of one run of a replica: what they must see, and their part in its state. */
 export class TrackedReads {
   #reads: TrackedRead[] = []
 
@@ -42,7 +42,7 @@ export class TrackedReads {
 
   hear(from: number, message: Message): void {
     if (message.type !== MessageType.probeOk) return
-    // Numbers count from 1 in each life.
+    // Numbers count from 1 in each run.
     const read = this.#reads[message.number - 1]
     if (read !== undefined && !read.done && !read.responses.has(from)) read.responses.set(from, textOf(message))
   }

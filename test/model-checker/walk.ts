@@ -55,7 +55,7 @@ class Walk {
   readonly #random: Random
   readonly #trace: string[]
   readonly #state: Uint32Array
-  /** The replicas that nobody hears from some step on: coordinators, so that others have to recover. */
+  /** The replicas whose messages are lost from some step on: coordinators, so that others have to recover. */
   readonly #muted: readonly number[]
   readonly #mutedFrom: number
   readonly #oddsOfRecovery: number

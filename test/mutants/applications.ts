@@ -6,7 +6,7 @@ function mutant(name: string, variant: Variant, ...patches: Patch[]): Mutant {
 
 /** Defects of the Redis port and of the client library. Each check of `../simulator/applications` finds one. */
 export const APPLICATIONS: readonly Mutant[] = [
-  mutant('application: a MULTI goes on after a command that lacks the time', 'no time', {
+  mutant('application: a MULTI continues after a command that lacks the time', 'no time', {
     file: 'store/collections/apply.ts',
     from: '  if (context.lacksTime) return writeOutcome(ResultOutcome.noTime, result)\n',
     to: '',

@@ -5,7 +5,7 @@ const INCARNATIONS = 'consensus/node/identity/incarnations.ts'
 const CLOSING = 'consensus/node/member/epoch-end.ts'
 const ENTERING = 'consensus/node/epochs/enter-epoch.ts'
 
-/** Stories for what the campaign meets seldom. */
+/** Stories for cases that a campaign seldom reaches. */
 const READ = 'a read that waits for the change sees what was written after it'
 const OTHER = 'a new directory at the address of a replica that joined is not believed'
 const LEFT = 'what a replica has in flight when it falls behind is unknown to it, and done once; reads go on'
@@ -18,7 +18,7 @@ const TWICE = 'a replica that ends its epoch while it reads a checkpoint of the 
 const LOST_DISK = 'a member that was down for long forms a quorum with the only member that has kept its disk'
 const STATE = 'the journal of an epoch that has ended stays until a checkpoint has the state'
 
-/** Reads end although the epoch is closed, and are answered. */
+/** Reads complete although the epoch is closed, and get a response. */
 const RESPONDED = {
   file: 'consensus/node/member/turns.ts',
   from: '    if (!executor.closed) {\n      for (const read of effects',
@@ -32,10 +32,10 @@ const FINISHED = {
   to: '    for (const read of effects.reads) (read as OwnedRead).finished()\n    if (!executor.closed) {\n',
 }
 
-/** Defects of changing the members, as runners, disks and links do it (protocol.md §11). */
+/** Defects of membership changes in runners, disks and links (protocol.md §11). */
 export const CHANGES: readonly Mutant[] = [
   {
-    name: 'void commands answered as done',
+    name: 'void commands acknowledged as done',
     patches: [
       {
         file: PROPOSALS,
@@ -67,7 +67,7 @@ export const CHANGES: readonly Mutant[] = [
     hunter: { by: 'story', story: LEFT },
   },
   {
-    name: 'what clients wait for forgotten by a replica that follows',
+    name: 'a replica that follows drops its pending requests',
     patches: [
       {
         file: 'consensus/node/epochs/epoch-runner.ts',
@@ -89,7 +89,7 @@ export const CHANGES: readonly Mutant[] = [
     hunter: { by: 'simulator', variant: 'changes' },
   },
   {
-    name: 'a member that goes on voting while its closing checkpoint is sealed',
+    name: 'a member that continues voting while its closing checkpoint is sealed',
     patches: [{ file: CLOSING, from: '    this.#member.freeze(true)\n    const { last', to: '    const { last' }],
     hunter: { by: 'simulator', variant: 'changes' },
   },
@@ -128,7 +128,7 @@ export const CHANGES: readonly Mutant[] = [
     hunter: { by: 'simulator', variant: 'changes' },
   },
   {
-    name: 'PEER forgotten by the closing checkpoint',
+    name: 'the closing checkpoint omits PEER',
     patches: [
       {
         file: CLOSING,
@@ -166,12 +166,12 @@ export const CHANGES: readonly Mutant[] = [
     hunter: { by: 'test', file: 'consensus/protocol/epochs.test.ts' },
   },
   {
-    name: 'a read that waited for the change answered in the closed epoch',
+    name: 'a read that waited for the change is served in the closed epoch',
     patches: [RESPONDED],
     hunter: { by: 'story', story: READ },
   },
   {
-    name: 'a group of reads that waited for the change answered in part in the closed epoch',
+    name: 'a group of reads that waited for the change is partly served in the closed epoch',
     patches: [RESPONDED],
     hunter: { by: 'story', story: GROUP },
   },
@@ -216,7 +216,7 @@ export const CHANGES: readonly Mutant[] = [
     hunter: { by: 'story', story: TWICE },
   },
   {
-    name: 'the state before a change forgotten while no checkpoint has it',
+    name: 'the state before a change is discarded while no checkpoint has it',
     patches: [
       {
         file: 'consensus/node/checkpoints/checkpointer.ts',
@@ -238,7 +238,7 @@ export const CHANGES: readonly Mutant[] = [
     hunter: { by: 'simulator', variant: 'changes' },
   },
   {
-    name: 'a joiner begins the next epoch without the batches that it has not applied',
+    name: 'a learner starts the next epoch without the batches that it has not applied',
     patches: [
       {
         file: 'consensus/node/epochs/learner-state.ts',
@@ -249,7 +249,7 @@ export const CHANGES: readonly Mutant[] = [
     hunter: { by: 'simulator', variant: 'changes' },
   },
   {
-    name: 'a joiner gets what executes in the next epoch, too',
+    name: 'a learner gets what executes in the next epoch, too',
     patches: [
       {
         file: 'consensus/node/epochs/learner-feed.ts',
@@ -260,7 +260,7 @@ export const CHANGES: readonly Mutant[] = [
     hunter: { by: 'story', story: LATE_END },
   },
   {
-    name: 'a joiner applies what its checkpoint has once more',
+    name: 'a learner applies again what its checkpoint contains',
     patches: [
       {
         file: 'consensus/node/epochs/learner-feed.ts',
@@ -271,7 +271,7 @@ export const CHANGES: readonly Mutant[] = [
     hunter: { by: 'story', story: LOADED_ONCE },
   },
   {
-    name: 'a joiner admitted that the members do not name',
+    name: 'a learner is admitted that the membership does not name',
     patches: [
       {
         file: INCARNATIONS,
@@ -286,7 +286,7 @@ export const CHANGES: readonly Mutant[] = [
     hunter: { by: 'story', story: OTHER },
   },
   {
-    name: 'a claim of a later epoch believed without its cluster id',
+    name: 'a claim of a later epoch is trusted without its cluster id',
     patches: [
       {
         file: INCARNATIONS,

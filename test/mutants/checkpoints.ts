@@ -8,17 +8,17 @@ const byRelay = { by: 'simulator', variant: 'relay' } as const
 /** Defects of taking checkpoints and of restarts from them (protocol.md §9, §10). */
 export const CHECKPOINTS: readonly Mutant[] = [
   {
-    name: 'a checkpoint forgets PEER',
+    name: 'a checkpoint omits PEER',
     patches: [{ file: INCARNATIONS, from: 'return [...starts, ...peers, ...met]', to: 'return [...starts, ...met]' }],
     hunter: bySimulator,
   },
   {
-    name: 'a checkpoint forgets MET',
+    name: 'a checkpoint omits MET',
     patches: [{ file: INCARNATIONS, from: 'return [...starts, ...peers, ...met]', to: 'return [...starts, ...peers]' }],
     hunter: bySimulator,
   },
   {
-    name: 'a checkpoint forgets the starts',
+    name: 'a checkpoint omits the starts',
     patches: [{ file: INCARNATIONS, from: 'return [...starts, ...peers, ...met]', to: 'return [...peers, ...met]' }],
     hunter: bySimulator,
   },
@@ -69,7 +69,7 @@ export const CHECKPOINTS: readonly Mutant[] = [
     hunter: { by: 'story', story: 'a backup is of one moment, although another checkpoint was due just before' },
   },
   {
-    name: 'a damaged checkpoint is believed',
+    name: 'a corrupt checkpoint is accepted',
     patches: [
       {
         file: 'consensus/storage/checkpoint-format.ts',

@@ -1,10 +1,10 @@
 import type { Mutant } from './mutant.ts'
 
-const TWO_BINARIES = { by: 'simulator', variant: 'two programs' } as const
+const TWO_BINARIES = { by: 'simulator', variant: 'two binaries' } as const
 
 const LIST_MACHINE = '../test/simulator/list-machine.ts'
 
-/** The machine of the simulator learns what its program knows, and goes by that in one place. */
+/** Makes the simulator's state machine use its binary's version, instead of the cluster version, in one place. */
 function followsBinary(name: string, from: string): Mutant {
   const patches = [
     {
@@ -17,7 +17,7 @@ function followsBinary(name: string, from: string): Mutant {
   return { name, patches, hunter: TWO_BINARIES }
 }
 
-/** Defects of the rise to a higher level (protocol.md §11, Levels). */
+/** Defects of raising the cluster version (protocol.md §11, Cluster versions). */
 export const CLUSTER_VERSIONS: readonly Mutant[] = [
   {
     name: 'the state machine follows the binary, not the epoch',
@@ -30,8 +30,8 @@ export const CLUSTER_VERSIONS: readonly Mutant[] = [
     ],
     hunter: TWO_BINARIES,
   },
-  followsBinary('a footprint follows the program', 'encoder.encode(this.#isLater ?'),
-  followsBinary('the hash of the state follows the program', 'if (this.#isLater) lines.reverse()'),
+  followsBinary('a footprint follows the binary', 'encoder.encode(this.#isLater ?'),
+  followsBinary('the hash of the state follows the binary', 'if (this.#isLater) lines.reverse()'),
   {
     name: 'a record has the format of the binary',
     patches: [

@@ -9,7 +9,7 @@ const FIELD_TTL = { by: 'test', file: 'server/redis/field-ttl.test.ts' } as cons
  */
 export const COLLECTIONS: readonly Mutant[] = [
   {
-    name: 'where a collection is divided depends on how many images were written',
+    name: 'where a collection is divided depends on how many snapshots were written',
     patches: [
       {
         file: 'store/table.ts',

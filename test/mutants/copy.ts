@@ -20,7 +20,7 @@ export function inCopy<T>(patches: readonly Patch[], body: (directory: string) =
   }
 }
 
-/** A folder with a copy of the project that contains the patches: the caller removes it. */
+/** Returns a directory with a copy of the project that contains the patches. The caller removes it. */
 export function copyWith(patches: readonly Patch[]): string {
   const directory = mkdtempSync(join(tmpdir(), 'epaxos-mutant-'))
   try {

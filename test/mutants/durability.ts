@@ -47,7 +47,7 @@ export const DURABILITY: readonly Mutant[] = [
     hunter: { by: 'simulator' },
   },
   {
-    name: 'a fast commit is executed and answered before it is durable',
+    name: 'a fast commit is executed and acknowledged before it is durable',
     patches: [
       {
         file: 'consensus/protocol/context.ts',
@@ -116,7 +116,7 @@ export const DURABILITY: readonly Mutant[] = [
     hunter: { by: 'test', file: 'consensus/codec/format-6.test.ts' },
   },
   {
-    name: 'a disk calls durable what came while it wrote',
+    name: 'a disk reports as durable what arrived during a write',
     patches: [
       {
         file: '../test/support/memory-disk.ts',
@@ -132,7 +132,7 @@ export const DURABILITY: readonly Mutant[] = [
     hunter: { by: 'simulator' },
   },
   {
-    name: 'a damaged last write is taken for an unfinished one',
+    name: 'a corrupt last write is mistaken for an unfinished one',
     patches: [
       {
         file: 'consensus/storage/segment.ts',
@@ -181,7 +181,7 @@ export const DURABILITY: readonly Mutant[] = [
     hunter: { by: 'test', file: 'consensus/storage/refused.slow.test.ts' },
   },
   {
-    name: 'the number of a meta page of LMDB is believed',
+    name: 'the number of a meta page of LMDB is trusted',
     patches: [
       {
         file: 'consensus/storage/datafile.ts',

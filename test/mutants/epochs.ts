@@ -8,7 +8,7 @@ const CHANGE = '--instances 2 --proposers 0,1 --changers 0'
 /** Defects of the rules of epochs (protocol.md §11). */
 export const EPOCH_RULES: readonly Mutant[] = [
   {
-    name: 'a closed epoch goes on executing',
+    name: 'a closed epoch continues executing',
     patches: [{ file: EPOCHS, from: '    return this.#next === null\n', to: '    return true\n' }],
     hunter: { by: 'model-check', bounds: `${CHANGE} --recoveries 0` },
   },
@@ -32,7 +32,7 @@ export const EPOCH_RULES: readonly Mutant[] = [
         to: "  return epoch < present ? 'past' : 'present'\n",
       },
     ],
-    hunter: { by: 'model-check', bounds: `${CHANGE} --joiner --opening joiner --recoveries 1` },
+    hunter: { by: 'model-check', bounds: `${CHANGE} --learner --opening learner --recoveries 1` },
   },
   {
     name: 'a closing checkpoint given up early: a removed replica leaves when one member holds it',

@@ -130,7 +130,7 @@ export const EXECUTION: readonly Mutant[] = [
     hunter: { by: 'simulator' },
   },
   {
-    name: 'a session lets go of results that were not acknowledged',
+    name: 'a session discards results that were not acknowledged',
     patches: [
       {
         file: 'consensus/execution/batch-execution.ts',
@@ -152,7 +152,7 @@ export const EXECUTION: readonly Mutant[] = [
     hunter: { by: 'test', file: 'consensus/execution/age.test.ts' },
   },
   {
-    name: 'the rest of a batch is forgotten when its slice ends',
+    name: 'the rest of a batch is dropped when its slice ends',
     patches: [
       {
         file: 'consensus/execution/batch-execution.ts',
@@ -185,7 +185,7 @@ export const EXECUTION: readonly Mutant[] = [
     hunter: { by: 'simulator' },
   },
   {
-    name: 'what a session keeps is built only where it is answered',
+    name: 'what a session keeps is built only at the replica that responds',
     patches: [
       {
         file: 'consensus/execution/batch-execution.ts',
@@ -257,7 +257,7 @@ export const EXECUTION: readonly Mutant[] = [
     hunter: { by: 'simulator' },
   },
   {
-    name: 'sessions are forgotten after one tick',
+    name: 'sessions expire after one tick',
     patches: [
       {
         file: 'consensus/execution/age.ts',
@@ -279,7 +279,7 @@ export const EXECUTION: readonly Mutant[] = [
     hunter: { by: 'test', file: 'consensus/execution/sweep.test.ts' },
   },
   {
-    name: 'results are kept where they were answered, and nowhere else',
+    name: 'results are kept only at the replica that responded',
     patches: [
       {
         file: 'consensus/execution/batch-execution.ts',

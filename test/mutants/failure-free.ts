@@ -93,7 +93,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     hunter: { by: 'simulator' },
   },
   {
-    name: 'PreAccept is answered with what it asks for, whatever is known here',
+    name: 'PreAcceptOk echoes the proposed dependencies, whatever is known here',
     patches: [
       {
         file: 'consensus/protocol/preaccept.ts',
@@ -104,7 +104,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     hunter: { by: 'model-check', bounds: '--instances 2 --recoveries 0' },
   },
   {
-    name: 'PreAccept is taken whatever ballot was promised',
+    name: 'PreAccept is accepted whatever ballot was promised',
     patches: [
       {
         file: 'consensus/protocol/preaccept.ts',
@@ -137,7 +137,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     hunter: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 2' },
   },
   {
-    name: 'a batch writes only its first key, as others are told',
+    name: 'a batch writes only its first key, in the footprint that peers receive',
     patches: [
       {
         file: 'consensus/engine/footprint.ts',

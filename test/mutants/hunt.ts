@@ -4,7 +4,7 @@ import type { FileResult } from '../support/run-file.ts'
 import { inCopy } from './copy.ts'
 import type { Hunted, Mutant } from './mutant.ts'
 
-/** Time for a hunter to notice that its time is over. */
+/** The time that a hunter gets to notice its own timeout. */
 const GRACE_MS = 120_000
 
 /** Hunts the mutant in a copy of the project, for at most this time. Throws if the hunt itself fails. */
@@ -41,7 +41,7 @@ function run(
   return { text: stdout, found: status === 1 }
 }
 
-/** A test that fails counts; one that breaks off proves nothing. */
+/** A failing test counts; an aborted one proves nothing. */
 function tested(directory: string, file: string, minutes: number): Hunted {
   const startedAt = performance.now()
   const args = [...process.execArgv, join(directory, 'test/support/run-file.ts'), join(directory, 'test', file)]

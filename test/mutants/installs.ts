@@ -5,7 +5,7 @@ const bySimulator = { by: 'simulator', variant: 'absences' } as const
 const byTest = { by: 'test', file: 'consensus/protocol/install.slow.test.ts' } as const
 const byRelay = { by: 'simulator', variant: 'relay' } as const
 
-/** Defects of taking over what has executed at a peer (protocol.md §10, "Install, never merge"). */
+/** Defects of installing a peer's checkpoint (protocol.md §10, "Install, never merge"). */
 export const INSTALLS: readonly Mutant[] = [
   {
     name: 'an install merges the local executed set with the checkpoint: union instead of replace',
@@ -80,12 +80,12 @@ export const INSTALLS: readonly Mutant[] = [
     },
   },
   {
-    name: 'an install forgets the index of what has executed elsewhere',
+    name: 'an install discards the index of what has executed elsewhere',
     patches: [{ file: INSTALL, from: '    indexed.push({ row, slot, footprint })\n', to: '' }],
     hunter: byTest,
   },
   {
-    name: 'an install forgets the index of what has executed here',
+    name: 'an install discards the index of what has executed here',
     patches: [{ file: INSTALL, from: '  const indexed = indexOf(context)\n', to: '  const indexed: Indexed[] = []\n' }],
     hunter: byTest,
   },

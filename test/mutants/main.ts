@@ -13,7 +13,7 @@ const { values, positionals } = parseArgs({
   options: { minutes: { type: 'string', default: '5' } },
 })
 
-/** A hunt that breaks off has found nothing, and the next ones still run. */
+/** An aborted hunt has found nothing, and the next ones still run. */
 function hunted(mutant: Mutant): Hunted {
   try {
     return hunt(mutant, Number(values.minutes))

@@ -5,7 +5,7 @@ const NEWCOMER = 'consensus/node/identity/bootstrap-guard.ts'
 
 const EMPTIED = { by: 'test', file: 'epochs/emptied.slow.test.ts' } as const
 
-/** Defects of knowing who the members are (protocol.md §9). */
+/** Defects of identifying the members (protocol.md §9). */
 export const MEMBERS: readonly Mutant[] = [
   {
     name: 'a replica that lost its disk is admitted',
@@ -24,7 +24,7 @@ export const MEMBERS: readonly Mutant[] = [
     hunter: { by: 'simulator' },
   },
   {
-    name: 'MET left out: a replica votes before the others have written it down',
+    name: 'MET left out: a replica votes before the others have recorded it',
     patches: [
       {
         file: INCARNATIONS,
@@ -145,7 +145,7 @@ export const MEMBERS: readonly Mutant[] = [
     hunter: EMPTIED,
   },
   {
-    name: 'an emptied founder that its members have dialled founds again while they are down',
+    name: 'a wiped initial member that its peers have dialled bootstraps again while they are down',
     patches: [
       {
         file: NEWCOMER,
@@ -156,7 +156,7 @@ export const MEMBERS: readonly Mutant[] = [
     hunter: EMPTIED,
   },
   {
-    name: 'a replica that is taken in remembers whom it met in a founding that came to nothing',
+    name: 'a replica that is added remembers the peers of a failed bootstrap',
     patches: [{ file: 'consensus/node/epochs/join-process.ts', from: 'journal: journal?.last ?? 0', to: 'journal: 0' }],
     hunter: EMPTIED,
   },

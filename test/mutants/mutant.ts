@@ -1,13 +1,13 @@
 import type { ScenarioName } from '../simulator/applications/applications.ts'
 
 /**
- * `absences`: members are away for long. `relay`: members come back just before those that have everything are gone.
- * `slews`: clocks are slewed under clients of locks. `no faults`: such clients meet only starts and epoch changes.
- * `strings`: clients also use lifetimes, scripts and users. `clocks apart`: the same after minutes without a member.
- * `changes`: the members change. `two programs`: members run two programs, and the cluster rises.
- * A scenario: applications do only that, on the Redis port and the client library. `json`: they use a `jsonMachine`.
- * `one wrong clock`: they write and use transactions while one of three replicas lacks the time.
- * `no time`: they use transactions while all replicas lack it for long.
+ * `absences`: members are down for long. `relay`: members return just before the up-to-date ones crash. `slews`: clocks
+ * are slewed while clients use locks. `no faults`: such clients meet only starts and epoch changes. `strings`: clients
+ * also use TTLs, scripts and users. `clocks apart`: as `strings`, after minutes without a member. `changes`: the
+ * membership changes. `two binaries`: members run two binaries, and the cluster is upgraded. A scenario: applications
+ * do only that, on the Redis port and the client library. `json`: they use a `jsonMachine`. `one wrong clock`: they
+ * write and use transactions while one of three replicas lacks the agreed time. `no time`: they use transactions while
+ * all replicas lack it for long.
  */
 export type Variant =
   | 'absences'
@@ -17,7 +17,7 @@ export type Variant =
   | 'strings'
   | 'clocks apart'
   | 'changes'
-  | 'two programs'
+  | 'two binaries'
   | ScenarioName
   | 'json'
   | 'one wrong clock'
@@ -48,13 +48,13 @@ export type Hunter =
     }
   | {
       readonly by: 'test'
-      /** Below `test/`: for what no search meets in minutes. */
+      /** A path below `test/`, for defects that no search reaches in minutes. */
       readonly file: string
     }
 
 /** A place in the source, and its text with the defect. */
 export interface Patch {
-  /** From `src/`. */
+  /** A path below `src/`. */
   readonly file: string
   readonly from: string
   readonly to: string

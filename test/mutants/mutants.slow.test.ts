@@ -16,7 +16,7 @@ const test = suite('mutants')
 const SOON = [
   'dissenting replies count for the fast path',
   'the COM of a fast commit not synced',
-  'a read that waited for the change answered in the closed epoch',
+  'a read that waited for the change is served in the closed epoch',
 ]
 
 const MINUTES = 1

@@ -1,6 +1,6 @@
 import type { Hunter, Mutant } from './mutant.ts'
 
-/** One instance, one recovery and one restart at three replicas: a fast commit that its coordinator has forgotten. */
+/** One instance, one recovery and one restart at three replicas: a fast commit that its coordinator has lost. */
 const FORGOTTEN = '--instances 1 --proposers 0 --recoveries 1 --restarts 1'
 const FORGOTTEN_VOTE = '--opening forgotten-vote --instances 2 --proposers 0,1 --recoveries 1 --restarts 1'
 

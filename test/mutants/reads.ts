@@ -144,7 +144,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
     hunter: { by: 'simulator' },
   },
   {
-    name: 'a group of reads is answered with the first of its keys',
+    name: 'a group of reads is served when its first read completes',
     patches: [
       {
         file: 'consensus/node/clients/read-groups.ts',
@@ -166,7 +166,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
     hunter: { by: 'test', file: 'consensus/node/quorum-reads.test.ts' },
   },
   {
-    name: 'a min read is answered from the state as it is',
+    name: 'a min read is served from the current state',
     patches: [
       {
         file: 'consensus/protocol/core.ts',
@@ -188,7 +188,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
     hunter: { by: 'test', file: 'consensus/protocol/executed.test.ts' },
   },
   {
-    name: 'the token of an answer leaves out the one that came with the request',
+    name: 'the token of a response leaves out the one that came with the request',
     patches: [
       { file: 'consensus/codec/token.ts', from: 'Math.max(Number(slot), others[row] ?? 0)', to: 'Number(slot)' },
     ],

@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts'
 
-/** Defects of the replica around the core: proposals and their answers. */
+/** Defects of the replica around the core: proposals and their responses. */
 export const REPLICA: readonly Mutant[] = [
   {
     name: 'a batch that became a no-op is not proposed again',
@@ -14,7 +14,7 @@ export const REPLICA: readonly Mutant[] = [
     hunter: { by: 'simulator' },
   },
   {
-    name: 'what became a no-op is refused, although others may have it done',
+    name: 'what became a no-op is refused, although others may have applied it',
     patches: [
       {
         file: 'consensus/node/clients/proposals.ts',
@@ -28,7 +28,7 @@ export const REPLICA: readonly Mutant[] = [
     hunter: { by: 'test', file: 'consensus/node/proposals.test.ts' },
   },
   {
-    name: 'what was not answered in time is refused, although it may be done',
+    name: 'a request that timed out is refused, although it may be applied',
     patches: [
       {
         file: 'consensus/node/clients/proposals.ts',
@@ -68,7 +68,7 @@ export const REPLICA: readonly Mutant[] = [
     hunter: { by: 'test', file: 'consensus/node/proposals.test.ts' },
   },
   {
-    name: 'an answer is that of the next group of its batch',
+    name: 'a response is that of the next group of its batch',
     patches: [
       {
         file: 'consensus/node/clients/proposals.ts',
@@ -81,7 +81,7 @@ export const REPLICA: readonly Mutant[] = [
     hunter: { by: 'simulator' },
   },
   {
-    name: 'everything that has executed is answered in one turn',
+    name: 'all responses for executed instances are sent in one turn',
     patches: [
       {
         file: 'consensus/node/clients/proposals.ts',
@@ -92,7 +92,7 @@ export const REPLICA: readonly Mutant[] = [
     hunter: { by: 'test', file: 'consensus/node/slices.test.ts' },
   },
   {
-    name: 'what had executed before the process was stopped is answered after it',
+    name: 'what had executed before the process was paused is acknowledged after the pause',
     patches: [
       {
         file: 'consensus/node/clients/proposals.ts',
@@ -108,7 +108,7 @@ export const REPLICA: readonly Mutant[] = [
     hunter: { by: 'simulator' },
   },
   {
-    name: 'updates are refused for ever once the disk was nearly full',
+    name: 'writes are refused forever once the disk was nearly full',
     patches: [
       {
         file: 'consensus/node/member/member-parts.ts',

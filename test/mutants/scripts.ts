@@ -35,12 +35,12 @@ export const SCRIPTS: readonly Mutant[] = [
     hunter: { by: 'test', file: 'store/script.test.ts' },
   },
   {
-    name: 'a script whose reply had no room has done its work already',
+    name: 'a script whose reply exceeded the budget has already taken effect',
     patches: [{ file: 'store/script.ts', from: ' && ran.reply.length <= script.replyBudget', to: '' }],
     hunter: { by: 'test', file: 'server/redis/scripts.test.ts' },
   },
   {
-    name: 'what stands behind a script that must run again overtakes it',
+    name: 'a command after a script that must run again overtakes it',
     patches: [
       {
         file: 'consensus/execution/batch-execution.ts',
@@ -62,7 +62,7 @@ export const SCRIPTS: readonly Mutant[] = [
     hunter: { by: 'test', file: 'store/script.test.ts' },
   },
   {
-    name: 'a lifetime in a script is checked by the clock of the replica',
+    name: 'a TTL in a script is checked by the clock of the replica',
     patches: [{ file: 'server/redis/commands/ttl.ts', from: 'BigInt(call.nowMs)', to: 'BigInt(Date.now())' }],
     hunter: { by: 'test', file: 'server/redis/script-runner.slow.test.ts' },
   },

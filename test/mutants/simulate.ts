@@ -39,7 +39,7 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   'no faults': (options) => withChanges(withManyLocks(options)),
   strings: withStrings,
   changes: (options) => withChanges(withStrings(options)),
-  'two programs': (options) => withTwoBinaries(withChanges({ ...options, machine: 'list' })),
+  'two binaries': (options) => withTwoBinaries(withChanges({ ...options, machine: 'list' })),
   'clocks apart': (options) => withClocksApart({ ...options, machine: 'kv' }),
   writes: withScenario('writes'),
   reads: withLostCommits,
@@ -116,7 +116,7 @@ async function main(): Promise<void> {
     const options = VARIANTS[(values.variant as Variant | undefined) ?? 'drawn'](drawOptions(seed, DURATION_MS))
     if (options === null) continue
     // Half of them change no members.
-    if (['changes', 'two programs'].includes(values.variant ?? '') && options.changes === undefined) continue
+    if (['changes', 'two binaries'].includes(values.variant ?? '') && options.changes === undefined) continue
     if (values.replicas !== undefined && options.replicas !== Number(values.replicas)) continue
     seeds++
     outcome = await new Simulation(options, engine).run()

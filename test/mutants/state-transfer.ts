@@ -5,7 +5,7 @@ const FETCHER = 'consensus/node/checkpoints/checkpoint-fetcher.ts'
 /** Defects that leave a replica without the state that it waits for, although a peer has it (protocol.md §10, §11). */
 export const STATE_TRANSFER: readonly Mutant[] = [
   {
-    name: 'a state that a peer needs is written as slowly as if nobody waited',
+    name: 'a state that a peer needs is written at the rate of a background checkpoint',
     patches: [
       {
         file: 'consensus/node/epochs/other-epoch-links.ts',
@@ -34,12 +34,12 @@ export const STATE_TRANSFER: readonly Mutant[] = [
     hunter: { by: 'story', story: 'a peer that is killed when it is asked for the state is left at once' },
   },
   {
-    name: 'a peer that does not begin to answer is asked for the state for seconds',
+    name: 'a peer that does not start to respond is asked for the state for seconds',
     patches: [{ file: FETCHER, from: ' : FIRST_RESPONSE_MS\n', to: ' : 8 * SILENCE_MS\n' }],
     hunter: { by: 'story', story: 'a peer that is stopped when it is asked for the state is left soon' },
   },
   {
-    name: 'what a peer has given is thrown away when its link closes for a moment',
+    name: 'what a peer has sent is discarded when its link closes for a moment',
     patches: [{ file: FETCHER, from: '? RECONNECT_MS : 0)', to: '? 0 : 0)' }],
     hunter: { by: 'test', file: 'consensus/node/silent-senders.test.ts' },
   },

@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts'
 
-/** Defects of forgetting (protocol.md §10). */
+/** Defects of truncation (protocol.md §10). */
 export const TRUNCATION: readonly Mutant[] = [
   {
     name: 'members that lag do not vote',
@@ -14,7 +14,7 @@ export const TRUNCATION: readonly Mutant[] = [
     hunter: { by: 'test', file: 'consensus/protocol/lag.test.ts' },
   },
   {
-    name: 'a late PreAccept is not raised to what was forgotten since',
+    name: 'a late PreAccept is not raised to what was truncated since',
     patches: [
       {
         file: 'consensus/protocol/preaccept.ts',
@@ -38,7 +38,7 @@ export const TRUNCATION: readonly Mutant[] = [
         to: '[...context.engine.dependencies(row, slot, footprint)]',
       },
     ],
-    hunter: { by: 'model-check', bounds: '--recoveries 1 --restarts 1 --beats 10 --opening forgotten' },
+    hunter: { by: 'model-check', bounds: '--recoveries 1 --restarts 1 --beats 10 --opening truncated' },
   },
   {
     name: 'announced as executed before what the execution rested on is durable',
@@ -118,7 +118,7 @@ export const TRUNCATION: readonly Mutant[] = [
     hunter: { by: 'simulator' },
   },
   {
-    name: 'a Commit of what is forgotten commits it again',
+    name: 'a Commit of a truncated instance commits it again',
     patches: [
       {
         file: 'consensus/protocol/commit.ts',
@@ -134,7 +134,7 @@ export const TRUNCATION: readonly Mutant[] = [
     hunter: { by: 'test', file: 'consensus/protocol/floor.test.ts' },
   },
   {
-    name: 'instances are forgotten while an image is read',
+    name: 'instances are truncated while a snapshot is read',
     patches: [{ file: 'consensus/protocol/floor.ts', from: '  if (context.openSnapshots > 0) return\n', to: '' }],
     hunter: { by: 'simulator' },
   },

@@ -3,17 +3,17 @@ import type { Mutant } from './mutant.ts'
 const EXPIRIES = { by: 'test', file: 'consensus/node/expiries.slow.test.ts' } as const
 const LOCKS = { by: 'test', file: 'consensus/node/locks.slow.test.ts' } as const
 
-/** Who knows the time goes on with its own clock, however long others are away. */
+/** A replica that has the agreed time continues with its own clock, however long the others are down. */
 const BY_ITSELF = {
   file: 'consensus/node/clients/agreed-time.ts',
   from: '    if (isInexact) return',
   to: '    if (isInexact && nowMs < 0) return',
 }
 
-/** Defects of keys that expire, and of the time on which the members agree. */
+/** Defects of key expiry, and of the agreed time. */
 export const TTLS: readonly Mutant[] = [
   {
-    name: 'an expiry does not compare the deadline',
+    name: 'an expiry does not compare the expiry time',
     patches: [
       {
         file: 'store/ttl.ts',
@@ -24,7 +24,7 @@ export const TTLS: readonly Mutant[] = [
     hunter: { by: 'test', file: 'store/strings.test.ts' },
   },
   {
-    name: 'a late command counts lifetimes from its own time',
+    name: 'a late command counts TTLs from its own time',
     patches: [
       {
         file: 'store/ttl.ts',
@@ -57,7 +57,7 @@ export const TTLS: readonly Mutant[] = [
     hunter: EXPIRIES,
   },
   {
-    name: 'each member ends everything that is due',
+    name: 'each member expires every key that is due',
     patches: [
       {
         file: 'consensus/node/clients/expiries.ts',
@@ -68,7 +68,7 @@ export const TTLS: readonly Mutant[] = [
     hunter: EXPIRIES,
   },
   {
-    name: 'nobody ends the part of a member that is up and ends nothing',
+    name: 'no member expires the keys of a member that is up and expires nothing',
     patches: [
       {
         file: 'consensus/node/clients/expiries.ts',
@@ -106,7 +106,7 @@ export const TTLS: readonly Mutant[] = [
     hunter: { by: 'test', file: 'consensus/node/clocks-apart.slow.test.ts' },
   },
   {
-    name: 'locks by clocks that ran apart while a member was away',
+    name: 'locks by clocks that ran apart while a member was down',
     patches: [BY_ITSELF],
     hunter: { by: 'simulator', variant: 'clocks apart' },
   },
@@ -122,7 +122,7 @@ export const TTLS: readonly Mutant[] = [
     hunter: { by: 'simulator', variant: 'strings' },
   },
   {
-    name: 'a holder that was paused looks at no clock before a timer runs',
+    name: 'a holder that was paused checks no clock before a timer runs',
     patches: [
       {
         file: 'client/lease.ts',
@@ -133,7 +133,7 @@ export const TTLS: readonly Mutant[] = [
     hunter: { by: 'test', file: 'client/locks.slow.test.ts' },
   },
   {
-    name: 'whoever comes last may take a lock before those who wait',
+    name: 'the last client may acquire a lock before those that wait',
     patches: [
       {
         file: 'client/waiter.ts',

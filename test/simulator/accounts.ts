@@ -14,19 +14,19 @@ const WATCHED = '~watched'
 
 const TRANSFER = `redis.call('decrby', KEYS[1], ARGV[1]) redis.call('incrby', ARGV[2], ARGV[1]) return 1`
 const TOTAL = `local sum = 0 for _, key in ipairs(KEYS) do sum = sum + (redis.call('get', key) or 0) end return sum`
-/** Finds the accounts by itself, and writes the order of all keys: that is a part of the state, too. */
+/** This script discovers the accounts itself, and stores the order of all keys, which is part of the state too. */
 const TOTAL_OF_ALL = `redis.call('set', '~order', table.concat(redis.call('keys', '*')))
 local KEYS = redis.call('keys', ARGV[1]) ${TOTAL}`
 
 const decoder = new TextDecoder()
 
 /**
- * Accounts whose sum is always 0, because what changes several of them does so at once: sequences, scripts, `clear`.
- * And a counter that is read, and written if it is unchanged: no increment is lost.
+ * Accounts whose sum is always 0, because sequences, scripts and `clear` change them atomically. There is also a
+ * counter that is read and then written only if it is unchanged, so no increment may be lost.
  */
 export class Accounts implements KeyWorkload {
   readonly #world: World
-  /** Increments of the watched counter that were done, and those that may have been. */
+  /** Increments of the watched counter that were applied, and those that may have been. */
   #done = 0
   #open = 0
 
@@ -52,16 +52,16 @@ export class Accounts implements KeyWorkload {
     return this.#transfer(script(TRANSFER, random.chance(0.5) ? [from, to] : [from], [String(by), to]))
   }
 
-  /** A script that has not declared a key is taken back, and sent again as one that may touch any. */
+  /** A script that touches an undeclared key is rolled back, and is sent again as a script that may touch any key. */
   #transfer(command: Uint8Array): Step {
     return {
       command,
       onResult: (result) => {
         if (readResult(result).outcome === ResultOutcome.undeclared) {
-          this.#world.counters.add('scripts taken back')
+          this.#world.counters.add('scripts rolled back')
           return this.#transfer(wideScript(command))
         }
-        if (replyOf(result) !== ':1') throw new Violation('Scripts', `a transfer is answered with ${replyOf(result)}`)
+        if (replyOf(result) !== ':1') throw new Violation('Scripts', `a transfer returns ${replyOf(result)}`)
         this.#world.counters.add('scripts done')
         return null
       },

@@ -13,14 +13,14 @@ const USERS = ['ann', 'bob', 'eve']
 const ROLES = [ALL_ROLES, new Roles([parseGrant('read')])]
 
 /**
- * Changes of users. Each is for the users that some replica has: whether it is allowed was checked for these. No users
- * come twice, because each change brings a new password. So at most one change for the same users may be done.
+ * Changes users. Each change is conditional on the user table of some replica, against which it was authorized. No
+ * table occurs twice, because each change sets a new password. So at most one change per table may be applied.
  */
 export class Administrators implements KeyWorkload {
   readonly #world: World
-  /** The users of a replica that runs; null if that one is down. */
+  /** Returns the hash of the user table of a random replica; null if that replica is down. */
   readonly #usersOf: (random: Random) => Lanes | null
-  /** The hashes of users for whom a change was done. */
+  /** The hashes of the user tables to which a change was applied. */
   readonly #changed = new Set<string>()
 
   constructor(world: World, usersOf: (random: Random) => Lanes | null) {

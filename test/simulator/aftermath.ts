@@ -5,18 +5,18 @@ import type { SimulatedReplica } from './simulated-replica.ts'
 import { Violation } from './violation.ts'
 import type { World } from './world.ts'
 
-/** At this pace no checkpoint of a run gets whole before it gives up. */
+/** A checkpoint rate, in bytes per ms, at which no checkpoint completes before the simulation times out. */
 const NEVER = 0.01
 
-/** A majority of the members answers by then, whatever the size of the state: on slow networks and disks, too. */
+/** A majority of the members must respond within this time, for any state size, also on slow networks and disks. */
 const RESPONSE_MS = 20_000
 const TRY_MS = 500
 
-/** A change that takes longer is not waited for. */
+/** The timeout of a membership change. */
 const CHANGED_MS = 30_000
 const REST_MS = 60_000
 
-/** With everything else at rest the members change while some are away, and then others go down. */
+/** Changes the membership of an otherwise idle cluster while some members are down, and then crashes other members. */
 export class Aftermath {
   readonly #world: World
   readonly #client: SimulatedClient
@@ -34,10 +34,7 @@ export class Aftermath {
     }
   }
 
-  /**
-   * From the end of the epoch on, the state is a large one: it takes hours at the pace of a checkpoint for which nobody
-   * waits.
-   */
+  /** From the end of the epoch on, the state behaves like a large one: a background checkpoint of it takes hours. */
   async #round(): Promise<void> {
     const world = this.#world
     const { bytesPerMs } = world
@@ -55,7 +52,7 @@ export class Aftermath {
     throw new Violation('Liveness', `not at rest after a change: ${world.state}`)
   }
 
-  /** As many of them as may be down, or fewer, at random. */
+  /** Picks a random subset of the replicas, at most as many as may be down. */
   #some(replicas: readonly SimulatedReplica[], min = 0): SimulatedReplica[] {
     const { epochs } = this.#world
     const { quorums } = epochs.membersOf(epochs.latest) ?? this.#world.initialMembers
@@ -65,7 +62,7 @@ export class Aftermath {
     return ranked.slice(0, count).map(({ replica }) => replica)
   }
 
-  /** Returns whether the members have changed, and a majority of them holds the next epoch. */
+  /** Returns whether the membership has changed, and a majority has the next epoch on disk. */
   async #change(away: readonly SimulatedReplica[]): Promise<boolean> {
     const world = this.#world
     const { epochs } = world
@@ -87,7 +84,7 @@ export class Aftermath {
     return await world.until(isMade, CHANGED_MS)
   }
 
-  /** Who was away comes back, and others go down: a majority is there, and must answer. */
+  /** Restarts the replicas that were down and crashes others. A majority is up, and must respond. */
   async #continueWithout(away: readonly SimulatedReplica[]): Promise<void> {
     const world = this.#world
     const { counters, record } = world
@@ -96,7 +93,7 @@ export class Aftermath {
     const down = this.#some(present, 1)
     for (const replica of down) replica.crash()
     for (const replica of away) replica.start()
-    if (away.length > 0 && down.length > 0) counters.add('changes that some miss before others go down')
+    if (away.length > 0 && down.length > 0) counters.add('changes that some miss before others crash')
     const { responses } = record
     this.#client.useFullTimeout()
     for (const endMs = world.time.now + RESPONSE_MS; world.time.now < endMs; ) {
@@ -104,6 +101,6 @@ export class Aftermath {
       if (await world.until(() => record.responses > responses, TRY_MS)) return
       if (world.failure !== null) return
     }
-    throw new Violation('Liveness', `a majority answers nobody: ${world.state}`)
+    throw new Violation('Liveness', `a majority responds to no client: ${world.state}`)
   }
 }

@@ -9,17 +9,17 @@ import { Violation } from './violation.ts'
 const ROUNDING_MS = 0.01
 
 /**
- * Watches the clock of the sessions: the end of a tick does the same everywhere; a tick is not shorter than a majority
- * of clocks allows; and no session is forgotten within the lifetime after its last use.
+ * Checks the session clock: the end of a tick has the same effect on all replicas, a tick is not shorter than a
+ * majority of the clocks allows, and no session expires within the TTL after its last use.
  */
 export class AgeWatch {
   readonly #counters: Counters
   readonly #time: VirtualTime
   /** The minimum length of a tick in virtual time; 0 if clocks of a majority jump. */
   readonly #minMs: number
-  /** What the end of each tick did where it was first executed, and when that was. */
+  /** The sessions that each tick expired where it was first executed, and when that was. */
   readonly #ends: { readonly aged: ExpiredSessions; readonly atMs: number }[] = []
-  /** When each request was first executed anywhere, and by session the last of these times. */
+  /** The requests that were executed anywhere, and by session the time of the latest first execution. */
   readonly #first = new Set<string>()
   readonly #usedMs = new Map<string, number>()
 
@@ -37,7 +37,7 @@ export class AgeWatch {
       )
     const rates = clockRates.map((rate, id) => (jumps.has(id) ? Number.POSITIVE_INFINITY : rate + slewOf(id)))
     const fastestFirst = rates.sort((a, b) => b - a)
-    // The slowest of the fastest majority ends a tick; where the members change, that may be any one.
+    // The slowest clock of the fastest majority ends a tick. With membership changes, that may be any clock.
     const slowest = changes === undefined ? Math.floor(replicas / 2) : 0
     this.#minMs = sessionTtlMs / TTL_TICKS / (fastestFirst[slowest] as number)
   }
@@ -71,6 +71,6 @@ export class AgeWatch {
   #checkAge(session: string, atMs: number): void {
     const usedMs = this.#usedMs.get(session)
     if (usedMs === undefined || atMs - usedMs >= TTL_TICKS * this.#minMs - ROUNDING_MS) return
-    throw new Violation('Exactly once', `${session} is forgotten ${atMs - usedMs} ms after its last use`)
+    throw new Violation('Exactly once', `${session} expired ${atMs - usedMs} ms after its last use`)
   }
 }

@@ -36,7 +36,7 @@ test('keep their order, their transactions and their jobs on every rare path', a
   assert.equal(missed(), [])
 })
 
-test('take the same way from the same seed', async () => {
+test('produce the same trace from the same seed', async () => {
   const all = [...drawn()]
   const withEveryScenario = all.find(({ applications }) => applications?.scenarios.length === 5)
   for (const options of [withEveryScenario, all.find(({ machine }) => machine === 'json')] as Options[]) {

@@ -9,17 +9,17 @@ import type { SimulatedReplica } from './simulated-replica.ts'
 import { Violation } from './violation.ts'
 import type { World } from './world.ts'
 
-/** Between two looks whether the client has its answer. */
+/** The interval at which the transfer loop checks whether its client has a response. */
 const PAUSE_MS = 0.5
 
 interface TakenBackup {
   /** The moment of the call. */
   readonly calledAt: number
-  /** It names the instances whose effects the backup has. */
+  /** Identifies the instances whose effects the backup contains. */
   readonly header: CheckpointHeader
 }
 
-/** Takes backups, and checks that each is the state as of one moment of the whole cluster. */
+/** Takes backups, and checks that each is a consistent snapshot of the whole cluster. */
 export class Backups {
   readonly #world: World
   readonly #taken: TakenBackup[] = []
@@ -41,14 +41,14 @@ export class Backups {
     }
   }
 
-  /** Faults are over. */
+  /** Called when fault injection ends. */
   end(): void {
     this.#client.stop()
   }
 
   /**
-   * One client asks two replicas in turn, each time after the answer of the other one. Nothing of this interferes, so
-   * the replicas may execute it in any order.
+   * One client writes to two replicas alternately, each time after the response of the other one. None of these writes
+   * interfere, so the replicas may execute them in any order.
    */
   #transfer(): void {
     const { healed, time, workload } = this.#world
@@ -67,7 +67,7 @@ export class Backups {
     const calledAt = record.now
     run.backup().then(
       (backup) => {
-        // Nobody listens to it, and it may not know what has happened since.
+        // Peers reject an overtaken process, so it may not know what has happened since.
         if (run.overtaken) return backup.close()
         counters.add('backups')
         this.#taken.push({ calledAt, header: readBackup(backup).header })
@@ -76,7 +76,10 @@ export class Backups {
     )
   }
 
-  /** What was answered before the call is in it, and what was answered before something in it was asked for. */
+  /**
+   * Checks that a backup contains every write that was acknowledged before the backup was requested, or before any
+   * write in the backup was submitted.
+   */
   judge(): void {
     const updates = this.#world.record.updates()
     for (const { calledAt, header } of this.#taken) {
@@ -89,13 +92,16 @@ export class Backups {
       for (const { operation, instances } of updates) {
         if (operation.output === null || operation.returnedAt >= since || isIn(header, instances)) continue
         const what = `lacks ${operation.input.text}, and has ${last?.input.text ?? 'nothing'}`
-        throw new Violation('Backups', `a backup of ${header.id} ${what}, which was asked for after that was answered`)
+        throw new Violation(
+          'Backups',
+          `a backup of ${header.id} ${what}, which was submitted after that was acknowledged`,
+        )
       }
     }
   }
 }
 
-/** One of its instances is enough: the copies of a request interfere, so the first of them comes with the others. */
+/** One instance suffices: the copies of a request interfere, so a backup with any copy also has the first one. */
 function isIn({ epoch, executed, beyond }: CheckpointHeader, instances: readonly Slot[]): boolean {
   return instances.some((one) => {
     if (one.epoch !== epoch) return one.epoch < epoch

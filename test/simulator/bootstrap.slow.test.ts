@@ -14,18 +14,22 @@ const DURATION_MS = 1500
 
 interface FirstStart {
   readonly replicas?: number
-  /** In ms, by replica; at once if absent. */
+  /** The start time of each replica, in ms; immediately if absent. */
   readonly starts?: readonly number[]
   readonly faults?: readonly Fault[]
 }
 
-/** A calm network and a usual disk: what happens is what the test says. */
+/** Returns options with a reliable network and a typical disk, so that only the faults of the test happen. */
 function optionsOf({ replicas = 3, starts, faults = [] }: FirstStart): Options {
   const usual = drawOptions(1, DURATION_MS)
   const ids = Array.from({ length: replicas }, (_, id) => id)
   return {
     ...usual,
-    ...{ replicas, fastCrashes: 0, faults, survivors: ids, clockRates: ids.map(() => 1) },
+    replicas,
+    fastCrashes: 0,
+    faults,
+    survivors: ids,
+    clockRates: ids.map(() => 1),
     firstStarts: starts ?? ids.map(() => 0),
     clients: { ...usual.clients, count: 2, operations: 10, thinkMs: 50, hedge: 0 },
     network: { ...usual.network, distanceMs: 5, jitterMs: 1, loss: 0, duplicate: 0, lostCommit: 0, lostOk: 0, deaf: 0 },
@@ -51,22 +55,22 @@ const KINDS: readonly (readonly [string, FirstStart])[] = [
   ['the other way round', { starts: [400, 200, 0] }],
   ['five, two of them late', { replicas: 5, starts: [0, 900, 0, 0, 600] }],
   ['restarts before the last one comes', { starts: [0, 0, 900], faults: [crash(0, 300, 50), crash(1, 500, 50)] }],
-  ['the last one goes again at once', { starts: [0, 0, 500], faults: [crash(2, 530, 300)] }],
-  ['all go before it ends', { faults: [{ kind: 'blackout', atMs: 60, forMs: 100 }] }],
+  ['the last one crashes immediately', { starts: [0, 0, 500], faults: [crash(2, 530, 300)] }],
+  ['all crash during the bootstrap', { faults: [{ kind: 'blackout', atMs: 60, forMs: 100 }] }],
   [
     'two that cannot reach each other',
     { faults: [{ kind: 'cut', from: 0, to: 1, how: 'silent', atMs: 1, forMs: 900 }] },
   ],
   [
-    'a stranger before it ends',
-    { starts: [0, 0, 900], faults: [{ kind: 'stranger', replica: 2, atMs: 300, forMs: 500 }] },
+    'a foreign replica during the bootstrap',
+    { starts: [0, 0, 900], faults: [{ kind: 'foreign', replica: 2, atMs: 300, forMs: 500 }] },
   ],
 ]
 
 for (const [name, first] of KINDS) {
   test(name, async () => {
     const { counters } = await bootstrapped(first)
-    assert.ok(counters.get('operations answered') > 0)
+    assert.ok(counters.get('operations completed') > 0)
   })
 }
 
@@ -78,7 +82,7 @@ test('the notices of Redis ports do not make a replica believe that the bootstra
   assert.is(failure, null, String(failure?.stack))
 })
 
-test('a disk lost at any step: it comes back, or all begin again, and nothing answered is lost', async () => {
+test('a disk lost at any step: it is restored, or all bootstrap again, and nothing acknowledged is lost', async () => {
   let bootstrappedAgain = 0
   const losses = [2, 3, 5].flatMap((replicas) =>
     Array.from({ length: 9 }, (_, step) => ({ replicas, atMs: 5 + 45 * step })),
@@ -86,7 +90,7 @@ test('a disk lost at any step: it comes back, or all begin again, and nothing an
   for (const { replicas, atMs } of some('first starts with a lost disk', losses, 9)) {
     const starts = Array.from({ length: replicas }, (_, id) => 40 * id)
     const outcome = await bootstrapped({ replicas, starts, faults: [wipe(atMs % replicas, atMs, 100)] })
-    bootstrappedAgain += outcome.counters.get('foundings that never end')
+    bootstrappedAgain += outcome.counters.get('bootstraps that never complete')
   }
   assert.ok(bootstrappedAgain > 0)
 })

@@ -15,18 +15,18 @@ import { drawOptions, type Options } from './options.ts'
 import { Simulation, type SimulationOutcome } from './simulation.ts'
 import { Violation } from './violation.ts'
 
-/** Messages that are always there, and those that only some variants send. */
+/** Message types that are always sent, and those that only some variants send. */
 const UNSENT = ['heartbeat', 'logAsk', 'logEntry', 'logEnd', 'notice']
 const SENT = Object.keys(MessageType).filter((name) => !UNSENT.includes(name))
 
-/** What only `StringClients` reach, and the faults that come with them. */
+/** The rare paths that only `StringClients` reach, and the faults that come with them. */
 export const STRING_PATHS: readonly string[] = [
   'locks taken',
   'locks extended',
   'locks extended again',
   'locks released',
   'scripts done',
-  'scripts taken back',
+  'scripts rolled back',
   'watched keys unchanged',
   'watched keys changed',
   'changes of users',
@@ -37,7 +37,7 @@ export const STRING_PATHS: readonly string[] = [
   ...CLOCK_FAULT_KINDS.map((kind) => `fault ${kind}`),
 ]
 
-/** What only `Applications` reach. */
+/** The rare paths that only `Applications` reach. */
 export const APPLICATION_PATHS: readonly string[] = [
   'Redis commands in order',
   'Redis error UNKNOWN',
@@ -56,13 +56,13 @@ export const APPLICATION_PATHS: readonly string[] = [
   'library requests refused: clock',
   'library requests refused: not_ready',
   'library links lost with requests in flight',
-  'library requests answered from a session',
+  'library results replayed from a session',
   'library locks taken',
   'library locks lost',
   'calls of a jsonMachine',
 ]
 
-/** What is only reached where the members change. */
+/** The rare paths that are only reached with membership changes. */
 export const CHANGE_PATHS: readonly string[] = [
   'epochs closed by the own checkpoint',
   "epochs entered by a peer's checkpoint",
@@ -75,24 +75,24 @@ export const CHANGE_PATHS: readonly string[] = [
   'reads carried',
   'one of two changes at a time is refused',
   'members with lost disks that were replaced',
-  'changes that some miss before others go down',
-  'joiners that crash while they fetch',
-  'joiners that learn the state',
-  'joiners that begin with what they learned',
+  'changes that some miss before others crash',
+  'learners that crash while they fetch',
+  'learners that replicate the state',
+  'learners that join with the replicated state',
   'removed replicas that start again, and leave',
   'removed replicas that learn it late',
-  'renewals',
-  'a renewal while another change is proposed',
+  'rollovers',
+  'a rollover while another change is proposed',
   'read-only epochs',
   'refused: read_only',
   ...CHANGE_KINDS.map((kind) => `fault ${kind}`),
   ...['logAsk', 'logEntry', 'logEnd'].map((name) => `message ${name}`),
 ]
 
-/** What a campaign must have reached: one that never did has not tested what it claims. */
+/** The paths that a campaign must reach. A campaign that misses one has not tested what it claims to. */
 export const RARE_PATHS: readonly string[] = [
-  ...[UPGRADED, 'upgraded programs', 'programs that go back', 'programs that cannot go back'],
-  'programs that go back between the two steps',
+  ...[UPGRADED, 'upgraded binaries', 'binaries that roll back', 'binaries that cannot roll back'],
+  'binaries that roll back between the two steps',
   'fast',
   'slow',
   'recovered',
@@ -116,42 +116,42 @@ export const RARE_PATHS: readonly string[] = [
   'duplicates',
   'frames lost',
   'restarts',
-  'instances forgotten',
-  'suspected in vain',
+  'instances truncated',
+  'false suspicions',
   'requests sent again',
   'outcomes unknown',
-  'answered from a session',
+  'results replayed from a session',
   'refused by a closed session',
   'sessions opened by a command',
-  'sessions forgotten by a sweep',
+  'sessions whose results a sweep dropped',
   'sessions cut by a sweep',
   'sessions expired by a sweep',
   'ticks of sessions',
   'sessions that aged',
-  'answered without the result',
+  'responses without the result',
   'outcomes lost in a sweep',
-  'coordinators crashed in mid-sentence',
+  'coordinators crashed while sending',
   'stopped: refused_by_peers',
-  'stopped: damaged',
+  'stopped: corrupt',
   'stopped: storage',
   'histories searched',
-  'foundings delayed',
-  'foundings that never end',
-  'amnesiacs before founding',
+  'bootstraps delayed',
+  'bootstraps that never complete',
+  'amnesiacs before the bootstrap',
   'copies refused',
   'copies beside a process',
-  'strangers refused',
+  'foreign replicas refused',
   'refused: disk_full',
   'disks: full',
   'disks: space',
   'checkpoints taken',
-  'checkpoints given up',
+  'checkpoints abandoned',
   'checkpoints that a crash interrupts',
   'checkpoints read',
-  'checkpoints found damaged',
+  'checkpoints found corrupt',
   'checkpoints installed',
   'backups',
-  'two givers crashed after installs',
+  'two senders crashed after installs',
   'votes of members that lag beyond the reach',
   ...[...FAULT_KINDS, ...DIRECTORY_FAULT_KINDS, ...SPACE_FAULT_KINDS, ...CHECKPOINT_FAULT_KINDS].map(
     (kind) => `fault ${kind}`,
@@ -189,8 +189,8 @@ export class Campaign {
   readonly #altered: (options: Options) => Options
 
   /**
-   * @param durationMs of each safety phase; drawn from the seed where absent
-   * @param altered what is run instead of what the seed draws
+   * @param durationMs the length of each safety phase; drawn from the seed if absent
+   * @param altered transforms the options that the seed draws
    */
   constructor(engines: readonly EngineMaker[], durationMs?: number, altered = (options: Options): Options => options) {
     this.#engines = engines
@@ -208,7 +208,7 @@ export class Campaign {
     return outcome
   }
 
-  /** What was never reached. */
+  /** The rare paths that were never reached. */
   get missed(): string[] {
     return RARE_PATHS.filter((what) => this.counters.get(what) === 0)
   }

@@ -28,7 +28,7 @@ for (const { name, sabotage } of SABOTAGES) {
   })
 }
 
-test('cuts a failure down to less, which still fails', async () => {
+test('shrinks a failure to a shorter run that still fails', async () => {
   const { sabotage } = SABOTAGES[0] as (typeof SABOTAGES)[number]
   const found = (await firstFailure(sabotage)) as SimulationOutcome
   const { outcome } = await new Shrinker(found, wasmEngine, sabotage).run()

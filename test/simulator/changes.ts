@@ -3,33 +3,33 @@ import type { Fault } from './fault-plan.ts'
 import type { SimulatedReplica } from './simulated-replica.ts'
 import type { World } from './world.ts'
 
-/** Where the members change: see `Changes` and `Aftermath`. */
+/** The options of simulations with membership changes: see `Changes` and `Aftermath`. */
 export interface ChangeOptions {
-  /** What may be kept for members that stay away, in bytes; 0 for no limit. */
+  /** The limit of the backlog for members that are down, in bytes; 0 for no limit. */
   readonly backlogLimitBytes: number
-  /** Changes with everything else at rest. */
+  /** The number of changes in an otherwise idle cluster. */
   readonly rounds: number
-  /** How long a replica reads a chunk of a checkpoint that it has fetched. */
+  /** How long a replica takes to read a chunk of a checkpoint that it has fetched. */
   readonly readMs: number
   /** See `ProcessOptions`. */
   readonly readingMs: number
 }
 
-/** Most members at a time. */
+/** The maximum number of members. */
 const MAX_MEMBERS = 7
 
-/** A joiner has to start before anybody is asked to take it in. */
+/** The time that a learner gets to start before a member is asked to add it. */
 const START_MS = 5
 
-/** Whoever is asked may end, and then never answers. */
+/** The timeout of a change request: the replica may crash, and then never responds. */
 const RESPONSE_MS = 8000
 const LATE = 'late'
 const RETRY_MS = 300
 
-/** Changes the members while everything else goes on (protocol.md §11), as operators do. */
+/** Changes the membership under load and faults (protocol.md §11), as operators do. */
 export class Changes {
   readonly #world: World
-  /** Changes that may still be made: all whose answer did not come. */
+  /** The number of changes without a response, which may still take effect. */
   #open = 0
   /** A member has lost its disk, and is not replaced yet. */
   #isLost = false
@@ -38,10 +38,10 @@ export class Changes {
     this.#world = world
   }
 
-  /** Asks a replica; returns whether it could be asked. */
+  /** Sends a change request to a replica; returns whether that was possible. */
   change(asked: SimulatedReplica, fault: Fault & { readonly kind: 'change' }): boolean {
     const { members } = asked.run?.runner.members ?? { members: [] }
-    // Whoever removes a member while another one has lost its disk may leave too few.
+    // Removing a member while another one has lost its disk may leave too few members.
     if (!asked.ready || members.length === 0 || this.#isLost) return false
     const { id } = members[fault.member % members.length] as { readonly id: number }
     const request = this.#request(fault.what, id, members.length)
@@ -63,7 +63,7 @@ export class Changes {
   }
 
   #request(what: 'add' | 'remove' | 'replace', id: number, members: number): ChangeRequest {
-    // Who never met a member cannot know that its copy is one.
+    // A new replica has never met a member, so it cannot detect a copy of that member's directory.
     const mayJoin = !this.#world.replicas.some(({ runsCopy }) => runsCopy)
     if (what === 'replace' && mayJoin) return { kind: 'replace', id, address: this.#world.join().address }
     if ((members > 1 && what === 'remove') || members >= MAX_MEMBERS || !mayJoin) return { kind: 'remove', id }
@@ -72,7 +72,7 @@ export class Changes {
 
   async #ask(asked: SimulatedReplica, request: ChangeRequest, force = false): Promise<string | null> {
     await this.#pause(START_MS)
-    // The process may end before it answers.
+    // The process may crash before it responds.
     const late = this.#pause(RESPONSE_MS).then(() => LATE)
     const code = await Promise.race([asked.change(request, force), late])
     this.#world.counters.add(`${request.kind}: ${code ?? 'done'}`)
@@ -80,7 +80,7 @@ export class Changes {
     return code
   }
 
-  /** No client changes anything for so long; then writes are resumed, whatever happens meanwhile. */
+  /** Makes the cluster read-only for `forMs`, and then resumes writes, whatever happens meanwhile. */
   async endWrites(forMs: number): Promise<void> {
     await this.#retryUntilDone(() => ({ kind: 'writes', isReadOnly: true }))
     await this.#pause(forMs)
@@ -89,8 +89,8 @@ export class Changes {
   }
 
   /**
-   * A member loses its disk, and is started again by its command line; an operator has it taken in. A second disk of
-   * one epoch would be more than three members survive.
+   * A member loses its disk and is restarted with the same command line; the operator then replaces it. A second lost
+   * disk in one epoch would be more than three members survive.
    */
   loseDisk(replica: SimulatedReplica): boolean {
     const { epochs, members, replicas } = this.#world
@@ -109,7 +109,7 @@ export class Changes {
     return true
   }
 
-  /** Asks one after the other, until one has done it, or nothing is left to do. */
+  /** Sends the request to one replica after the other, until one applies it or nothing is left to do. */
   async #retryUntilDone(requestOf: () => ChangeRequest | null): Promise<void> {
     const { replicas } = this.#world
     for (let at = 0; this.#world.failure === null; at++) {

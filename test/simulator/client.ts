@@ -15,9 +15,9 @@ import type { ClientInput } from './workload.ts'
 import type { World } from './world.ts'
 
 interface ClientSession {
-  /** Empty before it is opened. */
+  /** Empty until the session is opened. */
   readonly name: string
-  /** The number of the next command, and the unanswered numbers below it. */
+  /** The number of the next command, and the lower numbers that have no response yet. */
   next: number
   readonly outstanding: Set<number>
 }
@@ -26,7 +26,7 @@ function openSession(name: string): ClientSession {
   return { name, next: 1, outstanding: new Set() }
 }
 
-/** What a client waits for: commands that were sent together, or the expiry of its session. */
+/** A request in flight: commands that were sent together, or the expiry of the client's session. */
 interface Request {
   readonly operations: readonly Recorded[]
   readonly group: Uint8Array
@@ -35,52 +35,52 @@ interface Request {
   readonly session: ClientSession
   /** The number of the first command in its session; 0 without one. */
   readonly first: number
-  /** Sent again until it is answered, by any replica. */
+  /** Whether the request is retried until some replica responds. */
   readonly repeatable: boolean
-  /** Which way it takes through the replica. */
+  /** The consistency mode of the request. */
   readonly how: Consistency
-  /** Times it was sent. */
+  /** The number of attempts so far. */
   tries: number
   open: boolean
-  /** What it repeats after the end of its session; null if it repeats nothing. */
+  /** The operations that this request repeats after its session has expired; null if it repeats nothing. */
   readonly repeats: readonly Recorded[] | null
-  /** Its result is the name of a session. */
+  /** Whether the result is the name of a new session. */
   readonly isOpening: boolean
   readonly whenDone: () => void
 }
 
-/** Between a client and a replica, one way, in ms. */
+/** The one-way delay between a client and a replica, in ms. */
 const HOP_MS = 0.5
 /** A client without think time still lets time advance. */
 const MIN_PAUSE_MS = 0.2
-/** The pause after a refusal, before it tries elsewhere. */
+/** The pause after a refusal, before the client tries another replica. */
 const PAUSE_MS = 20
 const MAX_GROUP = 3
-/** The part of the reads of one key that asks a quorum; the others go through the log. */
+/** The fraction of single-key reads that are quorum reads; the others go through the log. */
 const UNLOGGED = 0.7
-/** Of so many last writes one is read again: older ones have come to every replica. */
+/** One of this many latest writes is read again. Older ones have reached every replica. */
 const RECENT = 4
-/** The part of the reads after an update that asks nobody. */
+/** The fraction of the reads after a write that contact no quorum. */
 const WEAK = 0.4
 
 /**
- * A client as surface.md promises it. With a session it sends again, anywhere, until it has an answer. Without a
- * session it sends once, and if no answer comes the outcome is unknown.
+ * A client with the guarantees of docs/consistency.md. With a session it retries, at any replica, until it has a
+ * response. Without a session it sends once, and if no response arrives the outcome is unknown.
  */
 export class SimulatedClient {
   readonly id: number
   readonly #world: World
   readonly #random: Random
-  /** Which way reads take: draws of its own, so that all others stay what they were. */
+  /** Chooses the read modes. It is a separate stream, so that all other draws stay unchanged. */
   readonly #readRandom: Random
-  /** Which of its writes it reads. */
+  /** Chooses which earlier write is read again. */
   readonly #olderRandom: Random
   readonly #weakReads: WeakReads
-  /** Of the last answer. It includes the one that its request carried. */
+  /** The read token of the last response. It includes the token that the request carried. */
   #token = ''
-  /** What this client has written, so that the token names it. */
+  /** The writes of this client, which its token covers. */
   readonly #written: Recorded[] = []
-  /** The probability that a read follows an update at once. */
+  /** The probability that a read immediately follows a write. */
   readonly #chases: number
   readonly #hasSession: boolean
   /** Only used for footprints; nothing is applied to it. */
@@ -113,7 +113,7 @@ export class SimulatedClient {
     this.#newSession()
   }
 
-  /** Requests without an answer. */
+  /** The number of requests without a response. */
   get waiting(): number {
     return this.#open.size
   }
@@ -128,12 +128,12 @@ export class SimulatedClient {
     })
   }
 
-  /** Asks for nothing new. */
+  /** Stops sending new requests. */
   stop(): void {
     this.#stopped = true
   }
 
-  /** Forgets its requests, as a new process would. */
+  /** Discards all requests, as a new process would. */
   restart(): void {
     this.#world.happened('client ends', this.id)
     for (const request of this.#open) request.open = false
@@ -144,18 +144,18 @@ export class SimulatedClient {
     this.#newSession()
   }
 
-  /** Sends this to a replica, whatever is in flight. */
+  /** Sends one operation to a replica, regardless of what is in flight. */
   ask(input: ClientInput, replica: number): void {
     this.#target = replica
     this.#send(this.#request([input]))
   }
 
-  /** From now on it waits as long as a replica does: on a slow network it may give up each request too early. */
+  /** From now on the client waits as long as a replica does. On a slow network, its own timeout may be too short. */
   useFullTimeout(): void {
     this.#usesFullTimeout = true
   }
 
-  /** Sends anything to a replica, if the session is open. */
+  /** Sends a random operation to a replica, unless the session is being expired. */
   sendAny(replica: number): void {
     if (!this.#expiring) this.ask(this.#draw(), replica)
   }
@@ -183,7 +183,7 @@ export class SimulatedClient {
       return this.#quorumRead(operations)
     }
     if (this.#session.name === '') {
-      // Identifies its group, because it occurs once.
+      // The marker identifies its group, because it is unique.
       const marker = workload.marker?.(`${this.id}m${++this.#draws}`)
       const sent = marker === undefined ? commands : [marker, ...commands]
       const name = sent[0] as Uint8Array
@@ -241,7 +241,7 @@ export class SimulatedClient {
     if (session === this.#session) this.#session = openSession(latin1(result, 0, result.length))
   }
 
-  /** Afterwards the session is closed for good: the answer to a repeated request of it must say so. */
+  /** Expires the session permanently. The response to a repeated request of that session must report this. */
   #expire(): void {
     const last = this.#last
     this.#expiring = true
@@ -284,7 +284,7 @@ export class SimulatedClient {
     const { time, options } = this.#world
     const attempt = ++request.tries
     if (attempt > 1) this.#world.counters.add('requests sent again')
-    this.#world.happened('asks', this.id, replica, ...request.operations.map(({ input }) => input.text))
+    this.#world.happened('requests', this.id, replica, ...request.operations.map(({ input }) => input.text))
     let heard = false
     time.after(HOP_MS, () => {
       const run = this.#world.replicas[replica]?.run
@@ -292,7 +292,7 @@ export class SimulatedClient {
         request.group,
         { consistency: request.how, min: '' },
         (response) => {
-          // Of the process that was asked: another one may be the replica by now.
+          // The token comes from the process that got the request: the replica may have restarted by now.
           const own = run?.requests.token ?? ''
           const copy = response.outcome === 'done' ? { ...response, results: response.results.slice() } : response
           time.after(HOP_MS, () => {
@@ -317,7 +317,7 @@ export class SimulatedClient {
     if (!request.open) return
     if (response.outcome === 'done') return this.#done(request, response.results)
     if (response.outcome === 'unknown') return this.#unknown(request, attempt)
-    if (!this.#isRetried(response.code)) throw new Violation('Answers', `${response.code}: ${response.message}`)
+    if (!this.#isRetried(response.code)) throw new Violation('Responses', `${response.code}: ${response.message}`)
     this.#world.counters.add(`refused: ${response.code}`)
     if (this.#stopped && !request.repeatable) {
       for (const operation of request.operations) this.#world.record.refused(operation)
@@ -330,7 +330,7 @@ export class SimulatedClient {
     return RETRIED.has(code) || (this.#world.options.changes !== undefined && RETRIED_LATER.has(code))
   }
 
-  /** No answer, or an answer of unknown outcome: what can be repeated is repeated, elsewhere. */
+  /** Handles a missing response or an unknown outcome: a repeatable request is retried at another replica. */
   #unknown(request: Request, attempt: number): void {
     if (!request.open) return
     if (request.repeatable) return this.#again(request, attempt)
@@ -338,12 +338,12 @@ export class SimulatedClient {
     this.#close(request)
   }
 
-  /** Unless it was already sent again. */
+  /** Retries the request, unless it was already sent again. */
   #again(request: Request, attempt: number): void {
     if (request.tries !== attempt) return
     const own = this.#other()
     this.#target = own
-    // A client has one link. At the end each request must find a replica that answers, whatever the others choose.
+    // A client has one link. After the faults, each request must find a responsive replica, whatever the others choose.
     this.#world.time.after(PAUSE_MS, () => this.#attempt(request, this.#world.healed ? own : this.#target))
   }
 
@@ -357,7 +357,7 @@ export class SimulatedClient {
     const reader = new ResultReader(results)
     if (request.marked) reader.next()
     for (let index = 0; reader.next(); index++) {
-      if (reader.status === Status.kept) this.#world.counters.add('answered from a session')
+      if (reader.status === Status.kept) this.#world.counters.add('results replayed from a session')
       if (reader.status === Status.expired) this.#world.counters.add('refused by a closed session')
       if (request.isOpening) this.#opened(request.session, reader)
       else if (request.repeats !== null) this.#repeated(request.repeats[index] as Recorded, request.session, reader)
@@ -371,8 +371,8 @@ export class SimulatedClient {
   }
 
   /**
-   * Reads are answered as ever, and updates are no longer done; an update that joins an instance from before the end
-   * gets its result again.
+   * After a session has expired, reads succeed as usual and writes are not applied. A write that joins an instance from
+   * before the expiry gets its result again.
    */
   #repeated({ input, onlyReads, output }: Recorded, session: ClientSession, { status, result }: ResultReader): void {
     const isAsEver = status === (onlyReads ? Status.applied : Status.expired)
@@ -386,20 +386,20 @@ export class SimulatedClient {
     if (operation.unlogged && status === Status.crowded) return this.#send(this.#quorumRead([operation]))
     if (request !== null && this.#isSwept(operation, session, status)) return
     if (status !== Status.applied && status !== Status.kept) {
-      throw new Violation('Exactly once', `client ${this.id} is answered with status ${status} to ${input.text}`)
+      throw new Violation('Exactly once', `client ${this.id} gets status ${status} for ${input.text}`)
     }
     const output = this.#world.workload.output(input, result)
-    this.#world.happened('answered', this.id, input.text, output)
+    this.#world.happened('result', this.id, input.text, output)
     this.#world.record.responded(operation, output, this.#world.time.now)
     if (operation.onlyReads || this.#stopped) return
     this.#written.push(operation)
     if (this.#readRandom.chance(this.#chases)) this.#chase(operation)
   }
 
-  /** Reads at another replica, at once, what was just written: it must see that. */
+  /** Immediately reads at another replica what was just written. The read must see the write. */
   #chase(update: Recorded): void {
     if (this.#readRandom.chance(WEAK)) {
-      // Or what it wrote before, maybe at another replica: the token names that as well.
+      // Sometimes reads an earlier write, perhaps from another replica: the token covers that as well.
       const written = this.#olderRandom.chance(0.5) ? this.#olderRandom.pick(this.#written.slice(-RECENT)) : update
       return this.#weakReads.follow(written, this.#token, this.#readsOf(written), this.#readRandom)
     }
@@ -411,18 +411,18 @@ export class SimulatedClient {
     this.#attempt(request, this.#readRandom.below(this.#world.replicas.length))
   }
 
-  /** Reads of one key each, of all keys that the update may have changed. */
+  /** Returns single-key reads of all keys that the write may have changed. */
   #readsOf(update: Recorded): ClientInput[] {
     const { workload, pools } = this.#world
     const all = workload.readAll(pools.named(update.input.pool))
     return all.filter((ask) => this.#readsOneKey(workload.command(ask)))
   }
 
-  /** A sweep removed the result of what was done, or the record of whether it was done. */
+  /** Returns whether a sweep removed the result of the operation, or the record of whether it was applied. */
   #isSwept(operation: Recorded, { name }: ClientSession, status: Status): boolean {
     const { sweeps, counters } = this.#world
     if (status === Status.gone && sweeps.has('resultsDropped', name)) {
-      counters.add('answered without the result')
+      counters.add('responses without the result')
       this.#world.record.gone(operation)
       return true
     }
@@ -439,14 +439,19 @@ export class SimulatedClient {
 }
 
 const FRESH = {
-  ...{ tries: 0, open: true, marked: false, repeats: null, isOpening: false, whenDone: () => {} },
+  tries: 0,
+  open: true,
+  marked: false,
+  repeats: null,
+  isOpening: false,
+  whenDone: () => {},
   how: 'log' as Consistency,
 }
 
-/** Refusals that may not happen again at another time, or at another replica. `TimeWatch` judges `clock`. */
+/** Refusals that may succeed later, or at another replica. `TimeWatch` checks `clock`. */
 const RETRIED: ReadonlySet<string> = new Set(['not_ready', 'busy', 'disk_full', 'clock'])
 
-/** The same where the members change: clients may write again, in another epoch, or elsewhere. */
+/** Further retryable refusals with membership changes: the write may succeed in another epoch, or elsewhere. */
 const RETRIED_LATER: ReadonlySet<string> = new Set(['read_only', 'closed'])
 
 /** The written keys of a footprint, as texts. */

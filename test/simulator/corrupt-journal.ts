@@ -1,18 +1,18 @@
 import type { Journal } from '../../src/consensus/storage/journal.ts'
 
 export interface Corruption {
-  /** True: the last value is cut off. False: one bit of some value is flipped. */
+  /** True: the last value is torn. False: one bit of some value is flipped. */
   readonly torn: boolean
-  /** Which value, and which place in it, in [0, 1). */
+  /** The value to corrupt and the position in it, both in [0, 1). */
   readonly value: number
   readonly bit: number
 }
 
-/** A journal that reads back other bytes than were written. */
+/** A journal that reads back different bytes than were written. */
 export class CorruptJournal implements Journal {
   readonly #journal: Journal
   readonly #corruption: Corruption
-  /** A damaged value was read. */
+  /** Whether a corrupt value was read. */
   wasRead = false
 
   constructor(journal: Journal, corruption: Corruption) {

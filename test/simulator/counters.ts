@@ -1,4 +1,4 @@
-/** How often something was reached. */
+/** Counts how often each path was reached. */
 export class Counters {
   readonly #counts = new Map<string, number>()
 
@@ -14,7 +14,7 @@ export class Counters {
     return this.#counts.get(what) ?? 0
   }
 
-  /** By name. */
+  /** Returns the counts, sorted by name. */
   entries(): [string, number][] {
     return [...this.#counts].sort(([a], [b]) => (a < b ? -1 : 1))
   }

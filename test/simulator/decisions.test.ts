@@ -10,7 +10,7 @@ const test = suite('the check of decisions')
 
 const REPLICAS = 3
 
-/** 1.1 is decided, and has executed at so many replicas; 0.1 interferes with it. */
+/** Returns decisions in which 1.1 is committed and has executed at `count` replicas; 0.1 interferes with it. */
 function oneAt(count: number): Decisions {
   const decisions = new Decisions(REPLICAS)
   decisions.learned(1, 1, batch('x', 'a').footprint)

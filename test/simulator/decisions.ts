@@ -4,7 +4,7 @@ import { equal, includes } from '../../src/consensus/protocol/executed.ts'
 import type { SnapshotHead } from '../../src/consensus/protocol/snapshot.ts'
 import { Violation } from './violation.ts'
 
-/** What has executed, as checkpoints say it. */
+/** The set of executed instances, as checkpoints record it. */
 type Executed = Pick<SnapshotHead, 'executed' | 'beyond'>
 
 interface Decision {
@@ -37,12 +37,12 @@ export function eachKey(footprint: Footprint, visit: (key: string, writes: boole
 }
 
 /**
- * Everything that any replica decided and executed in any life. Checks Agreement and Visibility at each commit, one
+ * Everything that any replica decided and executed in any run. Checks Agreement and Visibility at each commit, one
  * payload for each instance, and one order of interfering instances at each execution (protocol.md §5).
  *
- * Visibility has one relaxation. What every member has executed durably may be forgotten, and is not reported to a
- * recovery any more (§10), so what is decided later need not know of it: it ran everywhere first. What this could hide,
- * a replica that executes the two in the other order, is what the check of the order finds.
+ * Visibility has one relaxation. An instance that every member has durably executed may be truncated, and is no longer
+ * reported to a recovery (§10). So later decisions need not depend on it: it executed first everywhere. This could hide
+ * a replica that executes the two in the other order, but the order check finds that.
  */
 export class Decisions {
   readonly #decided = new Map<string, Decision>()
@@ -55,7 +55,7 @@ export class Decisions {
   readonly #writers = new Map<string, string[]>()
   readonly #readers = new Map<string, Map<string, number>>()
 
-  /** Pairs that do not know of each other, because one had run everywhere before the other was decided. */
+  /** The number of pairs without a dependency, because one had executed everywhere before the other was decided. */
   unorderedPairs = 0
 
   constructor(replicas: number) {
@@ -109,7 +109,7 @@ export class Decisions {
 
   #checkVisibility(a: Decision, b: Decision): void {
     if (includes(a.deps as Vector, b.row, b.slot) || includes(b.deps as Vector, a.row, a.slot)) return
-    // The one that is being decided has not executed anywhere.
+    // The instance that is being decided has not executed anywhere.
     if (this.#ranEverywhere(b)) {
       this.unorderedPairs++
       return
@@ -117,42 +117,42 @@ export class Decisions {
     throw new Violation('Visibility', `${a.row}.${a.slot} and ${b.row}.${b.slot} do not know of each other`)
   }
 
-  /** Whether every replica has executed it, in whatever life. */
+  /** Whether every replica has executed the instance, in any run. */
   #ranEverywhere({ row, slot }: Decision): boolean {
     const where = this.#runs.filter((run) => run.has(row, slot)).map(({ replica }) => replica)
     return new Set(where).size === this.#replicas
   }
 
-  /** What a replica had executed when it began a checkpoint: any replica may go on from it. */
+  /** What a replica had executed when it started a checkpoint. Any replica may continue from that checkpoint. */
   readonly #checkpoints = new Map<string, Execution>()
 
-  /** A checkpoint holds what has executed. */
+  /** Records that a checkpoint contains this execution. */
   keep(executed: Executed, execution: Execution): void {
     this.#checkpoints.set(keyOf(executed), execution.copy())
   }
 
-  /** What a checkpoint holds. Each epoch begins with one in which nothing has executed. */
+  /** Returns the execution that a checkpoint contains. Each epoch starts with an empty one. */
   kept(executed: Executed): Execution {
     if ([...executed.executed, ...executed.beyond.flat()].every((slot) => slot === 0)) return new Execution(-1, this)
     const kept = this.#checkpoints.get(keyOf(executed))
-    if (kept === undefined) throw new Violation('Checkpoints', `nobody took the one of ${keyOf(executed)}`)
+    if (kept === undefined) throw new Violation('Checkpoints', `no replica took the checkpoint of ${keyOf(executed)}`)
     return kept
   }
 
-  /** One life of a replica, from its first execution on. */
+  /** Returns the execution of a new run of a replica. */
   execution(replica: number): Execution {
     const run = new Execution(replica, this)
     this.#runs.push(run)
     return run
   }
 
-  /** Returns whether no replica has executed it before. */
+  /** Returns whether no replica has executed the instance before. */
   executed(id: string): boolean {
     const size = this.#executed.size
     return this.#executed.add(id).size > size
   }
 
-  /** Of a decided instance; null for a no-op. */
+  /** Returns the footprint of a decided instance; null for a no-op. */
   footprint(id: string): Footprint | null {
     if (this.#decided.get(id)?.deps === null) return null
     const footprint = this.#payloads.get(id)
@@ -183,7 +183,7 @@ export class Decisions {
   }
 }
 
-/** What one life of a replica executed: each instance once, and interfering ones in the same order as all others. */
+/** What one run of a replica executed: each instance once, and interfering ones in the same order as all other runs. */
 export class Execution {
   readonly replica: number
   readonly #decisions: Decisions
@@ -199,14 +199,14 @@ export class Execution {
     return this.#done.has(`${row}.${slot}`)
   }
 
-  /** As of now. */
+  /** Returns a copy of the current state. */
   copy(): Execution {
     const copy = new Execution(this.replica, this.#decisions)
     copy.takeOver(this)
     return copy
   }
 
-  /** What the other had executed, this one has executed. */
+  /** Replaces this execution with that of `other`. */
   takeOver(other: Execution): void {
     this.#done.clear()
     this.#written.clear()
@@ -214,7 +214,7 @@ export class Execution {
     for (const [key, position] of other.#written) this.#written.set(key, position)
   }
 
-  /** Returns whether any replica executes its commands for the first time. */
+  /** Returns whether this is the first execution of the instance's commands at any replica. */
   executed(row: number, slot: number): boolean {
     const id = `${row}.${slot}`
     if (this.#done.has(id)) throw new Violation('Execution', `${this.replica} executes ${id} twice`)
@@ -233,12 +233,12 @@ export class Execution {
   }
 }
 
-/** Names what a checkpoint holds, wherever it is. */
+/** Identifies the contents of a checkpoint, independently of the replica. */
 function keyOf({ executed, beyond }: Executed): string {
   return JSON.stringify([executed, beyond])
 }
 
-/** The value of the key; makes it if there is none. */
+/** Returns the value of the key, and creates it if there is none. */
 function entry<V>(map: Map<string, V>, key: string, make: () => V): V {
   let value = map.get(key)
   if (value === undefined) {
@@ -248,7 +248,7 @@ function entry<V>(map: Map<string, V>, key: string, make: () => V): V {
   return value
 }
 
-/** Whether they interfere with the same: of one that interferes with everything, engines do not keep the keys. */
+/** Whether two footprints are equivalent. Engines do not keep the keys of one that interferes with everything. */
 function isEqual(a: Footprint, b: Footprint): boolean {
   if (a === b || ((a[0] as number) >= EVERYTHING && (b[0] as number) >= EVERYTHING)) return true
   return a.join() === b.join()

@@ -15,10 +15,10 @@ export interface Disks {
   readonly checkpoints: MemoryCheckpoints
 }
 
-/** Whose directory it is. */
+/** The owner of a directory. */
 export interface DirectoryOf {
   readonly incarnation: Uint8Array
-  /** Of a founder; null for a replica that joins. */
+  /** Set for an initial member; null for a replica that joins later. */
   readonly initialMember: { readonly id: number; readonly members: Membership } | null
 }
 
@@ -29,18 +29,18 @@ export class Directory implements DirectoryEpochs {
   epoch = -1
   readonly disk: MemoryDisk
   readonly checkpoints: MemoryCheckpoints
-  /** Repairs what is damaged. */
+  /** Repairs injected corruption. */
   undo: () => void = () => {}
   readonly space: DiskSpace
-  /** What a program must know to open it. */
+  /** The cluster version that a binary must support to open the directory. */
   requiredVersion = MIN_CLUSTER_VERSION
-  /** The process that uses it. */
+  /** The process that uses the directory. */
   run: ReplicaRun | null = null
-  /** Recorded starts. */
+  /** The number of recorded starts. */
   starts = 0
   readonly peers = new Map<number, PeerRecord>()
   readonly met = new Set<number>()
-  /** Of its epoch; null before it is a member's. */
+  /** The members of the directory's epoch; null until it belongs to a member. */
   #members: Membership | null = null
   #readUpTo = 0
 
@@ -61,12 +61,12 @@ export class Directory implements DirectoryEpochs {
     return this.of.incarnation
   }
 
-  /** The id of a founder; null for a replica that joins. */
+  /** The id of an initial member; null for a replica that joins later. */
   get initialMember(): number | null {
     return this.of.initialMember?.id ?? null
   }
 
-  /** It is a copy of another directory: it knows what the trimmed part of the journal said. */
+  /** Makes this a copy of `other`, including what the trimmed part of its journal contained. */
   inherit(other: Directory): this {
     other.refresh()
     for (const [row, peer] of other.peers) this.peers.set(row, peer)
@@ -80,7 +80,7 @@ export class Directory implements DirectoryEpochs {
     return this
   }
 
-  /** All disks of its cluster are lost: it founds another one. */
+  /** Bootstraps a new cluster, after all disks of the old one were lost. */
   bootstrap(members: Membership): void {
     this.#members = members
     this.durableEpoch = 0
@@ -96,31 +96,31 @@ export class Directory implements DirectoryEpochs {
     return this
   }
 
-  /** For a process that starts. Throws an `EpaxosError` if a damaged checkpoint does not tell the epoch. */
+  /** Opens the directory for a starting process. Throws an `EpaxosError` if corruption hides the checkpoint's epoch. */
   open(): {
     readonly store: CheckpointStore
     readonly newest: ReturnType<typeof newestEpochStart>
-    /** Of a later epoch, which no process on it has seen begin. */
+    /** The members of a later epoch whose start no process on this directory has seen. */
     readonly unseen: Membership | null
   } {
     const store = this.checkpoints.open()
     const newest = newestEpochStart(store)
-    // The crash may have left one that was just becoming whole.
+    // The crash may have left a checkpoint that was just being completed.
     return { store, newest, unseen: this.enter(store) }
   }
 
-  /** Returns the members of its newest whole checkpoint, if that is of a later epoch; otherwise null. */
+  /** Returns the members of the newest complete checkpoint, if that is of a later epoch; otherwise null. */
   enter(store: CheckpointStore): Membership | null {
     const reader = store.latest()
     if (reader === null) return null
     try {
       const members = epochStartOf(reader)?.members ?? null
       if (members === null || members.epoch <= this.durableEpoch) return null
-      // Where they are damaged this throws, and the directory is entered after its repair.
+      // If the records are corrupt this throws, and the epoch is entered after the directory is repaired.
       const records = Buffer.concat([...reader.chunks('members')])
       this.durableEpoch = members.epoch
       this.#members = members
-      // It says everything that the journal before it said.
+      // The checkpoint contains everything in the journal before it.
       this.#readUpTo = reader.header.journal
       this.peers.clear()
       decodeRecords(records, members, (record) => this.#learn(record))

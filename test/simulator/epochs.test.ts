@@ -5,7 +5,7 @@ import { type AnyMessage, MessageType } from '../../src/consensus/protocol/messa
 import type { Claim } from '../../src/consensus/transport/transport.ts'
 import { type DirectoryEpochs, Epochs } from './epochs.ts'
 
-/** 16 bytes that name something. */
+/** Returns 16 bytes derived from a name. */
 function bytesOf(name: string): Uint8Array {
   return Uint8Array.from({ length: 16 }, (_, i) => name.charCodeAt(i % name.length) + i)
 }
@@ -78,7 +78,7 @@ finds(
 )
 
 finds(
-  'a vote of somebody who is no member',
+  'a vote of a non-member',
   (one) => one.watch.members('zero', epochOf(1, [0, 1])),
   (one) => {
     one.directory(2).durableEpoch = 1
@@ -147,7 +147,7 @@ function claim(id: number, incarnation: string, number: number, nonce: string): 
 }
 
 finds(
-  'a copy that is admitted by who knows better',
+  'a copy that is admitted by a replica that has met a later start',
   ({ watch }) => {
     watch.foreignReplica(bytesOf('copy'))
     watch.admits('zero', 0, claim(1, '1', 2, 'one'))
@@ -159,8 +159,8 @@ finds(
 
 finds(
   'another directory that is admitted',
-  ({ watch }) => watch.foreignReplica(bytesOf('stranger')),
-  ({ watch }) => watch.admits('zero', 0, claim(1, 'another', 1, 'stranger')),
+  ({ watch }) => watch.foreignReplica(bytesOf('foreign')),
+  ({ watch }) => watch.admits('zero', 0, claim(1, 'another', 1, 'foreign')),
 )
 
 finds(

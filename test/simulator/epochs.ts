@@ -7,7 +7,7 @@ import type { Claim } from '../../src/consensus/transport/transport.ts'
 import { Counters } from './counters.ts'
 import { Watcher } from './watcher.ts'
 
-/** With these a replica takes part in decisions: none of them may rest on forgotten votes. */
+/** The messages by which a replica takes part in decisions. None of them may rely on discarded votes. */
 const VOTES: ReadonlySet<number> = new Set([
   MessageType.preAccept,
   MessageType.preAcceptOk,
@@ -20,50 +20,50 @@ const VOTES: ReadonlySet<number> = new Set([
   MessageType.probeOk,
 ])
 
-/** In which epochs a data directory is. */
+/** The epochs of a data directory. */
 export interface DirectoryEpochs {
   readonly incarnation: Uint8Array
-  /** Its id if it is that of a founder; otherwise null. */
+  /** The id of an initial member; otherwise null. */
   readonly initialMember: number | null
-  /** The epoch of its newest whole checkpoint. */
+  /** The epoch of the newest complete checkpoint. */
   durableEpoch: number
-  /** The latest epoch in which a process on it was. */
+  /** The latest epoch that a process on this directory has reached. */
   epoch: number
 }
 
-/** Counts the epochs whose level is higher than that of the one before. */
-export const UPGRADED = 'epochs of a higher level'
+/** Counts the epochs whose cluster version is higher than that of the previous one. */
+export const UPGRADED = 'epochs of a higher cluster version'
 
-/** What must hold in every run whose members change, checked while it runs (protocol.md §11). */
+/** The invariants of membership changes, checked while the simulation runs (protocol.md §11). */
 export class Epochs {
   readonly counters: Counters
-  /** The latest epoch that has begun anywhere. */
+  /** The latest epoch that has started anywhere. */
   latest = 0
   /** Some keys may expire. */
   hasTtls = false
-  /** Called with the members of an epoch when the next one has a higher level. */
+  /** Called with the members of an epoch when the next one has a higher cluster version. */
   onUpgraded: (before: Membership) => void = () => {}
   readonly #fail: (what: string) => void
   readonly #directories = new Map<string, DirectoryEpochs>()
   readonly #memberships = new Map<number, Membership>()
-  /** By the epoch that they would begin: whether the proposed changes are renewals. */
+  /** By the epoch that they would start: whether the proposed changes are rollovers. */
   readonly #proposals = new Map<number, Set<boolean>>()
   /** By epoch: the state with which it ended. */
   readonly #closings = new Map<number, string>()
-  /** Nonces of the starts of replicas that nobody may admit. */
+  /** The start nonces of replicas that no member may admit. */
   readonly #foreignReplicas = new Set<string>()
-  /** By the name of a replica and the directory of another: the highest start that it has admitted. */
+  /** By replica name and peer directory: the highest start number that the replica has admitted. */
   readonly #met = new Map<string, number>()
-  /** By epoch. */
+  /** The watchers, by epoch. */
   readonly #watchers = new Map<number, Watcher>()
 
-  /** @param fail called with what is wrong */
+  /** @param fail called with a description of the violation */
   constructor(fail: (what: string) => void, counters = new Counters()) {
     this.#fail = fail
     this.counters = counters
   }
 
-  /** Of the instances of one epoch. */
+  /** Returns the watcher of the instances of one epoch. */
   watcher({ epoch, quorums }: Membership): Watcher {
     const known = this.#watchers.get(epoch)
     if (known !== undefined) return known
@@ -72,7 +72,7 @@ export class Epochs {
     return watcher
   }
 
-  /** Those of all epochs that have begun anywhere. */
+  /** The watchers of all epochs that have started anywhere. */
   get watchers(): readonly Watcher[] {
     return [...this.#watchers.values()]
   }
@@ -81,28 +81,28 @@ export class Epochs {
     this.#directories.set(hex(directory.incarnation), directory)
   }
 
-  /** Every disk of the cluster is lost, and another one begins. */
+  /** Called when every disk of the cluster is lost, and a new cluster starts. */
   begin(): void {
     this.#watchers.clear()
   }
 
-  /** The members of an epoch, as far as it has begun anywhere. */
+  /** Returns the members of an epoch, if it has started anywhere. */
   membersOf(epoch: number): Membership | null {
     return this.#memberships.get(epoch) ?? null
   }
 
-  /** Whether the epoch before has the same members. */
+  /** Whether the previous epoch has the same members. */
   isRollover(members: Membership): boolean {
     const before = this.#memberships.get(members.epoch - 1)
     return before !== undefined && haveSameMembers(before, members)
   }
 
-  /** A member proposes the next epoch. Returns whether it is a renewal. */
+  /** Called when a member proposes the next epoch. Returns whether it is a rollover. */
   proposed(next: Membership): boolean {
     const isRollover = this.isRollover(next)
     const proposals = this.#proposals.get(next.epoch) ?? new Set()
     this.#proposals.set(next.epoch, proposals.add(isRollover))
-    if (proposals.size > 1) this.counters.add('a renewal while another change is proposed')
+    if (proposals.size > 1) this.counters.add('a rollover while another change is proposed')
     return isRollover
   }
 
@@ -127,22 +127,22 @@ export class Epochs {
     directory.epoch = Math.max(directory.epoch, epoch)
   }
 
-  /** The closing checkpoint that this replica made of its own state is whole. */
+  /** Called when the closing checkpoint that this replica made of its own state is complete. */
   closed(who: string, epoch: number, state: string): void {
     const known = this.#closings.get(epoch)
     if (known === undefined) this.#closings.set(epoch, state)
     else if (known !== state) this.#fail(`closing: ${who} ends epoch ${epoch} with ${state}, another one with ${known}`)
-    // Keys expire all the same.
+    // Keys expire even in a read-only epoch.
     const before = this.#closings.get(epoch - 1)
     const [members, earlier] = [this.#memberships.get(epoch), this.#memberships.get(epoch - 1)]
     if (before === undefined || this.hasTtls || members?.isReadOnly !== true) return
-    // Another level may have other hashes.
+    // Another cluster version may have different hashes.
     if (earlier !== undefined && !isSameClusterVersion(earlier.clusterVersion, members.clusterVersion)) return
     if (dataOf(state) !== dataOf(before))
       this.#fail(`read-only: epoch ${epoch} ends with ${state}, and began with ${before}`)
   }
 
-  /** The replica has reported a change as done that was asked for in this epoch: one of the next ones began with it. */
+  /** Checks a change that was requested in epoch `asked` and reported as done: a later epoch must reflect it. */
   changed(who: string, asked: number, change: ChangeRequest): void {
     const isDone = ({ epoch, members, isReadOnly }: Membership) => {
       if (change.kind === 'writes') return epoch >= asked && isReadOnly === change.isReadOnly
@@ -153,10 +153,10 @@ export class Epochs {
       return epoch > asked && hasCome && (change.kind === 'add' || !members.some(({ id }) => id === change.id))
     }
     if ([...this.#memberships.values()].some(isDone)) return
-    this.#fail(`changes: ${who} did ${JSON.stringify(change)} after epoch ${asked}, and it is not`)
+    this.#fail(`changes: ${who} did ${JSON.stringify(change)} after epoch ${asked}, but no later epoch reflects it`)
   }
 
-  /** A frame leaves. */
+  /** Called when a frame is sent. */
   sent(
     who: string,
     { durableEpoch }: DirectoryEpochs,
@@ -170,10 +170,10 @@ export class Epochs {
     if (epoch < durableEpoch) this.#fail(`closed epoch: ${how}, and its directory is in ${durableEpoch}`)
     if (epoch > durableEpoch) this.#fail(`not durable: ${how}, and its directory is in ${durableEpoch}`)
     const members = this.#memberships.get(epoch)
-    if (members !== undefined && rowOf(members, id) < 0) this.#fail(`members: ${how}, and is none`)
+    if (members !== undefined && rowOf(members, id) < 0) this.#fail(`members: ${how}, and is not a member`)
   }
 
-  /** The replica ends because it was removed. */
+  /** Called when the replica exits because it was removed. */
   left(who: string, { incarnation, initialMember }: DirectoryEpochs): void {
     const isIts = (members: Membership) =>
       members.epoch === 0 ? initialMember !== null : memberWith(members, incarnation) !== null
@@ -189,14 +189,14 @@ export class Epochs {
     return (this.#directories.get(hex(incarnation))?.durableEpoch ?? -1) >= epoch
   }
 
-  /** Nobody may admit the start with this nonce. */
+  /** Records that no member may admit the start with this nonce. */
   foreignReplica(nonce: Uint8Array): void {
     this.#foreignReplicas.add(hex(nonce))
   }
 
   /**
-   * A copy of a directory is known by whoever has met a later start of it, and by nobody else (protocol.md §9): that is
-   * a relaxation, which hides what a copy does among replicas that have not. Who has another directory is known to all.
+   * A copy of a directory is detected only by replicas that have met a later start of that directory (protocol.md §9).
+   * This relaxation hides what a copy does among the other replicas. A different directory is detected by all.
    */
   admits(who: string, epoch: number, { id, incarnation, start, replicas }: Claim): void {
     const members = this.#memberships.get(epoch)
@@ -205,21 +205,21 @@ export class Epochs {
     const met = this.#met.get(directory) ?? 0
     const isOwn = this.#directories.has(hex(incarnation))
     if (!this.#foreignReplicas.has(hex(start.nonce))) {
-      // Nothing that somebody from another epoch says counts, so nothing of it is kept.
+      // Messages from another epoch are ignored, so nothing about their sender is recorded.
       if (isMember) this.#met.set(directory, Math.max(met, start.number))
     } else if ((isMember && met >= start.number) || (!isOwn && !this.#mayJoin(id, replicas))) {
-      this.#fail(`strangers: ${who} admits one that says it is ${id}`)
+      this.#fail(`foreign: ${who} admits a replica that claims to be ${id}`)
     }
   }
 
-  /** Whether nobody knows better: a replica that belongs to no cluster may have this id. */
+  /** Whether a replica that belongs to no cluster may have this id, because no member is known to have it. */
   #mayJoin(id: number, replicas: number): boolean {
     const isNamed = ({ epoch, members }: Membership) => epoch > 0 && members.some((member) => member.id === id)
     return replicas === 0 && ![...this.#memberships.values()].some(isNamed)
   }
 }
 
-/** What a hash of a state says of the machine; the rest is of sessions. */
+/** Returns the state machine's part of a state hash; the rest covers the sessions. */
 function dataOf(state: string): string {
   return state.slice(0, state.indexOf('-'))
 }

@@ -1,6 +1,8 @@
 import type { ErrorCode } from '../../src/consensus/errors.ts'
 
-/** With what a replica may stop by itself now. Two faults may excuse the same, and end one after the other. */
+/**
+ * The error codes with which a replica may stop now. Two faults may excuse the same code, and end at different times.
+ */
 export class Excuses {
   readonly #codes: ErrorCode[] = []
 
@@ -8,7 +10,7 @@ export class Excuses {
     this.#codes.push(code)
   }
 
-  /** One of the faults is over. */
+  /** Called when one of the faults ends. */
   delete(code: ErrorCode): void {
     const at = this.#codes.indexOf(code)
     if (at >= 0) this.#codes.splice(at, 1)

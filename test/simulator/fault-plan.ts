@@ -12,15 +12,15 @@ interface Planned {
 export type Fault = Planned &
   (
     | { readonly kind: 'crash'; readonly replica: number; readonly forMs: number }
-    /** At its next PreAccept, or its next Commit in ballot 0. */
+    /** The replica crashes at its next PreAccept, or its next Commit in ballot 0. */
     | {
-        readonly kind: 'crashSpeaking'
+        readonly kind: 'crashSending'
         readonly replica: number
         readonly messageType: 'preAccept' | 'commit'
         readonly afterMs: number
         readonly forMs: number
       }
-    /** Some replicas propose interfering commands at once, and soon some of them end. */
+    /** Some replicas propose interfering commands at once, and soon some of them crash. */
     | {
         readonly kind: 'duel'
         readonly proposers: readonly number[]
@@ -28,17 +28,17 @@ export type Fault = Planned &
         readonly afterMs: number
         readonly forMs: number
       }
-    /** Some crash as soon as the others have installed and kept what they gave them. */
+    /** The senders crash as soon as the receivers have durably installed their checkpoints. */
     | {
         readonly kind: 'afterTransfer'
         readonly senders: readonly number[]
         readonly receivers: readonly number[]
         readonly forMs: number
       }
-    /** All replicas at once. */
+    /** All replicas crash at once. */
     | { readonly kind: 'blackout'; readonly forMs: number }
     | { readonly kind: 'pause'; readonly replica: number; readonly forMs: number }
-    /** Turns that take longer than others wait for a silent peer, again and again. */
+    /** Repeated turns that take longer than the peers' failure detection timeout. */
     | {
         readonly kind: 'longTurns'
         readonly replica: number
@@ -54,42 +54,42 @@ export type Fault = Planned &
         readonly forMs: number
       }
     | { readonly kind: 'partition'; readonly side: readonly number[]; readonly how: Cut; readonly forMs: number }
-    /** It comes back with an empty disk, which must be refused, and then with its own disk. */
+    /** The replica restarts with an empty disk, which must be refused, and later with its own disk. */
     | { readonly kind: 'amnesia'; readonly replica: number; readonly forMs: number }
     | { readonly kind: 'slowDisk'; readonly replica: number; readonly addedMs: number; readonly forMs: number }
     | { readonly kind: 'fullDisk'; readonly replica: number; readonly forMs: number }
-    /** Something else takes the space of its disk, all but some bytes. */
+    /** Another process fills the replica's disk, except for `leavesBytes`. */
     | { readonly kind: 'shortDisk'; readonly replica: number; readonly leavesBytes: number; readonly forMs: number }
     /**
-     * It comes back with a damaged value in its journal, which must be detected, and then with the undamaged journal.
-     * Places are in [0, 1).
+     * The replica restarts with a corrupt value in its journal, which must be detected, and later with the intact
+     * journal. `value` and `bit` are in [0, 1).
      */
     | {
-        readonly kind: 'damage'
+        readonly kind: 'corruptJournal'
         readonly replica: number
         readonly torn: boolean
         readonly value: number
         readonly bit: number
         readonly forMs: number
       }
-    /** It comes back with a damaged checkpoint, which must be detected, and then with the undamaged one. */
+    /** The replica restarts with a corrupt checkpoint, which must be detected, and later with the intact one. */
     | { readonly kind: 'corruptCheckpoint'; readonly replica: number; readonly forMs: number }
-    /** Nothing of a checkpoint can be written. */
+    /** All checkpoint writes fail. */
     | { readonly kind: 'fullCheckpoints'; readonly replica: number; readonly forMs: number }
-    /** A copy of its directory is started beside it, while it is stopped; then it goes on. */
+    /** A copy of the replica's directory is started while its process is suspended; then the process resumes. */
     | { readonly kind: 'copyBeside'; readonly replica: number; readonly forMs: number }
-    /** An older copy of its directory is put back, and later its own. */
+    /** The replica restarts on an older copy of its directory, and later on its own. */
     | { readonly kind: 'copyBack'; readonly replica: number; readonly forMs: number }
     /** A member of another cluster dials the members, under the replica's id. */
-    | { readonly kind: 'stranger'; readonly replica: number; readonly forMs: number }
+    | { readonly kind: 'foreign'; readonly replica: number; readonly forMs: number }
     | { readonly kind: 'jump'; readonly replica: number; readonly byMs: number }
-    /** Its wall clock is set wrong, and right again. */
+    /** The replica's wall clock is set wrong, and later corrected. */
     | { readonly kind: 'wrongClock'; readonly replica: number; readonly offMs: number; readonly forMs: number }
-    /** Both of its clocks gain `rate` of the time for `forMs`, and then lose it again. */
+    /** Both of the replica's clocks gain `rate` of the time for `forMs`, and then lose it again. */
     | { readonly kind: 'slew'; readonly replica: number; readonly rate: number; readonly forMs: number }
-    /** Its machine sleeps, and its monotonic clock stands still. */
+    /** The replica's machine is suspended, and its monotonic clock stands still. */
     | { readonly kind: 'sleep'; readonly replica: number; readonly forMs: number }
-    /** It is asked to change the members; `member` says which one leaves. */
+    /** The replica is asked to change the membership; `member` selects the one that leaves. */
     | {
         readonly kind: 'change'
         readonly what: 'add' | 'remove' | 'replace'
@@ -97,11 +97,13 @@ export type Fault = Planned &
         readonly member: number
         readonly force: boolean
       }
-    /** It loses its disk for good, comes back without, and is replaced by what came back. */
+    /** The replica loses its disk permanently, restarts with an empty one, and replaces its former self. */
     | { readonly kind: 'loseDisk'; readonly replica: number }
-    /** Clients change nothing for a while, in epochs of their own. */
+    /** The cluster is read-only for a while, in separate epochs. */
     | { readonly kind: 'endWrites'; readonly forMs: number }
-    /** Happens to the next replica that is at this point of a change; `crashAll` to all, `change` at another one. */
+    /**
+     * Hits the next replica that reaches this stage of a change. `crashAll` hits all replicas, `change` another one.
+     */
     | {
         readonly kind: 'atStage'
         readonly stage: Stage
@@ -109,7 +111,7 @@ export type Fault = Planned &
         readonly afterMs: number
         readonly forMs: number
       }
-    /** A client ends, and comes back without knowing what it requested. */
+    /** A client crashes, and restarts without knowing what it requested. */
     | { readonly kind: 'clientEnds'; readonly client: number }
   )
 
@@ -117,7 +119,7 @@ export type FaultKind = Fault['kind']
 
 export const FAULT_KINDS: readonly FaultKind[] = [
   'crash',
-  'crashSpeaking',
+  'crashSending',
   'duel',
   'blackout',
   'pause',
@@ -127,7 +129,7 @@ export const FAULT_KINDS: readonly FaultKind[] = [
   'amnesia',
   'slowDisk',
   'fullDisk',
-  'damage',
+  'corruptJournal',
   'jump',
   'clientEnds',
 ]
@@ -150,11 +152,11 @@ type RareKind =
   | (typeof CHECKPOINT_FAULT_KINDS)[number]
   | (typeof CLOCK_FAULT_KINDS)[number]
   | (typeof CHANGE_KINDS)[number]
-/** What {@link drawFault} makes. */
+/** The kinds that {@link drawFault} produces. */
 type DrawnKind = Exclude<FaultKind, 'afterTransfer' | 'longTurns' | RareKind>
 const DRAWN_KINDS = FAULT_KINDS.filter((kind): kind is DrawnKind => kind !== 'longTurns')
 /** Faults of data directories, besides losing one. */
-export const DIRECTORY_FAULT_KINDS = ['copyBeside', 'copyBack', 'stranger'] as const satisfies FaultKind[]
+export const DIRECTORY_FAULT_KINDS = ['copyBeside', 'copyBack', 'foreign'] as const satisfies FaultKind[]
 
 interface Scene {
   readonly replicas: number
@@ -178,7 +180,7 @@ export function drawFaults(random: Random, scene: Scene): Fault[] {
   return faults
 }
 
-/** For one replica, in some runs; with a stream of its own, so that all other faults of a seed stay what they are. */
+/** Draws long turns for one replica, in some runs. It has its own stream, so that all other faults stay unchanged. */
 export function drawLongTurns(random: Random, scene: Scene): Fault[] {
   if (!random.chance(0.15)) return []
   const turnMs = random.pick([500, 800, 1500])
@@ -190,9 +192,9 @@ export function drawLongTurns(random: Random, scene: Scene): Fault[] {
 }
 
 /**
- * In some runs, disks on which so little space is left that a replica refuses updates, and soon takes no part.
+ * Draws disks with so little free space that a replica refuses writes, and soon stops participating.
  *
- * @param limits what replicas keep free
+ * @param limits the space that replicas keep free
  */
 export function drawShortDisks(random: Random, scene: Scene, limits: SpaceLimits): Fault[] {
   const { nearlyFullBytes, fullBytes } = limits
@@ -207,7 +209,7 @@ export function drawShortDisks(random: Random, scene: Scene, limits: SpaceLimits
   return faults
 }
 
-/** A process goes on beside its copy only this long after its stop. */
+/** A process resumes beside its copy only this long after it was suspended. */
 const NOTICED_MS = 1600
 
 /** Faults of checkpoints, in some runs. */
@@ -223,7 +225,7 @@ export function drawCheckpointFaults(random: Random, { replicas, durationMs }: S
   return faults
 }
 
-/** Changes of the members, one after the other or two at a time, and crashes in the middle of them. */
+/** Draws membership changes, one at a time or two concurrently, and crashes in the middle of them. */
 export function drawChanges(random: Random, durationMs: number): Fault[] {
   const faults: Fault[] = []
   const any = () => random.below(1 << 16)
@@ -231,17 +233,17 @@ export function drawChanges(random: Random, durationMs: number): Fault[] {
     faults.push({ atMs: random.next() * durationMs, kind: 'endWrites', forMs: 3000 * random.next() })
   }
   for (let atMs = 200; atMs < durationMs; atMs += 1000 * random.next()) {
-    // Two that take the same way are made at the same moment.
+    // Two changes of the same kind are requested at the same time.
     const what = random.pick(['add', 'remove', 'replace'] as const)
     for (let i = random.chance(0.4) ? 2 : 1; i > 0; i--) {
       faults.push({ atMs, kind: 'change', what, replica: any(), member: any(), force: random.chance(0.1) })
     }
     if (random.chance(0.15)) faults.push({ atMs: atMs + 500 * random.next(), kind: 'loseDisk', replica: any() })
     if (random.chance(0.6)) continue
-    const stage = random.pick(['closes', 'has closed', 'fetches', 'renews', 'leaves'] as const)
+    const stage = random.pick(['closes', 'has closed', 'fetches', 'rolls over', 'leaves'] as const)
     const afterMs = random.next() * (stage === 'has closed' ? 0.5 : 5)
     const forMs = random.pick([20, 200, 1000, 3000])
-    // A closing checkpoint is short: a full disk meets it only on purpose.
+    // A closing checkpoint is short, so a full disk only hits it if it is aimed at it.
     const usual = stage === 'closes' ? 'fullCheckpoints' : 'crash'
     const then = random.pick(['crash', usual, 'crashAll', 'fullCheckpoints', 'change'] as const)
     faults.push({ atMs, kind: 'atStage', stage, what: then, afterMs, forMs })
@@ -251,7 +253,10 @@ export function drawChanges(random: Random, durationMs: number): Fault[] {
 
 const HOUR_MS = 3_600_000
 
-/** One replica after the other. A majority of the wall clocks is always right: fewer than three have none to spare. */
+/**
+ * Draws clock faults for one replica at a time. A majority of the wall clocks stays right, so none is set wrong with
+ * fewer than three replicas.
+ */
 export function drawClockFaults(random: Random, replicas: number, durationMs: number): Fault[] {
   const kinds = CLOCK_FAULT_KINDS.filter((kind) => random.chance(0.5) && (kind === 'sleep' || replicas > 2))
   const faults: Fault[] = []
@@ -280,7 +285,7 @@ export function drawSlews(random: Random, replicas: number, durationMs: number):
   return [...faults, { atMs: 500 + 1500 * random.next(), kind: 'crash', replica, forMs: durationMs }]
 }
 
-/** Disks that are lost before the founding ends, several that are lost at a time, copies and strangers. */
+/** Draws disks that are lost during the bootstrap or several at a time, directory copies, and foreign replicas. */
 export function drawDirectoryFaults(random: Random, replicas: number, durationMs: number): Fault[] {
   const faults: Fault[] = []
   if (replicas === 1) return faults
@@ -320,9 +325,9 @@ function drawFault(random: Random, kind: DrawnKind, atMs: number, scene: Scene):
     case 'fullDisk':
     case 'copyBeside':
     case 'copyBack':
-    case 'stranger':
+    case 'foreign':
       return { atMs, kind, replica, forMs }
-    case 'crashSpeaking': {
+    case 'crashSending': {
       const messageType = random.pick(['preAccept', 'preAccept', 'commit'] as const)
       return { atMs, kind, replica, messageType, afterMs: random.pick([0, 1, 5, 30]), forMs }
     }
@@ -330,7 +335,7 @@ function drawFault(random: Random, kind: DrawnKind, atMs: number, scene: Scene):
       const ranked = Array.from({ length: scene.replicas }, (_, id) => ({ id, rank: random.next() }))
       const ids = ranked.sort((x, y) => x.rank - y.rank).map(({ id }) => id)
       const silent = ids.slice(0, Math.max(1, scene.crashes - random.below(2)))
-      // One that ends, and one or two that live.
+      // One proposer crashes, and one or two survive.
       const proposers = [ids[0] as number, ...ids.slice(-1 - random.below(2))]
       return { atMs, kind, proposers, silent, afterMs: random.pick([1, 5, 30, 100]), forMs: 1000 + forMs }
     }
@@ -344,7 +349,7 @@ function drawFault(random: Random, kind: DrawnKind, atMs: number, scene: Scene):
     }
     case 'slowDisk':
       return { atMs, kind, replica, addedMs: random.pick([5, 50, 500]), forMs }
-    case 'damage':
+    case 'corruptJournal':
       return { atMs, kind, replica, torn: random.chance(0.5), value: random.next(), bit: random.next(), forMs }
     case 'jump':
       return { atMs, kind, replica, byMs: random.pick([50, 1000, 20_000]) }

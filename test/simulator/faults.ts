@@ -11,13 +11,13 @@ import type { ReplicaRun, Stage } from './replica-run.ts'
 import type { SimulatedReplica } from './simulated-replica.ts'
 import type { World } from './world.ts'
 
-/** A process with the slowest clock that stood still for this long notices it. */
+/** A process with the slowest clock notices a pause of this length. */
 const SURELY_NOTICED_MS = 1.5 * STALL_MS
 
-/** Strangers listen where nobody dials them. */
+/** Foreign replicas listen at addresses that no member dials. */
 const FOREIGN_ADDRESS = 100
 
-/** Makes the planned faults happen. Their own ends repair what they break, or the healing of the world does. */
+/** Injects the planned faults. Each is repaired when it ends, or when the world is healed. */
 export class Faults {
   readonly #world: World
   readonly #clients: readonly SimulatedClient[]
@@ -45,13 +45,13 @@ export class Faults {
     }
   }
 
-  /** Where the members change, one of those that are there. */
+  /** Maps an id to one of the replicas that still exist, which matters with membership changes. */
   #replicaOf(id: number): SimulatedReplica {
     const there = this.#world.replicas.filter(({ mayComeBack }) => mayComeBack)
     return there[id % there.length] as SimulatedReplica
   }
 
-  /** Returns whether it could happen. */
+  /** Returns whether the fault could be injected. */
   #strike(fault: Fault): boolean {
     const replica = 'replica' in fault ? this.#replicaOf(fault.replica) : undefined
     switch (fault.kind) {
@@ -72,7 +72,7 @@ export class Faults {
       case 'atStage':
         this.#atStage.set(fault.stage, fault)
         return true
-      case 'stranger':
+      case 'foreign':
         return this.#foreignReplica(fault.replica % this.#world.options.replicas, fault.forMs)
       case 'clientEnds':
         this.#clients[fault.client]?.restart()
@@ -90,7 +90,7 @@ export class Faults {
         return this.#changes.loseDisk(replica)
       case 'crash':
         return this.#crash(replica, fault.forMs)
-      case 'crashSpeaking':
+      case 'crashSending':
         this.#setTrap(replica, fault)
         return true
       case 'pause': {
@@ -130,14 +130,14 @@ export class Faults {
         this.#later(fault.forMs, () => space.release())
         return true
       }
-      case 'damage':
+      case 'corruptJournal':
         return this.#corruption(replica, fault)
       case 'corruptCheckpoint':
         return this.#corruptCheckpoint(replica, fault)
       case 'fullCheckpoints': {
         const { checkpoints } = replica.directory
         checkpoints.full = true
-        // Who follows the others into an epoch, and cannot write its beginning, ends.
+        // A replica that follows its peers into an epoch and cannot write its first checkpoint stops.
         if (this.#world.options.changes !== undefined) replica.excused.add(ErrorCode.storage)
         this.#later(fault.forMs, () => {
           checkpoints.full = false
@@ -151,7 +151,7 @@ export class Faults {
       case 'wrongClock':
         replica.wallOffMs += fault.offMs
         this.#world.time.after(fault.forMs, () => {
-          // It may stay wrong for good, unless the members may become too few to outvote it.
+          // The clock may stay wrong permanently, unless the members may become too few to outvote it.
           if (!this.#world.healed || this.#world.options.changes !== undefined) replica.wallOffMs -= fault.offMs
         })
         return true
@@ -169,7 +169,7 @@ export class Faults {
     }
   }
 
-  /** The end of a fault only happens while there are faults. */
+  /** Schedules the end of a fault. It is skipped once the world is healed. */
   #later(ms: number, end: () => void): void {
     this.#world.time.after(ms, () => {
       if (!this.#world.healed) end()
@@ -194,7 +194,7 @@ export class Faults {
     return true
   }
 
-  /** What waits for the next replica at this point of a change happens to it. */
+  /** Injects the fault that waits for the next replica at this stage of a change. */
   #reached(replica: SimulatedReplica, stage: Stage): void {
     const fault = this.#atStage.get(stage)
     if (fault === undefined || this.#world.healed) return
@@ -244,7 +244,7 @@ export class Faults {
     replica.trap = {
       messageType: fault.messageType,
       spring: (run) => {
-        this.#world.counters.add('coordinators crashed in mid-sentence')
+        this.#world.counters.add('coordinators crashed while sending')
         run.muted = fault.afterMs === 0
         this.#later(fault.afterMs, () => {
           if (replica.run === run) this.#crash(replica, fault.forMs)
@@ -254,8 +254,9 @@ export class Faults {
   }
 
   /**
-   * Not all at a time: if all disks are lost it is a new cluster, which knows nothing of the old one. The same holds if
-   * all founders lose theirs: they need no later member to bootstrap another cluster (`--no-bootstrap` prevents that).
+   * Never wipes all disks at once: that would be a new cluster, which knows nothing of the old one. The same holds if
+   * all initial members lose theirs: they need no later member to bootstrap another cluster (`--no-bootstrap` prevents
+   * that).
    */
   #amnesia(replica: SimulatedReplica, forMs: number): boolean {
     if (replica.away || this.#isLastInitialMember(replica) || this.#isLast(replica)) return false
@@ -270,7 +271,7 @@ export class Faults {
     return true
   }
 
-  /** Whether the replica is a founder, and every other founder runs on an empty directory. */
+  /** Whether the replica is an initial member, and every other initial member runs on an empty directory. */
   #isLastInitialMember(replica: SimulatedReplica): boolean {
     const initialMembers = this.#world.replicas.slice(0, this.#world.options.replicas)
     return (
@@ -280,7 +281,7 @@ export class Faults {
 
   /** Whether no other replica has the directory with which it is a member. */
   #isLast(replica: SimulatedReplica): boolean {
-    // Neither one whose disk is gone, nor one that is to take its place.
+    // This excludes a replica whose disk is lost, and the one that is to replace it.
     const isMember = ({ mayComeBack, directory }: SimulatedReplica) => mayComeBack && directory.durableEpoch >= 0
     return this.#world.replicas.every(
       (other) => other === replica || other.away || !isMember(other) || !this.#hasOwn(other),
@@ -292,9 +293,9 @@ export class Faults {
   }
 
   /**
-   * Members that have recorded the copy's start can distinguish the copy from the process that was copied. As long as
-   * one member has not, that member and the process would believe each other. So the process continues only when all
-   * have; protocol.md §9 has that hole. It has stood still for so long that it notices.
+   * Members that have recorded the copy's start can distinguish the copy from the original process. As long as one
+   * member has not, that member and the original would trust each other; protocol.md §9 documents that gap. So the
+   * original resumes only when all have, and after a pause that is long enough for it to notice.
    */
   #copyBeside(replica: SimulatedReplica, forMs: number): boolean {
     if (!this.#mayCopy(replica)) return false
@@ -317,7 +318,7 @@ export class Faults {
   }
 
   /**
-   * Only a copy of which every other member has heard a later start: nobody could recognize another one (protocol.md
+   * Restores only a copy of which every other member has seen a later start: no other copy can be detected (protocol.md
    * §9).
    */
   #copyBack(replica: SimulatedReplica, forMs: number): boolean {
@@ -334,9 +335,9 @@ export class Faults {
   }
 
   /**
-   * One copy at a time: two that are older than each other's last start would believe each other. Nor beside others
-   * that have all lost their disks: a copy from before the founding would found another cluster with them (seed
-   * 1220004111).
+   * Allows one copy at a time: two that are older than each other's last start would trust each other. Allows none if
+   * all other replicas have lost their disks: a copy from before the bootstrap would bootstrap another cluster with
+   * them (seed 1220004111).
    */
   #mayCopy(replica: SimulatedReplica): boolean {
     if (replica.away || this.#isLast(replica) || !this.#world.operator.isBootstrapped) return false
@@ -364,13 +365,13 @@ export class Faults {
     })
   }
 
-  /** What ends at once when the world heals. */
+  /** Stops the foreign replicas when the world is healed. */
   end(): void {
     for (const run of this.#foreignReplicas) run.end()
     this.#foreignReplicas.clear()
   }
 
-  #corruption(replica: SimulatedReplica, fault: Fault & { kind: 'damage' }): boolean {
+  #corruption(replica: SimulatedReplica, fault: Fault & { kind: 'corruptJournal' }): boolean {
     replica.crash()
     if (!replica.hasWritten) {
       replica.start()
@@ -386,14 +387,15 @@ export class Faults {
     return true
   }
 
-  /** It may also start from the checkpoint before, or from its journal alone. */
+  /** The replica may also start from the previous checkpoint, or from its journal alone. */
   #corruptCheckpoint(replica: SimulatedReplica, { atMs, forMs }: Fault & { kind: 'corruptCheckpoint' }): boolean {
     const { run, directory } = replica
     if (run?.boot.kind !== 'own' || run.boot.corruption !== null || replica.away) return false
-    // One at a time: only the last damage of a directory is repaired.
+    // Only the last corruption of a directory is repaired, so there is one at a time.
     if (replica.excused.has(ErrorCode.corrupt)) return false
     replica.crash()
-    const undo = directory.checkpoints.corrupt(stream(this.#world.options.seed, `damage ${atMs}`).next)
+    const random = stream(this.#world.options.seed, `damage ${atMs}`) // terms-ignore: seeds depend on this label.
+    const undo = directory.checkpoints.corrupt(random.next)
     if (undo === null) {
       replica.start()
       return false
@@ -428,7 +430,7 @@ export class Faults {
   ): boolean {
     const { network } = this.#world
     const pairs = replicas.map(([from, to]) => [from.memberId, to.memberId] as const)
-    // One that joins has no id yet.
+    // A learner has no id yet.
     for (const [from, to] of pairs) if (from !== to && from >= 0 && to >= 0) network.cut(from, to, how)
     this.#later(forMs, () => {
       for (const [from, to] of pairs) network.heal(from, to)

@@ -17,7 +17,7 @@ import { EARLIER } from './upgrades.ts'
 import { Violation } from './violation.ts'
 import type { World } from './world.ts'
 
-/** The directory of a member of another cluster, which is founded. */
+/** Returns the directory of a member of another cluster, which has completed its bootstrap. */
 export function foreignDirectory(world: World, row: number, number: number): Directory {
   const { initialMembers, options } = world
   const random = stream(options.seed, `foreign ${row} ${number}`)
@@ -44,17 +44,17 @@ function scheduleOf({ time }: World, directory: () => Directory): (written: () =
   return (written) => time.after(1, () => directory().run?.process.run(written))
 }
 
-/** The epoch in which a replica of another cluster is: later than any here. */
+/** The epoch of a foreign replica, which is later than any epoch of the simulated cluster. */
 const FOREIGN_EPOCH = 1000
 
-/** A replica of another cluster has an id that nobody here has. */
+/** Foreign replicas have ids that no member has. */
 const FOREIGN_ID = 5000
 
 const MAX_KNOWN = 6
 
 /**
- * The same in a much later epoch, whose members are at the addresses of these ones: its replica, which listens at
- * `address`, dials them all.
+ * Returns a foreign directory in a much later epoch, whose members have the addresses of the simulated cluster. Its
+ * replica listens at `address`, and dials them all.
  */
 export async function laterForeignDirectory(world: World, number: number, address: string): Promise<Directory> {
   const random = stream(world.options.seed, `foreign ${number}`)
@@ -89,17 +89,19 @@ export async function laterForeignDirectory(world: World, number: number, addres
   }))
 }
 
-/** Starts a replica that nobody may believe. */
+/** Starts a replica that no member may trust. */
 export function startForeignReplica(
   world: World,
   boot: Pick<Boot, 'id' | 'number' | 'directory' | 'address'>,
 ): ReplicaRun {
   const run = new ReplicaRun(
     world,
-    { ...boot, ...boot.directory.open(), kind: 'stranger', corruption: null, line: null, binary: EARLIER },
+    { ...boot, ...boot.directory.open(), kind: 'foreign', corruption: null, line: null, binary: EARLIER },
     {
-      ...{ said: () => {}, reached: () => {}, warned: () => {} },
-      stopped: (error) => world.fail(new Violation('Strangers', `a stranger stops: ${error.message}`)),
+      said: () => {},
+      reached: () => {},
+      warned: () => {},
+      stopped: (error) => world.fail(new Violation('Foreign', `a foreign replica stops: ${error.message}`)),
     },
   )
   run.start()

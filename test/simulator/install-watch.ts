@@ -1,9 +1,9 @@
 import type { Counters } from './counters.ts'
 
-/** Notices when those that gave the state of the cluster to others are gone, and the others must go on alone. */
+/** Counts the cases in which the senders of checkpoints are down, and the receivers must continue without them. */
 export class InstallWatch {
   readonly #counters: Counters
-  /** Who gave its checkpoint to whom, the last time; by the receiver. */
+  /** By receiver: the sender of the last checkpoint that it installed. */
   readonly #senders = new Map<number, number>()
   readonly #down = new Set<number>()
 
@@ -23,6 +23,6 @@ export class InstallWatch {
     this.#down.add(id)
     const gone = new Set<number>()
     for (const [by, from] of this.#senders) if (!this.#down.has(by) && this.#down.has(from)) gone.add(from)
-    if (gone.size > 1 && gone.has(id)) this.#counters.add('two givers crashed after installs')
+    if (gone.size > 1 && gone.has(id)) this.#counters.add('two senders crashed after installs')
   }
 }

@@ -7,15 +7,15 @@ import type { KeyWorkload, Step } from './string-clients.ts'
 import { Violation } from './violation.ts'
 
 const QUEUE = '~jobs'
-/** It also touches a key that it does not declare, so it is taken back and runs again. */
+/** This script also touches an undeclared key, so it is rolled back and runs again. */
 const TAKE = "local jobs = redis.call('rpop', KEYS[1], ARGV[1]) redis.call('incr', ARGV[2]) return jobs"
 
-/** A queue of jobs. Each is taken at most once, and none is lost but by a worker that got no answer. */
+/** A job queue. Each job is popped at most once, and is lost only by a worker that got no response. */
 export class Jobs implements KeyWorkload {
-  /** Those whose producer got an answer, and those that a worker has. */
+  /** The jobs whose push was acknowledged, and the jobs that a worker has received. */
   readonly #accepted = new Set<string>()
   readonly #taken = new Set<string>()
-  /** How many jobs may have been taken by workers without an answer. */
+  /** How many jobs may have been popped by workers that got no response. */
   #open = 0
 
   draw(random: Random, unique: string): Step {

@@ -5,15 +5,15 @@ import { Violation } from './violation.ts'
 import type { WeakRead } from './weak-reads.ts'
 import type { ClientInput, Workload } from './workload.ts'
 
-/** Operations shown before the one that has no place. */
+/** The number of operations shown before the one that cannot be linearized. */
 const SHOWN = 12
 
 /**
- * Whether what clients saw is linearizable. Tries the order of execution as the witness: every operation between its
- * call and its return, every answer equal to the model's. It must be a witness: everything before an operation in the
- * order of execution was called when the operation was first executed anywhere, and everything after it had not
+ * Checks that the clients' history is linearizable, with the execution order as the witness: every operation lies
+ * between its call and its return, and every result equals the model's. That order must be a witness: everything before
+ * an operation in it was called before the operation was first executed anywhere, and everything after it had not
  * returned.
- * @param reads answered without the log
+ * @param reads the reads that were served without the log
  */
 export function judge(workload: Workload, executed: readonly Executed[], reads: readonly WeakRead[]): void {
   const { model } = workload
@@ -57,9 +57,9 @@ interface State {
 }
 
 /**
- * Whether a read without the log has a place: some state of the pool between its call and its return gives its answer.
- * Updates have their place at their first execution anywhere. That is stricter than linearizability, and holds: what
- * has executed anywhere is known to every quorum.
+ * Whether some state of the pool between the call and the return of a read without the log gives its result. Writes
+ * take effect at their first execution anywhere. That is stricter than linearizability, and holds: what has executed
+ * anywhere is known to every quorum.
  */
 function isExplained(
   { model }: Workload,
@@ -79,7 +79,7 @@ function explanation({ model }: Workload, { input, output }: WeakRead, past: rea
 }
 
 function misplaced(lines: string, isInTime: boolean): Violation {
-  const what = isInTime ? 'cannot be the answer there' : 'was not executed between its call and its return'
+  const what = isInTime ? 'has an impossible result' : 'was not executed between its call and its return'
   return new Violation('Linearizability', `the last of these ${what}:\n${lines}`)
 }
 
@@ -87,8 +87,8 @@ function misplaced(lines: string, isInTime: boolean): Violation {
 const SEARCHED_CONCURRENCY = 6
 
 /**
- * The same by search, which knows only what clients saw, and that an operation without an answer has taken effect when
- * it was executed. Returns false for histories with so much concurrency that a search may not end.
+ * Checks linearizability by a search that knows only what clients saw, and that an operation without a response had
+ * taken effect when it was executed. Returns false for histories with so much concurrency that a search may not end.
  */
 export function search(workload: Workload, executed: readonly Executed[], reads: readonly Recorded[]): boolean {
   const seen = new Set<Recorded>()
@@ -105,7 +105,7 @@ export function search(workload: Workload, executed: readonly Executed[], reads:
   return true
 }
 
-/** The most operations that were in flight at one time. */
+/** Returns the maximum number of operations in flight at one time. */
 function concurrency(history: readonly Operation<ClientInput, string>[]): number {
   const ends = history.flatMap(({ calledAt, returnedAt }) => [
     { at: calledAt, change: 1 },

@@ -12,8 +12,8 @@ interface Step {
 }
 
 /**
- * The key-value store as surface.md describes it, written independently of it: a sequential object per pool of keys,
- * with results in the words of the workload.
+ * An independent model of the key-value store: a sequential object per pool of keys, with results in the format of the
+ * workload.
  */
 export const keyValueModel: Model<KeyValueClientInput, string, State> = {
   partition: ({ pool }) => pool,

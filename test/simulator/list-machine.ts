@@ -10,11 +10,11 @@ const decoder = new TextDecoder()
 
 /**
  * Lists by key: `a KEY VALUE` appends and returns the length, `r KEY` returns the values, separated by commas. Every
- * lost, repeated or reordered update shows in every later read.
+ * lost, repeated or reordered write shows in every later read.
  *
- * From version 1 on footprints name other keys, and snapshots have another order, and so another hash: replicas that do
- * not follow the level of their epoch miss what interferes, or take each other for broken. Only that
- * version has a `stateSum`.
+ * From version 1 on, footprints name other keys, and snapshots have another order and thus another hash. So replicas
+ * that ignore the cluster version of their epoch miss conflicts, or report a divergence. Only that version has a
+ * `stateSum`.
  */
 export class ListMachine implements StateMachine {
   readonly version: number = 1

@@ -7,10 +7,10 @@ import type { KeyWorkload, Step } from './string-clients.ts'
 import { Violation } from './violation.ts'
 import type { World } from './world.ts'
 
-/** No key has a longer lifetime. */
+/** The maximum TTL of a key. */
 export const LONGEST_MS = 1500
 
-/** What a key may vanish too early, by the median of the clocks; and what that differs from the true time. */
+/** How early a key may expire by the agreed time, plus how far that differs from the true time. */
 const EARLY_MS = 200 + 20
 
 const LOCKS = [0, 1, 2, 3, 4, 5].map((i) => `~lock${i}`)
@@ -20,27 +20,29 @@ const RELEASE = `if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call
 const EXTEND = `if redis.call('get', KEYS[1]) ~= ARGV[1] then return 0 end
 return redis.call('pexpire', KEYS[1], ARGV[2])`
 
-/** A holder that has no answer after this part of the lifetime goes on at another replica: his lock would end. */
+/** A holder without a response after this fraction of the TTL retries at another replica, before its lock expires. */
 const TIMEOUT_FRACTION = 0.25
 
-/** Until he asks there, at most: he may be refused at once. */
+/** The maximum delay before that retry. There is a delay because the holder may be refused immediately. */
 const MOMENT_MS = 50
 
-/** Somebody was told that he has the lock. */
+/** An acknowledged acquisition of a lock. */
 interface Lease {
   readonly lock: string
   readonly owner: string
-  /** All lifetimes that he gives it. */
+  /** The TTL that the holder sets, each time. */
   readonly inMs: number
-  /** One of his extensions got no answer, and may be done at any time. He keeps the lock for long, to meet that. */
+  /**
+   * An extension got no response, and may be applied at any time. The holder keeps the lock longer, to provoke that.
+   */
   readonly awaitsLate: boolean
-  /** He got it before this time, in true ms. */
+  /** The holder acquired the lock before this time, in true ms. */
   readonly respondedMs: number
-  /** He has it until this time, or gives it back then. */
+  /** The holder has the lock until this time, or releases it then. */
   untilMs: number
 }
 
-/** Locks as clients of Redis take them: set if absent, with a lifetime. No lock has two holders at a time. */
+/** Locks as Redis clients acquire them: set if absent, with a TTL. No lock has two holders at a time. */
 export class Locks implements KeyWorkload {
   readonly #world: Pick<World, 'counters' | 'time'>
   readonly #leases: Lease[] = []
@@ -76,7 +78,7 @@ export class Locks implements KeyWorkload {
     return extends_ ? this.#extend(lease, afterMs, random) : this.#release(lease, afterMs)
   }
 
-  /** Extends it, mostly before it ends: then it must be there. */
+  /** Extends the lock, usually before it expires. In that case it must still be held. */
   #extend(lease: Lease, afterMs: number, random: Random): Step {
     const { counters, time } = this.#world
     const { inMs, untilMs } = lease
@@ -90,11 +92,12 @@ export class Locks implements KeyWorkload {
       return this.#extend({ ...lease, awaitsLate: true, untilMs }, random.next() * MOMENT_MS, random)
     }
     return {
-      ...{ afterMs, timeoutMs: TIMEOUT_FRACTION * inMs },
+      afterMs,
+      timeoutMs: TIMEOUT_FRACTION * inMs,
       command: script(EXTEND, [lease.lock], [lease.owner, String(inMs)]),
       onResult: (result) => {
         if (isGivenUp) return null
-        // The replica did not know the time.
+        // The replica lacked the agreed time.
         if (replyOf(result).startsWith('-')) return proceed()
         if (!this.#wasHeld(lease, untilMs, result)) return null
         counters.add('locks extended')
@@ -118,12 +121,12 @@ export class Locks implements KeyWorkload {
     }
   }
 
-  /** Whether he still had the lock, which he must have until this time. */
+  /** Returns whether the holder still had the lock, which it must have until `untilMs`. */
   #wasHeld({ lock, owner }: Lease, untilMs: number, result: Uint8Array): boolean {
     const { now } = this.#world.time
     const reply = replyOf(result)
     if (reply === ':0' && now < untilMs - EARLY_MS) {
-      throw new Violation('Lifetimes', `${owner} has lost ${lock} ${untilMs - now} ms too early`)
+      throw new Violation('TTLs', `${owner} has lost ${lock} ${untilMs - now} ms too early`)
     }
     return reply === ':1'
   }
@@ -134,7 +137,7 @@ export class Locks implements KeyWorkload {
       onResult: (result) => {
         const { results } = readTransactionResult(result)
         const late = LOCKS.filter((_, i) => results[i]?.outcome !== ResultOutcome.absent)
-        if (late.length > 0) throw new Violation('Lifetimes', `${late} should have expired long ago`)
+        if (late.length > 0) throw new Violation('TTLs', `${late} should have expired long ago`)
         this.#checkLeases()
         return null
       },
@@ -145,18 +148,18 @@ export class Locks implements KeyWorkload {
     for (const [i, a] of this.#leases.entries()) {
       for (const b of this.#leases.slice(0, i)) {
         if (a.lock !== b.lock || a.owner === b.owner || mayFollow(a, b) || mayFollow(b, a)) continue
-        throw new Violation('Lifetimes', `two holders at a time: ${JSON.stringify([a, b])}`)
+        throw new Violation('TTLs', `two holders at a time: ${JSON.stringify([a, b])}`)
       }
     }
   }
 }
 
-/** Whether `next` may have got the lock when `lease` had ended. */
+/** Whether `next` may have acquired the lock after `lease` had ended. */
 function mayFollow(lease: Lease, next: Lease): boolean {
   return next.respondedMs >= lease.untilMs - EARLY_MS
 }
 
-/** In ms. */
+/** Returns a random TTL, in ms. */
 export function drawTtl(random: Random): number {
   return 50 + random.below(LONGEST_MS - 50)
 }

@@ -5,13 +5,13 @@
  *     npm run simulate -- --seeds COUNT --only upgrades|collections|applications|redis|json
  *     npm run simulate -- --options '{…}'
  *
- * `--minutes` is the virtual length of the safety phase. `--seeds` makes it a campaign over COUNT seeds from N on,
- * which also fails if a rare path was never reached. With `--absences` members are away for long, and must fetch
- * checkpoints. `--shrink` looks for a shorter way to the first failure. `--options` runs exactly these options. Without
- * them, some runs also have clients of lifetimes and scripts (`withStrings`), or applications on the Redis port and the
- * client library (`withApplications`), and in half of them the members change (`withChanges`). `--only` keeps the seeds
- * that draw two programs, clients of collections, any applications, those on the key-value store (`redis`), or those on
- * a `jsonMachine`; such a campaign need not reach every rare path.
+ * `--minutes` is the virtual length of the safety phase. `--seeds` runs a campaign over COUNT seeds from N on, which
+ * also fails if a rare path was never reached. With `--absences` members are down for long, and must fetch checkpoints.
+ * `--shrink` minimizes the first failure. `--options` runs exactly these options. Without them, some runs also have
+ * clients that use TTLs and scripts (`withStrings`), or applications on the Redis port and the client library
+ * (`withApplications`), and half of them have membership changes (`withChanges`). `--only` keeps the seeds that draw
+ * two binaries, clients of collections, any applications, those on the key-value store (`redis`), or those on a
+ * `jsonMachine`; such a campaign need not reach every rare path.
  */
 import { parseArgs } from 'node:util'
 import { type EngineMaker, engineMakers, referenceEngine, wasmEngine } from '../support/engine-makers.ts'

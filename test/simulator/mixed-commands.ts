@@ -22,7 +22,7 @@ import { Violation } from './violation.ts'
 const PREFIX = '~scrap'
 const KEYS = [0, 1, 2, 3].map((i) => `${PREFIX}${i}`)
 
-/** Any command, on few keys: the replicas must have equal states in the end, in which nothing has a deadline. */
+/** Random commands on few keys. In the end the replicas must have equal states, in which no key has a TTL. */
 export class MixedCommands implements KeyWorkload {
   draw(random: Random, unique: string): Step {
     const count = random.chance(0.7) ? 1 : 2 + random.below(3)
@@ -36,14 +36,14 @@ export class MixedCommands implements KeyWorkload {
       onResult: (result) => {
         const stats = readTransactionResult(result).results.map(readStat)
         const late = KEYS.filter((_, i) => typeof stats[i]?.expiresAt === 'number')
-        if (late.length > 0) throw new Violation('Lifetimes', `${late} should have expired long ago`)
+        if (late.length > 0) throw new Violation('TTLs', `${late} should have expired long ago`)
         return null
       },
     }
   }
 }
 
-/** Collections of many elements: so that they have pages, which are divided and joined. */
+/** Draws commands on large collections, so that their pages are split and merged. */
 function drawCollection(random: Random, key: string, other: string, unique: string): Uint8Array {
   const some = (max: number) => Array.from({ length: 1 + random.below(max) }, (_, i) => `${unique}/${i}`)
   const members = () => Array.from({ length: 1 + random.below(60) }, () => `member ${random.below(300)}`)

@@ -12,22 +12,22 @@ export interface NetworkContext {
   readonly options: Options
   readonly time: VirtualTime
   readonly counters: Counters
-  /** Faults are over: nothing is lost or repeated any more. */
+  /** Fault injection has ended: no frame is lost or duplicated any more. */
   readonly healed: boolean
   membersOf(epoch: number): Membership | null
 }
 
 /**
- * A network with delays, losses and repetitions drawn from the seed.
+ * Returns a network with delays, losses and duplicates drawn from the seed.
  *
- * @param others instead of what is drawn
+ * @param others overrides what is drawn
  */
 export function makeNetwork(context: NetworkContext, others: Partial<MemoryNetworkOptions>): MemoryNetwork {
   const { options, time } = context
   const { replicas, seed, network } = options
   const random = stream(seed, 'network')
   const distances = Array.from({ length: replicas * replicas }, () => random.next() * network.distanceMs)
-  /** Who joins is as near as a founder. */
+  /** A replica that joins later gets the distances of an initial member. */
   const place = (id: number) => (id + replicas) % replicas
   const delay = (from: number, to: number): number =>
     (distances[place(from) * replicas + place(to)] as number) +
@@ -61,7 +61,7 @@ export function makeNetwork(context: NetworkContext, others: Partial<MemoryNetwo
     },
     ordered: network.ordered,
     bytesPerMs: () => (context.healed || network.bytesPerMs === 0 ? Number.POSITIVE_INFINITY : network.bytesPerMs),
-    // A link that is closed loses what is on it.
+    // Closing a link loses the frames in flight.
     maxBufferedBytes: () => (context.healed ? MAX_BACKPRESSURE_BYTES : network.mostBufferedBytes),
     random: stream(seed, 'dialling').next,
     ...others,

@@ -5,26 +5,26 @@ import type { SimulatedReplica } from './simulated-replica.ts'
 import { Violation } from './violation.ts'
 import type { World } from './world.ts'
 
-/** Between two looks. */
+/** The interval between two checks by the operator. */
 const POLL_MS = 250
 
-/** A founding that cannot end begins again after this time. */
+/** A bootstrap that cannot complete is restarted after this time. */
 const TIMEOUT_MS = 1000
 
 /**
- * What operators do with data directories, and what must hold for them (protocol.md §9). Founding needs all members, so
- * a member that loses its disk before may make it impossible. Then nothing was ever answered, and all begin again with
- * empty disks. Once a directory is founded, the members are those that it knows: the one of a replica's disks that
- * belongs to them comes back.
+ * What operators do with data directories, and the invariants for those (protocol.md §9). The bootstrap needs all
+ * members, so a member that loses its disk early may make it impossible. Then nothing was ever acknowledged, and all
+ * start again with empty disks. Once a directory has completed the bootstrap, the members are those that it has
+ * recorded, and each replica gets back the disk that belongs to them.
  */
 export class Operator {
   readonly #world: World
-  /** Those that found the cluster. */
+  /** The replicas that bootstrap the cluster. */
   readonly #initialMembers: readonly SimulatedReplica[]
-  /** The members' incarnations by row, once some directory is founded. */
+  /** The members' incarnations by row, once some directory has completed the bootstrap. */
   #members: readonly Uint8Array[] | null = null
   #stuckSinceMs: number | null = null
-  /** By receiver and row: the latest start of the row from which the receiver took a message. */
+  /** By receiver and row: the latest start of the row from which the receiver accepted a message. */
   readonly #heard = new Map<string, { readonly start: number; readonly run: number }>()
 
   constructor(world: World) {
@@ -52,7 +52,7 @@ export class Operator {
       members === null ? this.#isMet(replica.id, directory) : isSame(members[replica.id], directory.incarnation)
     const found = replica.kept.findLast(belongs)
     if (found !== undefined || replica.id < this.#initialMembers.length) return found ?? replica.directory
-    // One that joins has one true directory: its first, unless it was taken in with another one.
+    // A replica that joined later has one valid directory: its first, unless it was added with another one.
     const { epochs } = this.#world
     const latest = epochs.membersOf(epochs.latest) as Membership
     const taken = replica.kept.find(({ incarnation }) => memberWith(latest, incarnation) !== null)
@@ -60,9 +60,9 @@ export class Operator {
   }
 
   /**
-   * Whether every other member has recorded a start of the replica that is later than the given number. What counts is
-   * the directory that belongs to the members: a member may be away, on a disk of another one. Who is just being taken
-   * in may come while a copy is there.
+   * Whether every other member has recorded a start of the replica that is later than the given number. The member's
+   * own directory counts, even while it runs on another disk. A replica that is just being added counts too: it may
+   * join while a copy runs.
    */
   allKnowLater(replica: SimulatedReplica, start: number): boolean {
     const { members, replicas } = this.#world
@@ -75,8 +75,8 @@ export class Operator {
   }
 
   /**
-   * A member takes a message of a life. Checks that everybody has recorded whose it is, that each row has one such
-   * directory, and that the earlier of two starts is not heard after the later one.
+   * Called when a member accepts a message from a run. Checks that all members have recorded the sender's directory,
+   * that each row has one such directory, and that an earlier start is not accepted after a later one.
    */
   accepts(receiver: number, row: number, directory: Directory, run: number): void {
     const start = directory.refresh().starts
@@ -84,20 +84,21 @@ export class Operator {
     const before = this.#heard.get(key)
     if (before?.run === run) return
     if (before !== undefined && before.start >= start) {
-      throw new Violation('Copies', `${receiver} hears start ${start} of ${row} after start ${before.start}`)
+      throw new Violation('Copies', `${receiver} accepts start ${start} of ${row} after start ${before.start}`)
     }
     this.#heard.set(key, { start, run })
-    // Later epochs name the directories of their members. Who has lost its disk founds a cluster only with others.
+    // Later epochs name the directories of their members. A replica that has lost its disk cannot bootstrap alone.
     if (this.#world.epochs.latest > 0 || directory.initialMember === null) return
     this.#detectBootstrap()
-    if (this.#members === null) throw new Violation('Founding', `${row} speaks before any directory is founded`)
+    if (this.#members === null)
+      throw new Violation('Bootstrap', `${row} sends before any directory has completed the bootstrap`)
     if (!isSame(this.#members[row], directory.incarnation)) {
-      throw new Violation('Founding', `${row} speaks with a directory that is none of the members'`)
+      throw new Violation('Bootstrap', `${row} sends from a directory that belongs to no member`)
     }
     for (const { id, kept } of this.#initialMembers) {
       const member = kept.filter(({ incarnation }) => isSame(this.#members?.[id], incarnation))
       if (id !== row && !member.some((other) => other.refresh().knows(row, directory.incarnation))) {
-        throw new Violation('Founding', `${row} speaks, and ${id} has not written down its incarnation`)
+        throw new Violation('Bootstrap', `${row} sends, but ${id} has not recorded its incarnation`)
       }
     }
   }
@@ -144,8 +145,8 @@ export class Operator {
 
   #bootstrapAgain(): void {
     this.#stuckSinceMs = null
-    this.#world.counters.add('foundings that never end')
-    this.#world.happened('begins again')
+    this.#world.counters.add('bootstraps that never complete')
+    this.#world.happened('bootstraps again')
     for (const replica of this.#world.replicas) replica.crash()
     for (const replica of this.#world.replicas) replica.bootstrapAgain()
   }

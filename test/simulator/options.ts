@@ -24,14 +24,14 @@ export type MachineKind = 'kv' | 'list' | 'print' | 'json'
 
 export interface ClientOptions {
   readonly count: number
-  /** The first ones have sessions, the others do not. */
+  /** The first this many clients have sessions; the others do not. */
   readonly withSession: number
   /** Requests that one client has in flight. */
   readonly window: number
   /** The average pause between two requests. */
   readonly thinkMs: number
   readonly operations: number
-  /** A request without an answer for this long is sent elsewhere, or given up if there is no session. */
+  /** A request without a response for this long is sent elsewhere, or abandoned if there is no session. */
   readonly timeoutMs: number
   /** The probability that a request goes to two replicas at once. */
   readonly hedge: number
@@ -48,7 +48,7 @@ export interface KeyOptions {
   readonly hot: number
   readonly reads: number
   readonly transactions: number
-  /** New keys after this time, so that the history of a key does not grow for ever. */
+  /** New keys are used after this time, so that the history of a key does not grow without bound. */
   readonly rotateMs: number
 }
 
@@ -58,12 +58,12 @@ export interface StringOptions {
   readonly thinkMs: number
   /** How far the wall clock of each replica is off while it counts as right. */
   readonly wallOffMs: readonly number[]
-  /** Before anything else happens, a member is away for minutes, and the clocks run apart. */
+  /** Before anything else happens, a member is down for minutes, and the clocks drift apart. */
   readonly absence?: { readonly replica: number; readonly forMs: number }
 }
 
 export interface NetworkOptions {
-  /** The least delay of a link is drawn for each pair from 0 to this. */
+  /** The base delay of each link is drawn from 0 to this. */
   readonly distanceMs: number
   /** How much farther replicas 0 and 1 are from each other. */
   readonly farMs: number
@@ -80,7 +80,7 @@ export interface NetworkOptions {
   readonly lostOk: number
   /** How many bytes a link transmits in a ms; 0 for no limit. */
   readonly bytesPerMs: number
-  /** A link with this many bytes in flight is behind; and is closed. */
+  /** A link with `behindBytes` in flight is congested; one that exceeds the next limit is closed. */
   readonly behindBytes: number
   readonly mostBufferedBytes: number
   /** The probability that a Recover is late, or lost, on its way to the coordinator of its instance. */
@@ -107,46 +107,45 @@ export interface PlannedBackup {
 export interface Options {
   readonly seed: number
   readonly replicas: number
-  /** e: crashes that the fast path survives. */
+  /** e: the number of crashes that the fast path tolerates. */
   readonly fastCrashes: number
   readonly machine: MachineKind
-  /** How long faults happen; then everything must come to rest. */
+  /** How long faults are injected; then the cluster must come to rest. */
   readonly durationMs: number
   readonly timing: Timing
   readonly requestTimeoutMs: number
   readonly turnMs: number
   /** How much is executed in one turn, in the work of `Budget`; 1 for one command. */
   readonly workPerTurn: number
-  /** Own instances of a replica that may be unexecuted at a time. */
+  /** How many of a replica's own instances may be unexecuted at a time. */
   readonly window: number
   /**
-   * The reach of a row. Where it is small, members that were away lag by more, and correct peers may exceed it for a
-   * moment.
+   * The reach of a row. If it is small, members that were down lag by more, and correct peers may briefly exceed it.
    */
   readonly slotsAhead: number
-  /** How many proposals are thrifty; null where that depends on the conflicts. */
+  /** The fraction of thrifty proposals; null if that depends on the conflicts. */
   readonly thrifty: number | null
   readonly clients: ClientOptions
   /** The limits of what sessions keep: small, so that they are reached. */
   readonly sessions: SessionLimits
-  /** How long sessions are remembered; far longer than a run, except where each name occurs once. */
+  /** The TTL of sessions. It is far longer than a run, except where session names are never reused. */
   readonly sessionTtlMs: number
   readonly keys: KeyOptions
-  /** Clients of another kind, if there are any. */
+  /** Clients that use TTLs, scripts and users, if there are any. */
   readonly strings?: StringOptions
   /** Clients of the Redis port and of the client library, if there are any. */
   readonly applications?: ApplicationOptions
-  /** The members never change where it is left out. */
+  /** If absent, the membership never changes. */
   readonly changes?: ChangeOptions
-  /** Absent: all run the same program. */
+  /** If absent, all replicas run the same binary. */
   readonly upgrades?: UpgradeOptions
   readonly network: NetworkOptions
   readonly disk: DiskOptions
-  /** Small, so that every run takes checkpoints. */
+  /** The limits are small, so that every run takes checkpoints. */
   readonly checkpoints: CheckpointLimits
-  /** What replicas keep free on their disks; null where they do not look. */
+  /** The space that replicas keep free on their disks; null if they do not monitor it. */
   readonly space: SpaceLimits | null
-  /** How fast the clock of each replica goes. */
+  /** The rate of each replica's clock. */
   readonly clockRates: readonly number[]
   readonly faults: readonly Fault[]
   readonly backups: readonly PlannedBackup[]
@@ -156,10 +155,10 @@ export interface Options {
   readonly survivors: readonly number[]
 }
 
-/** Some times as much as a replica writes between two looks at the space, which are 200 ms apart. */
+/** Several times as much as a replica writes between two checks of the free space, which are 200 ms apart. */
 const SPACE_LIMITS: SpaceLimits = { nearlyFullBytes: 160 << 10, fullBytes: 128 << 10 }
 
-/** A stream of its own for each purpose: draws of one leave the others unchanged. */
+/** Returns a separate random stream for each purpose, so that draws from one leave the others unchanged. */
 export function stream(seed: number, name: string): Random {
   let hash = Math.imul(seed, 0x9e3779b1) ^ 0x5bd1e995
   for (let i = 0; i < name.length; i++) hash = Math.imul(hash ^ name.charCodeAt(i), 0x01000193)
@@ -169,8 +168,8 @@ export function stream(seed: number, name: string): Random {
 /** @param durationMs drawn if absent */
 export function drawOptions(seed: number, durationMs?: number): Options {
   const random = stream(seed, 'options')
-  // Few interfering commands at a time, coordinators that fall silent, impatient recoverers: what is rare elsewhere is
-  // the rule.
+  // A duel has few interfering commands at a time, failing coordinators and eager recoveries, which makes rare cases
+  // common.
   const duel = random.chance(0.5)
   const replicas = duel
     ? random.pick([3, 4, 5, 5, 5, 5, 7, 8])
@@ -180,7 +179,7 @@ export function drawOptions(seed: number, durationMs?: number): Options {
   const clients = { ...drawClients(random, lasting, duel), opens: stream(seed, 'openings').chance(0.5) }
   const network = { ...drawNetwork(random, duel), ...drawBandwidth(stream(seed, 'bandwidth')), farMs: 0 }
   const disk = drawDisk(random)
-  // There and back, and onto both disks: with shorter timeouts nobody ever finishes.
+  // A round trip and a write to both disks. With shorter timeouts no instance ever commits.
   const roundMs = 2 * (network.distanceMs + network.jitterMs + disk.maxMs)
   const space = stream(seed, 'space').chance(0.2) ? SPACE_LIMITS : null
   const scene = { replicas, crashes, durationMs: lasting, clients: clients.count, duel }
@@ -199,7 +198,7 @@ export function drawOptions(seed: number, durationMs?: number): Options {
     slotsAhead: MAX_SLOTS_AHEAD,
     clients,
     sessions: drawSessions(stream(seed, 'sessions')),
-    sessionTtlMs: drawTtl(stream(seed, 'lifetime of sessions'), clients),
+    sessionTtlMs: drawTtl(stream(seed, 'lifetime of sessions'), clients), // terms-ignore: seeds depend on this label.
     keys: drawKeys(random, duel),
     network,
     disk,
@@ -223,8 +222,8 @@ export function drawOptions(seed: number, durationMs?: number): Options {
 }
 
 /**
- * The same with backups, where they are hard: replicas 0 and 1 are far from each other and near to the others, and a
- * checkpoint is often being written already.
+ * Adds backups under hard conditions: replicas 0 and 1 are far from each other and near to the others, and a checkpoint
+ * is often being written already.
  */
 function withBackups(options: Options, random: Random): Options {
   const { replicas, durationMs, network, disk, checkpoints, timing, requestTimeoutMs, faults } = options
@@ -239,7 +238,7 @@ function withBackups(options: Options, random: Random): Options {
     timing: {
       ...timing,
       suspectMs: timing.suspectMs + 4 * farMs,
-      // Whoever is near to both would recover what one of them still waits for, again and again.
+      // Otherwise a replica near to both would keep recovering instances that one of them is still coordinating.
       retryMs: Math.max(timing.retryMs, 2 * farMs),
       maxRetryMs: timing.maxRetryMs + 12 * farMs,
     },
@@ -248,7 +247,7 @@ function withBackups(options: Options, random: Random): Options {
   }
 }
 
-/** Of the two replicas that are far from each other; often several at a time. */
+/** Draws backups of the two distant replicas, often several at a time. */
 function drawBackups(random: Random, replicas: number, durationMs: number): PlannedBackup[] {
   const gapMs = random.pick([100, 400])
   const planned: PlannedBackup[] = []
@@ -259,9 +258,9 @@ function drawBackups(random: Random, replicas: number, durationMs: number): Plan
 }
 
 /**
- * Another run in which the members that had everything are gone as soon as others have come back: of five, two are away
- * for long, and two others crash when they are back. Either at once, or when each of them has taken the checkpoint of
- * one of the two; then each hears nobody else, and the fifth is cut off.
+ * Returns a run in which the up-to-date members fail as soon as others are back. Of five members, two are down for
+ * long, and two others crash when those return: either immediately, or when each of the returning ones has installed
+ * the checkpoint of one of them. In that case each reaches no other member, and the fifth is partitioned away.
  */
 export function withRelay(options: Options): Options {
   const random = stream(options.seed, 'the relay')
@@ -291,10 +290,17 @@ export function withRelay(options: Options): Options {
   ]
   return {
     ...options,
-    ...{ replicas: 5, fastCrashes: 2, durationMs, timing: DEFAULT_TIMING, requestTimeoutMs: 1000, space: null },
-    // A small state, which is soon less than the journal.
-    ...{ machine: 'kv', disk: { ...options.disk, maxMs: options.disk.minMs + 0.1 }, turnMs: 0.01 },
-    // So few that a member that is away lacks more.
+    replicas: 5,
+    fastCrashes: 2,
+    durationMs,
+    timing: DEFAULT_TIMING,
+    requestTimeoutMs: 1000,
+    space: null,
+    // The state is small, and soon smaller than the journal.
+    machine: 'kv',
+    disk: { ...options.disk, maxMs: options.disk.minMs + 0.1 },
+    turnMs: 0.01,
+    // The reach is so small that a member that is down lags by more.
     slotsAhead: 16,
     clients: { ...options.clients, count: 4, withSession: 4, window: 4, thinkMs: 20, operations: 400, timeoutMs: 700 },
     keys: { ...options.keys, pools: new Array(20).fill(1), hot: 0, transactions: 0, rotateMs: 1e6 },
@@ -321,7 +327,7 @@ export function withRelay(options: Options): Options {
   }
 }
 
-/** In some runs the first starts come in any order, with delays: the founding waits for the last one. */
+/** In some runs the first starts come in any order, with delays. The bootstrap waits for the last one. */
 function drawFirstStarts(random: Random, replicas: number, durationMs: number): number[] {
   if (random.chance(0.6)) return new Array(replicas).fill(0)
   return Array.from({ length: replicas }, () => Math.min(durationMs / 2, random.pick([0, 0, 20, 300, 1000])))
@@ -358,8 +364,8 @@ function drawSessions(random: Random): SessionLimits {
 }
 
 /**
- * A lifetime shorter than a run would let late duplicates be applied again, as it may: names that clients choose open
- * anew then. Names that a command has made do not.
+ * A TTL shorter than a run would legitimately let late duplicates be applied again, because sessions with client-chosen
+ * names then reopen. Sessions that a command has opened do not.
  */
 function drawTtl(random: Random, { opens }: ClientOptions): number {
   return opens && random.chance(0.4) ? random.pick([1200, 3000]) : SESSION_TTL_MS

@@ -3,13 +3,13 @@ import { Slew } from './slew.ts'
 import type { VirtualTime } from './time.ts'
 
 export interface ProcessOptions {
-  /** How fast the clocks of its machine go; 1 is right. */
+  /** The rate of the machine's clocks; 1 is exact. */
   readonly rate: number
-  /** How its machine is slewed beyond that; not at all by default. */
+  /** The additional slew of the machine's clocks; none by default. */
   readonly slew?: Slew | undefined
   /** The time from the arrival of something to the turn that handles it, in ms. */
   readonly turnMs: number
-  /** Work takes time: by so much its clock goes on from one reading to the next within a turn; 0 by default. */
+  /** How far the clock advances between two readings within a turn, to model the cost of work; 0 by default. */
   readonly readingMs?: number
 }
 
@@ -19,12 +19,12 @@ const BOOT_MS = 50
 /** Virtual time begins at this time since 1970, in ms. */
 export const WALL_MS = 1_800_000_000_000
 
-/** A turn takes no longer. */
+/** The maximum length of a turn. */
 const MAX_WORK_MS = 100
 
 /**
- * One life of a simulated process: its clock, and whether it runs. What reaches it while it is paused waits; what
- * reaches it after its end is lost.
+ * One simulated process: its clock, and whether it runs. Events that arrive while it is paused are queued; events that
+ * arrive after its end are lost.
  */
 export class SimulatedProcess implements Clock {
   readonly #time: VirtualTime
@@ -33,16 +33,16 @@ export class SimulatedProcess implements Clock {
   readonly slew: Slew
   /** What the slew has added before the process began, and during sleeps: its monotonic clock lacks that. */
   #missedSlewMs: number
-  /** How far the clock of its machine is wrong. */
+  /** The error of the machine's wall clock. */
   wallOffMs = 0
-  /** Called after anything that happened to it. */
+  /** Called after every event of the process. */
   afterwards: () => void = () => {}
-  /** For so long its machine has slept. */
+  /** The total time for which the machine was suspended. */
   sleptMs = 0
   #asleepSinceMs: number | null = null
   #jumpedMs = 0
   #lastMs = 0
-  /** Until then it works, in virtual time. */
+  /** The virtual time until which the process is busy. */
   #worksUntilMs = 0
   #ended = false
   #held = false
@@ -57,7 +57,7 @@ export class SimulatedProcess implements Clock {
     this.#missedSlewMs = this.slew.gainedMs(time.now)
   }
 
-  /** Stops it until {@link release}, whoever resumes it meanwhile. */
+  /** Suspends the process until {@link release}, even if it is resumed meanwhile. */
   hold(): void {
     this.#wake()
     this.#held = true
@@ -77,10 +77,7 @@ export class SimulatedProcess implements Clock {
     return this.#waiting !== null
   }
 
-  /**
-   * Something happens to the process; within something that happens, as when a send closes its link, it is a part of
-   * that.
-   */
+  /** Runs an event in the process. A nested event, such as a send that closes its link, is part of the outer one. */
   run(action: () => void): void {
     if (this.#ended) return
     if (this.#waiting !== null) this.#waiting.push(action)
@@ -100,7 +97,9 @@ export class SimulatedProcess implements Clock {
     this.#waiting ??= []
   }
 
-  /** Its machine sleeps until the process is resumed: the monotonic clock stands still, and the wall clock goes on. */
+  /**
+   * Suspends the machine until the process is resumed: the monotonic clock stands still, and the wall clock continues.
+   */
   sleep(): void {
     this.pause()
     this.#asleepSinceMs = Math.max(this.#time.now, this.#worksUntilMs)
@@ -127,12 +126,12 @@ export class SimulatedProcess implements Clock {
     this.#waiting = null
   }
 
-  /** Its clock goes forward by `ms` at once. */
+  /** Steps the monotonic clock forward by `ms`. */
   jump(ms: number): void {
     this.#jumpedMs += ms
   }
 
-  /** This turn takes so much longer: its clock goes on, and the next turn comes later. */
+  /** Lengthens the current turn by `ms`: the clock advances, and the next turn comes later. */
   works(ms: number): void {
     this.#worksUntilMs = Math.max(this.#time.now, this.#worksUntilMs) + ms
   }
@@ -151,7 +150,7 @@ export class SimulatedProcess implements Clock {
     return WALL_MS + this.#time.now * this.#options.rate + this.wallOffMs + this.slew.gainedMs(this.#time.now)
   }
 
-  /** How fast its clocks go now. */
+  /** The current rate of the clocks. */
   get #rate(): number {
     return this.#options.rate + this.slew.rateAt(this.#time.now)
   }

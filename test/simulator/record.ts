@@ -9,28 +9,28 @@ import type { ClientInput } from './workload.ts'
 export interface Recorded {
   readonly process: number
   readonly input: ClientInput
-  /** Of the group that it went out in: the same however often that is sent. */
+  /** The name of the group in which the operation was sent; the same for every retry. */
   readonly group: string
-  /** Its session and number, where it updates something in a session; null where it does not. */
+  /** The session and request number of a write in a session; otherwise null. */
   readonly request: string | null
-  /** It tests and changes nothing of its session: sent again, it is executed again. */
+  /** A read neither checks nor changes its session, so a retry is executed again. */
   readonly onlyReads: boolean
-  /** Answered without the log: no execution says when. */
+  /** Whether the read is served without the log, so that no execution gives its time. */
   readonly unlogged: boolean
   /** The hashes of the keys that it writes. */
   readonly writes: readonly string[]
   readonly calledAt: number
   output: string | null
-  /** It is done, and what came of it is not known any more. */
+  /** The operation was applied, but its result is no longer available. */
   isGone: boolean
   returnedAt: number
-  /** In virtual ms; infinite without an answer. */
+  /** The time of the response in virtual ms; infinite if there is none. */
   respondedMs: number
 }
 
 /**
- * An operation at an execution of its group. What only reads may be executed more than once, and be answered from any
- * of them.
+ * An operation at an execution of its group. A read may be executed more than once, and get its result from any of the
+ * executions.
  */
 export interface Executed {
   readonly operation: Recorded
@@ -56,11 +56,11 @@ export function sessionGroup(session: string, first: number): string {
 export class Record {
   readonly operations: Recorded[] = []
   readonly weakReads: WeakRead[] = []
-  /** How many operations were answered. */
+  /** The number of operations that got a response. */
   responses = 0
   /** By group: each instance that it was part of, by when that was first executed anywhere. */
   readonly #executedAt = new Map<string, number[]>()
-  /** The same instances. */
+  /** By group: the ids of those instances. */
   readonly #instances = new Map<string, Slot[]>()
   /** Requests of sessions that were applied anywhere. */
   readonly #applied = new Set<string>()
@@ -85,14 +85,19 @@ export class Record {
 
   call(called: Called): Recorded {
     const operation: Recorded = {
-      ...{ ...called, unlogged: false, calledAt: ++this.#moment, output: null, isGone: false },
-      ...{ returnedAt: Number.POSITIVE_INFINITY, respondedMs: Number.POSITIVE_INFINITY },
+      ...called,
+      unlogged: false,
+      calledAt: ++this.#moment,
+      output: null,
+      isGone: false,
+      returnedAt: Number.POSITIVE_INFINITY,
+      respondedMs: Number.POSITIVE_INFINITY,
     }
     this.operations.push(operation)
     return operation
   }
 
-  /** A read without the log is called. */
+  /** Records the call of a read without the log. */
   read(process: number, input: ClientInput): Recorded {
     const operation = this.call({ process, input, group: '', onlyReads: true, request: null, writes: [] })
     return this.#replaceLast({ ...operation, unlogged: true })
@@ -103,17 +108,17 @@ export class Record {
     return operation
   }
 
-  /** A read that asked no quorum is answered. */
+  /** Records the result of a read that contacted no quorum. */
   weak(read: Omit<WeakRead, 'returnedAt'>): void {
     this.weakReads.push({ ...read, returnedAt: ++this.#moment })
   }
 
-  /** When an update was first executed anywhere; null if that is not known. */
+  /** Returns when a write was first executed anywhere; null if that is not known. */
   firstExecuted(operation: Recorded): number | null {
     return this.#momentsOf(operation)[0] ?? null
   }
 
-  /** The last first execution of an update of the key that was answered before this time; 0 if there is none. */
+  /** Returns the latest first execution of a write to the key that was acknowledged before `ms`; 0 if there is none. */
   acknowledgedBefore(ms: number, key: string): number {
     let last = 0
     for (const operation of this.operations) {
@@ -123,7 +128,7 @@ export class Record {
     return last
   }
 
-  /** Reads without the log that were answered. */
+  /** The reads without the log that got a response. */
   get reads(): readonly Recorded[] {
     return this.operations.filter(({ unlogged, output }) => unlogged && output !== null)
   }
@@ -135,7 +140,7 @@ export class Record {
     operation.returnedAt = ++this.#moment
   }
 
-  /** It is done, and its result is not kept any more. */
+  /** Records that the operation was applied, but its result is no longer available. */
   gone(operation: Recorded): void {
     operation.isGone = true
     operation.returnedAt = ++this.#moment
@@ -146,11 +151,11 @@ export class Record {
     this.#applied.add(request)
   }
 
-  /** It was refused, and so never happens. */
+  /** Records that the operation was refused, and so must never be applied. */
   refused(operation: Recorded): void {
     this.operations.splice(this.operations.lastIndexOf(operation), 1)
     if (this.#executedAt.has(operation.group))
-      throw new Violation('Answers', `${operation.group} was refused, and done`)
+      throw new Violation('Responses', `${operation.group} was refused, but was executed`)
   }
 
   /** A batch is executed, for the first time at any replica. */
@@ -158,12 +163,13 @@ export class Record {
     const reader = this.#reader
     for (let at = 0; at < commands.length; at = reader.end) {
       reader.open(commands, at)
-      // Members who notice the same at the same time ask for the same change.
+      // Members that notice the same condition at the same time propose the same change.
       if (reader.count === 0 || reader.kind === GroupKind.reconfigure) continue
       if (this.isForeign?.(latin1(commands, at, reader.end))) continue
       const { hasSession, first } = reader
       reader.next()
-      // Several replicas may propose the same expiry of a key. Other machines have no command that begins so.
+      // Several replicas may propose the same expiry of a key. No command of another state machine starts with this
+      // byte.
       if (!hasSession && commands[reader.commandStart] === Code.deleteExpired) continue
       const name = hasSession
         ? sessionGroup(reader.session(), first)
@@ -176,7 +182,7 @@ export class Record {
     }
   }
 
-  /** All updates that were executed, with the instances that they were part of. */
+  /** Returns all executed writes, with the instances that they were part of. */
   updates(): { readonly operation: Recorded; readonly instances: readonly Slot[] }[] {
     return this.operations
       .filter((operation) => operation.writes.length > 0 && this.#momentsOf(operation).length > 0)
@@ -189,16 +195,13 @@ export class Record {
     return this.#executedAt.get(group) ?? []
   }
 
-  /**
-   * All that happened, in the order of execution. What was not executed must not have been answered, and never
-   * happened.
-   */
+  /** Returns all executed operations in execution order. An operation that was not executed must not have a result. */
   executedOperations(): Executed[] {
     const executed: Executed[] = []
     for (const operation of this.operations.filter(({ unlogged }) => !unlogged)) {
       const moments = this.#momentsOf(operation)
       if ((operation.output !== null || operation.isGone) && moments.length === 0) {
-        throw new Violation('Answers', `${operation.input.text} is answered, and was not executed`)
+        throw new Violation('Responses', `${operation.input.text} has a result, but was not executed`)
       }
       for (const executedAt of operation.onlyReads ? moments : moments.slice(0, 1)) {
         executed.push({ operation, executedAt })

@@ -26,15 +26,15 @@ import type { World } from './world.ts'
 export const CLUSTER = 'simulated'
 
 /**
- * `copy`: runs on an earlier copy of its replica's directory. `stranger`: a member of another cluster. Nobody may
- * listen to either.
+ * `copy`: runs on an earlier copy of its replica's directory. `foreign`: a member of another cluster. No member may
+ * accept messages from either.
  */
-export type RunKind = 'own' | 'copy' | 'stranger'
+export type RunKind = 'own' | 'copy' | 'foreign'
 
-/** What a replica does when the members change. */
-export type Stage = 'closes' | 'has closed' | 'fetches' | 'renews' | 'leaves'
+/** The stages that a replica passes during a membership change. */
+export type Stage = 'closes' | 'has closed' | 'fetches' | 'rolls over' | 'leaves'
 
-/** How a request is answered; with the token of a min read. */
+/** The consistency mode of a request, with the token of a `min` read. */
 export interface ReadMode {
   readonly consistency: Consistency
   readonly min: string
@@ -43,34 +43,34 @@ export interface ReadMode {
 /** The parameters of the start of a process. */
 export interface Boot {
   readonly id: number
-  /** Which life of its replica this is, from 1. */
+  /** The start number of this run, from 1. */
   readonly number: number
   readonly directory: Directory
-  /** Its checkpoints, and the epoch in which the newest one is. */
+  /** The checkpoints, and the epoch of the newest one. */
   readonly store: CheckpointStore
   readonly newest: { readonly start: EpochStart; readonly id: number } | null
   readonly kind: RunKind
-  /** Where it listens. */
+  /** The address at which the process listens. */
   readonly address: string
   /** The id in the command line of a replica that has lost its disk; null for any other one. */
   readonly line: number | null
-  /** The highest level that its program knows. */
+  /** The highest cluster version that the binary supports. */
   readonly binary: ClusterVersion
-  /** Its journal is damaged, and must not be believed. */
+  /** Set if the journal is corrupt, and must be rejected. */
   readonly corruption: Corruption | null
 }
 
-/** What the owner of a life learns about it. */
+/** The events that a run reports to its owner. */
 export interface RunHandlers {
-  /** It sent something, reported for the first receiver. */
+  /** The replica has sent a message; reported for the first receiver. */
   said(message: Message): void
   reached(stage: Stage): void
   warned(message: string): void
-  /** It stopped by itself. */
+  /** The replica has stopped by itself. */
   stopped(error: Error): void
 }
 
-/** One life of a replica: the shipped runner on a simulated process, disk and network, watched. */
+/** One run of a replica: the shipped runner on a simulated process, disk and network, under observation. */
 export class ReplicaRun {
   readonly boot: Boot
   readonly process: SimulatedProcess
@@ -80,20 +80,20 @@ export class ReplicaRun {
   readonly #handlers: RunHandlers
   readonly #watch: RunWatch
   readonly #transport: MemoryTransport
-  /** Null where nobody looks. */
+  /** Null if free space is not monitored. */
   readonly space: SimulatedSpace | null
   readonly #journal: Journal
   /** Called when the process ends: for each request that is lost then, and see {@link onEnd}. */
   readonly #held = new Set<() => void>()
-  /** Promises of this life that are open. */
+  /** The number of pending promises of this run. */
   #unsettled = 0
   /**
-   * Every member has recorded a later start of its directory: nobody may listen to it. What it decides alone when it
-   * wakes up is not checked: the decision was made before it was stopped, and the copy does not know of it. That is a
-   * relaxation. It hides nothing that anybody sees: what it says to peers and what it answers to clients is checked.
+   * Every member has recorded a later start of the directory, so none may accept this run's messages. What it decides
+   * alone when it resumes is not checked: the decision was made before it was suspended, and the copy does not know of
+   * it. This relaxation hides nothing observable: its messages to peers and its responses to clients are checked.
    */
   overtaken = false
-  /** Nothing that it sends leaves it any more. */
+  /** Whether all outgoing messages are dropped. */
   muted = false
 
   constructor(world: World, boot: Boot, handlers: RunHandlers) {
@@ -107,7 +107,7 @@ export class ReplicaRun {
     this.boot = boot
     this.process = new SimulatedProcess(time, {
       rate: world.clockRate(id),
-      slew: boot.kind === 'stranger' ? undefined : world.replicas[id]?.slew,
+      slew: boot.kind === 'foreign' ? undefined : world.replicas[id]?.slew,
       turnMs: options.turnMs,
       readingMs: options.changes?.readingMs ?? 0,
     })
@@ -119,13 +119,13 @@ export class ReplicaRun {
       members: newest?.start.members ?? (named === null ? null : world.initialMembers),
       id: newest?.id ?? named ?? -1,
       incarnation,
-      // A stranger says that it is the replica that it stands for.
-      address: boot.kind === 'stranger' && newest === null ? memberAddress(id) : address,
+      // A foreign replica claims the address of the member that it impersonates.
+      address: boot.kind === 'foreign' && newest === null ? memberAddress(id) : address,
       clientUrl: '',
       known: boot.binary,
       autoUpgrade: options.upgrades?.never !== id,
     }
-    // Who comes back without a disk cannot know whether it is new.
+    // A replica that restarts with an empty disk cannot know whether it is new.
     const newcomer = boot.line !== null && newest === null ? { initialMember: asMember(self), exits: false } : null
     const identity = newcomer !== null && opened.last === 0 ? firstOf(self, newcomer) : self
     const { members } = identity
@@ -188,7 +188,7 @@ export class ReplicaRun {
     this.#world.onMember(this, member)
   }
 
-  /** The file that says so is written whatever the process does; that it hears of it is another matter. */
+  /** The required version of the directory. The file is written even if the process crashes before it is notified. */
   get #needs(): RequiredVersion {
     const { directory } = this.boot
     return {
@@ -216,7 +216,7 @@ export class ReplicaRun {
       .start()
       .then(() => {
         const isFound = !(this.#journal instanceof CorruptJournal) || !this.#journal.wasRead
-        if (!isFound) throw new Violation('Checksum', `${this.boot.id} believes a damaged journal`)
+        if (!isFound) throw new Violation('Checksum', `${this.boot.id} accepts a corrupt journal`)
       })
       .catch((error) => this.#handlers.stopped(error))
       .finally(() => this.settle())
@@ -226,12 +226,12 @@ export class ReplicaRun {
     return this.runner.requests
   }
 
-  /** Whether it listens at its address. */
+  /** Whether the process listens at its address. */
   get listens(): boolean {
     return this.#world.network.at(this.boot.address) === this.#transport
   }
 
-  /** Another process listens at its address from now on; its connections stay. */
+  /** Hands the address to another process. Existing connections stay open. */
   loseAddress(): void {
     const { network } = this.#world
     network.leave(this.boot.address, this.#transport)
@@ -239,9 +239,11 @@ export class ReplicaRun {
     network.join(memberAddress(number), this.#transport)
   }
 
-  /** This start, as it reports it to others. */
+  /** The nonce of this start, as reported to peers. */
   get startNonce(): Uint8Array {
-    return bytesOf(stream(this.#world.options.seed, `start ${this.boot.kind} ${this.boot.id} ${this.boot.number}`))
+    const { kind, id, number } = this.boot
+    const label = kind === 'foreign' ? 'stranger' : kind // terms-ignore: seeds depend on this label.
+    return bytesOf(stream(this.#world.options.seed, `start ${label} ${id} ${number}`))
   }
 
   /** kill -9, or power loss: nothing more is sent or received. */
@@ -264,7 +266,7 @@ export class ReplicaRun {
     this.#held.add(listener)
   }
 
-  /** Gives a request to the member; calls `lost` instead of `respond` if the process ends before the answer. */
+  /** Submits a request to the member; calls `lost` instead of `respond` if the process ends before the response. */
   submit(group: Uint8Array, { consistency, min }: ReadMode, respond: Respond, lost: () => void): void {
     this.#held.add(lost)
     this.process.run(() => {
@@ -275,12 +277,12 @@ export class ReplicaRun {
     })
   }
 
-  /** Never settles if the process ends before. */
+  /** Takes a backup. The promise never settles if the process ends first. */
   backup(): Promise<Backup> {
     return new Promise((resolve, reject) => this.process.run(() => this.runner.backup('').then(resolve, reject)))
   }
 
-  /** What is watched of its present member; null if it is none. */
+  /** The watcher of the current member; null if the replica is not a member. */
   get member(): WatchedMember | null {
     return this.#watch.member
   }
@@ -289,7 +291,7 @@ export class ReplicaRun {
     this.#watch.checkAll()
   }
 
-  /** The epoch in which it is; -1 before it is a member. */
+  /** The current epoch; -1 until the replica is a member. */
   get epoch(): number {
     return this.runner.members?.epoch ?? -1
   }
@@ -303,7 +305,7 @@ export class ReplicaRun {
     return this.member?.atRest ?? false
   }
 
-  /** The operating system answers a question that needs the disk, when the process runs. */
+  /** Delivers the operating system's result of a disk query, once the process runs. */
   #respondLater(response: () => void): void {
     const { time } = this.#world
     this.unsettle()
@@ -326,10 +328,10 @@ export class ReplicaRun {
   }
 }
 
-/** How long a question about the free space takes. */
+/** The latency of a query for free space. */
 const SPACE_MS = 0.1
 
-/** A process whose address was taken listens where nobody dials it. */
+/** A process that has lost its address listens where no peer dials it. */
 const MOVED_ADDRESS = 1000
 
 /** 16 random bytes. */

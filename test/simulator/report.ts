@@ -18,7 +18,7 @@ export function outcomeLine({ options, failure, virtualMs, events, traceHash, co
   const verdict = failure === null ? 'ok' : `FAILED ${failure.message.split('\n')[0]}`
   return (
     `seed ${seed}: n=${replicas} e=${fastCrashes} ${machine}, ${clients.count} clients, ${faults.length} faults, ` +
-    `${(virtualMs / 1000).toFixed(1)} s, ${events} events, ${counters.get('operations answered')} answers, ` +
+    `${(virtualMs / 1000).toFixed(1)} s, ${events} events, ${counters.get('operations completed')} completed, ` +
     `trace ${traceHash}: ${verdict}`
   )
 }

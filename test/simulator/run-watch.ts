@@ -14,24 +14,24 @@ import { WatchedMember } from './watched-member.ts'
 import { WatchedTransport } from './watched-transport.ts'
 import type { World } from './world.ts'
 
-/** What is watched of one life of a replica over its epochs: its members, its checkpoints and its links. */
+/** Observes one run of a replica across its epochs: its members, its checkpoints and its links. */
 export class RunWatch {
   readonly #world: World
   readonly #run: ReplicaRun
   readonly #handlers: RunHandlers
-  /** That of the present epoch, or the last one; null at a joiner. */
+  /** The member of the current epoch, or the last one; null at a learner. */
   #member: WatchedMember | null = null
-  /** When it had its last turn before it gave way to a later epoch. */
+  /** The time of the replica's last turn before it followed its peers into a later epoch. */
   #followsMs = -1
-  /** For an epoch that may begin. */
+  /** The member for an epoch that may start. */
   #nextMember: WatchedMember | null = null
-  /** Seen by {@link check}. */
+  /** The last member that {@link check} has seen. */
   #seen: Member | null = null
   /** A checkpoint is being written. */
   #checkpointing = false
-  /** The state with which its epoch ends is being written, or is whole and the next epoch has not begun. */
+  /** The closing checkpoint is being written (`begun`), or is complete and the next epoch has not started (`whole`). */
   #closing: 'no' | 'begun' | 'whole' = 'no'
-  /** Of the checkpoint of a peer that is being installed. */
+  /** The header of the peer's checkpoint that is being installed. */
   #installing: CheckpointHeader | null = null
 
   constructor(world: World, run: ReplicaRun, handlers: RunHandlers) {
@@ -40,13 +40,14 @@ export class RunWatch {
     this.#handlers = handlers
   }
 
-  /** For a member of this epoch, or to execute the end of the epoch before once more. */
+  /** Creates the watcher for a member of this epoch, or for replaying the end of the previous epoch. */
   prepare(members: Membership): WatchedMember {
     const { id, directory, kind, line } = this.#run.boot
     const isIts = ({ incarnation }: Membership['members'][number]) =>
-      isSame(directory.incarnation, incarnation ?? NOBODY)
+      isSame(directory.incarnation, incarnation ?? NO_INCARNATION)
     this.#nextMember = new WatchedMember(this.#world, members, {
-      ...{ id, row: members.epoch === 0 ? (directory.initialMember ?? line ?? -1) : members.members.findIndex(isIts) },
+      id,
+      row: members.epoch === 0 ? (directory.initialMember ?? line ?? -1) : members.members.findIndex(isIts),
       isOwn: kind === 'own',
       isOvertaken: () => this.#run.overtaken,
       installs: () => this.#installs(),
@@ -58,7 +59,7 @@ export class RunWatch {
   begin(serving: ServingParts): void {
     this.#member?.count()
     this.#closing = 'no'
-    // An epoch begins like a restart: the disk is full only below its limit, whatever it was before.
+    // An epoch starts like a restart: the disk is full only below its limit, whatever it was before.
     if (this.#run.space !== null) this.#run.space.reportsFull = false
     this.#member = this.#nextMember as WatchedMember
     this.#member.begin(serving)
@@ -72,17 +73,17 @@ export class RunWatch {
     return header
   }
 
-  /** Whether it takes part in its epoch: between two epochs the next member is not made yet. */
+  /** Whether the replica takes part in its epoch. Between two epochs the next member does not exist yet. */
   get #isMember(): boolean {
     return this.#member?.members.epoch === this.#run.epoch && !this.#run.runner.isLeaving
   }
 
-  /** Of the present epoch; null if there is none. */
+  /** The member of the current epoch; null if there is none. */
   get member(): WatchedMember | null {
     return this.#isMember ? this.#member : null
   }
 
-  /** Runs after everything that happens to the process. */
+  /** Runs after every event of the process. */
   check(): void {
     if (this.#world.failure !== null || this.#run.overtaken) return
     this.#world.judge(() => {
@@ -95,17 +96,17 @@ export class RunWatch {
     this.#member?.checkAll()
   }
 
-  /** The runner may be in another epoch, or have another member. */
+  /** Handles a runner that has moved to another epoch, or has another member. */
   #checkEpoch(): void {
     const { runner, boot } = this.#run
     const { members } = runner
     const { counters, epochs } = this.#world
-    // It has given up to found a cluster.
+    // The replica has abandoned its bootstrap.
     if (members === null) this.#member = null
     if (boot.kind !== 'own' || members === null) return
     const isNew = members.epoch > boot.directory.epoch
     epochs.isIn(this.#name, boot.directory, members.epoch)
-    if (isNew && epochs.isRollover(members)) counters.add('renewals')
+    if (isNew && epochs.isRollover(members)) counters.add('rollovers')
     if (isNew && runner.isLeaving) this.#handlers.reached('leaves')
     if (!this.#isMember || runner.member === this.#seen) return
     const { member } = runner
@@ -113,7 +114,7 @@ export class RunWatch {
     const handOver = member.handOver.bind(member)
     member.handOver = () => {
       const carried = handOver()
-      // Whoever follows by a peer's checkpoint does not know what became of them.
+      // A replica that follows by a peer's checkpoint does not know the outcomes of its requests.
       if (this.#closing === 'whole') {
         counters.add('void commands carried', carried.proposals.length)
         counters.add('reads carried', carried.reads.length)
@@ -122,12 +123,12 @@ export class RunWatch {
     }
     const reconfigure = member.reconfigure.bind(member)
     member.reconfigure = (next) => {
-      if (epochs.proposed(next)) this.#handlers.reached('renews')
+      if (epochs.proposed(next)) this.#handlers.reached('rolls over')
       return reconfigure(next)
     }
   }
 
-  /** What shows nowhere else. */
+  /** Counts the events that only show in the log. */
   logged(message: string): void {
     if (message === 'peers are in a later epoch; following them from a checkpoint')
       this.#followsMs = this.#world.time.now
@@ -146,7 +147,7 @@ export class RunWatch {
     if (this.#closing === 'begun') counters.add('closing checkpoints that a crash interrupts')
     if (this.#closing === 'whole') counters.add('crashes between closing and the next epoch')
     if (this.#run.runner.members === null && this.#run.runner.notReady?.startsWith('joining') === true) {
-      counters.add('joiners that crash while they fetch')
+      counters.add('learners that crash while they fetch')
     }
     for (const [level, count] of Object.entries(this.#run.space?.transitions ?? {}))
       counters.add(`disks: ${level}`, count)
@@ -169,17 +170,17 @@ export class RunWatch {
         counters.add('checkpoints taken')
         this.#checkpointing = false
         this.#world.happened('takes a checkpoint', id, header.journal)
-        // The journal before it goes.
+        // Reads the journal before it is trimmed.
         directory.refresh()
         if (header.epoch > directory.durableEpoch) this.#hasEpoch(header, store)
       },
       abandoned: () => {
-        counters.add('checkpoints given up')
+        counters.add('checkpoints abandoned')
         if (this.#closing === 'begun') counters.add('closing checkpoints that a full disk refuses')
         this.#checkpointing = false
         this.#closing = 'no'
       },
-      corrupted: () => counters.add('checkpoints found damaged'),
+      corrupted: () => counters.add('checkpoints found corrupt'),
       read: ({ journal }) => {
         counters.add('checkpoints read')
         this.#world.happened('restores a checkpoint', id, journal)
@@ -194,14 +195,14 @@ export class RunWatch {
     })
   }
 
-  /** Whether it is of the state with which this member ends its epoch: a checkpoint in which nothing has executed. */
+  /** Whether this is the closing checkpoint of the member's epoch, in which nothing has executed. */
   #closes({ epoch, journal, executed }: CheckpointHeader): boolean {
     return (
       this.#run.epoch >= 0 && epoch === this.#run.epoch + 1 && journal === 0 && executed.every((slot) => slot === 0)
     )
   }
 
-  /** The checkpoint with which a later epoch begins here is whole. */
+  /** Called when the first checkpoint of a later epoch is complete at this replica. */
   #hasEpoch(header: CheckpointHeader, store: CheckpointStore): void {
     const { counters, epochs } = this.#world
     const isOwn = this.#closes(header)
@@ -231,7 +232,7 @@ export class RunWatch {
         isMuted: () => this.#run.muted,
         sent: (to, messages, bytes, taken) => {
           const epoch = epochOf(bytes) as number
-          // What the end of an epoch rests on is written all the same: there is room for that.
+          // The records that end an epoch are written even on a full disk: space is reserved for them.
           const isOver = this.#member?.executor?.closed === true || this.#followsMs === this.#world.time.now
           if (epoch !== GUEST_EPOCH && this.#run.space?.reportsFull && !isOver) {
             throw new Violation('Space', `${id} takes part although its disk is full`)
@@ -257,10 +258,11 @@ export class RunWatch {
         admits: (peer, claim) => this.#world.judge(() => this.#admits(peer, claim)),
         refused: (reason) => {
           const { kind } = this.#run.boot
-          if (kind === 'stranger' && reason === 'foreign') counters.add('strangers refused')
+          if (kind === 'foreign' && reason === 'foreign') counters.add('foreign replicas refused')
           counters.add(`refused as ${reason}`)
           if (reason === 'copy') counters.add('copies refused')
-          if (reason === 'amnesiac' && !this.#world.operator.isBootstrapped) counters.add('amnesiacs before founding')
+          if (reason === 'amnesiac' && !this.#world.operator.isBootstrapped)
+            counters.add('amnesiacs before the bootstrap')
         },
         unsettled: () => this.#run.unsettle(),
         settled: () => this.#run.settle(),
@@ -271,41 +273,41 @@ export class RunWatch {
   #claims({ start }: HandshakeState): void {
     const { directory, id, kind } = this.#run.boot
     if (kind !== 'own') this.#world.epochs.foreignReplica(start.nonce)
-    // Who tries to found a cluster although there is one takes no part in anything.
+    // A replica that tries to bootstrap although a cluster exists takes no part in anything.
     if (!this.#isMember || directory.durableEpoch < 0 || directory.refresh().starts === start.number) return
     throw new Violation('Start', `${id} is linked before its start is durable`)
   }
 
   #admits(peer: number, claim: Claim): void {
     const { directory, id, kind } = this.#run.boot
-    // Who is no member yet knows nobody: what it fetches must name it.
+    // A learner knows no peers yet: the checkpoint that it fetches must name it.
     if (!this.#isMember || directory.durableEpoch < 0) return
-    // Who has lost its disk has met nobody.
+    // The name includes the incarnation, because a replica that has lost its disk has met no peer.
     const who = `${this.#name} (${Buffer.from(directory.incarnation).toString('hex', 0, 4)})`
     if (kind === 'own') this.#world.epochs.admits(who, this.#run.epoch, claim)
-    // Nothing that others say counts.
+    // Only peers of the same epoch count.
     const isPeer =
       claim.epoch === this.#run.epoch && claim.replicas > 0 && rowOf(this.#run.runner.members as Membership, peer) >= 0
     if (!isPeer) return
     const known = directory.refresh().peers.get(peer)
     if (isSame(known?.incarnation, claim.incarnation) && isSame(known?.start.nonce, claim.start.nonce)) return
-    throw new Violation('Peers', `${id} admits ${peer} before it has written down who that is`)
+    throw new Violation('Peers', `${id} admits ${peer} before it has recorded its identity`)
   }
 
   #mayBeHeard(by: number): void {
     const { id, kind, directory, number } = this.#run.boot
     if (kind !== 'own' || this.#run.overtaken)
-      throw new Violation('Copies', `${by} listens to ${id}, a copy or a stranger`)
+      throw new Violation('Copies', `${by} listens to ${id}, a copy or a foreign replica`)
     this.#world.operator.accepts(by, id, directory, number)
   }
 }
 
 const LOGGED = new Map([
-  ['joining: checkpoint loaded, replicating from the member', 'joiners that learn the state'],
-  ['joined the cluster with the replicated state', 'joiners that begin with what they learned'],
-  ['restored the state with which an epoch has ended', 'restarts that execute the epoch before once more'],
+  ['joining: checkpoint loaded, replicating from the member', 'learners that replicate the state'],
+  ['joined the cluster with the replicated state', 'learners that join with the replicated state'],
+  ['restored the final state of the previous epoch', 'restarts that execute the epoch before once more'],
 ])
 
 const MESSAGE_NAMES = new Map<number, string>(Object.entries(MessageType).map(([name, type]) => [type, name]))
 
-const NOBODY = new Uint8Array(0)
+const NO_INCARNATION = new Uint8Array(0)

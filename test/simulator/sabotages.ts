@@ -11,7 +11,7 @@ import type { Sabotage } from './sabotage.ts'
 /** Defects that must be found, each with the properties that may reveal it. */
 export const SABOTAGES: readonly { readonly name: string; readonly sabotage: Sabotage }[] = [
   {
-    name: 'a disk that says durable before it is',
+    name: 'a disk that reports durability too early',
     sabotage: { journal: (journal, process) => prematurelyDurable(journal, process, () => true) },
   },
   {
@@ -19,11 +19,11 @@ export const SABOTAGES: readonly { readonly name: string; readonly sabotage: Sab
     sabotage: { journal: (journal, process) => prematurelyDurable(journal, process, isCommitOnly) },
   },
   { name: 'sessions that know only the highest request', sabotage: { member: forgetfulSessions } },
-  { name: 'components ordered as it comes', sabotage: { engine: arbitraryOrder() } },
+  { name: 'components in an arbitrary order', sabotage: { engine: arbitraryOrder() } },
   { name: 'dependencies without the newest of the first row', sabotage: { engine: missingNewestDependency } },
 ]
 
-/** Reports values behind the durable ones as durable at once, as far as `skips` allows for each. */
+/** Reports the values after the durable ones as durable immediately, as far as `skips` allows for each. */
 function prematurelyDurable(
   journal: Journal,
   process: SimulatedProcess,
@@ -89,7 +89,7 @@ function forgetfulSessions({ executor }: Pick<Member, 'executor'>): void {
   const open = sessions.open.bind(sessions)
   sessions.open = (id) => {
     const session = open(id)
-    if (session === null || Object.hasOwn(session, 'judge')) return session
+    if (session === null || Object.hasOwn(session, 'classify')) return session
     const judge = session.classify.bind(session)
     let highest = 0
     session.classify = (number, acknowledged) => {

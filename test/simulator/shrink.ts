@@ -10,8 +10,8 @@ export interface Shrunk {
 }
 
 /**
- * Looks for a shorter way to a failure: leaves out faults, by halves and then one by one, quiets the network, the
- * clocks and the disks, sends fewer commands, ends sooner. Keeps what still fails, in whatever way.
+ * Minimizes a failure: removes faults, by halves and then one by one, simplifies the network, the clocks and the disks,
+ * sends fewer commands, and ends sooner. Keeps every reduction that still fails, in whatever way.
  */
 export class Shrinker {
   readonly #engine: EngineMaker

@@ -18,59 +18,59 @@ import { EARLIER, FORCED, LATER } from './upgrades.ts'
 import { Violation } from './violation.ts'
 import type { World } from './world.ts'
 
-/** Copies of the disk of a stopped replica that are kept to be put back. */
+/** How many copies of a stopped replica's disk are kept, to be restored later. */
 const MAX_BACKUPS = 3
 
 export interface ReplicaOptions {
-  /** One of its own if left out. */
+  /** Defaults to a new address. */
   readonly address?: string
-  /** The id in its command line: it has lost its disk, and cannot know that. */
+  /** The id in the command line of a replica that has lost its disk, and cannot know that. */
   readonly line?: number | null
 }
 
-/** Somebody took its disk away for good. */
+/** The end state of a replica whose disk is permanently lost. */
 const LOST = 'its disk is lost'
 
-/** A replica over all its lives: its directories, and the process that runs, if one does. */
+/** A replica across all its runs: its directories, and its current process, if there is one. */
 export class SimulatedReplica {
-  /** Its place among all that ever were there; that of a founder is its id as a member. */
+  /** The index among all replicas that ever existed. For an initial member it is also the member id. */
   readonly id: number
   readonly address: string
   readonly excused = new Excuses()
   readonly slew = new Slew()
   /** Writes take this much longer. */
   addedDiskMs = 0
-  /** Springs when the replica says such a thing. */
+  /** Fires when the replica sends a message of this type. */
   trap: { readonly messageType: 'preAccept' | 'commit'; readonly spring: (run: ReplicaRun) => void } | null = null
-  /** The one that starts use. */
+  /** The directory that the next start uses. */
   directory: Directory
-  /** All that an operator has of this replica. */
+  /** All directories of this replica that the operator has. */
   kept: Directory[]
-  /** Copies of earlier times. */
+  /** Earlier copies of the directory. */
   readonly backups: Directory[] = []
-  /** It does not run on a directory of its own, or on a fresh one that nobody may believe: operators leave it alone. */
+  /** The replica runs on a copy or on an empty directory that no member may trust. The operator leaves it alone. */
   away = false
-  /** It stopped because its peers refuse it: an operator starts it again. */
+  /** The replica stopped because its peers refuse it. The operator restarts it. */
   gaveUp = false
-  /** With which code it stopped by itself; null if it did not. */
+  /** The code with which the replica stopped by itself; null if it did not. */
   ended: string | null = null
-  /** That it has logged. */
+  /** The warnings that the replica has logged. */
   readonly warnings: string[] = []
   readonly #world: World
   readonly #line: number | null
-  /** As a member; the last one that is known. */
+  /** The last known member id. */
   #memberId: number
-  /** Its process began as one that was removed. */
+  /** The replica was already removed when its process started. */
   #leftBefore = false
   #wallOffMs: number
   #runs = 0
   #directories = 0
   #run: ReplicaRun | null = null
-  /** The copy of an earlier time that {@link runOn} runs on; null before the first. */
+  /** The earlier copy that {@link runOn} runs on; null before the first. */
   #copy: Directory | null = null
   /** A process that a copy was started beside. */
   #original: ReplicaRun | null = null
-  /** The highest level that the program knows which is started. */
+  /** The highest cluster version that the installed binary supports. */
   binary = EARLIER
 
   constructor(world: World, id: number, { address = memberAddress(id), line = null }: ReplicaOptions = {}) {
@@ -95,7 +95,7 @@ export class SimulatedReplica {
     if (this.#run !== null) this.#run.process.wallOffMs = ms
   }
 
-  /** The life that runs, if one does. */
+  /** The current run, if there is one. */
   get run(): ReplicaRun | null {
     return this.#run
   }
@@ -108,22 +108,22 @@ export class SimulatedReplica {
     return this.#run?.ready ?? false
   }
 
-  /** Null where it does not run. */
+  /** Null if the replica is down. */
   get runner(): EpochRunner | null {
     return this.#run?.runner ?? null
   }
 
-  /** The epoch in which it is; -1 where it does not run, or is no member. */
+  /** The current epoch; -1 if the replica is down, or is not a member. */
   get epoch(): number {
     return this.#run?.epoch ?? -1
   }
 
-  /** False if it was removed and has left, or if its disk is lost. */
+  /** False if the replica was removed and has left, or if its disk is lost. */
   get mayComeBack(): boolean {
     return this.ended !== 'removed' && this.ended !== LOST
   }
 
-  /** -1 before it is a member. */
+  /** -1 until the replica is a member. */
   get memberId(): number {
     return this.#run?.runner.id ?? this.#memberId
   }
@@ -134,8 +134,7 @@ export class SimulatedReplica {
   }
 
   /**
-   * Asks it to change the members. Resolves with the code of what went wrong, or null; never, if the process ends
-   * before.
+   * Requests a membership change. Resolves with the error code, or null on success; never if the process ends first.
    */
   change(request: ChangeRequest, force = false): Promise<string | null> {
     const { run } = this
@@ -154,12 +153,12 @@ export class SimulatedReplica {
     })
   }
 
-  /** Whether the earlier program opens its directory. */
+  /** Whether the earlier binary can open the replica's directory. */
   get mayRollBack(): boolean {
     return supports(EARLIER, this.directory.requiredVersion)
   }
 
-  /** Whether a process runs on a copy that must not be believed, will be started on it again, or runs beside one. */
+  /** Whether a process runs on a copy that must be rejected, will be restarted on it, or runs beside one. */
   get runsCopy(): boolean {
     return this.#original !== null || (this.away && this.#copy !== null)
   }
@@ -168,7 +167,7 @@ export class SimulatedReplica {
     return this.directory.disk
   }
 
-  /** Its disk takes no checkpoint, or nothing at all; or both again. */
+  /** Makes checkpoint writes fail, or all writes, or none. */
   fill(what: 'nothing' | 'checkpoints' | 'all'): void {
     const { checkpoints, disk } = this.directory
     checkpoints.full = what !== 'nothing'
@@ -176,7 +175,7 @@ export class SimulatedReplica {
     if (what !== 'nothing') this.excused.add(ErrorCode.storage)
   }
 
-  /** Whether there is anything on its disk. */
+  /** Whether there is anything on the replica's disk. */
   get hasWritten(): boolean {
     for (const _ of this.disk.durable()) return true
     return false
@@ -190,7 +189,7 @@ export class SimulatedReplica {
     this.gaveUp = false
     const number = ++this.#runs
     this.#world.installs.started(this.id)
-    this.#world.happened('starts', this.id, kind, corruption ? 'with a damaged journal' : '')
+    this.#world.happened('starts', this.id, kind, corruption ? 'with a corrupt journal' : '')
     if (number > 1) this.#world.counters.add('restarts')
     const opened = this.#open(directory)
     if (opened === null) return
@@ -199,16 +198,14 @@ export class SimulatedReplica {
       this.#world,
       {
         ...opened,
-        ...{
-          id: this.id,
-          number,
-          directory,
-          kind,
-          corruption,
-          address: this.address,
-          line: this.#line,
-          binary: this.binary,
-        },
+        id: this.id,
+        number,
+        directory,
+        kind,
+        corruption,
+        address: this.address,
+        line: this.#line,
+        binary: this.binary,
       },
       {
         warned: (message) => this.warnings.push(message),
@@ -233,7 +230,7 @@ export class SimulatedReplica {
     run.start()
   }
 
-  /** Null if a damaged checkpoint does not say in which epoch the directory is: no process starts on it. */
+  /** Returns null if corruption hides the epoch of the directory's checkpoint. Then no process starts on it. */
   #open(directory: Directory): Pick<Boot, 'store' | 'newest'> | null {
     try {
       const { unseen, ...opened } = directory.open()
@@ -241,7 +238,7 @@ export class SimulatedReplica {
       return opened
     } catch (error) {
       if (!this.excused.has((error as EpaxosError).code)) throw error
-      this.#world.counters.add('checkpoints found damaged')
+      this.#world.counters.add('checkpoints found corrupt')
       this.ended = ErrorCode.corrupt
       return null
     }
@@ -258,7 +255,7 @@ export class SimulatedReplica {
     this.backups.push(this.#copyOf(run.boot.directory))
   }
 
-  /** It ends, and its disk is gone for good; returns what is started in its place by the same command line. */
+  /** Crashes the replica and destroys its disk. Returns the replica that the same command line starts in its place. */
   loseDisk(): SimulatedReplica {
     const line = this.directory.initialMember ?? this.#line
     this.crash()
@@ -266,7 +263,7 @@ export class SimulatedReplica {
     return this.#world.join({ address: this.address, line })
   }
 
-  /** Comes back with an empty disk, which may be all that is left of it. */
+  /** Restarts the replica with an empty disk, which may be all that is left of it. */
   lose(): void {
     this.crash()
     this.away = true
@@ -275,7 +272,7 @@ export class SimulatedReplica {
     this.start()
   }
 
-  /** Comes back with that directory. */
+  /** Restarts the replica on that directory. */
   use(directory: Directory): void {
     this.crash()
     this.away = false
@@ -283,7 +280,7 @@ export class SimulatedReplica {
     this.start()
   }
 
-  /** All that it had is thrown away. */
+  /** Discards all data of the replica, and restarts it. */
   bootstrapAgain(): void {
     this.crash()
     this.away = false
@@ -293,7 +290,7 @@ export class SimulatedReplica {
     this.start()
   }
 
-  /** Runs on a copy of an earlier time, with its own directory put aside. */
+  /** Restarts the replica on an earlier copy, with its own directory put aside. */
   runOn(backup: Directory): void {
     this.crash()
     this.away = true
@@ -301,7 +298,7 @@ export class SimulatedReplica {
     this.start({ directory: this.#copy, kind: 'copy' })
   }
 
-  /** The copy is started again, as whoever operates it does; a copy that counts its starts must not be believed. */
+  /** Restarts the copy, as its operator would. It must still be rejected, although its start number grows. */
   runOnAgain(): void {
     if (!this.away || this.#copy === null) return
     this.crash()
@@ -310,8 +307,8 @@ export class SimulatedReplica {
   }
 
   /**
-   * Starts a copy of the directory beside the process that runs, which is stopped as by SIGSTOP and has its address
-   * taken. The copy is the replica from now on.
+   * Starts a copy of the directory beside the current process, which is suspended as by SIGSTOP and loses its address.
+   * The copy is the replica from now on.
    */
   startCopyBeside(): void {
     const original = this.#run as ReplicaRun
@@ -326,7 +323,7 @@ export class SimulatedReplica {
     this.start()
   }
 
-  /** The process that a copy was started beside goes on; it must not be heard any more. */
+  /** Resumes the process that a copy was started beside. No member may accept its messages any more. */
   continueOriginal(): void {
     if (this.#original === null) return
     this.#original.overtaken = true
@@ -339,7 +336,7 @@ export class SimulatedReplica {
     original?.end()
   }
 
-  /** As a connection to the replica. */
+  /** Submits a request, as a connection to the replica would. */
   submit(group: Uint8Array, how: ReadMode, respond: Respond, lost: () => void): void {
     if (this.#run === null) lost()
     else this.#run.submit(group, how, respond, lost)
@@ -361,7 +358,8 @@ export class SimulatedReplica {
     this.ended = code ?? 'internal'
     if (code === 'removed') return this.#leaves(run)
     if (code === ErrorCode.outdated) this.binary = LATER
-    // Who is not founded has nothing that could be missed; who is must be a copy.
+    // A replica may only be refused if it has not completed the bootstrap, and so has nothing to lose, or if it is a
+    // copy.
     const isRefused = code === ErrorCode.refusedByPeers
     const mayBeRefused = isOriginal || run.boot.kind === 'copy' || run.runner.clusterId === null
     const isLeft = code === ErrorCode.outdated && this.#world.counters.get(FORCED) > 0
@@ -373,7 +371,7 @@ export class SimulatedReplica {
     } else this.#world.fail(error instanceof Violation ? error : asFailure(this.id, error))
   }
 
-  /** It was removed, and nobody needs it any more. */
+  /** Ends a replica that was removed, and that no member needs any more. */
   #leaves(run: ReplicaRun): void {
     const { counters, epochs } = this.#world
     this.#end(run)
@@ -392,7 +390,7 @@ export class SimulatedReplica {
     this.#world.epochs.add(this.directory)
   }
 
-  /** An empty one. */
+  /** Returns an empty directory. */
   newDirectory(): Directory {
     const name = `incarnation ${this.id} ${++this.#directories}`
     const incarnation = bytesOf(stream(this.#world.options.seed, name))
@@ -404,7 +402,7 @@ export class SimulatedReplica {
     }))
   }
 
-  /** What a crash would leave of its directory now. */
+  /** Returns what a crash would leave of the directory now. */
   copy(): Directory {
     return this.#copyOf(this.directory)
   }
@@ -428,7 +426,7 @@ export class SimulatedReplica {
     const { time, options, diskRandom } = this.#world
     const { minMs, maxMs } = options.disk
     time.after(minMs + diskRandom.next() * (maxMs - minMs) + this.addedDiskMs, () => {
-      // The write is done whatever the process does; that it hears of it is another matter.
+      // The write completes even if the process crashes before it is notified.
       if (run === null) written()
       else run.process.run(written)
     })

@@ -1,12 +1,12 @@
 import type { Space } from '../../src/consensus/node/member/space.ts'
 
-/** How much space there is to start with, and what is kept free. */
+/** The thresholds of free space. */
 export interface SpaceLimits {
   readonly nearlyFullBytes: number
   readonly fullBytes: number
 }
 
-/** The disk of a data directory, of which something else may take so much that little is left. */
+/** The disk of a data directory, which another process may nearly fill. */
 export class DiskSpace {
   readonly #used: () => number
   #capacity = Number.POSITIVE_INFINITY
@@ -20,7 +20,7 @@ export class DiskSpace {
     return this.#capacity - this.#used()
   }
 
-  /** Something else takes all but so many bytes. */
+  /** Simulates another process that uses all free space but `bytes`. */
   leave(bytes: number): void {
     this.#capacity = this.#used() + bytes
   }
@@ -30,19 +30,19 @@ export class DiskSpace {
   }
 }
 
-/** The free space as one life of a replica sees it. */
+/** The free space as one run of a replica sees it. */
 export class SimulatedSpace implements Space {
   readonly nearlyFullBytes: number
   readonly fullBytes: number
   readonly #disk: DiskSpace
   readonly #ask: (callback: () => void) => void
-  /** The replica knows that the disk is full: it must take no part. */
+  /** The replica knows that the disk is full, so it must not participate. */
   reportsFull = false
-  /** How often it was told so for the first time, and how often there was space again. */
+  /** How often the replica saw the disk enter each state. */
   readonly transitions = { nearlyFull: 0, full: 0, space: 0 }
   #level: 'space' | 'nearlyFull' | 'full' = 'space'
 
-  /** @param ask calls back when the operating system has answered */
+  /** @param ask calls back when the operating system has responded */
   constructor(disk: DiskSpace, { nearlyFullBytes, fullBytes }: SpaceLimits, ask: (callback: () => void) => void) {
     this.nearlyFullBytes = nearlyFullBytes
     this.fullBytes = fullBytes

@@ -20,9 +20,9 @@ import { World } from './world.ts'
 
 export interface SimulationOutcome {
   readonly options: Options
-  /** Null where everything held. */
+  /** Null if no property was violated. */
   readonly failure: Error | null
-  /** The last events before it. */
+  /** The last events before the failure. */
   readonly lastEvents: readonly string[]
   readonly counters: Counters
   readonly virtualMs: number
@@ -31,10 +31,10 @@ export interface SimulationOutcome {
   readonly events: number
 }
 
-/** Everything open ends within this time after the faults, in ms. */
+/** All pending requests must complete within this time after the faults, in ms. */
 const LIVENESS_MS = 60_000
 
-/** For the first part of the liveness phase to be over, and the last commits to be everywhere. */
+/** The timeout for the final reads, and for the expiry of sessions. */
 const SETTLE_MS = 60_000
 
 /** One run of a whole cluster: a safety phase with faults, then everything must come to rest. */
@@ -86,13 +86,13 @@ export class Simulation {
     for (const replica of replicas) replica.run?.checkAll()
   }
 
-  /** See `StringOptions.absence`. The member comes back while clients are there. */
+  /** See `StringOptions.absence`. The member restarts while clients are active. */
   async #runApart(): Promise<void> {
     const { counters, options, replicas, time } = this.#world
     if (options.strings?.absence === undefined) return
     const { replica, forMs } = options.strings.absence
     const areReady = () => replicas.every(({ ready }) => ready)
-    if (!(await time.run(LIVENESS_MS, areReady))) throw new Violation('Liveness', 'the cluster is not founded')
+    if (!(await time.run(LIVENESS_MS, areReady))) throw new Violation('Liveness', 'the bootstrap does not complete')
     const away = replicas[replica] as SimulatedReplica
     away.crash()
     await time.run(time.now + forMs, () => this.#world.failure !== null)
@@ -104,7 +104,7 @@ export class Simulation {
     const { counters, options, time } = this.#world
     const delayMs = options.firstStarts[replica.id] as number
     if (delayMs === 0) return replica.start()
-    counters.add('foundings delayed')
+    counters.add('bootstraps delayed')
     time.after(delayMs, () => {
       if (!this.#world.healed) replica.start()
     })
@@ -114,7 +114,7 @@ export class Simulation {
     const world = this.#world
     const { operator, options, replicas } = world
     if (world.failure !== null) return
-    // Founding needs all members, until one of those that go on has heard of it.
+    // The bootstrap needs all members, until one of the survivors has recorded its completion.
     const isBootstrapped = (id: number) => operator.choose(replicas[id] as SimulatedReplica).refresh().isBootstrapped
     const survivors = options.survivors.some(isBootstrapped) ? options.survivors : replicas.map(({ id }) => id)
     world.happened('the faults are over', survivors.join())
@@ -124,7 +124,7 @@ export class Simulation {
     this.#stringClients.stop()
     this.#applications?.stop()
     this.#backups.end()
-    // Who must come to rest without the others is drawn before anybody knows who the members will be.
+    // The survivors are drawn before the final membership is known, so they are ignored if it changes.
     const isLive = ({ id }: SimulatedReplica) => options.changes !== undefined || survivors.includes(id)
     for (const replica of replicas) this.#repair(replica, isLive(replica))
     world.network.healAll()
@@ -147,13 +147,13 @@ export class Simulation {
     if (world.failure === null) this.#checkStates()
   }
 
-  /** Sessions that nobody uses are forgotten, whoever the members are. */
+  /** Waits until unused sessions have expired, which they must with any membership. */
   async #untilSessionsExpire(): Promise<void> {
     const world = this.#world
     if (world.options.sessionTtlMs === SESSION_TTL_MS || world.failure !== null) return
     const sizes = () => world.members.map(({ run }) => run?.member?.executor?.sessions.size)
     if (await world.until(() => sizes().every((size) => size === 0), SETTLE_MS)) return
-    if (world.failure === null) throw new Violation('Sweeps', `sessions are never forgotten: ${sizes()}`)
+    if (world.failure === null) throw new Violation('Sweeps', `sessions never expire: ${sizes()}`)
   }
 
   #repair(replica: SimulatedReplica, survives: boolean): void {
@@ -179,7 +179,10 @@ export class Simulation {
     if (replica.mayComeBack) replica.start()
   }
 
-  /** Every request is answered, or given up, and those that are up have executed the same and know of nothing open. */
+  /**
+   * Waits until every request has completed or was abandoned, and the running replicas have executed the same instances
+   * and know of no uncommitted one.
+   */
   async #untilAtRest(among?: (replica: SimulatedReplica) => boolean): Promise<void> {
     const world = this.#world
     const isDone = () => this.#clients.every(({ waiting }) => waiting === 0) && world.isAtRest(among)
@@ -188,7 +191,7 @@ export class Simulation {
     throw new Violation('Liveness', `clients wait for ${waiting}; ${world.state}`)
   }
 
-  /** Reads every key that was ever used, at some replica: everything answered must be there. */
+  /** Reads every key that was ever used, at some replica. Every acknowledged write must be there. */
   async #readEverything(): Promise<void> {
     const { options, pools, replicas, time, workload } = this.#world
     const [client] = this.#clients
@@ -198,7 +201,7 @@ export class Simulation {
     }
     const hasResponse = () => this.#world.failure !== null || client?.waiting === 0
     if (await time.run(time.now + SETTLE_MS, hasResponse)) return
-    throw new Violation('Liveness', `the last reads are not answered; ${this.#world.state}`)
+    throw new Violation('Liveness', `the last reads get no response; ${this.#world.state}`)
   }
 
   #checkStates(): void {
@@ -232,10 +235,15 @@ export class Simulation {
       counters.add('decided without knowing what ran everywhere', decisions.unorderedPairs)
     }
     counters.add('operations', record.operations.length)
-    counters.add('operations answered', record.responses)
+    counters.add('operations completed', record.responses)
     return {
-      ...{ options, failure, counters, virtualMs: time.now },
-      ...{ lastEvents: trace.lines(), traceHash: trace.hash, events: trace.length },
+      options,
+      failure,
+      counters,
+      virtualMs: time.now,
+      lastEvents: trace.lines(),
+      traceHash: trace.hash,
+      events: trace.length,
     }
   }
 }

@@ -15,15 +15,15 @@ const test = suite('simulated clusters')
 const DURATION_MS = 2000
 
 /**
- * Of all seeds below, these reach every rare path in the least time. Another pace of the protocol leads them elsewhere:
- * then the last test takes others, too, and better ones are to be looked for.
+ * Of all seeds below, these reach every rare path in the least time. A change of the protocol's timing sends them down
+ * other paths: then the last test runs more seeds, and this list should be updated.
  */
 const NEEDED = new Set([
   ...[7010, 4237, 7112, 320000088, 4097, 340000249, 5059, 71000074, 71004948, 71000075, 71000391],
   ...[94, 3086, 15, 25, 37, 51, 61, 81],
 ])
 
-/** With seeds 1 to 8 and those below they reach every rare path, most of them twice. */
+/** Together with seeds 1 to 8 and those below, these reach every rare path, most of them twice. */
 const RARE_SEEDS = [
   ...[1064, 1125, 1595, 3111, 3125, 3151, 3237, 3275, 3327, 3366, 3483, 3526],
   ...[4080, 4097, 4131, 4174, 4237, 4502, 4543, 4546, 4591, 4594, 4617, 5059, 5337],
@@ -32,45 +32,45 @@ const RARE_SEEDS = [
   ...[340000249, 410000149, 510000455, 530000415, 60000171, 61000066, 61000193],
 ]
 
-/** In their full length. A recovery waits for another instance, until that becomes a no-op, or is committed. */
+/** These run at full length. A recovery waits for another instance, until that becomes a no-op, or is committed. */
 const WAITING_SEEDS = [71000074, 71004948, 71000075, 71000391]
 
 /**
- * The copy of a process decides otherwise; a founding is not heard of by a member that comes back; nor from the only
- * one that is founded.
+ * The copy of a process decides differently; a returning member has missed the end of the bootstrap; and it does not
+ * learn of it from the only member that has recorded it.
  */
 const BOOTSTRAP_SEEDS = [312, 1684597297, 2141]
 
-/** Two have been away, and those that had everything crash; see `withRelay`. */
+/** Two members were down, and the up-to-date ones crash; see `withRelay`. */
 const RELAY_SEEDS = [114, 127]
 
 /**
- * In their full length. A copy stopped, another replica's copy was started, and the first one was started again: two at
- * a time. A journal and a checkpoint of one replica were damaged at a time. A process beside its copy applied a request
- * whose session had ended for all others.
+ * These run at full length. A copy stopped, another replica's copy was started, and the first one was restarted: two at
+ * a time. A journal and a checkpoint of one replica were corrupt at the same time. A process beside its copy applied a
+ * request whose session had expired for all others.
  */
 const LONG_SEEDS = [850000417, 1400001252, 1400002353]
 
 /**
- * With lifetimes, sequences and scripts; they reach all that only these reach. In the first one a member was away for
- * minutes. In the last two, extensions of locks are done long after later ones: counted from their own time, they would
- * end the locks.
+ * These have TTLs, sequences and scripts, and reach all paths that need them. In the first one a member was down for
+ * minutes. In the last two, lock extensions are applied long after later ones: counted from their own time, they would
+ * expire the locks.
  */
 const STRING_SEEDS = [94, 108, 136, 178, 2011, 3086, 748, 1593]
 
-/** The members change; they reach all that is only reached then. */
+/** These have membership changes, and reach all paths that need them. */
 const CHANGE_SEEDS = [15, 25, 37, 38, 51, 61, 81]
 
-/** Members run two programs, some go back to the earlier one, and the cluster rises to what the later one has. */
+/** Members run two binaries, some roll back to the earlier one, and the cluster version is raised. */
 const UPGRADE_SEEDS = [15, 6, 19]
 
 /**
- * With two programs: a member that was away followed its peers, and they began the next epoch, and started anew,
- * before it had the checkpoint. It let none of them in any more.
+ * With two binaries: a member that was down followed its peers, and they started the next epoch, and restarted, before
+ * it had the checkpoint. It then admitted none of them.
  */
 const OVERTAKEN_SEEDS = [30634, 40087]
 
-/** Replicas that are idle speak as often as busy ones: so the seeds below go where they went when they were chosen. */
+/** Makes idle replicas send heartbeats as often as busy ones, so that the seeds keep the paths they were chosen for. */
 function steady({ timing, ...options }: Options): Options {
   return { ...options, timing: { ...timing, idleHeartbeatMs: timing.heartbeatMs } }
 }
@@ -88,10 +88,10 @@ const campaigns = [chosen, whole, strings, changes, upgrades]
 const overtaken = new Campaign([wasmEngine], DURATION_MS, withVersions(true))
 const fresh = new Campaign([wasmEngine], DURATION_MS, (options) => withUpgrades(withAll(options)))
 
-/** What has not run. */
+/** The seeds that have not run. */
 const others: (readonly [number, Campaign])[] = []
 
-/** Runs those that are needed; of a group without any, one; and all where the volume is higher. */
+/** Runs the needed seeds, or one seed of a group without any. At a higher test volume it runs all. */
 async function runAll(seeds: readonly number[], campaign = chosen): Promise<void> {
   const needed = seeds.filter((seed) => NEEDED.has(seed))
   const rest = seeds.filter((seed) => !NEEDED.has(seed))
@@ -108,7 +108,7 @@ async function run(seed: number, campaign = chosen): Promise<void> {
   assert.is(outcome.failure, null, outcome.failure === null ? '' : failureText(outcome))
 }
 
-test('keep every promise under every kind of fault', async () => {
+test('keep every guarantee under every kind of fault', async () => {
   await runAll([1, 2, 3, 4, 5, 6, 7, 8])
 })
 
@@ -117,7 +117,7 @@ test('keep them on every rare path', async () => {
   await runAll(WAITING_SEEDS, whole)
 })
 
-test('keep them where directories were copied or damaged, and where a founding was hard to hear of', async () => {
+test('keep them where directories were copied or corrupt, and where members missed the end of the bootstrap', async () => {
   await runAll(BOOTSTRAP_SEEDS)
   for (const seed of some('seeds of the simulator', LONG_SEEDS, 1)) {
     const { failure } = await runWith(drawOptions(seed), [wasmEngine])
@@ -125,7 +125,7 @@ test('keep them where directories were copied or damaged, and where a founding w
   }
 })
 
-test('keep them where two givers of checkpoints crash, and members vote that lag by more than the reach', async () => {
+test('keep them where two senders of checkpoints crash, and members vote that lag by more than the reach', async () => {
   await runAll(RELAY_SEEDS)
 })
 
@@ -147,19 +147,19 @@ test('keep them, and come to rest, with the timing that ships where a round trip
   }
 })
 
-test('keep them with lifetimes, sequences and scripts, while clocks are wrong and machines sleep', async () => {
+test('keep them with TTLs, sequences and scripts, while clocks are wrong and machines sleep', async () => {
   await runAll(STRING_SEEDS, strings)
 })
 
-test('keep them while members come and go, epochs are renewed, and crashes come in the middle of that', async () => {
+test('keep them while members come and go, epochs roll over, and replicas crash during that', async () => {
   await runAll(CHANGE_SEEDS, changes)
 })
 
-test('keep them while members are upgraded one after the other, and back', async () => {
+test('keep them while members are upgraded one after the other, and rolled back', async () => {
   await runAll(UPGRADE_SEEDS, upgrades)
 })
 
-test('follow peers that begin a later epoch, and start anew, before the checkpoint of this one is there', async () => {
+test('follow peers that start a later epoch, and restart, before the checkpoint of this one has arrived', async () => {
   await runAll(OVERTAKEN_SEEDS, overtaken)
 })
 
@@ -172,11 +172,11 @@ test('start after a crash between the checkpoint of an epoch and its beginning',
   await run(1163633518, fresh)
 })
 
-test('take in a replica that has much to catch up on, although its entries overtake each other', async () => {
+test('add a replica that has much to catch up on, although its entries overtake each other', async () => {
   await run(8740374, new Campaign([wasmEngine], 3000, (options) => withUpgrades(withAll(options))))
 })
 
-test('take the same way from the same seed, with either engine', async () => {
+test('produce the same trace from the same seed, with either engine', async () => {
   for (const seed of some('seeds of the simulator', [3, 11, 26], 1)) {
     const options = drawOptions(seed, DURATION_MS)
     const [first, second] = [await runWith(options, engineMakers), await runWith(options, [wasmEngine])]
@@ -186,28 +186,28 @@ test('take the same way from the same seed, with either engine', async () => {
   }
 })
 
-test('take another way from another seed', async () => {
+test('produce another trace from another seed', async () => {
   const [a, b] = [await runWith(drawOptions(3, 500), [wasmEngine]), await runWith(drawOptions(4, 500), [wasmEngine])]
   assert.is.not(a.traceHash, b.traceHash)
 })
 
 /** The title says what each of these seeds found; they run with their own durations. */
 const FOUND: readonly (readonly [number, string])[] = [
-  [20261125927, 'heartbeats that are farther apart than the patience with a silent peer'],
+  [20261125927, 'heartbeats that are farther apart than the failure detection timeout'],
   [20261126286, 'several replicas at a time that come back without their disks'],
   [710003230, 'a repetition after the end of its session that joins an instance of before'],
   [998000017, 'a stale read of a process that woke beside its copy, judged by the age of the copy'],
-  [771000141, 'a copy that the directory of a member which was away had never met a later start of'],
+  [771000141, 'a copy that the directory of a member that was down had never met a later start of'],
   [930000008, 'a batch that was open in one checkpoint and executed in the next, and was in no journal any more'],
-  [775000102, 'a member that was away until no journal held what it lacked'],
+  [775000102, 'a member that was down until no journal held what it lacked'],
   [950001323, 'a member that lacked still more after the install of a checkpoint'],
   [71000110, 'a proposal that was lost before it was sent, when peers had made its slot a no-op'],
   [200005075, 'commits that were asked for again before they could come, on the link that a checkpoint needed'],
-  [200000705, 'a full disk at a member that said what it knows of a state on its way'],
+  [200000705, 'a full disk at a member that reported on a state transfer in progress'],
 ]
 
 for (const [seed, what] of some('seeds that the simulator once found', FOUND, 2)) {
-  test(`stay well with what seed ${seed} once drew: ${what}`, async () => {
+  test(`pass regression seed ${seed}: ${what}`, async () => {
     const { failure } = await runWith(drawOptions(seed), [wasmEngine])
     assert.is(failure, null, String(failure?.stack))
   })

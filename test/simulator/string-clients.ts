@@ -15,42 +15,42 @@ import type { SimulatedReplica } from './simulated-replica.ts'
 import { Violation } from './violation.ts'
 import type { World } from './world.ts'
 
-/** One command. It is sent once, without a session: if no answer comes, nobody knows whether it was done. */
+/** One command. It is sent once, without a session: if no response arrives, its outcome is unknown. */
 export interface Step {
   readonly command: Uint8Array
-  /** It reads one key: a quorum may answer it without the log. */
+  /** The command reads one key, so a quorum may serve it without the log. */
   readonly isRead?: boolean
-  /** The client waits for so long before. */
+  /** The delay before the client sends the command. */
   readonly afterMs?: number
-  /** For so long it waits for an answer; {@link TIMEOUT_MS} if left out. */
+  /** How long the client waits for a response; {@link TIMEOUT_MS} by default. */
   readonly timeoutMs?: number
-  /** Called with the result, however late it comes. Returns what the client asks next; null if that was all. */
+  /** Called with the result, however late it arrives. Returns the client's next step; null if there is none. */
   readonly onResult: (result: Uint8Array) => Step | null
-  /** It is certainly not done. */
+  /** Called if the command is certainly not applied. */
   readonly refused?: () => void
-  /** Called once if the client gets no answer in time, or none at all. Returns what it asks next, instead. */
+  /** Called once if no response arrives in time, or none at all. Returns the client's next step instead. */
   readonly onNoResponse?: () => Step | null
 }
 
-/** What some clients do with keys of their own, and the rules that must hold for these. */
+/** What some clients do with their own keys, and the invariants of those keys. */
 export interface KeyWorkload {
-  /** @param unique occurs nowhere else */
+  /** @param unique a string that occurs nowhere else */
   draw(random: Random, unique: string): Step
-  /** Judges the keys, some time after everything has come to rest. */
+  /** Checks the keys, some time after the cluster has come to rest. */
   last(): Step
 }
 
-/** Between a client and a replica, one way, in ms. */
+/** The one-way delay between a client and a replica, in ms. */
 const HOP_MS = 0.5
-/** A client that has no answer after this time goes on with something else. */
+/** A client that has no response after this time continues with something else. */
 const TIMEOUT_MS = 1500
-/** Once the cluster is at rest, no key stays for longer than this behind its deadline. */
+/** Once the cluster is at rest, no key outlives its expiry time by more than this. */
 const LATE_MS = 5000
 /** The last commands are sent again after this time. */
 const RETRY_MS = 500
 const REFUSALS: ReadonlySet<string> = new Set(['not_ready', 'busy', 'disk_full', 'clock', 'read_only', 'closed'])
 
-/** All that there are. */
+/** Returns one instance of every workload. */
 export function allKeyWorkloads(world: World): readonly KeyWorkload[] {
   const usersOf = (random: Random) => {
     const machine = random.pick(world.replicas).run?.machine
@@ -60,9 +60,9 @@ export function allKeyWorkloads(world: World): readonly KeyWorkload[] {
 }
 
 /**
- * Clients that use what the key-value store has besides: lifetimes, operations on strings, sequences, conditions,
- * scripts and users. What they see is judged by the rules of each {@link KeyWorkload}, not by a model: clocks decide when a
- * key expires.
+ * Clients that use the other features of the key-value store: TTLs, string operations, sequences, conditions, scripts
+ * and users. Their results are checked by the rules of each {@link KeyWorkload}, not by a model, because clocks decide
+ * when a key expires.
  */
 export class StringClients {
   readonly #world: World
@@ -81,12 +81,12 @@ export class StringClients {
     for (let client = 0; client < (this.#world.options.strings?.clients ?? 0); client++) this.#live()
   }
 
-  /** Asks for nothing new. */
+  /** Stops sending new requests. */
   stop(): void {
     this.#stopped = true
   }
 
-  /** Waits until all deadlines have passed, and judges the keys. */
+  /** Waits until all TTLs have passed, and checks the keys. */
   async judge(): Promise<void> {
     const { options, time } = this.#world
     if (options.strings === undefined) return
@@ -99,7 +99,7 @@ export class StringClients {
       })
     }
     if (await time.run(time.now + 20 * RETRY_MS, () => open === 0 || hasFailed())) return
-    throw new Violation('Liveness', 'the last commands of clients without a session are not answered')
+    throw new Violation('Liveness', 'the last commands of clients without a session get no response')
   }
 
   #live(): void {
@@ -121,7 +121,7 @@ export class StringClients {
       if (!waits) return
       waits = false
       if (next !== null && next.afterMs === undefined) return this.#ask(next, ended)
-      // Whoever waits does other things meanwhile.
+      // A client with a delayed step does other things meanwhile.
       if (next !== null) this.#ask(next, () => {})
       ended()
     }
@@ -135,7 +135,7 @@ export class StringClients {
     })
   }
 
-  /** Sends a step that changes nothing until it is answered. */
+  /** Retries a read-only step until it gets a result. */
   #retryUntilDone(step: Step, ended: () => void): void {
     let hasResponse = false
     const responded = (result: Uint8Array | null): void => {
@@ -146,7 +146,7 @@ export class StringClients {
     }
     const send = (): void => {
       if (hasResponse || this.#world.failure !== null) return
-      // Most replicas may be ones that wait in vain to be taken in.
+      // Most replicas may be learners that are never added.
       this.#send(step, responded, this.#world.members)
       this.#world.time.after(RETRY_MS, send)
     }
@@ -163,7 +163,7 @@ export class StringClients {
     const isAlone = step.isRead === true && this.#random.chance(0.5)
     // The first command identifies its group, because it occurs once.
     const group = encodeGroup(isAlone ? [step.command] : [getCommand(this.#name()), step.command])
-    this.#world.happened('asks', replica.id, shown(step.command))
+    this.#world.happened('requests', replica.id, shown(step.command))
     const respond = (response: GroupResponse): void => {
       const copy = response.outcome === 'done' ? { ...response, results: response.results.slice() } : response
       time.after(HOP_MS, () => onResult(this.#resultOf(copy, step, isAlone)))
@@ -173,26 +173,26 @@ export class StringClients {
     )
   }
 
-  /** Null if it is refused, or if its outcome is unknown. */
+  /** Returns null if the command is refused, or if its outcome is unknown. */
   #resultOf(response: GroupResponse, { refused }: Step, isAlone: boolean): Uint8Array | null {
     if (response.outcome === 'done') {
       const reader = new ResultReader(response.results)
       if (!isAlone) reader.next()
       reader.next()
       if (reader.status !== Status.applied) return null
-      this.#world.happened('answered', shown(reader.result))
-      this.#world.counters.add('answers without a model')
+      this.#world.happened('result', shown(reader.result))
+      this.#world.counters.add('results without a model')
       return reader.result
     }
     if (response.outcome === 'unknown') return null
-    if (!REFUSALS.has(response.code)) throw new Violation('Answers', `${response.code}: ${response.message}`)
+    if (!REFUSALS.has(response.code)) throw new Violation('Responses', `${response.code}: ${response.message}`)
     this.#world.counters.add(`refused: ${response.code}`)
     refused?.()
     return null
   }
 }
 
-/** What people can read of it. */
+/** Returns the printable characters of the bytes. */
 function shown(bytes: Uint8Array): string {
   return latin1(bytes, 0, bytes.length).replace(/[^ -~]+/g, ' ')
 }

@@ -7,9 +7,16 @@ import type { Counters } from './counters.ts'
 import type { Record } from './record.ts'
 import { Violation } from './violation.ts'
 
+/** The counter for each effect of a sweep. */
+const SWEPT = {
+  resultsDropped: 'sessions whose results a sweep dropped',
+  cut: 'sessions cut by a sweep',
+  expired: 'sessions expired by a sweep',
+} as const
+
 /**
- * Watches the session tables of all lives: a sweep does the same everywhere, and no request of a session is applied
- * twice in one life.
+ * Checks the session tables of all runs: a sweep has the same effect everywhere, and no request of a session is applied
+ * twice in one run.
  */
 export class SweepWatch {
   readonly #counters: Counters
@@ -26,12 +33,14 @@ export class SweepWatch {
     this.#record = record
   }
 
-  /** Whether a sweep took this from the session. */
+  /** Whether a sweep did this to the session. */
   has(kind: keyof SweepResult, session: string): boolean {
     return this.#lost[kind].has(session)
   }
 
-  /** The table of a new life. `isTrusted`: false while a copy runs beside it: what it decides then counts nowhere. */
+  /**
+   * Watches the table of a new run. `isTrusted` is false while a copy runs beside it: then its decisions do not count.
+   */
   watch(table: SessionTable, isTrusted: () => boolean): void {
     const sweep = table.sweep.bind(table)
     table.sweep = (generation) => {
@@ -55,7 +64,7 @@ export class SweepWatch {
     if (first === undefined) {
       this.#swept[generation] = swept
       for (const kind of ['resultsDropped', 'cut', 'expired'] as const) {
-        this.#counters.add(`sessions ${kind} by a sweep`, swept[kind].length)
+        this.#counters.add(SWEPT[kind], swept[kind].length)
         for (const session of swept[kind]) this.#lost[kind].add(session)
       }
     } else if (JSON.stringify(first) !== JSON.stringify(swept)) {

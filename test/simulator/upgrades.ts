@@ -5,35 +5,35 @@ import type { SimulatedReplica } from './simulated-replica.ts'
 import { Violation } from './violation.ts'
 import type { World } from './world.ts'
 
-/** Members run programs of two versions, and the cluster rises to the level of the later one. */
+/** Members run binaries of two versions, and the cluster version is raised to that of the later one. */
 export interface UpgradeOptions {
-  /** Between two things that an operator does, on average. */
+  /** The average time between two actions of the operator. */
   readonly everyMs: number
   /** See `EpochRunnerOptions.upgradeAfterMs`. */
   readonly afterMs: number
-  /** Replicas are restarted all the time. Otherwise the operator waits until the cluster is ready to rise. */
+  /** Replicas are restarted all the time. Otherwise the operator waits until the cluster is ready for the upgrade. */
   readonly restartsOften?: boolean
-  /** This replica lets the cluster rise only when an operator says so. */
+  /** This replica lets the upgrade be finalized only at the operator's request. */
   readonly never?: number
 }
 
-/** What two programs know. Records, footprints and hashes differ between these levels (list-machine.ts). */
+/** The cluster versions of the two binaries. Records, footprints and hashes differ between them (list-machine.ts). */
 export const EARLIER = OWN_CLUSTER_VERSION
 export const LATER: ClusterVersion = { format: OWN_CLUSTER_VERSION.format + 1, machine: 1 }
 
-/** Whoever founds, follows or joins comes first. */
+/** The timeout of the final upgrade. It is long because a bootstrap, a catch-up or a join comes first. */
 const UPGRADE_MS = 60_000
 
-/** So long a member hears nothing before it goes back. */
+/** How long a member receives nothing before it is rolled back. */
 const UNHEARD_MS = 20
 
-/** The cluster was told to rise. */
-const ASKED = 'rises asked for'
+/** Counts the requests to finalize the upgrade. */
+const ASKED = 'upgrades requested'
 
-/** From then on members may stop as `outdated`: the cluster does not wait for them. */
-export const FORCED = 'rises by force'
+/** After a forced upgrade, members may stop as `outdated`: the cluster does not wait for them. */
+export const FORCED = 'upgrades forced'
 
-/** What operators do meanwhile: replicas are restarted with either program, and the cluster is told to rise. */
+/** Simulates an operator who restarts replicas with either binary, and finalizes the upgrade. */
 export class Upgrades {
   readonly #world: World
   readonly #random
@@ -57,8 +57,8 @@ export class Upgrades {
   }
 
   /**
-   * Who was left behind by a rise, or was removed before it, hears of that only with the later program. A rise that was
-   * asked for may still be under way.
+   * A replica that an upgrade left behind, or that was removed before it, learns of that only with the later binary. A
+   * requested upgrade may still be in progress.
    */
   bringBack(): void {
     if (this.#world.counters.get(ASKED) > 0) this.#upgradeAll()
@@ -70,7 +70,9 @@ export class Upgrades {
     }
   }
 
-  /** With the faults over, an operator ends what has been begun: all get the later program, and the cluster rises. */
+  /**
+   * After the faults, the operator completes the upgrade: all get the later binary, and the cluster version is raised.
+   */
   async end(): Promise<void> {
     const world = this.#world
     if (world.options.upgrades === undefined || world.failure !== null) return
@@ -82,12 +84,12 @@ export class Upgrades {
       void asked?.change({ kind: 'upgrade' }).then((response) => {
         code = response
       })
-      // A change that was still under way may remove it: then it ends without an answer.
+      // A change that was still in progress may remove the replica: then it exits without a response.
       await world.until(() => code !== undefined || asked?.up === false, UPGRADE_MS)
       if (code === null) await world.until(() => world.isAtRest(), UPGRADE_MS)
       if (code === null || world.failure !== null) return
     }
-    throw new Violation('Liveness', `the cluster does not rise: ${world.state}`)
+    throw new Violation('Liveness', `the cluster version is not raised: ${world.state}`)
   }
 
   #act({ restartsOften = false }: UpgradeOptions): void {
@@ -105,51 +107,51 @@ export class Upgrades {
   }
 
   #restart(replica: SimulatedReplica, binary: ClusterVersion): void {
-    // Its directory may need the later one by now.
-    if (binary === EARLIER && !replica.mayRollBack) return this.#world.counters.add('programs that cannot go back')
+    // The directory may need the later binary by now.
+    if (binary === EARLIER && !replica.mayRollBack) return this.#world.counters.add('binaries that cannot roll back')
     replica.crash()
     replica.binary = binary
     replica.start()
-    this.#world.counters.add(binary === LATER ? 'upgraded programs' : 'programs that go back')
+    this.#world.counters.add(binary === LATER ? 'upgraded binaries' : 'binaries that roll back')
   }
 
-  /** The rest then need the later program to come back, whoever they are. */
+  /** Finalizes the upgrade. After that, all other replicas need the later binary to return. */
   async #finalize(asked: SimulatedReplica): Promise<void> {
     const force = this.#random.chance(0.2)
     this.#world.counters.add(ASKED)
     if (force) this.#world.counters.add(FORCED)
     if (this.#betweenSteps.chance(0.5)) this.#rollBackUnnotified(asked)
     const code = await asked.change({ kind: 'upgrade' }, force)
-    this.#world.counters.add(`level: ${code ?? 'done'}`)
+    this.#world.counters.add(`upgrade: ${code ?? 'done'}`)
   }
 
-  /** A member that knows the level hears nothing of the rise, and comes back with the earlier program. */
+  /** A member that supports the new version misses the upgrade, and restarts with the earlier binary. */
   #rollBackUnnotified(asked: SimulatedReplica): void {
     const { counters, members, network, time } = this.#world
     const mayRollBack = (one: SimulatedReplica) => one.ready && one.binary === LATER && one.mayRollBack && !one.away
     const [member] = members.filter((one) => one !== asked && mayRollBack(one))
-    // Otherwise the rise is refused before its first step.
+    // Otherwise the upgrade is refused before its first step.
     if (member === undefined || asked.runner?.upgrade.lacking.length !== 0) return
     const { run, memberId } = member
     const others = members.filter((one) => one !== member).map((one) => one.memberId)
     for (const other of others) network.cut(other, memberId, 'silent')
     time.after(UNHEARD_MS, () => {
       if (!this.#world.healed && member.run === run && mayRollBack(member)) {
-        counters.add('programs that go back between the two steps')
+        counters.add('binaries that roll back between the two steps')
         this.#restart(member, EARLIER)
       }
-      // Not before: the process would get what has waited.
+      // The links are healed only now, or the process would receive the queued messages.
       for (const other of others) network.heal(other, memberId)
     })
   }
 
-  /** No member of the epoch before the rise can go back; by force f of them can. */
+  /** Checks that no member of the epoch before the upgrade can roll back; after a forced upgrade f of them can. */
   #onUpgraded(before: Membership): void {
     const { counters, replicas } = this.#world
     const free = replicas.filter(
       (one) => one.isIn(before) && one.kept.every(({ requiredVersion: level }) => supports(EARLIER, level)),
     )
     if (free.length <= (counters.get(FORCED) > 0 ? before.quorums.crashes : 0)) return
-    this.#world.fail(new Violation('Epochs', `the level has risen, and ${free.map(({ id }) => id)} can still go back`))
+    this.#world.fail(new Violation('Epochs', `the cluster is upgraded, but ${free.map(({ id }) => id)} can roll back`))
   }
 }

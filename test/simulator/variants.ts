@@ -7,8 +7,8 @@ import { drawChanges, drawClockFaults, drawSlews, type Fault } from './fault-pla
 import { type Options, stream } from './options.ts'
 
 /**
- * The same with members that are away for long, while the others take checkpoints often and keep little of their
- * journals: many installs.
+ * Adds members that are down for long, while the others take checkpoints often and keep little of their journals. This
+ * causes many installs.
  */
 export function withAbsences(options: Options): Options {
   const random = stream(options.seed, 'absences')
@@ -29,10 +29,10 @@ export function withAbsences(options: Options): Options {
   }
 }
 
-/** Larger clusters take too long, and show no more: members that join make them larger. */
+/** Larger clusters take too long, and show no more. Members that join make them larger anyway. */
 const MAX_INITIAL_MEMBERS = 5
 
-/** In half of the runs, the same while the members change. */
+/** Adds membership changes to half of the runs. */
 export function withChanges(options: Options): Options {
   const { seed, durationMs, network, slotsAhead, strings, faults } = options
   const random = stream(seed, 'changes')
@@ -43,8 +43,10 @@ export function withChanges(options: Options): Options {
   const ofThese = <T>(all: readonly T[]) => all.slice(0, replicas)
   return {
     ...options,
-    ...{ replicas, fastCrashes: Math.min(options.fastCrashes, quorums(replicas).fastCrashes) },
-    ...{ clockRates: ofThese(options.clockRates), firstStarts: ofThese(options.firstStarts) },
+    replicas,
+    fastCrashes: Math.min(options.fastCrashes, quorums(replicas).fastCrashes),
+    clockRates: ofThese(options.clockRates),
+    firstStarts: ofThese(options.firstStarts),
     survivors: ofThese(options.clockRates).map((_, id) => id),
     changes: {
       backlogLimitBytes: random.pick([0, 1000]),
@@ -56,15 +58,15 @@ export function withChanges(options: Options): Options {
   }
 }
 
-/** In some of the runs with changing members, they also run two programs. */
+/** Adds a second binary to some of the runs with membership changes. */
 export function withUpgrades(options: Options): Options {
   const isDrawn = options.changes !== undefined && stream(options.seed, 'upgrades or not').chance(0.3)
   return isDrawn ? withTwoBinaries(options) : options
 }
 
 /**
- * Where messages are lost and replicas restarted all the time, a cluster is seldom ready to rise before the faults are
- * over. So in most runs the operator is patient, and the network is good: then the faults come around the rise.
+ * If messages are lost and replicas restart all the time, a cluster is seldom ready for the upgrade before the faults
+ * end. So in most runs the operator waits, and the network is reliable: then the faults happen around the upgrade.
  */
 export function withTwoBinaries(options: Options, restartsOften?: boolean): Options {
   const random = stream(options.seed, 'two programs')
@@ -80,15 +82,15 @@ export function withTwoBinaries(options: Options, restartsOften?: boolean): Opti
   }
 }
 
-/** Wall clocks that are right differ by less. */
+/** Correct wall clocks differ by less than this. */
 const CLOCKS_DIFFER_MS = 20
 
-/** Locks are held for up to 1.5 s, and a founding takes its time, too. */
+/** Locks are held for up to 1.5 s, and the bootstrap takes time, too. */
 const LONGER_MS = 3000
 
 /**
- * One member after the other is cut off for about as long as a lock is held, and nothing else happens. What it took
- * just then is done later, when the holder has gone on at another one.
+ * Partitions one member after the other for about as long as a lock is held, with no other faults. A request that the
+ * member has just accepted is applied later, when the holder has continued at another member.
  */
 function drawCutOffs(random: Random, replicas: number, durationMs: number): Fault[] {
   const faults: Fault[] = []
@@ -100,8 +102,8 @@ function drawCutOffs(random: Random, replicas: number, durationMs: number): Faul
 }
 
 /**
- * In most runs of the key-value store, the same with clients of lifetimes, sequences and scripts, while wall clocks are
- * wrong and machines sleep. Monotonic clocks go nearly right then, as they do anywhere.
+ * Adds clients that use TTLs, sequences and scripts to most runs of the key-value store, while wall clocks are wrong
+ * and machines sleep. Monotonic clocks are then nearly exact, as real ones are.
  */
 export function withStrings(options: Options): Options {
   const { seed, replicas, machine, network } = options
@@ -127,7 +129,7 @@ export function withStrings(options: Options): Options {
   return which > 0.85 ? withoutFaults(strings) : strings
 }
 
-/** The same with a minority of clocks that are slewed, instead of clocks that are set wrong. */
+/** Slews a minority of the clocks, instead of setting clocks wrong. */
 export function withSlews(options: Options): Options {
   const { seed, replicas, durationMs, faults } = options
   const slews = drawSlews(stream(seed, 'slews'), replicas, durationMs)
@@ -135,21 +137,21 @@ export function withSlews(options: Options): Options {
 }
 
 /**
- * The same without faults, on links that lose nothing. Then nothing excuses a replica that lacks the time: neither
- * its start nor a change of the members (see `TimeWatch`).
+ * Removes all faults and message loss. Then nothing excuses a replica that lacks the agreed time: neither its start nor
+ * a membership change (see `TimeWatch`).
  */
 export function withoutFaults(options: Options): Options {
   const network = { ...options.network, loss: 0, duplicate: 0, lostCommit: 0, lostOk: 0, deaf: 0, bytesPerMs: 0 }
   return { ...options, network, faults: [] }
 }
 
-/** So much faster or slower than right a clock may be made by NTP. */
+/** The maximum rate by which NTP speeds up or slows down a clock. */
 const FASTEST = 0.0005
 
 /**
- * The same after minutes without one of three members, while the clocks of the two others ran apart. No clock is wrong
- * besides: then no majority of them agrees. The network loses few messages: one that loses nine of ten would not let
- * the cluster be founded in the time that it has for that.
+ * Starts with minutes in which one of three members is down, while the clocks of the two others drift apart. No clock
+ * is also set wrong, because then no majority would agree. The network loses few messages: one that loses nine of ten
+ * would not let the bootstrap complete in time.
  */
 export function withClocksApart(options: Options): Options {
   const random = stream(options.seed, 'absence')
@@ -157,10 +159,16 @@ export function withClocksApart(options: Options): Options {
   const fastest = random.pick([-FASTEST, FASTEST])
   return {
     ...options,
-    ...{ replicas: 3, fastCrashes: 1, survivors: [0, 1, 2], firstStarts: [0, 0, 0], timing: DEFAULT_TIMING },
+    replicas: 3,
+    fastCrashes: 1,
+    survivors: [0, 1, 2],
+    firstStarts: [0, 0, 0],
+    timing: DEFAULT_TIMING,
     network: { ...options.network, lostCommit: 0, lostOk: 0, deaf: 0 },
     strings: {
-      ...{ clients: 20, thinkMs: 50, wallOffMs: [0, 1, 2].map(() => random.below(CLOCKS_DIFFER_MS)) },
+      clients: 20,
+      thinkMs: 50,
+      wallOffMs: [0, 1, 2].map(() => random.below(CLOCKS_DIFFER_MS)),
       absence: { replica, forMs: 60_000 * random.pick([2 * random.next(), 10]) },
     },
     clockRates: [0, 1, 2].map((id) => 1 + (id === replica ? 0 : (id + 1) % 3 === replica ? fastest : -fastest)),
@@ -169,8 +177,8 @@ export function withClocksApart(options: Options): Options {
 }
 
 /**
- * In some runs, the same with applications that use the Redis port and the client library. They get the clocks of
- * {@link withStrings}, so this variant comes after that one. Some runs of the list machine get a `jsonMachine` instead.
+ * Adds applications that use the Redis port and the client library to some runs. They get the clocks of {@link
+ * withStrings}, so this variant comes after that one. Some runs of the list machine get a `jsonMachine` instead.
  */
 export function withApplications(options: Options): Options {
   const random = stream(options.seed, 'with applications')

@@ -1,4 +1,4 @@
-/** A promise of the protocol, or of the product, that a simulation saw broken. */
+/** A guarantee of the protocol, or of the product, that a simulation saw violated. */
 export class Violation extends Error {
   override readonly name = 'Violation'
   readonly property: string

@@ -8,24 +8,24 @@ import type {
   CheckpointWriter,
 } from '../../src/consensus/storage/checkpoints.ts'
 
-/** Told of what one life does with its checkpoints. */
+/** Is notified of what one run does with its checkpoints. */
 export interface CheckpointWatch {
-  /** The image is as of now. */
+  /** The snapshot is taken at this moment. */
   begun(header: CheckpointHeader): void
-  /** It is whole and synced; the journal before it is still there. */
+  /** The checkpoint is complete and synced; the journal before it still exists. */
   finished(header: CheckpointHeader): void
   abandoned(): void
-  /** What it reads is not what was written. */
+  /** A checkpoint that is being read is corrupt. */
   corrupted(): void
-  /** The replica begins to read one. */
+  /** The replica starts to read a checkpoint. */
   read(header: CheckpointHeader): void
-  /** It begins to fetch one of a peer. */
+  /** The replica starts to fetch a peer's checkpoint. */
   receives(): void
-  /** It reads a chunk of that. */
+  /** The replica reads a chunk of a fetched checkpoint. */
   reads(): void
-  /** The replica begins to install one of a peer. */
+  /** The replica starts to install a peer's checkpoint. */
   installs(header: CheckpointHeader): void
-  /** A promise is open until the other call. */
+  /** A promise is pending until `settled` is called. */
   unsettled(): void
   settled(): void
 }
@@ -93,7 +93,10 @@ export class WatchedCheckpoints implements CheckpointStore {
   #watched(receiver: CheckpointReceiver): CheckpointReceiver {
     const { header, origin, bytes, chunkCount } = receiver
     return {
-      ...{ header, origin, bytes, chunkCount },
+      header,
+      origin,
+      bytes,
+      chunkCount,
       get received() {
         return receiver.received
       },
@@ -138,7 +141,7 @@ export class WatchedCheckpoints implements CheckpointStore {
 
   #settling<T>(promise: Promise<T>): Promise<T> {
     this.#watch.unsettled()
-    // Once more, so that what waits for the promise goes first.
+    // One more microtask, so that the code that awaits the promise runs first.
     const end = () => void Promise.resolve().then(() => this.#watch.settled())
     promise.then(end, end)
     return promise

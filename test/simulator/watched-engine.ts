@@ -1,11 +1,11 @@
 import type { Engine, InstanceId, Vector } from '../../src/consensus/engine/engine.ts'
 import type { Footprint } from '../../src/consensus/engine/footprint.ts'
 
-/** Learns what goes into an engine and comes out of it. */
+/** Is notified of the input and output of an engine. */
 export interface EngineWatch {
-  /** Its payload became known, other than by {@link preAccepted}. */
+  /** The instance's payload became known, other than by {@link preAccepted}. */
   learned(row: number, slot: number, footprint: Footprint): void
-  /** Its dependencies were requested: it is proposed or pre-accepted here. */
+  /** The instance's dependencies were requested: it is proposed or pre-accepted here. */
   preAccepted(row: number, slot: number, footprint: Footprint): void
   committed(row: number, slot: number, deps: Vector | null): void
   /** Components as {@link Engine.execute} returns them; `pending` instances are committed and wait. */
@@ -54,7 +54,7 @@ export class WatchedEngine implements Engine {
   }
 
   execute(): Float64Array {
-    // A copy, because the count asks the engine again.
+    // The order is copied, because reading `pending` calls the engine again.
     const order = this.#engine.execute().slice()
     this.#watch.executed(order, this.#engine.pending)
     return order

@@ -13,23 +13,23 @@ import { WatchedEngine } from './watched-engine.ts'
 import type { WatchedRun, Watcher } from './watcher.ts'
 import type { World } from './world.ts'
 
-/** Whose member it is. */
+/** The replica that a member belongs to. */
 export interface MemberOf {
-  /** Of the replica. */
+  /** The id of the replica. */
   readonly id: number
-  /** Its row in the epoch; -1 if it has none. */
+  /** The replica's row in the epoch; -1 if it has none. */
   readonly row: number
-  /** It does not run on a copy of its directory. */
+  /** Whether the replica runs on its own directory, not on a copy. */
   readonly isOwn: boolean
-  /** See `Life.overtaken`. */
+  /** See `ReplicaRun.overtaken`. */
   isOvertaken(): boolean
-  /** It begins to install the checkpoint of a peer, with this header. */
+  /** Called when the replica starts to install a peer's checkpoint. Returns its header. */
   installs(): CheckpointHeader
-  /** It sent something, reported for the first receiver. */
+  /** The replica has sent a message; reported for the first receiver. */
   said(message: Message): void
 }
 
-/** One epoch of one life of a replica: what its engine, its core and its execution do is checked. */
+/** Checks the engine, the core and the execution in one epoch of one run of a replica. */
 export class WatchedMember {
   readonly members: Membership
   readonly engine: WatchedEngine
@@ -39,7 +39,7 @@ export class WatchedMember {
   /** The footprints of what this member proposed, by own slot. */
   readonly #proposed = new Map<number, Footprint>()
   #said: Sent[] = []
-  /** The parts of the member, and what is known of them; null until it is made. */
+  /** The parts of the member, and their watcher; null until the member is created. */
   #parts: { readonly core: Core; readonly executor: Executor; readonly reads: ServingParts['reads'] } | null = null
   #watched: WatchedRun | null = null
 
@@ -52,9 +52,9 @@ export class WatchedMember {
     this.engine = this.#watchedEngine(world.sabotage.engine?.(engine) ?? engine)
   }
 
-  /** The member is made, and nothing has executed yet. */
+  /** Called when the member is created, before anything has executed. */
   begin(serving: ServingParts): void {
-    // The member gives its whole core and executor.
+    // The member passes its whole core and executor.
     const core = serving.core as Core
     const executor = serving.executor as Executor
     this.#parts = { core, executor, reads: serving.reads }
@@ -86,7 +86,7 @@ export class WatchedMember {
     return core.oldestUncommittedMs === 0 && core.committed.every((slot, row) => slot === executed[row])
   }
 
-  /** Runs after everything that happens to the process. */
+  /** Runs after every event of the process. */
   check(): void {
     if (this.#parts?.executor.betweenComponents === false) {
       this.#world.counters.add('turns that end within a component')
@@ -111,22 +111,22 @@ export class WatchedMember {
     this.#watched?.checkAll()
   }
 
-  /** It ends: what it has counted. */
+  /** Adds the member's counts to the world's counters, when the member ends. */
   count(): void {
     if (this.#parts === null) return
     const { counters, options } = this.#world
     const { core, executor, reads } = this.#parts
     const { fast, slow, recovered, recoveries, falseSuspicions } = core.counts
     counters.addAll(Object.entries({ fast, slow, recovered, recoveries }))
-    counters.add('suspected in vain', falseSuspicions)
+    counters.add('false suspicions', falseSuspicions)
     counters.add('requests deferred', core.counts.deferred)
     counters.add('reads that waited', core.counts.readsWaited)
     counters.add('reads that waited for an unknown payload', core.counts.readsBlocked)
     for (const [what, count] of Object.entries(reads.counts)) counters.add(`reads: ${what}`, count)
-    counters.add('instances forgotten', core.counts.truncatedInstances)
+    counters.add('instances truncated', core.counts.truncatedInstances)
     const { dropped: outOfRange } = core.counts
     if (outOfRange > 0 && options.slotsAhead === MAX_SLOTS_AHEAD) {
-      // The life may end after the simulation, when nobody catches the error.
+      // The run may end after the simulation, when a thrown error would not be caught.
       this.#world.fail(new Violation('Ranges', `${this.#of.id} dropped ${outOfRange} messages of correct peers`))
     }
     counters.add('instances executed', executor.counts.instances)
@@ -147,7 +147,7 @@ export class WatchedMember {
       preAccepted: (row, slot, footprint: Footprint) => {
         if (this.#of.isOvertaken()) return
         // If an own proposal is lost before it is sent, another one gets its slot. Peers may have made that a no-op:
-        // answers to probes name what is not durable yet.
+        // responses to probes name instances that are not durable yet.
         if (row === ownRow) this.#proposed.set(slot, footprint)
         else decisions.learned(row, slot, footprint)
         this.#watched?.touch(row, slot)
@@ -180,7 +180,7 @@ export class WatchedMember {
     if (isFirst && commands !== undefined) this.#world.record.executed(commands, { epoch, row, slot })
   }
 
-  /** A checkpoint of this epoch is as of now. */
+  /** Called when a checkpoint of this epoch takes its snapshot. */
   captures(header: CheckpointHeader): void {
     if (this.#parts?.executor.betweenComponents !== true) throw new Violation('Checkpoints', 'within a component')
     this.#watcher.decisions.keep(header, (this.#watched as WatchedRun).execution)
@@ -233,7 +233,7 @@ export class WatchedMember {
     this.#of.said(message)
   }
 
-  /** Whether it votes although it lacks more slots than a row may reach, and everybody that is up is needed. */
+  /** Whether the member votes although it lags by more than the reach of a row, and every running member is needed. */
   #lags(message: Message): boolean {
     if (message.type !== MessageType.preAcceptOk && message.type !== MessageType.acceptOk) return false
     const { core } = this.#parts as { core: Core }

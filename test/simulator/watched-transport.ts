@@ -13,23 +13,23 @@ import type {
 } from '../../src/consensus/transport/transport.ts'
 import type { SimulatedProcess } from './process.ts'
 
-/** Told of what one replica says and hears. */
+/** Is notified of what one replica sends and receives. */
 export interface TransportWatch {
-  /** Nothing leaves any more: it is as if the process had ended within its turn. */
+  /** Whether outgoing messages are dropped, as if the process had crashed within its turn. */
   isMuted(): boolean
-  /** The frame leaves the replica, so all that it rests on is durable there. `taken`: there is a link for it. */
+  /** The frame leaves the replica, so everything it relies on must be durable. `taken`: there is a link for it. */
   sent(to: number, messages: readonly AnyMessage[], bytes: Uint8Array, taken: boolean): void
-  /** So many bytes to the peer have not arrived. */
+  /** This many bytes to the peer are in flight. */
   buffered(bytes: number): void
-  /** The link to a peer was closed because too much had not arrived. */
+  /** The link to a peer was closed because too many bytes were in flight. */
   overflowed(): void
   received(from: number, messages: readonly AnyMessage[], bytes: Uint8Array): void
-  /** It tells a peer who it is. */
+  /** The replica identifies itself to a peer. */
   claims(standing: HandshakeState): void
-  /** It welcomes the peer, or believes its welcome. */
+  /** The replica welcomes the peer, or accepts its welcome. */
   admits(peer: number, claim: Claim): void
   refused(reason: Refusal): void
-  /** A promise is open until the other call. */
+  /** A promise is pending until `settled` is called. */
   unsettled(): void
   settled(): void
 }
@@ -37,7 +37,7 @@ export interface TransportWatch {
 export interface WatchedTransportOptions {
   readonly inner: Transport
   readonly process: SimulatedProcess
-  /** Of an epoch; null if its frames are of no interest. */
+  /** Returns the members of an epoch; null if its frames are of no interest. */
   readonly membersOf: (epoch: number) => Membership | null
   /** Sends every message in a frame of its own, so that each has its own fate. */
   readonly split: boolean
@@ -47,14 +47,14 @@ export interface WatchedTransportOptions {
 /** The transport of a simulated process: watched, and silent while the process does not run. */
 export class WatchedTransport implements Transport {
   readonly #options: WatchedTransportOptions
-  /** By peer, how often its links were dropped: what came on them before is not heard any more. */
+  /** By peer, how often its links were dropped. Frames from before a drop are discarded. */
   readonly #drops: number[] = []
-  /** How often it took another identity: what came before is not heard any more. */
+  /** How often the transport changed its identity. Events from before a change are discarded. */
   #generation = 0
   /** Peers whose link is up, as far as the process knows. */
   readonly #linked = new Set<number>()
   #handlers: TransportHandlers | null = null
-  /** Between two epochs: it has no links, and answers nobody. */
+  /** Between two epochs the replica has no links, and responds to no peer. */
   #isAlone = false
 
   constructor(options: WatchedTransportOptions) {
@@ -125,7 +125,7 @@ export class WatchedTransport implements Transport {
     this.#generation++
     this.#isAlone = peers.size === 0
     this.#options.inner.become(identity, peers)
-    // Links that broke while the process was paused, and before it heard of that.
+    // Reports links that broke while the process was paused, and of which it was not notified yet.
     for (const peer of [...this.#linked]) this.#onDown(peer)
   }
 
@@ -141,7 +141,7 @@ export class WatchedTransport implements Transport {
     return this.#options.inner.close()
   }
 
-  /** When the process runs, unless it has taken another identity meanwhile. */
+  /** Runs the action when the process runs, unless the transport has changed its identity meanwhile. */
   #hear(action: () => void): void {
     const generation = this.#generation
     this.#options.process.run(() => {
@@ -175,7 +175,7 @@ export class WatchedTransport implements Transport {
   }
 }
 
-/** Each message in a frame of its own. */
+/** Splits a frame into one frame per message. */
 function partsOf(sealed: Uint8Array): Uint8Array[] {
   const { epoch, content: bytes } = unsealed(sealed) as Unsealed
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)

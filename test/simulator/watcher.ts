@@ -12,14 +12,14 @@ const MAX_OPEN_CHECKED = 64
 /** An instance of which nothing is known. */
 const NOTHING = 'phase 0 ballots 0, 0 [] []'
 
-/** The protocol's invariants over the whole cluster and all lives of its replicas (protocol.md §5). */
+/** Checks the protocol's invariants over the whole cluster and all runs of its replicas (protocol.md §5). */
 export class Watcher {
   readonly decisions: Decisions
   /** How recoveries ended. */
   readonly ends: Map<End, number> = noEnds()
   readonly #promises: Promises
   readonly #cores: (Core | null)[]
-  /** By replica: the most that any of its lives announced as executed. */
+  /** By replica: the highest slots that any of its runs announced as executed. */
   readonly #announced: number[][]
 
   constructor(replicas: number) {
@@ -41,11 +41,11 @@ export class Watcher {
   }
 
   /**
-   * What any life of a replica announced as executed, every later one knows to be committed and has executed
+   * What any run of a replica announced as executed, every later run knows to be committed and has executed
    * (protocol.md §10). There is one exception: a no-op has no order relative to the change that closes an epoch, so a
-   * restarted replica may close the epoch before no-ops that an earlier life executed.
+   * restarted replica may close the epoch before no-ops that an earlier run executed.
    *
-   * @param closedWith what this life has executed, if it has closed the epoch; otherwise null
+   * @param closedWith what this run has executed, if it has closed the epoch; otherwise null
    */
   announces(replica: number, heartbeat: Pick<Heartbeat, 'executed' | 'committed'>, closedWith: Execution | null): void {
     const { executed, committed } = heartbeat
@@ -63,14 +63,14 @@ export class Watcher {
     }
   }
 
-  /** A replica begins a life. */
+  /** Called when a replica starts a run. */
   startRun(replica: number, core: Core, isOwn: boolean): WatchedRun {
     if (isOwn) this.#cores[replica] = core
     return new WatchedRun(core, this.decisions.execution(replica), this.ends, isOwn ? this.#promises : null)
   }
 }
 
-/** One life of a replica as the {@link Watcher} sees it. */
+/** One run of a replica as the {@link Watcher} sees it. */
 export class WatchedRun {
   readonly execution: Execution
   readonly #core: Core
@@ -110,8 +110,8 @@ export class WatchedRun {
   }
 
   /**
-   * An install leaves what was promised, voted and known of all that stays open (protocol.md §10), and takes no payload
-   * out of the index.
+   * Checks that an install preserves the promises, votes and state of all instances that stay open (protocol.md §10),
+   * and removes no payload from the index.
    */
   installs<T>(install: () => T, isIndexed: (row: number, slot: number) => boolean): T {
     const before = this.#openAsText()
@@ -134,7 +134,7 @@ export class WatchedRun {
     )
   }
 
-  /** Also somewhat above what was ever touched. */
+  /** Returns the state of all open instances, up to somewhat above the highest slot that was ever touched. */
   #openAsText(): Map<string, string> {
     const texts = new Map<string, string>()
     for (const [row, highest] of this.#highest.entries()) {
@@ -161,7 +161,7 @@ export class WatchedRun {
   }
 }
 
-/** Promises of a ballot before votes in it, and decisions last. */
+/** Orders promises of a ballot before votes in it, and decisions last. */
 function rank(message: Message): number {
   if (message.type === MessageType.commit) return Number.MAX_SAFE_INTEGER
   const ballot = 'ballot' in message ? message.ballot : 0

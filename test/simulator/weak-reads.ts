@@ -9,18 +9,18 @@ import type { SimulatedReplica } from './simulated-replica.ts'
 import type { ClientInput } from './workload.ts'
 import type { World } from './world.ts'
 
-/** A read that may lack some of what was answered before, but not everything. */
+/** A read that may miss some, but not all, of the writes that were acknowledged before it. */
 export interface WeakRead {
   readonly input: ClientInput
   readonly output: string | null
-  /** It must see all updates of its key whose first execution anywhere was up to this moment. */
+  /** The read must see all writes to its key whose first execution anywhere was up to this moment. */
   readonly calledAt: number
   readonly returnedAt: number
 }
 
 /**
- * Reads that ask no quorum, once each, at a replica that may be anything but up to date: with the token of an answer,
- * or stale, with the age that the replica tells. Whether they are answered does not matter; what they show does.
+ * Reads that contact no quorum, sent once to a replica that may lag: `min` reads with the token of a response, or stale
+ * reads with the age that the replica reports. They may be refused; only their results are checked.
  */
 export class WeakReads {
   readonly #world: World
@@ -29,7 +29,7 @@ export class WeakReads {
     this.#world = world
   }
 
-  /** After the answer to an update, which brought the token. */
+  /** Called after the response to a write, which carried the token. */
   follow(update: Recorded, token: string, reads: readonly ClientInput[], random: Random): void {
     const { record } = this.#world
     const own = reads.filter((input) => update.writes.includes(this.#keyOf(input)))
@@ -56,15 +56,15 @@ export class WeakReads {
     time.after(random.next(), () => {
       const { run } = replica
       if (run === null) return
-      // The process that is asked: when it answers, another one may be the replica.
+      // Uses the process that got the request: the replica may have restarted when it responds.
       const responded = (response: GroupResponse): void => respond(run, response)
       replica.submit(encodeGroup([workload.command(input)]), { consistency, min }, responded, () => {})
     })
   }
 
   /**
-   * What was answered before the state is said to be fresh. The clock of the replica may be fast or slow, and the
-   * sleep of its machine does not count.
+   * Returns the last write that was acknowledged before the reported age of the state. The clock of the replica may be
+   * fast or slow, and the sleep of its machine does not count.
    */
   #sinceOf(input: ClientInput, { boot, process, requests }: ReplicaRun): number {
     const { counters, record, time } = this.#world

@@ -1,7 +1,7 @@
 import { PrintingMachine } from '../../src/store/printing.ts'
 import type { ClientInput, Workload } from './workload.ts'
 
-/** Lines of one transcript: everything interferes, and the number of each line is its place. */
+/** Lines of one transcript: everything interferes, and the result of each line is its position. */
 export function printWorkload(): Workload {
   const encoder = new TextEncoder()
   const decoder = new TextDecoder()

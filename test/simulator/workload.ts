@@ -10,7 +10,7 @@ import { printWorkload } from './workload-print.ts'
 /** What a client requests, as data; `pool` names the keys that are judged together. */
 export interface ClientInput {
   readonly pool: string
-  /** For people. */
+  /** A readable description. */
   readonly text: string
 }
 
@@ -51,7 +51,7 @@ export class Pools {
     return [...this.#used.values()]
   }
 
-  /** One that was drawn. */
+  /** Returns a pool that was drawn. */
   named(name: string): Pool {
     return this.#used.get(name) ?? { name, keys: [name] }
   }

@@ -26,7 +26,7 @@ import { Trace } from './trace.ts'
 import { Violation } from './violation.ts'
 import { Pools, type Workload, workloadOf } from './workload.ts'
 
-/** A cluster of the shipped code on virtual time, and all that is watched of it. By itself nothing happens to it. */
+/** A cluster of the shipped code on virtual time, with all its observers. It has no clients or faults of its own. */
 export class World {
   readonly options: Options
   readonly makeEngine: EngineMaker['make']
@@ -36,11 +36,11 @@ export class World {
   readonly workload: Workload
   readonly pools: Pools
   readonly counters = new Counters()
-  /** All that ever were there; those that found the cluster come first. */
+  /** All replicas that ever existed; the initial members come first. */
   readonly replicas: SimulatedReplica[]
   /** The members of epoch 0. */
   readonly initialMembers: Membership
-  /** What must hold over all epochs, and in each of them. */
+  /** The invariants across epochs, and within each of them. */
   readonly epochs: Epochs
   readonly operator: Operator
   /** What clients saw. */
@@ -51,16 +51,16 @@ export class World {
   /** Null in runs without clients that need the time, where clocks may go at any rate. */
   readonly timeWatch: TimeWatch | null
   readonly checkpointLimits: CheckpointLimits
-  /** The pace of a checkpoint for which nobody waits. */
+  /** The rate of background checkpoints. */
   bytesPerMs: number
   /** What a crash keeps of what was not synced, and how long writes take. */
   readonly diskRandom: Random
   readonly trace = new Trace()
-  /** The first that was found; then the simulation ends. */
+  /** The first failure, which ends the simulation. */
   failure: Error | null = null
-  /** Faults are over. */
+  /** Fault injection has ended. */
   healed = false
-  /** Called when a replica is at such a point. */
+  /** Called when a replica reaches a stage of a membership change. */
   onStage: (replica: SimulatedReplica, stage: Stage) => void = () => {}
   /** Called when a process of a replica is about to start. */
   onRun: (run: ReplicaRun) => void = () => {}
@@ -68,7 +68,7 @@ export class World {
   onMember: (run: ReplicaRun, member: ServingParts) => void = () => {}
   #present: { readonly members: Membership | null; readonly replicas: readonly SimulatedReplica[] }
 
-  /** @param network instead of what the options say */
+  /** @param network overrides the network that the options describe */
   constructor(
     options: Options,
     engine: EngineMaker,
@@ -82,7 +82,7 @@ export class World {
     this.makeEngine = engine.make
     this.initialMembers = members(options.replicas, options.fastCrashes)
     this.epochs = new Epochs((what) => this.fail(new Violation('Epochs', what)), this.counters)
-    this.epochs.members('the founders', this.initialMembers)
+    this.epochs.members('the initial members', this.initialMembers)
     this.epochs.hasTtls = options.strings !== undefined
     this.timeWatch = options.strings !== undefined || options.machine === 'json' ? new TimeWatch(this) : null
     this.sabotage = sabotage
@@ -97,14 +97,14 @@ export class World {
         return world.bytesPerMs
       },
     }
-    // Everything that follows from a promise happens at once: changes of the members are made of them.
+    // Promises settle after every event, because membership changes are built on them.
     if (options.changes !== undefined) this.time.unsettled = 1
     this.replicas = Array.from({ length: options.replicas }, (_, id) => new SimulatedReplica(this, id))
     this.#present = { members: null, replicas: [] }
     this.operator = new Operator(this)
   }
 
-  /** Another replica, which waits until it is taken in. */
+  /** Starts another replica, which waits until it is added. */
   join(how: ReplicaOptions = {}): SimulatedReplica {
     const replica = new SimulatedReplica(this, this.replicas.length, how)
     this.replicas.push(replica)
@@ -112,12 +112,12 @@ export class World {
     return replica
   }
 
-  /** Those that run. */
+  /** The replicas that are up. */
   get running(): SimulatedReplica[] {
     return this.replicas.filter(({ up }) => up)
   }
 
-  /** Those that take part in the latest epoch. */
+  /** The replicas that take part in the latest epoch. */
   get members(): readonly SimulatedReplica[] {
     const members = this.epochs.membersOf(this.epochs.latest) as Membership
     if (this.#present.members !== members) {
@@ -127,8 +127,8 @@ export class World {
   }
 
   /**
-   * Whether those that take part in the latest epoch, or only some of them, have executed the same and know of nothing
-   * open, and those that were removed have gone.
+   * Whether the members of the latest epoch, or some of them, have executed the same instances and know of no
+   * uncommitted one, and the removed replicas have exited.
    */
   isAtRest(among: (replica: SimulatedReplica) => boolean = () => true): boolean {
     const members = this.members.filter(among)
@@ -137,18 +137,18 @@ export class World {
     return executed.size === 1 && !this.replicas.some((replica) => this.#lingers(replica))
   }
 
-  /** Whether it was removed, is still there, and can hear that it is not needed any more. */
+  /** Whether the replica was removed, is still running, and can learn that it is no longer needed. */
   #lingers(replica: SimulatedReplica): boolean {
-    // One that was never a member waits until it is taken in.
+    // A replica that was never a member waits until it is added.
     if (replica.run === null || replica.directory.durableEpoch < 0 || this.members.includes(replica)) return false
-    // One whose program is too old is refused, until it gets the later one.
+    // A replica whose binary is too old is refused, until it gets the later one.
     const { clusterVersion: level } = this.epochs.membersOf(this.epochs.latest) as Membership
     if (!supports(replica.binary, level) || !this.#mayHear(replica, new Set([replica]))) return false
-    // One that was removed before it had recorded the bootstrap is refused like a stranger.
+    // A replica that was removed before it had recorded the bootstrap is refused like a foreign one.
     return replica.directory.refresh().isBootstrapped
   }
 
-  /** Whether somebody that it knows is in the latest epoch, or can hear of it from others. */
+  /** Whether a peer that the replica knows is in the latest epoch, or can learn of it from others. */
   #mayHear({ run }: SimulatedReplica, asked: Set<SimulatedReplica>): boolean {
     const known = run?.runner.members?.members ?? []
     const others = this.running.filter(
@@ -158,7 +158,7 @@ export class World {
     return others.some(({ epoch }) => epoch === this.epochs.latest) || others.some((one) => this.#mayHear(one, asked))
   }
 
-  /** What each replica does, for people. */
+  /** A readable description of each replica's state. */
   get state(): string {
     const states = this.replicas.map(({ id, ended, run }) => {
       if (run === null) return `${id} is ${ended ?? 'down'}`
@@ -181,18 +181,18 @@ export class World {
     await this.until(() => false, ms)
   }
 
-  /** Those between whom the messages of a frame are; null if nobody knows the epoch. */
+  /** Returns the members between which the frames of an epoch are sent; null if no replica knows the epoch. */
   membersOf(epoch: number): Membership | null {
     return epoch === GUEST_EPOCH ? members(1) : this.epochs.membersOf(epoch)
   }
 
-  /** How fast the clock of a replica goes; 1 is right. */
+  /** Returns the rate of a replica's clock; 1 is exact. */
   clockRate(id: number): number {
     const { clockRates } = this.options
     return clockRates[id % clockRates.length] as number
   }
 
-  /** For the trace. */
+  /** Adds an event to the trace. */
   happened(what: string, ...details: (string | number | Message)[]): void {
     this.trace.add(this.time.now, what, ...details)
   }

@@ -20,7 +20,7 @@ export interface ApplicationOptions {
   /** The number of Redis clients, and of clients of the library. */
   readonly redis: number
   readonly library: number
-  /** What they do: few scenarios in one run make each of them more contended. */
+  /** The scenarios that the clients run. Fewer scenarios in one run make each of them more contended. */
   readonly scenarios: readonly ScenarioName[]
   /** The mean pause between two steps of a client. */
   readonly thinkMs: number
@@ -60,7 +60,7 @@ export class Applications {
       leases: new Leases(),
     }
     this.#scenarios = [...new Set(options.scenarios)].map((name) => all[name])
-    // Both the servers and the library go on in microtasks.
+    // Both the servers and the library continue in microtasks.
     world.time.unsettled++
     world.onRun = (run) => this.#serve(run)
     world.onMember = (run, { proposals }) => this.#queues.watch(run, proposals)

@@ -140,7 +140,7 @@ export class LibraryClient {
       if (outcome === ResponseOutcome.done) {
         const reader = new ResultReader(results)
         while (reader.next()) {
-          if (reader.status === Status.kept) world.counters.add('library requests answered from a session')
+          if (reader.status === Status.kept) world.counters.add('library results replayed from a session')
           else if (reader.status !== Status.applied) this.#disturb('library requests rejected by their session')
         }
       } else if (outcome === ResponseOutcome.refused && KEEP_ORDER.includes(code)) {

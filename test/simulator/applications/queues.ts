@@ -10,7 +10,7 @@ const LIST = `${APP}list`
 const SORTED = `${APP}sorted`
 const JOB = /job-[a-z]+\d+\.\d+/g
 
-/** With how many jobs each takes at most. */
+/** The pop commands, each with the maximum number of jobs that it removes. */
 const POPS: readonly (readonly [RedisCommand, number])[] = [
   [['RPOP', LIST], 1],
   [['LPOP', LIST, 2], 2],

@@ -18,7 +18,7 @@ export class ReadOrder implements Scenario {
     let written = 0
     let isWriting = true
     const write = async () => {
-      // A reader may hear of the second write first if the two have different coordinators.
+      // A reader may learn of the second write first if the two have different coordinators.
       const other = new RedisClient(host, random.pick(world.members), world.options.requestTimeoutMs)
       for (let round = 0; round < ROUNDS; round++) {
         const reply = await writer.call('INCR', keys.data)

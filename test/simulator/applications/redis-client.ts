@@ -44,7 +44,7 @@ export class RedisClient {
   readonly messages: string[] = []
   /** The last reply said that the replica is not ready. */
   isLoading = false
-  /** It closes the connection if a reply takes longer. */
+  /** The client closes the connection if a reply takes longer than this. */
   readonly #timeoutMs: number
   readonly #end: End | null = null
   readonly #pending: ((reply: Reply) => void)[] = []
@@ -126,7 +126,7 @@ export class RedisClient {
   }
 }
 
-/** A reply, for people. */
+/** Formats a reply for messages. */
 export function show(reply: Reply | undefined): string {
   return JSON.stringify(reply)
 }

@@ -115,8 +115,8 @@ export class Servers {
 type Unused = 'backup' | 'change' | 'status' | 'quickStatus' | 'instances' | 'metrics'
 
 /**
- * What `Replica` is for its servers, on the runner of a simulated process. It has no users, whichever the state has:
- * passwords are hashed on other threads, which no seed controls.
+ * Stands in for `Replica` towards the servers, on the runner of a simulated process. It has no users, even if the state
+ * has some: passwords are hashed on other threads, which no seed controls.
  */
 function requestsOf({ runner, process, machine, boot }: ReplicaRun): StoreRequests {
   const keys = machine instanceof KeyValueMachine ? machine : null

@@ -6,7 +6,7 @@ import type { LibraryClient } from './library-client.ts'
 import { Failure, type RedisClient, type RedisCommand, type Reply, show } from './redis-client.ts'
 import { APP, type Inspector, type Scenario } from './scenario.ts'
 
-/** They share a hash tag, so a script that declares one of them may touch all. */
+/** The accounts share a hash tag, so a script that declares one of them may touch all. */
 const ACCOUNTS = ['a', 'b', 'c'].map((name) => `{${APP}bank}:${name}`)
 
 /** The amount depends on the undeclared account, so replicas that order two transfers differently diverge. */

@@ -2,7 +2,7 @@ import type { Random } from '../../support/random.ts'
 import type { SimulatedProcess } from '../process.ts'
 import type { World } from '../world.ts'
 
-/** What one end of a connection is told. */
+/** The events that one end of a connection receives. */
 export interface Receiver {
   data(bytes: Uint8Array): void
   /** The other end has closed its side; everything that it sent has arrived. */
@@ -21,7 +21,7 @@ export interface End {
 
 const MIN_DELAY_MS = 0.05
 
-/** The probability that an end is not told that its connection broke, as after a power loss at the other end. */
+/** The probability that an end is not notified that its connection broke, as after a power loss at the other end. */
 const SILENT = 0.25
 
 /** One direction of a connection: it delivers in order, after a delay. */
