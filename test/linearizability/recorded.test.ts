@@ -12,13 +12,11 @@ const directory = process.env.EPAXOS_HISTORIES ?? new URL('../../../shared/histo
 const test = suite('recorded histories')
 
 if (!existsSync(directory)) {
-  console.log('skipped: no recorded histories here (EPAXOS_HISTORIES names their folder)')
+  console.log('skipped: no recorded histories here (EPAXOS_HISTORIES names their directory)')
   test.skip('the checker gives the known verdict for every recorded history', () => {})
 } else {
-  const verdicts = JSON.parse(readFileSync(`${directory}/answers.json`, 'utf8')) as Record<
-    string,
-    Record<string, boolean>
-  >
+  const verdictsFile = `${directory}/answers.json` // terms-ignore: the file is not part of this repository.
+  const verdicts = JSON.parse(readFileSync(verdictsFile, 'utf8')) as Record<string, Record<string, boolean>>
 
   test('the checker gives the known verdict for every recorded history', () => {
     const wrong: string[] = []
