@@ -30,17 +30,17 @@ async function start(folder: string): Promise<void> {
     const pids = [...cli.stdout.matchAll(/^replica \d+ {2}pid (\d+) /gm)].map(([, pid]) => Number(pid))
     if (pids.length !== 3) throw new Error(`named ${pids.length} replicas`)
     cli.signalGroup('SIGINT')
-    await until(() => cli.ended && !pids.some(isRunning), 'every process to have ended')
+    await until(() => cli.ended && !pids.some(isRunning), 'all processes to exit')
   } finally {
     if (!cli.ended) cli.signalGroup('SIGKILL')
     await killAllCli()
   }
 }
 
-/** The body of a successful answer. */
+/** Returns the body of a successful response. */
 async function fetchText(url: string, options?: RequestInit): Promise<string> {
   const response = await fetch(url, options)
   const text = await response.text()
-  if (!response.ok) throw new Error(`${url} answered ${response.status}: ${text}`)
+  if (!response.ok) throw new Error(`${url} responded with ${response.status}: ${text}`)
   return text
 }

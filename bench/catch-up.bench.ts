@@ -1,10 +1,10 @@
 /**
- * What commands feel of a replica that comes back: one of three is killed, the others do `BENCH_COMMANDS` commands
- * (1,000,000), and it starts again while the load goes on. It is killed once more while it catches up. Prints the
- * throughput of the two others before, while it catches up, and after, and the CPU time that a command takes there.
+ * Measures how a recovering replica affects commands. One of three is killed, the others execute `BENCH_COMMANDS`
+ * commands (1,000,000), and it restarts under load. It is killed once more while it catches up. Prints the throughput
+ * and CPU time per command of the two others before, during and after the catch-up.
  *
- * Each of them has `BENCH_OUTSTANDING` commands in flight (500), which is all that two cores can do: the third replica
- * takes its share from them. With `BENCH_RATE` there are so many puts a second instead, over 100,000 keys.
+ * Each of them has `BENCH_OUTSTANDING` commands in flight (500), which saturates two cores, so the third replica takes
+ * CPU time from them. `BENCH_RATE` sets a fixed number of puts per second instead, over 100,000 keys.
  */
 import { setTimeout as pause } from 'node:timers/promises'
 import { CommandMaker, Lane, Latencies } from '../src/cli/bench/load.ts'
@@ -30,7 +30,7 @@ interface Load {
 
 interface Rate {
   readonly perSecond: number
-  /** Of the two replicas that stay, in microseconds. */
+  /** The CPU time per command of the two surviving replicas, in microseconds. */
   readonly cpuPerCommand: number
 }
 
@@ -51,10 +51,10 @@ try {
   const after = await rate(done, pause(MEASURED_MS))
   await Promise.all(loads.map((load) => load.stop()))
   console.table({
-    'commands while it was away': done() - away,
+    'commands while it was down': done() - away,
     'commands/s with two replicas': Math.round(before.perSecond),
     'killed while it caught up, ms after its start': Math.round(firstMs),
-    'started again until ready, ms': Math.round(catchUpMs),
+    'restart until ready, ms': Math.round(catchUpMs),
     'commands/s while it catches up': Math.round(during.perSecond),
     'of before, %': Math.round((100 * during.perSecond) / before.perSecond),
     'commands/s with three replicas': Math.round(after.perSecond),
@@ -91,10 +91,10 @@ async function rate(done: () => number, until: Promise<unknown>): Promise<Rate> 
   }
 }
 
-/** Kills it half a second after it has begun to listen; returns the ms from its start. */
+/** Kills the replica half a second after it starts listening; returns the ms since its start. */
 async function interrupted(): Promise<number> {
   const startedAt = performance.now()
-  // That start is never ready.
+  // This run never becomes ready.
   subject.start(VICTIM).catch(() => {})
   while (!(await isListening(subject.urls[VICTIM] as string))) await pause(POLL_MS)
   await pause(500)

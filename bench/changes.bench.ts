@@ -1,6 +1,6 @@
 /**
- * What clients feel of a change of the members: two clients put, one after the other, at the replicas that stay, while
- * a replica joins and another one is removed. `BENCH_MIB` is the size of the state (128).
+ * Measures how membership changes affect clients: two clients put sequentially at the remaining replicas, while one
+ * replica is added and another is removed. `BENCH_MIB` is the size of the state (128).
  */
 import { spawn } from 'node:child_process'
 import { join } from 'node:path'
@@ -12,7 +12,7 @@ import { PROGRAM, startReplicas } from './replicas.ts'
 const STATE_MIB = Number(process.env.BENCH_MIB ?? 128)
 const CLIENTS = 2
 const PAUSE_MS = 5
-/** Whoever asks for a change is answered before all replicas have made it. */
+/** A change is acknowledged before all replicas have applied it. */
 const AFTERWARDS_MS = 1500
 const JOIN_LIMIT_MS = 120_000
 
@@ -20,7 +20,7 @@ const subject = await startReplicas()
 const staying = subject.urls.slice(0, 2)
 const port = await freePortRange(2)
 const [peer, client] = [`127.0.0.1:${port}`, `127.0.0.1:${port + 1}`]
-const args = ['replica', '--join', peer, '--client', client, '--data', join(subject.folder, 'joiner')]
+const args = ['replica', '--join', peer, '--client', client, '--data', join(subject.folder, 'learner')]
 const learner = spawn(process.execPath, [PROGRAM, ...args, '--log-level', 'error'], { stdio: 'ignore' })
 let longestMs = 0
 let isOver = false
@@ -47,12 +47,12 @@ async function during(what: () => Promise<void>) {
   await what()
   const ms = Math.round(performance.now() - startedAt)
   await pause(AFTERWARDS_MS)
-  return { 'longest put, ms': Math.round(longestMs), 'until it was answered, ms': ms }
+  return { 'longest put, ms': Math.round(longestMs), 'until acknowledged, ms': ms }
 }
 
 async function change(body: object): Promise<void> {
   const response = await fetch(`${staying[0]}/members`, { method: 'POST', body: JSON.stringify(body) })
-  if (response.status !== 200) throw new Error(`the members did not change: ${await response.text()}`)
+  if (response.status !== 200) throw new Error(`membership change failed: ${await response.text()}`)
 }
 
 async function putOn(key: string): Promise<void> {
@@ -64,7 +64,7 @@ async function putOn(key: string): Promise<void> {
   }
 }
 
-/** Asks one replica after the other, as the client library does. */
+/** Tries the replicas in turn, as the client library does. */
 async function put(key: string, body: Buffer<ArrayBuffer>): Promise<void> {
   for (let i = 0; ; i++) {
     const url = `${staying[i % staying.length]}/kv/${encodeURIComponent(key)}`

@@ -1,7 +1,7 @@
 /**
- * The replica of checkpoints.bench.ts: a replica of one in the folder that it is told, with a client port. Sends to its
- * parent: when it listens, each checkpoint with its time, and, when asked, the longest turn since the last question, by
- * the clock, and without the time for which its thread waited for a core.
+ * The replica of checkpoints.bench.ts: a single-member cluster in the given directory, with a client port. It reports
+ * to its parent that it is listening, each checkpoint with its duration, and, on request, the longest turn since the
+ * last request, both in wall time and without the time that its thread waited for a core.
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { serveClients } from '../src/server/http/server.ts'
@@ -52,7 +52,7 @@ function watch(): void {
   }, 1)
 }
 
-/** For how long the main thread was ready, while others had the cores; 0 where the system does not tell. */
+/** Returns how long the main thread was runnable but waiting for a core; 0 if the system does not report it. */
 function waitedMs(): number {
   const path = '/proc/self/schedstat'
   return existsSync(path) ? Number(readFileSync(path, 'utf8').split(' ')[1]) / 1e6 : 0

@@ -1,8 +1,8 @@
 /**
- * What commands feel of a checkpoint: puts at a fixed rate against a replica of one with fsync, and their latencies
- * while a checkpoint is written and while none is; the longest turn of the event loop; how long a restart takes.
- * `BENCH_KEYS` says how many keys there are (100,000), `BENCH_RATE` how many puts there are a second (2,000),
- * `BENCH_CHECKPOINTS` how many checkpoints are awaited (3).
+ * Measures how checkpoints affect commands, with puts at a fixed rate against a single replica with fsync: latency
+ * during and between checkpoints, the longest turn of the event loop, and the restart time. `BENCH_KEYS` is the number
+ * of keys (100,000), `BENCH_RATE` the puts per second (2,000), and `BENCH_CHECKPOINTS` the number of checkpoints to
+ * wait for (3).
  */
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
@@ -51,7 +51,7 @@ try {
   const without = samples.filter((sample) => !within(sample))
   console.table({
     keys: KEYS,
-    'puts a second': RATE,
+    'puts per second': RATE,
     checkpoints: measured.length,
     'MiB of a checkpoint': round((measured.at(-1)?.bytes ?? 0) / 2 ** 20),
     'ms to write one': measured.map(({ ms }) => ms).join(', '),
@@ -59,7 +59,7 @@ try {
     'p50 / p99 / p99.9 ms while one is written': quantiles(during),
     'p99 ratio': round(quantile(during, 0.99) / quantile(without, 0.99)),
     'longest turn, ms': round(longestMs),
-    'the same without waits for a core': round(longestRunMs),
+    'excluding waits for a core': round(longestRunMs),
     'restart until ready, ms': await restart(),
   })
 } finally {
@@ -121,7 +121,7 @@ async function fill(): Promise<void> {
   connection.close()
 }
 
-/** Puts at the rate until there are so many checkpoints. */
+/** Puts at the fixed rate until there are `enough` checkpoints. */
 async function paced(enough: number): Promise<Sample[]> {
   const connection = await connect()
   const samples: Sample[] = []

@@ -1,9 +1,9 @@
 /**
- * Whole clusters of processes, under the load of `epaxos bench`: `npm run bench -- cluster`. One case is the base, and
- * each other case differs from it in one thing. Each has three loads: as many commands as it can do, half of that at a
- * fixed rate, and one command in flight at each replica. The cases alternate, so that a drift of the machine's speed
- * affects all of them equally; the results are medians. Then the rate of two cases rises step by step. At last, every
- * write conflicts with those before it, without an end, at half load: latency must not grow with time.
+ * Measures multi-process clusters under the load of `epaxos bench`: `npm run bench -- cluster`. Each case differs from
+ * the base case in one parameter, and has three loads: saturation, half of that at a fixed rate, and one command in
+ * flight per replica. The cases alternate, so that drift in the machine's speed affects all equally; the results are
+ * medians. Then the rate of two cases increases in steps. Finally, every write conflicts with the previous ones, at
+ * half load: latency must not grow over time.
  */
 import { setTimeout as pause } from 'node:timers/promises'
 import { Latencies } from '../src/cli/bench/load.ts'
@@ -54,10 +54,10 @@ const CASES: Readonly<Record<string, Partial<Case>>> = {
 const RUNS = 3
 const SATURATION = 1000
 const START_SECONDS = 2
-/** Of what the case can do at most. */
+/** Fractions of the case's peak throughput. */
 const RATES = [0.1, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8, 0.9, 1]
 
-/** How long conflicts go on, and the parts in which their latency is shown, in seconds. */
+/** The duration of the sustained conflicts, and of each reported interval, in seconds. */
 const ENDLESS_SECONDS = 10
 const PART_SECONDS = 0.25
 
@@ -78,7 +78,8 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
   const planned = (loads: number) => START_SECONDS + 2 * warmSeconds + loads * (span.warmup + span.seconds + 0.5)
   const all: Step[] = Array.from({ length: smoke ? 1 : RUNS }, (_, run) =>
     names.map((name) => ({
-      ...{ name: `${name}, run ${run + 1}`, seconds: planned(3) },
+      name: `${name}, run ${run + 1}`,
+      seconds: planned(3),
       run: () =>
         withCluster(name, warmSeconds, async (load) => {
           for (const [kind, result] of Object.entries(await threeLoads(load, span))) {
@@ -106,7 +107,7 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
       const { commandsPerSecond } = await load({ ...span, outstanding: SATURATION })
       conflicts.push(...(await overTime(urls, commandsPerSecond / 2, smoke ? 1 : ENDLESS_SECONDS)))
     })
-  all.push({ name: 'conflicts without an end', seconds: planned(1) + ENDLESS_SECONDS, run: endless })
+  all.push({ name: 'sustained conflicts', seconds: planned(1) + ENDLESS_SECONDS, run: endless })
   await steps(all)
   const cases = [...results].map(([key, runs]) => {
     const [name = '', load = ''] = key.split('/')
@@ -124,14 +125,14 @@ async function threeLoads(load: Load, span: Span): Promise<Record<string, BenchR
   return { '1 in flight': one, 'half load': half, saturation: max }
 }
 
-/** Commands a second at each replica. */
+/** Returns half of the throughput, in commands per second per replica. */
 function halfOf({ commandsPerSecond, replicas }: BenchResult): number {
   return Math.max(1, Math.ceil(commandsPerSecond / 2 / replicas))
 }
 
 /**
- * Warms the cluster up with large batches, and then with small ones: Node.js compiles other code for these, and five
- * replicas on two cores answered ten times as late in the first seconds.
+ * Warms up the cluster with large batches and then with small ones. Node.js compiles different code for small batches:
+ * five replicas on two cores had ten times the latency in the first seconds.
  */
 async function withCluster(
   name: string,
@@ -151,7 +152,7 @@ async function withCluster(
   }
 }
 
-/** The latencies of so many puts a second to one key, part by part. */
+/** Measures the latency of puts to one key at a fixed rate, per interval. */
 async function overTime(urls: readonly string[], perSecond: number, seconds: number): Promise<Row[]> {
   const latencies = new Latencies()
   const loads = urls.map((url) => new SteadyLoad(url, perSecond / urls.length, { keys: 1, valueBytes: 8, latencies }))
@@ -178,12 +179,13 @@ function figuresOf(runs: readonly BenchResult[]): Row {
   }
   return {
     commandsPerSecond: of((r) => r.commandsPerSecond),
-    ...{ p50Ms: of((r) => r.latencyMs.p50), p90Ms: of((r) => r.latencyMs.p90), p99Ms: of((r) => r.latencyMs.p99) },
-    ...{
-      p999Ms: of((r) => r.latencyMs.p999),
-      p9999Ms: of((r) => r.latencyMs.p9999),
-      maxMs: of((r) => r.latencyMs.max),
-    },
+    p50Ms: of((r) => r.latencyMs.p50),
+    p90Ms: of((r) => r.latencyMs.p90),
+    p99Ms: of((r) => r.latencyMs.p99),
+
+    p999Ms: of((r) => r.latencyMs.p999),
+    p9999Ms: of((r) => r.latencyMs.p9999),
+    maxMs: of((r) => r.latencyMs.max),
     readsP50Ms: of((r) => r.reads?.latencyMs.p50),
     readsP99Ms: of((r) => r.reads?.latencyMs.p99),
     cpuMicrosPerCommand: of((r) => r.cpuMicrosPerCommand),

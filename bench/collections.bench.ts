@@ -23,7 +23,7 @@ const ADDS: { readonly [key: string]: string } = {
   zset: 'zadd',
 }
 
-/** In this order. */
+/** The commands run in this order. */
 const COMMANDS = `lindex list 500000
 lrange list 500000 500100
 ltrim list 1000 -1000
@@ -38,7 +38,7 @@ zrange zset 400000 400100 byscore
 del zset
 xinfo stream stream full
 xpending stream group
-xpending stream group - + 10 nobody
+xpending stream group - + 10 absent
 xtrim stream maxlen 500000
 xgroup destroy stream group
 del stream

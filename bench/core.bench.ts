@@ -1,13 +1,13 @@
 /**
- * What a command costs without sockets and disks: `npm run bench -- core`. Three whole replicas in one process, on
- * virtual time, take puts in a closed loop. The CPU time is that of all three together and of whoever makes the puts.
+ * Measures the cost of a command without sockets and disks: `npm run bench -- core`. Three complete replicas in one
+ * process, on virtual time, handle puts in a closed loop. The CPU time includes all three and the load generator.
  */
 import { CommandMaker } from '../src/cli/bench/load.ts'
 import { type Run, runPart } from './part.ts'
 import { type Row, round, type Tables } from './result.ts'
 import { VirtualCluster } from './virtual-cluster.ts'
 
-/** Puts that were answered in one step are replaced in the next one. */
+/** Puts that were acknowledged in one step are replaced in the next. */
 const STEP_MS = 1
 
 const cases = [
@@ -48,7 +48,7 @@ async function costOf({ outstanding, conflictsPercent }: (typeof cases)[number],
         if (count === 0) continue
         waiting[id] = 0
         replica.submit((makers[id] as CommandMaker).group(count, undefined), ({ outcome }) => {
-          if (outcome !== 'done') throw new Error(`puts were answered as ${outcome}`)
+          if (outcome !== 'done') throw new Error(`puts failed with outcome ${outcome}`)
           waiting[id] = (waiting[id] as number) + count
           done += count
         })
@@ -57,7 +57,7 @@ async function costOf({ outstanding, conflictsPercent }: (typeof cases)[number],
     }
     return cpuMicros() - startedAt
   }
-  // The compiler needs some time.
+  // Warm up the JIT compiler.
   await runFor(cpuMs / 2)
   const paths = () => replicas.map(({ member }) => member.member.core.counts)
   const before = paths().map(({ fast, slow }) => ({ fast, slow }))

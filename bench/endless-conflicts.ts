@@ -3,15 +3,15 @@ import { Epaxos } from '../src/tools/planner/epaxos.ts'
 import { World } from '../src/tools/planner/world.ts'
 import { median, type Row, round } from './result.ts'
 
-/** Each site gets a write so often, on average, whatever is answered. */
+/** The mean interval between writes at each site, in an open loop. */
 const GAP_MS = 10
 const FLUSH_MS = 0.5
 const WARM_UP_SECONDS = 2
 
 /**
- * All writes go to one key, at all sites and without an end: how long each takes until it has executed, second by
- * second. A site has at most `bound` unexecuted instances of its own; what arrives meanwhile gathers in the next one
- * (protocol.md §6, bounded tails). Null for no bound.
+ * All sites continuously write one key. Measures the time until each write has executed, per second. A site has at most
+ * `bound` unexecuted instances of its own (null for no bound); commands that arrive in the meantime are batched into
+ * the next one (protocol.md §6, bounded tails).
  */
 export async function endlessConflicts(
   roundTripMs: readonly (readonly number[])[],
@@ -47,8 +47,12 @@ export async function endlessConflicts(
     const p99 = all.sort((a, b) => a - b)[Math.floor(0.99 * all.length)]
     const middle = median(all)
     return {
-      ...{ sites: replicas, bound, seconds: i + 1, executed: all.length },
-      ...{ medianMs: middle === null ? null : round(middle), p99Ms: p99 === undefined ? null : round(p99) },
+      sites: replicas,
+      bound,
+      seconds: i + 1,
+      executed: all.length,
+      medianMs: middle === null ? null : round(middle),
+      p99Ms: p99 === undefined ? null : round(p99),
     }
   })
 }

@@ -9,11 +9,11 @@ export interface EngineCase {
   /** The number of keys to draw from. All are written. */
   readonly keys: number
   readonly inFlight: number
-  /** So many instances write the same keys and depend on each other: they form a component. */
+  /** The number of instances that write the same keys and depend on each other, forming a component. */
   readonly component?: 1 | typeof REPLICAS
 }
 
-/** What a task of the benchmark calls around each sample and in it; `hash` covers all that the engine has answered. */
+/** The hooks that a benchmark task calls around and in each sample; `hash` covers all results of the engine. */
 export interface EngineWork {
   before(): void
   sample(): void
@@ -23,10 +23,12 @@ export interface EngineWork {
   readonly unitsPerSample: number
 }
 
-/** Each sample looks up at least so many keys, if so many are in flight: the clock takes some 50 ns. */
+/**
+ * Each sample looks up at least this many keys, if enough are in flight, because reading the clock takes about 50 ns.
+ */
 const KEYS_PER_SAMPLE = 300
 
-/** Instances get their dependencies while as many as the case says are in flight; nobody commits them. */
+/** Computes dependencies while the case's number of instances is in flight. The instances are never committed. */
 export class Dependencies implements EngineWork {
   hash = 0
   readonly unitsPerSample: number
@@ -40,7 +42,7 @@ export class Dependencies implements EngineWork {
   constructor(engine: Engine, work: EngineCase) {
     this.#engine = engine
     this.#case = work
-    // Those in flight stay about as many while the sample adds to them.
+    // The number in flight stays roughly constant while the sample adds to it.
     const instances = Math.min(KEYS_PER_SAMPLE / work.keysPerInstance, work.inFlight / 5)
     this.#count = REPLICAS * Math.ceil(instances / REPLICAS)
     this.unitsPerSample = this.#count * work.keysPerInstance
@@ -61,7 +63,7 @@ export class Dependencies implements EngineWork {
     }
   }
 
-  /** The oldest ones leave, as no-ops: these need no order. */
+  /** Retires the oldest instances as no-ops, which need no ordering. */
   after(): void {
     for (let i = 0; i < this.#count; i++) {
       const { row, slot } = indexOf(this.#dropped++)
@@ -156,7 +158,7 @@ function footprint(instance: number, { keysPerInstance, keys }: EngineCase): Foo
   return words
 }
 
-/** Another number for each number, without a pattern. */
+/** Maps each number to a pseudo-random one. */
 function scattered(number: number): number {
   let h = Math.imul(number ^ (number >>> 16) ^ 0x5bd1e995, 0x85ebca6b)
   h = Math.imul(h ^ (h >>> 13), 0xc2b2ae35)

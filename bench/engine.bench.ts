@@ -1,7 +1,7 @@
 /**
- * The engines at the same work: `npm run bench -- engine`. How long one key takes when an instance gets its
- * dependencies, how long one edge takes when committed instances are put in order, and how both grow. All engines must
- * give the same answers; otherwise the figures would compare different work.
+ * Compares the engines on the same workload: `npm run bench -- engine`. Measures the time per key to compute
+ * dependencies, the time per edge to order committed instances, and how both scale. All engines must return the same
+ * results; otherwise the figures would compare different work.
  */
 import type { Engine } from '../src/consensus/engine/engine.ts'
 import { loadEngine, ReferenceEngine } from '../src/consensus/engine/index.ts'
@@ -17,7 +17,7 @@ const MAX_FOR_REFERENCE = { instances: 1000, keys: 1e4 }
 const sizes = [1e2, 1e3, 1e4, 1e5, 1e6]
 const cases = {
   dependencies: [
-    // So many in flight that the index holds most of the keys.
+    // Enough instances are in flight that the index holds most of the keys.
     ...sizes.map((keys) => ({ keysPerInstance: 300, keys, inFlight: Math.max(30, Math.ceil(keys / 300)) })),
     ...sizes.map((inFlight) => ({ keysPerInstance: 1, keys: 1e6, inFlight })),
   ],
@@ -48,7 +48,7 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
           const subject = job === 'order' ? new Order(await make(), work) : new Dependencies(await make(), work)
           const { ns, hash } = timed(subject, smoke)
           expectedHash ??= hash
-          if (hash !== expectedHash) throw new Error(`${name}: other answers than those of the first engine`)
+          if (hash !== expectedHash) throw new Error(`${name}: results differ from those of the first engine`)
           tables[job].push(rowOf(job, engine, work, ns))
         }
         planned.push({ name, seconds: work.inFlight < 1e5 ? 0.7 : work.inFlight / 5e4, run })
@@ -67,7 +67,7 @@ function rowOf(job: string, engine: string, work: EngineCase, ns: number): Row {
   return { engine, ...work, [job === 'order' ? 'nsPerEdge' : 'nsPerKey']: round(ns) }
 }
 
-/** The least time of a key or an edge, and the hash of the first answers. */
+/** Returns the minimum time per key or edge, and the hash of the first results. */
 function timed(work: EngineWork, smoke: boolean): { ns: number; hash: number } {
   let first: number | null = null
   const sample = () => {

@@ -1,10 +1,9 @@
 /**
- * Whether keys live as long as they should, and whether a lock ever has two holders, while the clock of one of three
- * replicas jumps by an hour every few seconds: 10,000 keys with a deadline, and clients that take the same locks by
- * `SET … NX PX`. Three watchers see the keys go, one at each replica. Fails if a key goes more than 200 ms early or
- * more than 1 s late, or if somebody gets a lock while another one may rely on it: until 200 ms before the end of its
- * lifetime, counted from before he asked for it. The times are those of the monotonic clock of this process. Needs
- * `faketime`.
+ * Checks that keys expire on time and that a lock never has two holders, while the clock of one of three replicas jumps
+ * by an hour every few seconds. It sets 10,000 keys with a TTL, and clients contend for locks with `SET … NX PX`. One
+ * watcher per replica sees the keys expire. Fails if a key expires more than 200 ms early or more than 1 s late, or if
+ * a client acquires a lock while another may still rely on it: until 200 ms before the end of its TTL, counted from
+ * when the request was sent. Times are from this process's monotonic clock. Needs `faketime`.
  */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -17,7 +16,7 @@ import { startReplicas } from './replicas.ts'
 
 const KEYS = 10_000
 const LANES = 60
-/** Each lane sets its next key after so long. */
+/** The interval between the keys that each lane sets. */
 const PACE_MS = 120
 const MIN_TTL_MS = 300
 const MORE_TTL_MS = 3000
@@ -34,7 +33,7 @@ const MAX_LATE_MS = 1000
 const MIN_TAKEN = 100
 const REST_MS = 10_000
 
-/** A lifetime, as the client that has set it knows it. */
+/** A TTL, as seen by the client that set it. */
 interface Lease {
   readonly sentMs: number
   readonly acknowledgedMs: number
@@ -49,10 +48,12 @@ if (!isInstalled('faketime')) {
 const random = new Random(Date.now() % 2 ** 31)
 const leases = new Map<string, Lease>()
 const seen = new Map<string, number[]>()
-/** Those who were told that they have the lock, by lock. Nobody else counts: who has no answer does not rely on it. */
+/**
+ * The acknowledged acquisitions, by lock. A client that got no reply does not rely on the lock, so it does not count.
+ */
 const holders: Lease[][] = Array.from({ length: LOCKS }, () => [])
 let [nextKey, refused] = [0, 0]
-/** What the replica whose clock jumps has said about it. */
+/** The clock offsets reported by the replica whose clock jumps. */
 const offsMs = new Set<number>()
 let isOver = false
 
@@ -79,7 +80,7 @@ const late = gone
   .sort((a, b) => a - b)
 const latest = late.at(-1) ?? 0
 const missed = clients.length * leases.size - gone.length
-// An answer that comes too late gives nobody a lock.
+// A reply that arrives too late does not grant the lock.
 const held = holders.map((leases) => leases.filter((lease) => lease.acknowledgedMs < endOf(lease) - MAX_EARLY_MS))
 const taken = held.flatMap((leases) => {
   const inOrder = leases.sort((a, b) => a.acknowledgedMs - b.acknowledgedMs)
@@ -87,15 +88,15 @@ const taken = held.flatMap((leases) => {
 })
 const soonest = Math.min(...taken)
 console.log(`its clock was off by ${[...offsMs].join(', ')} ms`)
-console.log(`keys: ${leases.size}, each seen to go at ${clients.length} replicas; not seen: ${missed}`)
-console.log(`earliest: ${(-early).toFixed(0)} ms after the deadline; latest: ${latest.toFixed(0)} ms`)
+console.log(`keys: ${leases.size}, each seen to expire at ${clients.length} replicas; not seen: ${missed}`)
+console.log(`earliest: ${(-early).toFixed(0)} ms after the expiry time; latest: ${latest.toFixed(0)} ms`)
 console.log(
   `late: half ${late[late.length >> 1]?.toFixed(0)} ms, 99 % ${late[Math.floor(0.99 * late.length)]?.toFixed(0)} ms`,
 )
-console.log(`locks taken: ${taken.length}, the soonest ${soonest.toFixed(0)} ms after the lifetime of the last holder`)
-console.log(`refused while a replica did not know the time: ${refused}`)
+console.log(`locks taken: ${taken.length}, the soonest ${soonest.toFixed(0)} ms after the previous holder's TTL`)
+console.log(`refused while the agreed time was unknown: ${refused}`)
 const isRight = missed === 0 && early <= MAX_EARLY_MS && latest <= MAX_LATE_MS
-// Without enough of them nothing is shown.
+// With too few acquisitions the run proves nothing.
 const haveOneHolder = taken.length >= MIN_TAKEN && soonest >= -MAX_EARLY_MS
 process.exit(isRight && haveOneHolder ? 0 : 1)
 
@@ -103,7 +104,7 @@ function endOf({ sentMs, ttlMs }: Lease): number {
   return sentMs + ttlMs
 }
 
-/** The wall clock is what a file says; the monotonic one stays right. */
+/** The wall clock offset is read from a file; the monotonic clock is unaffected. */
 function jumping(folder: string): NodeJS.ProcessEnv {
   const file = join(folder, 'clock')
   writeFileSync(file, '+0\n')
@@ -150,7 +151,7 @@ async function setKeys(_: unknown, lane: number): Promise<void> {
   client.close()
 }
 
-/** Takes any lock that is free, and never gives it back. */
+/** Acquires any free lock, and never releases it. */
 async function contend(_: unknown, lane: number): Promise<void> {
   const client = await open(lane)
   while (!isOver) {
@@ -166,6 +167,6 @@ async function setFor(client: RedisClient, command: string, ttlMs: number): Prom
   const sentMs = performance.now()
   const reply = await client.line(`${command}\r\n`)
   if (reply.startsWith('-TRYAGAIN')) refused++
-  else if (reply.startsWith('-')) throw new Error(`the server answers ${reply}`)
+  else if (reply.startsWith('-')) throw new Error(`unexpected reply: ${reply}`)
   return { reply, lease: { sentMs, acknowledgedMs: performance.now(), ttlMs } }
 }

@@ -1,8 +1,7 @@
 /**
- * What clients feel of a failure: `npm run bench -- failure`. Three processes with disks take puts at a fixed rate, and
- * one of them is killed and started again, is slow, and loses its disk and is replaced. The figures are those of the
- * clients of the two others. A gap is the longest time in which one of these replicas answered none of its clients'
- * puts.
+ * Measures how failures affect clients: `npm run bench -- failure`. Three processes with disks handle puts at a fixed
+ * rate, while one of them is killed and restarted, is slowed down, or loses its disk and is replaced. The figures are
+ * for the clients of the two others. A gap is the longest time in which one of these replicas acknowledged no put.
  */
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
@@ -19,9 +18,9 @@ const SMOKE_RATE = 50
 const KEYS = 100_000
 const VICTIM = 2
 const KILLS = 20
-/** Between a kill and the next start. */
+/** The time between a kill and the restart. */
 const DOWN_MS = 1000
-/** A slow replica stands still for most of the time. */
+/** A slow replica is paused most of the time. */
 const STOPPED_MS = 45
 const RUNNING_MS = 5
 const AGAIN_MS = 50
@@ -53,7 +52,7 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
     }),
   )
   const kills = {
-    name: 'killed again and again',
+    name: 'killed repeatedly',
     seconds: 3 * KILLS,
     run: async () => void tables.gaps.push(await kill()),
   }
@@ -71,13 +70,17 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
     }
     const middle = (name: string) => median(costs.flatMap((row) => (row[name] as number | null) ?? []))
     return {
-      ...{ scenario: 'One of three is killed', times: KILLS, medianMs: median(gaps), longestMs: Math.max(...gaps) },
-      ...{ cpuMicrosPerCommand: middle('cpuMicrosPerCommand'), fastPathRatio: middle('fastPathRatio') },
+      scenario: 'One of three is killed',
+      times: KILLS,
+      medianMs: median(gaps),
+      longestMs: Math.max(...gaps),
+      cpuMicrosPerCommand: middle('cpuMicrosPerCommand'),
+      fastPathRatio: middle('fastPathRatio'),
     }
   }
   try {
     await pause(quietMs)
-    // Replacing one kills it and starts it, too.
+    // Replacing a replica also kills and starts it.
     await steps(smoke ? watched.slice(1) : [...watched, kills])
     await Promise.all(loads.map((load) => load.stop()))
   } finally {
@@ -88,7 +91,7 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
 
 type Scenario = (log: (event: string) => void) => Promise<void>
 
-/** Each leaves three replicas behind. */
+/** Each scenario ends with three running replicas. */
 function scenarios(subject: Replicas, quietMs: number): Readonly<Record<string, Scenario>> {
   return {
     'One of three is killed, and comes back': async (log) => {
@@ -117,7 +120,7 @@ function scenarios(subject: Replicas, quietMs: number): Readonly<Record<string, 
       log('started')
       const ready = subject.start(VICTIM)
       const change = () => fetch(`${subject.urls[0]}/members`, { method: 'POST', body: `{"replace":${VICTIM}}` })
-      // Until it waits to be taken in.
+      // Retry until the new replica is waiting to be added.
       while ((await change()).status !== 200) await pause(AGAIN_MS)
       log('replaced')
       await ready

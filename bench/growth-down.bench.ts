@@ -1,8 +1,8 @@
 /**
- * What it costs the others that a member stays away: three processes with fsync and a state of `BENCH_MIB` MiB (64) may
- * keep 16 MiB for it. One is killed, the others take `BENCH_RATE` puts of 16 KB a second (100), until the epoch was
- * renewed `BENCH_RENEWALS` times (20); then it starts again. Two clients of the library put one after the other all the
- * time.
+ * Measures what a member that stays down costs the others. Three processes with fsync and a state of `BENCH_MIB` MiB
+ * (64) have a backlog limit of 16 MiB. One is killed, and the others handle `BENCH_RATE` puts of 16 KB per second (100)
+ * until the epoch has rolled over `BENCH_ROLLOVERS` times (20); then it restarts. Two library clients put sequentially
+ * throughout.
  */
 import { readFileSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
@@ -13,7 +13,7 @@ import { SteadyLoad } from './steady-load.ts'
 
 const STATE_MIB = Number(process.env.BENCH_MIB ?? 64)
 const RATE = Number(process.env.BENCH_RATE ?? 100)
-const ROLLOVERS = Number(process.env.BENCH_RENEWALS ?? 20)
+const ROLLOVERS = Number(process.env.BENCH_ROLLOVERS ?? 20)
 const LIMIT_MIB = 16
 const MIB = 2 ** 20
 const KEYS = 500
@@ -34,12 +34,12 @@ try {
     (url) => new SteadyLoad(url, RATE / staying.length, { keys: KEYS, valueBytes: VALUE_BYTES }),
   )
   await pause(2000)
-  console.log('                     s  renewals  held MiB  memory MiB  longest put ms  puts')
-  await phase('all are there', async () => await pause(10_000))
+  console.log('                     s  rollovers  backlog MiB  memory MiB  longest put ms  puts')
+  await phase('all are up', async () => await pause(10_000))
   await subject.kill(DOWN)
   for (let rollovers = 0; rollovers < ROLLOVERS; ) {
     const next = Math.min(rollovers + 5, ROLLOVERS)
-    await phase('one is away', async () => {
+    await phase('one is down', async () => {
       while (rollovers < next) {
         await pause(POLL_MS)
         rollovers = (await statusAt(staying[0] as string)).rollovers
@@ -47,19 +47,19 @@ try {
     })
   }
   await phase('it comes back', async () => void (await subject.start(DOWN)))
-  await phase('all are there', async () => await pause(10_000))
+  await phase('all are up', async () => await pause(10_000))
   isOver = true
   await Promise.all([...quiet, ...loads.map((load) => load.stop())])
   const { members } = (await (await fetch(`${subject.urls[DOWN]}/members`)).json()) as Members
   const { id, epoch } = await statusAt(subject.urls[DOWN] as string)
-  console.log(`members ${members.map((member) => member.id)} in epoch ${epoch}; the one that was away is ${id}`)
+  console.log(`members ${members.map((member) => member.id)} in epoch ${epoch}; the one that was down is ${id}`)
   await Promise.all(clients.map((client) => client.close()))
 } finally {
   await subject.end()
 }
 process.exit(0)
 
-/** Prints what happened meanwhile, and the most that was seen at any replica. */
+/** Prints the figures of a phase, with the maximum seen on any replica. */
 async function phase(name: string, what: () => Promise<void>): Promise<void> {
   let [backlog, memory, isLast] = [0, 0, false]
   ;[longestMs, puts] = [0, 0]
@@ -84,7 +84,7 @@ async function phase(name: string, what: () => Promise<void>): Promise<void> {
 async function putOn(client: Awaited<ReturnType<typeof connect>>, key: string): Promise<void> {
   while (!isOver) {
     const startedAt = performance.now()
-    // What is given up counts with the time until then.
+    // A put that fails counts with the time until it failed.
     await client.put(key, `${startedAt}`).catch(() => {})
     longestMs = Math.max(longestMs, performance.now() - startedAt)
     puts++

@@ -1,7 +1,7 @@
 /**
- * Whether memory and disk of real replicas level off: three processes with fsync take `BENCH_RATE` puts a second
- * (5,000) over `BENCH_KEYS` keys (100,000) for `BENCH_MINUTES` minutes (10). Prints after each minute what each of them
- * holds. In the middle of each minute one of them is killed and started again.
+ * Checks whether the memory and disk usage of real replicas plateau: three processes with fsync handle `BENCH_RATE`
+ * puts per second (5,000) over `BENCH_KEYS` keys (100,000) for `BENCH_MINUTES` minutes (10). Prints each replica's
+ * usage every minute. In the middle of each minute one of them is killed and restarted.
  */
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
@@ -40,7 +40,7 @@ function memoryOf(pid: number): number {
   return Math.round((Number(kib) * 1024) / MIB)
 }
 
-/** What the files take on the disk, in MiB: LMDB's are sparse. */
+/** Returns the allocated size of the files in MiB; LMDB's files are sparse. */
 function sizeOf(folder: string): number {
   const files = readdirSync(folder, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile())
   const bytes = files.reduce((sum, { parentPath, name }) => sum + 512 * statSync(join(parentPath, name)).blocks, 0)

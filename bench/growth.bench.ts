@@ -1,7 +1,7 @@
 /**
- * Whether memory and disk level off: three replicas in one process, on virtual time, with disks in memory, take
- * `BENCH_RATE` puts a second (5,000) over `BENCH_KEYS` keys (100,000) for `BENCH_MINUTES` minutes (60). Prints what
- * they hold after each minute. In every tenth minute replica 1 is killed; what its restart takes is real CPU time.
+ * Checks whether memory and disk usage plateau: three replicas in one process, on virtual time, with in-memory disks,
+ * handle `BENCH_RATE` puts per second (5,000) over `BENCH_KEYS` keys (100,000) for `BENCH_MINUTES` minutes (60). Prints
+ * their usage every minute. Every tenth minute replica 1 is killed; its restart is measured in real CPU time.
  */
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
@@ -14,7 +14,7 @@ const RATE = Number(process.env.BENCH_RATE ?? 5000)
 const KEYS = Number(process.env.BENCH_KEYS ?? 100_000)
 const MINUTES = Number(process.env.BENCH_MINUTES ?? 60)
 const VALUE_BYTES = 100
-/** Between two groups of puts. */
+/** The time between two groups of puts. */
 const STEP_MS = 10
 const RESTART_EVERY_MINUTES = 10
 
@@ -32,7 +32,7 @@ const perStep = (RATE * STEP_MS) / 1000
 const startedAt = time.now
 let turn = 0
 const restarts: number[] = []
-console.log('minute  puts  held  journal MiB  checkpoints MiB  JavaScript MiB  buffers and WebAssembly MiB')
+console.log('minute  puts  backlog  journal MiB  checkpoints MiB  JavaScript MiB  buffers and WebAssembly MiB')
 for (let minute = 1; minute <= MINUTES; minute++) {
   for (const end = startedAt + minute * 60_000; time.now < end; await time.run(time.now + STEP_MS)) {
     const commands = Array.from({ length: perStep }, () => putCommand(`key ${Math.floor(Math.random() * KEYS)}`, value))
@@ -65,7 +65,7 @@ function report(minute: number): void {
   console.log([...columns, ...sizes].join('  '))
 }
 
-/** Instances of all rows that a replica has not forgotten. */
+/** Counts the instances of all rows that a replica has not truncated. */
 function heldBy({ member: { core } }: EpochRunner): number {
   return core.committed.reduce((sum, slot, row) => sum + slot - (core.dropped[row] as number), 0)
 }

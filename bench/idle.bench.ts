@@ -1,12 +1,12 @@
 /**
- * What an idle replica costs: the CPU time of each of three, in percent of a core, without clients. Needs Linux.
- * `BENCH_PROGRAM` names another build, to compare with.
+ * Measures the CPU usage of each of three idle replicas, in percent of a core. Needs Linux. `BENCH_PROGRAM` selects
+ * another build to compare with.
  */
 import { readdirSync, readFileSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
 import { startReplicas } from './replicas.ts'
 
-/** The compiler, and what follows a start, need some seconds. */
+/** JIT compilation and startup work take a few seconds. */
 const SETTLE_MS = 10_000
 const SPAN_MS = 30_000
 
@@ -25,7 +25,7 @@ try {
 }
 process.exit(0)
 
-/** Of all threads that live. */
+/** Returns the CPU time of all live threads. */
 function cpuMs(pid: number): number {
   const folder = `/proc/${pid}/task`
   const times = readdirSync(folder).map((task) =>

@@ -1,7 +1,7 @@
 /**
- * Keys in order, with `BENCH_KEYS` keys (1,000,000): what the order costs per key, in µs and in bytes, and the longest
- * turn of a replica while somebody asks for the first page, reads all pages, and scans. Turns are given in time and in
- * processor time: on a busy machine a turn waits for others, too.
+ * Measures the ordered key index with `BENCH_KEYS` keys (1,000,000): its cost per key in µs and bytes, and a replica's
+ * longest turn while a client requests the first page, reads all pages, and scans. Turns are reported in wall time and
+ * CPU time, because on a busy machine a turn also waits for other processes.
  */
 import { readFileSync } from 'node:fs'
 import { encodeGroup } from '../src/consensus/execution/groups.ts'
@@ -20,7 +20,7 @@ const PAGE = MAX_PAGE_KEYS
 const MORE = 100_000
 
 const machine = new KeyValueMachine()
-/** Not in the order of the keys, as where names are random. */
+/** Keys are inserted out of order, as with random names. */
 const keyAt = (i: number) => `user:${((i * 2_654_435_761) % 2 ** 32).toString(36)}:${i}`
 const put = (from: number, count: number): number => {
   const result = new ResultBuffer()
@@ -83,7 +83,7 @@ function ask(query: Uint8Array, consistency: Consistency = 'linearizable'): Prom
   })
 }
 
-/** The longest turn of the event loop meanwhile. */
+/** Measures the longest turn of the event loop while `work` runs. */
 async function watched(work: () => Promise<Uint8Array | number>) {
   let [longestMs, longestCpuMs, ended] = [0, 0, false]
   let [atMs, cpuMs] = [performance.now(), threadMs()]

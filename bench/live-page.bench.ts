@@ -1,9 +1,9 @@
 /**
- * What the live page costs: `npm run bench -- live-page`. Clients write a thousand times a second at three replicas, so
- * about as many instances begin, while a browser shows the page of the first one. Prints how often the page draws, how
- * much is new there, and the longest turn of that replica's event loop, with a browser and without. The browser and the
- * replicas share the processors, so a part of the turn may be that its thread waited for one. `BENCH_SECONDS` is the
- * time of each (8). Needs Chromium and Linux.
+ * Measures the cost of the dashboard: `npm run bench -- live-page`. Clients write a thousand times per second at three
+ * replicas, which starts about as many instances, while a browser shows the first replica's dashboard. Prints the frame
+ * rate, the rate of new instances, and the longest turn of that replica's event loop, with and without a browser. The
+ * browser and the replicas share the CPUs, so a turn may include waiting for one. `BENCH_SECONDS` is the duration of
+ * each run (8). Needs Chromium and Linux.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -15,7 +15,7 @@ import { Browser } from '../test/support/devtools.ts'
 import { PROGRAM, startReplicas } from './replicas.ts'
 
 const SECONDS = Number(process.env.BENCH_SECONDS ?? 8)
-/** At each replica. */
+/** Writes per second at each replica. */
 const RATE = 334
 const SETTLE_SECONDS = 5
 
@@ -51,7 +51,7 @@ async function measure(looks: boolean): Promise<string> {
   try {
     await browser?.go(`${replicas.urls[0]}/`)
     await pause(1000 * SETTLE_SECONDS)
-    // It draws only what somebody can see.
+    // The page only draws what is visible.
     await browser?.value(`document.getElementById('graph').scrollIntoView()`)
     await browser?.value(COUNT)
     const [before, startedAt] = [await metrics(), Date.now()]
@@ -72,7 +72,7 @@ async function measure(looks: boolean): Promise<string> {
   }
 }
 
-/** Of the seconds that began and ended in this span, in ms since 1970. */
+/** Returns the longest turn among the seconds that lie entirely within this span, given in Unix ms. */
 function longestTurn(from: number, to: number): { turnMs: number; waitedMs: number } {
   const lines = readFileSync(join(replicas.folder, TURNS), 'utf8').trim().split('\n')
   return lines
@@ -81,12 +81,12 @@ function longestTurn(from: number, to: number): { turnMs: number; waitedMs: numb
     .reduce((one, other) => (other.turnMs > one.turnMs ? other : one))
 }
 
-/** Of the first replica. */
+/** Fetches the metrics of the first replica. */
 async function metrics(): Promise<string> {
   return (await fetch(`${replicas.urls[0]}/metrics`)).text()
 }
 
-/** Of all values whose name begins so. */
+/** Sums all metrics whose name has this prefix. */
 function sum(text: string, name: string): number {
   const lines = text.split('\n').filter((line) => line.startsWith(name))
   return lines.reduce((total, line) => total + Number(line.slice(line.lastIndexOf(' '))), 0)

@@ -1,10 +1,10 @@
 /**
- * Lone durable writes at the rates of clusters for coordination, beside etcd: `npm run bench -- low-rate`. Three
- * servers and a writer at each of them: right after the start, then up to 300 writes a second, and both again after a
- * rest. The systems take turns, and the figures are of the samples of all rounds together.
+ * Measures single durable writes at the low rates typical of coordination services, compared with etcd: `npm run bench
+ * -- low-rate`. There are three servers with one writer each. It measures right after startup, then at up to 300 writes
+ * per second, and both again after an idle period. The systems alternate, and the samples of all rounds are pooled.
  *
- * `ROUNDS` (5) and `REST_MINUTES` (10) make it shorter; `BENCH_PROGRAM` names another build that takes part. It needs
- * `apt-get install golang-go golang-etcd-server-dev etcd-server`.
+ * `ROUNDS` (5) and `REST_MINUTES` (10) shorten it; `BENCH_PROGRAM` adds another build. It needs `apt-get install
+ * golang-go golang-etcd-server-dev etcd-server`.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -26,7 +26,7 @@ const SYSTEMS: readonly (readonly [name: string, protocol: 'epaxos' | 'etcd', sy
   ['etcd', 'etcd', etcd],
 ]
 
-/** What one writer waits between its answer and its next write, in ms. */
+/** `gap` is a writer's pause between a response and its next write, in ms. */
 const LOW = { gap: 200, seconds: 10 }
 const HIGHER = { gap: 7, seconds: 10 }
 
@@ -38,24 +38,24 @@ interface Subject {
   readonly peer: Peer
 }
 
-/** By load and system, in ms. */
+/** The latencies in ms, by load and system. */
 const samples = new Map<string, Map<string, number[]>>()
 
 for (let i = 0; i < rounds; i++) {
   const folder = mkdtempSync(join(tmpdir(), 'epaxos-low-rate-'))
   const subjects: Subject[] = []
   try {
-    // Who is first has a machine that has rested.
+    // The system that goes first gets a machine that has been idle.
     for (const [name, protocol, { start }] of i % 2 === 0 ? SYSTEMS : SYSTEMS.toReversed()) {
       const subject = { name, protocol, peer: await start(join(folder, name), 'fsync') }
       subjects.push(subject)
-      await measure(subject, 'after the start: 15/s', LOW)
-      await measure(subject, 'after the start: up to 300/s', HIGHER)
+      await measure(subject, 'after startup: 15/s', LOW)
+      await measure(subject, 'after startup: up to 300/s', HIGHER)
     }
     if (restMinutes > 0) {
       await pause(restMinutes * 60_000)
-      for (const subject of subjects) await measure(subject, 'after a rest: 15/s', LOW)
-      for (const subject of subjects) await measure(subject, 'after a rest: up to 300/s', HIGHER)
+      for (const subject of subjects) await measure(subject, 'after idling: 15/s', LOW)
+      for (const subject of subjects) await measure(subject, 'after idling: up to 300/s', HIGHER)
     }
   } finally {
     for (const { peer } of subjects) await peer.end()

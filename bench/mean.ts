@@ -22,8 +22,11 @@ export function minMs(call: () => void, options: Options): number {
 
 function latencyOf(call: () => void, { smoke, ...hooks }: Options): Statistics {
   const bench = new Bench({
-    ...{ time: smoke ? 2 : 300, warmupTime: smoke ? 0 : 100 },
-    ...{ iterations: 3, warmupIterations: 1, throws: true },
+    time: smoke ? 2 : 300,
+    warmupTime: smoke ? 0 : 100,
+    iterations: 3,
+    warmupIterations: 1,
+    throws: true,
   })
   const [task] = bench.add('', call, { ...hooks, async: false }).runSync()
   if (task === undefined || !('latency' in task.result)) throw new Error('tinybench did not finish')

@@ -1,6 +1,6 @@
 /**
- * The memory of an entry in a collection of a million small ones, which were added one by one: `npm run bench --
- * memory`. Here it is what the store makes a process hold, on the heap and beside it; at Redis it is `used_memory`.
+ * Measures the memory per entry of a collection with a million small entries, added one by one: `npm run bench --
+ * memory`. For epaxos this is the store's heap and off-heap memory; for Redis it is `used_memory`.
  */
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
@@ -38,7 +38,7 @@ async function bytesHere(add: (typeof ADDS)[string]): Promise<number> {
   const alone = new Alone()
   for (let i = 0; i < COUNT; i++) alone.ask(add(i))
   const bytes = (await heldBytes()) - before
-  // It is alive until here.
+  // Keep the store alive until here.
   alone.ask(['exists', 'key'])
   return bytes
 }

@@ -1,7 +1,7 @@
 /**
- * What becomes of three replicas under more than they can do: puts in an open loop, ten times as many as a closed loop
- * gets done before. What counts is how much is still done, and how soon a single put is answered afterwards.
- * `BENCH_SECONDS` says how long the overload lasts (30), `BENCH_FACTOR` how many times the capacity it is (10).
+ * Measures three overloaded replicas: puts in an open loop at ten times the throughput of a preceding closed loop.
+ * Reports the remaining throughput, and how soon a single put is acknowledged afterwards. `BENCH_SECONDS` is the
+ * duration of the overload (30), and `BENCH_FACTOR` the multiple of the capacity (10).
  */
 import { setTimeout as pause } from 'node:timers/promises'
 import { CommandMaker, Lane, Latencies } from '../src/cli/bench/load.ts'
@@ -16,7 +16,7 @@ const CAPACITY_SECONDS = 5
 const OUTSTANDING = 2000
 const TICK_MS = 2
 const MAX_CONCURRENT = 20_000
-/** A replica that is late is not gone. */
+/** A slow replica must not be treated as down. */
 const SILENCE_MS = 300_000
 const RETRY_MS = 20
 
@@ -36,10 +36,10 @@ try {
     [`offered, commands/s (× ${FACTOR})`]: Math.round(counts.sent / SECONDS),
     'done, commands/s': Math.round(counts.done / SECONDS),
     'done, % of the capacity': Math.round((100 * counts.done) / SECONDS / capacity),
-    'least done in a second': Math.min(...counts.seconds.slice(1, SECONDS)),
-    'refused (certainly not done), %': Math.round((100 * counts.refused) / counts.sent),
+    'minimum done per second': Math.min(...counts.seconds.slice(1, SECONDS)),
+    'refused (not applied), %': Math.round((100 * counts.refused) / counts.sent),
     'unknown, %': Math.round((100 * counts.unknown) / counts.sent),
-    'a single put answered after, ms': Math.round(recoveryMs),
+    'a single put acknowledged after, ms': Math.round(recoveryMs),
   })
 } finally {
   await subject.end()
@@ -92,7 +92,7 @@ async function openLoop(makers: readonly CommandMaker[], rate: number) {
   return counts
 }
 
-/** By a new client, which tries until it is answered. */
+/** Puts with a new client, which retries until the put is acknowledged. */
 async function singlePut(): Promise<void> {
   for (;;) {
     try {

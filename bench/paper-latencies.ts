@@ -20,18 +20,20 @@ interface Series {
   readonly run: 'EPaxos' | 'Multi-Paxos' | 'Mencius'
   readonly conflicts: number
   readonly latency: 'committed' | 'acknowledged'
-  /** What the paper says of each site: the median in ms, with the 99th percentile where it has one. */
+  /** The paper's figures for each site: the median in ms, and the 99th percentile where given. */
   readonly paper: readonly string[]
 }
 
-/** By site. */
+/** Our latencies for one series, by site. */
 export interface Repeated {
   readonly here: readonly Latency[]
-  /** The same if coordinators did not wait for answers that may still save a round trip; null if it is the same. */
+  /**
+   * The latencies if coordinators did not wait for responses that may still save a round trip; null if they are equal.
+   */
   readonly hasty: readonly Latency[] | null
 }
 
-/** Of Multi-Paxos. */
+/** The Multi-Paxos leader. */
 const LEADER = 'California'
 
 /**
@@ -50,19 +52,31 @@ export const EXPERIMENTS: readonly Experiment[] = [
     ],
     series: [
       {
-        ...{ what: 'EPaxos, all conflict: decided', run: 'EPaxos', conflicts: 100, latency: 'committed' },
+        what: 'EPaxos, all conflict: decided',
+        run: 'EPaxos',
+        conflicts: 100,
+        latency: 'committed',
         paper: ['88 (107)', '88 (100)', '94 (95)'],
       },
       {
-        ...{ what: 'EPaxos, all conflict: executed', run: 'EPaxos', conflicts: 100, latency: 'acknowledged' },
+        what: 'EPaxos, all conflict: executed',
+        run: 'EPaxos',
+        conflicts: 100,
+        latency: 'acknowledged',
         paper: ['125–139', '125–139', '125–139'],
       },
       {
-        ...{ what: 'Multi-Paxos, leader in California', run: 'Multi-Paxos', conflicts: 0, latency: 'committed' },
+        what: 'Multi-Paxos, leader in California',
+        run: 'Multi-Paxos',
+        conflicts: 0,
+        latency: 'committed',
         paper: ['174 (203)', '88 (111)', '253 (256)'],
       },
       {
-        ...{ what: 'Mencius: decided', run: 'Mencius', conflicts: 0, latency: 'committed' },
+        what: 'Mencius: decided',
+        run: 'Mencius',
+        conflicts: 0,
+        latency: 'committed',
         paper: ['88–95', '87–162', '95–96'],
       },
     ],
@@ -78,23 +92,38 @@ export const EXPERIMENTS: readonly Experiment[] = [
     ],
     series: [
       {
-        ...{ what: 'EPaxos, no conflicts: decided', run: 'EPaxos', conflicts: 0, latency: 'committed' },
+        what: 'EPaxos, no conflicts: decided',
+        run: 'EPaxos',
+        conflicts: 0,
+        latency: 'committed',
         paper: ['81 (102)', '78 (94)', '81 (95)', '135 (166)', '151 (184)'],
       },
       {
-        ...{ what: 'EPaxos, 2 % conflict: decided', run: 'EPaxos', conflicts: 2, latency: 'committed' },
+        what: 'EPaxos, 2 % conflict: decided',
+        run: 'EPaxos',
+        conflicts: 2,
+        latency: 'committed',
         paper: ['81 (162)', '78 (155)', '81 (159)', '135 (271)', '151 (303)'],
       },
       {
-        ...{ what: 'EPaxos, all conflict: decided', run: 'EPaxos', conflicts: 100, latency: 'committed' },
+        what: 'EPaxos, all conflict: decided',
+        run: 'EPaxos',
+        conflicts: 100,
+        latency: 'committed',
         paper: ['163 (210)', '155 (195)', '163 (182)', '265 (328)', '303 (383)'],
       },
       {
-        ...{ what: 'EPaxos, all conflict: executed', run: 'EPaxos', conflicts: 100, latency: 'acknowledged' },
+        what: 'EPaxos, all conflict: executed',
+        run: 'EPaxos',
+        conflicts: 100,
+        latency: 'acknowledged',
         paper: ['304–319', '304–319', '304–319', '304–319', '304–319'],
       },
       {
-        ...{ what: 'Multi-Paxos, leader in California', run: 'Multi-Paxos', conflicts: 0, latency: 'committed' },
+        what: 'Multi-Paxos, leader in California',
+        run: 'Multi-Paxos',
+        conflicts: 0,
+        latency: 'committed',
         paper: ['170 (212)', '85 (108)', '107 (155)', '211 (243)', '251 (286)'],
       },
     ],
@@ -118,7 +147,7 @@ export async function repeat(
     const world = new World({ roundTripMs, flushMs: 0 })
     return measure(world, make(world), { locations: places, clients, conflicts }).map((one) => one[latency])
   }
-  // As in the paper: everybody is asked, and nobody is waited for.
+  // As in the paper, the coordinator asks all replicas and does not wait for late responses.
   const plain = { timing: { ...DEFAULT_TIMING, quorumTimeoutMs: 0 }, isThrifty: () => false }
   return {
     here: latencies((world) => {

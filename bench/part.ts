@@ -11,14 +11,14 @@ export interface Step {
 }
 
 /**
- * Every system is loaded for so long before it is measured. Node.js compiles what runs often, so a replica gets faster
- * for some seconds: in the first one a lone durable write takes twice as long.
+ * Every system is warmed up for this long before it is measured. Node.js compiles hot code, so a replica speeds up for
+ * a few seconds: in the first second a single durable write takes twice as long.
  */
 export const WARM_SECONDS = 5
 
-/** What a part gets: its size, and who runs its steps and shows the progress. */
+/** The context of a part: its size, and the function that runs its steps and shows progress. */
 export interface Run {
-  /** The smallest size that passes through everything. */
+  /** Selects the smallest size that exercises all code. */
   readonly smoke: boolean
   steps(steps: readonly Step[]): Promise<void>
 }
@@ -36,13 +36,19 @@ export async function runPart(
   notes: readonly string[] = [],
 ): Promise<void> {
   const { json, smoke, save } = parseArgs({ options: partFlags }).values
-  if (smoke && save) throw new Error('the figures of a smoke run are not worth keeping')
+  if (smoke && save) throw new Error('cannot save the results of a smoke run')
   const startedAt = new Date()
   const tables = await measure({ smoke, steps: (steps) => runSteps(part, steps) })
   const result: PartResult = {
-    ...{ part, command: `npm run bench -- ${part}`, size: smoke ? 'smoke' : 'full' },
-    ...{ startedAt: startedAt.toISOString(), seconds: Math.round((Date.now() - startedAt.getTime()) / 1000) },
-    ...{ machine: machine(), versions: versions(), tables, notes },
+    part,
+    command: `npm run bench -- ${part}`,
+    size: smoke ? 'smoke' : 'full',
+    startedAt: startedAt.toISOString(),
+    seconds: Math.round((Date.now() - startedAt.getTime()) / 1000),
+    machine: machine(),
+    versions: versions(),
+    tables,
+    notes,
   }
   if (save) {
     mkdirSync(RESULTS, { recursive: true })
@@ -61,7 +67,7 @@ function print({ tables, notes }: PartResult): void {
   for (const note of notes) console.log(`- ${note}`)
 }
 
-/** On stderr: a terminal shows one line that changes, a log gets a line now and then. */
+/** Progress goes to stderr: one updating line on a terminal, otherwise one line per interval. */
 const LOG_LINE_MS = 10_000
 
 async function runSteps(part: string, steps: readonly Step[]): Promise<void> {

@@ -34,7 +34,7 @@ interface Case {
 
 async function measure({ smoke, steps }: Run): Promise<Tables> {
   const span = smoke ? { warmup: 0.1, seconds: 0.3 } : { warmup: 1, seconds: 3 }
-  // One command at a time runs code that larger batches do not, and runs it seldom.
+  // One command at a time exercises code that larger batches do not, and at a low rate.
   const warmupOf = ({ inFlight }: Case) => (inFlight === 1 ? WARM_SECONDS : span.warmup)
   const results = new MedianRows()
   const missing: Row[] = []

@@ -1,6 +1,7 @@
 /**
- * What one message may cost: small groups whose commands read a value of 1 MiB again and again, sent to one of three
- * replicas. The longest answer of `GET /livez` while they are executed is about the longest turn of an event loop.
+ * Measures the worst-case cost of one message: small groups whose commands repeatedly read a 1 MiB value, sent to one
+ * of three replicas. The highest latency of `GET /livez` during their execution approximates the longest turn of an
+ * event loop.
  */
 import { setTimeout as pause } from 'node:timers/promises'
 import { ask } from '../src/cli/http.ts'
@@ -40,7 +41,7 @@ try {
       group: name,
       bytes: encodeGroup(group).length,
       outcome,
-      'answered after ms': Math.round(acknowledgedMs),
+      'acknowledged after ms': Math.round(acknowledgedMs),
       'next write after ms': Math.round(performance.now() - startedAt),
       'longest silence ms': longest.map(Math.round).join(', '),
     })
@@ -51,10 +52,7 @@ try {
 }
 console.table(rows)
 
-/**
- * Asks a replica again and again whether it lives; what is returned ends that, and resolves with the longest wait, in
- * ms.
- */
+/** Polls a replica's liveness. The returned function stops polling, and resolves with the highest latency in ms. */
 function watch(url: string): () => Promise<number> {
   let ended = false
   let longest = 0

@@ -1,8 +1,8 @@
 /**
- * Single durable writes at every rate: `npm run bench -- rates`. Each is a message of its own, and comes at a random
- * moment, whether others are answered or not. The highest rate is what the same links get answered without rest; the
- * others are parts of it, and some that clusters for coordination have. The chart of the top README is made of this.
- * `ROUNDS` (3) makes it shorter.
+ * Measures single durable writes across request rates: `npm run bench -- rates`. Each write is a separate message, sent
+ * at a random time in an open loop. The highest rate is the closed-loop throughput of the same links; the others are
+ * fractions of it, plus some rates typical of coordination services. This produces the chart in the top-level README.
+ * `ROUNDS` (3) shortens it.
  */
 import { buildLoad, COMPILER, canBuildLoad, runLoad } from './load/load.ts'
 import { type Run, runPart, type Step } from './part.ts'
@@ -13,7 +13,7 @@ import { PROGRAM } from './replicas.ts'
 import { median, type Row, round, type Tables } from './result.ts'
 
 const RUNS = Number(process.env.ROUNDS ?? 3)
-/** Each has one write in flight. */
+/** Each link has one write in flight. */
 const LINKS = 192
 const LOW = [15, 100, 300]
 const PARTS = [0.1, 0.3, 0.5, 0.7, 1]
@@ -42,7 +42,7 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
   if (!canBuildLoad()) return { rates: [], missing: [missingRow('rates', 'all', COMPILER)] }
   buildLoad()
   const seconds = smoke ? 0.3 : 8
-  /** By what was varied: the highest rate, and the latencies of all runs. */
+  /** The highest rate and the latencies of all runs, by parameters. */
   const found = new Map<string, { readonly about: Row; readonly runs: Measured[] }>()
   const turns: Step[] = []
   for (const { system, replicas, servers } of SYSTEMS) {

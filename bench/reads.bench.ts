@@ -1,8 +1,8 @@
 /**
- * Linearizable reads of one key that ask a quorum, beside the same reads through the log and beside writes: three
- * replicas with disks, one session, the cases in turn, so that a drift of the machine's speed affects all equally. The
- * result is the median of the runs. Fails if the quorum reads wrote anything to a journal or made an instance.
- * `BENCH_RUNS` is the number of runs (3), `BENCH_SECONDS` the length of each (3).
+ * Compares single-key quorum reads with reads through the log and with writes, on three replicas with disks and one
+ * session. The cases alternate, so that drift in the machine's speed affects all equally. The result is the median of
+ * the runs. Fails if the quorum reads wrote to a journal or created an instance. `BENCH_RUNS` is the number of runs
+ * (3), and `BENCH_SECONDS` the duration of each (3).
  */
 import { setTimeout as pause } from 'node:timers/promises'
 import { CommandMaker, Lane, Latencies } from '../src/cli/bench/load.ts'
@@ -17,7 +17,7 @@ const WARM_UP_SECONDS = 0.5
 const FILL_SECONDS = 10
 /** Records that nothing waits for are written later. */
 const REST_MS = 500
-/** A replica that is late is not gone. */
+/** A slow replica must not be treated as down. */
 const SILENCE_MS = 60_000
 
 interface Measured {
@@ -77,16 +77,18 @@ async function measure(outstanding: number, name: Case['name'], seconds: number)
   const isDone = lanes.every(({ counts }) => counts.refused + counts.unknown === 0)
   for (const lane of lanes) lane.stop()
   const [p50, p99] = [0.5, 0.99].map((part) => latencies.quantile(part) / 1000) as [number, number]
-  if (!isDone) throw new Error(`${name}: not all were done`)
-  if (consistency === 'linearizable' && (await traces()) !== before) throw new Error('quorum reads left a trace')
+  if (!isDone) throw new Error(`${name}: some commands failed`)
+  if (consistency === 'linearizable' && (await traces()) !== before)
+    throw new Error('quorum reads created an instance or wrote to a journal')
   return { perSecond, p50, p99 }
 }
 
-/** What instances and journal values leave behind, at all replicas. */
+/** Sums the executed instances and journal appends of all replicas. */
 async function traces(): Promise<string> {
   const texts = await Promise.all(urls.map(async (url) => (await fetch(`${url}/metrics`)).text()))
-  const counts = texts.map((text) => text.match(/^epaxos_(executed_instances|journal_values)_total .*/gm) ?? [])
-  if (counts.some(({ length }) => length !== 2)) throw new Error('the metrics do not count instances and values')
+  const counts = texts.map((text) => text.match(/^epaxos_(executed_instances|journal_appends)_total .*/gm) ?? [])
+  if (counts.some(({ length }) => length !== 2))
+    throw new Error('metrics for executed instances and journal appends not found')
   return JSON.stringify(counts)
 }
 

@@ -1,7 +1,7 @@
 /**
- * Clients of Redis, at three replicas and at Redis with two replicas, both with every write on the disk: `npm run bench
- * -- redis`. `redis-benchmark` asks one server, and gets answers of Redis that a failover may take back. So a second
- * load of writes has its clients send `WAIT 1` to Redis, and nothing to the replicas here; each type has one key, which
+ * Measures Redis clients against three replicas and against Redis with two replicas, both persisting every write: `npm
+ * run bench -- redis`. `redis-benchmark` uses one server, and Redis may lose the writes that it acknowledged in a
+ * failover. So a second write load sends `WAIT 1` to Redis, which epaxos does not need; each type has one key, which
  * all clients write. The systems alternate, and the results are medians.
  */
 import { execFileSync } from 'node:child_process'
@@ -23,13 +23,13 @@ const CLIENTS = 50
 const COMMANDS = 'set,get,incr'
 const BENCHMARK = { program: 'redis-benchmark', package: 'redis-tools' }
 
-/** With how many requests `redis-benchmark` takes some seconds, by the number that a client sends at once. */
+/** The request count that keeps `redis-benchmark` busy for a few seconds, by pipeline depth. */
 const REQUESTS: ReadonlyMap<number, number> = new Map([
   [16, 200_000],
   [1, 50_000],
 ])
 
-/** Besides puts; a list is as long as there are clients. */
+/** The writes other than puts. A list has as many elements as there are clients. */
 const COLLECTIONS: Readonly<Record<string, Write>> = {
   'lpush, lpop': (i) =>
     i % 2 === 0 ? { words: ['LPUSH', 'list', 'vvvvvvvv'] } : { words: ['LPOP', 'list'], lines: 2 },

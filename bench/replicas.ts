@@ -16,15 +16,15 @@ export const PROGRAM = process.env.BENCH_PROGRAM ?? THIS_BUILD
 
 const READY_LIMIT_MS = 30_000
 
-/** For a replica that was away. */
+/** The time limit for a replica that was down to catch up. */
 const CATCH_UP_LIMIT_MS = 300_000
 
 export interface Replicas {
   readonly program: string
   readonly urls: readonly string[]
-  /** Of the replicas, for clients of Redis; 0 if they have none. */
+  /** The replicas' Redis ports; 0 if they have none. */
   readonly redisPorts: readonly number[]
-  /** Of the processes that run now, by replica. */
+  /** Returns the pids of the running processes, by replica. */
   pids(): number[]
   /** Holds the data directories, named by the replicas' ids. */
   readonly folder: string
@@ -37,17 +37,17 @@ export interface Replicas {
 interface Options {
   readonly replicas?: number
   readonly program?: string
-  /** They have ports for clients of Redis. */
+  /** Whether the replicas open Redis ports. */
   readonly redis?: boolean
-  /** Variables of one replica, beside those of this process. */
+  /** Additional environment variables for one replica. */
   readonly environment?: (id: number, folder: string) => NodeJS.ProcessEnv
 }
 
 const noMore = () => ({})
 
 /**
- * Replicas as processes of their own, with disks in the temporary folder. Settings that are not in `common` are the
- * default ones.
+ * Starts replicas as separate processes, with data in the temporary directory. Settings that are not in `common` have
+ * their defaults.
  */
 export async function startReplicas(
   common: Partial<ClusterPlan['common']> = {},
@@ -96,7 +96,7 @@ export async function startReplicas(
   return { program, urls, redisPorts, folder, pids, kill, start, end }
 }
 
-/** What `epaxos bench` measures on them with these flags: a process of its own, like that of a user. */
+/** Runs `epaxos bench` against the replicas with these flags, as a separate process, as a user would. */
 export async function loadOn(subject: Replicas, flags: Readonly<Record<string, string | number>>) {
   const urls = subject.urls.flatMap((url) => ['--url', url])
   const pids = subject.pids().flatMap((pid) => ['--pid', String(pid)])

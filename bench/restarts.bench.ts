@@ -1,7 +1,7 @@
 /**
- * How long a replica that was killed takes until it answers clients again, while its cluster works: three processes
- * with fsync take `BENCH_RATE` puts a second (5,000) over `BENCH_KEYS` keys (100,000). After half a minute one after
- * the other is killed and started again, `BENCH_RESTARTS` times (12), at random moments between two checkpoints.
+ * Measures how long a killed replica takes to serve clients again while its cluster is under load: three processes with
+ * fsync handle `BENCH_RATE` puts per second (5,000) over `BENCH_KEYS` keys (100,000). After half a minute they are
+ * killed and restarted in turn, `BENCH_RESTARTS` times (12), at random times between two checkpoints.
  */
 import { setTimeout as pause } from 'node:timers/promises'
 import { startReplicas } from './replicas.ts'

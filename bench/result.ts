@@ -8,7 +8,7 @@ export const ROOT = join(import.meta.dirname, '..')
 /** Where the results of the last full run are kept: one file per part. */
 export const RESULTS = join(ROOT, 'bench', 'results')
 
-/** A measurement: what was varied, then what came out. The columns' names carry the units. */
+/** A measurement: the parameters, then the results. Column names include the units. */
 export type Row = Readonly<Record<string, string | number | null>>
 
 export type Tables = Readonly<Record<string, readonly Row[]>>
@@ -24,7 +24,7 @@ export interface PartResult {
   readonly machine: Readonly<{ cpu: string; cores: number; memoryGiB: number; system: string }>
   readonly versions: Readonly<{ epaxos: string; commit: string; node: string }>
   readonly tables: Tables
-  /** What explains the figures. */
+  /** Notes that explain the figures. */
   readonly notes: readonly string[]
 }
 
@@ -42,7 +42,7 @@ export function versions(): PartResult['versions'] {
   return { epaxos: version, commit: commit(), node: process.versions.node }
 }
 
-/** Empty outside a clone. */
+/** Returns the current commit, or an empty string outside a git clone. */
 function commit(): string {
   try {
     const stdio: StdioOptions = ['ignore', 'pipe', 'ignore']
@@ -56,12 +56,12 @@ export function round(value: number, digits = 3): number {
   return Number(value.toPrecision(digits))
 }
 
-/** The middle one; null if there is none. */
+/** Returns the median, or null if there are no values. */
 export function median(values: readonly number[]): number | null {
   return [...values].sort((a, b) => a - b)[values.length >> 1] ?? null
 }
 
-/** Rows of several runs: the medians of what came out, by what was varied. */
+/** Collects the rows of several runs, and reports the median of each result by parameters. */
 export class MedianRows {
   readonly #runs = new Map<string, { readonly about: Row; readonly figures: Row[] }>()
 

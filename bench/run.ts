@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { partFlags } from './part.ts'
 
-/** In this order; the others are single measurements, which run only by name. */
+/** The parts of the report, in order. The others are standalone measurements, which run only by name. */
 const REPORTED = ['engine', 'codec', 'storage', 'core', 'cluster', 'rates', 'failure', 'peers', 'redis', 'wan']
 
 const { values, positionals: words } = parseArgs({ allowPositionals: true, options: partFlags })
@@ -17,11 +17,11 @@ const flags = Object.keys(partFlags).filter((name) => values[name as keyof typeo
 const parts = readdirSync(import.meta.dirname).flatMap((file) => /^(.+)\.bench\.ts$/.exec(file)?.[1] ?? [])
 const chosen =
   words.length === 0 ? REPORTED : parts.filter((part) => words.some((word) => `${part}.bench.ts`.includes(word)))
-if (chosen.length === 0) fail(`no part is named ${words.join(' or ')}: there are ${parts.join(', ')}`)
+if (chosen.length === 0) fail(`no part matches ${words.join(' or ')}; available parts: ${parts.join(', ')}`)
 const plain = chosen.filter((part) => !REPORTED.includes(part))
-if (flags.length > 0 && plain.length > 0) fail(`--${flags[0]} is not for ${plain.join(', ')}`)
+if (flags.length > 0 && plain.length > 0) fail(`--${flags[0]} is not supported by ${plain.join(', ')}`)
 
-/** The others run all the same: a whole run takes long. */
+/** A failed part does not stop the others, because a full run takes long. */
 const failed: string[] = []
 for (const [i, part] of chosen.entries()) {
   console.error(`\n# ${part} (${i + 1} of ${chosen.length})`)
@@ -33,7 +33,7 @@ if (failed.length > 0) {
   process.exitCode = 1
 }
 
-/** True if it has ended well. */
+/** Returns true if the program succeeded. */
 function run(program: string, ...args: string[]): boolean {
   const line = [...process.execArgv, join(import.meta.dirname, program), ...args]
   return spawnSync(process.execPath, line, { stdio: 'inherit' }).status === 0

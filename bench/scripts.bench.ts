@@ -1,4 +1,4 @@
-/** What a script costs a replica in processor time, besides the log: `npm run bench -- scripts`. */
+/** Measures the CPU time of a script on a replica, excluding replication: `npm run bench -- scripts`. */
 import { ResultBuffer } from '../src/consensus/execution/result-buffer.ts'
 import { KeyValueStore } from '../src/server/redis/store.ts'
 import { scriptCommand } from '../src/store/script-command.ts'
@@ -30,8 +30,13 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
   const result = new ResultBuffer()
   const planned = Object.entries(SCRIPTS).map(([name, text]): Step => {
     const command = scriptCommand({
-      ...{ text: Buffer.from(text), keys: [Buffer.from(name)], args: [Buffer.from('60000')] },
-      ...{ database: 0, seed: 1, version: 2, isReadOnly: false },
+      text: Buffer.from(text),
+      keys: [Buffer.from(name)],
+      args: [Buffer.from('60000')],
+      database: 0,
+      seed: 1,
+      version: 2,
+      isReadOnly: false,
     })
     store.stamp(command, 0, command.length, Date.now)
     const times = name.startsWith('the longest') ? 1 : PER_ROUND

@@ -5,24 +5,21 @@ import { Connection } from '../src/client/connection.ts'
 const AGAIN_MS = 10
 const SILENCE_MS = 300_000
 
-/** What of the load may be set. */
+/** The options of the load. */
 interface Options {
   readonly keys: number
   readonly valueBytes?: number
-  /** Gets the latencies of what was done. */
+  /** Receives the latencies of successful puts. */
   readonly latencies?: Pick<Latencies, 'add'>
 }
 
-/**
- * Puts to random keys at one replica, at a fixed rate, whatever is answered. What a replica that is down would get is
- * left out.
- */
+/** Puts to random keys at one replica, at a fixed rate in an open loop. Puts are skipped while the replica is down. */
 export class SteadyLoad {
   readonly #url: string
   readonly #rate: number
   readonly #maker: CommandMaker
   readonly #latencies: Pick<Latencies, 'add'>
-  /** One for each link; the last one may be in use. */
+  /** One lane per link; the last one may be in use. */
   readonly #lanes: Lane[] = []
   readonly #running: Promise<void>
   #ended = false

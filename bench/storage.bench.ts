@@ -1,6 +1,6 @@
 /**
- * The journals on a real disk, in the temporary folder: `npm run bench -- storage`. How long an appended value takes
- * to become durable, what it costs, and how fast a replay reads. A replica appends one value per turn.
+ * Measures the journals on a real disk, in the temporary directory: `npm run bench -- storage`. Reports how long an
+ * appended value takes to become durable, its CPU cost, and the replay speed. A replica appends one value per turn.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -46,7 +46,7 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
   return { writes, reads }
 }
 
-/** Appends in a closed loop: as many values as the case says are not durable yet. */
+/** Appends in a closed loop, with the case's number of values not yet durable. */
 async function written(journal: Journal, { valueBytes, inFlight }: (typeof cases)[number], seconds: number) {
   const latencies = new Latencies()
   const value = new Uint8Array(valueBytes).fill(7)
@@ -75,20 +75,17 @@ async function written(journal: Journal, { valueBytes, inFlight }: (typeof cases
   await journal.close()
   const ms = (part: number) => round(latencies.quantile(part) / 1000)
   return {
-    ...{
-      valuesPerSecond: round(sentAt.length / elapsed),
-      mbPerSecond: round((sentAt.length * valueBytes) / elapsed / 1e6),
-    },
-    ...{
-      p50Ms: ms(0.5),
-      p99Ms: ms(0.99),
-      p999Ms: ms(0.999),
-      cpuMicrosPerValue: round((user + system) / sentAt.length),
-    },
+    valuesPerSecond: round(sentAt.length / elapsed),
+    mbPerSecond: round((sentAt.length * valueBytes) / elapsed / 1e6),
+
+    p50Ms: ms(0.5),
+    p99Ms: ms(0.99),
+    p999Ms: ms(0.999),
+    cpuMicrosPerValue: round((user + system) / sentAt.length),
   }
 }
 
-/** The system's cache holds what was just written, as after the restart of a process. */
+/** The page cache holds what was just written, as after a process restart. */
 async function replayed(open: (folder: string) => Promise<Journal>, folder: string) {
   const startedAt = performance.now()
   const journal = await open(folder)

@@ -6,7 +6,7 @@ import { type Row, round } from './result.ts'
 
 const BUCKET_MS = 100
 
-/** What the clients of one replica are answered. */
+/** Statistics of the responses to the clients of one replica. */
 class ResponseStats {
   done = 0
   #buckets: Latencies[] = []
@@ -33,7 +33,7 @@ class ResponseStats {
     return this.#buckets[index]
   }
 
-  /** The longest time without an answer. */
+  /** The longest time without a response. */
   get gapMs(): number {
     this.#look()
     return this.#longestMs
@@ -49,14 +49,14 @@ interface Used {
   readonly cpu: number
 }
 
-/** The replicas that stay when another one fails, as their clients see them. All figures are since {@link begin}. */
+/** The surviving replicas during a failure, as seen by their clients. All figures are since {@link begin}. */
 export class Survivors {
   readonly responses: readonly ResponseStats[]
   readonly #subject: Replicas
   #startedAt = 0
   #before: Used = { statuses: [], cpu: 0 }
 
-  /** @param count so many replicas, from the first one on */
+  /** @param count the number of replicas, starting with the first */
   constructor(subject: Replicas, count: number) {
     this.#subject = subject
     this.responses = Array.from({ length: count }, () => new ResponseStats())
@@ -72,7 +72,7 @@ export class Survivors {
     return round((performance.now() - this.#startedAt) / 1000)
   }
 
-  /** The longest time in which one of them answered nothing. */
+  /** The longest time in which one of the survivors sent no response. */
   get gapMs(): number {
     return round(Math.max(...this.responses.map(({ gapMs }) => gapMs)))
   }
@@ -101,7 +101,7 @@ export class Survivors {
     const grown = (path: 'fast' | 'slow') =>
       statuses.reduce((sum, { epoch, counts }, i) => {
         const before = this.#before.statuses[i]
-        // With the members the epoch changes, and counts begin anew.
+        // A membership change starts a new epoch, which resets the counts.
         return sum + counts[path] - (before?.epoch === epoch ? before.counts[path] : 0)
       }, 0)
     const [fast, slow] = [grown('fast'), grown('slow')]

@@ -1,9 +1,9 @@
 /**
- * What TLS costs: `npm run bench -- tls`. Three clusters run side by side: one with TLS on all ports, one without, and
- * one without whose links have the same server as those with TLS. They take turns under load: with many commands in
- * flight at each replica, and with one. Replicas need thousands of commands to become as fast as they get, so all are
- * warm before the first turn. `BENCH_ROUNDS` is the number of turns (5), `BENCH_OUTSTANDING` the numbers in flight
- * (`1000,1`), `BENCH_DURABILITY` that of the replicas (`memory`, where TLS costs the largest part).
+ * Measures the cost of TLS: `npm run bench -- tls`. Three clusters run side by side: one with TLS on all ports, one
+ * without, and one without TLS whose links use the same server as TLS links do. They are loaded in turn, with many
+ * commands in flight per replica and with one. Replicas need thousands of commands to reach full speed, so all are
+ * warmed up first. `BENCH_ROUNDS` is the number of rounds (5), `BENCH_OUTSTANDING` the numbers in flight (`1000,1`),
+ * and `BENCH_DURABILITY` the replicas' durability (`memory`, where the relative cost of TLS is highest).
  */
 import { execFileSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -15,7 +15,7 @@ import { MedianRows } from './result.ts'
 const ROUNDS = Number(process.env.BENCH_ROUNDS ?? 5)
 const LOADS = (process.env.BENCH_OUTSTANDING ?? '1000,1').split(',').map(Number)
 const durability = (process.env.BENCH_DURABILITY ?? 'memory') as 'memory' | 'fsync'
-/** For each number in flight. */
+/** The warm-up time for each number in flight. */
 const WARMUP_SECONDS = 8
 
 const folder = mkdtempSync(join(tmpdir(), 'epaxos-tls-'))

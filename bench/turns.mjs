@@ -20,13 +20,13 @@ if (file !== undefined) {
       beganMs = nowMs
       longest = { turnMs: 0, waitedMs: 0 }
     }
-    // Not what this has taken.
+    // Exclude the time spent in this callback.
     atMs = performance.now()
     waitedMs = waited()
   }, 1).unref()
 }
 
-/** For a processor, since the start of the thread. */
+/** Returns the time that the thread has waited for a CPU since it started. */
 function waited() {
   return Number(readFileSync(`/proc/self/task/${process.pid}/schedstat`, 'latin1').split(' ')[1]) / 1e6
 }

@@ -3,15 +3,15 @@ import binaryen from 'binaryen'
 import { type EngineExports, engineImports, WasmEngine } from '../src/consensus/engine/wasm.ts'
 import { ROOT } from './result.ts'
 
-/** 1 GiB, of which the system gives what is used. It must not grow: `WasmEngine` would not notice. */
+/** 1 GiB, which the system commits on demand. The memory must not grow: `WasmEngine` would not notice. */
 const PAGES = 2 ** 14
 
-/** JavaScript has neither. */
+/** JavaScript has neither of these features. */
 const DISABLED = ['simd', 'nontrapping-f2i'].flatMap((feature) => ['--disable', feature])
 
 /**
- * Translates the engine to JavaScript on typed arrays: the same algorithm without WebAssembly. Returns what makes an
- * engine. With `quick` the compiler does not optimize.
+ * Translates the engine to JavaScript on typed arrays: the same algorithm without WebAssembly. Returns an engine
+ * factory. With `quick` the compiler does not optimize.
  */
 export async function typedArrays(quick: boolean): Promise<(replicas: number) => WasmEngine> {
   const files = new Map<string, string | Uint8Array>()
@@ -22,7 +22,7 @@ export async function typedArrays(quick: boolean): Promise<(replicas: number) =>
   const module = binaryen.readBinary(files.get('engine.wasm') as Uint8Array)
   const { BulkMemory, BulkMemoryOpt, MutableGlobals, SignExt } = binaryen.Features
   module.setFeatures(BulkMemory | BulkMemoryOpt | MutableGlobals | SignExt)
-  // One module with one instance: of that only the function that makes instances is taken.
+  // The output is a module with one instance; only its instantiation function is used.
   const [functions] = module
     .emitAsmjs()
     .replace(/^import .*$/m, '')

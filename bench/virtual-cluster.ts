@@ -15,13 +15,13 @@ const WRITE_MS = 1
 const TURN_MS = 0.05
 const START_LIMIT_MS = 10_000
 
-/** Three replicas in one process, on virtual time, with disks in memory: what they take is CPU time only. */
+/** Three replicas in one process, on virtual time, with in-memory disks, so they use only CPU time. */
 export class VirtualCluster {
   readonly time = new VirtualTime()
   readonly network: MemoryNetwork
   readonly replicas = Array.from({ length: REPLICAS }, (_, id) => new VirtualReplica(this, id))
 
-  /** @param delayMs of each frame on its way */
+  /** @param delayMs the network delay of each frame */
   constructor(delayMs = 1) {
     const schedule = (ms: number, action: () => void) => this.time.after(ms, action, true)
     this.network = new MemoryNetwork({ schedule, delayMs: () => delayMs })
@@ -40,7 +40,7 @@ export class VirtualCluster {
   }
 }
 
-/** A replica over its lives. */
+/** A replica across restarts. */
 class VirtualReplica {
   readonly disk: MemoryDisk
   readonly checkpoints: MemoryCheckpoints
@@ -64,17 +64,27 @@ class VirtualReplica {
     const { time, network } = this.#cluster
     this.process = new SimulatedProcess(time, { rate: 1, turnMs: TURN_MS })
     const identity = {
-      ...{ cluster: 'bench', members: members(REPLICAS), id: this.#id },
-      ...{ address: memberAddress(this.#id), clientUrl: '' },
+      cluster: 'bench',
+      members: members(REPLICAS),
+      id: this.#id,
+      address: memberAddress(this.#id),
+      clientUrl: '',
       incarnation: new Uint8Array(16).fill(this.#id + 1),
     }
     this.#transport = new MemoryTransport(network, { identity })
     this.machine = new KeyValueMachine()
     this.member = new EpochRunner({
-      ...{ identity, startNonce: new Uint8Array(16).fill(++this.#starts), clock: this.process, logger: SILENT },
-      ...{ engine: wasmEngine.make(REPLICAS), machine: this.machine, random: Math.random },
-      ...{ journal: this.disk.open(), checkpoints: this.checkpoints.open(), transport: this.#transport },
-      ...{ requestTimeoutMs: 10_000 },
+      identity,
+      startNonce: new Uint8Array(16).fill(++this.#starts),
+      clock: this.process,
+      logger: SILENT,
+      engine: wasmEngine.make(REPLICAS),
+      machine: this.machine,
+      random: Math.random,
+      journal: this.disk.open(),
+      checkpoints: this.checkpoints.open(),
+      transport: this.#transport,
+      requestTimeoutMs: 10_000,
       failed: (error) => {
         throw error
       },

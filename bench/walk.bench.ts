@@ -1,11 +1,11 @@
 /**
- * How far one request walks through the library: how often it enters a function of `src` at one replica, which files
- * and functions these are, and which function calls which one of another file. That replica runs a copy of the build
- * that logs the entry of every function; two more, in the same process, run the build itself, and so do the clients.
- * Time stands still meanwhile, and only what all of many walks have in common counts: the rest is of heartbeats and
- * timers. A change of the members needs timers: what counts there is what neither a PUT nor an idle replica passes.
- * `WALK_FILES=1` names the functions, with how often each is entered, and the calls; `BENCH_PROGRAM` names another
- * build, to compare with. `--put` counts only the entries of a PUT, in a fifth of the time.
+ * Measures the code path of one request: how often it enters a function of `src` on one replica, which files and
+ * functions these are, and which calls cross files. That replica runs an instrumented copy of the build that logs every
+ * function entry; two more replicas in the same process, and the clients, run the normal build. Time is frozen during a
+ * walk, and only what many walks have in common counts, which excludes heartbeats and timers. A membership change needs
+ * timers, so it counts only what neither a PUT nor an idle replica runs. `WALK_FILES=1` lists the functions with their
+ * entry counts, and the calls; `BENCH_PROGRAM` selects another build to compare with. `--put` counts only the entries
+ * of a PUT, in a fifth of the time.
  */
 
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
@@ -25,20 +25,20 @@ type ClientLibrary = typeof import('../src/client/index.ts')
 
 const REPLICAS = 3
 const TIMES = 100
-/** Between two requests, at most: so that they meet heartbeats by chance only. */
+/** The maximum pause between two requests, so that they coincide with heartbeats only by chance. */
 const PAUSE_MS = 10
-/** After the answer to its client, a command is committed and executed at the others in this time. */
+/** The time for the other replicas to commit and execute a command after the client got its response. */
 const COMMIT_MS = 10
-/** Heartbeats, checks and checkpoints come in this time. */
+/** Long enough for heartbeats, checks and checkpoints to occur. */
 const IDLE_MS = 5000
 
-/** Only the walks of a PUT, and not who calls whom. */
+/** Measures only the walks of a PUT, without the call graph. */
 const isShort = process.argv.includes('--put')
 
 const dist = dirname(dirname(PROGRAM))
 const logged = join(dist, '..', 'build', 'walk')
 
-/** What a request has passed: how often it has entered each `FILE FUNCTION`. */
+/** The code path of a request: how often it entered each `FILE FUNCTION`. */
 interface Walk {
   readonly functions: Map<string, number>
   readonly calls: Map<string, number>
@@ -47,7 +47,7 @@ interface Walk {
 const names: string[] = []
 let walk: Walk | null = null
 let stands = false
-/** Timers that ended during a walk. */
+/** Timers that fired during a walk. */
 const waiting: (() => void)[] = []
 
 Object.assign(globalThis, {
@@ -113,7 +113,7 @@ async function putByHttp(): Promise<void> {
     request(options, (response) => {
       response.resume().on('end', () => {
         if (response.statusCode === 204) resolve()
-        else reject(new Error(`answered with ${response.statusCode}`))
+        else reject(new Error(`responded with ${response.statusCode}`))
       })
     })
       .on('error', reject)
@@ -121,12 +121,12 @@ async function putByHttp(): Promise<void> {
   })
 }
 
-/** Another replica takes the command: what counts is the part of a follower, up to the execution. */
+/** Sends the command to another replica, to measure the work of a non-coordinator up to execution. */
 async function putElsewhere(): Promise<void> {
   await new Promise<void>((resolve, reject) => {
     other.submit(encodeGroup([putCommand('key', 'value')]), ({ outcome }) => {
       if (outcome === 'done') resolve()
-      else reject(new Error(`answered as ${outcome}`))
+      else reject(new Error(`failed with outcome ${outcome}`))
     })
   })
   await pause(COMMIT_MS)
@@ -139,7 +139,7 @@ async function walkOthers(ofPut: Walk): Promise<void> {
   const idle = await during(() => pause(IDLE_MS))
   const address = `127.0.0.1:${port + REPLICAS}`
   const { Replica, KeyValueStore } = ours
-  replicas.push(await Replica.open({ join: address, data: join(folder, 'joiner'), machine: new KeyValueStore() }))
+  replicas.push(await Replica.open({ join: address, data: join(folder, 'learner'), machine: new KeyValueStore() }))
   const ofChange = await during(() => taker.change({ kind: 'add', address }, false))
   report('adding a member, beyond that', beyond(ofChange, [ofPut, idle]))
 }
@@ -158,14 +158,14 @@ function end(): void {
   for (const action of waiting.splice(0)) setImmediate(action)
 }
 
-/** What all walks of the request have in common, up to the answer. */
+/** Returns what all walks of the request have in common, up to the response. */
 async function walkOf(request: () => Promise<unknown>): Promise<Walk> {
   let common: Walk | null = null
   for (let times = 0; times < TIMES; ) {
     await pause(PAUSE_MS * Math.random())
     const own: Walk = { functions: new Map(), calls: new Map() }
     begin(own)
-    // After a second without processor time a replica gives up what is open.
+    // After a second without CPU time, a replica fails its pending requests.
     const isDone = await request().then(
       () => true,
       () => false,
@@ -179,7 +179,7 @@ async function walkOf(request: () => Promise<unknown>): Promise<Walk> {
   return common as Walk
 }
 
-/** Everything that the replica passes meanwhile. */
+/** Records everything that the replica runs during `work`. */
 async function during(work: () => Promise<unknown>): Promise<Walk> {
   const own: Walk = { functions: new Map(), calls: new Map() }
   walk = own
@@ -188,7 +188,7 @@ async function during(work: () => Promise<unknown>): Promise<Walk> {
   return own
 }
 
-/** The part of the walk in files that no other one passes. */
+/** Returns the part of the walk in files that no other walk enters. */
 function beyond(own: Walk, others: readonly Walk[]): Walk {
   const known = new Set(others.flatMap(({ functions }) => [...functions.keys()].map(fileOf)))
   const only = (passed: Walk['functions']) => new Map([...passed].filter(([name]) => !known.has(fileOf(name))))
@@ -224,17 +224,17 @@ function fileOf(name: string): string {
 function callerOf(): string | null {
   const { prepareStackTrace } = Error
   Error.prepareStackTrace = (_, frames) => frames
-  // Beside this function: `logEntry`, and the function itself.
+  // Skip this function, `logEntry`, and the instrumented function itself.
   const [, , , ...frames] = new Error().stack as unknown as NodeJS.CallSite[]
   Error.prepareStackTrace = prepareStackTrace
-  // A function of JavaScript, such as `map`, has no file.
+  // A built-in function, such as `map`, has no file.
   const caller = frames.find((frame) => frame.getFileName())
   const url = caller?.getFileName() ?? ''
   if (!url.startsWith(pathToFileURL(logged).href)) return null
   return `${relative(logged, fileURLToPath(url))} ${caller?.getFunctionName() ?? `line ${caller?.getLineNumber()}`}`
 }
 
-/** Copies the JavaScript below the folder, and puts a call at the entry of every function. */
+/** Copies the JavaScript files of a directory, and inserts a call at the entry of every function. */
 function copyLogged(from: string): void {
   for (const name of readdirSync(from)) {
     const path = join(from, name)

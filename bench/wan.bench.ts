@@ -1,7 +1,7 @@
 /**
- * The latencies between continents that the EPaxos paper has measured (protocol.md §13), beside those of this program
- * on simulated links: `npm run bench -- wan`. What `epaxos plan` finds for clients on three continents. And what writes
- * wait for where all of them conflict, without an end.
+ * Compares the wide-area latencies in the EPaxos paper (protocol.md §13) with those of this implementation on simulated
+ * links: `npm run bench -- wan`. Also reports the results of `epaxos plan` for clients on three continents, and write
+ * latency under sustained conflicts.
  */
 import { cloudTable } from '../src/cli/plan.ts'
 import { WINDOW } from '../src/consensus/node/member/member-options.ts'
@@ -12,7 +12,7 @@ import { EXPERIMENTS, repeat } from './paper-latencies.ts'
 import { type Run, runPart } from './part.ts'
 import { type Row, round, type Tables } from './result.ts'
 
-/** Whom `epaxos plan aws --clients …` serves here. */
+/** The regions and clients for `epaxos plan aws --clients …`. */
 const AWS = cloudTable('aws')
 const CLIENTS = ['us-east-1', 'eu-west-1', 'ap-northeast-1']
 const FLUSH_MS = 0.5
@@ -21,13 +21,13 @@ const NOTES = [
   'The paper does not name all round trips between its five sites. Some follow from its medians, so these agree by ' +
     'construction: Multi-Paxos in Oregon and Japan, and EPaxos without conflicts in Oregon, Japan and Ireland.',
   'Links do not vary here, so without conflicts the 99th percentile is the median.',
-  'With three sites the paper asks only one other replica, and a single answer contradicts no other. This program ' +
-    'asks all, and needs answers that equal the proposal; otherwise a second round trip follows.',
-  'A coordinator here waits for farther answers as long as these may save the second round trip. "Hasty" is the same ' +
-    'program without that wait.',
+  'With three sites the paper asks only one other replica, so responses cannot disagree. This implementation ' +
+    'asks all replicas, and needs responses that match the proposal; otherwise a second round trip follows.',
+  'A coordinator waits for more distant responses while they may save the second round trip. "Hasty" is the same ' +
+    'implementation without that wait.',
   'Execution waits until all conflicting writes before it are decided, so each of these delays counts again there.',
-  'Endless conflicts: each site has a bound on its own instances that have not executed. Without it, each new one ' +
-    'could hold up all before it, and these the next one.',
+  'Sustained conflicts: each site bounds its own unexecuted instances. Without the bound, each new instance ' +
+    'could delay all earlier ones, indefinitely.',
 ]
 
 await runPart('wan', measure, NOTES)
@@ -51,7 +51,7 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
   }))
   const conflicts = EXPERIMENTS.flatMap(({ roundTripMs }) =>
     [WINDOW, null].map((bound) => ({
-      name: `${roundTripMs.length} sites, conflicts without an end`,
+      name: `${roundTripMs.length} sites, sustained conflicts`,
       seconds: 2,
       run: async () => void endless.push(...(await endlessConflicts(roundTripMs, bound, smoke ? 1 : 10))),
     })),
@@ -67,9 +67,13 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
           const { here, hasty } = await repeat(experiment, series, smoke ? 1 : undefined)
           for (const [k, site] of experiment.sites.entries()) {
             tables[i]?.push({
-              ...{ what: series.what, site, paperMs: series.paper[k] as string },
-              ...{ medianMs: here[k]?.median ?? null, p99Ms: here[k]?.p99 ?? null },
-              ...{ hastyMedianMs: hasty?.[k]?.median ?? null, hastyP99Ms: hasty?.[k]?.p99 ?? null },
+              what: series.what,
+              site,
+              paperMs: series.paper[k] as string,
+              medianMs: here[k]?.median ?? null,
+              p99Ms: here[k]?.p99 ?? null,
+              hastyMedianMs: hasty?.[k]?.median ?? null,
+              hastyP99Ms: hasty?.[k]?.p99 ?? null,
             })
           }
         },
@@ -80,12 +84,16 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
   return { writes, choices, endless, ...Object.fromEntries(inPaper) }
 }
 
-/** What each client gets, by the share of writes that conflict. */
+/** Returns each client's latency, by the share of writes that conflict. */
 function writesOf({ sites, clients }: SitePlan): Row[] {
   return clients.flatMap(({ region, writes }) =>
     writes.map(({ conflicts, committed, acknowledged }) => ({
-      ...{ sites: sites.join(', '), from: region, conflictsPercent: conflicts, decidedMs: round(committed.median) },
-      ...{ acknowledgedMs: round(acknowledged.median), answeredP99Ms: round(acknowledged.p99) },
+      sites: sites.join(', '),
+      from: region,
+      conflictsPercent: conflicts,
+      decidedMs: round(committed.median),
+      acknowledgedMs: round(acknowledged.median),
+      acknowledgedP99Ms: round(acknowledged.p99),
     })),
   )
 }
@@ -94,12 +102,15 @@ function writesOf({ sites, clients }: SitePlan): Row[] {
 function choicesOf(plan: SitePlan): Row[] {
   const sites = plan.sites.join(', ')
   const row = (choice: string, { mean, worst }: LatencySummary) => ({
-    ...{ sites, choice, meanMs: round(mean), worstMs: round(worst) },
+    sites,
+    choice,
+    meanMs: round(mean),
+    worstMs: round(worst),
   })
   return [
     row('no leader', plan),
     ...plan.down.map((one) => row(`no leader, ${one.region} is down`, one)),
     ...plan.leaders.map((one) => row(`a leader in ${one.region} (Multi-Paxos)`, one)),
-    row('leaders in turn (Mencius)', plan.mencius),
+    row('rotating leaders (Mencius)', plan.mencius),
   ]
 }

@@ -1,8 +1,8 @@
 /**
- * Whether clients that watch miss anything: for `BENCH_MINUTES` minutes (3), counters of three replicas with disks are
- * incremented, while one replica after the other is killed and started again. `BENCH_WATCHERS` clients (10) watch them;
- * half of them also leave their replica now and then, and go on at another one with the last token. Each must see each
- * number of each counter, in order, except where it was given all keys anew. Fails if one does not.
+ * Checks that watchers miss no change. For `BENCH_MINUTES` minutes (3), counters on three replicas with disks are
+ * incremented while the replicas are killed and restarted in turn. `BENCH_WATCHERS` clients (10) watch them; half of
+ * them also disconnect periodically and resume at another replica with their last token. Each must see every value of
+ * every counter in order, except where it received a full snapshot. Fails otherwise.
  */
 import { setTimeout as pause } from 'node:timers/promises'
 import { type Client, connect } from '../src/client/index.ts'
@@ -13,11 +13,11 @@ import { startReplicas } from './replicas.ts'
 const MINUTES = Number(process.env.BENCH_MINUTES ?? 3)
 const WATCHERS = Number(process.env.BENCH_WATCHERS ?? 10)
 const COUNTERS = 1000
-/** Increments that are not answered yet. */
+/** The number of increments in flight. */
 const OUTSTANDING = 100
 const KILL_EVERY_MS = 8000
 const MOVE_AFTER = 5000
-/** For what the last writes have changed. */
+/** How long to wait for the changes of the last writes. */
 const REST_MS = 30_000
 
 const random = new Random(Date.now() % 2 ** 31)
@@ -100,5 +100,5 @@ const total = [...counts.values()].reduce((sum, count) => sum + count, 0)
 console.table(
   watchers.map(({ moves, seen: { changes, compactions, wrong } }) => ({ changes, moves, compactions, wrong })),
 )
-console.log(`${total} increments, ${kills} kills; ${lost} clients lack the last changes`)
+console.log(`${total} increments, ${kills} kills; ${lost} clients missed the last changes`)
 process.exit(lost > 0 || watchers.some(({ seen }) => seen.wrong !== '') ? 1 : 0)

@@ -1,14 +1,12 @@
 /**
- * What the workers of queues cost: `npm run bench -- workers`. The systems alternate, and the results are medians.
+ * Measures the cost of queue workers: `npm run bench -- workers`. The systems alternate, and the results are medians.
  *
- * - `idle`: 5,000 workers ask one replica for a job, again and again, by `BRPOP` with 2 s. Beside it a bare server of
- *   Node.js, which only answers after that time.
- * - `push`: how long a job takes to a worker that waits at another replica, and how long the same push takes until it
- *   is answered where nobody waits.
- * - `jobs`: the CPU time of all three servers for a job of BullMQ and of Sidekiq, here and at Redis with two replicas.
+ * - `idle`: 5,000 workers poll one replica with `BRPOP` and a 2 s timeout, compared with a bare Node.js server.
+ * - `push`: the latency from a push to a worker blocked at another replica, and that of a push with no blocked client.
+ * - `jobs`: the CPU time of all three servers per BullMQ and Sidekiq job, compared with Redis with two replicas.
  *
- * `BENCH_TABLES=idle,push` measures only these. It needs `redis-server`, and what `test/server/redis/applications`
- * needs.
+ * The bare server only replies after the timeout. `BENCH_TABLES=idle,push` measures only these tables. It needs
+ * `redis-server`, and the requirements of `test/server/redis/applications`.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -41,7 +39,8 @@ const wanted = process.env.BENCH_TABLES?.split(',') ?? Object.keys(tables)
 
 await runPart('workers', async ({ steps }) => {
   const step = (name: string, start: (folder: string) => Promise<RedisServers>, use: Use): Step => ({
-    ...{ name, seconds: 20 },
+    name,
+    seconds: 20,
     run: () => withServers(start, use),
   })
   const round = [
@@ -64,7 +63,7 @@ async function startBare(): Promise<RedisServers> {
   return { ports: [port], pids: pidsOf(servers), end: () => endServers(servers) }
 }
 
-/** The programs of the queues ask a Sentinel where to go. Its CPU time does not count. */
+/** The queue programs find the primary through a Sentinel, whose CPU time is not counted. */
 async function startWithSentinel(folder: string): Promise<RedisServers> {
   const redis = await REDIS_SYSTEMS.redis(folder)
   const [port, settings] = [await freePortRange(1), join(folder, 'sentinel.conf')]
@@ -90,10 +89,10 @@ async function idle(system: string, { ports, pids }: RedisServers): Promise<void
   let replies = 0
   const startedAt = performance.now()
   while (sockets.length < WORKERS) {
-    // They begin one after the other, within one timeout.
+    // The workers start staggered over one timeout.
     if (performance.now() - startedAt < (TIMEOUT_MS * sockets.length) / WORKERS) await pause(1)
     const socket = open(ports[0]).on('data', (reply) => {
-      if (String(reply) !== '*-1\r\n') throw new Error(`${system} answers ${reply}`)
+      if (String(reply) !== '*-1\r\n') throw new Error(`unexpected reply from ${system}: ${reply}`)
       replies++
       socket.write(asked)
     })
@@ -149,7 +148,7 @@ async function jobs(system: string, { ports, pids }: RedisServers): Promise<void
       if (++done === JOBS) before = { cpu: cpuMicros(pids), ms: performance.now() }
       if (done === 2 * JOBS) break
     }
-    if (done < 2 * JOBS) throw new Error(`${queue} has ended at ${system}`)
+    if (done < 2 * JOBS) throw new Error(`${queue} exited unexpectedly on ${system}`)
     const jobsPerSecond = (1000 * JOBS) / (performance.now() - before.ms)
     tables.jobs.add({ queue, system }, { jobsPerSecond, cpuMicrosPerJob: (cpuMicros(pids) - before.cpu) / JOBS })
     await endServers([child])

@@ -1,7 +1,7 @@
 /**
- * Builds assembly/ into src/consensus/engine/generated/engine-wasm.ts, which holds the binary as base64, and the hash
- * of what it was made from: `npm run build` builds it again only when that has changed. With --check it writes nothing,
- * and exits with 1 if the committed file differs from the build.
+ * Builds assembly/ into src/consensus/engine/generated/engine-wasm.ts, which holds the binary as base64 and the hash of
+ * its sources: `npm run build` rebuilds it only when that hash has changed. With --check it writes nothing, and exits
+ * with 1 if the committed file differs from the build.
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'

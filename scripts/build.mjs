@@ -26,7 +26,7 @@ import { requiredPackages } from './required-packages.mjs'
 const root = join(dirname(fileURLToPath(import.meta.url)), '..')
 const dist = join(root, 'dist')
 
-/** The folders of dist/ that are the program. */
+/** The directories of dist/ that make up the `epaxos` command. */
 const PROGRAM = ['cli', 'pages']
 
 const SOURCES = [
@@ -41,7 +41,7 @@ if (!existsSync(engine) || !readFileSync(engine, 'utf8').includes(hashOf(['assem
 await step('program', 'cli/main.js', buildProgram)
 await step('library', 'index.js', buildLibrary)
 
-/** Runs `make` in a copy of dist/, unless its result is there and was made from the same sources. */
+/** Runs `make` in a copy of dist/, unless its result exists and was built from the same sources. */
 async function step(name, result, make) {
   const stampFile = join(root, `build/${name}.stamp`)
   const stamp = hashOf(SOURCES)
@@ -87,7 +87,7 @@ function buildLibrary(folder) {
   dropHiddenTypes(folder)
 }
 
-/** Keeps the declarations that those of the entry points lead to: nobody else's can be imported. */
+/** Keeps only the declarations that are reachable from the entry points: the others cannot be imported. */
 function dropHiddenTypes(folder) {
   const seen = new Set()
   const visit = (path) => {
@@ -111,13 +111,19 @@ function run(...args) {
 }
 
 /**
- * The program in few files, which load packages by `require`: a replica starts with three fifths of the CPU time that
- * it takes in 200 files.
+ * Bundles the command into a few files, which load packages with `require`. A replica then starts in three fifths of
+ * the CPU time that it needs with 200 files.
  */
 async function bundleProgram(outdir) {
   await build({
-    ...{ entryPoints: [join(root, 'src/cli/main.ts')], outdir, bundle: true, splitting: true },
-    ...{ format: 'esm', platform: 'node', target: 'node20', plugins: [requiredPackages] },
+    entryPoints: [join(root, 'src/cli/main.ts')],
+    outdir,
+    bundle: true,
+    splitting: true,
+    format: 'esm',
+    platform: 'node',
+    target: 'node20',
+    plugins: [requiredPackages],
   })
   chmodSync(join(outdir, 'main.js'), 0o755)
 }

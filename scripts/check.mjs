@@ -1,4 +1,4 @@
-/** Checks everything that must hold for the tree besides its tests; reports what does not, and exits with 1 then. */
+/** Runs all checks of the tree other than the tests. Reports each failure, and exits with 1 if there is one. */
 import { spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -9,7 +9,7 @@ const modules = join(root, 'node_modules')
 
 const outdated = outdatedPackages()
 if (outdated.length > 0) {
-  console.log(`node_modules does not fit package.json: run npm ci (${outdated.join(', ')})`)
+  console.log(`node_modules does not match package.json: run npm ci (${outdated.join(', ')})`)
   process.exit(1)
 }
 
@@ -23,21 +23,21 @@ const checks = [
   { name: 'layers import inwards', command: process.execPath, args: ['scripts/layers.mjs'] },
   { name: 'lines of at most 120 characters', command: process.execPath, args: ['scripts/line-lengths.mjs'] },
   { name: 'cited sections of the protocol exist', command: process.execPath, args: ['scripts/citations.mjs'] },
-  { name: 'generated code is fresh', command: process.execPath, args: ['scripts/generate.mjs', '--check'] },
+  { name: 'generated code is up to date', command: process.execPath, args: ['scripts/generate.mjs', '--check'] },
   {
-    name: 'the page of errors is fresh',
+    name: 'docs/errors.md is up to date',
     command: process.execPath,
     args: ['--import', './scripts/typescript.mjs', 'scripts/errors-page.mjs', '--check'],
   },
   {
-    name: 'the page with the stories is fresh',
+    name: 'the playground page is up to date',
     command: process.execPath,
     args: ['--import', './scripts/typescript.mjs', 'scripts/playground/how-it-works.mjs', '--check'],
   },
-  { name: 'wasm is fresh', command: process.execPath, args: ['scripts/build-wasm.mjs', '--check'] },
-  { name: 'programs find the package and its types', command: process.execPath, args: ['scripts/package.mjs'] },
+  { name: 'wasm is up to date', command: process.execPath, args: ['scripts/build-wasm.mjs', '--check'] },
+  { name: 'the package and its types resolve', command: process.execPath, args: ['scripts/package.mjs'] },
   {
-    name: 'lockfile is in step with package.json',
+    name: 'lockfile matches package.json',
     command: 'npm',
     args: ['ls', '--package-lock-only', '--all', '--silent'],
   },
@@ -75,7 +75,7 @@ function outdatedPackages() {
   })
 }
 
-/** @returns {Promise<{code: number, output: string}>} both streams as they came */
+/** @returns {Promise<{code: number, output: string}>} stdout and stderr, interleaved */
 function run(command, args) {
   return new Promise((resolve) => {
     const child = spawn(command, args, { cwd: root, stdio: ['ignore', 'pipe', 'pipe'] })

@@ -1,6 +1,7 @@
 /**
- * Fails if something cites a section of docs/protocol.md that has no heading, or if that page names a mutant that does
- * not exist: exits with 1 and names each. `node scripts/citations.mjs [FILE…]`; without files, those that git tracks.
+ * Fails if a file cites a section of docs/protocol.md that does not exist, or if that document names a mutant that does
+ * not exist: lists each, and exits with 1. `node scripts/citations.mjs [FILE…]`; without files, it checks those that
+ * git tracks.
  */
 import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
@@ -18,7 +19,7 @@ const given = process.argv.slice(2)
 const problems = []
 let cited = 0
 for (const file of given.length > 0 ? given : tracked.map((path) => join(root, path))) {
-  // A citation may stand at the end of a line of a comment.
+  // A citation may wrap across the lines of a comment.
   const text = readFileSync(file, 'utf8').replaceAll(/\n[ \t]*(\/\/|\*)?[ \t]*/g, ' ')
   for (const [, section] of text.matchAll(/protocol\.md §(\d+)/g)) {
     cited++
@@ -32,7 +33,7 @@ const mutants = tracked
   .flatMap((path) => [...readFileSync(join(root, path), 'utf8').matchAll(/name: '([^']+)'/g)].map(([, name]) => name))
 for (const [, text] of protocol.matchAll(/(?<!\w)_([^_]+)_(?!\w)/g)) {
   const name = text.replaceAll(/\s+/g, ' ')
-  if (!mutants.some((mutant) => mutant.startsWith(name))) problems.push(`no mutant is called ${name}`)
+  if (!mutants.some((mutant) => mutant.startsWith(name))) problems.push(`mutant not found: ${name}`)
 }
 for (const problem of problems) console.log(problem)
 if (problems.length > 0) process.exitCode = 1

@@ -49,7 +49,7 @@ ${tables.map((table) => readFunction(table) + writeFunction(table)).join('')}`
     return { short, type, fields: fields.map((field) => partOf(field, fields)), typed: `types.${short}${types.suffix}` }
   }
 
-  /** What both sides need to know of a field. */
+  /** Returns what both the writer and the reader need to know about a field. */
   function partOf(field, fields) {
     const { id, name, base, element, required } = field
     const struct = base === Base.object ? objects[field.index] : null
@@ -120,7 +120,7 @@ ${lines.join('')}  return ${literal(tree, '  ')}
     return `from.has(${id})${kind === 'batch' ? ` || from.has(${id + 1})` : ''} ? ${value} : null`
   }
 
-  /** A field of a struct that begins at `at`. */
+  /** Generates the read of a field of a struct that starts at `at`. */
   function elementRead(field, at) {
     const place = field.offset === 0 ? at : `${at} + ${field.offset}`
     if (field.base === Base.object) return ranged(`from.uint53At(${place}, '${field.name}')`, field)
@@ -128,13 +128,10 @@ ${lines.join('')}  return ${literal(tree, '  ')}
     return ranged(`from.view.getUint${8 * bytes}(${place}${bytes === 1 ? '' : ', true'})`, field)
   }
 
-  /** The number, checked: the attributes \`min\` and \`max\` of its field, or the members of its enum, say how. */
+  /** Generates the range check of a number, from its field's `min` and `max` attributes or the members of its enum. */
   function ranged(number, { name, base, index, attributes }) {
     const isEnum = base !== Base.object && index >= 0
-    const [min, max] = [
-      attributes.get('min'),
-      isEnum ? `${enums[index].members.length - 1}` : attributes.get('max'),
-    ]
+    const [min, max] = [attributes.get('min'), isEnum ? `${enums[index].members.length - 1}` : attributes.get('max')]
     if (min === undefined && max === undefined) return number
     const highest = (max ?? 'Infinity').replace(/[A-Z_]{2,}/, 'limits.$&').replace('replicas', 'from.replicas')
     const checked = `from.within(${number}, ${min ?? 0}, ${highest}, '${name}')`
@@ -204,7 +201,7 @@ ${words.join('')}${lastWords(fields.filter(({ bytes }) => bytes === 1))}}
   }
 }
 
-/** The bytes of the table and the offset of each field, by id; 0 for an absent one. */
+/** Returns the size of the table and the offset of each field, by id; 0 for an absent field. */
 function placed(fields) {
   const offsets = new Array(Math.max(...fields.map(({ id }) => id)) + 1).fill(0)
   let end = 4
@@ -217,7 +214,7 @@ function placed(fields) {
   return `${end}, [${offsets.join(', ')}]`
 }
 
-/** Small numbers in one word; each with its place there, in bytes. */
+/** Packs small numbers into one word, each at its byte offset. */
 function packed(parts, expressionOf) {
   const terms = parts.map(([{ path, base }, byte]) => {
     const value = base === Base.bool ? `(${expressionOf(path)} ? 1 : 0)` : expressionOf(path)
@@ -228,7 +225,7 @@ function packed(parts, expressionOf) {
 
 const propertyOf = (path) => `value.${path.join('.')}`
 
-/** Times are in microseconds there and in milliseconds here. */
+/** Times are in microseconds in the schema and in milliseconds in TypeScript. */
 function camel(name) {
   return name.replace(/_us$/, '_ms').replace(/_(\w)/g, (_, letter) => letter.toUpperCase())
 }

@@ -1,7 +1,7 @@
 /**
- * Compiles schemas/*.fbs into src/consensus/codec/generated/. Of the messages between replicas and the records: readers
- * and writers. Of the client protocol: the accessors and builders of flatc. `--check` compares instead of writing, and
- * exits with 1 if something is stale.
+ * Compiles schemas/*.fbs into src/consensus/codec/generated/: readers and writers for peer messages and journal
+ * records, and flatc's accessors and builders for the client protocol. `--check` compares instead of writing, and exits
+ * with 1 if a file is stale.
  */
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'

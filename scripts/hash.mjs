@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url'
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..')
 
-/** The SHA-256 of files and folders of the project, with their names, in hex. */
+/** Returns the hex SHA-256 of files and directories of the project, including their names. */
 export function hashOf(paths) {
   const hash = createHash('sha256')
   const visit = (path) => {

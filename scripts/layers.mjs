@@ -1,6 +1,7 @@
 /**
- * Fails if a layer of `src` imports from one that it must not know; type imports count. Names each such import and
- * exits with 1. `node scripts/layers.mjs [DIR]`; without DIR, this project. (Circles are found by biome.json.)
+ * Fails if a layer of `src` imports from a layer that it must not depend on; type imports count. Lists each such import
+ * and exits with 1. `node scripts/layers.mjs [DIR]`; without DIR, it checks this project. (Import cycles are detected
+ * by biome.json.)
  */
 import { spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -23,7 +24,10 @@ const STORE_ON_NODE = within('store', 'lua', 'replica.ts', 'requests.ts')
 
 const BELOW_NODE = [...CORE, ...consensus('codec', 'system', 'tls', 'transport', 'storage', 'metrics', 'trace')]
 
-/** What every folder of `src/consensus/node` may import from the files beside it. Those import all of the folders. */
+/**
+ * The shared files of `src/consensus/node` that each of its subdirectories may import. The other files there import the
+ * subdirectories.
+ */
 const NODE_SHARED = within('consensus/node', 'clock.ts', 'logger.ts', 'turn-part.ts', 'requests.ts')
 
 const nodePart = (...others) => [[...BELOW_NODE, ...NODE_SHARED, ...within('consensus/node', ...others)], NODE]
@@ -35,9 +39,9 @@ const SERVER = [...consensus('execution', 'transport', 'node'), 'store', 'store/
 const HTTP = [...SERVER, ...consensus('codec', 'metrics', 'trace'), 'client', 'tools/dashboard']
 
 /**
- * Each layer, from the inside out: what else of `src` it may import, and packages. The last entry that contains a file
- * applies to it. The layers without packages run in browsers, too. `src/index.ts` and `src/cli` may import everything,
- * and nobody imports them.
+ * The layers, innermost first, each with the parts of `src` and the packages that it may import. The last entry that
+ * contains a file applies to it. The layers without packages also run in browsers. `src/index.ts` and `src/cli` may
+ * import everything, and nothing imports them.
  */
 const LAYERS = {
   consensus: [[]],
@@ -76,7 +80,7 @@ const LAYERS = {
   'tools/playground/chapters': [PLAYGROUND],
   'tools/playground/page': [[...PLAYGROUND, 'tools/playground/chapters'], ['epaxos:old-core']],
 
-  // Bundlers for browsers replace `ws` by nothing.
+  // Browser bundlers replace `ws` with an empty module.
   client: [[...consensus('execution', 'codec', 'transport'), 'store'], ['ws']],
 
   server: [[]],
@@ -118,7 +122,7 @@ function overrideOf(layer, paths, packages = []) {
   const folder = layer.endsWith('.ts') ? posix.dirname(layer) : layer
   const specifier = (path) => {
     const relative = posix.relative(folder, path) || '.'
-    // A subfolder may import the files of its parent. `../**` would match `../../x`, too.
+    // A subdirectory may import the files of its parent. `../**` would also match `../../x`.
     if (relative === '..') return '../*.ts'
     return globOf(relative.startsWith('.') ? relative : `./${relative}`)
   }

@@ -1,7 +1,7 @@
 /**
- * Fails if programs would not find the package or its types: builds the tarball that npm would publish, and checks it
- * for each way to resolve modules. Fails, too, if its README links to a file that it lacks.
- * `node scripts/package.mjs [DIR]`; without DIR, this project.
+ * Fails if an importer could not resolve the package or its types: builds the tarball that npm would publish, and
+ * checks it under each module resolution mode. Also fails if its README links to a file that is not packed. `node
+ * scripts/package.mjs [DIR]`; without DIR, it checks this project.
  */
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
@@ -17,7 +17,7 @@ try {
   const [name] = readdirSync(place)
   const tarball = join(place, name)
   run(process.execPath, join(modules, 'publint/src/cli.js'), 'run', tarball, '--strict')
-  // Modules in CommonJS load this package by `import`.
+  // CommonJS modules load this package with `import()`.
   const rules = ['--ignore-rules', 'cjs-resolves-to-esm']
   run(process.execPath, join(modules, '@arethetypeswrong/cli/dist/index.js'), tarball, '--format', 'ascii', ...rules)
   run('tar', '-xzf', tarball, '-C', place)

@@ -1,6 +1,6 @@
 /**
- * Makes what a release holds, in build/release: the package, its checksum, a list of what it installs (SBOM), and the
- * notes. Checks the tree and the package first. It publishes nothing: at the end it says how a person does that.
+ * Builds the release artifacts in build/release: the package, its checksum, an SBOM and the release notes. Checks the
+ * tree and the package first. It publishes nothing, but prints the commands to do so.
  */
 import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
@@ -38,22 +38,22 @@ ${isAudited ? '' : '\n  npm audit --omit dev      # it found something, or did n
 
 Put the four files beside the tag, with notes.md as its text.`)
 
-/** The part of docs/changes.md about a version, with links from the root of the repository. */
+/** Returns the section of docs/changes.md for a version, with links relative to the repository root. */
 function notesOf(wanted) {
   const page = readFileSync(join(root, 'docs/changes.md'), 'utf8')
   const part = page.split(/^## /m).find((one) => one.startsWith(`${wanted}\n`))
-  if (part === undefined) fail(`docs/changes.md says nothing about ${wanted}`)
+  if (part === undefined) fail(`docs/changes.md has no section for ${wanted}`)
   return `${part.slice(wanted.length).trim()}\n`.replaceAll(/\]\((?!\w+:)/g, '](docs/')
 }
 
 /**
- * In CycloneDX, from the lockfile without what only a clone has: `npm sbom --omit dev` leaves out packages that the
- * program needs, too (findings/npm-sbom-drops-shared.sh).
+ * Returns a CycloneDX SBOM from the lockfile without dev dependencies. `npm sbom --omit dev` would also drop packages
+ * that are needed at run time (findings/npm-sbom-drops-shared.sh).
  */
 function sbom() {
   const place = mkdtempSync(join(tmpdir(), 'epaxos-release-'))
   try {
-    // npm names the list after the folder.
+    // npm names the SBOM after the directory.
     const copy = join(place, name)
     mkdirSync(copy)
     copyFileSync(join(root, 'package-lock.json'), join(copy, 'package-lock.json'))

@@ -2,14 +2,14 @@
  * An esbuild plugin by which a bundle loads the CommonJS packages of the project by `require`: `import` has Node.js
  * read each of their files twice, first for the names that they export.
  */
-// @peculiar/x509, which is loaded below for the names that it exports, does not load before this.
+// @peculiar/x509, which is loaded below to list its exports, needs this to be loaded first.
 import 'reflect-metadata'
 import { createRequire } from 'node:module'
 
 const require = createRequire(import.meta.url)
 const { dependencies } = require('../package.json')
 
-/** Loaded by `require`, lmdb does not find its binary below a folder with `#` or `%`. */
+/** When loaded with `require`, lmdb does not find its binary under a path that contains `#` or `%`. */
 const IMPORTED = ['lmdb']
 
 export const requiredPackages = {

@@ -1,6 +1,4 @@
-/**
- * One schema, read from flatc's binary form of it. reflection.fbs of the FlatBuffers project says what its fields mean.
- */
+/** Reads a schema from flatc's binary form. Its fields are defined in reflection.fbs of the FlatBuffers project. */
 import { ByteBuffer } from 'flatbuffers'
 
 export const Base = {
@@ -64,7 +62,7 @@ export function inlineShape({ base, index }, objects) {
   return base === Base.object ? [objects[index].size, objects[index].align] : [4, 4]
 }
 
-/** The minimum of a flatbuffers table that reads a schema: fields by id. */
+/** A minimal flatbuffers table reader, with access to fields by id. */
 class Table {
   static root(buffer) {
     return new Table(buffer, buffer.readInt32(buffer.position()) + buffer.position())

@@ -1,4 +1,4 @@
-/** Programs in TypeScript as one module each, kept in build/typescript: see typescript.mjs. */
+/** Bundles each TypeScript program into one module, cached in build/typescript; see typescript.mjs. */
 import { createHash } from 'node:crypto'
 import { mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, extname, join, relative } from 'node:path'
@@ -10,29 +10,29 @@ const folder = join(root, 'build/typescript')
 /** Every bundle also depends on these. */
 const MAKERS = ['scripts/typescript-modules.mjs', 'scripts/required-packages.mjs', 'package-lock.json']
 
-/** Before the last line of a bundle: the files that it was made from, and their stamps. */
+/** Starts the second to last line of a bundle, which lists its source files and their stamps. */
 const SOURCES = '\n//# sources='
 
-/** The module of a program, as text. */
+/** Returns the source text of a program's bundle. */
 export async function sourceOf(path) {
   const kept = keptOf(path)
   return (kept && read(kept)) ?? (await bundle([path]))
 }
 
-/** The file of that module, which runs without typescript.mjs; null for a program of another folder. */
+/** Returns the path of the bundle, which runs without typescript.mjs; null for a program outside this project. */
 export async function moduleOf(path) {
   const kept = keptOf(path)
   if (kept !== null && read(kept) === null) await bundle([path])
   return kept
 }
 
-/** Makes the modules of many programs that are not there yet, in a quarter of the time that it takes one by one. */
+/** Builds the missing bundles of many programs, in a quarter of the time that it takes one by one. */
 export async function makeModules(paths) {
   const missing = paths.filter((path) => keptOf(path) !== null && read(keptOf(path)) === null)
   if (missing.length > 0) await bundle(missing)
 }
 
-/** Copies of the project, with defects, are used once: they are not kept. */
+/** Mutated copies of the project are used only once, so their bundles are not cached. */
 function keptOf(path) {
   return path.startsWith(root) ? join(folder, `${nameOf(path)}.js`) : null
 }
@@ -54,19 +54,24 @@ function stampOf(path) {
   return `${mtimeMs} ${size}`
 }
 
-/** Returns the text of the last one. */
+/** Returns the text of the last bundle. */
 async function bundle(paths) {
   const [{ build }, { requiredPackages }] = await Promise.all([import('esbuild'), import('./required-packages.mjs')])
   const { outputFiles, metafile } = await build({
-    ...{
-      entryPoints: paths.map((path) => ({ in: path, out: nameOf(path) })),
-      outdir: folder,
-      absWorkingDir: root,
-      plugins: [suites, requiredPackages, places],
-      logLevel: 'silent',
-    },
-    ...{ bundle: true, format: 'esm', platform: 'node', target: 'node20', minifyWhitespace: true },
-    ...{ write: false, metafile: true, sourcemap: 'inline', sourcesContent: false },
+    entryPoints: paths.map((path) => ({ in: path, out: nameOf(path) })),
+    outdir: folder,
+    absWorkingDir: root,
+    plugins: [suites, requiredPackages, places],
+    logLevel: 'silent',
+    bundle: true,
+    format: 'esm',
+    platform: 'node',
+    target: 'node20',
+    minifyWhitespace: true,
+    write: false,
+    metafile: true,
+    sourcemap: 'inline',
+    sourcesContent: false,
     sourceRoot: `${pathToFileURL(folder)}/`,
   })
   let whole = ''
@@ -80,7 +85,7 @@ async function bundle(paths) {
   return whole
 }
 
-/** The program and all that it imports, also what its bundle leaves out. */
+/** Returns the program and everything it imports, including files that its bundle omits. */
 function sourcesOf(entryPoint, { inputs }) {
   const found = new Set([entryPoint])
   for (const source of found) {
@@ -91,7 +96,7 @@ function sourcesOf(entryPoint, { inputs }) {
   return found
 }
 
-/** Another process may make it, too, or read it. */
+/** Another process may be writing or reading the same file. */
 function keep(kept, text) {
   mkdirSync(folder, { recursive: true })
   const own = `${kept}.${process.pid}`

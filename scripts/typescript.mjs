@@ -1,8 +1,8 @@
 /**
- * Runs TypeScript without a build: `node --import ./scripts/typescript.mjs FILE.ts`. A program and all that it imports
- * become one module, kept in build/typescript until a source changes: the many processes of the tests start in less
- * than half of the time that hundreds of modules take. A module that is imported while the program runs has its own
- * copies of what both import.
+ * Runs TypeScript without a build: `node --import ./scripts/typescript.mjs FILE.ts`. A program and its imports are
+ * bundled into one module, cached in build/typescript until a source changes, so the many test processes start in less
+ * than half the time that hundreds of modules take. A dynamically imported module has its own copies of the imports
+ * that it shares with the program.
  */
 import { register } from 'node:module'
 

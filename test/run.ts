@@ -2,12 +2,12 @@
  * Runs the tests: `npm test [-- WORD…] [-- --all --jobs N --limit SECONDS --folder DIR]`.
  *
  * By default it runs the fast tier: every `*.test.ts` that is not a `*.slow.test.ts`. `--all` runs both tiers, and
- * every case of the tests that otherwise sample some. Words choose files of both tiers by a part of their path.
+ * every case of the tests that otherwise sample. Words select files of both tiers by a part of their path.
  *
- * Each file runs in a process group of its own. Many wait for disks and for time, so three run at a time on two cores,
- * and a fourth one while the processor has time left; `--jobs` fixes the number. The run fails if a test fails, if no
- * test ran, if a file crashes or leaves a handle or a process behind, or if the whole run exceeds the limit. Its last
- * line is `N passed, N failed[, N skipped]`.
+ * Each file runs in its own process group. Many wait for disks and timers, so three run at a time on two cores, plus a
+ * fourth while the CPU has idle time; `--jobs` fixes the number. The run fails if a test fails, if no test ran, if a
+ * file crashes or leaks a handle or a process, or if the whole run exceeds the limit. Its last line is `N passed, N
+ * failed[, N skipped]`.
  */
 import { availableParallelism, cpus } from 'node:os'
 import { resolve } from 'node:path'
@@ -32,9 +32,9 @@ const cores = availableParallelism()
 const jobs = Number(values.jobs ?? Math.min(3, cores + 1))
 const maxJobs = values.jobs === undefined ? jobs + 1 : jobs
 
-/** How often it is seen how busy the processor is: longer than a file takes to start. */
+/** The interval between samples of CPU utilization; longer than a file takes to start. */
 const POLL_MS = 1000
-/** Of the processor: one more file has room beside this. */
+/** Below this CPU utilization, one more file is started. */
 const BUSY = 0.75
 
 const startedAt = performance.now()
@@ -57,19 +57,19 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) {
     process.exit(1)
   })
 }
-// What cannot be made a module says why when it runs.
+// A file that fails to bundle reports the error when it runs.
 await makeModules(files.map((file) => resolve(file))).catch(() => {})
 await Promise.all([...Array.from({ length: jobs }, (_, job) => work(job)), fill()])
 clearTimeout(timer)
 report()
 
-/** The third one begins at the other end, so that fewer clusters of real processes run at a time. */
+/** The third job starts at the other end of the list, so that fewer live clusters run at a time. */
 async function work(job: number): Promise<void> {
   const next = () => (job < 2 ? waiting.shift() : waiting.pop())
   for (let file = next(); file !== undefined; file = next()) await run(file)
 }
 
-/** Begins one more file, from the other end, whenever the processor was not busy for a moment. */
+/** Starts one more file, from the other end of the list, whenever the CPU had idle time. */
 async function fill(): Promise<void> {
   const more: Promise<void>[] = []
   while (waiting.length > 0) {
@@ -83,7 +83,7 @@ async function fill(): Promise<void> {
   await Promise.all(more)
 }
 
-/** What all cores have worked, on anything. */
+/** Returns the total busy time of all cores, across all processes. */
 function busyMs(): number {
   return cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys + times.irq, 0)
 }
@@ -100,7 +100,7 @@ function print({ file, passed, failed, skipped, problems, output, durationMs }: 
   const counts = `${passed} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ''}`
   console.log(`\n${file}: ${counts}, ${(durationMs / 1000).toFixed(1)} s`)
   if (output.trim() !== '') console.log(output.trimEnd())
-  for (const problem of overtime ? [`was running when the limit of ${values.limit} s was over`] : problems) {
+  for (const problem of overtime ? [`was running when the limit of ${values.limit} s was exceeded`] : problems) {
     console.log(`  ${file}: ${problem}`)
   }
 }
@@ -110,13 +110,13 @@ function report(): void {
   const [passed, failed, skipped] = [sum((o) => o.passed), sum((o) => o.failed), sum((o) => o.skipped)]
   printVolumes()
   const bad = outcomes.filter((outcome) => outcome.failed > 0 || outcome.problems.length > 0)
-  // Again, where the end of a long output is all that is kept.
+  // Repeat the failures, in case only the tail of a long log is kept.
   for (const outcome of bad) print(outcome)
   const unfinished = files.length - outcomes.length
   console.log(`\n${files.length} files in ${((performance.now() - startedAt) / 1000).toFixed(0)} s`)
   if (files.length < found.length) console.log(`\`npm run test:all\` runs ${found.length - files.length} more files`)
   if (bad.length > 0) console.log(`failed: ${bad.map(({ file }) => file).join(', ')}`)
-  if (overtime) console.log(`the limit of ${values.limit} s was over; ${unfinished} files did not run`)
+  if (overtime) console.log(`the limit of ${values.limit} s was exceeded; ${unfinished} files did not run`)
   if (passed + failed === 0) console.log('no test ran')
   // A file with a problem of its own is a failure, even if all its tests passed.
   const problems = outcomes.filter((outcome) => outcome.failed === 0 && outcome.problems.length > 0).length

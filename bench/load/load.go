@@ -4,8 +4,8 @@
 //	load -system epaxos -at HOST:PORT,HOST:PORT -links 3 -gap 200 -seconds 10
 //	load -system etcd   -at HOST:PORT,HOST:PORT -links 64 -rate 3000 -seconds 10
 //
-// With -gap each link waits for its answer, and then rests. With -rate writes come at random moments, whether others are
-// answered or not; one that finds no free link waits, and that counts. With neither, each link writes without rest.
+// With -gap each link waits for its response, and then pauses. With -rate writes are sent at random times in an open
+// loop; waiting for a free link counts as latency. With neither, each link writes in a closed loop.
 package main
 
 import (
@@ -26,7 +26,7 @@ import (
 	"go.etcd.io/etcd/clientv3"
 )
 
-// A link to one server: writes a value, and returns when it is answered.
+// A link to one server: writes a value, and returns when it is acknowledged.
 type link func(key string) error
 
 const value = "12345678"
@@ -42,15 +42,15 @@ func linkToEpaxos(at string) (link, error) {
 		if _, err := fmt.Fprintf(socket, head, key, len(value), value); err != nil {
 			return err
 		}
-		answer, err := http.ReadResponse(reader, nil)
+		response, err := http.ReadResponse(reader, nil)
 		if err != nil {
 			return err
 		}
-		defer answer.Body.Close()
-		if answer.StatusCode != http.StatusNoContent {
-			return fmt.Errorf("status %d", answer.StatusCode)
+		defer response.Body.Close()
+		if response.StatusCode != http.StatusNoContent {
+			return fmt.Errorf("status %d", response.StatusCode)
 		}
-		_, err = io.Copy(io.Discard, answer.Body)
+		_, err = io.Copy(io.Discard, response.Body)
 		return err
 	}, nil
 }

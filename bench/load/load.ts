@@ -6,10 +6,10 @@ import { ROOT } from '../result.ts'
 
 const PROGRAM = join(ROOT, 'build', 'load')
 
-/** What the load needs besides etcd. */
+/** The load generator needs this in addition to etcd. */
 export const COMPILER = { program: 'go', package: 'golang-go golang-etcd-server-dev' }
 
-/** Where Debian has packages of Go. */
+/** Where Debian installs Go packages. */
 const GOPATH = '/usr/share/gocode'
 
 export function canBuildLoad(): boolean {
@@ -29,7 +29,7 @@ export function buildLoad(): void {
   })
 }
 
-/** Single writes, as `load.go` says; returns their latencies in ms. */
+/** Sends single writes with `load.go`; returns their latencies in ms. */
 export async function runLoad(
   system: 'epaxos' | 'etcd',
   at: readonly string[],

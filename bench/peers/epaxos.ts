@@ -1,7 +1,7 @@
 import { loadOn, startReplicas } from '../replicas.ts'
 import type { PeerSystem } from './server.ts'
 
-/** A build of this project, asked by its own `epaxos bench`. */
+/** A build of this project, loaded by its own `epaxos bench`. */
 export function epaxos(program: string, members = 3): PeerSystem {
   return {
     needs: null,

@@ -23,7 +23,7 @@ const PUT = '/etcdserverpb.KV/Put'
 const RANGE = '/etcdserverpb.KV/Range'
 const VALUE = 'vvvvvvvv'
 
-/** etcd by its own protocol, gRPC; its puts are always on a majority of the disks. */
+/** etcd, accessed over gRPC. Its puts are always durable on a majority. */
 export const etcd: PeerSystem = {
   needs: { program: 'etcd', package: 'etcd-server' },
   durabilities: ['fsync'],
@@ -82,7 +82,7 @@ class EtcdClient implements Client {
     return connect(this.#url).on('error', () => {})
   }
 
-  /** Rejects unless it is done. */
+  /** Rejects unless the request succeeds. */
   ask(work: Workload): Promise<true> {
     return new Promise((resolve, reject) => {
       const stream = this.#session.request({ ...HEADERS, ':path': work === 'writes' ? PUT : RANGE })
@@ -91,7 +91,9 @@ class EtcdClient implements Client {
         status = trailers['grpc-status']
       })
       stream.on('error', reject)
-      stream.on('close', () => (status === '0' ? resolve(true) : reject(new Error(`etcd answers with ${status}`))))
+      stream.on('close', () =>
+        status === '0' ? resolve(true) : reject(new Error(`etcd responded with status ${status}`)),
+      )
       stream.resume()
       stream.end(work === 'writes' ? frameOf(randomKey(), VALUE) : frameOf(randomKey()))
     })

@@ -17,8 +17,8 @@ import {
 } from './server.ts'
 
 /**
- * Redis: a primary, which all clients ask, with two replicas. After each group of puts a client waits until one of the
- * replicas has received them (WAIT): a majority has them then, but only the primary's disk must.
+ * Redis with a primary, which serves all clients, and two replicas. After each group of puts a client waits until one
+ * replica has received them (WAIT). A majority then has them, but they are only guaranteed to be on the primary's disk.
  */
 export const redis: PeerSystem = {
   needs: { program: 'redis-server', package: 'redis-server' },
@@ -38,9 +38,9 @@ export const redis: PeerSystem = {
   },
 }
 
-/** Three servers that speak the protocol of Redis, with every write on the disk. */
+/** Three RESP servers that persist every write to disk. */
 export interface RedisServers {
-  /** The clients take turns. */
+  /** Clients are assigned to these ports round-robin. */
   readonly ports: readonly number[]
   readonly pids: readonly number[]
   end(): Promise<void>
@@ -76,12 +76,12 @@ export async function startRedis(folder: string, durability: 'fsync' | 'memory')
   return { port, pids: pidsOf(servers), end: () => endServers(servers) }
 }
 
-/** The i-th write of a client, and of how many lines its answer is. */
+/** Returns the i-th write of a client, and the number of lines in its reply. */
 export type Write = (i: number) => { readonly words: readonly string[]; readonly lines?: 2 }
 
 const put: Write = () => ({ words: ['SET', randomKey(), 'vvvvvvvv'] })
 
-/** Sends writes by the protocol of Redis. */
+/** Sends writes over RESP. */
 export class RedisClient implements Client {
   readonly #socket: Socket
   readonly #waits: boolean
@@ -92,7 +92,7 @@ export class RedisClient implements Client {
   #mayFail = false
   #resolveReply: (reply: string) => void = () => {}
 
-  /** @param waits the server answers before a replica has the writes: the client waits for that */
+  /** @param waits the server replies before a replica has the writes, so the client must send WAIT */
   static async open(port: number, waits: boolean, write = put): Promise<RedisClient> {
     const socket = await eventually('a link to Redis', () => {
       const socket = createConnection({ port, host: '127.0.0.1', noDelay: true })
@@ -118,7 +118,7 @@ export class RedisClient implements Client {
     })
   }
 
-  /** Resolves when the writes are answered, and one of the replicas has received them. */
+  /** Resolves when the writes are acknowledged and one of the replicas has received them. */
   async ask(_: Workload, count: number): Promise<void> {
     let text = ''
     let lines = 0
@@ -137,12 +137,12 @@ export class RedisClient implements Client {
     this.#socket.destroy()
   }
 
-  /** Resolves with the answer to one command, a line, which may be an error. */
+  /** Resolves with the one-line reply to a command, which may be an error. */
   line(command: string): Promise<string> {
     return this.#ask(command, 1, true)
   }
 
-  /** Resolves with an answer of so many lines. */
+  /** Resolves with a reply of `lines` lines. */
   #ask(commands: string, lines: number, mayFail: boolean): Promise<string> {
     this.#lines = lines
     this.#mayFail = mayFail
@@ -154,7 +154,7 @@ export class RedisClient implements Client {
 
   #onReply(text: string): void {
     this.#reply += text
-    if (!this.#mayFail && /^-/m.test(text)) throw new Error(`the server answers ${this.#reply}`)
+    if (!this.#mayFail && /^-/m.test(text)) throw new Error(`unexpected reply: ${this.#reply}`)
     for (let at = text.indexOf('\n'); at >= 0; at = text.indexOf('\n', at + 1)) this.#lines--
     if (this.#lines > 0) return
     const reply = this.#reply

@@ -13,12 +13,12 @@ export interface Span {
   readonly seconds: number
 }
 
-/** What is no number was not measured: nothing was answered, or there is no such thing. */
+/** A figure that is not a number was not measured: no command was acknowledged, or it does not apply. */
 export interface Figures {
   readonly commandsPerSecond: number
   readonly p50Ms: number
   readonly p99Ms: number
-  /** Of all servers together. */
+  /** The total over all servers. */
   readonly cpuMicrosPerCommand: number | null
   readonly fastPathRatio: number | null
 }
@@ -29,25 +29,25 @@ export type Workload = 'writes' | 'reads'
 export interface Peer {
   /** `HOST:PORT` of each, for clients. */
   readonly at: readonly string[]
-  /** With a client at each server, and so many commands of each in flight. */
+  /** Measures with one client per server, each with `inFlight` commands in flight. */
   measure(work: Workload, inFlight: number, span: Span): Promise<Figures>
   end(): Promise<void>
 }
 
 /** A link to one server. */
 export interface Client {
-  /** Resolves when so many commands are answered, which are sent together. */
+  /** Sends `count` commands together, and resolves when all are acknowledged. */
   ask(work: Workload, count: number): Promise<unknown>
 }
 
 /** A system to compare with. */
 export interface PeerSystem {
-  /** What must be installed, and the package of Debian that brings it. */
+  /** The required binary, and the Debian package that provides it. */
   readonly needs: { readonly program: string; readonly package: string } | null
   readonly durabilities: readonly ('fsync' | 'memory')[]
-  /** Reads only if they are linearizable. */
+  /** Includes reads only if they are linearizable. */
   readonly work: readonly Workload[]
-  /** Resolves when puts are answered. */
+  /** Resolves when the cluster acknowledges puts. */
   start(folder: string, durability: 'fsync' | 'memory'): Promise<Peer>
 }
 
@@ -55,12 +55,12 @@ export const IDS = [0, 1, 2]
 const KEYS = 1_000_000
 const OUTPUT_KEPT = 2000
 
-/** As `epaxos bench` draws them: one of a million, 8 bytes. */
+/** Returns one of a million 8-byte keys, as `epaxos bench` does. */
 export function randomKey(): string {
   return String(Math.floor(Math.random() * KEYS)).padStart(8, '0')
 }
 
-/** Says what has to be installed, on stderr and in the result. */
+/** Reports what has to be installed, on stderr and in the result. */
 export function missingRow(part: string, system: string, needs: { program: string; package: string }) {
   const install = `apt-get install ${needs.package}`
   console.error(`${part}: ${needs.program} is not installed: ${install}`)
@@ -86,7 +86,7 @@ export async function eventually<T>(what: string, attempt: () => Promise<T | nul
 
 interface Load extends Span {
   readonly work: Workload
-  /** By group: for each of them a client sends the next one when it is answered. */
+  /** The group sizes. For each entry, a client sends the next group when the previous one is acknowledged. */
   readonly groups: readonly number[]
 }
 
@@ -106,7 +106,7 @@ export async function measureClients(
     }
   }
   const loops = Promise.all(clients.flatMap((client) => groups.map((count) => loop(client, count))))
-  // They end before that only if one fails.
+  // The clients only finish early if one fails.
   await Promise.race([pause(warmup * 1000), loops])
   latencies.clear()
   const cpuBefore = cpuMicros(pids)
@@ -116,15 +116,17 @@ export async function measureClients(
   const done = latencies.total
   const figures = {
     commandsPerSecond: done / elapsed,
-    ...{ p50Ms: latencies.quantile(0.5) / 1000, p99Ms: latencies.quantile(0.99) / 1000 },
-    ...{ cpuMicrosPerCommand: (cpuMicros(pids) - cpuBefore) / done, fastPathRatio: null },
+    p50Ms: latencies.quantile(0.5) / 1000,
+    p99Ms: latencies.quantile(0.99) / 1000,
+    cpuMicrosPerCommand: (cpuMicros(pids) - cpuBefore) / done,
+    fastPathRatio: null,
   }
   isOver = true
   await loops
   return figures
 }
 
-/** Starts the servers, one for each list of arguments. What one has said is shown if it ends by itself. */
+/** Starts one server per argument list. Prints a server's output if it exits unexpectedly. */
 export function startServers(program: string, commands: readonly (readonly string[])[]): ChildProcess[] {
   return commands.map((args) => {
     const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'pipe'] })
@@ -135,13 +137,13 @@ export function startServers(program: string, commands: readonly (readonly strin
       })
     }
     child.once('exit', (code) => {
-      if (code !== null) console.error(`${program} ended with code ${code}:\n${said}`)
+      if (code !== null) console.error(`${program} exited with code ${code}:\n${said}`)
     })
     return child
   })
 }
 
-/** Starts servers with a folder for their data, which is removed when they have ended. */
+/** Starts servers with a data directory, which is removed after they have exited. */
 export async function withServers<T extends { end(): Promise<void> }>(
   start: (folder: string) => Promise<T>,
   use: (servers: T) => Promise<void>,

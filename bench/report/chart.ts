@@ -1,29 +1,29 @@
-/** A line chart as SVG. Colours come from the style sheet of whoever shows it: see {@link CHART_STYLE}. */
+/** An SVG line chart. Colours come from the embedding document's style sheet; see {@link CHART_STYLE}. */
 export interface Chart {
   readonly title: string
   readonly x: Axis
   readonly y: Axis
   readonly series: readonly Series[]
-  /** Upright lines, for things that happened. */
+  /** Vertical lines that mark events. */
   readonly marks?: readonly { readonly x: number; readonly text: string }[]
 }
 
 export interface Axis {
   readonly label: string
   readonly log?: boolean
-  /** Names for places 0, 1, 2, …, instead of numbers. */
+  /** Labels for the positions 0, 1, 2, …, instead of numbers. */
   readonly names?: readonly string[]
 }
 
 export interface Series {
   readonly name: string
-  /** It belongs to the series before it: the line has the same colour, and is dashed. */
+  /** Pairs this series with the previous one: its line has the same colour, and is dashed. */
   readonly isSecond?: boolean
   /** A null interrupts the line. */
   readonly points: readonly (readonly [x: number, y: number | null])[]
 }
 
-/** The series have these colours, in this order; on a light and on a dark ground. */
+/** The series colours, in order, for a light and a dark background. */
 const LIGHT = ['#0b62c4', '#c2410c', '#0f7a4f', '#8b2fb8', '#8a6a00', '#5b6472']
 const DARK = ['#6cb0ff', '#ff9a5c', '#4fd19a', '#d59bff', '#e6c34a', '#a9b4c4']
 
@@ -48,7 +48,7 @@ const BOTTOM = 40
 const LEGEND_LINE = 17
 const MARK_LINE = 12
 const MARK_LINES = 3
-/** Of a character, roughly. */
+/** The approximate width of a character. */
 const CHARACTER = 7
 /** More points than this are drawn as a line only. */
 const MAX_DOTS = 40
@@ -121,7 +121,7 @@ function pathOf(points: Placed): string {
     .join('')
 }
 
-/** With their values, which a browser shows under the pointer. */
+/** Draws the dots with their values as tooltips. */
 function dotsOf(name: string, points: Series['points'], placed: Placed, [x, y]: readonly [Axis, Axis]): string {
   return placed
     .map(([across, up], i) => {
@@ -150,7 +150,7 @@ interface Scale {
   readonly ticks: readonly { readonly at: number; readonly text: string }[]
 }
 
-/** From the values to places between `from` and `to`. Linear numbers begin at 0. */
+/** Maps values to positions between `from` and `to`. Linear scales start at 0. */
 export function scaleOf({ log = false, names }: Axis, values: readonly number[], from: number, to: number): Scale {
   const shownValues = log ? values.filter((value) => value > 0) : values
   const highest = shownValues.reduce((a, b) => Math.max(a, b), 0) || 1
@@ -184,7 +184,7 @@ function decades(lowest: number, highest: number): number[] {
   return finer.slice(Math.max(0, begin), Math.max(begin + 1, end) + 1).map((value) => Number(value.toPrecision(6)))
 }
 
-/** Three digits, with k and M. */
+/** Formats a number with three significant digits and a k or M suffix. */
 export function shown(value: number): string {
   const [unit, name] = Math.abs(value) >= 1e6 ? [1e6, 'M'] : Math.abs(value) >= 1e4 ? [1e3, 'k'] : [1, '']
   return `${Number((value / unit).toPrecision(3))}${name}`

@@ -1,7 +1,7 @@
 /**
- * `npm run bench:report`: makes one HTML page of the results in `bench/results`, which `npm run bench -- --save` wrote,
- * and brings the summary in `bench/README.md` and the chart of the top README up to date. With `--results DIR` and
- * `--page FILE` it makes only a page, of other results.
+ * `npm run bench:report`: builds one HTML page from the results that `npm run bench -- --save` wrote to
+ * `bench/results`, and updates the summary in `bench/README.md` and the chart in the top-level README. With `--results
+ * DIR` and `--page FILE` it only builds a page, from other results.
  */
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'

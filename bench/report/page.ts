@@ -51,7 +51,7 @@ ${Object.entries(result.tables)
 </section>`
 }
 
-/** When, where and with what it was measured. */
+/** Describes when, where and with which versions a result was measured. */
 export function aboutText({ startedAt, seconds, size, machine, versions }: PartResult): string {
   const { cpu, cores, memoryGiB, system } = machine
   const { epaxos, commit, node } = versions

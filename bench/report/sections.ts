@@ -1,20 +1,20 @@
 import type { PartResult, Row } from '../result.ts'
 import type { Chart, Series } from './chart.ts'
 
-/** What the report says of one part, beside its tables. */
+/** The text and charts of one part in the report, in addition to its tables. */
 export interface Section {
   readonly title: string
   readonly text: string
   readonly charts: readonly Chart[]
 }
 
-/** By part, in the order of the report. A part that is not here is shown with its tables only. */
+/** The sections by part, in report order. A part that is not listed is shown with its tables only. */
 const SECTIONS: Readonly<Record<string, (tables: PartResult['tables']) => Section>> = {
   cluster: ({ cases = [], rates = [], conflicts = [] }) => ({
     title: 'Latency and throughput of a cluster',
     text:
-      'All processes share the machine with the program that makes the load. With a fixed rate, latency counts from ' +
-      'when a command was due: a replica that stands still spoils the latencies of all that it delays. With a fixed ' +
+      'All processes share the machine with the load generator. With a fixed rate, latency counts from ' +
+      'when a command was due: a stalled replica adds to the latency of every command that it delays. With a fixed ' +
       'number in flight, latency counts from when the command was sent.',
     charts: [
       ...['base', 'memory'].map((name) => latencyChart(rates, name)),
@@ -23,7 +23,7 @@ const SECTIONS: Readonly<Record<string, (tables: PartResult['tables']) => Sectio
   }),
   rates: ({ rates = [] }) => ({
     title: 'Single writes at every rate',
-    text: 'Each write is a message of its own, and comes at a random moment, whether others are answered or not.',
+    text: 'Each write is a separate message, sent at a random time in an open loop.',
     charts: [ratesChart(rates)],
   }),
   failure: (tables) => ({
@@ -32,26 +32,26 @@ const SECTIONS: Readonly<Record<string, (tables: PartResult['tables']) => Sectio
     charts: failureCharts(tables),
   }),
   wan: ({ writes = [], endless = [] }) => ({
-    title: 'Far apart',
+    title: 'Wide-area latency',
     text: 'On virtual time, with measured round trips between regions.',
     charts: [...distanceCharts(writes), ...endlessCharts(endless)],
   }),
   peers: () => ({
     title: 'Other stores',
     text:
-      'Three servers each, and a client at each of them. etcd answers when a majority has a put on its disks. Redis ' +
-      'answers when one replica has received it, and only the disk of the primary holds it for sure.',
+      'Three servers each, and a client at each of them. etcd acknowledges a put when it is durable on a majority. Redis ' +
+      'acknowledges it when one replica has received it; it is only guaranteed to be durable on the primary.',
     charts: [],
   }),
   redis: () => ({
-    title: 'Clients of Redis',
+    title: 'Redis clients',
     text:
-      'Three servers each, with `appendfsync always` at Redis. All its clients ask the primary; after its writes ' +
-      'they send `WAIT 1` where the table says so. Here an answer means that a majority has the write on its disks.',
+      'Three servers each, with `appendfsync always` for Redis. All of its clients use the primary; after writes ' +
+      'they send `WAIT 1` where the table says so. In epaxos, an acknowledged write is durable on a majority.',
     charts: [],
   }),
   engine: ({ dependencies = [], order = [] }) => ({
-    title: 'How the engine grows',
+    title: 'How the engine scales',
     text:
       'The engine in WebAssembly, the same algorithm in JavaScript on typed arrays, and the reference, which ' +
       'searches everything in every call.',
@@ -59,10 +59,10 @@ const SECTIONS: Readonly<Record<string, (tables: PartResult['tables']) => Sectio
   }),
   core: () => ({
     title: 'A command without sockets and disks',
-    text: 'CPU time of three replicas in one process, and of the program that makes the load.',
+    text: 'CPU time of three replicas in one process, and of the load generator.',
     charts: [],
   }),
-  storage: () => ({ title: 'Journals', text: 'On the disk of the temporary folder.', charts: [] }),
+  storage: () => ({ title: 'Journals', text: 'On the disk of the temporary directory.', charts: [] }),
   codec: () => ({ title: 'Messages and records', text: 'The mean time to write or read one.', charts: [] }),
 }
 
@@ -70,7 +70,7 @@ export function sectionOf({ part, tables }: PartResult): Section {
   return SECTIONS[part]?.(tables) ?? { title: part, text: '', charts: [] }
 }
 
-/** In the order of the report. */
+/** Sorts results in report order. */
 export function inOrder(results: readonly PartResult[]): PartResult[] {
   const names = Object.keys(SECTIONS)
   const rank = ({ part }: PartResult) => (names.includes(part) ? names.indexOf(part) : names.length)
@@ -79,7 +79,7 @@ export function inOrder(results: readonly PartResult[]): PartResult[] {
 
 const MS = { label: 'ms', log: true }
 
-/** Of the case, while the rate rises. */
+/** Charts latency against the request rate. */
 export function ratesChart(rates: readonly Row[]): Chart {
   const subjects = new Set(rates.map(({ system, replicas }) => `${system}, ${replicas} replicas`))
   const series = [...subjects].flatMap((name) => {
@@ -105,7 +105,7 @@ function latencyChart(rates: readonly Row[], name: string): Chart {
   }
 }
 
-/** Cases that differ in one thing, by what stands on the axis. */
+/** Cases that differ in one parameter, with their axis labels. */
 const CONFLICTS = { base: '0 %', '2 % conflicts': '2 %', '25 % conflicts': '25 %', '100 % conflicts': '100 %' }
 const REPLICAS = { base: '3', '5 replicas': '5', '7 replicas': '7' }
 const LOADS = ['1 in flight', 'half load', 'saturation']
@@ -121,15 +121,21 @@ function caseCharts(rows: readonly Row[]): Chart[] {
   const x = { label: 'of the writes conflict', names: Object.values(CONFLICTS) }
   return [
     {
-      ...{ title: 'Throughput against conflicts', x, y: { label: 'writes per second' } },
-      series: [over(CONFLICTS, 'as many as it can do', 'saturation', 'commandsPerSecond')],
+      title: 'Throughput against conflicts',
+      x,
+      y: { label: 'writes per second' },
+      series: [over(CONFLICTS, 'saturation', 'saturation', 'commandsPerSecond')],
     },
     {
-      ...{ title: 'Latency against conflicts, at half load', x, y: MS },
+      title: 'Latency against conflicts, at half load',
+      x,
+      y: MS,
       series: [over(CONFLICTS, 'p99', 'half load', 'p99Ms'), over(CONFLICTS, 'median', 'half load', 'p50Ms')],
     },
     {
-      ...{ title: 'Part of the batches that take the fast path', x, y: { label: 'of 1' } },
+      title: 'Fraction of batches that take the fast path',
+      x,
+      y: { label: 'of 1' },
       series: LOADS.map((load) => over(CONFLICTS, load, load, 'fastPathRatio')),
     },
     {
@@ -167,7 +173,9 @@ const SPREAD = ['base', 'memory', '5 replicas', '100 % conflicts', 'values of 1 
 
 function endlessChart(conflicts: readonly Row[]): Chart {
   return {
-    ...{ title: 'Every write conflicts with those before it, at half load', x: { label: 'seconds' }, y: MS },
+    title: 'Every write conflicts with those before it, at half load',
+    x: { label: 'seconds' },
+    y: MS,
     series: [line('p99', conflicts, 'seconds', 'p99Ms'), line('median', conflicts, 'seconds', 'p50Ms')],
   }
 }
@@ -181,18 +189,24 @@ function failureCharts({ timeline = [], events = [] }: PartResult['tables']): Ch
     const x = { label: 'seconds' }
     return [
       {
-        ...{ title: `${scenario}: throughput`, x, y: { label: 'writes per second' }, marks },
+        title: `${scenario}: throughput`,
+        x,
+        y: { label: 'writes per second' },
+        marks,
         series: [line('done', rows, 'seconds', 'donePerSecond')],
       },
       {
-        ...{ title: `${scenario}: latency`, x, y: MS, marks },
+        title: `${scenario}: latency`,
+        x,
+        y: MS,
+        marks,
         series: [line('longest', rows, 'seconds', 'maxMs'), line('median', rows, 'seconds', 'p50Ms')],
       },
     ]
   })
 }
 
-/** What clients on different continents wait for, with replicas at the best places for them. */
+/** Charts the latency of clients on different continents, with replicas in the best regions for them. */
 function distanceCharts(writes: readonly Row[]): Chart[] {
   return [...new Set(writes.map(({ sites }) => String(sites)))].map((sites) => {
     const rows = writes.filter((row) => row.sites === sites)
@@ -201,22 +215,22 @@ function distanceCharts(writes: readonly Row[]): Chart[] {
     return {
       title: `With replicas in the best ${sites.split(', ').length} regions`,
       x: { label: 'of the writes conflict', names: shares.map((share) => `${share} %`) },
-      y: { label: 'ms until half of the writes are answered' },
+      y: { label: 'median write latency, ms' },
       series: clients.map((client) => ({
         name: `from ${client}`,
-        points: rows.filter(({ from }) => from === client).map((row, i) => [i, numberIn(row, 'answeredMs')]),
+        points: rows.filter(({ from }) => from === client).map((row, i) => [i, numberIn(row, 'acknowledgedMs')]),
       })),
     }
   })
 }
 
-/** With the bound on unexecuted instances that replicas have. */
+/** Charts the runs that bound unexecuted instances, as replicas do. */
 function endlessCharts(endless: readonly Row[]): Chart[] {
   const bounded = endless.filter(({ bound }) => bound !== null)
   return [...new Set(bounded.map(({ sites }) => sites))].map((sites) => {
     const rows = bounded.filter((row) => row.sites === sites)
     return {
-      title: `All writes at ${sites} sites conflict, without an end`,
+      title: `Sustained conflicts at ${sites} sites`,
       x: { label: 'seconds' },
       y: { label: 'ms until a write has executed' },
       series: [line('p99', rows, 'seconds', 'p99Ms'), line('median', rows, 'seconds', 'medianMs')],
@@ -227,7 +241,9 @@ function endlessCharts(endless: readonly Row[]): Chart[] {
 function growthCharts(dependencies: readonly Row[], order: readonly Row[]): Chart[] {
   const engines = [...new Set(dependencies.map(({ engine }) => String(engine)))]
   const growth = (title: string, rows: readonly Row[], label: string, x: string, y: string): Chart => ({
-    ...{ title, x: { label, log: true }, y: { label: 'ns', log: true } },
+    title,
+    x: { label, log: true },
+    y: { label: 'ns', log: true },
     series: engines.map((engine) =>
       line(
         engine,
@@ -256,7 +272,7 @@ function growthCharts(dependencies: readonly Row[], order: readonly Row[]): Char
 }
 
 function componentsOf(size: number): string {
-  return size === 1 ? 'no circles' : `components of ${size} instances`
+  return size === 1 ? 'no cycles' : `components of ${size} instances`
 }
 
 function line(name: string, rows: readonly Row[], x: string, y: string): Series {

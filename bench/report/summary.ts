@@ -7,27 +7,27 @@ import { ratesChart } from './sections.ts'
 
 const CHART = 'latency.svg'
 
-/** What stands between these lines of a page is made here. */
+/** The text between these markers in a document is generated here. */
 const BEGIN = '<!-- results -->'
 const END = '<!-- end of results -->'
 
 const MORE = 'The replicas and the load generator shared two cores ([details](bench/README.md)).'
 
-/** Writes what the two READMEs show of the results. */
+/** Writes the results into the two READMEs. */
 export function publish(results: readonly PartResult[]): void {
   const measured = results.find(({ part }) => part === 'rates')
   const rates = measured?.tables.rates ?? []
-  // Without the programs that it needs, nothing was measured: the last chart stays.
+  // If the required tools were missing, nothing was measured, so the previous chart stays.
   if (measured !== undefined && rates.length > 0) {
     const chart = drawChart(ratesChart(rates))
     writeFileSync(join(RESULTS, CHART), `${chart.replace('>', ` width="640"><style>${CHART_STYLE}</style>`)}\n`)
     const picture = `![Write latency against request rate](bench/results/${CHART})`
     replaceIn('README.md', `## Speed\n\n${picture}\n\n${wrapped(`${meaningOf(rates)} ${MORE}`)}`)
   }
-  replaceIn('bench/README.md', results.map(summaryOf).filter(Boolean).join('\n\n') || 'None is kept yet.')
+  replaceIn('bench/README.md', results.map(summaryOf).filter(Boolean).join('\n\n') || 'No results have been saved yet.')
 }
 
-/** What the chart says, in a sentence. */
+/** Summarizes the chart in a sentence. */
 function meaningOf(rates: readonly Row[]): string {
   const [ours, theirs] = ['epaxos', 'etcd'].map((system) => {
     const rows = rates.filter((row) => row.system === system && row.replicas === 3)
@@ -82,6 +82,6 @@ function replaceIn(path: string, text: string): void {
   const file = join(ROOT, path)
   const page = readFileSync(file, 'utf8')
   const [begin, end] = [page.indexOf(BEGIN), page.indexOf(END)]
-  if (begin < 0 || end < begin) throw new Error(`${path} has no place for the results: ${BEGIN} and ${END}`)
+  if (begin < 0 || end < begin) throw new Error(`${path} lacks the result markers ${BEGIN} and ${END}`)
   writeFileSync(file, `${page.slice(0, begin + BEGIN.length)}\n\n${text}\n\n${page.slice(end)}`)
 }

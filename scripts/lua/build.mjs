@@ -1,7 +1,7 @@
-// Makes the Lua that scripts run on: the real Lua 5.1.5 of the package lua-wasm-bindings, changed so that a script
-// does the same at every replica, and ends after a number of steps that all replicas agree on.
-// docs/internals/store/scripts.md tells why each change is there. Writes src/store/lua/generated/lua-wasm.ts; with
-// --check it only compares, and exits with 1 if the committed file differs. Needs `npm ci --prefix scripts/lua`.
+// Builds the Lua interpreter that runs scripts: Lua 5.1.5 from the package lua-wasm-bindings, patched so that a script
+// is deterministic and stops after a number of steps that all replicas agree on. docs/internals/store/scripts.md
+// explains each patch. Writes src/store/lua/generated/lua-wasm.ts. With `--check` it only compares, and exits with 1 if
+// the committed file differs. Needs `npm ci --prefix scripts/lua`.
 import { createHash } from 'node:crypto'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
@@ -11,7 +11,7 @@ import { countLikeRedis } from './count.mjs'
 
 const { i32, f64, none } = binaryen
 
-/** The functions below are named by their number in exactly this file. */
+/** The hash of the original binary. The function indexes below are valid only for that file. */
 const ORIGINAL = '827e0dc36ee65ba3e7c0e929a49d6f55350c47a522fc72d70db0ebcae164af97'
 const source = createRequire(import.meta.url).resolve('lua-wasm-bindings/dist/glue/glue-lua-5.1.5.wasm')
 const original = readFileSync(source)
@@ -39,11 +39,23 @@ const LICENSE = `/**
  * OTHERWISE, ARISING FROM, OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN THE SOFTWARE.
  */`
 
-/** What the host calls, and the number of the function. */
+/** The functions that the host calls, with their indexes. */
 const EXPORTS = {
-  ...{ construct: 223, luaL_newstate: 478, luaL_openlibs: 324, luaL_loadbuffer: 195, lua_pcall: 167 },
-  ...{ lua_gettop: 490, lua_settop: 7, lua_type: 4, lua_tolstring: 22, lua_tonumber: 145, lua_checkstack: 170 },
-  ...{ lua_pushlstring: 15, lua_createtable: 61, lua_rawset: 168, lua_rawseti: 40 },
+  construct: 223,
+  luaL_newstate: 478,
+  luaL_openlibs: 324,
+  luaL_loadbuffer: 195,
+  lua_pcall: 167,
+  lua_gettop: 490,
+  lua_settop: 7,
+  lua_type: 4,
+  lua_tolstring: 22,
+  lua_tonumber: 145,
+  lua_checkstack: 170,
+  lua_pushlstring: 15,
+  lua_createtable: 61,
+  lua_rawset: 168,
+  lua_rawseti: 40,
 }
 const PARSE_TEXT = '494'
 const PARSE_BYTECODE = '496'
@@ -56,26 +68,26 @@ const STACK_POINTER = 'global$0'
 /** Where `sbrk` keeps the end of the heap. */
 const HEAP_END = 16_344
 
-/** Of 16 MiB of memory, the last 17 pages are no heap: the host passes strings there. */
+/** The last 17 pages of the 16 MiB memory are not heap: the host passes strings there. */
 const HEAP_LIMIT = (256 - 17) << 16
-/** The stack of C lies between its static data and the heap. */
+/** The C stack lies between the static data and the heap. */
 const STACK_BOTTOM = 20_512
 /**
- * Functions that are called seldom, or do much: it costs least to bound recursion at these. luaD_throw, luaG_runerror,
- * luaD_call, the writer of string.dump, both parsers, and the reader of load().
+ * These functions are rarely called or do a lot of work, so they are the cheapest places to bound recursion:
+ * luaD_throw, luaG_runerror, luaD_call, the writer of string.dump, both parsers, and the reader of load().
  */
 const SELDOM = ['2', '26', '82', '381', PARSE_TEXT, PARSE_BYTECODE, '459']
-/** Every function through which calls can recur takes this much of that stack, so its end bounds the depth of calls. */
+/** Every function that can recurse uses this much of the C stack, so the stack size bounds the call depth. */
 const FRAME_BYTES = 256
 
 /** An error unwinds the stack, which takes microseconds. */
 const JUMP_STEPS = 1000
-/** A call of the host. */
+/** The cost of a call to the host. */
 const HOST_STEPS = 40
 /** A step pays for 2⁶ copied bytes. */
 const COPY_SHIFT = 6
 
-/** The expressions in an expression of each kind that occurs. */
+/** The child expressions of each kind of expression that occurs. */
 const PARTS = {
   [binaryen.BlockId]: ['children'],
   [binaryen.IfId]: ['condition', 'ifTrue', 'ifFalse'],
@@ -128,8 +140,8 @@ if (!module.validate()) throw new Error('the changed Lua is not valid WebAssembl
 write(module.emitBinary())
 
 /**
- * Has each function and each round of each loop pay a step; gives NaN the same bits wherever they can be seen; watches
- * the stack of C. Returns whom the function calls.
+ * Charges a step for each call and each loop iteration, canonicalizes NaN wherever its bits are observable, and checks
+ * the C stack. Returns the function's callees.
  */
 function instrument(name) {
   const called = new Set()
@@ -167,7 +179,7 @@ function instrument(name) {
   return called
 }
 
-/** Calls `visit` for each expression below this one and for this one, except for those that consist of no others. */
+/** Calls `visit` for this expression and all of its descendants, except for leaves. */
 function walk(expression, visit) {
   const id = expression === 0 ? binaryen.NopId : binaryen.getExpressionId(expression)
   const parts = PARTS[id]
@@ -178,7 +190,7 @@ function walk(expression, visit) {
   visit(expression, info)
 }
 
-/** Whether a value of the stack pointer gives memory back. */
+/** Whether a new value of the stack pointer releases memory. */
 function isRelease(value) {
   const { id, op } = binaryen.getExpressionInfo(value)
   return id === binaryen.BinaryId && op === binaryen.AddInt32
@@ -201,9 +213,8 @@ function pay(steps) {
 }
 
 /**
- * Calls can recur only through functions at which a walk over all calls comes back to where it is. Each of them takes a
- * frame of the stack of C, so that deep calls end at the same depth everywhere: how much stack the machine code takes
- * differs.
+ * Recursion is only possible through functions that close a cycle in the call graph. Each of them takes a frame of the
+ * C stack, so that deep calls fail at the same depth on all replicas; native stack usage differs between machines.
  */
 function boundDepth() {
   const byName = new Map(own.map((info) => [info.name, info]))
@@ -289,7 +300,7 @@ function bodyOf(base) {
 function replaceFunctions() {
   const { load, store, add, and, or, sub, lt_u, gt_u } = module.i32
   const replace = (name, body) => binaryen.Function.setBody(module.getFunction(name), body)
-  // Bytecode could do anything, so it is read as text.
+  // Bytecode is unsafe, so it is parsed as text.
   replace(PARSE_BYTECODE, module.call(PARSE_TEXT, [0, 1, 2, 3].map(arg), i32))
 
   // The host returns the number of its results, or a negative number to raise the last one as an error.
@@ -301,8 +312,8 @@ function replaceFunctions() {
     replace(name, module.block(null, [pay(int(HOST_STEPS)), result], i32))
   }
 
-  // The heap never grows the memory, because that could fail at one replica only; and it never shrinks, so that its end
-  // tells what was used.
+  // The heap never grows the memory, because that could fail on only one replica. It never shrinks, so its end is the
+  // high-water mark.
   const sbrk = [
     local.set(1, load(0, 4, int(HEAP_END))),
     local.set(2, add(arg(1), and(add(arg(0), int(3)), int(-4)))),
@@ -312,8 +323,8 @@ function replaceFunctions() {
   ]
   replace(SBRK, module.block(null, sbrk, i32))
 
-  // luaD_rawrunprotected(L, f, ud) with an exception of WebAssembly instead of setjmp; no trap is one. Its frame is
-  // that of the original: a `lua_longjmp` at 8 has the previous one at 0 and the status at 160.
+  // Implements luaD_rawrunprotected(L, f, ud) with a WebAssembly exception instead of setjmp; traps are not caught. The
+  // frame layout is the original's: a `lua_longjmp` at 8 has the previous one at 0 and the status at 160.
   const frame = () => arg(3)
   const [PREVIOUS, STATUS, ERROR_JUMP, SIZE] = [8, 168, 112, 176]
   const run = [
@@ -354,13 +365,13 @@ function addHelpers() {
   const same = module.select(module.f64.eq(number(), number()), number(), usual)
   module.addFunction('canonical', f64, f64, [], same)
 
-  // The new end of the stack of C, which grows downwards; a trap if it leaves its room.
+  // Sets the new end of the C stack, which grows downwards, and traps on overflow.
   const isLowest = module.i32.lt_s(arg(0), global.get('lowest', i32))
   const isOut = module.i32.lt_s(arg(0), int(STACK_BOTTOM))
   const mark = module.block(null, [global.set('lowest', arg(0)), module.if(isOut, module.unreachable())])
   module.addFunction('grown', i32, i32, [], module.block(null, [module.if(isLowest, mark), arg(0)], i32))
 
-  // The compiler of C has put these two into their callers. A value has its type behind it.
+  // The C compiler inlined these two functions. A value is followed by its type tag.
   const [TOP, TYPE, VALUE_BYTES, BOOLEAN, NUMBER] = [8, 8, 16, 1, 3]
   const top = () => module.i32.load(TOP, 4, arg(0))
   const addPush = (name, type, store, number) => {

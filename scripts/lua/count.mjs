@@ -1,4 +1,4 @@
-// Has Lua count like that of Redis: `countLikeRedis`.
+// Patches Lua's integer handling to match that of Redis; see `countLikeRedis`.
 import binaryen from 'binaryen'
 
 const { i32, i64, f64 } = binaryen
@@ -10,10 +10,10 @@ const TYPE = '4'
 const CHECK_INTEGER = '42'
 const OPT_INTEGER = '52'
 const CHECK_NUMBER = '17'
-/** string.sub and string.byte, and what string.find and string.match share: they take positions in texts. */
+/** string.sub, string.byte, and the helper of string.find and string.match: these take string positions. */
 const OF_POSITIONS = ['369', '384', '247']
 const FORMAT = '379'
-/** Where string.format has the number for `sprintf`: that for `%d` and `%i`, and that for `%o`, `%u` and `%x`. */
+/** Where string.format stores the argument for `sprintf`: for `%d` and `%i`, and for `%o`, `%u` and `%x`. */
 const SIGNED_AT = 32
 const UNSIGNED_AT = 48
 const STRTOUL = '246'
@@ -28,9 +28,9 @@ const RANDOM_SEED = '345'
 const RANDOM_STATE = 20_504
 
 /**
- * Lua was compiled for a machine whose `long` has 32 bits, and that of Redis has 64. A number beyond these becomes what
- * it does on a processor of type x86-64. Random numbers are those of Redis, too.
- * @param walk calls a function for each expression in an expression
+ * This Lua was compiled with a 32-bit `long`, and that of Redis with a 64-bit one. Numbers beyond 64 bits convert as
+ * they do on x86-64. Random numbers also match Redis.
+ * @param walk calls a function for each subexpression of an expression
  */
 export function countLikeRedis(module, walk) {
   const { local, global } = module
@@ -59,7 +59,7 @@ export function countLikeRedis(module, walk) {
     replace(TO_INTEGER, module.i32.wrap(long(module.call(TO_NUMBER, [L(), index()], f64))))
   }
 
-  /** A position has 64 bits at Redis. No text is longer than 32 bits can say, so the nearest number of these does. */
+  /** Positions have 64 bits in Redis. String lengths fit in 32 bits, so clamping to 32 bits is equivalent. */
   function changePositions() {
     const given = module.f64.convert_s.i64(long(module.call(TO_NUMBER, [L(), index()], f64)))
     const atLeast = module.f64.max(given, module.f64.const(-(2 ** 31)))
@@ -97,7 +97,7 @@ export function countLikeRedis(module, walk) {
     })
   }
 
-  /** The function computes with 64 bits and returns 32 of them; its callers find all in a variable. */
+  /** The function computes with 64 bits and returns 32 of them; its callers read the full value from a global. */
   function changeDigits() {
     module.addGlobal('digits', i64, true, module.i64.const(0n))
     const isLimit = (expression) => binaryen.getExpressionInfo(expression).value === 2n ** 32n - 1n
@@ -120,7 +120,7 @@ export function countLikeRedis(module, walk) {
 
   function changeFloats() {
     const { and, or, eq, gt_u: isAbove, sub, load, store, const: int } = module.i32
-    // Halves go to the even digit, also where that is the last one before the point: later versions of musl do this.
+    // Rounds half to even, even if that digit is the last one before the point, as later versions of musl do.
     const [part, start, unit, digit] = [13, 8, 3, 18].map((number) => () => local.get(number, i32))
     const isFirst = and(eq(unit(), int(1_000_000_000)), isAbove(part(), start()))
     const isOdd = and(or(digit(), and(isFirst, load(0, 4, sub(part(), int(4))))), int(1))
@@ -128,7 +128,7 @@ export function countLikeRedis(module, walk) {
       const isRounding = id === binaryen.SelectId && binaryen.getExpressionInfo(ifTrue).value === 2 ** 53 + 2
       if (isRounding) binaryen.Select.setCondition(expression, isOdd)
     })
-    // Of what is infinite it does not write the exponent.
+    // The original does not write the exponent of an infinite value.
     replace(FREXP, module.block(null, [store(0, 4, index(), int(0)), bodyOf(FREXP)], f64))
   }
 

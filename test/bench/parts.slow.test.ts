@@ -33,7 +33,7 @@ const expected: Readonly<Record<string, Readonly<Record<string, readonly string[
     reads: ['journal', 'valueBytes', 'values', 'ms', 'mbPerSecond'],
   },
   wan: {
-    writes: ['sites', 'from', 'conflictsPercent', 'decidedMs', 'answeredMs', 'answeredP99Ms'],
+    writes: ['sites', 'from', 'conflictsPercent', 'decidedMs', 'acknowledgedMs', 'acknowledgedP99Ms'],
     choices: ['sites', 'choice', 'meanMs', 'worstMs'],
     endless: ['sites', 'bound', 'seconds', 'executed', 'medianMs', 'p99Ms'],
     sites3: LATENCIES,
@@ -107,7 +107,7 @@ for (const [part, tables] of some('benchmarks', Object.entries(expected), 2)) {
   })
 }
 
-test('the report takes what the parts have measured', () => {
+test('the report accepts the results of the parts', () => {
   const page = reportPage(results)
   for (const { part, tables } of results) {
     assert.ok(page.includes(`<section id="${part}">`))
@@ -117,7 +117,7 @@ test('the report takes what the parts have measured', () => {
   }
 })
 
-test('a part that does not exist, and a flag that it does not have, are errors', async () => {
+test('an unknown part and an unsupported flag are errors', async () => {
   const unknown = await new Cli(['nonsense'], {}, RUN).exited()
   assert.is(unknown.code, 2)
   assert.match(unknown.stderr, /no part is named nonsense: there are .*engine/)

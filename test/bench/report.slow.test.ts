@@ -22,7 +22,7 @@ const result: PartResult = {
 const rates = [1, 2].map((n) => ({ case: 'base', offeredPerSecond: n, p50Ms: n, p99Ms: n, p999Ms: n }))
 const cluster: PartResult = { ...result, part: 'cluster', tables: { rates } }
 
-test('the page holds the data, and asks nobody for anything', () => {
+test('the page embeds the data and makes no requests', () => {
   const page = reportPage([result, cluster])
   const [, data = ''] = /<script type="application\/json" id="data">(.*?)<\/script>/s.exec(page) ?? []
   assert.equal(JSON.parse(data), [result, cluster])
@@ -35,7 +35,10 @@ test('the page holds the data, and asks nobody for anything', () => {
 
 test('points of a chart lie where their values are, and a null interrupts the line', () => {
   const svg = drawChart({
-    ...{ title: 'a', x: { label: 'x' }, y: { label: 'ms', log: true }, marks: [{ x: 5, text: 'killed' }] },
+    title: 'a',
+    x: { label: 'x' },
+    y: { label: 'ms', log: true },
+    marks: [{ x: 5, text: 'killed' }],
     series: [
       {
         name: 'p99',

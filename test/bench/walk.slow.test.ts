@@ -10,8 +10,8 @@ test.after(killAllCli)
 const WALK = [process.execPath, ...process.execArgv, join(import.meta.dirname, '../../bench/walk.bench.ts')]
 
 /**
- * A lone write runs in cold code, where each call costs. Lower these when the way becomes shorter; the same code
- * differs by some 20 entries from run to run, because messages meet in one turn or not.
+ * A single write runs in cold code, where every call is expensive. Lower these limits when the path gets shorter. The
+ * same code varies by about 20 entries between runs, depending on whether messages arrive in the same turn.
  */
 const MAX_ENTRIES = {
   'a PUT over HTTP': 820,
@@ -26,7 +26,7 @@ const MAX_FILES = 79
  */
 const MAX_RUNS = 5
 
-test('enters no more functions than it did, in no more files', async () => {
+test('stays within the limits on function entries and files', async () => {
   let tooLong = Object.entries(MAX_ENTRIES)
   let output = ''
   for (let run = 0; run < MAX_RUNS && tooLong.length > 0; run++) {

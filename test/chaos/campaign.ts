@@ -28,17 +28,17 @@ export interface Summary {
   refused: number
   increments: number
   longestMs: number
-  /** How often, by name. */
+  /** The number of injected faults, by name. */
   readonly faults: Map<string, number>
 }
 
 /** The journal of a cluster is never truncated: after this many rounds a fresh cluster starts. */
 const ROUNDS_PER_CLUSTER = 6
 
-/** The longest that a client may wait for its answer while members change, if nothing else runs on the machine. */
+/** The maximum client latency during membership changes, if nothing else runs on the machine. */
 const LONGEST_MS = 3000
 
-/** Plays rounds on one cluster after another. Throws a `Violation` at the first broken promise. */
+/** Runs rounds on one cluster after another. Throws a `Violation` at the first violated guarantee. */
 export async function runCampaign(options: CampaignOptions): Promise<Summary> {
   const { seed, goOn } = options
   const random = new Random(seed)
@@ -47,7 +47,7 @@ export async function runCampaign(options: CampaignOptions): Promise<Summary> {
   return summary
 }
 
-/** The same with clusters whose members change, a fresh one for each round. */
+/** Like {@link runCampaign}, with membership changes and a fresh cluster for each round. */
 export async function runGrowthCampaign({ seed, folder, goOn, log }: GrowthCampaignOptions): Promise<Summary> {
   const random = new Random(seed)
   const summary = emptySummary()
@@ -65,7 +65,12 @@ export async function runGrowthCampaign({ seed, folder, goOn, log }: GrowthCampa
 
 function emptySummary(): Summary {
   return {
-    ...{ rounds: 0, operations: 0, unknown: 0, refused: 0, increments: 0, longestMs: 0 },
+    rounds: 0,
+    operations: 0,
+    unknown: 0,
+    refused: 0,
+    increments: 0,
+    longestMs: 0,
     faults: new Map(),
   }
 }

@@ -15,7 +15,7 @@ const test = suite('chaos')
 
 const seed = freshSeed()
 const FAULTS = ['killOne', 'cutOneWay', 'freeze', 'killAll', 'isolate', ...(hasSlowDisk ? ['slowDisk'] : [])]
-if (!hasSlowDisk) console.log('skipped: no strace here, so no disk is slow')
+if (!hasSlowDisk) console.log('skipped: strace is missing, so disks cannot be slowed down')
 
 test('what clients see under faults is linearizable; with one read altered it is not (scenario 26, 27)', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'epaxos-chaos-'))
@@ -23,7 +23,7 @@ test('what clients see under faults is linearizable; with one read altered it is
     const options = { seed, folder, replicas: 3, faults: FAULTS, goOn: (rounds: number) => rounds < 1, log: () => {} }
     const summary = await runCampaign(options)
     console.log(`seed ${seed}: ${describe(summary)}`)
-    assert.ok(summary.operations > 100 && summary.increments > 10, `seed ${seed}: hardly anything was done`)
+    assert.ok(summary.operations > 100 && summary.increments > 10, `seed ${seed}: too few operations completed`)
     for (const file of readdirSync(folder)) judgeAltered(readHistory(join(folder, file)))
     volume('chaos operations', summary.operations)
     volume('chaos faults', FAULTS.length)

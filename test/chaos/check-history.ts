@@ -1,4 +1,4 @@
-/** Judges histories of chaos runs again: `npm run check-history -- FILE…`. Exits with 1 if one is not linearizable. */
+/** Rechecks the histories of chaos runs: `npm run check-history -- FILE…`. Exits with 1 if one is not linearizable. */
 import { check } from '../linearizability/checker.ts'
 import { keyValueModel } from '../simulator/key-value-model.ts'
 import { readHistory } from './history-file.ts'

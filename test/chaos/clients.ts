@@ -6,10 +6,10 @@ import type { Random } from '../support/random.ts'
 import type { KeyValueOperation } from './history-file.ts'
 import { RedisClient } from './redis-client.ts'
 
-/** Of each client, except the one that only counts. */
+/** The concurrent operations per client, except for the client that only increments. */
 const LANES = 2
 /**
- * A client with a session gets its answer from any live replica; a client without a session learns at once that an
+ * A client with a session gets its response from any live replica; a client without a session learns at once that an
  * outcome is unknown.
  */
 const SESSION_TIMEOUT_MS = 20_000
@@ -18,7 +18,7 @@ const PLAIN_TIMEOUT_MS = 3000
 const THINK_MS = 12
 const REFUSED_PAUSE_MS = 20
 
-/** Keys live long enough to have a history worth judging, and not longer than the checker can judge. */
+/** Keys are used long enough to have a meaningful history, but not longer than the checker can handle. */
 const KEYS = { pools: [1, 1, 1, 2, 2, 3], hot: 0.3, reads: 0.4, transactions: 0.2, rotateMs: 700 }
 const workload = keyValueWorkload(KEYS)
 
@@ -28,14 +28,16 @@ export interface Count {
   unknown: number
 }
 
-/** How a client has an operation done: resolves with the result in the words of the workload. */
+/** Performs an operation through a client, and resolves with the result in the workload's format. */
 type Doing = (input: KeyValueClientInput) => Promise<string>
 
-/** Clients at every replica, with and without sessions, and those of Redis, and the history that they see. */
+/**
+ * Library clients at every replica, with and without sessions, plus Redis clients, and the history that they observe.
+ */
 export class Clients {
   readonly history: KeyValueOperation[] = []
   readonly count: Count = { acknowledged: 0, unknown: 0 }
-  /** Certainly not done. */
+  /** The number of operations that were definitely not applied. */
   refused = 0
   longestMs = 0
   readonly #name: string
@@ -49,9 +51,9 @@ export class Clients {
   #operations = 0
 
   /**
-   * @param urls of two clients each
-   * @param redisPorts one more client for each
-   * @param name begins every key, so that rounds use different keys
+   * @param urls two clients connect to each
+   * @param redisPorts one more client connects to each
+   * @param name the prefix of every key, so that rounds use different keys
    */
   static async start(
     urls: readonly (readonly string[])[],
@@ -93,7 +95,8 @@ export class Clients {
     const client = this.#clients.at(-1) as Client
     const reads = this.#pools.used.map((pool) => this.#pool(pool)).flatMap((pool) => workload.readAll(pool))
     const acknowledged = await Promise.all(reads.map((input) => this.#ask(doing(client), -1, input)))
-    if (acknowledged.includes(false)) throw new Error('a key could not be read at the end, so nothing judges it')
+    if (acknowledged.includes(false))
+      throw new Error('failed to read a key at the end, so its history cannot be checked')
     return Number((await client.get(this.#counter)) ?? 0)
   }
 
@@ -131,7 +134,7 @@ export class Clients {
     return workload.draw(this.#random, pool, `v${++this.#operations}`)
   }
 
-  /** Resolves with whether there was an answer. */
+  /** Resolves with whether there was a response. */
   async #ask(act: Doing, process: number, input: KeyValueClientInput): Promise<boolean> {
     const calledAt = performance.now()
     const result = await this.#outcome(() => act(input))

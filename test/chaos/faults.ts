@@ -10,7 +10,7 @@ export interface Arena {
   readonly random: Random
 }
 
-/** Does its harm for a while and undoes it: afterwards all processes run, and nothing is cut. */
+/** Injects a fault for a while and then reverts it: afterwards all processes are running, and no link is cut. */
 export type Fault = (arena: Arena) => Promise<void>
 
 /** Whether the disk can be made slow: strace delays the system calls of a process. */
@@ -18,7 +18,7 @@ export const hasSlowDisk = spawnSync('strace', ['--seccomp-bpf', '-f', '-e', 'tr
 
 const SYNCS = 'fdatasync,fsync,msync'
 
-/** Goes before the command line of a replica: a sync of the disk takes this much longer, in µs. */
+/** A command-line prefix for a replica that delays each disk sync by this many µs. */
 export const slowDisk = (delayUs: number) => () => {
   const inject = ['-e', `trace=${SYNCS}`, '-e', `inject=${SYNCS}:delay_enter=${delayUs}`]
   return ['strace', '-D', '-f', '--seccomp-bpf', ...inject, '-o', '/dev/null']
@@ -99,7 +99,7 @@ const isolate: Fault = async (arena) => {
   links.heal()
 }
 
-/** Some other replicas no longer hear one replica, but it still hears them. */
+/** A one-way partition: some replicas no longer receive from one replica, but it still receives from them. */
 const cutOneWay: Fault = async (arena) => {
   const { cluster, links, random } = arena
   const id = one(arena)

@@ -10,29 +10,29 @@ import { CONVERGE_MS, judge, promised, type Round, roundOf, Violation } from './
 
 export interface GrowthOptions {
   readonly random: Random
-  /** Begins every key. */
+  /** The prefix of every key. */
   readonly name: string
   /** Where its history is written. */
   readonly folder: string
   readonly log: (line: string) => void
-  /** How often two replicas are harmed at a time, in the storm; 0 for none. */
+  /** How often the storm injects faults into two replicas at a time; 0 for no storm. */
   readonly waves: number
 }
 
-/** The code with which a removed replica ends. */
+/** The exit code of a removed replica. */
 const REMOVED = 5
 
 /** Clients, each with and without a session. */
 const CLIENTS = 3
 
 /** What a fault hits while the members change: nothing, the new replica, or any one. */
-type Victims = 'none' | 'joiner' | 'any'
+type Victims = 'none' | 'learner' | 'any'
 
 /**
- * Under load a cluster of one grows to three and to five members, loses two for good, has one of them replaced and the
- * other one removed, and shrinks to three. Up to then at most one replica is down besides those that are lost, and only
- * where a quorum remains. Then comes a storm: changes right after one another, with several faults at a time; how long
- * clients wait in it is not counted. Throws a {@link Violation} for a broken promise.
+ * Under load, a cluster of one grows to three and then five members, permanently loses two, replaces one of them,
+ * removes the other, and shrinks to three. Until then at most one other replica is down, and only if a quorum remains.
+ * A storm follows: back-to-back changes with several concurrent faults, during which client latency is not checked.
+ * Throws a {@link Violation} if a guarantee is violated.
  */
 export async function playGrowth(cluster: ChangingCluster, options: GrowthOptions): Promise<Round> {
   const first = await cluster.open()
@@ -84,7 +84,7 @@ class Growth {
 
   async play(clients: Clients): Promise<void> {
     await this.#told(clients, 'the second member', () => this.#add('none'))
-    await this.#told(clients, 'the third member', () => this.#add('joiner'))
+    await this.#told(clients, 'the third member', () => this.#add('learner'))
     await this.#told(clients, 'the fourth member', () => this.#add('any'))
     await this.#told(clients, 'the fifth member', () => this.#add('any'))
     const lost = [this.#take(), this.#take()]
@@ -98,7 +98,7 @@ class Growth {
     await this.#told(clients, 'one more is removed', () => this.#leave())
   }
 
-  /** One is added, another one replaced and a third one removed, while two at a time are harmed: perhaps a majority. */
+  /** Adds, replaces and removes a member, while faults hit two replicas at a time, possibly a majority. */
   async storm(clients: Clients): Promise<void> {
     await this.#told(clients, 'a storm', async () => {
       const [replaced, removed] = [this.#take(), this.#take()]
@@ -111,7 +111,7 @@ class Growth {
         isOver = true
       }
       const harm = async () => {
-        // A change needs some seconds without them in the end.
+        // A change eventually needs a few seconds without faults.
         for (let wave = 0; wave < this.#options.waves && !isOver; wave++) {
           const sites = [...this.#live, replaced, removed]
           const first = sites.splice(this.#options.random.below(sites.length), 1)[0] as Site
@@ -124,7 +124,7 @@ class Growth {
     })
   }
 
-  /** One step, and what clients saw of it. */
+  /** Runs one step, and logs what the clients saw. */
   async #told(clients: Clients, what: string, step: () => Promise<void>): Promise<void> {
     const before = performance.now()
     await promised(what, step)
@@ -135,7 +135,10 @@ class Growth {
     await pause(this.#options.random.next() * 300)
   }
 
-  /** All name the same members, and no id comes back. One that was stopped may hear of the change a little later. */
+  /**
+   * Checks that all replicas report the same members, and that no id is reused. A paused replica may learn of the
+   * change a little later.
+   */
   async #agreed(): Promise<void> {
     let views: Members[] = []
     const isOneEpoch = async () => {
@@ -162,7 +165,7 @@ class Growth {
     this.#live.push(learner)
   }
 
-  async #replace(id: number, victims: Victims = 'joiner'): Promise<void> {
+  async #replace(id: number, victims: Victims = 'learner'): Promise<void> {
     const learner = await this.#cluster.open()
     await this.#during(victims, learner, () =>
       this.#change({ replace: id, by: learner.address }, ({ members }) =>
@@ -178,7 +181,7 @@ class Growth {
     )
   }
 
-  /** A running member leaves: it says so by its exit code. */
+  /** Removes a running member, which must exit with the code for removal. */
   async #leave(): Promise<void> {
     const site = this.#options.random.pick(this.#live)
     const id = await this.#idOf(site)
@@ -189,7 +192,7 @@ class Growth {
 
   async #hasLeft(site: Site): Promise<void> {
     const code = await site.ended()
-    if (code !== REMOVED) throw new Violation(`the removed replica at ${site.address} ended with ${code}`)
+    if (code !== REMOVED) throw new Violation(`the removed replica at ${site.address} exited with ${code}`)
   }
 
   #take(): Site {
@@ -202,7 +205,7 @@ class Growth {
     return member.id
   }
 
-  /** As an operator does it: asks a member, looks, and asks another one if that was not it. */
+  /** Acts like an operator: sends the change to a member, checks the result, and tries another member if needed. */
   async #change(body: object, isDone: (members: Members) => boolean): Promise<void> {
     const tried = async () => {
       const { url } = this.#options.random.pick(this.#live)

@@ -1,7 +1,7 @@
 /**
- * Real clusters under faults: `npm run chaos -- [--minutes M] [--seed N] [--faults NAME,…] [--replicas N] [--folder
- * DIR] [--members]`. Real processes, sockets and disks, on loopback. With `--members` the members change all the time.
- * The histories of all rounds are written into the folder, which stays. Exits with 1 at the first broken promise.
+ * Runs real clusters under faults: `npm run chaos -- [--minutes M] [--seed N] [--faults NAME,…] [--replicas N]
+ * [--folder DIR] [--members]`. It uses real processes, sockets and disks, on loopback. With `--members` the membership
+ * changes continuously. The histories of all rounds are kept in the directory. Exits with 1 at the first violation.
  */
 import { mkdirSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -30,11 +30,13 @@ if (unknown !== undefined) throw new Error(`no fault ${unknown}; there are ${Obj
 mkdirSync(folder, { recursive: true })
 
 console.log(`seed ${seed}, histories in ${folder}`)
-if (!hasSlowDisk) console.log('skipped: no strace here, so no disk is slow')
+if (!hasSlowDisk) console.log('skipped: strace is missing, so disks cannot be slowed down')
 const end = performance.now() + Number(values.minutes) * 60_000
 try {
   const options = {
-    ...{ seed, folder, log: console.log },
+    seed,
+    folder,
+    log: console.log,
     goOn: (rounds: number) => rounds === 0 || performance.now() < end,
     ...(faults === undefined ? {} : { faults }),
     ...(values.replicas === undefined ? {} : { replicas: Number(values.replicas) }),

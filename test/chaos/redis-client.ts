@@ -4,18 +4,18 @@ import { ResultOutcome } from '../../src/store/command-results.ts'
 import { endOf } from '../server/redis/conversation.ts'
 import type { KeyValueClientInput } from '../simulator/workload-key-value.ts'
 
-/** A replica that is stopped answers nothing: whatever it was asked may be done. */
+/** A paused replica does not reply, so the outcome of its commands is unknown. */
 const TIMEOUT_MS = 3000
 
 const DONE = `${ResultOutcome.done}:`
 const ABSENT = `${ResultOutcome.absent}:`
 const UNMET = `${ResultOutcome.unmet}:`
 
-/** Asks one replica as clients of Redis do; one command is in flight. It dials again when its connection has ended. */
+/** A Redis client for one replica, with one command in flight. It reconnects after its connection closes. */
 export class RedisClient {
   readonly #port: number
   #socket: Socket | null = null
-  /** What was sent may have arrived. */
+  /** Once the connection is open, a command that was sent may have arrived. */
   #isOpen = false
 
   constructor(port: number) {
@@ -27,7 +27,7 @@ export class RedisClient {
     return input.f !== 'transaction'
   }
 
-  /** Resolves with the result in the words of the workload. Rejects with a `CommandError`. */
+  /** Resolves with the result in the workload's format. Rejects with a `CommandError`. */
   async ask(input: KeyValueClientInput): Promise<string> {
     if (input.f === 'transaction') throw new Error('this is not possible')
     if (input.f === 'cas') return await this.#compareAndSet(input.key, input.from, input.to)
@@ -51,7 +51,7 @@ export class RedisClient {
     await this.send('multi')
     await this.send('set', key, to)
     if ((await this.send('exec')).startsWith('*1')) return DONE
-    // Somebody has changed it meanwhile, perhaps to the same value: that proves nothing.
+    // Another client changed the key in the meantime, possibly to the same value, so this proves nothing.
     throw new CommandError('busy', 'refused', 'the key has changed')
   }
 
@@ -76,7 +76,7 @@ export class RedisClient {
         clearTimeout(timer)
         socket.removeAllListeners('data').removeAllListeners('close')
         if (error === null) return resolve(heard.slice(0, -2))
-        // A transaction that was begun on it, and watched keys, are forgotten.
+        // Closing the connection discards an open transaction and the watched keys.
         this.close()
         reject(error)
       }
@@ -96,7 +96,7 @@ function wordsOf(reply: string): string {
   return reply === '$-1' ? ABSENT : `${DONE}${reply.slice(reply.indexOf('\r\n') + 2)}`
 }
 
-/** Why the command was not done, or may be; null if there is a reply. */
+/** Returns the error for a refused or unknown outcome; null for a normal reply. */
 function errorIn(reply: string): CommandError | null {
   if (reply.startsWith('-UNKNOWN')) return new CommandError('timeout', 'unknown', reply)
   return /^-(LOADING|TRYAGAIN|MISCONF|READONLY)/.test(reply) ? new CommandError('not_ready', 'refused', reply) : null

@@ -8,7 +8,7 @@ import { writeHistory } from './history-file.ts'
 
 export interface RoundOptions {
   readonly name: string
-  /** By name. */
+  /** The names of the faults. */
   readonly faults: readonly string[]
   /** Where its history is written. */
   readonly folder: string
@@ -22,7 +22,7 @@ export interface Round {
   readonly longestMs: number
 }
 
-/** A promise of the product was broken. */
+/** A guarantee of the product was violated. */
 export class Violation extends Error {
   override readonly name = 'Violation'
 }
@@ -70,11 +70,11 @@ export function roundOf(clients: Clients): Round {
   return { operations: clients.history.length, unknown, refused, increments: count.acknowledged, longestMs }
 }
 
-/** What the clients saw, and the value of their counter. */
+/** Checks the clients' history and the value of their counter. */
 export function judge({ history, count }: Clients, counter: number): void {
   if (counter < count.acknowledged || counter > count.acknowledged + count.unknown) {
     throw new Violation(
-      `${count.acknowledged} increments were answered, ${count.unknown} are unknown, the counter is ${counter}`,
+      `${count.acknowledged} increments were acknowledged, ${count.unknown} are unknown, the counter is ${counter}`,
     )
   }
   const verdict = check(keyValueModel, history)

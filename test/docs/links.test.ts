@@ -22,7 +22,7 @@ function anchorsOf(path: string): string[] {
   return headings.map((heading) => heading.replaceAll(/[^\p{L}\p{N}\p{M} _-]/gu, '').replaceAll(' ', '-'))
 }
 
-test('every link leads to a file that is there, and to one of its headings', () => {
+test('every link points to an existing file and heading', () => {
   const broken = pages.flatMap((page) =>
     [...read(page).matchAll(/\]\((?!https?:)([^)#\s]*)#?([^)\s]*)\)/g)].flatMap(([link, to = '', anchor = '']) => {
       const path = to === '' ? page : join(dirname(page), to)
@@ -33,7 +33,7 @@ test('every link leads to a file that is there, and to one of its headings', () 
   assert.equal(broken, [])
 })
 
-test('the scripts and the version of the package that a page names are there', () => {
+test('the npm scripts and the package version that the docs mention exist', () => {
   const { scripts, version } = JSON.parse(read('package.json')) as { scripts: Record<string, string>; version: string }
   const versions = pages.flatMap((page) => [...read(page).matchAll(/epaxos[-:](\d+\.\d+\.\d+)/g)].map(([, one]) => one))
   assert.equal([...new Set(versions)], [version])

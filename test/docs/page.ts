@@ -4,7 +4,7 @@ export interface Block {
   /** What follows the language. */
   readonly words: readonly string[]
   readonly text: string
-  /** Of its fence, from 1. */
+  /** The line number of the opening fence, starting at 1. */
   readonly line: number
 }
 

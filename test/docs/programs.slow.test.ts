@@ -20,7 +20,7 @@ const programs = pages.flatMap((page) =>
     .map(({ text, line }) => ({ page, line, text })),
 )
 
-/** What the page says about TypeScript. */
+/** Adds the types that the docs describe for TypeScript. */
 function typed(text: string): string {
   const own = text.replace('function ledger()', 'function ledger(): StateMachine')
   return own === text ? text : `import type { StateMachine } from 'epaxos'\n${own}`

@@ -27,7 +27,7 @@ withShell('follows a page whose commands and programs do what it shows', () =>
         "import { Replica } from 'epaxos'\nimport { three } from './three.mjs'\nconsole.log(!Replica, three as 3)",
       ],
       ['text', 'false 3'],
-      ['sh', 'sudo nobody has this'],
+      ['sh', 'sudo no such command'],
       ['', 'a picture'],
     ),
   ),
@@ -72,7 +72,7 @@ const BROKEN = [
     /line 3: prints\na/,
   ],
   ['a program that throws', [['js', "throw new Error('why')"]], /line 3: .* exit code 1\n(.*\n)*Error: why/],
-  ['an unknown language', [['bash', 'echo hello']], /line 3: nobody knows how to check a block of bash/],
+  ['an unknown language', [['bash', 'echo hello']], /line 3: cannot check a block in the language bash/],
 ] as const
 
 for (const [what, blocks, why] of BROKEN) {

@@ -14,7 +14,7 @@ import { Terminal } from './terminal.ts'
 const ROOT = join(import.meta.dirname, '../..')
 
 /**
- * A block of which every line begins so is not run: the test machine lacks the program, or the packages that the line
+ * A block is skipped if all of its lines match: the test machine lacks the program or the packages that the line
  * installs, or the run takes minutes.
  */
 const NOT_RUN =
@@ -23,19 +23,19 @@ const NOT_RUN =
 /** Programs that pages use and that this machine lacks. A block that calls one of them is not run. */
 const LACKING = ['redis-cli', 'curl'].filter((name) => !isAvailable(name))
 
-/** What a command says when it takes longer than a second. */
+/** The progress output of a command that takes longer than a second. */
 const PROGRESS = /^epaxos: \w+: (waits for .*|.* MiB, \d+ %)\n/gm
 
-/** What a replica logs: a reader has a terminal, in which it is text. */
+/** A replica's JSON log line; in a reader's terminal it would be plain text. */
 const LOGGED = /^\{"level":.*\}\n/gm
 
 /** Blocks that are not run here; `first-change.slow.test.ts` applies a diff. */
 const PASSIVE = ['', 'text', 'json', 'dockerfile', 'diff']
 
 /**
- * Does what a page says, in a folder of its own, which is like a clone after `npm ci`.
+ * Follows a document in its own directory, which resembles a clone after `npm ci`.
  *
- * @throws Error that names the line of the first block that does not do what the page shows
+ * @throws Error with the line of the first block that does not behave as documented
  */
 export async function follow(markdown: string): Promise<void> {
   const reader = new Reader(await freePortRange(40))
@@ -68,7 +68,7 @@ class Reader {
     mkdirSync(home)
     writeFileSync(join(home, '.curlrc'), 'silent\nshow-error\nnoproxy = *\n')
     symlinkSync(join(ROOT, 'dist/cli/main.js'), join(home, 'epaxos'))
-    // What npm would install is there, and `npm ci` would remove the packages of this project first.
+    // The packages are already installed, and `npm ci` would first remove those of this project.
     writeFileSync(
       join(home, 'npm'),
       `#!/bin/sh\ncase $1 in ci|i|install|pack) ;; *) PATH=\${PATH#*:} exec npm "$@" ;; esac\n`,
@@ -81,7 +81,7 @@ class Reader {
     const [name = ''] = words
     if (language === 'sh') await this.#runCommands(name, text, shown)
     else if (language === 'js' || language === 'ts') await this.#runProgram(name, block, shown)
-    else if (!PASSIVE.includes(language)) throw new Error(`nobody knows how to check a block of ${language}`)
+    else if (!PASSIVE.includes(language)) throw new Error(`cannot check a block in the language ${language}`)
   }
 
   async leave(): Promise<void> {
@@ -89,7 +89,7 @@ class Reader {
     rmSync(this.#folder, { recursive: true, force: true })
   }
 
-  /** In a terminal with a name, commands may go on after they have printed what is shown, until it is used again. */
+  /** In a named terminal, commands may keep running after they print the expected output, until it is used again. */
   async #runCommands(name: string, text: string, shown: Block | null): Promise<void> {
     const lines = text.trim().split('\n')
     if (lines.every((line) => NOT_RUN.test(line))) return
@@ -137,7 +137,7 @@ class Reader {
     return isShown(text, this.#there(terminal.output, name), words, this.#meanings)
   }
 
-  /** The text of a page as it is on this machine: with free ports, loopback addresses, and folders of the test. */
+  /** Adapts a document's text to this machine: free ports, loopback addresses, and the test's directories. */
   #here(text: string, name: string): string {
     return text
       .replaceAll(/[\w.:-]+/g, (word) => this.#meanings.get(word) ?? word)
@@ -147,7 +147,7 @@ class Reader {
       .replaceAll(/(?<![\w.])\/(?=(var\/lib|etc)\/)/g, `${join(this.#folder, '.home', name)}/`)
   }
 
-  /** Output of this machine as it is on a page. */
+  /** Translates output from this machine back to the document's addresses and paths. */
   #there(text: string, name: string): string {
     return text
       .replaceAll('\r\n', '\n')

@@ -23,7 +23,7 @@ function tableAfter(page: string, words: string): string[][] {
   )
 }
 
-/** All members of each type: the compiler refuses a list that is not whole. */
+/** All members of each type; the compiler rejects an incomplete list. */
 const MEMBERS = {
   'The options of `Replica.open': {
     machine: 0,

@@ -26,7 +26,7 @@ export class Terminal {
     this.#shell.stdin?.write(`${START.join('\n')}\n`)
   }
 
-  /** What the last script has printed until now. */
+  /** The output of the last script so far. */
   get output(): string {
     return this.#output.split(MARK)[0] as string
   }
@@ -37,7 +37,7 @@ export class Terminal {
     return end === undefined ? null : (failed as string)
   }
 
-  /** Begins with a script that is in a file: its commands cannot read those that follow it. */
+  /** Starts a script from a file, so that its commands cannot read the following ones from stdin. */
   run(file: string): void {
     this.#output = ''
     this.#shell.stdin?.write(`failed=; script='${file}'; . "$script" </dev/null; printf '\\0%s\\0' "$failed"\n`)
@@ -50,7 +50,7 @@ export class Terminal {
     await until(() => this.failed !== null, 'the end of an interrupted script')
   }
 
-  /** Ends the shell and all that it has started. */
+  /** Kills the shell and all processes that it started. */
   async close(): Promise<void> {
     const shell = this.#shell.pid as number
     await end([shell, ...descendantsOf(shell)], 'SIGKILL')
@@ -62,7 +62,7 @@ async function end(pids: readonly number[], signal: NodeJS.Signals): Promise<voi
     try {
       process.kill(pid, signal)
     } catch {
-      // It has just ended.
+      // The process has just exited.
     }
   }
   await until(() => !pids.some(isRunning), `the end of ${pids}`)

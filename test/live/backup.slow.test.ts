@@ -15,12 +15,12 @@ const withMounts = requiring(test, 'mount namespaces')
 
 const WRITERS = 6
 
-/** Of a writer between two writes: the processor is for the backup, too. */
+/** A writer's pause between two writes, which leaves CPU time for the backup. */
 const REST_MS = 5
 
 const MEBIBYTE = 1 << 20
 
-/** Again where a slow machine takes longer than the request timeout: it may be done twice. */
+/** Retries if a slow machine exceeds the request timeout, so the put may be applied twice. */
 async function put(url: string, key: string, value: string): Promise<void> {
   for (let tries = 1; ; tries++) {
     const { status } = await fetch(`${url}/kv/${key}`, { method: 'PUT', body: value })
@@ -38,7 +38,7 @@ async function get(url: string, key: string, query = ''): Promise<string> {
 class Writer {
   readonly keys: readonly [string, string]
   readonly #url: string
-  /** The last number that was sent, and the last that was answered. */
+  /** The last number that was sent, and the last that was acknowledged. */
   sent = 0
   acknowledged = 0
   #ended = false
@@ -98,7 +98,7 @@ function unfinishedIn(folder: string): string[] {
   return readdirSync(folder).filter((name) => name.startsWith('.unfinished-'))
 }
 
-test('a backup under writes is the state as of one point, and clusters of 1 and 3 begin with it', () =>
+test('a backup under writes is a consistent snapshot, and restores into clusters of 1 and 3', () =>
   withFolder(async (folder) => {
     const file = join(folder, 'backup')
     const writers: Writer[] = []
@@ -112,14 +112,14 @@ test('a backup under writes is the state as of one point, and clusters of 1 and 
       acknowledged = writers.map((writer) => writer.acknowledged)
       const { stdout } = await succeeds('backup', file, '--url', cluster.url(2))
       sent = writers.map((writer) => writer.sent)
-      await until('the writes go on', async () =>
+      await until('the writes continue', async () =>
         writers.every((writer, i) => writer.acknowledged > (sent[i] as number)),
       )
       await Promise.all(writers.map((writer) => writer.stop()))
       assert.match(stdout, /digest +[0-9a-f]{64}/)
       assert.ok(
         writers.every((writer, i) => writer.acknowledged > (sent[i] as number)),
-        'the writes went on',
+        'the writes continued',
       )
     })
     const states = new Set<string>()
@@ -130,7 +130,7 @@ test('a backup under writes is the state as of one point, and clusters of 1 and 
         for (const [i] of writers.entries()) {
           const [a, b] = [values[2 * i], values[2 * i + 1]]
           assert.is(a, b, 'a transaction is in the backup as a whole')
-          assert.ok(Number(a) >= (acknowledged[i] as number), 'what was answered before the backup is in it')
+          assert.ok(Number(a) >= (acknowledged[i] as number), 'writes acknowledged before the backup are in it')
           assert.ok(Number(a) <= (sent[i] as number), 'what was sent after it is not')
         }
         const hashes = await Promise.all(cluster.ids.map(async (id) => (await cluster.status(id)).stateHash))
@@ -178,7 +178,7 @@ test('a backup that is killed, or whose replica is, leaves no file under its nam
       assert.is(unreachable.code, 4)
       assert.match(unreachable.stderr, /cannot be reached|ECONNREFUSED/)
 
-      // The others go on, and give one.
+      // The other replicas continue, and can serve a backup.
       const { stderr: told } = await succeeds('backup', file, '--url', cluster.url(0))
       assert.match(told, /may need to write a checkpoint/)
       assert.equal(readdirSync(folder), ['backup'])
@@ -186,7 +186,7 @@ test('a backup that is killed, or whose replica is, leaves no file under its nam
     })
   }))
 
-test('a restore that is killed leaves a directory on which no replica starts, and is done again', () =>
+test('a restore that is killed leaves a directory on which no replica starts, and can be rerun', () =>
   withFolder(async (folder) => {
     const [file, data] = [join(folder, 'backup'), join(folder, 'data')]
     await LiveCluster.use({ replicas: 1 }, async (cluster) => {
@@ -213,7 +213,7 @@ test('a restore that is killed leaves a directory on which no replica starts, an
     )
   }))
 
-test('members that were restored from different backups, or not at all, do not found a cluster', () =>
+test('members that were restored from different backups, or not at all, do not bootstrap a cluster', () =>
   withFolder(async (folder) => {
     const [first, second, old] = ['first', 'second', 'old'].map((name) => join(folder, name)) as [
       string,
@@ -246,7 +246,7 @@ test('members that were restored from different backups, or not at all, do not f
       const origin = /not restored from the same backup/
       await until('the one from the second backup is refused', () => isRefused(origin))
       const unfounded = await fetch(`${cluster.url(0)}/kv/k?consistency=stale`)
-      assert.is(unfounded.status, 503, 'nothing is answered before the founding')
+      assert.is(unfounded.status, 503, 'nothing is served before bootstrap')
 
       await cluster.stop(2)
       rmSync(two, { recursive: true })
@@ -275,7 +275,7 @@ test('the survivor of a lost majority has a state of the cluster, without what i
     await LiveCluster.use({}, async (cluster) => {
       for (let i = 0; i < 30; i++) await put(cluster.url(i % 3), `k${i % 7}`, `${i}`)
       await cluster.converged()
-      // What was learned from others is on the disk a little later.
+      // Commits learned from other replicas become durable a little later.
       await pause(300)
       before = await get(cluster.url(0), 'k1', '?consistency=stale')
       cluster.signal(0, 'SIGSTOP')
@@ -306,7 +306,7 @@ test('a survivor that joined the cluster later gives a backup, too', () =>
     const file = join(folder, 'last.backup')
     await ChangingCluster.use(async (cluster) => {
       const [initialMember, joined] = [await cluster.open(), await cluster.open()]
-      await until('both answer', async () => {
+      await until('both respond', async () => {
         const lives = [initialMember, joined].map(({ url }) =>
           fetch(`${url}/livez`).then(
             ({ ok }) => ok,
@@ -315,10 +315,10 @@ test('a survivor that joined the cluster later gives a backup, too', () =>
         )
         return (await Promise.all(lives)).every(Boolean)
       })
-      await until('the founder is ready', async () => (await fetch(`${initialMember.url}/readyz`)).ok)
+      await until('the initial member is ready', async () => (await fetch(`${initialMember.url}/readyz`)).ok)
       await succeeds('members', 'add', joined.address, '--url', initialMember.url)
       await put(initialMember.url, 'k', 'v')
-      await until('the joiner has it', async () => (await fetch(`${joined.url}/kv/k?consistency=stale`)).ok)
+      await until('the new member has the key', async () => (await fetch(`${joined.url}/kv/k?consistency=stale`)).ok)
       for (const site of [initialMember, joined]) await site.stop('SIGTERM')
       assert.match((await succeeds('inspect', joined.data)).stdout, /^replica +1 of cluster local$/m)
       const { stdout } = await succeeds('restore', file, '--from-survivor', joined.data)
@@ -327,7 +327,7 @@ test('a survivor that joined the cluster later gives a backup, too', () =>
     await LiveCluster.use(clusterOf(file, 1), async (cluster) => assert.is(await get(cluster.url(0), 'k'), 'v'))
   }))
 
-/** Runs the command line with a disk of this size at the folder. */
+/** Runs the command line with a file system of this size mounted at the directory. */
 function onDiskOf(bytes: number, folder: string, args: readonly string[]): Promise<CliResult> {
   const mount = `mkdir -p "$0" && mount -t tmpfs -o size=${bytes} none "$0" && "$@"; code=$?; ls -A "$0"; exit $code`
   const before = ['unshare', '--user', '--map-root-user', '--mount', 'sh', '-c', mount, folder]

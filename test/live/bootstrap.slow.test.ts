@@ -7,7 +7,7 @@ const test = sideBySide('first starts', 2)
 
 const WRITES = 50
 
-/** A wrong replica would have answered by then. */
+/** A faulty replica would have responded by then. */
 const WRONG_MS = 1500
 
 async function assertNothingIsServed(...all: HandStarted[]): Promise<void> {
@@ -17,7 +17,7 @@ async function assertNothingIsServed(...all: HandStarted[]): Promise<void> {
   }
 }
 
-test('two of three that lose a disk before the third has met all answer nothing, and say why', () =>
+test('two of three that lose a disk before bootstrap completes serve nothing, and report why', () =>
   ByHand.use(3, async (cluster) => {
     const first = [await cluster.start(0), await cluster.start(1)]
     for (const one of first) await one.notReady(/^bootstrap: waiting for replica \d \(127\.0\.0\.1:\d+\), replica 2 /)
@@ -40,7 +40,7 @@ test('two of three that lose a disk before the third has met all answer nothing,
     await assertNothingIsServed(empty, second, third)
     assert.ok(third.cli.stderr.includes('bootstrap: waiting for'), 'the log says it, too')
 
-    // Nothing was ever answered: all begin again.
+    // Nothing was ever acknowledged, so all replicas can start over.
     await Promise.all([empty, second, third].map(({ cli }) => cli.kill()))
     for (const directory of ['0', '1', '2']) cluster.empty(directory)
     const all = await cluster.startAll()
@@ -67,7 +67,7 @@ test('the members come one after the other, with restarts in between; then any m
     assert.is(await (majority[0] as HandStarted).get('k'), 200)
   }))
 
-test('without disks: a member that comes back is refused and ends with 5, the others go on', () =>
+test('without disks: a member that comes back is refused and exits with 5, the others continue', () =>
   ByHand.use(3, async (cluster) => {
     const flags = ['--durability', 'memory']
     const all = await Promise.all([0, 1, 2].map((id) => cluster.start(id, { flags })))
@@ -78,7 +78,7 @@ test('without disks: a member that comes back is refused and ends with 5, the ot
     assert.is(await (all[0] as HandStarted).put('k', 'v'), 204)
   }))
 
-test('a replica alone founds its cluster by itself', () =>
+test('a single replica bootstraps its cluster by itself', () =>
   ByHand.use(1, async (cluster) => {
     const [alone] = (await cluster.startAll()) as [HandStarted]
     assert.is(await alone.put('k', 'v'), 204)

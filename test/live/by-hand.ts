@@ -16,12 +16,12 @@ export interface StartOptions {
 }
 
 export interface HttpResult {
-  /** 0 if nobody answers. */
+  /** 0 if there is no response. */
   readonly status: number
   readonly text: string
 }
 
-/** A process that runs a replica, and how it is asked. */
+/** A replica process, with helpers to send it requests. */
 export class HandStarted {
   readonly cli: Cli
   readonly url: string
@@ -64,7 +64,7 @@ export class HandStarted {
     })
   }
 
-  /** Waits until its end, which must come by itself; returns the exit code. */
+  /** Waits until the process exits by itself; returns the exit code. */
   async ends(): Promise<number | null> {
     await until('it ends', async () => this.cli.ended)
     return (await this.cli.exited()).code
@@ -85,7 +85,7 @@ export class ByHand {
     this.#ports = ports
   }
 
-  /** Runs `body`; ends all that runs, and removes the directories afterwards. */
+  /** Runs `body`, then kills all replicas and removes the directories. */
   static async use(replicas: number, body: (cluster: ByHand) => Promise<void>): Promise<void> {
     const cluster = new ByHand(replicas, await freePorts(2 * replicas))
     try {
@@ -110,10 +110,10 @@ export class ByHand {
     return started
   }
 
-  /** Starts a replica that waits until it is added; the address is the one for that. */
+  /** Starts a replica that waits to be added, and returns the address to add. */
   async join(): Promise<{ readonly replica: HandStarted; readonly address: string }> {
     const [address, client] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`) as [string, string]
-    const line = ['replica', '--join', address, '--client', client, '--data', this.path('joiner')]
+    const line = ['replica', '--join', address, '--client', client, '--data', this.path('learner')]
     const replica = new HandStarted(new Cli(line), `http://${client}`)
     this.#started.push(replica)
     return { replica, address }

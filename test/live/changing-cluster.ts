@@ -21,7 +21,7 @@ export class Site {
     this.#client = client
   }
 
-  /** For HTTP. */
+  /** The HTTP URL. */
   get url(): string {
     return `http://${this.#client}`
   }
@@ -62,7 +62,7 @@ export class Site {
   }
 }
 
-/** A cluster of real processes that begins with one member and whose members change. */
+/** A cluster of real processes that starts with one member and whose membership changes. */
 export class ChangingCluster {
   readonly #folder = mkdtempSync(join(tmpdir(), 'epaxos-live-'))
   readonly #sites: Site[] = []
@@ -81,7 +81,7 @@ export class ChangingCluster {
     }
   }
 
-  /** Starts a new replica. The first one founds the cluster; each later one waits until it is taken in. */
+  /** Starts a new replica. The first one bootstraps the cluster; each later one waits to be added. */
   async open(): Promise<Site> {
     const [peer, client] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`) as [string, string]
     const place = this.#sites.length === 0 ? ['--id', '0', '--peers', peer] : ['--join', peer]

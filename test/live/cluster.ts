@@ -10,15 +10,15 @@ import { HANG_MS } from '../support/until.ts'
 
 export interface LiveOptions {
   readonly replicas?: number
-  /** By replica; wasm if absent. */
+  /** The engine of each replica; wasm by default. */
   readonly engines?: readonly ('wasm' | 'reference')[]
   /** By replica: the server of its peer port; if absent, each chooses by itself. */
   readonly servers?: readonly (ServerKind | undefined)[]
   /** By replica: the `node` that runs it; if absent, the one that runs the tests. */
   readonly nodes?: readonly string[]
-  /** What runs a replica, asked at each start; this build if absent. */
+  /** Returns the arguments that run a replica, called at each start; this build by default. */
   readonly program?: (id: number) => readonly string[] | null
-  /** Goes before the command line of each replica: a tracer, for instance, which may write into the folder. */
+  /** A prefix for each replica's command line, such as a tracer, which may write into the directory. */
   readonly before?: (folder: string, id: number) => readonly string[]
   readonly flags?: readonly string[]
   /** The port at which `from` reaches the peer port of `to`: that of a proxy, for instance. */
@@ -86,12 +86,12 @@ export class LiveCluster {
     return [...this.#clients.slice(first), ...this.#clients.slice(0, first)].map((address) => `ws://${address}`)
   }
 
-  /** For HTTP. */
+  /** Returns a replica's HTTP URL. */
   url(id: number): string {
     return `http://${this.#clients[id]}`
   }
 
-  /** For clients of Redis. */
+  /** Returns a replica's Redis port. */
   redisPort(id: number): number {
     return this.#redisPorts[id] as number
   }
@@ -122,7 +122,7 @@ export class LiveCluster {
     return cli !== null && cli !== undefined && !cli.ended
   }
 
-  /** Of a running replica. */
+  /** Returns the pid of a running replica. */
   pid(id: number): number {
     return (this.#running[id] as Cli).pid
   }
@@ -154,7 +154,7 @@ export class LiveCluster {
     return allReadyAt(this.ids.map((id) => this.url(id)))
   }
 
-  /** Waits until all have executed the same, and nothing is open. */
+  /** Waits until all replicas have executed the same instances, and none is pending. */
   converged(limitMs = HANG_MS): Promise<void> {
     return convergedAt(
       this.ids.map((id) => this.url(id)),
@@ -183,7 +183,7 @@ export function allReadyAt(urls: readonly string[]): Promise<void> {
   })
 }
 
-/** Waits until the replicas have executed the same, and nothing is open. */
+/** Waits until the replicas have executed the same instances, and none is pending. */
 export function convergedAt(urls: readonly string[], limitMs: number): Promise<void> {
   const areEqual = async () => {
     const statuses = await Promise.all(urls.map(statusAt))
@@ -193,7 +193,7 @@ export function convergedAt(urls: readonly string[], limitMs: number): Promise<v
   return until('all replicas have executed the same', areEqual, limitMs)
 }
 
-/** Polls until the condition holds: less often while it takes long, since each look costs the replicas time, too. */
+/** Polls until the condition holds, with backoff, because each poll also costs the replicas time. */
 export async function until(what: string, condition: () => Promise<boolean>, limitMs = HANG_MS): Promise<void> {
   const begin = performance.now()
   while (!(await condition())) {

@@ -4,14 +4,14 @@ import { sideBySide } from '../support/side-by-side.ts'
 import { ByHand, type HandStarted } from './by-hand.ts'
 import { until } from './cluster.ts'
 
-const test = sideBySide('copies of a disk, and strangers')
+const test = sideBySide('copies of a disk, and members of other clusters')
 
 const WRITES = 50
 
-/** Some of the writes that begin this long before a stop are in flight when it comes. */
+/** Some of the writes that start this long before a stop are still in flight when it happens. */
 const CAUGHT_MS = 3
 
-/** A wrong replica would have answered, or ended others, by then. */
+/** A faulty replica would have responded, or terminated others, by then. */
 const WRONG_MS = 1500
 
 async function write(at: HandStarted, name: string): Promise<void> {
@@ -57,14 +57,14 @@ test('of a member and a copy of it that was started beside it, one is refused', 
     await sameState([again, one, two])
   }))
 
-test('an older copy of a disk that is put back is refused: it answers nothing, ends when more than f refuse it', () =>
+test('an older copy of a disk that is put back is refused: it serves nothing, exits when more than f refuse it', () =>
   ByHand.use(3, async (cluster) => {
     const [zero, one, two] = (await cluster.startAll()) as [HandStarted, HandStarted, HandStarted]
     await one.cli.kill('SIGTERM')
     cluster.copy(cluster.path('1'), 'backup')
     const back = await cluster.start(1)
     await Promise.all([zero, back, two].map((at) => at.ready()))
-    // So that the other one that will be there has heard of the later start.
+    // Make sure that the other remaining replica has seen the later start.
     await until('2 is linked', async () => (await two.status()).replicas[1]?.up === true)
     await two.cli.kill('SIGTERM')
     await write(zero, 'k')
@@ -74,7 +74,7 @@ test('an older copy of a disk that is put back is refused: it answers nothing, e
 
     const second = await cluster.start(2)
     let older = await cluster.start(1)
-    // Whoever operates it starts it again.
+    // The operator restarts it.
     for (let i = 0; i < 3; i++) {
       await older.notReady(/refused by replica 2 /)
       await older.cli.kill('SIGTERM')
@@ -83,7 +83,7 @@ test('an older copy of a disk that is put back is refused: it answers nothing, e
     await older.notReady(/refused by replica 2 \(.*\): the peer has seen a later start of this data directory/)
     await pause(WRONG_MS)
     for (const at of [older, second]) for (let i = 0; i < WRITES; i++) assert.is(await at.get(`k${i}`), 503)
-    assert.not(older.cli.ended || second.cli.ended, "one peer's word ends nobody")
+    assert.not(older.cli.ended || second.cli.ended, 'a refusal by one peer terminates no replica')
 
     const first = await cluster.start(0)
     assert.is(await older.ends(), 5)
@@ -94,21 +94,21 @@ test('an older copy of a disk that is put back is refused: it answers nothing, e
     await sameState([first, second])
   }))
 
-test('a member of another cluster at the address of one that is down is refused, and ends nobody', () =>
+test('a member of another cluster at the address of one that is down is refused, and stops no replica', () =>
   ByHand.use(3, async (a) => {
     await ByHand.use(3, async (b) => {
       const foreignMembers = await b.startAll()
       await Promise.all(foreignMembers.map(({ cli }) => cli.kill('SIGTERM')))
-      a.copy(b.path('1'), 'stranger')
+      a.copy(b.path('1'), 'foreign')
     })
     const [zero, one, two] = (await a.startAll()) as [HandStarted, HandStarted, HandStarted]
     await one.cli.kill('SIGTERM')
-    const foreignMember = await a.start(1, { directory: 'stranger' })
+    const foreignMember = await a.start(1, { directory: 'foreign' })
     await foreignMember.notReady(/refused by replica 0 .*: cluster id mismatch/)
     await pause(WRONG_MS)
     assert.not(
       [zero, two, foreignMember].some(({ cli }) => cli.ended),
-      'nobody ends',
+      'no replica exits',
     )
     assert.is(await zero.put('k', 'v'), 204)
     assert.is(await foreignMember.get('k'), 503)

@@ -20,10 +20,10 @@ const OUTSTANDING = 3
 /** How long an instance of the victim is open at the survivors before the victim is killed. */
 const OPEN_MS = 200
 
-/** After this time without the victim, what is open for as long is its own. */
+/** After this time without the victim, an instance that has been open for as long must be the victim's. */
 const OPEN_LIMIT_MS = 2500
 
-test('one of three is killed under load: the others go on, its commands end, it comes back (scenario 19)', () =>
+test('one of three is killed under load: the others continue, its commands end, it comes back (scenario 19)', () =>
   withLinks(async (cluster, links) => {
     const clients = await connectAll(cluster)
     let ended = false
@@ -54,14 +54,14 @@ test('one of three is killed under load: the others go on, its commands end, it 
     const longest = (of: readonly Tally[]) => Math.max(...of.map((t) => t.longestMs))
     const waits = [longest(tallies.slice(0, 2 * CLIENTS)), longest(tallies.slice(2 * CLIENTS))]
     console.log(`longest waits: ${waits.map((ms) => ms.toFixed(0)).join(' ms; of the clients of the victim: ')} ms`)
-    for (const tally of tallies) assert.ok(tally.acknowledged > 0, 'every client got answers')
-    for (const wait of waits) assert.ok(wait < LONGEST_CALL_MS, 'nobody waits for so long')
+    for (const tally of tallies) assert.ok(tally.acknowledged > 0, 'every client got responses')
+    for (const wait of waits) assert.ok(wait < LONGEST_CALL_MS, 'no call exceeds the latency limit')
     assert.ok(recovered >= 1, 'what the victim left open was recovered')
     volume('live commands', sum(tallies.map((t) => t.acknowledged)))
     await closeAll(clients)
   }))
 
-test('all three are killed at once: every answered write is there afterwards (scenario 14)', () =>
+test('all three are killed at once: every acknowledged write survives (scenario 14)', () =>
   LiveCluster.use({}, async (cluster) => {
     const clients = await connectAll(cluster)
     const acknowledged: string[] = []
@@ -104,13 +104,13 @@ async function withLinks(body: (cluster: LiveCluster, links: Links) => Promise<v
 }
 
 /**
- * Resolves when both survivors know an instance of the victim that is not committed, and cannot be while the victim
- * lives: it hears no answers. So both have to recover it.
+ * Resolves when both survivors know an uncommitted instance of the victim that cannot commit while the victim lives,
+ * because it receives no responses. So both have to recover it.
  */
 function leaveOpen(cluster: LiveCluster, links: Links): Promise<void> {
   return until('the survivors know an open instance of the victim', async () => {
     for (const id of [0, 1]) links.cut(id, 2)
-    // Under load the victim proposes by itself; this makes it certain. Its outcome is unknown to whoever asked.
+    // Under load the victim proposes anyway; this write makes it certain. Its outcome is unknown to the client.
     void fetch(`${cluster.url(2)}/kv/open`, { method: 'PUT', body: '' }).catch(() => {})
     for (let looks = 0; looks < 20; looks++) if (await isLeftOpen(cluster)) return true
     // On a slow machine the survivors may recover it before that is seen.
@@ -125,11 +125,11 @@ async function isLeftOpen(cluster: LiveCluster): Promise<boolean> {
   for (const id of [0, 1]) if (!(await isServed(`${cluster.url(id)}/kv/aside`))) return false
   const elapsedMs = performance.now() - before
   const survivors = [await cluster.status(0), await cluster.status(1)]
-  // The survivors commit on. What has been open for longer than that takes is none of theirs.
+  // The survivors keep committing, so an instance that has been open for longer than a commit takes is not theirs.
   return survivors.every(({ oldestUncommittedMs }) => oldestUncommittedMs > elapsedMs + OPEN_MS)
 }
 
-/** Whether a put that conflicts with nothing else is done within a moment. */
+/** Whether a put that conflicts with nothing else is acknowledged promptly. */
 async function isServed(url: string): Promise<boolean> {
   try {
     return (await fetch(url, { method: 'PUT', body: '', signal: AbortSignal.timeout(500) })).ok

@@ -14,7 +14,7 @@ const seed = freshSeed()
 const random = new Random(seed)
 const REPLICAS = [0, 1, 2]
 
-/** Of each proposer. */
+/** The number of commands per proposer. */
 const COMMANDS = 1024
 
 /** Kills a replica at once; its clients send what they have in flight to another one. */
@@ -29,7 +29,7 @@ for (const [proposers, conflicts] of [
   [REPLICAS, true],
 ] as const) {
   const load = describe(proposers.length, conflicts)
-  test(`${load}: one replica is killed, the proposers go on (scenario 19)`, () =>
+  test(`${load}: one replica is killed, the proposers continue (scenario 19)`, () =>
     LineCluster.use(async (cluster) => {
       const victim = random.pick(proposers.length === 1 ? [1, 2] : REPLICAS)
       const total = COMMANDS * proposers.length
@@ -52,7 +52,7 @@ for (const [proposers, conflicts] of [
           `median ${usual.toFixed(1)} ms, then ${median.toFixed(1)} ms, longest ${longest.toFixed(0)} ms`,
       )
       assert.ok(median < usual + DEFAULT_TIMING.quorumTimeoutMs, `seed ${seed}: most wait for a timeout: ${median} ms`)
-      assert.ok(longest < LONGEST_CALL_MS, `seed ${seed}: somebody waited for ${longest} ms`)
+      assert.ok(longest < LONGEST_CALL_MS, `seed ${seed}: a client waited for ${longest} ms`)
       volume('commands of live proposers', total)
     }))
 }

@@ -12,7 +12,7 @@ const test = suite('live cluster, final backup')
 
 type Outcome = 'done' | 'refused' | 'unknown'
 
-/** Puts keys that nobody else has, one after the other, and keeps what was answered. */
+/** Sequentially puts keys that no other writer uses, and records the responses. */
 class Writer {
   readonly outcomes = new Map<string, Outcome>()
   readonly #name: string
@@ -100,7 +100,7 @@ async function keysAt(url: string): Promise<Set<string>> {
   return keys
 }
 
-/** Those that only read are run by a cluster that takes no writes. */
+/** A cluster in read-only mode still runs scripts that only read. */
 async function checkScripts(port: number): Promise<void> {
   const client = new Client(port)
   const read = "return redis.call('get', KEYS[1])"
@@ -122,7 +122,7 @@ for (const [what, strike, repair] of [
   ],
   ['is down', (cluster: LiveCluster) => cluster.stop(2), async (cluster: LiveCluster) => cluster.start(2)],
 ] as const) {
-  test(`it has all that was answered as done, and nothing that was refused, while a replica ${what}`, () =>
+  test(`it contains every acknowledged write and no refused one, while a replica ${what}`, () =>
     withFolder(async (folder) => {
       const file = join(folder, 'backup')
       const outcomes = new Map<string, Outcome>()

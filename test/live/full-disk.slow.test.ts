@@ -22,10 +22,10 @@ const NEARLY_FULL_BYTES = DISK_BYTES / 4
 const FULL_BYTES = DISK_BYTES / 8
 const INODES = 100
 
-/** A value: little enough that a look at the disk comes in time. */
+/** The size of a value: small enough that the replica checks its free space in time. */
 const CHUNK_BYTES = 256 << 10
 
-/** Runs the command with a file system of this size at the folder; only the command sees it. */
+/** Runs the command with a file system of this size mounted at the directory; only the command sees it. */
 function onSmallDisk(folder: string): [string, ...string[]] {
   const mount = `mkdir -p "$0" && mount -t tmpfs -o size=${DISK_BYTES},nr_inodes=${INODES} none "$0" && exec "$@"`
   return ['unshare', '--user', '--map-root-user', '--mount', 'sh', '-c', mount, folder]
@@ -61,7 +61,7 @@ async function oneFills(cluster: LiveCluster): Promise<void> {
   assert.is((await fetch(`${other}/kv/k`)).status, 200)
   assert.ok(await cluster.isReady(FULL))
   await writersGoElsewhere(cluster)
-  // What the others continue to do must not fill the rest, so this replica no longer takes part.
+  // The others' writes must not fill the remaining space, so this replica stops participating.
   const max = (4 * (NEARLY_FULL_BYTES - FULL_BYTES)) / CHUNK_BYTES
   for (let n = 0; n < max && (await cluster.isReady(FULL)); n++) {
     assert.is((await put(other, 'x'.repeat(CHUNK_BYTES))).status, 204)
@@ -74,7 +74,7 @@ async function oneFills(cluster: LiveCluster): Promise<void> {
   assert.is((await put(other)).status, 204)
   assert.is((await fetch(`${url}/livez`)).status, 200)
   rmSync(ballast)
-  await until('writes are taken again', async () => (await put(url)).status === 204)
+  await until('writes are accepted again', async () => (await put(url)).status === 204)
   await cluster.converged()
 }
 
@@ -94,7 +94,7 @@ async function writersGoElsewhere(cluster: LiveCluster): Promise<void> {
   assert.equal(await readyForWrites(cluster), [200, 200, 503])
   assert.match(await client.ask('set r 1'), /^-MISCONF/)
   assert.match(await client.ask('get k'), /^\$/)
-  await until('it sends the client away', async () => client.isClosed)
+  await until('it disconnects the client', async () => client.isClosed)
   const db = await connect(cluster.urls(FULL))
   for (let n = 0; n < 20; n++) await db.put('k', 'v')
   await db.close()
@@ -109,7 +109,7 @@ async function allFill(cluster: LiveCluster): Promise<void> {
   }
   for (let n = 0; n < 20; n++) assert.is(await write(n % 3, `before-${n}`), 204)
   const ballasts = cluster.ids.map((id) => ballastOf(cluster, id))
-  // So much that the replicas go on taking part.
+  // Leave enough space for the replicas to keep participating.
   const bytes = DISK_BYTES - (NEARLY_FULL_BYTES + FULL_BYTES) / 2
   for (const ballast of ballasts) writeFileSync(ballast, Buffer.alloc(bytes))
   for (const id of cluster.ids) {
@@ -121,11 +121,11 @@ async function allFill(cluster: LiveCluster): Promise<void> {
       assert.is((await fetch(`${cluster.url(id)}/kv/before-1${read}`)).status, 200)
     }
   }
-  // Nobody else takes writes.
+  // No other replica accepts writes either.
   await until('all count as ready', async () => (await readyForWrites(cluster)).every((status) => status === 200))
   for (const ballast of ballasts) rmSync(ballast)
   for (const id of cluster.ids) {
-    await until(`${id} takes writes`, async () => (await write(id, `after-${id}`)) === 204)
+    await until(`${id} accepts writes`, async () => (await write(id, `after-${id}`)) === 204)
     for (const [key, value] of acknowledged) {
       assert.is(await (await fetch(`${cluster.url(id)}/kv/${key}`)).text(), value)
     }
@@ -145,10 +145,10 @@ async function filesTakeAllInodes(cluster: LiveCluster): Promise<void> {
   for (let n = 0; n < DISK_BYTES / 4 / CHUNK_BYTES && (await cluster.isReady(FULL)); n++) {
     assert.is((await put(other, 'x'.repeat(CHUNK_BYTES))).status, 204)
   }
-  await until('it takes no part', async () => (await reason(url)) === 'the disk is full')
+  await until('it stops participating', async () => (await reason(url)) === 'the disk is full')
   assert.is((await put(other)).status, 204)
   rmSync(ballast, { recursive: true })
-  await until('writes are taken again', async () => (await put(url)).status === 204)
+  await until('writes are accepted again', async () => (await put(url)).status === 204)
   assert.is(cluster.pid(FULL), pid)
   await cluster.converged()
 }
@@ -164,15 +164,15 @@ async function isFilledAtOnce(cluster: LiveCluster): Promise<void> {
   // Nothing is being written: LMDB, in the middle of a transaction, would end the replica.
   await cluster.converged()
   await pause(500)
-  // Faster than the replica looks at its disk. Its journal has some space of its own.
+  // Fill the disk faster than the replica checks it. Its journal has some preallocated space.
   for (let n = 0; n < 40; n++) {
     throws(take, /ENOSPC/)
     assert.is((await put(other, 'x'.repeat(CHUNK_BYTES))).status, 204)
   }
   closeSync(file)
-  await until('it takes no part', async () => (await reason(url)) === 'the disk is full')
+  await until('it stops participating', async () => (await reason(url)) === 'the disk is full')
   rmSync(ballast)
-  await until('writes are taken again', async () => (await put(url)).status === 204)
+  await until('writes are accepted again', async () => (await put(url)).status === 204)
   assert.is(cluster.pid(FULL), pid)
   await cluster.converged()
 }
@@ -185,22 +185,22 @@ async function reason(url: string): Promise<string> {
 const TESTS: readonly Test[] = [
   {
     title:
-      'a replica whose disk is nearly full refuses writes, then takes no part, and goes on with space (scenario 28)',
+      'a replica whose disk is nearly full refuses writes, then stops participating, and resumes with space (scenario 28)',
     full: [FULL],
     body: oneFills,
   },
   {
-    title: 'if the disks of all are nearly full, writes are refused and reads go on; nothing is lost (scenario 28)',
+    title: 'if the disks of all are nearly full, writes are refused and reads continue; nothing is lost (scenario 28)',
     full: [0, 1, 2],
     body: allFill,
   },
   {
-    title: 'a replica that can make no file, though bytes are free, takes no part, and goes on when it can',
+    title: 'a replica that cannot create files despite free space stops participating, and resumes when it can',
     full: [FULL],
     body: filesTakeAllInodes,
   },
   ...JOURNAL_KINDS.map((kind) => ({
-    title: `a replica whose disk is filled at once takes no part, and goes on with space (journal ${kind})`,
+    title: `a replica whose disk is filled at once stops participating, and resumes with space (journal ${kind})`,
     full: [FULL],
     flags: ['--journal', kind],
     body: isFilledAtOnce,

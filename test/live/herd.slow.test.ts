@@ -7,23 +7,23 @@ import { setCommand } from '../../src/store/string-commands.ts'
 import { volume } from '../support/volumes.ts'
 import { LiveCluster } from './cluster.ts'
 
-const test = suite('live cluster, keys that end together')
+const test = suite('live cluster, keys that expire together')
 
 /**
- * `EPAXOS_HERD=200000` sets so many. It measures times, so nothing else may run on the machine. Without real time,
- * `test/consensus/node/expiries.slow.test.ts` does the same.
+ * `EPAXOS_HERD=200000` sets the number of keys. The test measures latency, so nothing else may run on the machine.
+ * `test/consensus/node/expiries.slow.test.ts` covers the same on virtual time.
  */
 const KEYS = Number(process.env.EPAXOS_HERD ?? 0)
-if (KEYS === 0) console.log('skipped: EPAXOS_HERD does not say how many keys end together')
+if (KEYS === 0) console.log('skipped: EPAXOS_HERD does not set the number of keys that expire together')
 
-/** Of each key: meanwhile all are set, and the usual latency is measured. */
+/** The TTL of each key: long enough to set all keys and measure the baseline latency. */
 const TTL_MS = 6000 + KEYS / 20
 
 const MAX_SLOWDOWN = 5
 const MAX_GONE_MS = 5000
 const MAX_LOCKED_MS = 1000
 
-/** Of increments, one after the other, in ms: 99 of 100 take no longer. */
+/** Measures the 99th percentile latency of sequential increments, in ms. */
 async function latency(client: Client, isOver: () => boolean): Promise<number> {
   const times: number[] = []
   while (!isOver()) {
@@ -39,7 +39,7 @@ for (const [kind, ttl] of [
   ['one deadline', (endMs: number) => ({ atMs: endMs })],
   ['sessions and limits that were made together', () => ({ inMs: TTL_MS })],
 ] as const) {
-  const title = `${kind}: other writes go on, a lock among them is soon free, and each key is ended once`
+  const title = `${kind}: other writes continue, a lock among them is soon free, and each key expires once`
   ;(KEYS > 0 ? test : test.skip)(title, () =>
     LiveCluster.use({}, async (cluster) => {
       const clients = await Promise.all(cluster.ids.map((id) => connect(cluster.urls(id))))
@@ -50,7 +50,7 @@ for (const [kind, ttl] of [
         const keys = Array.from({ length: Math.min(left, 5000) }, (_, i) => `herd${left - i}`)
         await Promise.all(keys.map((key) => writer.execute(setCommand(key, 'v', { ttl: ttl(endMs) }))))
       }
-      // Where the lifetimes are equal, the last key ends as much later as it was set later.
+      // With equal TTLs, the last key expires later by as much as it was set later.
       const lastMs = kind === 'one deadline' ? endMs : Date.now() + TTL_MS
       const lockMs = Math.floor((endMs + lastMs) / 2)
       await writer.execute(setCommand('locks/job/holder', 'is dead', { ttl: { atMs: lockMs } }))
@@ -59,7 +59,7 @@ for (const [kind, ttl] of [
       const usualMs = await latency(other, () => Date.now() >= endMs)
       let isGone = false
       const herd = latency(other, () => isGone)
-      // What stays: the counter, and what belongs to the lock.
+      // Only the counter and the keys of the lock remain.
       while (Number((await redis.line('dbsize\r\n')).slice(1)) > 4) await pause(50)
       const goneMs = Date.now() - lastMs
       isGone = true

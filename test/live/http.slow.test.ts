@@ -16,7 +16,7 @@ async function ask(url: string, method: string, body?: string | Uint8Array, head
   return { status: response.status, body: await response.text() }
 }
 
-/** `[method, path, body, status, body of the answer]`, in order, each sent to the next replica. */
+/** `[method, path, body, status, response body]`, in order, each sent to the next replica. */
 const ROWS: readonly (readonly [string, string, string | undefined, number, string | RegExp])[] = [
   ['GET', '/livez', undefined, 200, /./],
   ['GET', '/readyz', undefined, 200, /./],
@@ -90,7 +90,7 @@ test('every row of the surface, at real processes', () =>
     assert.is(foreign.status, 403)
   }))
 
-test('what a quorum does not answer is 504, then everything is refused with 503', () =>
+test('a request without a quorum gets 504, then all requests are refused with 503', () =>
   LiveCluster.use({}, async (cluster) => {
     assert.is((await ask(`${cluster.url(0)}/kv/a`, 'PUT', 'before')).status, 204)
     for (const id of [1, 2]) cluster.signal(id, 'SIGSTOP')
@@ -109,7 +109,7 @@ test('what a quorum does not answer is 504, then everything is refused with 503'
     assert.match(read.body, /^(before|maybe)$/)
   }))
 
-test('more than a replica can take in at once is 429', () =>
+test('an overloaded replica responds with 429', () =>
   LiveCluster.use({}, async (cluster) => {
     const { port, hostname } = new URL(cluster.url(0))
     let refused = 0
@@ -125,10 +125,7 @@ test('more than a replica can take in at once is 429', () =>
     })
     await until('a refusal', async () => refused > 0)
     for (const socket of sockets) socket.destroy()
-    await until(
-      'it takes what is asked again',
-      async () => (await ask(`${cluster.url(0)}/kv/a`, 'PUT', 'x')).status === 204,
-    )
+    await until('it accepts the retry', async () => (await ask(`${cluster.url(0)}/kv/a`, 'PUT', 'x')).status === 204)
   }))
 
 test.run()

@@ -6,20 +6,20 @@ import { type Client, connect } from '../../src/client/index.ts'
 import { Valve } from '../support/valve.ts'
 import { LiveCluster, until } from './cluster.ts'
 
-const test = suite('live cluster, those who only listen')
+const test = suite('live cluster, passive listeners')
 
-/** What happens to a listener at replica 0: it hears what is new afterwards, or its connection ends. */
+/** What happens to a listener at replica 0: it keeps receiving updates, or its connection closes. */
 type Disconnection = 'hears' | 'ends'
 
 const subscribed = (line: string) => (cluster: LiveCluster) => new Ear(cluster.redisPort(0), `${line}\r\n`)
 const asked = (path: string) => (cluster: LiveCluster) =>
   new Ear(Number(new URL(cluster.url(0)).port), `GET ${path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n`)
 
-/** The client library goes to another replica; a browser, or a client of Redis, does so when its connection ends. */
+/** The client library fails over to another replica; a browser or a Redis client does so when its connection closes. */
 const LISTENERS: readonly (readonly [(cluster: LiveCluster) => Listening, Record<Situation, Disconnection>])[] = [
   [(cluster) => new LibraryEar(cluster), { cutOff: 'hears', paused: 'hears', removed: 'hears', closed: 'hears' }],
   [asked('/watch?prefix=k'), { cutOff: 'ends', paused: 'hears', removed: 'ends', closed: 'ends' }],
-  // It tells that there is no quorum.
+  // This stream reports that there is no quorum.
   [asked('/events'), { cutOff: 'hears', paused: 'hears', removed: 'ends', closed: 'ends' }],
   ...['subscribe news', 'psubscribe n*', 'ssubscribe news', 'subscribe __keyevent@0__:set', 'subscribe +switch-master']
     .map(subscribed)
@@ -27,7 +27,7 @@ const LISTENERS: readonly (readonly [(cluster: LiveCluster) => Listening, Record
 ]
 
 interface Listening {
-  /** How often it heard something. */
+  /** The number of updates received. */
   readonly received: number
   /** When its connection ended; null if it is open. */
   readonly endedMs: number | null
@@ -70,7 +70,7 @@ class LibraryEar implements Listening {
   }
 }
 
-/** Each makes it happen to replica 0. */
+/** Each function puts replica 0 into the situation. */
 const SITUATIONS = {
   async cutOff(_: LiveCluster, valves: readonly Valve[]) {
     for (const valve of valves) valve.shut()
@@ -89,7 +89,7 @@ const SITUATIONS = {
 type Situation = keyof typeof SITUATIONS
 
 for (const situation of Object.keys(SITUATIONS) as Situation[]) {
-  test(`${situation}: each who only listens hears what is new, or has to look for another replica`, async () => {
+  test(`${situation}: every passive listener receives updates or is disconnected`, async () => {
     const valves: Valve[] = []
     const via = async (from: number, to: number, port: number) => {
       if (from !== 0 && to !== 0) return port
@@ -101,7 +101,7 @@ for (const situation of Object.keys(SITUATIONS) as Situation[]) {
       const writer = await connect(cluster.urls(1).slice(0, 1), { learn: false })
       const news = new News(cluster, writer)
       const listening = LISTENERS.map(([open]) => open(cluster))
-      await until('all hear something', async () => {
+      await until('all listeners receive an update', async () => {
         await news.tell()
         return listening.every(({ received }) => received > 2)
       })
@@ -121,7 +121,7 @@ for (const situation of Object.keys(SITUATIONS) as Situation[]) {
       if (situation === 'removed') await until('its process ends', async () => !cluster.isRunning(0))
       if (situation === 'cutOff') {
         const waited = listening.flatMap(({ endedMs }) => (endedMs === null ? [] : [endedMs - sinceMs]))
-        assert.ok(Math.min(...waited) > 3000, 'a quorum that is lost for a moment sends nobody away')
+        assert.ok(Math.min(...waited) > 3000, 'a brief loss of quorum disconnects no listener')
         assert.ok(Math.max(...waited) - Math.min(...waited) > 200, 'not all at one moment')
       }
       await Promise.all([...listening, news].map((each) => each.close()))
@@ -131,7 +131,7 @@ for (const situation of Object.keys(SITUATIONS) as Situation[]) {
   })
 }
 
-/** What is new at another replica. */
+/** Generates updates at another replica. */
 class News {
   readonly #writer: Client
   readonly #socket: ReturnType<typeof connectSocket>

@@ -1,7 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import { type Client, CommandError } from '../../src/client/index.ts'
 
-/** Between two calls of a lane: without it the load takes the processor from replicas that start. */
+/** A lane's pause between two calls; without it, the load starves replicas that are starting. */
 const REST_MS = 10
 
 /** The outcomes of the commands of one client. */
@@ -9,13 +9,13 @@ export interface Tally {
   acknowledged: number
   refused: number
   unknown: number
-  /** The longest time between a call and its answer, in ms. */
+  /** The longest time between a call and its response, in ms. */
   longestMs: number
 }
 
 /**
- * Keeps up to `outstanding` calls in flight until `enough` returns true. A refused call is certainly not done and
- * counted as refused; an unknown one may be done. The calls of a client are pipelined.
+ * Keeps up to `outstanding` calls in flight until `enough` returns true. A refused call was definitely not applied; an
+ * unknown one may have been. The calls of a client are pipelined.
  */
 export async function load(
   client: Client,

@@ -13,7 +13,7 @@ import { ChangingCluster, membersAt } from './changing-cluster.ts'
 import { LiveCluster, until } from './cluster.ts'
 import { load } from './load.ts'
 
-const test = suite('live cluster, changes of the members')
+const test = suite('live cluster, membership changes')
 
 const seed = freshSeed()
 
@@ -25,7 +25,7 @@ test('one member becomes three and five, loses two, replaces one, shrinks to thr
       const options = { random: new Random(seed), name: 'growth', folder, log: console.log, waves }
       const round = await playGrowth(cluster, options)
       console.log(`seed ${seed}: ${describe(round)}`)
-      assert.ok(round.operations > 100 && round.increments > 10, 'hardly anything was done')
+      assert.ok(round.operations > 100 && round.increments > 10, 'too few operations completed')
       assert.ok(round.longestMs < LONGEST_CALL_MS, `a client waited for ${round.longestMs} ms`)
       volume('operations while members change', round.operations)
     })
@@ -37,7 +37,7 @@ test('one member becomes three and five, loses two, replaces one, shrinks to thr
   }
 })
 
-test('a member that stays away keeps its seat, however often the epoch is renewed, and comes back', () =>
+test('a member that stays down remains a member through any number of epoch rollovers, and rejoins', () =>
   LiveCluster.use({ flags: ['--backlog-limit-bytes', '20000'] }, async (cluster) => {
     const client = await connect(cluster.urls(0).slice(0, 2))
     let ended = false

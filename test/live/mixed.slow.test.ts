@@ -62,9 +62,9 @@ else {
       const sum = Number(await (clients[0] as Client).get('sum'))
       assert.ok(
         sum >= acknowledged && sum <= acknowledged + unknown,
-        `${sum} for ${acknowledged} answered, ${unknown} unknown`,
+        `${sum} for ${acknowledged} acknowledged, ${unknown} unknown`,
       )
-      assert.ok(acknowledged > 500, `${acknowledged} answered`)
+      assert.ok(acknowledged > 500, `${acknowledged} acknowledged`)
       volume('live commands', acknowledged)
       await Promise.all(clients.map((client) => client.close()))
     }))
@@ -101,8 +101,8 @@ withStrace(
       await until('the tables are written', async () => tables.every((path) => statSync(path).size > 0))
       counts = tables.map(countWrites)
     })
-    // A start writes down the members and the first slots. On a busy machine no other write comes soon enough to take
-    // a commit along; `protocol/one-sync.test.ts` counts without such chance.
+    // Startup persists the members and the first slots. On a busy machine, the next write may come too late for a
+    // commit record to piggyback on it; `protocol/one-sync.test.ts` counts deterministically.
     const max = 2 * WRITES + STARTING
     for (const count of counts) {
       assert.ok(count >= WRITES && count <= max, `a replica wrote ${count} times for ${WRITES} puts`)

@@ -36,11 +36,11 @@ if (NODES.length < 3) {
       const tallies = await Promise.all(loads)
       await cluster.allReady()
       await cluster.converged()
-      // An increment whose outcome is unknown may be done.
+      // An increment whose outcome is unknown may have been applied.
       const acknowledged = tallies.reduce((sum, tally) => sum + tally.acknowledged, 0)
       const unknown = tallies.reduce((sum, tally) => sum + tally.unknown, 0)
       const counter = Number(await clients[0]?.get('hot'))
-      assert.ok(acknowledged > INCREMENTS, `${acknowledged} increments were answered`)
+      assert.ok(acknowledged > INCREMENTS, `${acknowledged} increments were acknowledged`)
       assert.ok(
         counter >= acknowledged && counter <= acknowledged + unknown,
         `${acknowledged} + ${unknown} gave ${counter}`,

@@ -16,7 +16,7 @@ interface Kind {
   readonly session: boolean
   /** Increments that each client has in flight. */
   readonly outstanding: number
-  /** The least number of increments of each client: it goes on until the crash is over. */
+  /** The minimum number of increments per client; it continues until the killed replica is back. */
   readonly each: number
 }
 
@@ -63,11 +63,11 @@ async function increments(cluster: LiveCluster): Promise<Outcome[]> {
   const counters = await Promise.all(KINDS.map(async ({ key }) => Number(await reader.get(key))))
   await reader.close()
   return KINDS.map((_, kind) => {
-    const sum = (of: 'answered' | 'refused' | 'unknown') =>
+    const sum = (of: 'acknowledged' | 'refused' | 'unknown') =>
       (tallies[kind] as Tally[]).reduce((n, tally) => n + tally[of], 0)
     return {
       counter: counters[kind] as number,
-      acknowledged: sum('answered'),
+      acknowledged: sum('acknowledged'),
       refused: sum('refused'),
       unknown: sum('unknown'),
     }
@@ -80,7 +80,7 @@ test('increments through a crash: with sessions exactly all, without them none i
     for (const [kind, { key, session, each }] of KINDS.entries()) {
       const { counter, acknowledged, unknown, refused } = outcomes[kind] as Outcome
       volume('live increments', counter)
-      assert.ok(acknowledged >= each, `${key}: ${acknowledged} answered`)
+      assert.ok(acknowledged >= each, `${key}: ${acknowledged} acknowledged`)
       if (session) assert.equal([counter, refused, unknown], [acknowledged, 0, 0], key)
       else
         assert.ok(

@@ -6,12 +6,12 @@ import { ByHand, type HandStarted } from './by-hand.ts'
 import { membersAt } from './changing-cluster.ts'
 import { until } from './cluster.ts'
 
-/** As a StatefulSet does it: each replica has one command line for ever, whatever becomes of its volume. */
+/** As in a StatefulSet, each replica always has the same command line, whatever happens to its volume. */
 const test = sideBySide('one command line')
 
-/** The command that a replica names as what helps it. */
+/** Returns the command that a replica suggests as the remedy. */
 async function named(replica: HandStarted, id: number): Promise<string[]> {
-  await replica.notReady(new RegExp(`\`epaxos members replace ${id} --url \\S+\` takes it in`))
+  await replica.notReady(new RegExp(`\`epaxos members replace ${id} --url \\S+\``))
   const { reason } = await replica.status()
   const [, command = ''] = /`epaxos (members replace .+?)`/.exec(reason) ?? []
   return command.split(' ')
@@ -46,7 +46,7 @@ test('a replica that loses its volume, twice, is back after the one command that
     await last.ready()
   }))
 
-test('a founder that was alone, lost its volume and is started again does not answer for the others', () =>
+test('a sole initial member that lost its volume and restarts does not serve in place of the cluster', () =>
   ByHand.use(1, async (cluster) => {
     const [initialMember] = (await cluster.startAll()) as [HandStarted]
     assert.is(await initialMember.put('k', 'v'), 204)
@@ -65,7 +65,7 @@ test('a founder that was alone, lost its volume and is started again does not an
     assert.is(await refused.ends(), 5)
   }))
 
-test('with --no-bootstrap a replica waits, however long nobody dials it', () =>
+test('with --no-bootstrap a replica waits, indefinitely if no peer dials it', () =>
   ByHand.use(1, async (cluster) => {
     const alone = await cluster.start(0, { flags: ['--no-bootstrap'] })
     await alone.notReady(/waiting to be added to a cluster/)

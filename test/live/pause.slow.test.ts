@@ -9,18 +9,20 @@ const SENT_MS = 50
 
 const test = suite('live cluster, a paused replica')
 
-/** Writes that the others answer while it is stopped: for less and for more time than they need to suspect it. */
+/**
+ * The numbers of writes that the others acknowledge during a pause: both shorter and longer than the failure timeout.
+ */
 const WRITES = [5, 20, 100, 20, 100]
 const READS = 6
 
 interface Read {
   readonly status: number
   readonly value: number
-  /** Of a stale read, in ms, or `unknown`. */
+  /** The age of a stale read in ms, or `unknown`. */
   readonly age: string | null
 }
 
-test('a replica that was stopped and goes on never answers a read from the past (scenario 27)', () =>
+test('a replica that was paused and resumes never serves an outdated read (scenario 27)', () =>
   LiveCluster.use({}, async (cluster) => {
     const read = async (consistency: string): Promise<Read> => {
       const response = await fetch(`${cluster.url(0)}/kv/k?consistency=${consistency}`)
@@ -29,7 +31,7 @@ test('a replica that was stopped and goes on never answers a read from the past 
     }
     const writer = await connect(cluster.urls(1))
     const reader = await connect(cluster.urls(0).slice(0, 1), { learn: false, requestTimeoutMs: 4000 })
-    /** When each value was answered. */
+    /** When each value was acknowledged. */
     const acknowledgedAt: number[] = [0]
     const write = async (): Promise<void> => {
       await writer.put('k', `${acknowledgedAt.length}`)
@@ -48,7 +50,7 @@ test('a replica that was stopped and goes on never answers a read from the past 
       const staleReads = Array.from({ length: READS }, () => read('stale'))
       const minReads = Array.from({ length: READS }, () => reader.get('k', { consistency: 'min', token: writer.token }))
       const own = Array.from({ length: READS }, () => reader.get('k'))
-      // Until their requests have left this process.
+      // Wait until the requests have left this process.
       await pause(SENT_MS)
       const continuedAt = performance.now()
       cluster.signal(0, 'SIGCONT')

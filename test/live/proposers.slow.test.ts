@@ -28,7 +28,7 @@ const CASES: readonly Case[] = [
   { proposers: 3, conflicts: true, commands: 3069, pauseMs: 4 },
 ]
 
-/** A case without conflicts is tried so often, until no command needs a second round trip. */
+/** A case without conflicts is tried up to this many times, until no command needs a second round trip. */
 const ROUNDS = 3
 
 /** One cluster for all tests, each of which adds to the transcripts and to the history. */
@@ -37,7 +37,8 @@ const history: LineOperation[] = []
 
 test.before(async () => {
   cluster = await LineCluster.open()
-  // The barrier of a replica's start meets every command of a proposer that has not heard of it. These are after it.
+  // A replica's startup barrier conflicts with every command of a proposer that has not seen it. These commands are
+  // ordered after it.
   const first = new Clients(cluster, { name: 'first:', proposers: [0, 1, 2], commands: 1, conflicts: false, seed })
   await first.done()
   await cluster.allExecuted()
@@ -50,8 +51,8 @@ for (const { proposers, conflicts, commands, pauseMs } of CASES) {
   test(`${load}: ${commands} commands execute in one order everywhere`, async () => {
     for (let round = 1; ; round++) {
       const { slow, cycles } = await runCase({ proposers, conflicts, commands, pauseMs }, `${load}, round ${round}`)
-      if (conflicts) return assert.ok(slow + cycles > 0, 'commands met each other')
-      // A replica that was not heard for a moment, on a busy machine, makes sure that it is up to date: that meets all.
+      if (conflicts) return assert.ok(slow + cycles > 0, 'commands conflicted')
+      // On a busy machine, a replica that was briefly unreachable proposes a barrier, which conflicts with everything.
       if (slow === 0) return
       assert.ok(round < ROUNDS, `one round trip is enough, not so for ${slow}`)
     }

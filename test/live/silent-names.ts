@@ -1,7 +1,7 @@
 /**
- * Runs in namespaces of its own (see names.slow.test.ts), where the only name server takes questions and says nothing.
- * Three replicas have each other's names in /etc/hosts; one is killed and its name goes; later another one is killed
- * and started again. Prints how long it takes in ms until the two answer clients.
+ * Runs in its own namespaces (see names.slow.test.ts), where the only name server never responds. Three replicas have
+ * each other's names in /etc/hosts. One is killed and its name is removed; later another is killed and restarted.
+ * Prints the time in ms until the two serve clients.
  */
 import { execFileSync } from 'node:child_process'
 import { createSocket } from 'node:dgram'

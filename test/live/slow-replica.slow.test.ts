@@ -19,7 +19,7 @@ const PUTS = 150
 const LANES = 4
 
 interface Waits {
-  /** Nine of ten commands wait for less. */
+  /** The 90th percentile of the latency. */
   readonly max: number
   readonly longest: number
 }
@@ -62,7 +62,7 @@ test('a replica that is stopped, or has a slow disk, does not slow what the othe
       cluster.start(SLOW, slowDisk(SYNC_MS * 1000))
       await cluster.allReady()
       await assertNotSlower('slow disk')
-    } else console.log('skipped: no strace here, so no disk is slow')
+    } else console.log('skipped: strace is missing, so disks cannot be slowed down')
     await cluster.converged()
     await Promise.all(clients.map((client) => client.close()))
   }))

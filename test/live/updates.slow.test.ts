@@ -6,23 +6,23 @@ import { RedisClient } from '../chaos/redis-client.ts'
 import { volume } from '../support/volumes.ts'
 import { LiveCluster, until } from './cluster.ts'
 
-const test = suite('live cluster, read and then change')
+const test = suite('live cluster, read-modify-write')
 
-/** `EPAXOS_UPDATE_SECONDS=60` has the clients go on for a minute, in each way. */
+/** `EPAXOS_UPDATE_SECONDS=60` runs the clients for a minute with each method. */
 const SECONDS = Number(process.env.EPAXOS_UPDATE_SECONDS ?? 0)
 
 const CLIENTS = 8
 /** Updates before a replica is killed. */
 const MIN_UPDATES = 15
 
-/** A way to change a number that was read before, only if nobody else has changed it. */
+/** A compare-and-set method: changes a number that was read before, only if no other client has changed it. */
 interface Way {
   /** Adds `by`, and resolves with whether that was done. Rejects with a `CommandError`. */
   add(by: number, replica: number): Promise<boolean>
   close(): Promise<void> | void
 }
 
-/** As the manuals of clients of Redis show it. With the number, the client counts what it has done. */
+/** Uses WATCH, as the manuals of Redis clients show. The client counts its own updates together with the number. */
 function byWatch(cluster: LiveCluster, name: string): Way {
   const clients = cluster.ids.map((id) => new RedisClient(cluster.redisPort(id)))
   return {
@@ -45,7 +45,7 @@ function numberIn(reply: string): number {
   return Number(reply.split('\r\n')[1] ?? 0)
 }
 
-/** By `If-Match`; a write without an answer is sent again, to the next replica. */
+/** Uses `If-Match`; a write without a response is retried at the next replica. */
 function byTag(cluster: LiveCluster, name: string): Way {
   let request = 0
   const ask = async (replica: number, init: RequestInit) => {
@@ -64,7 +64,8 @@ function byTag(cluster: LiveCluster, name: string): Way {
       const tag = response.headers.get('etag')
       const headers = {
         ...(tag === null ? { 'If-None-Match': '*' } : { 'If-Match': tag }),
-        ...{ 'Epaxos-Session': `tag/${name}`, 'Epaxos-Request': String(++request) },
+        'Epaxos-Session': `tag/${name}`,
+        'Epaxos-Request': String(++request),
       }
       const body = String(Number(tag === null ? 0 : text) + by)
       const result = await ask(replica, { method: 'PUT', headers, body })
@@ -75,7 +76,7 @@ function byTag(cluster: LiveCluster, name: string): Way {
   }
 }
 
-/** By transactions of the client library, which sends again by itself. */
+/** Uses transactions of the client library, which retries automatically. */
 async function byTransaction(cluster: LiveCluster): Promise<Way> {
   const clients = await Promise.all(cluster.ids.map((id) => connect(cluster.urls(id), { requestTimeoutMs: 60_000 })))
   return {
@@ -91,16 +92,16 @@ async function byTransaction(cluster: LiveCluster): Promise<Way> {
 }
 
 interface Tally {
-  /** The sum of what was done. */
+  /** The sum of the applied updates. */
   sum: number
   done: number
-  /** Attempts that somebody else came before. */
+  /** Attempts that lost the race to another client. */
   refused: number
-  /** What may be done or not. */
+  /** Attempts whose outcome is unknown. */
   unknown: number
 }
 
-/** Adds and takes 1, at one replica after the other. */
+/** Adds and subtracts 1, at one replica after the other. */
 async function work({ add, close }: Way, tally: Tally, replicas: number, isOver: () => boolean): Promise<void> {
   for (let by = 1, replica = 0; !isOver(); replica++) {
     try {
@@ -142,7 +143,7 @@ async function updates(cluster: LiveCluster, wayOf: (cluster: LiveCluster, name:
   return { sum: total('sum'), done: total('done'), refused: total('refused'), unknown: total('unknown') }
 }
 
-test('eight clients that add and take 1 at changing replicas lose nothing, while replicas are killed', () =>
+test('eight clients that add and subtract 1 at changing replicas lose nothing, while replicas are killed', () =>
   LiveCluster.use({}, async (cluster) => {
     const reader = await connect(cluster.urls())
     const numberOf = async (key: string) => Number(await reader.get(key))

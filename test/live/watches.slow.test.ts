@@ -14,9 +14,9 @@ const test = suite('live cluster, watches')
 const ROUNDS = Number(process.env.EPAXOS_ROLLING_RESTARTS ?? 1)
 const WRITERS = 20
 const COUNTERS = 50
-/** Between two restarts. */
+/** The time between two restarts. */
 const LOAD_MS = 500
-/** How long a watch stays at a replica, and how long it is away then. */
+/** How long a watch stays at a replica, and how long it is then disconnected. */
 const STAY_MS = 1000
 const DOWN_MS = 300
 
@@ -28,7 +28,7 @@ test('rolling restarts under load: watches that move get each change of each key
     let done = false
     const watchers = cluster.ids.map((id) => new Watcher(cluster, id))
     const watching = Promise.all(watchers.map((watcher) => watcher.run()))
-    await until(() => watchers.every(({ token }) => token !== ''), 'the first answers')
+    await until(() => watchers.every(({ token }) => token !== ''), 'the first responses')
     const writing = Array.from({ length: WRITERS }, async () => {
       while (!done) {
         const key = `n/${random.below(COUNTERS)}`
@@ -59,7 +59,7 @@ test('rolling restarts under load: watches that move get each change of each key
     await db.close()
   }))
 
-/** Leaves its replica now and then, and goes on at the next one a moment later, as a browser does. */
+/** A watcher that periodically disconnects, and resumes at the next replica a moment later, as a browser does. */
 class Watcher {
   readonly seen = new SeenCounters()
   token = ''

@@ -43,7 +43,7 @@ async function underPartitions<I, O>(
     const known = history.filter(({ output }) => output !== null).length
     const verdict = judge(history)
     assert.ok(verdict.linearizable, `seed ${seed}:\n${verdict.linearizable ? '' : verdict.window}`)
-    assert.ok(known > CLIENTS * REQUESTS * 0.3, `seed ${seed}: only ${known} requests were answered`)
+    assert.ok(known > CLIENTS * REQUESTS * 0.3, `seed ${seed}: only ${known} requests got a response`)
     assert.ok(network.counts.lost > 0 && network.counts.delivered > 0)
     assert.equal(network.complaints, [], `seed ${seed}`)
     volume('Maelstrom requests', known)
@@ -68,7 +68,7 @@ test('txn-rw-register is strictly serializable under the same, with either engin
 test('txn-list-append is strictly serializable under the same: every list has one order', () =>
   underPartitions([], (options) => transactionLoad(options, 'append', [1, 2, 3]), judgeTransactions))
 
-test('each request of the workloads has its answer, and each mistake its code', () =>
+test('each request of the workloads gets its response, and each invalid one its error code', () =>
   MaelstromNetwork.use({ nodes: 3, random: new Random(seed), weather: CALM, flags: FLAGS }, async (network) => {
     const ask = (node: number, body: Body) => network.rpc('c1', `n${node}`, body)
     const code = async (body: Body) => (await ask(0, body)).code
@@ -115,7 +115,7 @@ test('a node that is alone says so at once, and lines that are no messages do no
       dest: 'n0',
       body: { type: 'epaxos', incarnation: 'another', frame: 'AAAA' },
     })
-    // A stranger, and a node that has lost its memory.
+    // Send frames from an unknown node, and from a node that has lost its state.
     const frames = ['n7', 'n2'].map((src) => JSON.stringify(frame(src)))
     const lines = ['', 'no JSON', '{}', '[]', 'null', '{"src":1}', ...frames]
     for (const line of lines) network.write('n0', line)

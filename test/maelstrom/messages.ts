@@ -29,7 +29,7 @@ export interface Body {
 
 /** The error codes of Maelstrom that our nodes send. */
 export const MaelstromCode = {
-  /** May be done, now or later. The only code here that leaves the outcome open. */
+  /** The request may have been applied, or may still be. This is the only code here with an unknown outcome. */
   timeout: 0,
   notSupported: 10,
   temporarilyUnavailable: 11,
@@ -62,10 +62,10 @@ export function parseMessage(line: string): Message | null {
   return fits ? { src, dest, body } : null
 }
 
-/** The request of a client: a command of the machine, and how its result becomes the answer. */
+/** A client request: a state machine command, and the conversion of its result to the response. */
 export interface Request {
   readonly command: Uint8Array
-  /** Throws a {@link MaelstromError} if the answer is an error. */
+  /** Throws a {@link MaelstromError} if the response is an error. */
   toResponse(result: Uint8Array): Body
 }
 
@@ -80,7 +80,7 @@ const MAX_DEPTH = 32
  * @throws MaelstromError for any other request, EpaxosError for one that the machine would refuse
  */
 export function requestOf(body: Body): Request {
-  if (!isShallow(body, MAX_DEPTH)) throw malformed('it is nested too deeply')
+  if (!isShallow(body, MAX_DEPTH)) throw malformed('value is nested too deeply')
   switch (body.type) {
     case 'read':
       return read(textOf(body, 'key'))
@@ -94,7 +94,7 @@ export function requestOf(body: Body): Request {
     case 'txn':
       return transaction(body)
   }
-  throw new MaelstromError(MaelstromCode.notSupported, `no such request: ${body.type}`)
+  throw new MaelstromError(MaelstromCode.notSupported, `unknown request type: ${body.type}`)
 }
 
 function read(key: string): Request {
@@ -108,7 +108,7 @@ function read(key: string): Request {
   }
 }
 
-/** A transaction, so that an absent key and a key with another value give different answers. */
+/** Uses a transaction, so that an absent key and a key with another value give different responses. */
 function compareAndSet(body: Body): Request {
   const key = textOf(body, 'key')
   const [from, to] = [textOf(body, 'from'), textOf(body, 'to')]
@@ -132,8 +132,8 @@ function compareAndSet(body: Body): Request {
 }
 
 /**
- * All steps together, each of which sees those before it. A list has a name beside that of its key, and a comma behind
- * each value: then appending does not read it.
+ * Runs all steps atomically; each sees the previous ones. A list is stored under a separate name next to its key, with
+ * a comma after each value, so that appending does not need to read it.
  */
 function transaction({ txn }: Body): Request {
   if (!Array.isArray(txn) || !txn.every(isStep)) {
@@ -156,11 +156,14 @@ function transaction({ txn }: Body): Request {
     toResponse: (bytes) => {
       const { outcome, succeeded, results } = readTransactionResult(bytes)
       if (!succeeded) {
-        const why = outcome === ResultOutcome.unmet ? 'it appends to what is no list' : 'it reads or writes too much'
+        const why =
+          outcome === ResultOutcome.unmet
+            ? 'cannot append to a value that is not a list'
+            : 'transaction reads or writes too much'
         throw new MaelstromError(MaelstromCode.abort, why)
       }
       if (results.some(({ outcome }) => isFailure(outcome))) {
-        throw new MaelstromError(MaelstromCode.timeout, 'a list is too long: some steps are done')
+        throw new MaelstromError(MaelstromCode.timeout, 'a list is too long: some steps were applied')
       }
       const read = ([kind, key, value]: Step, i: number): Step => {
         return [kind, key, kind === 'r' ? valueIn(results[2 * i], results[2 * i + 1]) : value]

@@ -13,7 +13,7 @@ const NODE = await programLine(fileURLToPath(new URL('main.ts', import.meta.url)
 export interface Weather {
   /** The maximum delay of a message in ms; each delay is independent of earlier messages. */
   readonly delayMs: number
-  /** Of all messages. */
+  /** The fraction of messages that are lost. */
   readonly loss: number
 }
 
@@ -66,11 +66,11 @@ export class MaelstromNetwork {
     return [...this.#nodes.keys()]
   }
 
-  /** Resolves with the answer, or with `timeout` (code 0) if none comes. */
+  /** Resolves with the response, or with `timeout` (code 0) if none arrives. */
   rpc(client: string, node: string, body: Body): Promise<Body> {
     const number = ++this.#requests
     return new Promise((resolve) => {
-      const timer = this.#later(TIMEOUT_MS, () => settle({ type: 'error', code: 0, text: 'no answer' }))
+      const timer = this.#later(TIMEOUT_MS, () => settle({ type: 'error', code: 0, text: 'no response' }))
       const settle = (response: Body) => {
         this.#cancel(timer)
         this.#waiting.delete(`${client}:${number}`)
@@ -123,7 +123,7 @@ export class MaelstromNetwork {
     await Promise.all(node_ids.map((node) => this.ready(node)))
   }
 
-  /** Resolves when the node answers requests: it hears a quorum and has caught up with it. */
+  /** Resolves when the node serves requests: it is connected to a quorum and has caught up with it. */
   async ready(node: string): Promise<void> {
     const end = performance.now() + READY_MS
     while ((await this.rpc('c0', node, { type: 'txn', txn: [] })).type !== 'txn_ok') {

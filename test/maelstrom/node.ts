@@ -47,7 +47,7 @@ export async function runMaelstrom(settings: NodeSettings): Promise<number> {
   const closed = new Promise<void>((resolve) => lines.once('close', resolve))
   lines.on('line', (line) => {
     const message = parseMessage(line)
-    if (message === null) complain({}, 'a line that is no message')
+    if (message === null) complain({}, 'input line is not a valid message')
     else node.receive(message).catch((error: Error) => ending.fail(error))
   })
   try {
@@ -104,7 +104,7 @@ class MaelstromNode {
   }
 
   async #init({ node_id: name, node_ids: names }: Body): Promise<Body> {
-    if (this.#name !== '') throw malformed('a node is initialized once')
+    if (this.#name !== '') throw malformed('node is already initialized')
     if (!Array.isArray(names) || typeof name !== 'string') throw malformed('node_id or node_ids is missing')
     // The same order at every node, however Maelstrom lists them: the id of a node is its position.
     const nodes = (names as string[]).toSorted()
@@ -118,7 +118,11 @@ class MaelstromNode {
     const identity = { cluster: 'maelstrom', members, id, incarnation, address: '', clientUrl: '' }
     const transport = new MaelstromTransport({ nodes, identity, say: (dest, body) => this.#say(dest, body) })
     const member = new EpochRunner({
-      ...{ identity, engine, transport, requestTimeoutMs: this.#settings.requestTimeoutMs, failed: this.#failed },
+      identity,
+      engine,
+      transport,
+      requestTimeoutMs: this.#settings.requestTimeoutMs,
+      failed: this.#failed,
       logger: { info: () => {}, warn: complain, error: complain },
       startNonce: randomBytes(START_NONCE_BYTES),
       machine: new KeyValueMachine(),
@@ -157,7 +161,7 @@ class MaelstromNode {
   }
 }
 
-/** What a client is told; throws if the error is not the fault of a request. */
+/** Converts an error to the one sent to the client; throws if it was not caused by the request. */
 function servable(error: unknown): MaelstromError {
   if (error instanceof MaelstromError) return error
   if (!(error instanceof EpaxosError)) throw error
@@ -171,13 +175,13 @@ function servable(error: unknown): MaelstromError {
 
 const FRAME_TYPE = 'epaxos'
 
-/** Between two greetings of a node that has not welcomed this one. */
+/** The interval between greetings to a node that has not welcomed this one. */
 const GREETING_MS = 100
 
 /** One message may be the first or the last: nothing tells one link from another. */
 const NO_NONCES = { challenge: '', hello: '0'.repeat(2 * NONCE_BYTES) }
 
-const FIXED = 'the nodes of Maelstrom stay the same'
+const FIXED = 'membership changes are not supported under Maelstrom'
 
 interface MaelstromTransportOptions {
   /** Names of all nodes, by id. */
@@ -223,7 +227,7 @@ class MaelstromTransport implements Transport {
     return 0
   }
 
-  /** A node has one start only: there is nothing that a later one could take the place of. */
+  /** A node starts only once, so there is never an older link to drop. */
   drop(): void {}
 
   become(): void {
@@ -250,7 +254,7 @@ class MaelstromTransport implements Transport {
     const isOther = from >= 0 && from !== identity.id
     if (isOther && typeof hello === 'string') void this.#judge(from, this.#onHello(from, hello))
     else if (isOther && typeof welcome === 'string') void this.#judge(from, this.#onWelcome(from, welcome))
-    // There are no links that could be closed: what a damaged frame held is sent again, as what comes too early is.
+    // There are no links to close: the content of a corrupt frame is retransmitted, like a frame that came too early.
     else if (isOther && typeof frame === 'string' && this.#admitted.get(from) === incarnation) {
       this.#handlers?.frame(from, Buffer.from(frame, 'base64'))
     } else this.#handlers?.dropped('link', `from ${src}: no frame, or not admitted, or it has lost its memory`)

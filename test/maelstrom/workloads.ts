@@ -6,7 +6,7 @@ import type { Random } from '../support/random.ts'
 import type { Body, Step } from './messages.ts'
 import type { MaelstromNetwork } from './network.ts'
 
-/** Maelstrom's error codes that leave the outcome open; all others mean certainly not done. */
+/** Maelstrom's error codes for an unknown outcome; all others mean that the request was not applied. */
 const INDEFINITE: readonly unknown[] = [0, 13]
 
 const PAUSE_MS = 20
@@ -19,7 +19,7 @@ export interface LoadOptions {
   readonly requests: number
 }
 
-/** `undefined`: certainly not done, and nothing was learned. `null`: unknown. */
+/** `undefined`: not applied, and nothing was learned. `null`: unknown. */
 type Reading<O> = O | null | undefined
 
 /**

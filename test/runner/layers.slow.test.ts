@@ -6,7 +6,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { withFolder } from '../support/cli.ts'
 
-const test = suite('the check of layers and circles')
+const test = suite('the check of layers and import cycles')
 
 const LAYERS = [fileURLToPath(new URL('../../scripts/layers.mjs', import.meta.url)), '.']
 const BIOME = [fileURLToPath(new URL('../../node_modules/@biomejs/biome/bin/biome', import.meta.url)), 'lint', 'src']
@@ -43,7 +43,7 @@ test('what imports inwards passes', async () => {
   assert.is(status, 0, said)
 })
 
-test('an import outwards fails by its place, in whatever form', async () => {
+test('an import outwards fails with its location, in any syntax', async () => {
   const cases: [path: string, text: string, why: string][] = [
     ['consensus/engine/bad.ts', "import { a } from '../protocol/core.ts'\nexport const b = a\n", 'only from itself'],
     [
@@ -72,7 +72,7 @@ test('an import outwards fails by its place, in whatever form', async () => {
   }
 })
 
-test('a circle fails, of types as well; what imports without one passes', async () => {
+test('an import cycle fails, even of types; acyclic imports pass', async () => {
   const a = "import type { B } from './b.ts'\n\nexport interface A extends B {}\n"
   const b = "import type { C } from './c.ts'\n\nexport interface B extends C {}\n"
   const c = "import type { A } from './a.ts'\n\nexport interface C {\n  readonly a: A\n}\n"

@@ -7,7 +7,7 @@ import { withFolder } from '../support/cli.ts'
 
 const test = suite('the check of line lengths')
 
-test('a line of 120 characters passes, whatever their bytes, and one of 121 fails by its place', () =>
+test('a line of 120 characters passes, whatever their bytes, and one of 121 fails with its location', () =>
   withFolder(async (folder) => {
     const [good, bad] = [join(folder, 'good.md'), join(folder, 'bad.ts')]
     writeFileSync(good, `short\n${'²'.repeat(119)}𝟙\n`)

@@ -143,7 +143,7 @@ test('ends at its limit, naming what ran', async () => {
   const endless = `${HEAD}test('endless', () => new Promise((resolve) => setTimeout(resolve, 600_000)))\ntest.run()`
   const { code, output } = await run({ endless }, '--limit', '1.5')
   assert.is(code, 1)
-  assert.match(output, /endless\.test\.ts: was running when the limit of 1.5 s was over/)
+  assert.match(output, /endless\.test\.ts: was running when the limit of 1.5 s was exceeded/)
 })
 
 test.run()

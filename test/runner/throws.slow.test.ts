@@ -34,7 +34,7 @@ const other: [thrown: unknown, expected: Expected][] = [
   [undefined, /undefined/],
 ]
 
-/** What the comparison says of this error; null if it accepts it. */
+/** Returns the assertion's failure message for this error; null if it accepts the error. */
 async function verdicts(thrown: unknown, expected: Expected): Promise<(string | null)[]> {
   const act = () => {
     throw thrown

@@ -18,7 +18,7 @@ export interface Unpacked {
  */
 export interface Accessors {
   unpack(flatbuffer: Uint8Array): Unpacked
-  /** In another layout than that of our writers. */
+  /** Encodes with a different layout than our writers use. */
   pack(message: Unpacked): Uint8Array
 }
 
@@ -37,7 +37,7 @@ export async function accessorsOf(schema: string, root: string): Promise<Accesso
     unpack: (flatbuffer) => accessor[`getRootAs${root}`](new ByteBuffer(flatbuffer)).unpack(),
     pack: ({ bodyType, body }) => {
       const builder = new Builder(256)
-      // The tests also make messages that lack something.
+      // The tests also build messages with missing fields.
       builder.requiredField = () => {}
       const [plain = ''] = Object.entries(module).find(([, each]) => each === body.constructor) ?? []
       const name = plain.slice(0, -1)
@@ -100,7 +100,7 @@ async function generate(schema: string): Promise<void> {
   try {
     renameSync(own, join(folder, schema))
   } catch (error) {
-    // Another test has made them meanwhile.
+    // Another test may have generated them in the meantime.
     if (!existsSync(join(folder, schema))) throw error
     rmSync(own, { recursive: true })
   }

@@ -2,7 +2,7 @@ import { FootprintBuilder } from '../../src/consensus/engine/footprint.ts'
 import type { StateMachine } from '../../src/consensus/execution/machine.ts'
 import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
 
-/** What stands before and behind a command, as in a batch: a machine that reads it does what it should not. */
+/** Padding before and after a command, as in a batch, to catch a state machine that reads out of bounds. */
 const AROUND = 5
 const NOISE = 0xa5
 
@@ -11,12 +11,12 @@ export function apply(machine: StateMachine, command: Uint8Array): Uint8Array {
   return applyWithin(machine, command, Number.POSITIVE_INFINITY) as Uint8Array
 }
 
-/** Null instead of a result of more than `room` bytes. */
+/** Returns null if the result exceeds `budget` bytes. */
 export function applyWithin(machine: StateMachine, command: Uint8Array, budget: number): Uint8Array | null {
   return applyPart(machine, surrounded(command), AROUND, AROUND + command.length, budget)
 }
 
-/** The same for the command `bytes[start, end)`. */
+/** Like {@link applyWithin}, for the command `bytes[start, end)`. */
 export function applyPart(
   machine: StateMachine,
   bytes: Uint8Array,

@@ -5,11 +5,11 @@ import { Request as RequestBody } from '../../src/consensus/codec/generated/clie
 import { Response as ResponseBody } from '../../src/consensus/codec/generated/client/response.ts'
 
 /**
- * Builds the hot messages of clients and for them with flatc's builders: another layout than ours, as other
- * implementations would write.
+ * Builds the hot-path messages of the client protocol with flatc's builders, which use a different layout than ours, as
+ * other implementations would.
  */
 
-/** With its size in front. */
+/** Builds a message with its size prefix. */
 export function buildHotClient(message: Request | Response): Uint8Array {
   const builder = new Builder(256)
   const body = message.type === ClientMessageType.request ? requestBody(builder, message) : doneBody(builder, message)

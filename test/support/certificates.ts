@@ -15,13 +15,13 @@ const DAY_MS = 86_400_000
 
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const
 
-/** From a day ago for so many days. */
+/** Returns a validity period that starts a day ago and is `days` long. */
 export function validFor(days: number): Validity {
   const from = Date.now() - DAY_MS
   return { notBefore: new Date(from), notAfter: new Date(from + days * DAY_MS) }
 }
 
-/** An authority of a test, and what it signs, as texts in PEM. */
+/** A CA for tests. Its certificates and keys are PEM strings. */
 export class TestCa {
   readonly ca: string
   readonly #issued: Issued
@@ -32,7 +32,7 @@ export class TestCa {
   }
 
   static async make(): Promise<TestCa> {
-    return new TestCa(await createCa('authority of a test', validFor(100)))
+    return new TestCa(await createCa('test CA', validFor(100)))
   }
 
   /** The certificate of a replica at these hosts, unless the options say otherwise. */
@@ -40,7 +40,7 @@ export class TestCa {
     return { ...(await issue(this.#issued, { names, ...validFor(50), ...options })), ca: this.ca }
   }
 
-  /** The same authority, with the same name and key, for another time: as one is renewed. */
+  /** Returns the renewed CA: the same name and key, with another validity period. */
   async renewed(validity: Validity): Promise<string> {
     const { subjectName, publicKey, extensions } = new X509Certificate(this.ca)
     return this.#certificate({ ...validity, subject: subjectName, publicKey, extensions })

@@ -32,7 +32,7 @@ export const FLAGS = [
 /** A page of headless Chromium that imports the sources, file by file. */
 export class Page {
   readonly #server: Server
-  /** What it serves besides, by the path. */
+  /** Additional pages to serve, by path. */
   readonly pages = new Map<string, string>()
   #html = ''
   #tell: (text: string) => void = () => {}
@@ -50,7 +50,7 @@ export class Page {
     })
   }
 
-  /** Of the page. */
+  /** The origin of the page. */
   get origin(): string {
     return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}`
   }
@@ -105,7 +105,7 @@ import(${JSON.stringify(module)}).then((module) => ${call}).then(tell, (error) =
   }
 }
 
-/** Runs in a process group of its own, so that all processes of the browser can be ended. */
+/** Runs in its own process group, so that all browser processes can be killed. */
 function start(url: string, profile: string): ChildProcess {
   const options = [...FLAGS, `user-data-dir=${profile}`].map((flag) => `--${flag}`)
   return spawn(chromium, [...options, url], { stdio: 'ignore', detached: true })

@@ -26,8 +26,9 @@ export interface CliResult {
 }
 
 /**
- * The environment without the variables of this package, some of which are for the tests, and without certificates that
- * Node.js would read at each start: no test needs them, and they take a tenth of a replica's. No replica practises.
+ * Returns the environment without this package's variables, some of which are for the tests, and without the extra
+ * certificates that Node.js would read at each start: no test needs them, and they take a tenth of a replica's startup
+ * time. Warm-up is disabled.
  */
 export function plainEnvironment(): NodeJS.ProcessEnv {
   const others = Object.entries(process.env).filter(([name]) => !/^(EPAXOS_|NODE_EXTRA_CA_CERTS$)/.test(name))
@@ -36,10 +37,10 @@ export function plainEnvironment(): NodeJS.ProcessEnv {
 
 const running = new Set<Cli>()
 
-/** What the body of {@link withFolder} has started: others may run beside it. */
+/** The processes started by the current {@link withFolder} body; other bodies may run concurrently. */
 const started = new AsyncLocalStorage<Cli[]>()
 
-/** A process of the command line, and its output. */
+/** A CLI process and its output. */
 export class Cli {
   readonly process: ChildProcess
   stdout = ''
@@ -85,7 +86,7 @@ export class Cli {
     return !running.has(this)
   }
 
-  /** Its stderr line by line; all lines are JSON. */
+  /** The parsed lines of stderr; all of them are JSON. */
   get logs(): Record<string, unknown>[] {
     return this.stderr
       .split('\n')
@@ -97,7 +98,7 @@ export class Cli {
   async says(pattern: RegExp): Promise<RegExpExecArray> {
     await until(() => pattern.test(this.stdout) || this.ended, `stdout to match ${pattern}`)
     const match = pattern.exec(this.stdout)
-    if (match === null) throw new Error(`ended without saying ${pattern}:\n${this.stdout}\n${this.stderr}`)
+    if (match === null) throw new Error(`exited without printing ${pattern}:\n${this.stdout}\n${this.stderr}`)
     return match
   }
 
@@ -117,17 +118,17 @@ export class Cli {
   }
 }
 
-/** Runs it to its end. */
+/** Runs the CLI to completion. */
 export async function runCli(args: readonly string[], options?: CliOptions): Promise<CliResult> {
   return await new Cli(args, options).exited()
 }
 
-/** Ends whatever was started and has not ended. */
+/** Kills all CLI processes that are still running. */
 export async function killAllCli(): Promise<void> {
   await Promise.all([...running].map((cli) => cli.kill()))
 }
 
-/** Runs `body` with a new folder; then ends what it has started, and removes the folder. */
+/** Runs `body` with a temporary directory, then kills the processes it started and removes the directory. */
 export async function withFolder<T>(body: (folder: string) => Promise<T>): Promise<T> {
   const folder = await mkdtemp(join(tmpdir(), 'epaxos-cli-'))
   const own: Cli[] = []

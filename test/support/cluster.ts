@@ -28,7 +28,7 @@ export interface ClusterOptions {
   readonly fastCrashes?: number
   /** Whether the next proposal is thrifty; none is by default. */
   readonly isThrifty?: () => boolean
-  /** See `CoreOptions.progress`, of each replica. */
+  /** See `CoreOptions.progress`; called for each replica. */
   readonly progress?: (replica: number) => Progress
   /** See `CoreOptions.slotsAhead`. */
   readonly slotsAhead?: number
@@ -38,11 +38,11 @@ export interface ClusterOptions {
 
 /** Watches the cluster: throws if a step breaks an invariant. */
 export interface Watch {
-  /** A message left a replica, so everything that it rests on is durable there. */
+  /** Called when a replica sends a message; everything that the message depends on must be durable there. */
   sent(sent: Sent): void
   /** A replica has handled something, and its effects are sent. */
   stepped(replica: TestReplica): void
-  /** A replica came back with what its disk kept. */
+  /** Called when a replica has restarted from its disk. */
   restarted(replica: TestReplica): void
 }
 
@@ -67,13 +67,13 @@ export class Cluster {
   readonly replicas: TestReplica[]
   readonly decisions = new Map<string, Decision>()
   nowMs = 1000
-  /** In flight. */
+  /** The messages in flight. */
   messages: Sent[] = []
   /** Components of more than one instance, over all replicas. */
   components = 0
-  /** Of all replicas. */
+  /** The number of starts, over all replicas. */
   starts = 0
-  /** What has executed anywhere, and its footprints. */
+  /** The instances that have executed on any replica, and their footprints. */
   readonly executed = new Map<string, Footprint>()
   watch: Watch | null = null
   onRejected: (replica: TestReplica, instance: Instance) => void = () => {}
@@ -97,7 +97,7 @@ export class Cluster {
     }
   }
 
-  /** Nobody considers anybody up. */
+  /** Makes every replica consider all of its peers down. */
   cutAll(): void {
     for (const a of this.replicas) for (const b of this.replicas) if (a !== b && a.up) a.core.linkDown(b.id)
   }

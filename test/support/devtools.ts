@@ -11,14 +11,14 @@ type DevToolsResponse = Record<string, unknown> & { readonly result?: { readonly
 /** Pages may need this long to start on a busy machine. */
 const START_MS = 30_000
 
-/** A headless Chromium that opens any page and looks at it from outside, so the page is exactly what users get. */
+/** A headless Chromium that opens any page and inspects it from outside, so the page is exactly what users get. */
 export class Browser {
   readonly #process: ChildProcess
   readonly #profile: string
   #socket!: WebSocket
   #asked = 0
   readonly #open = new Map<number, (response: DevToolsResponse) => void>()
-  /** What the page has written to its console, and errors that it did not catch. */
+  /** The page's console output and uncaught errors. */
   readonly said: string[] = []
 
   static async start(): Promise<Browser> {
@@ -36,7 +36,7 @@ export class Browser {
   private constructor(profile: string) {
     this.#profile = profile
     const options = [...FLAGS, `user-data-dir=${profile}`, 'remote-debugging-port=0'].map((flag) => `--${flag}`)
-    // In a process group of its own, so that all processes of the browser can be ended.
+    // It gets its own process group, so that all browser processes can be killed.
     this.#process = spawn(chromium, [...options, 'about:blank'], { stdio: 'ignore', detached: true })
   }
 
@@ -51,7 +51,7 @@ export class Browser {
     for (const domain of ['Page', 'Runtime', 'Log']) await this.ask(`${domain}.enable`)
   }
 
-  /** Chromium writes it into its profile. */
+  /** Reads the DevTools port, which Chromium writes to its profile directory. */
   async #port(): Promise<string> {
     for (let waitedMs = 0; waitedMs < START_MS; waitedMs += 50) {
       const text = await readFile(join(this.#profile, 'DevToolsActivePort'), 'utf8').catch(() => '')
@@ -102,7 +102,7 @@ export class Browser {
     return response.result?.value
   }
 
-  /** Waits until an expression in the page is true; throws what the page says if it never is. */
+  /** Waits until an expression in the page is true; on timeout, throws with the page's text. */
   async until(expression: string, limitMs = START_MS): Promise<void> {
     for (let waitedMs = 0; waitedMs < limitMs; waitedMs += 50) {
       if ((await this.value(expression)) === true) return

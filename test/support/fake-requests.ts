@@ -28,7 +28,7 @@ export function fakeMember(id: number, client = ''): FakeMember {
   return { id, address: `127.0.0.1:${7100 + id}`, client, up: true }
 }
 
-/** A replica for front ends that need no cluster behind them: it says what a test sets, and does every command. */
+/** A fake replica for front ends that need no cluster: it reports what a test sets, and executes every command. */
 export class FakeRequests implements StoreRequests {
   id: number | null
   clusterId: string | null = 'c1'
@@ -46,16 +46,16 @@ export class FakeRequests implements StoreRequests {
   nextId = 3
   present: readonly FakeMember[] = [0, 1, 2].map((id) => fakeMember(id))
   leaving = false
-  /** What it was asked to change. */
+  /** The changes that were requested. */
   readonly changes: { readonly change: ChangeRequest; readonly force: boolean }[] = []
-  /** Groups of commands that it has done. */
+  /** The number of command groups executed. */
   done = 0
-  /** And those that it has refused. */
+  /** The number of command groups refused. */
   refused = 0
-  /** Groups wait in {@link waiting} instead. */
+  /** If true, groups are queued in {@link waiting} instead of being executed. */
   waits = false
   readonly waiting: (() => void)[] = []
-  /** How it changes the members. */
+  /** Handles a membership change. */
   onChange: () => Promise<void> = async () => {}
   readonly #listeners = new Set<() => void>()
 
@@ -68,7 +68,7 @@ export class FakeRequests implements StoreRequests {
     return { epoch, nextId, members, leaving, readOnly: false, clusterVersion: OWN_CLUSTER_VERSION }
   }
 
-  /** Those that are up, and this one only if it is ready. */
+  /** The members that are up; this replica is included only if it is ready. */
   get forWrites(): readonly number[] {
     return this.present.filter(({ id, up }) => (id === this.id ? this.notReady === null : up)).map(({ id }) => id)
   }
@@ -79,7 +79,7 @@ export class FakeRequests implements StoreRequests {
     return this.members()
   }
 
-  /** The members of another epoch, as the replica learns them; those with a URL are reached there. */
+  /** Enters an epoch with these members; those with a URL advertise it. */
   enter(epoch: number, members: readonly FakeMember[], leaving = false): void {
     this.epoch = epoch
     this.present = members
@@ -100,7 +100,7 @@ export class FakeRequests implements StoreRequests {
       return respond({ outcome: 'refused', code: 'not_ready', message: this.notReady })
     }
     const commands = readU32(group, 8)
-    const response = () => {
+    const execute = () => {
       this.done++
       const results = new ResultWriter()
       results.beginGroup()
@@ -109,8 +109,8 @@ export class FakeRequests implements StoreRequests {
       respond({ outcome: 'done', results: results.take() })
       this.turn()
     }
-    if (this.waits) this.waiting.push(response)
-    else setImmediate(response)
+    if (this.waits) this.waiting.push(execute)
+    else setImmediate(execute)
   }
 
   read(group: Uint8Array, _: ReadMode, respond: Respond): void {
@@ -127,13 +127,20 @@ export class FakeRequests implements StoreRequests {
 
   quickStatus(): QuickStatus {
     return {
-      ...{ id: this.id, cluster: 'local', clusterId: this.clusterId },
-      ...{ version: this.version, format: this.format, clusterVersion: OWN_CLUSTER_VERSION },
-      ...{ ready: this.notReady === null, reason: this.notReady ?? '' },
+      id: this.id,
+      cluster: 'local',
+      clusterId: this.clusterId,
+      version: this.version,
+      format: this.format,
+      clusterVersion: OWN_CLUSTER_VERSION,
+      ready: this.notReady === null,
+      reason: this.notReady ?? '',
       replicas: this.present.map(({ id, client, up }) => ({ id, client, up })),
       ...statusOf(this.metrics()),
       roundTripMs: {},
-      ...{ durability: 'fsync', engine: 'wasm', server: 'node' },
+      durability: 'fsync',
+      engine: 'wasm',
+      server: 'node',
       ...this.security.status,
     }
   }

@@ -1,8 +1,9 @@
 import type { StateMachine } from '../../src/consensus/execution/machine.ts'
 
 /**
- * Counts the commands `w`. The others read the number, and do what no read may do: `h` halts its group, `t` throws, and
- * `s` when it gets its time. Of the queries `p` throws when it comes, `l` later, before its answer, `q` instead of it.
+ * A state machine that counts `w` commands. The other commands read the count and misbehave: `h` halts its group, `t`
+ * throws, and `s` throws when it is timestamped. Among the queries, `p` throws on arrival, `l` later, before it is
+ * evaluated, and `q` during evaluation.
  */
 export function faultyReads(): StateMachine {
   let count = 0

@@ -7,12 +7,12 @@ import {
 } from '../../src/consensus/protocol/cluster-version.ts'
 
 /**
- * Fails if what a test has replicas do or write is not what all programs have in common at the same level: at each one
- * in which this program takes part.
+ * Fails if what replicas do or write in a test differs from the pinned digest, which all releases must share, for any
+ * cluster version that this release supports.
  *
- * @param found gives a digest of it
- * @param known digests by the format
- * @param changed what is not as before, if the digest is another one
+ * @param found computes the digest
+ * @param known the pinned digests, by format
+ * @param changed describes what has changed if the digest differs
  */
 export function assertSameInFormat(
   found: (level: ClusterVersion) => string,
@@ -24,7 +24,7 @@ export function assertSameInFormat(
   }
 }
 
-/** The same for what clients and replicas say to each other. */
+/** Makes the same check for the messages between clients and replicas. */
 export function assertSameForClients(found: string, known: Readonly<Record<number, string>>, changed: string): void {
   assertSame(found, known[CLIENT_VERSION], changed, `CLIENT_VERSION ${CLIENT_VERSION}`)
 }

@@ -2,12 +2,12 @@ import { initialMembership, type Membership } from '../../src/consensus/protocol
 
 const made = new Map<string, Membership>()
 
-/** Where the member with this id listens, in a network that is not the real one. */
+/** Returns the address of the member with this id on the simulated network. */
 export function memberAddress(id: number): string {
   return `replica-${id}:7100`
 }
 
-/** Epoch 0 with so many members, at addresses that nobody dials; the same value for the same arguments. */
+/** Returns epoch 0 with `count` members, at addresses that are never dialled; the same value for the same arguments. */
 export function members(count: number, fastCrashes?: number): Membership {
   const key = `${count} ${fastCrashes}`
   let value = made.get(key)

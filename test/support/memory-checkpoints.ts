@@ -15,8 +15,8 @@ export interface MemoryCheckpointsOptions {
 }
 
 /**
- * A disk in memory for the checkpoints of one replica. A {@link crash} drops what is unfinished and kills the open
- * store; {@link open} then finds the whole ones.
+ * An in-memory disk for the checkpoints of one replica. A {@link crash} drops unfinished checkpoints and kills the open
+ * store; {@link open} then finds the complete ones.
  */
 export class MemoryCheckpoints {
   /** While true, writes fail. */
@@ -40,7 +40,7 @@ export class MemoryCheckpoints {
     return new FileCheckpoints(this.#filesOf(this.#life), 'in memory')
   }
 
-  /** Checkpoints that take space, whole or not. */
+  /** The number of checkpoints that take up space, complete or not. */
   get count(): number {
     return this.#files.size + (this.#received === null ? 0 : 1)
   }
@@ -54,9 +54,9 @@ export class MemoryCheckpoints {
   }
 
   /**
-   * Power loss: what is unfinished is gone, and the open store no longer does or reports anything.
+   * Simulates power loss: unfinished checkpoints are lost, and the open store no longer does or reports anything.
    *
-   * @param kept decides whether a checkpoint that was just becoming whole is whole; without it, it is not
+   * @param kept decides whether a checkpoint that was being finalized is complete; by default it is not
    */
   crash(kept: Random = () => 1): void {
     this.#life++
@@ -68,8 +68,8 @@ export class MemoryCheckpoints {
   }
 
   /**
-   * Flips a bit of the newest whole checkpoint, or cuts one of its records off. Returns what undoes that; null if there
-   * is no checkpoint.
+   * Flips a bit of the newest complete checkpoint, or truncates one of its records. Returns a function that reverts
+   * this, or null if there is no checkpoint.
    */
   corrupt(random: Random): (() => void) | null {
     const whole = [...this.#files.values()].filter((file) => file.whole)
@@ -80,7 +80,7 @@ export class MemoryCheckpoints {
     return () => void records.set(key, record)
   }
 
-  /** Like {@link corrupt}, of a checkpoint that is received; false if no chunk is there. */
+  /** Like {@link corrupt}, for a checkpoint that is being received; false if no chunk has arrived. */
   corruptReceived(random: Random): boolean {
     const records = this.#received?.file.records
     const key = records === undefined ? 0 : Math.floor(random() * records.size)
@@ -90,7 +90,7 @@ export class MemoryCheckpoints {
     return true
   }
 
-  /** Another disk with what a crash would leave of this one. */
+  /** Returns a new disk with what a crash would leave of this one. */
   copy(options: MemoryCheckpointsOptions = {}): MemoryCheckpoints {
     const copy = new MemoryCheckpoints(options)
     for (const [number, { whole, records }] of this.#files) {
@@ -161,7 +161,7 @@ export class MemoryCheckpoints {
 
 interface File {
   whole: boolean
-  /** It is being made whole. */
+  /** True while the checkpoint is being finalized. */
   completing: boolean
   readonly records: Map<number, Uint8Array>
 }

@@ -66,7 +66,7 @@ export class MemoryDisk {
     return this.#journal
   }
 
-  /** What a crash would leave, in bytes. */
+  /** The number of bytes that would survive a crash. */
   get bytes(): number {
     return this.#values.bytes
   }
@@ -76,7 +76,7 @@ export class MemoryDisk {
     return this.#values.range(from, this.#values.last)
   }
 
-  /** Another disk with what a crash would leave of this one. */
+  /** Returns a new disk with what a crash would leave of this one. */
   copy(options: MemoryDiskOptions = {}): MemoryDisk {
     const copy = new MemoryDisk(options)
     copy.#values.continueAfter(this.#values.first - 1)
@@ -111,7 +111,7 @@ class Values {
   last = 0
   bytes = 0
 
-  /** In an empty list: the next value gets the number after this. */
+  /** Makes the next value's number follow this one. The list must be empty. */
   continueAfter(number: number): void {
     this.first = number + 1
     this.last = number
@@ -145,7 +145,7 @@ class Values {
 
 interface Owner {
   readonly schedule: ((written: () => void) => void) | undefined
-  /** Whether a write of so many bytes fails. */
+  /** Whether a write of this size fails. */
   failing(bytes: number): boolean
   closed(): void
 }
@@ -269,7 +269,7 @@ class MemoryJournal implements Journal {
     this.#settled()
   }
 
-  /** Starts to write all that waits. */
+  /** Starts writing all pending values. */
   #write(): void {
     if (!this.#owner.schedule) return
     this.#writing = true

@@ -1,4 +1,4 @@
-/** A link through which nothing arrives any more, without an error, is given up after this time. */
+/** A link that goes silent without an error is closed after this time. */
 export const SILENCE_MS = 3000
 
 /** How a frame travels: the options of the network that a link needs. */
@@ -11,9 +11,9 @@ export interface Traffic {
 
 /** The two transports that a link joins, as far as the link calls them. */
 export interface LinkEnds {
-  /** At the accepting side. The sender still owns the frame. */
+  /** Called on the accepting side. The sender still owns the frame. */
   arrived(link: MemoryLink, frame: Uint8Array): void
-  /** At the dialling side, once, after the link broke. */
+  /** Called once on the dialling side, after the link broke. */
   lost(link: MemoryLink): void
 }
 
@@ -37,7 +37,7 @@ export class MemoryLink {
   readonly #dialler: LinkEnds
   readonly #isSilent: () => boolean
   readonly #onTheirWay = new Set<Arrival>()
-  /** The first one is being transmitted. */
+  /** The send queue; its first frame is being transmitted. */
   readonly #departures: Departure[] = []
   #acceptor: LinkEnds | null = null
   #broken = false
@@ -76,7 +76,7 @@ export class MemoryLink {
     if (this.#departures.length === 1) this.#transmit()
   }
 
-  /** Frames take the link one after the other, each for its size; then each copy travels for its delay. */
+  /** Frames occupy the link in turn, each in proportion to its size; then each copy travels for its delay. */
   #transmit(): void {
     for (let next = this.#departures[0]; next !== undefined; next = this.#departures[0]) {
       const ms = next.bytes / this.#traffic.bytesPerMs(this.from, this.to)

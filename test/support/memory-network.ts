@@ -14,7 +14,7 @@ export interface MemoryNetworkOptions {
   readonly delayMs?: (from: number, to: number) => number
   /** How many bytes a link transmits in a ms: frames wait for those before them. `Infinity` where absent. */
   readonly bytesPerMs?: (from: number, to: number) => number
-  /** With more that has not arrived, a link is closed; `MAX_BACKPRESSURE_BYTES` where absent. */
+  /** A link is closed if more bytes than this are undelivered; `MAX_BACKPRESSURE_BYTES` by default. */
   readonly maxBufferedBytes?: () => number
   /**
    * False lets frames of one link overtake each other according to their delays; true, the default, is what sockets do.
@@ -25,12 +25,12 @@ export interface MemoryNetworkOptions {
 }
 
 /**
- * `closed`: the link breaks at once. `silent`: frames wait, and nobody notices; after {@link SILENCE_MS} the link
- * breaks and they are lost.
+ * `closed`: the link breaks at once. `silent`: frames are delayed and neither side notices; after {@link SILENCE_MS}
+ * the link breaks and they are lost.
  */
 export type Cut = 'closed' | 'silent'
 
-/** What the dialled side answers; null if it gives no answer. */
+/** The dialled side's response to a handshake; null if it does not respond. */
 export type HandshakeResponse =
   | { readonly refusal: Refusal; readonly clusterId: string | null }
   | { readonly welcome: Claim; readonly secret: Uint8Array | null }
@@ -38,13 +38,13 @@ export type HandshakeResponse =
 
 /** A replica's end of the network. */
 export interface NetworkEnd {
-  /** The link that it dialled as `from` breaks. */
+  /** Breaks the link that this end dialled as `from`. */
   loseLink(from: number, to: number): void
-  /** The link that it dialled as `from` is no longer silent. */
+  /** Resumes the silent link that this end dialled as `from`. */
   releaseLink(from: number, to: number): void
-  /** The link that it dialled to the address breaks. */
+  /** Breaks the link that this end dialled to the address. */
   loseLinkTo(address: string): void
-  /** It is dialled. */
+  /** Handles an incoming handshake. */
   respond(link: MemoryLink, claim: Claim, secret: Uint8Array | null): Promise<HandshakeResponse>
 }
 
@@ -54,7 +54,7 @@ export interface NetworkEnd {
  */
 export class MemoryNetwork {
   readonly options: Required<MemoryNetworkOptions>
-  /** By the address where they listen. */
+  /** The ends, by listen address. */
   readonly #ends = new Map<string, NetworkEnd>()
   readonly #cuts = new Map<string, { readonly cut: Cut }>()
 
@@ -72,8 +72,8 @@ export class MemoryNetwork {
   }
 
   /**
-   * Cuts the link that `from` dials to `to`, by the ids that they say: its frames and its handshakes. The link in the
-   * other direction stays.
+   * Cuts the link that `from` dials to `to`, identified by the ids that they claim, including its handshakes. The link
+   * in the other direction stays up.
    */
   cut(from: number, to: number, cut: Cut = 'closed'): void {
     const entry = { cut }

@@ -25,9 +25,9 @@ import type { HandshakeResponse, MemoryNetwork, NetworkEnd } from './memory-netw
 export interface MemoryTransportOptions {
   readonly identity: Identity
   readonly secret?: Uint8Array | null
-  /** Who is dialled at first; all members if absent. See {@link Transport.become}. */
+  /** The peers to dial initially; all members by default. See {@link Transport.become}. */
   readonly peers?: ReadonlyMap<number, string>
-  /** Where it listens; the address of the identity if absent. */
+  /** The listen address; that of the identity by default. */
   readonly address?: string
 }
 
@@ -35,7 +35,7 @@ export interface MemoryTransportOptions {
 interface Outgoing {
   readonly peer: number
   readonly address: string
-  /** The id that this replica says. */
+  /** The id that this replica claims. */
   readonly as: number
   readonly backoff: Backoff
   /** Null between two dials. */
@@ -53,12 +53,12 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
   readonly #secret: Uint8Array | null
   readonly #address: string
   #identity: Identity
-  /** Incoming links whose dialler waits for its answer. */
+  /** Incoming links whose dialler is waiting for the handshake response. */
   readonly #handshaking = new Set<MemoryLink>()
   readonly #accepted = new Map<number, MemoryLink>()
-  /** By the id of the peer. */
+  /** The outgoing links, by peer id. */
   #outgoing: Map<number, Outgoing>
-  /** Each ends one probe that waits for its answer. */
+  /** Each function aborts one probe that is waiting for its response. */
   readonly #probes = new Set<(error: EpaxosError) => void>()
   #handlers: TransportHandlers | null = null
   #closed = false
@@ -137,7 +137,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
     if (this.#handlers === null || this.#closed) throw new EpaxosError('closed', 'the transport is not running')
     const from = announcedId(this.#identity, id)
     const { options } = this.#network
-    const unreachable = (why: string) => new EpaxosError('unreachable', `no replica responded at ${address}: ${why}`)
+    const unreachable = (why: string) => new EpaxosError('unreachable', `no replica responds at ${address}: ${why}`)
     return await new Promise<Claim>((resolve, reject) => {
       const end = (error: EpaxosError): void => {
         this.#probes.delete(end)
@@ -147,19 +147,19 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
       const ends = { arrived: () => {}, lost: () => end(unreachable('the link broke')) }
       const link = new MemoryLink(from, id, options, ends, () => this.#network.cutBetween(from, id) === 'silent')
       this.#probes.add(end)
-      options.schedule(SILENCE_MS, () => end(unreachable(`timed out after ${SILENCE_MS} ms`)))
+      options.schedule(SILENCE_MS, () => end(unreachable(`timed response after ${SILENCE_MS} ms`)))
       this.#reach(link, address, (response) => {
         if (response === null) return end(unreachable('the connection closed during the handshake'))
         if ('refusal' in response) return end(probeError(address, 'refused this replica', response.refusal))
         const refusal = this.#refusalOf(response.welcome, response.secret, id)
         if (refusal !== null) return end(probeError(address, 'is incompatible', refusal))
         resolve(response.welcome)
-        end(unreachable('it has answered'))
+        end(unreachable('the probe has completed'))
       })
     })
   }
 
-  /** Frames in flight still arrive, like what the operating system was given. */
+  /** Frames in flight still arrive, like data already handed to the operating system. */
   async close(): Promise<void> {
     if (this.#closed) return
     this.#closed = true
@@ -216,7 +216,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
     return { peer, address, as, backoff, link: null, up: false, again: false, pause: null }
   }
 
-  /** Ends the link to a peer that is not dialled any more: nothing of it is heard afterwards. */
+  /** Closes the link to a peer that is no longer dialled; no events of it are reported afterwards. */
   #leave(outgoing: Outgoing): void {
     const { peer, link, up } = outgoing
     outgoing.link = null
@@ -240,7 +240,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
     this.#reach(link, address, (response) => void this.#onResponse(outgoing, link, response))
   }
 
-  /** A handshake, up to the answer of whoever listens at the address; the link breaks if there is nobody. */
+  /** Runs a handshake up to the listener's response. The link breaks if nothing listens at the address. */
   #reach(link: MemoryLink, address: string, onResponse: (response: HandshakeResponse) => void): void {
     const network = this.#network
     this.#later(link, () => {
@@ -261,7 +261,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
     this.#later(link, () => onResponse(response))
   }
 
-  /** The same checks in the same order as the listener. */
+  /** Makes the same checks in the same order as the real listener. */
   async respond(link: MemoryLink, claim: Claim, secret: Uint8Array | null): Promise<HandshakeResponse> {
     const handshakeState = (this.#handlers as TransportHandlers).handshakeState()
     let refusal = refusalOfDialler(this.#identity, handshakeState, claim, link.to)
@@ -284,7 +284,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
     return { welcome: this.#claim(link.to), secret: this.#secret }
   }
 
-  /** Null if that could not be found out. */
+  /** Returns null if the claim could not be checked. */
   async #judge(link: MemoryLink, claim: Claim, dialled: boolean): Promise<Verdict | null> {
     const { id: peer } = claim
     try {
@@ -345,7 +345,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
     return this.#giveUp(link, verdict === null ? 'not judged' : describeRefusal(verdict))
   }
 
-  /** Why the answer of a replica is not accepted, before its directory is checked. */
+  /** Returns the reason to reject a replica's welcome, before its data directory is checked. */
   #refusalOf(welcome: Claim, secret: Uint8Array | null, dialled: number): Refusal | null {
     return refusalOfDialled(this.#identity, welcome, dialled) ?? (sameBytes(secret, this.#secret) ? null : 'secret')
   }
@@ -355,7 +355,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
     return claimOf(this.#identity, handlers.handshakeState(), as)
   }
 
-  /** The next message of a handshake, unless the link broke meanwhile. */
+  /** Schedules the next message of a handshake, unless the link breaks in the meantime. */
   #later(link: MemoryLink, action: () => void): void {
     const { schedule, delayMs } = this.#network.options
     schedule(delayMs(link.from, link.to), () => {
@@ -371,7 +371,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
     })
   }
 
-  /** The peer is known to be there: a pause that is under way is cut to the shortest. */
+  /** Shortens the current backoff to the minimum, because the peer is known to be up. */
   #hurry(peer: number): void {
     const outgoing = this.#outgoing.get(peer)
     if (outgoing === undefined || outgoing.pause === null || outgoing.again) return

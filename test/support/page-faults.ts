@@ -3,7 +3,7 @@ import type { Browser } from './devtools.ts'
 const WIDTHS = [390, 1280]
 const SCHEMES = ['light', 'dark']
 
-/** Shows the page on a phone and on a desk, in both schemes; returns what a reader could not see, or hit, there. */
+/** Renders the page at phone and desktop width, in both colour schemes; returns what a user could not see or tap. */
 export async function faultsOf(browser: Browser): Promise<string[]> {
   const faults: string[] = []
   for (const width of WIDTHS) {
@@ -20,7 +20,7 @@ export async function faultsOf(browser: Browser): Promise<string[]> {
 function faultsHere(): string[] {
   const faults: string[] = []
   const canvas = document.createElement('canvas').getContext('2d', { willReadFrequently: true })!
-  /** What is seen of a colour on another one. */
+  /** Blends a colour over a background. */
   const over = (below: readonly number[], colour: string) => {
     canvas.fillStyle = `rgb(${below.join()})`
     canvas.fillRect(0, 0, 1, 1)
@@ -59,7 +59,7 @@ function faultsHere(): string[] {
     const { width, height } = element.getBoundingClientRect()
     const labels = (element as HTMLInputElement).labels?.length ?? 0
     if (element.innerText === '' && labels === 0 && !element.ariaLabel) faults.push(`${name} has no label`)
-    // A finger needs more than a mouse.
+    // Touch targets must be larger than mouse targets.
     const min = innerWidth < 500 ? 44 : 24
     if (element.matches(':not([type=checkbox])') && (width < 24 || height < min)) {
       faults.push(`${name} is ${Math.round(width)} x ${Math.round(height)} px`)

@@ -7,7 +7,7 @@ import { createServer } from 'node:net'
 const FIRST = 15_000
 const LAST = 32_000
 
-/** Ports of a block. Its first one is held by the process that may use the others: tests run beside each other. */
+/** The number of ports in a block. Tests run concurrently, so a process reserves a block by binding its first port. */
 const BLOCK = 100
 
 const BLOCKS = (LAST - FIRST) / BLOCK

@@ -1,8 +1,8 @@
 import { moduleOf } from '../../scripts/typescript-modules.mjs'
 
 /**
- * What Node.js gets to run a program in TypeScript: a module that is made of it once, which starts in half of the CPU
- * time of the loader. A program that cannot be made one says why when it runs.
+ * Returns the Node.js arguments that run a TypeScript program as a cached bundle, which starts in half the CPU time of
+ * the loader. A program that fails to bundle reports the error when it runs.
  */
 export async function programLine(path: string): Promise<readonly string[]> {
   const module = await moduleOf(path).catch(() => null)

@@ -18,11 +18,11 @@ export interface ReplicasOptions {
   readonly durability?: 'memory' | 'fsync'
   readonly secret?: string
   readonly allowedOrigins?: readonly string[]
-  /** By default so long that it ends no request, however busy the machine is. */
+  /** The default is long enough that no request times out, however busy the machine is. */
   readonly requestTimeoutMs?: number
-  /** By id; free ones by default. */
+  /** The client ports, by id; free ports by default. */
   readonly clientPorts?: readonly number[]
-  /** By id; by default the address at which each serves clients. */
+  /** The advertised URLs, by id; by default the address at which each replica serves clients. */
   readonly advertise?: readonly string[]
   /** The key-value store by default. */
   readonly machine?: () => StateMachine
@@ -77,7 +77,7 @@ export class Replicas {
     return this.#ports[id] as number
   }
 
-  /** The port on which it listens for the other replicas. */
+  /** Returns the peer port of a replica. */
   peerPort(id: number): number {
     return this.#peers[id] as number
   }
@@ -111,7 +111,7 @@ export class Replicas {
     await replica.start()
   }
 
-  /** Waits until all that are open answer clients. */
+  /** Waits until all open replicas are ready. */
   async ready(): Promise<void> {
     await until(() => this.served.every(({ replica }) => replica.notReady === null), 'all replicas ready')
   }

@@ -15,7 +15,7 @@ export interface FileResult {
   readonly failed: number
   readonly skipped: number
   readonly volumes: readonly (readonly [string, number])[]
-  /** What kept the process alive after its last test. */
+  /** The handles that kept the process alive after its last test. */
   readonly open: readonly string[]
 }
 
@@ -27,14 +27,14 @@ declare global {
   var UVU_QUEUE: [string, ...SuiteRun[]][]
 }
 
-/** What the last test closed may take this long to disappear. */
+/** A handle that the last test closed may take this long to disappear. */
 const GRACE_MS = 1000
 /** Requests to the file system end by themselves, and the compiler makes some at any time. */
 const FILE_GRACES = 10
 const RESULT_FD = 3
 
 const [, , file = '', module = file] = process.argv
-// This process may do without it. Programs in TypeScript that a test starts do not.
+// This process may run without the loader, but TypeScript programs that a test starts need it.
 process.execArgv = ['--import', new URL('../../scripts/typescript.mjs', import.meta.url).href]
 globalThis.UVU_DEFER = 1
 globalThis.UVU_INDEX = 0
@@ -59,7 +59,7 @@ process.exitCode = failed > 0 ? 1 : 0
 look(FILE_GRACES)
 process.once('beforeExit', () => finish([]))
 
-/** Looks after the grace at what is open. */
+/** Checks for open handles after the grace period. */
 function look(graces: number): void {
   const overtime = setTimeout(() => {
     const open = process.getActiveResourcesInfo()

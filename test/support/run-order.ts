@@ -16,7 +16,7 @@ export function findTests(folder: string, words: readonly string[]): string[] {
     .sort()
 }
 
-/** The longest files of a first run, which knows no durations: half a minute and more. */
+/** The files that take half a minute or more, for a first run that has no recorded durations. */
 const LONGEST = [
   'docs/pages',
   'simulator/simulator',
@@ -35,7 +35,7 @@ const LONGEST = [
   'smoke/',
 ]
 
-/** Longest first, so that no long file is alone at the end; files that never ran come before. */
+/** Sorts longest first, so that no long file runs alone at the end. Files that never ran go first. */
 export function byDuration(files: readonly string[]): string[] {
   const known = readDurations()
   const durationOf = (file: string) => known[file] ?? Number.POSITIVE_INFINITY

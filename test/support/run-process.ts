@@ -9,13 +9,13 @@ import type { FileResult } from './run-file.ts'
 
 const RUN_FILE = fileURLToPath(new URL('run-file.ts', import.meta.url))
 
-/** What a test file started (the compiler, for instance) may take this long to end after it. */
+/** A process that a test file started (the compiler, for instance) may take this long to exit after it. */
 const GRACE_MS = 2000
 
 /** The result of one test file. */
 export interface ProcessOutcome extends Pick<FileResult, 'passed' | 'failed' | 'skipped' | 'volumes'> {
   readonly file: string
-  /** What is wrong besides its failed tests. */
+  /** Problems other than failed tests. */
   readonly problems: readonly string[]
   readonly output: string
   readonly durationMs: number
@@ -57,16 +57,16 @@ export async function runFile(file: string): Promise<ProcessOutcome> {
   return { passed: 0, failed: 0, skipped: 0, volumes: [], ...result, file, problems, output, durationMs }
 }
 
-/** What Node.js is to run for a test file: modules, which start in less CPU time than the loader of TypeScript. */
+/** Returns the Node.js arguments for a test file: bundles, which start faster than the TypeScript loader. */
 async function programOf(file: string): Promise<string[]> {
-  // What cannot be made a module says why when it runs.
+  // A file that fails to bundle reports the error when it runs.
   const modules = [RUN_FILE, absolute(file)].map((path) => moduleOf(path).catch(() => null))
   const [program, module] = (await Promise.all(modules)) as [string | null, string | null]
   if (program === null || module === null) return [...process.execArgv, RUN_FILE, file]
   return ['--enable-source-maps', program, file, module]
 }
 
-/** Ends whatever runs. */
+/** Kills all running test files. */
 export function killAll(): void {
   for (const group of groups) killGroup(group)
 }
@@ -91,7 +91,7 @@ function killGroup(group: number): void {
   try {
     process.kill(-group, 'SIGKILL')
   } catch {
-    // None of it is left.
+    // The group has no processes left.
   }
 }
 

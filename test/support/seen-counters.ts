@@ -4,7 +4,7 @@ import type { Change } from '../../src/client/index.ts'
 export class SeenCounters {
   readonly numbers = new Map<string, number>()
   changes = 0
-  /** How often it was given all keys anew. */
+  /** How often the client received a full snapshot of the keys. */
   compactions = 0
   /** The first change that did not follow the one before; empty if all did. */
   wrong = ''
@@ -16,7 +16,7 @@ export class SeenCounters {
     else this.#see(String(Buffer.from(keyBytes)), Number(Buffer.from(valueBytes)))
   }
 
-  /** Whether it has seen the last change of each. */
+  /** Whether the client has seen the last change of each counter. */
   hasAll(counts: ReadonlyMap<string, number>): boolean {
     return [...counts].every(([key, count]) => this.numbers.get(key) === count)
   }

@@ -1,7 +1,7 @@
 import { GONE_LENGTH } from '../../src/consensus/execution/session-snapshot.ts'
 import type { SessionTable } from '../../src/consensus/execution/sessions.ts'
 
-/** An image of the table as it is now. */
+/** Returns a snapshot of the session table. */
 export function snapshotOf(table: SessionTable): Buffer {
   return Buffer.concat([...table.capture().chunks])
 }
@@ -12,7 +12,7 @@ export function restore(table: SessionTable, chunks: Iterable<Uint8Array>): void
   finish()
 }
 
-/** The parts of an image, sorted: the head, and each session or tombstone. Equal tables have the same. */
+/** Returns the sorted parts of a snapshot: the head, and each session or tombstone. Equal tables have equal parts. */
 export function partsOf(snapshot: Buffer): string[] {
   const parts: string[] = []
   for (let at = 0; at < snapshot.length; ) {

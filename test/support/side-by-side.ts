@@ -10,8 +10,8 @@ export interface SideBySide {
 }
 
 /**
- * A suite whose tests run beside each other, `lanes` at a time and in their order: for tests that mostly wait. Each
- * passes or fails by itself.
+ * A suite for tests that mostly wait: they run concurrently, `lanes` at a time, in order. Each passes or fails
+ * independently.
  */
 export function sideBySide(title: string, lanes = 3): SideBySide {
   const test = suite(title)
@@ -33,7 +33,7 @@ export function sideBySide(title: string, lanes = 3): SideBySide {
         }
       })
     })
-    // It may fail before it is its turn to be reported.
+    // A test may fail before its turn to be reported.
     end.catch(() => {})
     test(name, () => end)
   }

@@ -5,8 +5,8 @@ import { RESERVED_PREFIXES } from '../../src/store/reserved-keys.ts'
 import { apply } from './apply.ts'
 
 /**
- * How many pages of collections belong to no key: they would stay for ever, at all replicas alike, and equal hashes do
- * not show them. A key that lacks a page fails an assertion.
+ * Counts the collection pages that belong to no key. They would leak on all replicas alike, so comparing hashes does
+ * not reveal them. A key with a missing page fails an assertion.
  */
 export function strayPages(store: KeyValueMachine): number {
   const copy = new KeyValueMachine()

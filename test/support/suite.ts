@@ -5,8 +5,8 @@ import type { Callback, Test } from 'uvu'
 const uvu: typeof import('uvu') = createRequire(import.meta.url)('uvu')
 
 /**
- * Tests that import `suite` of uvu get this one (scripts/typescript-modules.mjs): uvu ends a suite in silence when a
- * test throws something other than an Error, and does not say why a hook failed.
+ * Replaces uvu's `suite` in all tests (scripts/typescript-modules.mjs): uvu silently aborts a suite when a test throws
+ * something other than an Error, and does not report why a hook failed.
  */
 export function suite(title: string): Test {
   const test = uvu.suite(title)

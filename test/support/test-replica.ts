@@ -18,7 +18,7 @@ import { members } from './members.ts'
 /** A read at one replica. */
 export interface TestRead extends Read {
   readonly key: string
-  /** What had executed anywhere when it began. */
+  /** The commands that had executed on any replica when the read started. */
   readonly mustSee: readonly string[]
   wanted: boolean
   done: boolean
@@ -38,15 +38,15 @@ export class TestReplica {
   core!: Core
   engine!: Engine
   up = true
-  /** Nothing that it writes becomes durable by itself any more, until it is restarted. */
+  /** If true, writes no longer become durable automatically, until the next restart. */
   doomed = false
   /** The names of what it executed since its last start, in order. */
   executed: string[] = []
-  /** Of this start. */
+  /** The reads since the last start. */
   reads: TestRead[] = []
   #journal: (readonly JournalRecord[])[] = []
   #durable = 0
-  /** The last one first; it counts once the journal is durable up to its number. */
+  /** Newest first. A checkpoint is valid once the journal is durable up to its number. */
   #checkpoints: Checkpoint[] = []
   #batches = new Map<string, Batch>()
 
@@ -76,7 +76,8 @@ export class TestReplica {
       id: this.id,
       members: members(options.replicas, options.fastCrashes),
       engine: this.engine,
-      // Every record is journaled in its turn, and nobody waits for a wide quorum, unless a test sets it otherwise.
+      // Every record is journaled in its turn, and no coordinator waits for a wide quorum, unless a test overrides
+      // this.
       timing: { ...DEFAULT_TIMING, lazyMs: 0, recordMs: 0, ...options.timing },
       random: options.random ?? (() => 0.5),
       start: ++this.cluster.starts,
@@ -130,7 +131,7 @@ export class TestReplica {
     }
   }
 
-  /** Begins anew, from a checkpoint of somebody who has forgotten all that had executed. */
+  /** Starts over from a checkpoint of a replica that has truncated all executed instances. */
   beginAfter(executed: Vector): void {
     const head = { epoch: 0, slot: executed[this.id] as number, floor: executed, dropped: executed, executed }
     const part = { kind: 'head', head: { ...emptySnapshotHead(0, executed.length), ...head } } as const
@@ -148,7 +149,7 @@ export class TestReplica {
     this.start()
   }
 
-  /** What a peer gets of it: a checkpoint as of now. */
+  /** Returns the current checkpoint, as a peer would receive it. */
   snapshot(): PeerSnapshot {
     const snapshot = this.core.snapshot()
     return {
@@ -158,7 +159,7 @@ export class TestReplica {
     }
   }
 
-  /** Whether it contains what has executed here. */
+  /** Whether the snapshot contains everything that has executed here. */
   mayInstall({ head }: PeerSnapshot): boolean {
     const { executed } = this.core
     const here = executedOf(
@@ -172,7 +173,7 @@ export class TestReplica {
     return this.installSnapshot(sender.snapshot())
   }
 
-  /** Replaces what it has executed, as the driver does with the state. */
+  /** Replaces the list of executed commands, as the driver replaces the state. */
   installSnapshot({ chunks, executed }: PeerSnapshot): InstallResult {
     const installed = this.core.install(decodeCoreSnapshot(chunks, members(this.cluster.options.replicas)))
     this.executed = [...executed]
@@ -180,14 +181,14 @@ export class TestReplica {
     return installed
   }
 
-  /** Its last checkpoint is whole and synced, and what it rests on is. */
+  /** Completes and syncs the last checkpoint, and everything it depends on. */
   settle(): void {
     this.sync()
     const [checkpoint] = this.#checkpoints
     if (checkpoint !== undefined) this.core.settled(checkpoint.head)
   }
 
-  /** The last checkpoint that counts takes the place of the journal before it, as if that were long. */
+  /** Trims the journal before the last valid checkpoint, as if the journal were long. */
   trim(): void {
     const [checkpoint] = this.#checkpoints.filter(({ number }) => number <= this.#durable)
     if (checkpoint === undefined) return
@@ -227,11 +228,11 @@ export class TestReplica {
     const executed = this.#execute()
     this.cluster.watch?.stepped(this)
     if (effects.records.length > 0 && this.cluster.options.autoSync !== false && !this.doomed) this.sync()
-    // What has executed may be what reads waited for.
+    // Reads may have been waiting for the commands that just executed.
     else if (executed) this.flush()
   }
 
-  /** Begins reads of one key each, with one probe. */
+  /** Starts reads of one key each, with one probe. */
   read(...keys: string[]): TestRead[] {
     const reads = keys.map((key) => testRead(key, this.#seenBy(key)))
     this.reads.push(...reads)
@@ -255,14 +256,14 @@ export class TestReplica {
     return read
   }
 
-  /** What has executed anywhere and interferes with a read of the key. */
+  /** Returns the commands that have executed on any replica and conflict with a read of the key. */
   #seenBy(key: string): string[] {
     const { footprint } = key === '*' ? batch('', '*') : batch('', `?${key}`)
     return [...this.cluster.executed].flatMap(([name, its]) => (interferes(footprint, its) ? [name] : []))
   }
 
   #completeRead(read: TestRead): void {
-    if (read.done) throw new Error(`Reads: ${read.key} is answered twice`)
+    if (read.done) throw new Error(`Reads: ${read.key} completed twice`)
     read.done = true
     const missing = read.mustSee.filter((name) => !this.executed.includes(name))
     if (missing.length > 0) throw new Error(`Linearizability: a read of ${read.key} at ${this.id} misses ${missing}`)
@@ -278,7 +279,7 @@ export class TestReplica {
     )
   }
 
-  /** As the replay of a journal does it: what is committed so far executes before the next value is read. */
+  /** As in journal replay, everything committed so far executes before the next value is read. */
   #executeReplayed(): void {
     for (const instance of this.core.take().commits) this.#commit(instance)
     this.#execute()
@@ -316,7 +317,7 @@ export class TestReplica {
   }
 }
 
-/** What a peer gets of a replica. */
+/** A checkpoint as a peer receives it. */
 export interface PeerSnapshot {
   readonly head: SnapshotHead
   readonly executed: readonly string[]
@@ -325,9 +326,9 @@ export interface PeerSnapshot {
 
 interface Checkpoint {
   readonly head: SnapshotHead
-  /** It contains the journal up to this value. */
+  /** The checkpoint covers the journal up to this value. */
   readonly number: number
   readonly snapshot: readonly Uint8Array[]
-  /** What stands for the state of a machine. */
+  /** Stands in for the state of a state machine. */
   readonly executed: readonly string[]
 }

@@ -7,8 +7,8 @@ type ErrorClass = new (...args: any[]) => Error
 type Part = ErrorCode | ErrorClass | RegExp
 
 /**
- * What an error must be: an `EpaxosError` with this code; of exactly this class; with a message that matches. A pattern
- * alone takes no `TypeError` or `ReferenceError`: those are thrown by defects, whose messages name anything.
+ * The expected error: an `EpaxosError` with this code, an error of exactly this class, or one whose message matches. A
+ * pattern alone never matches a `TypeError` or `ReferenceError`: bugs throw those, with arbitrary messages.
  */
 export type Expected = Part | readonly [ErrorCode | ErrorClass, RegExp]
 

@@ -1,13 +1,13 @@
 import { setTimeout as pause } from 'node:timers/promises'
 
-/** Beyond this, what a test waits for does not come. Far more than a busy machine needs: no test judges speed by it. */
+/** After this time a test is considered hung. It is far more than a busy machine needs, and is not a speed check. */
 export const HANG_MS = 120_000
 
 /** Resolves when the condition holds; rejects after `timeoutMs` and names what it waited for. */
 export async function until(condition: () => boolean, what: string, timeoutMs = HANG_MS): Promise<void> {
   const deadline = performance.now() + timeoutMs
   while (!condition()) {
-    if (performance.now() > deadline) throw new Error(`waited ${timeoutMs} ms in vain for: ${what}`)
+    if (performance.now() > deadline) throw new Error(`timed out after ${timeoutMs} ms waiting for: ${what}`)
     await pause(5)
   }
 }

@@ -17,7 +17,7 @@ export async function removeUser(replica: Replica, name: string): Promise<void> 
   await replica.propose(deleteUserCommand(name))
 }
 
-/** The lines of a request of this user. */
+/** Returns the request headers that authenticate this user. */
 export function basic(name: string, password: string): { readonly Authorization: string } {
   return { Authorization: `Basic ${Buffer.from(`${name}:${password}`).toString('base64')}` }
 }

@@ -7,7 +7,7 @@ import { type AddressInfo, connect, createServer, type Server, type Socket } fro
 export class Valve {
   /** The delay of bytes in either direction. */
   delayMs = 0
-  /** In either direction; 0 for no limit. */
+  /** The bandwidth in either direction; 0 for no limit. */
   bytesPerSecond = 0
   readonly #server: Server
   readonly #sockets = new Set<Socket>()

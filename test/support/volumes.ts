@@ -4,7 +4,7 @@ import { freshSeed } from './random.ts'
  * What a test run covered. Volumes are summed by name and printed at the end, so that a run that tested nothing shows.
  */
 declare global {
-  /** Of the process: a test file and what runs it are bundles of their own (scripts/typescript.mjs). */
+  /** Global to the process, because a test file and its runner are separate bundles (scripts/typescript.mjs). */
   var EPAXOS_VOLUMES: Map<string, number> | undefined
 }
 globalThis.EPAXOS_VOLUMES ??= new Map()
@@ -14,7 +14,7 @@ export function volume(name: string, count: number): void {
   volumes.set(name, (volumes.get(name) ?? 0) + count)
 }
 
-/** How much tests do that draw at random, or have many cases: 1 is what every change needs, `.ci/run` sets more. */
+/** Scales randomized tests and tests with many cases: 1 is the default for every change, and `.ci/run` sets more. */
 const VOLUME = Number(process.env.EPAXOS_VOLUME ?? 1)
 
 /** How many rounds a test does that has `count` at volume 1. */
@@ -23,8 +23,8 @@ export function rounds(count: number): number {
 }
 
 /**
- * Up to volume 1 so many of the cases, evenly spread, and others in each run; above it all. What is left out is among
- * the volumes.
+ * Up to volume 1, returns an evenly spread sample of the cases that differs between runs; above 1, all cases. The
+ * number of skipped cases is reported with the volumes.
  */
 export function some<T>(name: string, cases: readonly T[], count: number): readonly T[] {
   if (VOLUME > 1 || count >= cases.length) return cases
@@ -33,7 +33,7 @@ export function some<T>(name: string, cases: readonly T[], count: number): reado
   return cases.filter((_, at) => ((at + first) * count) % cases.length < count)
 }
 
-/** By name. */
+/** Returns all volumes, by name. */
 export function allVolumes(): [string, number][] {
   return [...volumes].sort(([a], [b]) => (a < b ? -1 : 1))
 }

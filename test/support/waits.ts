@@ -1,6 +1,6 @@
 /**
- * The longest that one call may take in a test, whatever fails meanwhile. Clients are promised 3 s. Other tests run on
- * the same cores, so this is more; `npm run chaos -- --members`, which runs alone, judges the 3 s.
+ * The longest that one call may take in a test, whatever fails in the meantime. The documented bound is 3 s. This limit
+ * is higher because other tests share the cores; `npm run chaos -- --members`, which runs alone, checks the 3 s.
  */
 export const LONGEST_CALL_MS = 10_000
 

@@ -3,12 +3,12 @@ import type { Patch } from '../mutants/mutant.ts'
 
 export const NEXT_FORMAT = FORMAT_VERSION + 1
 
-/** The code of its new operation. */
+/** The opcode of the new command. */
 const ATTACH = 25
 
 /**
- * What makes a program of the next format out of this one: other messages, records and images, another hash of the
- * state, other footprints, other replies in scripts, and a command that is new.
+ * The patches that turn this release into one with the next format: different messages, records and snapshots, a
+ * different state hash, different footprints and script replies, and a new command.
  */
 export const NEXT: readonly Patch[] = [
   {

@@ -33,24 +33,26 @@ const test = suite('an upgrade of a running cluster')
 const folder = copyWith(NEXT)
 test.after(() => rmSync(folder, { recursive: true, force: true }))
 
-/** The program of a copy of the project: the scripts of the copy make it once, for all its starts. */
+/** Bundles a copy of the project once, with the copy's own scripts, for all of its starts. */
 async function programOf(copy: string): Promise<readonly string[]> {
   const { moduleOf } = await import(join(copy, 'scripts/typescript-modules.mjs'))
   return [process.execPath, '--enable-source-maps', await moduleOf(join(copy, 'src/cli/main.ts'))]
 }
 
-/** That of the next format. */
+/** The release with the next format. */
 const LATER = await programOf(folder)
 
 /**
- * Clients ask another replica at once, so no answer takes longer than a second. Here other tests run at the same time:
- * `EPAXOS_UPGRADE_MS=1000` is for a machine that does nothing else.
+ * Clients fail over immediately, so no response takes longer than a second. The default is higher because other tests
+ * run concurrently; use `EPAXOS_UPGRADE_MS=1000` on an otherwise idle machine.
  */
 const LONGEST_MS = Number(process.env.EPAXOS_UPGRADE_MS ?? 5000)
 
 const CONSTANTS = 'consensus/protocol/cluster-version.ts'
 
-/** Somebody who counts by HTTP, at the next replica if one does not answer, and somebody who watches the number. */
+/**
+ * A client that increments over HTTP, failing over if a replica does not respond, and a client that watches the count.
+ */
 class Counting {
   readonly seen = new SeenCounters()
   count = 0
@@ -76,7 +78,7 @@ class Counting {
   }
 
   async #write(cluster: LiveCluster): Promise<void> {
-    // Nobody is told of what came before the watch.
+    // A watch does not report changes from before it started.
     await until('the watch has begun', async () => this.#isWatching)
     for (let at = 0; !this.#isOver; await pause(5)) {
       const headers = { 'Epaxos-Session': 'upgrade/http', 'Epaxos-Request': String(this.count + 1) }
@@ -104,7 +106,7 @@ function callsThatNeedTime(client: Client): (() => Promise<unknown>)[] {
   ]
 }
 
-test('replicas get the next program one by one, some go back and forth, and then all use what is new', async () => {
+test('replicas are upgraded one by one, some roll back and forward, and then all use the new features', async () => {
   const seed = freshSeed()
   const programs: (readonly string[] | null)[] = [null, null, null]
   await LiveCluster.use({ program: (id) => programs[id] as null }, async (cluster) => {
@@ -147,11 +149,11 @@ test('replicas get the next program one by one, some go back and forth, and then
       assert.is(await redis.send('eval', "return 'banana'", '0'), '$6\r\nbAnAnA')
 
       await timedCalls.stop()
-      assert.equal(timedCalls.failures, [], `seed ${seed}: no call that needs the time fails`)
+      assert.equal(timedCalls.failures, [], `seed ${seed}: no call that needs the agreed time fails`)
       assert.ok(timedCalls.done > 100)
       // Nothing expires while the states are compared.
       await watching.delete('timed/key')
-      volume('calls that need the time during an upgrade', timedCalls.done)
+      volume('calls that need the agreed time during an upgrade', timedCalls.done)
       await clients.stop()
       await counting.stop()
       assert.ok(counting.count > 100)
@@ -164,9 +166,9 @@ test('replicas get the next program one by one, some go back and forth, and then
       judge(clients, counter)
       await cluster.converged(CONVERGE_MS)
       const { longestMs, history, count } = clients
-      console.log(`seed ${seed}: ${history.length} operations, the longest answer took ${Math.round(longestMs)} ms`)
+      console.log(`seed ${seed}: ${history.length} operations, the slowest response took ${Math.round(longestMs)} ms`)
       assert.is(count.unknown, 0, `seed ${seed}: what was written in a session is known to be done`)
-      assert.ok(longestMs < LONGEST_MS, `seed ${seed}: an answer took ${longestMs} ms`)
+      assert.ok(longestMs < LONGEST_MS, `seed ${seed}: a response took ${longestMs} ms`)
       volume('operations during an upgrade', history.length)
     } finally {
       redis.close()
@@ -180,7 +182,7 @@ test('replicas get the next program one by one, some go back and forth, and then
     programs[0] = null
     await cluster.stop(0)
     cluster.start(0)
-    await until('the earlier program ends', async () => !cluster.isRunning(0))
+    await until('the older binary exits', async () => !cluster.isRunning(0))
     assert.match(cluster.crashes.join(), /needs a newer version/)
   })
 })
@@ -208,7 +210,7 @@ test('a rolling upgrade of a jsonMachine fails no call of a function that uses a
       await calls.stop()
       assert.equal(calls.failures, [])
       assert.is(await first.call('cents', 'to'), calls.done)
-      volume('calls that need the time during an upgrade', calls.done)
+      volume('calls that need the agreed time during an upgrade', calls.done)
     } finally {
       await calls.stop()
       await Promise.all(clients.map((client) => client.close()))
@@ -216,11 +218,11 @@ test('a rolling upgrade of a jsonMachine fails no call of a function that uses a
   })
 })
 
-test('a program that is two formats ahead names the version to run first', () =>
+test('a binary that is two formats ahead names the version to run first', () =>
   withFolder(async (data) => {
     const owner = { cluster: 'local', id: 0, replicas: 1, formatVersion: FORMAT_VERSION }
     await (await DataDirectory.open(join(data, 'old'), owner)).close()
-    // The members have written the next format down, and the cluster has not risen to it.
+    // The members have persisted the next format, but the cluster has not been upgraded to it.
     const between = await DataDirectory.open(join(data, 'between'), owner)
     const journal = await between.openJournal()
     journal.append(

@@ -23,7 +23,7 @@ const first = {
       return { values: [noted(from, -cents), noted(to, cents)], result: from.cents - cents }
     },
   },
-  /** Its message is another one in each version of Node, and as long as that is new. */
+  /** The error message, and its length, differ between Node versions. */
   fail: {
     keys: (name: string) => [name],
     run: (): object => {

@@ -69,7 +69,7 @@ test('replicas are killed and get a new release, on several versions of Node, an
     assert.equal([...codes], ['command_failed'])
     console.log('functions ran on', [...versions].sort().join(' ').trim())
     assert.ok(Math.min(...Object.values(counts)) > 20, JSON.stringify(counts))
-    // Their sessions keep what the replicas have said last.
+    // The clients' sessions keep the replicas' last results.
     await Promise.all(clients.map((db) => rejects(db.call('fail', 'x'), ['command_failed', /^Node.js v/])))
     await cluster.converged()
     volume('live commands', counts.moved)

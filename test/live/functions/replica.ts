@@ -11,7 +11,10 @@ const options = { id: text, peers: text, data: text, client: text }
 const { values, positionals } = parseArgs({ options, strict: false, allowPositionals: true })
 const { id, peers, data, client } = values as Record<keyof typeof options, string>
 const replica = await Replica.open({
-  ...{ id: Number(id), peers: peers.split(','), data, machine: RELEASES[positionals[0] === '2' ? 1 : 0] },
+  id: Number(id),
+  peers: peers.split(','),
+  data,
+  machine: RELEASES[positionals[0] === '2' ? 1 : 0],
   onFailure: (error) => {
     throw error
   },

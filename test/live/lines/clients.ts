@@ -10,7 +10,7 @@ export interface Load {
   readonly name?: string
   /** The replicas that get clients, each the same number. */
   readonly proposers: readonly number[]
-  /** Of each proposer. */
+  /** The number of commands per proposer. */
   readonly commands: number
   /** All lines have one key; otherwise each line has its own key. */
   readonly conflicts: boolean
@@ -19,7 +19,7 @@ export interface Load {
   readonly seed: number
 }
 
-/** In words, for the title of a test. */
+/** Describes the load for a test title. */
 export function describe(proposers: number, conflicts: boolean): string {
   return `${proposers} proposer${proposers === 1 ? '' : 's'}, ${conflicts ? '' : 'no '}conflicts`
 }
@@ -28,7 +28,7 @@ export function describe(proposers: number, conflicts: boolean): string {
 const CLIENTS = 32
 const RETRY_MS = 10
 
-/** Clients that propose lines until each line has its answer, and record what they see. */
+/** Clients that propose each line until it is acknowledged, and record what they see. */
 export class Clients {
   readonly history: LineOperation[] = []
   readonly #cluster: LineCluster
@@ -62,14 +62,14 @@ export class Clients {
     this.#left.clear()
   }
 
-  /** Resolves when `count` commands are answered. */
+  /** Resolves when `count` commands are acknowledged. */
   acknowledged(count: number): Promise<void> {
-    return this.#until(`${count} commands are answered`, () => this.history.length >= count)
+    return this.#until(`${count} commands are acknowledged`, () => this.history.length >= count)
   }
 
-  /** Resolves when all commands are answered. */
+  /** Resolves when all commands are acknowledged. */
   done(): Promise<void> {
-    return this.#until('all commands are answered', () => this.#running === 0)
+    return this.#until('all commands are acknowledged', () => this.#running === 0)
   }
 
   /** The waiting times in ms, ascending, of the commands that the clients of the proposers proposed in that time. */

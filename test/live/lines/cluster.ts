@@ -10,7 +10,7 @@ import { LineProcess } from './process.ts'
 
 const REPLICAS = [0, 1, 2]
 
-/** By replica. */
+/** The engine of each replica. */
 export type Engines = readonly [EngineKind, EngineKind, EngineKind]
 
 /** Three replicas, each a process that writes down the lines that it executes. */
@@ -49,7 +49,7 @@ export class LineCluster {
     this.#peers = ports.map((port) => `127.0.0.1:${port}`)
   }
 
-  /** Resolves when the replica accepts proposals: it has executed everything that was answered before. */
+  /** Resolves when the replica accepts proposals: it has executed everything that was acknowledged before. */
   async start(id: number): Promise<void> {
     const where = ['--data', join(this.#folder, `${id}`), '--transcript', this.#transcript(id)]
     const how = ['--engine', this.#engines[id] as EngineKind]
@@ -82,7 +82,7 @@ export class LineCluster {
     return Promise.all(this.#running.map((replica) => replica.report()))
   }
 
-  /** Waits until every running replica has executed everything that was ever answered, and reached the same state. */
+  /** Waits until every running replica has executed all acknowledged commands and reached the same state. */
   allExecuted(): Promise<void> {
     return until('all replicas have executed the same', async () => {
       const reports = await this.reports()

@@ -4,7 +4,7 @@ import { keyOf } from './machine.ts'
 
 export interface Transcript {
   readonly lines: readonly string[]
-  /** It contains everything that was done; otherwise the replica was killed before the end. */
+  /** Whether the transcript contains every applied line; false if the replica was killed before the end. */
   readonly isComplete: boolean
 }
 
@@ -21,8 +21,9 @@ export const lineModel: Model<string, number, number> = {
 }
 
 /**
- * What is wrong with what replicas executed and clients saw. Each answered line is executed once, and nothing else is
- * executed. The lines of a key have one order, at each replica and in the answers. The history is linearizable.
+ * Returns the violations in what replicas executed and clients saw. Each acknowledged line must be executed once, and
+ * nothing else may be executed. The lines of a key must have the same order on each replica and in the responses. The
+ * history must be linearizable.
  */
 export function faultsOf(transcripts: readonly Transcript[], history: readonly LineOperation[]): string[] {
   const acknowledged = ordersOf(
@@ -37,7 +38,9 @@ export function faultsOf(transcripts: readonly Transcript[], history: readonly L
       const expected = isComplete ? responses : responses.slice(0, executed.length)
       const at = firstDifference(expected, executed)
       if (at === null) return []
-      return [`replica ${replica}, ${key}, line ${at + 1}: "${executed[at] ?? ''}", answered "${expected[at] ?? ''}"`]
+      return [
+        `replica ${replica}, ${key}, line ${at + 1}: "${executed[at] ?? ''}", acknowledged "${expected[at] ?? ''}"`,
+      ]
     })
   })
   const verdict = check(lineModel, history)

@@ -15,7 +15,7 @@ export function keyOf(line: string): string {
  * others. Its result is its number among these lines.
  */
 export class LineMachine implements StateMachine {
-  /** Executed in all. */
+  /** The total number of lines executed. */
   lines = 0
   readonly #print: (line: string) => void
   #counts = new Map<string, number>()

@@ -1,4 +1,4 @@
-/** What the tests ask the process of a replica; each question is answered once. */
+/** A request from a test to a replica process; each gets exactly one response. */
 export type LineRequest = { readonly id: number } & (
   | ({ readonly type: 'propose' } & Proposal)
   | { readonly type: 'report' }

@@ -13,7 +13,7 @@ export class LineProcess {
   readonly ready: Promise<void>
   ended = false
   readonly #child: ChildProcess
-  /** Questions without an answer yet, by number; null says that the process has ended. */
+  /** The pending requests, by number; a null response means that the process has exited. */
   readonly #open = new Map<number, (response: LineResponse | null) => void>()
   #asked = 0
 

@@ -43,7 +43,7 @@ async function propose({ session, number, line }: Proposal): Promise<number | nu
     const request = { session, first: number, acknowledged: number - 1 }
     return Number(new TextDecoder().decode(await replica.propose(new TextEncoder().encode(line), request)))
   } catch (error) {
-    // Its only client has no answer to this request yet, so its session must still have a place for it.
+    // The session's only client has no response to this request yet, so the session must still cover it.
     if (!(error instanceof CommandError) || error.code === ErrorCode.sessionExpired) throw error
     return null
   }
