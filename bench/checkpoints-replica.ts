@@ -10,7 +10,7 @@ import { Replica } from '../src/store/replica.ts'
 
 const [data, peerPort, clientPort] = process.argv.slice(2)
 
-const log = (message: object) => process.send?.(message)
+const report = (message: object) => process.send?.(message)
 const startedAt = performance.now()
 const cpuBefore = process.cpuUsage()
 const replica = await Replica.create({
@@ -20,7 +20,7 @@ const replica = await Replica.create({
   machine: new KeyValueMachine(),
   logger: {
     info: (fields, message) => {
-      if (message === 'checkpoint taken') log({ ...fields, at: Date.now(), kind: 'checkpoint' })
+      if (message === 'checkpoint taken') report({ ...fields, at: Date.now(), kind: 'checkpoint' })
     },
     warn: () => {},
     error: (_, message) => console.error(message),
@@ -30,12 +30,12 @@ await serveClients(replica, { host: '127.0.0.1', port: Number(clientPort) })
 await replica.start()
 while (replica.notReady !== null) await new Promise((done) => setTimeout(done, 1))
 const { user, system } = process.cpuUsage(cpuBefore)
-log({ kind: 'ready', ms: performance.now() - startedAt, cpuMs: (user + system) / 1000 })
+report({ kind: 'ready', ms: performance.now() - startedAt, cpuMs: (user + system) / 1000 })
 
 let longestMs = 0
 let longestRunMs = 0
 process.on('message', () => {
-  log({ kind: 'turns', longestMs, longestRunMs })
+  report({ kind: 'turns', longestMs, longestRunMs })
   longestMs = 0
   longestRunMs = 0
 })

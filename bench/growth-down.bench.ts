@@ -77,8 +77,8 @@ async function phase(name: string, what: () => Promise<void>): Promise<void> {
   await looks
   const { rollovers } = await statusAt(staying[0] as string)
   const seconds = (performance.now() - startedAt) / 1000
-  const metrics = [seconds, rollovers, backlog / MIB, memory / MIB, longestMs, puts]
-  console.log(name.padEnd(16), ...metrics.map((number) => number.toFixed(number < 100 ? 1 : 0).padStart(8)))
+  const figures = [seconds, rollovers, backlog / MIB, memory / MIB, longestMs, puts]
+  console.log(name.padEnd(16), ...figures.map((number) => number.toFixed(number < 100 ? 1 : 0).padStart(8)))
 }
 
 async function putOn(client: Awaited<ReturnType<typeof connect>>, key: string): Promise<void> {

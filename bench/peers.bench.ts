@@ -1,8 +1,8 @@
 /**
- * The same writes and reads on other replicated stores: `npm run bench -- peers`. Each has three servers on this
- * machine and a client at each of them; keys and values have 8 bytes, and keys are drawn from a million. The systems
- * alternate, and the results are medians. All of them are warm: see `WARM_SECONDS` in `part.ts`. What is not installed
- * is named. With `BENCH_PROGRAM` another build of this project takes part.
+ * Runs the same writes and reads on other replicated stores: `npm run bench -- peers`. Each has three servers on this
+ * machine and one client per server; keys and values have 8 bytes, and keys are drawn from a million. The systems
+ * alternate, and the results are medians. All are warmed up first; see `WARM_SECONDS` in `part.ts`. Systems that are
+ * not installed are reported. `BENCH_PROGRAM` adds another build of this project.
  */
 import type { Durability } from '../src/consensus/node/requests.ts'
 import { type Run, runPart, type Step, WARM_SECONDS } from './part.ts'

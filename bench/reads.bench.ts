@@ -93,8 +93,8 @@ async function traces(): Promise<string> {
 }
 
 function median(measured: readonly Measured[], what: keyof Measured): number {
-  const metrics = measured.map((one) => one[what]).sort((a, b) => a - b)
-  return Number((metrics[metrics.length >> 1] ?? Number.NaN).toFixed(3))
+  const values = measured.map((one) => one[what]).sort((a, b) => a - b)
+  return Number((values[values.length >> 1] ?? Number.NaN).toFixed(3))
 }
 
 function ratio(

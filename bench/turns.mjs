@@ -1,7 +1,7 @@
 /**
- * Preloaded by a replica (`node --import`): the longest turn of its event loop, second by second, in the file that
- * `TURNS_FILE` names. Each line is a JSON object: when the second ended (ms since 1970), how long the turn took, and
- * for how long of that its thread waited for a processor, in ms. Linux only.
+ * Preloaded by a replica (`node --import`). Appends the longest event loop turn of each second to the file
+ * `TURNS_FILE`. Each line is a JSON object: the end of the second (Unix ms), the turn's duration, and how much of it
+ * the thread waited for a CPU, in ms. Linux only.
  */
 import { appendFileSync, readFileSync } from 'node:fs'
 

@@ -29,7 +29,7 @@ export class VirtualCluster {
 
   async start(): Promise<void> {
     for (const replica of this.replicas) replica.start()
-    // Without an event time would pass before they listen.
+    // Without this event, virtual time would advance before the replicas listen.
     this.time.after(0, () => {}, true)
     await this.ready(START_LIMIT_MS)
   }

@@ -1,7 +1,7 @@
 /**
- * Builds dist/: the `epaxos` command (dist/cli and dist/pages), and the library with its type declarations. A part whose
- * sources did not change is not rebuilt. dist/ is replaced atomically, so that a running process never sees a partial
- * build. Progress goes to stderr, because `npm pack --json` uses stdout.
+ * Builds dist/: the `epaxos` command (dist/cli and dist/pages), and the library with its type declarations. A part
+ * whose sources did not change is not rebuilt. dist/ is replaced atomically, so that a running process never sees a
+ * partial build. Progress goes to stderr, because `npm pack --json` uses stdout.
  */
 import { spawnSync } from 'node:child_process'
 import {

@@ -39,7 +39,7 @@ const SECTIONS: Readonly<Record<string, (tables: PartResult['tables']) => Sectio
   peers: () => ({
     title: 'Other stores',
     text:
-      'Three servers each, and a client at each of them. etcd acknowledges a put when it is durable on a majority. Redis ' +
+      'Three servers each, with one client per server. etcd acknowledges a put that is durable on a majority. Redis ' +
       'acknowledges it when one replica has received it; it is only guaranteed to be durable on the primary.',
     charts: [],
   }),

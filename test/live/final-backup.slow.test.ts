@@ -86,7 +86,7 @@ async function withWriters(cluster: LiveCluster, body: (writers: readonly Writer
   } finally {
     await Promise.all(writers.map((writer) => writer.stop()))
     await Promise.all(clients.map((client) => client.close()))
-    for (const client of redis) client.close()
+    for (const connection of redis) connection.close()
   }
 }
 
@@ -134,7 +134,7 @@ for (const [what, strike, repair] of [
           assert.is(await putByHttp(cluster.url(0), 'short?ttl=5'), 'done')
           const { code, stdout, stderr } = await runCli(['backup', file, '--final', '--url', cluster.url(0)])
           assert.is(code, 0, stderr)
-          assert.match(stdout, /refused since then/)
+          assert.match(stdout, /disabled on all replicas/)
           await repair(cluster)
           await cluster.allReady()
           await until('every writer is refused', async () => writers.every(({ last }) => last === 'refused'))

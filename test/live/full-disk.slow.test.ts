@@ -185,7 +185,7 @@ async function reason(url: string): Promise<string> {
 const TESTS: readonly Test[] = [
   {
     title:
-      'a replica whose disk is nearly full refuses writes, then stops participating, and resumes with space (scenario 28)',
+      'a replica whose disk is nearly full refuses writes, then stops voting, and resumes with space (scenario 28)',
     full: [FULL],
     body: oneFills,
   },

@@ -18,7 +18,10 @@ interface Case {
   readonly pauseMs: number
 }
 
-/** Without conflicts first: after some, a replica asks one other member only, and that may be slow for a moment. */
+/**
+ * The cases without conflicts go first: after conflicts, a replica asks only one other member, which may be briefly
+ * slow.
+ */
 const CASES: readonly Case[] = [
   { proposers: 1, conflicts: false, commands: 1024, pauseMs: 0 },
   { proposers: 3, conflicts: false, commands: 3072, pauseMs: 0 },

@@ -182,7 +182,7 @@ function isStep(step: Json): boolean {
   return Array.isArray(step) && step.length === 3 && ['r', 'w', 'append'].includes(step[0] as string)
 }
 
-/** Of the results for a key and for its list, one is absent. */
+/** Only one of the two results, for the key and for its list, has a value. */
 function valueIn(own: CommandResult | undefined, list: CommandResult | undefined): Json {
   if (own?.outcome === ResultOutcome.done) return JSON.parse(decoder.decode(own.value)) as Json
   return list?.outcome === ResultOutcome.done ? JSON.parse(`[${decoder.decode(list.value).slice(0, -1)}]`) : null

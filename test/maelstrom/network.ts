@@ -41,7 +41,7 @@ export class MaelstromNetwork {
   readonly #nodes = new Map<string, ChildProcess>()
   readonly #waiting = new Map<string, (body: Body) => void>()
   readonly #timers = new Set<NodeJS.Timeout>()
-  /** By node. Messages between different sides are lost. */
+  /** Each node's side of the partition. Messages between different sides are lost. */
   readonly #sides = new Map<string, number>()
   #requests = 0
   #calm = false
@@ -81,12 +81,12 @@ export class MaelstromNetwork {
     })
   }
 
-  /** From now on these nodes and the others cannot hear each other. */
+  /** Partitions these nodes from the others. */
   partition(nodes: readonly string[]): void {
     for (const node of this.nodes) this.#sides.set(node, nodes.includes(node) ? 1 : 0)
   }
 
-  /** All nodes can hear each other again. */
+  /** Heals the partition. */
   heal(): void {
     this.#sides.clear()
   }

@@ -70,9 +70,8 @@ function complain(fields: object, message: string): void {
 }
 
 /**
- * A node of Maelstrom: `init` says who it is, then it is a member as in any other cluster, without a disk, on a network
- * that only carries messages. Messages between nodes that arrive before `init` are dropped; the protocol sends them
- * again.
+ * A Maelstrom node. `init` assigns its identity; after that it is an ordinary member, without a disk, on a message-only
+ * network. Messages between nodes that arrive before `init` are dropped; the protocol retransmits them.
  */
 class MaelstromNode {
   readonly #settings: NodeSettings
@@ -106,7 +105,7 @@ class MaelstromNode {
   async #init({ node_id: name, node_ids: names }: Body): Promise<Body> {
     if (this.#name !== '') throw malformed('node is already initialized')
     if (!Array.isArray(names) || typeof name !== 'string') throw malformed('node_id or node_ids is missing')
-    // The same order at every node, however Maelstrom lists them: the id of a node is its position.
+    // Sort, so that every node has the same order however Maelstrom lists them: a node's id is its position.
     const nodes = (names as string[]).toSorted()
     const id = nodes.indexOf(name)
     if (id < 0 || nodes.length > MAX_REPLICAS) throw malformed(`1 to ${MAX_REPLICAS} nodes, this one among them`)
@@ -178,7 +177,7 @@ const FRAME_TYPE = 'epaxos'
 /** The interval between greetings to a node that has not welcomed this one. */
 const GREETING_MS = 100
 
-/** One message may be the first or the last: nothing tells one link from another. */
+/** The network has no connections, so there are no nonces to distinguish them. */
 const NO_NONCES = { challenge: '', hello: '0'.repeat(2 * NONCE_BYTES) }
 
 const FIXED = 'membership changes are not supported under Maelstrom'
@@ -191,9 +190,9 @@ interface MaelstromTransportOptions {
 }
 
 /**
- * Sends frames as messages of Maelstrom, one each, in base64. Its network has no links: a node greets each other node
- * until that one welcomes it, and counts it as linked from then on. The heartbeats notice who is silent, and the
- * protocol sends lost messages again. A node that comes back without its memory is ignored.
+ * Sends each frame as one Maelstrom message, in base64. The network has no links: a node greets each other node until
+ * it is welcomed, and considers it linked from then on. Heartbeats detect silent nodes, and the protocol retransmits
+ * lost messages. A node that restarts without its state is ignored.
  */
 class MaelstromTransport implements Transport {
   readonly #options: MaelstromTransportOptions

@@ -19,8 +19,8 @@ export interface CrashOptions {
    */
   readonly kept?: Random
   /**
-   * With it, the first value that did not reach the disk whole is found torn: cut off or with one bit flipped. Without
-   * it, that value is not found.
+   * If set, the first value that did not completely reach the disk is torn: truncated, or with one bit flipped.
+   * Otherwise that value is missing.
    */
   readonly torn?: Random
 }

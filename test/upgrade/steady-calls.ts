@@ -1,6 +1,6 @@
 import type { EpaxosError } from '../../src/consensus/errors.ts'
 
-/** At most so many calls are in flight: a busy machine must not make them time out. */
+/** Limits the calls in flight, so that a busy machine does not make them time out. */
 const MAX_IN_FLIGHT = 200
 
 /** Makes a library call every few ms without waiting for the previous ones, and records the calls that fail. */
