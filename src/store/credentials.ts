@@ -91,8 +91,8 @@ export async function verifyProof(
 ): Promise<Uint8Array | null> {
   const message = messageOf(exchange)
   const clientKey = xor(await hmac(storedKey, message), proof)
-  const isRight = proof.length === KEY_BYTES && areEqual(await sha256(clientKey), storedKey)
-  return isRight ? hmac(serverKey, message) : null
+  const isValid = proof.length === KEY_BYTES && areEqual(await sha256(clientKey), storedKey)
+  return isValid ? hmac(serverKey, message) : null
 }
 
 /** Compares in constant time. */

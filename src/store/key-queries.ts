@@ -52,7 +52,7 @@ export class KeyQueries implements Queries {
   order(): Iterable<unknown> | null {
     const table = this.#table
     const orders = [table, table.reserved ?? table].map((one) => (one.order ??= new KeyOrder(one.records)))
-    return orders.every(({ isComplete: isWhole }) => isWhole) ? null : build(orders)
+    return orders.every(({ isComplete }) => isComplete) ? null : build(orders)
   }
 
   hides(prefix: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
@@ -88,14 +88,14 @@ export class KeyQueries implements Queries {
     result.u32(0)
     let left = readU16(bytes, start + 4)
     const [prefix, after] = [bytes.subarray(prefixStart, prefixEnd), bytes.subarray(prefixEnd, end)]
-    const isWhole = this.each(prefix, after, (entry, keyStart, keyEnd, _, valueStart, valueEnd, type) => {
+    const isLastPage = this.each(prefix, after, (entry, keyStart, keyEnd, _, valueStart, valueEnd, type) => {
       if (left-- === 0 || result.length > PAGE_BYTES) return false
       result.u32(keyEnd - keyStart)
       result.u32((hasValues ? valueEnd - valueStart : 0) + (hasTypes ? type << 24 : 0))
       result.bytes(entry, keyStart, hasValues ? valueEnd : keyEnd)
       return true
     })
-    if (!isWhole) result.patchU32(moreAt, 1)
+    if (!isLastPage) result.patchU32(moreAt, 1)
   }
 }
 
@@ -128,7 +128,7 @@ export function evaluateForScript(table: Table, query: Uint8Array, result: Resul
   for (let from = readU32(query, 4); from < POSITIONS && visited < count; ) {
     const found: number[] = []
     from = table.index.collect(from, found)
-    // Buckets are visited in cursor order. The number of keys per bucket differs between replicas.
+    // Home buckets are visited in cursor order, but how many hashes share one differs between replicas.
     const isLast = visited + found.length >= count
     if (found.length > 1) found.sort((a, b) => positionOf(table, a) - positionOf(table, b) || table.compareKeys(a, b))
     const last = isLast ? positionOf(table, found[count - visited - 1] as number) : POSITIONS

@@ -166,9 +166,9 @@ export interface CheckedItem extends ItemRange {
 
 /** Yields the command itself, or the conditions and operations of a transaction. */
 export function* itemsOf(bytes: Uint8Array, start: number, end: number): Iterable<CheckedItem> {
-  const isWhole = !isList(bytes[start] as number)
-  for (let at = isWhole ? start : start + TRANSACTION_HEADER_BYTES + 4; at < end; ) {
-    const itemEnd = isWhole ? end : at + readU32(bytes, at - 4)
+  const isSingle = !isList(bytes[start] as number)
+  for (let at = isSingle ? start : start + TRANSACTION_HEADER_BYTES + 4; at < end; ) {
+    const itemEnd = isSingle ? end : at + readU32(bytes, at - 4)
     const keyStart = at + ITEM_HEADER_BYTES
     yield { code: bytes[at] as Code, bytes, keyStart, keyEnd: keyStart + readU16(bytes, at + 2), end: itemEnd }
     at = itemEnd + 4
@@ -415,13 +415,13 @@ export function stampCommand(
   now: () => number | null,
   seeds: Seeds,
 ): void {
-  const whole = bytes[start] as number
-  if (!isTimed(whole) && !isList(whole)) return
+  const outerCode = bytes[start] as number
+  if (!isTimed(outerCode) && !isList(outerCode)) return
   for (const { code, keyEnd } of itemsOf(bytes, start, end)) {
     if (!isTimed(code)) continue
     const nowMs = now()
     if (isSeeded(code)) seeds.write(bytes, keyEnd + TIME_BYTES)
-    if (nowMs === null && needsTime(code, bytes[keyEnd + TIME_BYTES] as number, isList(whole))) {
+    if (nowMs === null && needsTime(code, bytes[keyEnd + TIME_BYTES] as number, isList(outerCode))) {
       const why = 'agreed time is unknown on this replica: check the clocks of all replicas for skew'
       throw new EpaxosError(ErrorCode.clock, why)
     }

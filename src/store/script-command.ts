@@ -65,7 +65,7 @@ export interface Script {
   /** The RESP version of the reply. */
   readonly version: 2 | 3
   readonly isReadOnly: boolean
-  /** The sending replica is low on memory: the script may not add data unless it has already written something. */
+  /** The receiving replica was low on memory: the script may not add data unless it has already written something. */
   readonly lacksMemory?: boolean
   /** The roles that limit the commands of the script; null (the default) for no limits. */
   readonly roles?: Roles | null

@@ -74,8 +74,8 @@ export function applyTransaction(
       outcome = apply(table, bytes, at + 4, itemEnd(bytes, at), result)
       if (isHalted(outcome) || outcome === ResultOutcome.noTime || (isFailure(outcome) && !isSequence)) return false
       result.patchU32(size, result.written - size - 4)
-      const isTooMuch = table.attemptBytes > MAX_TRANSACTION_BYTES || result.work - work > MAX_TRANSACTION_WORK
-      if (!isTooMuch && result.written - TRANSACTION_RESULT_HEADER_BYTES <= MAX_TRANSACTION_RESULT_BYTES) continue
+      const exceedsLimits = table.attemptBytes > MAX_TRANSACTION_BYTES || result.work - work > MAX_TRANSACTION_WORK
+      if (!exceedsLimits && result.written - TRANSACTION_RESULT_HEADER_BYTES <= MAX_TRANSACTION_RESULT_BYTES) continue
       outcome = ResultOutcome.tooLarge
       return false
     }

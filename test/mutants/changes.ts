@@ -185,10 +185,10 @@ export const CHANGES: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/epochs/changes.ts',
-        from: '  return rolledOver(members, directoriesOf(members, cluster))\n',
+        from: '  return rolledOver(members, incarnationsOf(members, cluster))\n',
         to:
           '  const { id } = members.members.find((member) => !cluster.isUp(member.id)) ?? { id: -1 }\n' +
-          "  return applyChange(members, { kind: 'remove', id }, directoriesOf(members, cluster))\n",
+          "  return applyChange(members, { kind: 'remove', id }, incarnationsOf(members, cluster))\n",
       },
     ],
     hunter: { by: 'story', story: LOST_DISK },

@@ -330,9 +330,9 @@ export class Replica extends LocalCalls implements Requests {
 
   #warningsOf({ nearlyFull, full }: Metrics): string[] {
     const isReadOnly = this.#runner.members?.isReadOnly === true
-    const refusesUpdates = nearlyFull === 1 && full === 0
+    const refusesWrites = nearlyFull === 1 && full === 0
     const warnings = [...this.security.warnings, ...(isReadOnly ? [READ_ONLY] : [])]
-    return [...warnings, ...(refusesUpdates ? [NEARLY_FULL] : []), ...this.#upgradeWarnings]
+    return [...warnings, ...(refusesWrites ? [NEARLY_FULL] : []), ...this.#upgradeWarnings]
   }
 
   /** Warns while some members support a newer version than the cluster uses. */

@@ -2,7 +2,7 @@ import type { Credentials } from '../tls/credentials.ts'
 import { isLoopback } from './identity/addresses.ts'
 import type { Logger } from './logger.ts'
 
-/** The expiry warning starts at the later of two points: this fraction of the validity, or this many days, is left. */
+/** The expiry warning starts when both at most this fraction of the validity and at most this many days are left. */
 const LATE_PART = 1 / 6
 const LATE_DAYS = 30
 

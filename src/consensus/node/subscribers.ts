@@ -40,7 +40,7 @@ export class Subscribers {
   }
 
   /** Whether subscribers receive events now, which requires a ready replica. */
-  get canHear(): boolean {
+  get canReceive(): boolean {
     return this.#replica.notReady === null
   }
 
@@ -60,7 +60,7 @@ export class Subscribers {
 
   #check(): void {
     const nowMs = this.#runtime.now()
-    if (this.canHear) this.#readyMs = nowMs
+    if (this.canReceive) this.#readyMs = nowMs
     if (nowMs - this.#readyMs < NOT_READY_TIMEOUT_MS) return
     for (const [subscriber, { sinceMs, timeoutMs, end }] of this.#open) {
       if (nowMs - Math.max(sinceMs, this.#readyMs) < timeoutMs) continue

@@ -299,7 +299,7 @@ export async function sendChanges(
   const batches = watch.batches()
   reply.onEnd(() => watch.close())
   listeners.add(watch, () => watch.close())
-  if (!listeners.canHear) watch.close()
+  if (!listeners.canReceive) watch.close()
   try {
     // An invalid request gets an HTTP error, not an event.
     const first = await batches.next().catch(notBusy)

@@ -67,11 +67,7 @@ export class RedisScripts implements ScriptRunner {
 
   run(script: FoundScript, apply: (command: Uint8Array) => AppliedCommand): ScriptResult {
     const commands = new ScriptCommands(script, apply, this.#out)
-    const {
-      reply,
-      isAborted: isCutOff,
-      steps,
-    } = lua().run({
+    const { reply, isAborted, steps } = lua().run({
       ...script,
       isPaid: script.form === TextForm.name,
       keys: script.keys.map((key) => shownKey(script.database, key) ?? key),
@@ -79,7 +75,7 @@ export class RedisScripts implements ScriptRunner {
     })
     const work = STEP_WORK * steps + CALL_WORK * commands.count
     const { messages, lacksTime } = commands
-    return { reply: isCutOff ? reply : withMessages(messages, reply), isAborted: isCutOff, lacksTime, work }
+    return { reply: isAborted ? reply : withMessages(messages, reply), isAborted, lacksTime, work }
   }
 }
 

@@ -11,7 +11,7 @@ const CLASSES = ['Error', 'RangeError'] as const
  * overflow and stop every replica. No property tells the imitation from the real error. But V8 and Node.js do not call
  * the global constructors, so this function observes those while `run` executes.
  */
-export function imitatesLackOfMemory(run: () => unknown): boolean {
+export function imitatesOutOfMemory(run: () => unknown): boolean {
   const constructed = new Set<unknown>()
   const construct = (target: ErrorConstructor, args: unknown[]): Error => {
     const error = Reflect.construct(target, args)

@@ -15,7 +15,7 @@ import { Table } from '../table.ts'
 import { readTable, writeTable } from '../table-snapshot.ts'
 import { readCall, timeOf, writeFailure, writeSuccess, writeTime } from './call.ts'
 import { checkCommands } from './check.ts'
-import { imitatesLackOfMemory } from './imitation.ts'
+import { imitatesOutOfMemory } from './imitation.ts'
 import { type CallEffects, keysOf, runCommand } from './run.ts'
 import { assertJson } from './text.ts'
 import type { JsonCommands, JsonRead, JsonWrite } from './types.ts'
@@ -135,7 +135,7 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
       effects = run(args)
     } catch (error) {
       // Other replicas may have enough memory, so a real lack of it must not become a result.
-      if (isOutOfMemory(error) && !imitatesLackOfMemory(() => run(readCall(bytes, start, end).args))) throw error
+      if (isOutOfMemory(error) && !imitatesOutOfMemory(() => run(readCall(bytes, start, end).args))) throw error
       writeFailure(error, result)
     }
     for (const [key, value] of effects?.changes ?? []) {

@@ -121,9 +121,9 @@ export class ScriptHost {
       size += arg.length
     }
     this.#charge(COMMAND_STEPS + ARGUMENT_STEPS * count + size / BYTES_PER_STEP)
-    const isWhole = args.length === count
-    const refusal = isWhole ? NO_COMMAND : WRONG_ARGUMENT
-    const { reply, bytes } = isWhole && count > 0 ? run.call(args, this.#version) : refusal
+    const areValid = args.length === count
+    const refusal = areValid ? NO_COMMAND : WRONG_ARGUMENT
+    const { reply, bytes } = areValid && count > 0 ? run.call(args, this.#version) : refusal
     this.#charge(bytes / VALUE_BYTES_PER_STEP + reply.length / BYTES_PER_STEP)
     const isError = this.#replies.push(L, reply)
     if (isError) this.#charge(ERROR_STEPS)

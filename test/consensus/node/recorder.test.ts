@@ -34,9 +34,9 @@ test('the trail finds keys in the last footprints, and evicts the oldest', () =>
 
 test('a footprint that is too large is cut, and everything touches every key', () => {
   const trail = new KeyTrail()
-  assert.is(trail.hasCut, false)
+  assert.is(trail.isTruncated, false)
   const large = trail.add(footprintOf(...Array.from({ length: 20_000 }, (_, i) => `k${i}`)))
-  assert.equal([touches(trail, large, 'k0'), trail.hasCut], [true, true])
+  assert.equal([touches(trail, large, 'k0'), trail.isTruncated], [true, true])
   const builder = new FootprintBuilder()
   builder.everything()
   assert.is(touches(trail, trail.add(builder.take()), 'whatever'), true)

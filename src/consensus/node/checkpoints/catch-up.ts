@@ -145,19 +145,19 @@ export class CatchUp implements TurnPart {
     const { executor } = this.#options
     this.#sender.poll(nowMs)
     const isBehind = this.#isBehind
-    if (isBehind) this.#hold(true)
+    if (isBehind) this.#setPaused(true)
     // The request includes the executed set, so a component in progress must finish first.
     if (!executor.paused || !executor.betweenComponents) return
     this.#fetcher.poll(nowMs, isBehind)
-    if (!this.#fetcher.active) this.#hold(false)
+    if (!this.#fetcher.active) this.#setPaused(false)
   }
 
   /** Pauses or resumes execution. */
-  #hold(held: boolean): void {
+  #setPaused(isPaused: boolean): void {
     const { executor, readiness, listener, arm } = this.#options
-    if (executor.paused === held) return
-    executor.paused = held
-    if (!held) return arm()
+    if (executor.paused === isPaused) return
+    executor.paused = isPaused
+    if (!isPaused) return arm()
     readiness.restart()
     listener.skipsAhead()
   }
@@ -192,7 +192,7 @@ export class CatchUp implements TurnPart {
       reader.close()
     }
     this.#installed++
-    this.#hold(false)
+    this.#setPaused(false)
     void this.#settle(checkpoint)
   }
 

@@ -74,7 +74,7 @@ export class CheckpointFetcher {
   #row = -1
   #lastRow = -1
   #receiver: CheckpointReceiver | null = null
-  /** Chunks that wait for the disk or for an earlier chunk, by number. Numbers count the seal, which is 0. */
+  /** Chunks that wait for the disk or for an earlier chunk, by number. Chunk 0 is the seal. */
   readonly #unwritten = new Map<number, Uint8Array>()
   /** The end of the chunks that were requested. */
   #asked = 0

@@ -155,8 +155,8 @@ export class Proposals implements TurnPart {
   }
 
   /**
-   * Proposes an empty batch that interferes with everything (a barrier), or with nothing. Once it has executed here,
-   * everything before the barrier has executed; or this replica has shown that it can write.
+   * Proposes an empty batch that interferes with everything (a barrier), or with nothing. Once a barrier has
+   * executed here, so has everything before it. The other kind only shows that this replica can write.
    */
   submitEmpty(interferes: typeof EVERYTHING | 0, respond: Respond): void {
     this.#close()
@@ -356,10 +356,10 @@ export class Proposals implements TurnPart {
     }
   }
 
-  #respondAll(entry: Entry, respondAll: GroupResponse): void {
+  #respondAll(entry: Entry, response: GroupResponse): void {
     const { waiters } = entry
     entry.waiters = []
-    for (const respond of waiters) respond(respondAll)
+    for (const respond of waiters) respond(response)
   }
 
   /** Prepares the group in the current batch, or in a new one if its keys do not fit. */
@@ -460,6 +460,6 @@ const BUSY = 'too many commands are waiting'
 const CLOSED = { outcome: 'refused', code: ErrorCode.notReady, message: 'the cluster membership has changed' } as const
 
 /** Reads may run any number of times, so only the writes of a session are deduplicated. */
-function keyOf({ kind, session, first, count, writeCommands: updates }: PreparedGroup): string | null {
-  return kind === GroupKind.commands && updates > 0 && session !== '' ? `${session}:${first}:${count}` : null
+function keyOf({ kind, session, first, count, writeCommands }: PreparedGroup): string | null {
+  return kind === GroupKind.commands && writeCommands > 0 && session !== '' ? `${session}:${first}:${count}` : null
 }

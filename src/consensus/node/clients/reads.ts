@@ -72,7 +72,7 @@ export class Reads implements TurnPart {
   readonly #queries = new ReadQueue('queries', MAX_OPEN_QUERIES)
   readonly #readyQueries: ReadGroup[] = []
   /** The group of queries that is partly executed; null if there is none. */
-  #present: ReadGroup | null = null
+  #currentQueries: ReadGroup | null = null
   readonly #queryReader = new GroupReader()
   readonly #queryResults = new ResultWriter()
   readonly #queryMachine: Pick<StateMachine, 'apply'> = {
@@ -284,8 +284,8 @@ export class Reads implements TurnPart {
     const { bytes, respond } = group
     const { clock } = this.#options
     const [reader, results] = [this.#queryReader, this.#queryResults]
-    if (this.#present !== group) {
-      this.#present = group
+    if (this.#currentQueries !== group) {
+      this.#currentQueries = group
       reader.reopen(bytes, 0)
       results.take()
       results.beginGroup()
@@ -304,7 +304,7 @@ export class Reads implements TurnPart {
       reader.next()
     }
     results.endGroup()
-    this.#present = null
+    this.#currentQueries = null
     this.#close(group)
     respond({ outcome: 'done', results: results.take() })
     return true
@@ -363,7 +363,7 @@ export class Reads implements TurnPart {
   #reset(): void {
     this.#clearUnprobed()
     this.#ready.length = this.#readyQueries.length = this.#next = 0
-    this.#present = null
+    this.#currentQueries = null
   }
 
   #refuse(group: ReadGroup, code: ErrorCode, message: string): void {

@@ -63,13 +63,13 @@ export class StaleReads implements TurnPart {
   }
 
   #serve(bytes: Uint8Array, respond: Respond): void {
-    let serve: GroupResponse
+    let response: GroupResponse
     try {
-      serve = { outcome: 'done', results: this.#results(bytes) }
+      response = { outcome: 'done', results: this.#results(bytes) }
     } catch (error) {
-      serve = refusalBy(error)
+      response = refusalBy(error)
     }
-    respond(serve)
+    respond(response)
     this.#options.budget.spend(bytes.length + this.#applied.work)
   }
 

@@ -34,11 +34,11 @@ class SweepTrigger {
   #min: SessionUsage = { bytes: 0, numbers: 0, sessions: 0 }
   /** Whether the sessions were full after the last sweep, and after the last two: then sweeps free no capacity. */
   #stayedFull = false
-  #inVain = false
+  #isFutile = false
 
   /** @param wasFull whether the sessions were full afterwards; commands after the sweep may have refilled them */
   swept(kept: SessionUsage, wasFull: boolean): void {
-    this.#inVain = wasFull && this.#stayedFull
+    this.#isFutile = wasFull && this.#stayedFull
     this.#stayedFull = wasFull
     this.#min = kept
   }
@@ -51,7 +51,7 @@ class SweepTrigger {
       sessions: Math.min(this.#min.sessions, kept.sessions),
     }
     if (isLate) return isGenerationDue(kept, limits, this.#min) || isFull(kept, limits)
-    return !this.#inVain && isFull(kept, limits)
+    return !this.#isFutile && isFull(kept, limits)
   }
 }
 
@@ -80,7 +80,7 @@ export class Sweeper implements TurnPart {
     // If a session were evicted, a retry of its request would be applied a second time.
     if (notReady() !== null || identity.members.isReadOnly) return
     this.#sweepIfDue(nowMs)
-    this.#claimIfOver(nowMs)
+    this.#claimIfElapsed(nowMs)
   }
 
   #updateLimits(): void {
@@ -115,7 +115,7 @@ export class Sweeper implements TurnPart {
   }
 
   /** A tick is measured from when its start executed here, or from the start of this process. */
-  #claimIfOver(nowMs: number): void {
+  #claimIfElapsed(nowMs: number): void {
     const { sessions, core, identity, ttlMs, proposals } = this.#options
     const { epoch } = identity.members
     const { ticks } = sessions

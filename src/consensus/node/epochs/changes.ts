@@ -43,7 +43,7 @@ export async function changeOf(
   force: boolean,
   cluster: ClusterView,
 ): Promise<Membership> {
-  const incarnationOf = directoriesOf(members, cluster)
+  const incarnationOf = incarnationsOf(members, cluster)
   const joins = request.kind === 'add' || request.kind === 'replace'
   const change = joins ? { ...request, learner: await learnerOf(members, request, cluster) } : request
   const next = applyChange(members, change, incarnationOf)
@@ -53,11 +53,11 @@ export async function changeOf(
 
 /** Computes the same membership for the next epoch. Throws the same errors as {@link changeOf}. */
 export function rolloverOf(members: Membership, cluster: ClusterView): Membership {
-  return rolledOver(members, directoriesOf(members, cluster))
+  return rolledOver(members, incarnationsOf(members, cluster))
 }
 
 /** Looks up member incarnations, which every change records. Throws an `EpaxosError` if the cluster cannot change. */
-function directoriesOf(members: Membership, cluster: ClusterView): IncarnationOf {
+function incarnationsOf(members: Membership, cluster: ClusterView): IncarnationOf {
   const { incarnationOf, isDurable } = cluster
   if (members.epoch === 0) checkAddresses(members, cluster)
   const memoryOnly = members.members.find(({ id }) => !isDurable(id))

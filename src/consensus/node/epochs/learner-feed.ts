@@ -203,13 +203,13 @@ export class LearnerFeed implements ExecutionListener {
   }
 
   /** Records the learner's position. Returns whether the feed can continue from there. */
-  #follow(peer: number, { epoch, checkpoint, index: place, gap }: LogAsk): boolean {
+  #follow(peer: number, { epoch, checkpoint, index, gap }: LogAsk): boolean {
     if (epoch !== this.#options.epoch) return false
     const before = this.#progress
     const isSame = before?.peer === peer && before.checkpoint === checkpoint
     const first = isSame ? before.first : this.#firstAfter(checkpoint)
-    if (first === null || first + place > this.#entries.length) return false
-    const applied = first + place
+    if (first === null || first + index > this.#entries.length) return false
+    const applied = first + index
     const nowMs = this.#options.clock.now()
     const lag = this.#entries.length - applied
     if (lag < this.#minLag) this.#progressMs = nowMs
@@ -258,8 +258,8 @@ export class LearnerFeed implements ExecutionListener {
     const end = Math.min(this.#entries.length, progress.applied + WINDOW_BATCHES)
     for (; progress.sent < end && unsentBytes(peer) <= LINK_BYTES; progress.sent++) {
       const { row, commands } = this.#entries[progress.sent] as Entry
-      const place = progress.sent - first
-      send(peer, { type: MessageType.logEntry, epoch, checkpoint, index: place, row, commands })
+      const index = progress.sent - first
+      send(peer, { type: MessageType.logEntry, epoch, checkpoint, index, row, commands })
     }
     if (this.#end === null || progress.sent !== this.#entries.length) return
     send(peer, { type: MessageType.logEnd, epoch, checkpoint, index: progress.sent - first, ...this.#end })
@@ -267,6 +267,6 @@ export class LearnerFeed implements ExecutionListener {
   }
 }
 
-function lost(error: string): EpaxosError {
-  return new EpaxosError(ErrorCode.unreachable, `the learner failed to catch up: ${error}`)
+function lost(reason: string): EpaxosError {
+  return new EpaxosError(ErrorCode.unreachable, `the learner failed to catch up: ${reason}`)
 }

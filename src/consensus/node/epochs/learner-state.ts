@@ -127,8 +127,8 @@ export class LearnerState {
   #request(gap = false): void {
     const { epoch } = this
     this.#requestedMs = this.#options.clock.now()
-    const place = this.#applied
-    this.#options.send(this.#feed, { type: MessageType.logAsk, epoch, checkpoint: this.#checkpoint, index: place, gap })
+    const index = this.#applied
+    this.#options.send(this.#feed, { type: MessageType.logAsk, epoch, checkpoint: this.#checkpoint, index, gap })
   }
 
   #lose(): void {

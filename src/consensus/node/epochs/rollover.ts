@@ -122,7 +122,7 @@ export class EpochRollover {
     const far = kept.lags.filter(isFar)
     this.#trackRejoins(far, nowMs)
     const isTransferringHere = isTransferring()
-    // A peer that waits for a checkpoint which is still being written cannot make progress, so it keeps its turn.
+    // A peer that waits for a checkpoint which is still being written cannot make progress, so it does not time out.
     for (const [peer, fetch] of this.#fetches) {
       if (isTransferringHere && isRecent(fetch, nowMs)) this.#fetches.set(peer, { ...fetch, atMs: nowMs })
     }

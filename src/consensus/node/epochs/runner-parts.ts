@@ -151,7 +151,7 @@ export function makeOtherEpochLinks(context: RunnerContext): OtherEpochLinks | n
   })
 }
 
-/** Decides between bootstrapping and waiting; null if the data directory already belongs to a cluster. */
+/** Decides between bootstrapping and waiting; null without a disk, after a restore, or after epoch 0. */
 export function makeBootstrapGuard(context: RunnerContext): BootstrapGuard | null {
   const { options, current, links } = context
   const { bootstrapGuard: rules, clock, logger } = options

@@ -175,8 +175,8 @@ export abstract class MemberParts {
       before: (group) => this.expiries.before(group),
       nameParts: (count) => {
         const { slot } = this.core
-        const place = `${this.incarnations.handshakeState.clusterId} ${row} ${members.epoch} ${slot} ${count}`
-        const tail = createHmac('sha256', options.startNonce).update(place).digest().subarray(0, 8)
+        const context = `${this.incarnations.handshakeState.clusterId} ${row} ${members.epoch} ${slot} ${count}`
+        const tail = createHmac('sha256', options.startNonce).update(context).digest().subarray(0, 8)
         return { row, slot, count, epoch: members.epoch, tail }
       },
     })

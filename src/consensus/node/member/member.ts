@@ -308,7 +308,7 @@ export class Member extends MemberParts implements ServingParts {
   }
 
   broadcast(notice: Uint8Array): void {
-    // A peer takes any frame as proof that its sender has completed the bootstrap (`Incarnations.spoke`).
+    // A peer takes any frame as proof that its sender has completed the bootstrap (`Incarnations.onFrame`).
     if (!this.incarnations.bootstrapped) return
     this.frames.notify(notice)
     this.#turns.arm()

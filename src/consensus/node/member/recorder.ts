@@ -277,7 +277,7 @@ export class Recorder {
       const trail = this.#entries[at + At.trail] as number
       if (trail >= 0 && !this.#trail.has(trail)) sinceMs = Math.max(sinceMs, this.#entries[at + At.begun] as number)
     }
-    return { lastMs: Math.round(this.#member.options.clock.now() - sinceMs), isTruncated: this.#trail.hasCut }
+    return { lastMs: Math.round(this.#member.options.clock.now() - sinceMs), isTruncated: this.#trail.isTruncated }
   }
 }
 
@@ -310,7 +310,7 @@ export class KeyTrail {
   /** The total number of words written. Only the last `WORDS` of them are retained. */
   #written = 0
   /** The position of the last footprint that was truncated. */
-  #lastCut = Number.NEGATIVE_INFINITY
+  #lastTruncated = Number.NEGATIVE_INFINITY
 
   /** Returns the position of the footprint, for {@link touches}. */
   add(footprint: Footprint): number {
@@ -319,7 +319,7 @@ export class KeyTrail {
     if (left < length + 1) this.#written += left
     const at = this.#written
     if (at + length >= this.#words.length && this.#words.length < WORDS) this.#grow(at + length)
-    if (length < footprint.length) this.#lastCut = at
+    if (length < footprint.length) this.#lastTruncated = at
     this.#words[at % WORDS] = length
     const words = length === footprint.length ? footprint : footprint.subarray(0, length)
     this.#words.set(words, (at % WORDS) + 1)
@@ -337,8 +337,8 @@ export class KeyTrail {
   }
 
   /** Whether a retained footprint was truncated. */
-  get hasCut(): boolean {
-    return this.has(this.#lastCut)
+  get isTruncated(): boolean {
+    return this.has(this.#lastTruncated)
   }
 
   /** Whether the footprint at the position is still retained. */
@@ -376,7 +376,7 @@ type InstanceObserver = (event: InstanceEvent) => void
 export class InstanceObservers {
   /** The number of instances that executed while there was an observer, but exceeded the sampling rate. */
   skipped = 0
-  readonly #observer = new Set<InstanceObserver>()
+  readonly #callbacks = new Set<InstanceObserver>()
   /** The unexecuted instances, and whether each is sampled. */
   readonly #open = new Map<number, boolean>()
   #begun = 0
@@ -385,11 +385,11 @@ export class InstanceObservers {
   isObserved = false
 
   observe(observer: InstanceObserver): () => void {
-    this.#observer.add(observer)
+    this.#callbacks.add(observer)
     this.isObserved = true
     return () => {
-      this.#observer.delete(observer)
-      this.isObserved = this.#observer.size > 0
+      this.#callbacks.delete(observer)
+      this.isObserved = this.#callbacks.size > 0
       if (!this.isObserved) this.#open.clear()
     }
   }
@@ -404,7 +404,7 @@ export class InstanceObservers {
   }
 
   emit(event: InstanceEvent): void {
-    for (const observer of this.#observer) observer(event)
+    for (const observer of this.#callbacks) observer(event)
   }
 
   #begin(id: number, nowMs: number): boolean {
