@@ -26,7 +26,7 @@ const lockFlags = {
   ...clientFlags,
   wait: duration('give up after this long; 0 fails immediately if the lock is held (default: no limit)', ['0s', '24d']),
   ttl: duration(
-    'the longest that others wait if this machine dies (default 10s; with less, losing a replica may stop COMMAND)',
+    'lock expiry if this machine dies (default 10s); with a shorter TTL, a replica failure may stop COMMAND',
     ['5s', '1d'],
   ),
 } as const

@@ -17,7 +17,7 @@ export const commonFlags = {
   ),
   journal: choice(
     JOURNAL_KINDS,
-    'write-ahead log format of a new data directory: LMDB, or files written once per sync',
+    'write-ahead log format of a new data directory: plain files (faster), or LMDB',
     DEFAULT_JOURNAL,
   ),
   engine: choice(['wasm', 'reference'], 'consensus engine: WebAssembly (fast) or the TypeScript reference', 'wasm'),
@@ -36,13 +36,13 @@ export const commonFlags = {
   ),
   sessionTtlMs: integer(
     'MS',
-    'minimum time a session is retained after its last use; a majority of replicas decides',
+    'minimum time an idle client session is kept to deduplicate retries; the setting of a majority applies',
     [MIN_SESSION_TTL_MS],
     SESSION_TTL_MS,
   ),
   backlogLimitBytes: integer(
     'N',
-    'maximum backlog retained for members that are down; an epoch rollover then drops it; 0: no limit',
+    'maximum log retained for members that are down; beyond it, they catch up from a checkpoint; 0: no limit',
     [0],
     BACKLOG_LIMIT_BYTES,
   ),
@@ -107,7 +107,9 @@ export const replica = {
       'allow bootstrapping a new cluster from an empty data directory; disable after the first start',
       true,
     ),
-    exitIfRefused: toggle('exit with code 5 if the cluster knows this replica with a different data directory'),
+    exitIfRefused: toggle(
+      'exit with code 5, instead of waiting to be replaced, if this member has lost its data directory',
+    ),
     client: text('HOST:PORT', 'listen address for HTTP and WebSocket clients'),
     openPaths: list(
       'PATH,…',
@@ -124,7 +126,7 @@ export const replica = {
     'Logs go to stderr: text in a terminal, otherwise one JSON object per line.',
     'Exit codes: 0 stopped, 2 usage or configuration error, 3 data directory is locked, belongs to another replica',
     'or has a newer format, 4 storage failure, 5 removed from the cluster, started on a stale copy of its disk',
-    '(reported by more than f peers), or started on an empty disk with --exit-if-refused, 6 state diverges from the',
+    '(as detected by its peers), or started on an empty disk with --exit-if-refused, 6 state diverges from the',
     'other replicas.',
     '',
     'Bootstrapping a cluster requires all initial members: no replica serves requests until each has durably',
@@ -144,11 +146,11 @@ export const replica = {
     [
       'epaxos replica --id 0 --peers 127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103 ' +
         '--client 127.0.0.1:7001 --data ./data/0',
-      'the first of three on one machine',
+      'the first of three replicas on one machine',
     ],
     [
       'EPAXOS_SECRET=… epaxos replica --id 1 --peers a:7100,b:7100,c:7100 --client b:7000 --data /var/lib/epaxos',
-      'the second of three on three machines',
+      'the second of three replicas, each on its own machine',
     ],
     [
       'EPAXOS_SECRET=… epaxos replica --join d:7100 --client d:7000 --data /var/lib/epaxos',
@@ -277,7 +279,7 @@ export const restore = {
     'full or not writable.',
   ].join('\n'),
   examples: [
-    ['epaxos restore monday.backup --data ./data/0 --id 0 --replicas 3', 'the first of three'],
+    ['epaxos restore monday.backup --data ./data/0 --id 0 --replicas 3', 'restore the first of three members'],
     ['epaxos restore last.backup --from-survivor ./data/1', 'create a backup from the last surviving replica'],
   ],
 } as const
@@ -381,14 +383,18 @@ export const demo = {
   flags: {
     commands: integer('N', 'total number of commands', [1000, 100_000], 1500),
     outstanding: integer('N', 'commands in flight per replica', [1, 1000], 8),
-    durability: choice(['fsync', 'memory'], 'with memory, no replica is killed', 'fsync'),
-    engine: choice(['wasm', 'reference'], 'engine of all three processes', 'wasm'),
+    durability: choice(
+      ['fsync', 'memory'],
+      'durability of the replicas; with memory, the demo does not kill one',
+      'fsync',
+    ),
+    engine: choice(['wasm', 'reference'], 'consensus engine of the replicas', 'wasm'),
     data: text('DIR', 'empty directory in which to keep the data and transcripts (default: temporary)'),
     limitMs: integer('MS', 'time limit for the demo', [1, 3_600_000], 120_000),
   },
   notes: 'Exit codes: 0 the transcripts are equal and complete, 1 they are not, 2 usage error.',
   examples: [
-    ['epaxos demo', 'a few seconds'],
+    ['epaxos demo', 'takes a few seconds'],
     ['epaxos demo --commands 10000 --data /tmp/demo', 'more commands; the transcripts are kept'],
   ],
 } as const
@@ -412,13 +418,13 @@ export const demoReplica = {
 
 export const bench = {
   name: 'bench',
-  summary: 'Benchmarks a cluster with puts over WebSocket; replicas respond after execution.',
+  summary: 'Benchmarks a cluster with puts over WebSocket; latency includes commit and execution.',
   flags: {
     url: list('URL', 'URL of a running replica; repeatable (default: start a temporary cluster)'),
     pid: list('PID,…', 'with --url: the processes whose CPU time to measure'),
     replicas: integer('N', 'number of replicas in the temporary cluster', [1, 9], 3),
     durability: choice(['fsync', 'memory'], 'durability of the temporary cluster', 'fsync'),
-    engine: choice(['wasm', 'reference'], 'engine of the temporary cluster', 'wasm'),
+    engine: choice(['wasm', 'reference'], 'consensus engine of the temporary cluster', 'wasm'),
     server: choice(['uws', 'node'], 'peer server of the temporary cluster (default: uws if installed)'),
     data: text('DIR', "where to put the temporary cluster's data (default: the system's temporary directory)"),
     outstanding: integer('N', 'commands in flight per replica', [1, 100_000], 1000),

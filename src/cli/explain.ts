@@ -15,8 +15,8 @@ export const explain = {
     json: toggle("print each replica's trace as JSON"),
   },
   notes: [
-    'An instance is a batch of commands: 0.17 is the 17th instance of the replica in row 0. Replicas keep traces of',
-    'the last few thousand.',
+    'An instance is a batch of commands: 0.17 is the 17th one proposed by the first member (row 0). Replicas keep',
+    'traces of the last few thousand.',
     'Exit codes: 0 success, 2 usage error, 4 replica unreachable, or request refused.',
   ].join('\n'),
   examples: [

@@ -133,7 +133,7 @@ export const keys = command(
     ].join('\n'),
     examples: [
       ['epaxos keys', 'all keys'],
-      ['epaxos keys session/ --values', 'with their values'],
+      ['epaxos keys session/ --values', 'list the keys with their values'],
     ],
   },
   async (given) => {

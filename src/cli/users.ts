@@ -15,7 +15,7 @@ export const users = {
   flags: {
     ...clientFlags,
     roles: list('ROLE[:PREFIX],…', 'roles of the user: read, write or admin, optionally limited to a key prefix'),
-    passwordFile: text('FILE', 'read the password from the first line of FILE; =- for standard input'),
+    passwordFile: text('FILE', 'read the password from the first line of FILE; --password-file=- reads standard input'),
     keepPassword: toggle('change only the roles'),
     json: toggle('print the JSON response of GET /users'),
   },
@@ -62,7 +62,7 @@ export async function runUsers(given: ParsedInput<typeof users.flags>): Promise<
 async function userOf({
   settings: { roles, passwordFile, keepPassword },
 }: ParsedInput<typeof users.flags>): Promise<{ readonly body: string; readonly generated: string }> {
-  if (roles.length === 0) throw configurationError('--roles is missing')
+  if (roles.length === 0) throw configurationError('--roles is missing: pass read, write or admin')
   if (keepPassword && passwordFile !== undefined)
     throw configurationError('--keep-password and --password-file are mutually exclusive')
   if (keepPassword) return { body: JSON.stringify({ roles }), generated: '' }

@@ -64,12 +64,16 @@ export class ClientHandshake {
     }
     if (this.#credentials.user === undefined) return
     if (this.#expected !== null && areEqual(proof, this.#expected)) return
-    throw new EpaxosError(ErrorCode.unauthorized, 'the replica failed to prove that it knows this user')
+    throw new EpaxosError(ErrorCode.unauthorized, 'failed to authenticate the replica: its password proof is invalid')
   }
 
   async #prove({ nonce, salt, iterations }: Challenge, user: string, password: string): Promise<Uint8Array> {
     if (iterations < MIN_ITERATIONS || iterations > MAX_ITERATIONS) {
-      throw new EpaxosError(ErrorCode.malformed, `invalid iteration count from the replica: ${iterations}`)
+      const range = `${MIN_ITERATIONS} to ${MAX_ITERATIONS}`
+      throw new EpaxosError(
+        ErrorCode.malformed,
+        `invalid password hash iterations from the replica: must be ${range}, got ${iterations}`,
+      )
     }
     const salted = await this.pausing(hashedOnce(password, salt, iterations))
     const exchange = { user, clientNonce: this.#nonce, serverNonce: nonce, salt, iterations }

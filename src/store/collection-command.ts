@@ -59,7 +59,8 @@ export function collectionCommand(
   const [first = '', ...others] = keys
   const otherBytes = others.map(keyBytesOf)
   const argBytes = args.map(valueBytes)
-  if (others.length > 0xffff) throw new EpaxosError(ErrorCode.tooLarge, 'a command has at most 65536 keys')
+  if (others.length > 0xffff)
+    throw new EpaxosError(ErrorCode.tooLarge, 'too many keys in a command: the limit is 65536')
   const key = keyBytesOf(first)
   const start = ITEM_HEADER_BYTES + key.length
   let size = start + NAME_AT + name.length + 2

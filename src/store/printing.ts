@@ -32,7 +32,10 @@ export class PrintingMachine implements StateMachine {
 
   footprint(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder): void {
     if (end - start > MAX_LINE_BYTES) {
-      throw new EpaxosError(ErrorCode.tooLarge, `a line of ${end - start} bytes is too large`)
+      throw new EpaxosError(
+        ErrorCode.tooLarge,
+        `command too large: at most ${MAX_LINE_BYTES} bytes, got ${end - start}`,
+      )
     }
     const command = bytes.subarray(start, end)
     if (command.includes(NEWLINE) || !isText(command)) {

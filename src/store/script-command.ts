@@ -103,7 +103,7 @@ export function scriptCommand(script: Script): Uint8Array {
       throw new EpaxosError(ErrorCode.tooLarge, `a script or an argument has at most ${MAX_VALUE_BYTES} bytes`)
     }
   }
-  if (keys.length > 0xffff) throw new EpaxosError(ErrorCode.tooLarge, 'a script has at most 65535 keys')
+  if (keys.length > 0xffff) throw new EpaxosError(ErrorCode.tooLarge, 'too many keys in a script: the limit is 65535')
   const size = (texts: readonly Uint8Array[], header: number) =>
     texts.reduce((sum, { length }) => sum + header + length, 0)
   const payload = new Uint8Array(TEXT_START + text.length + size(keys, 2) + size(args, 4))

@@ -127,7 +127,7 @@ function applyTo(
   const isFree = declared === null && !isReadOnly
   keys.clear()
   checkCommand(command, 0, length, isFree ? null : keys)
-  if (isReadOnly && keys.writes > 0) throw new EpaxosError(ErrorCode.readOnly, 'the script may only read')
+  if (isReadOnly && keys.writes > 0) throw new EpaxosError(ErrorCode.readOnly, 'a read-only script cannot write')
   if (declared !== null && !covers(declared, keys.take())) throw new UndeclaredKeyError()
   stampCommand(command, 0, length, () => nowMs, seeds)
   results.clear(0, KEPT_BYTES)

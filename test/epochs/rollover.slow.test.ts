@@ -45,7 +45,9 @@ test('there is one rollover, although several members reach the limit at the sam
   await reached(world, () => zero.epoch === 1 && one.epoch === 1, 'the next epoch')
   await world.run(900)
   assert.is(world.epochs.latest, 1)
-  assert.ok(!world.replicas.some(({ warnings }) => warnings.includes('epoch rollover failed')))
+  assert.ok(
+    !world.replicas.some(({ warnings }) => warnings.includes('failed to start a new epoch to discard the backlog')),
+  )
   await unload()
 })
 

@@ -130,7 +130,7 @@ export class RunWatch {
 
   /** Counts the events that only show in the log. */
   logged(message: string): void {
-    if (message === 'peers are in a later epoch; following them from a checkpoint')
+    if (message === 'replica is behind: peers are in a later epoch; fetching a checkpoint')
       this.#followsMs = this.#world.time.now
     const what = LOGGED.get(message)
     if (what !== undefined) this.#world.counters.add(what)
@@ -303,9 +303,9 @@ export class RunWatch {
 }
 
 const LOGGED = new Map([
-  ['joining: checkpoint loaded, replicating from the member', 'learners that replicate the state'],
-  ['joined the cluster with the replicated state', 'learners that join with the replicated state'],
-  ['restored the final state of the previous epoch', 'restarts that execute the epoch before once more'],
+  ['joining: checkpoint loaded; replicating later writes', 'learners that replicate the state'],
+  ['joined the cluster; state is up to date', 'learners that join with the replicated state'],
+  ['replayed the journal to the end of the previous epoch', 'restarts that execute the epoch before once more'],
 ])
 
 const MESSAGE_NAMES = new Map<number, string>(Object.entries(MessageType).map(([name, type]) => [type, name]))

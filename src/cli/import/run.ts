@@ -41,7 +41,9 @@ export async function runImport(given: ParsedInput<typeof importing.flags>): Pro
   const [from, toUrl] = [given.positionals[0] as string, to].map(urlOf) as [URL, URL]
   const only = databaseOf(from)
   if ((databaseOf(toUrl) ?? only) !== only) {
-    throw configurationError(`keys stay in their database: the source must end with ${toUrl.pathname} if --to does`)
+    throw configurationError(
+      `cannot import into another database: if --to ends with ${toUrl.pathname}, so must the source`,
+    )
   }
   const password = readSecret(given)
   const ca = tlsCa === undefined ? {} : { ca: readPem(tlsCa, 'CA certificate') }

@@ -137,7 +137,7 @@ function optionsOf(
   const { client, redis, data, durability, journal, engine, server, cluster, bootstrap, exitIfRefused } = settings
   const { requestTimeoutMs, sessionTtlMs, backlogLimitBytes } = settings
   const identity = identityOf(given)
-  if (client === undefined) throw configurationError('--client is missing')
+  if (client === undefined) throw configurationError('--client is missing: pass the HOST:PORT to listen on for clients')
   if (data === undefined && durability === 'fsync') throw configurationError('--data is missing')
   const address = parseAddress(client)
   if (address.port === 0) throw configurationError('invalid --client: the port must not be 0')

@@ -132,7 +132,7 @@ export function decodeRecord(value: Uint8Array, index: number, members: Membersh
 }
 
 function recordCount({ view }: Reader, { clusterVersion }: Membership): number {
-  if (view.byteLength < HEADER_BYTES || view.getUint32(0, true) !== IDENTIFIER) throw corrupt(0, 'not a journal value')
+  if (view.byteLength < HEADER_BYTES || view.getUint32(0, true) !== IDENTIFIER) throw corrupt(0, 'not a journal entry')
   const version = view.getUint32(4, true)
   if (version !== clusterVersion.format)
     throw corrupt(0, `format version ${version} instead of ${clusterVersion.format}`)
@@ -163,5 +163,5 @@ function decode(reader: Reader, at: number, end: number, index: number): Journal
 }
 
 function corrupt(index: number, what: string, cause?: unknown): EpaxosError {
-  return new EpaxosError('corrupt', `corrupt record ${index} in a journal value: ${what}`, { cause })
+  return new EpaxosError('corrupt', `corrupt record ${index} in a journal entry: ${what}`, { cause })
 }

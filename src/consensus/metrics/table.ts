@@ -128,7 +128,7 @@ export const METRICS = {
     'epaxos_journal_file_bytes',
     'Size of the journal on disk, including free space in its files.',
   ),
-  journalValues: counter('epaxos_journal_appends_total', 'Values appended to the journal since it was created.'),
+  journalValues: counter('epaxos_journal_appends_total', 'Entries appended to the journal since it was created.'),
   journalWriteMs: gauge(
     'epaxos_journal_write_seconds',
     'Moving average of the time until a journal append is durable.',

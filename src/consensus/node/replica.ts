@@ -147,7 +147,7 @@ export class Replica extends LocalCalls implements Requests {
   async #start(): Promise<void> {
     const { logger, durability } = this.#options
     const { kind, reason } = this.#server
-    logger.info({ server: kind, ...(reason !== '' && { reason }) }, 'peer server selected')
+    logger.info({ server: kind, ...(reason !== '' && { reason }) }, 'selected the WebSocket server for the peer port')
     if (this.#disk !== null) logger.info({ journal: this.#disk.journal.kind }, 'journal opened')
     if (durability === 'memory') {
       logger.warn(

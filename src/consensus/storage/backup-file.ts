@@ -144,7 +144,7 @@ export class BackupFile {
       const seal = await scan.frames(progress)
       const digest = await scan.end()
       const file = new BackupFile(path, handle, scan, seal, digest)
-      if (file.reader.chunkCount !== scan.chunks.length) throw corrupt(path, 'chunk count does not match the seal')
+      if (file.reader.chunkCount !== scan.chunks.length) throw corrupt(path, 'chunk count does not match the footer')
       return file
     } catch (error) {
       await handle?.close()

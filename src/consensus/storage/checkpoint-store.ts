@@ -109,7 +109,7 @@ export class FileCheckpoints implements CheckpointStore {
   async receive(origin: CheckpointOrigin, seal: Uint8Array): Promise<CheckpointReceiver> {
     this.#assertOpen()
     const decoded = decodeSeal(seal)
-    if (typeof decoded === 'string') throw new EpaxosError(ErrorCode.malformed, `the checkpoint seal ${decoded}`)
+    if (typeof decoded === 'string') throw new EpaxosError(ErrorCode.malformed, `the checkpoint footer ${decoded}`)
     await this.#receiver?.discard()
     await this.#removing
     await this.#files.removeReceived()

@@ -39,7 +39,7 @@ export class SealedReader implements CheckpointReader {
   constructor(number: number, file: Pick<RecordFile, 'read'>, where: string, closed: () => void) {
     const record = file.read(SEAL_KEY)
     const seal = record === null ? 'is missing' : decodeSeal(record)
-    if (typeof seal === 'string') throw corrupt(where, `its seal ${seal}`)
+    if (typeof seal === 'string') throw corrupt(where, `its footer ${seal}`)
     this.number = number
     this.#file = file
     this.#where = where

@@ -100,7 +100,7 @@ export class LmdbJournal extends DiskJournal {
       const databases = this.#stats.entryCount
       this.#values = this.#environment.openDB<Uint8Array, number>('journal', { encoding: 'binary', useVersions: true })
       if (databases > 0 && this.#stats.entryCount > databases) {
-        throw new EpaxosError(ErrorCode.corrupt, 'the name of the journal in its file was overwritten')
+        throw new EpaxosError(ErrorCode.corrupt, 'the journal is corrupt: its LMDB database name was overwritten')
       }
       for (const key of this.#values.getKeys({ start: 1, limit: 1 })) this.#first = key
       const [last = 0] = this.#values.getKeys({ reverse: true, limit: 1 })
@@ -143,7 +143,7 @@ export class LmdbJournal extends DiskJournal {
     } finally {
       this.#scans.delete(range)
     }
-    if (next < to) throw new EpaxosError(ErrorCode.corrupt, `the journal is corrupt: value ${next} is missing`)
+    if (next < to) throw new EpaxosError(ErrorCode.corrupt, `the journal is corrupt: entry ${next} is missing`)
   }
 
   protected async closeFiles(): Promise<void> {

@@ -25,7 +25,7 @@ const MAX_ROUNDS = 100
 
 const NOT_ON_BUN = [
   ErrorCode.unsupportedPlatform,
-  'Bun cannot detect whether another process uses a data directory: run the replica on Node.js, or with memory only',
+  'Bun cannot detect whether another process uses a data directory: use Node.js, or durability memory',
 ] as const
 
 /**

@@ -93,7 +93,7 @@ export function greet(
     if (binary) throw new EpaxosError(ErrorCode.malformed, 'unexpected frame on an outgoing link')
     const response = readResponse(data as Buffer)
     if (hasResponse || (response.type === 'challenge') !== (nonces === null)) {
-      throw new EpaxosError(ErrorCode.malformed, `handshake: unexpected ${response.type}`)
+      throw new EpaxosError(ErrorCode.malformed, `invalid peer handshake: unexpected ${response.type}`)
     }
     if (response.type === 'challenge') {
       nonces = { challenge: response.nonce, hello: newNonce() }
@@ -258,7 +258,7 @@ export class Dialler {
     const onMessage = greet(socket, this.#options, () => this.#handlers.handshakeState(), {
       welcome: (welcome, refusal) => void this.#onWelcome(link, welcome, refusal),
       refusal: ({ reason, clusterId, details }, isProved) => {
-        if (!isProved) return this.#drop(link, 'handshake: refusal without proof of the secret')
+        if (!isProved) return this.#drop(link, 'ignored a refusal without proof of the secret')
         this.#end(link)
         this.#handlers.refused(peer, reason, clusterId, details)
       },

@@ -40,7 +40,7 @@ export function checkIdentity({ id, members }: Identity, peers: ReadonlyMap<numb
 export function announcedId({ id, members }: Identity, peer: number, as = -1): number {
   const announced = members === null ? as : id
   if (Number.isSafeInteger(announced) && announced >= 0 && announced !== peer) return announced
-  throw new EpaxosError(ErrorCode.configuration, `replica ${peer} cannot be dialled as replica ${announced}`)
+  throw new EpaxosError(ErrorCode.configuration, `cannot connect to replica ${peer}: invalid own id ${announced}`)
 }
 
 /** Whether the peer belongs to a bootstrapped cluster other than the one that this replica is still bootstrapping. */
@@ -125,6 +125,9 @@ export function describeRefusal(refusal: Refusal): string {
   if (refusal === 'foreign') return 'cluster id mismatch'
   if (refusal === 'certificate') return 'the certificate is not valid for the host of its address'
   if (refusal === 'amnesiac') return 'incarnation mismatch: its data directory was replaced'
+  if (refusal === 'cluster') return 'cluster name mismatch'
+  if (refusal === 'replicas') return 'cluster size mismatch'
+  if (refusal === 'row') return 'replica id mismatch'
   if (refusal === 'commands') return 'the state machines have different commands'
   if (refusal === 'origin') return 'the data directories were not restored from the same backup'
   return refusal === 'copy'

@@ -254,7 +254,8 @@ function readFields(bytes: Uint8Array): Fields {
   // This sequence cannot occur inside a JSON string.
   const end = text.lastIndexOf(PROOF)
   // Fields after the proof would take effect without being authenticated.
-  if (end >= 0 && !LAST.test(text.slice(end + PROOF.length))) throw malformed('the proof is not at the end')
+  if (end >= 0 && !LAST.test(text.slice(end + PROOF.length)))
+    throw malformed('the authentication proof must be the last field')
   return { ...value, signedText: text.slice(0, Math.max(0, end)) }
 }
 
@@ -381,5 +382,5 @@ function hex(bytes: Uint8Array): string {
 }
 
 function malformed(why: string, cause?: unknown): EpaxosError {
-  return new EpaxosError('malformed', `handshake: ${why}`, { cause })
+  return new EpaxosError('malformed', `invalid peer handshake: ${why}`, { cause })
 }

@@ -135,7 +135,7 @@ export class NodeServer implements LinkServer {
     }
     // No replica sends an Origin; a browser always does, and a page must not reach a peer port through it.
     if (request.headers.origin !== undefined) {
-      this.#drop('link from a browser')
+      this.#drop('peer connection from a browser (it has an Origin header)')
       return this.#refuse(connection, '403 Forbidden')
     }
     const problem = this.#links.accept(request, connection, head, (socket) => this.#handlers.opened(socket))

@@ -29,7 +29,7 @@ export async function chooseServer(wanted: ServerKind | null, load = loadUWebSoc
   }
 }
 
-const NO_CERTIFICATES = 'TLS requires the node server: uWebSockets.js cannot request client certificates'
+const NO_CERTIFICATES = 'TLS requires server "node": uWebSockets.js cannot request client certificates'
 
 /** The only server for links with TLS. */
 export function secureServer(): Promise<ChosenServer> {

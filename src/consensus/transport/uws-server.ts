@@ -189,7 +189,7 @@ export class UwsServer implements LinkServer {
     this.#listening = null
     clearInterval(this.#descriptorCheck)
     this.#uws.us_listen_socket_close(socket)
-    this.#handlers.dropped(`${why}: the node server takes over the port`)
+    this.#handlers.dropped(`${why}: switching the peer port from uWebSockets.js to the Node.js server`)
     void this.#takeOver(address)
   }
 
@@ -230,7 +230,8 @@ export class UwsServer implements LinkServer {
 
   #onUpgrade(response: HttpResponse, request: HttpRequest, context: us_socket_context_t): void {
     // No replica sends an Origin; a browser always does, and a page must not reach a peer port through it.
-    if (request.getHeader('origin') !== '') return this.#reject(response, '403 Forbidden', 'link from a browser')
+    if (request.getHeader('origin') !== '')
+      return this.#reject(response, '403 Forbidden', 'peer connection from a browser (it has an Origin header)')
     const address = new TextDecoder().decode(response.getRemoteAddressAsText())
     response.upgrade<Carrier>(
       { link: new UwsLink(address, this.#unauthenticated) },

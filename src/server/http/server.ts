@@ -163,7 +163,9 @@ class ClientPort {
   async listen(): Promise<number> {
     const { host, port: wanted } = this.#options
     const port = await listen(this.#server, { host, port: wanted })
-    this.#server.on('error', (error) => this.logger.warn({ error: error.message }, 'failed to accept connection'))
+    this.#server.on('error', (error) =>
+      this.logger.warn({ error: error.message }, 'failed to accept client connection'),
+    )
     this.access.listening(port)
     this.replica.security.recordListener(host, 'clients')
     this.diagnostics.start()

@@ -45,7 +45,7 @@ export function changeUser(name: string, call: HttpCall, accounts: Accounts, log
         const { outcome } = readResult(result)
         if (outcome === ResultOutcome.done) {
           const about = { user: name, by: principal.name, method: head.method.toUpperCase() }
-          logger.info(about, 'user change applied for client')
+          logger.info(about, 'user change requested by a client was applied')
           reply.noContent()
         } else if (outcome === ResultOutcome.unmet)
           reply.refuse(ErrorCode.badChange, 'users were changed concurrently; retry')

@@ -122,6 +122,7 @@ export class PutBacks {
   }
 
   #warn(commands: number, reason: string): void {
-    if (commands > 0) this.#logger.warn({ commands, reason }, 'failed to put back popped elements; they may be lost')
+    if (commands > 0)
+      this.#logger.warn({ commands, reason }, 'failed to requeue undelivered popped elements; they may be lost')
   }
 }

@@ -213,7 +213,9 @@ export class RedisPort implements Port, RedisServer {
 
   async listen(): Promise<void> {
     this.port = await listen(this.#server, { host: this.host, port: this.port })
-    this.#server.on('error', (error) => this.#logger.warn({ error: error.message }, 'failed to accept connection'))
+    this.#server.on('error', (error) =>
+      this.#logger.warn({ error: error.message }, 'failed to accept client connection'),
+    )
     this.start()
     this.replica.security.recordListener(this.host, 'Redis clients')
   }

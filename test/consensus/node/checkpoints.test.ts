@@ -149,7 +149,7 @@ test('a checkpoint that is gone is corruption, where the journal was trimmed', a
   Object.assign(subject, { checkpoints: new MemoryCheckpoints() })
   const error = (await subject.restart().catch((error) => error)) as EpaxosError
   assert.is(error.code, 'corrupt')
-  assert.match(error.message, /the journal begins with value \d+, and there is no checkpoint/)
+  assert.match(error.message, /the journal starts at entry \d+, and there is no checkpoint/)
 })
 
 test('a journal that ends before the checkpoint was taken is corruption, an empty one, too', async () => {
@@ -160,7 +160,7 @@ test('a journal that ends before the checkpoint was taken is corruption, an empt
   Object.assign(subject, { disk: new MemoryDisk({ schedule: (written) => setImmediate(written) }) })
   const error = (await subject.restart().catch((error) => error)) as EpaxosError
   assert.is(error.code, 'corrupt')
-  assert.match(error.message, /the journal holds values \d+ to 0, but must reach value \d+/)
+  assert.match(error.message, /the journal holds entries \d+ to 0, but must reach entry \d+/)
 })
 
 /** Its state is restored at once, not in steps. */

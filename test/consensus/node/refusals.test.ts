@@ -54,7 +54,8 @@ test('a refusal is reported as new once, and is described', () => {
   refusals.refused(1, 'secret', null)
   assert.is(
     refusals.describe((peer) => `replica ${peer}`),
-    'refused by replica 1: secret mismatch; refused by replica 2: another replica is expected at that address',
+    'refused by replica 1: secret mismatch; refused by replica 2: ' +
+      'replica id mismatch: check that --id and the order of --peers agree on all members',
   )
   refusals.welcomed(1)
   refusals.welcomed(2)

@@ -117,11 +117,11 @@ const impostors: readonly Misbehaviour[] = [
   ['has no secret', responding((link, n) => link.send(welcomeText(peer, 0, n, null))), /secret mismatch/],
   ['repeats an old proof', responding((link) => link.send(welcomeText(peer, 0, nonces(), secret))), /secret mismatch/],
   ['means another', responding((link, n) => link.send(welcomeText(peer, 1, n, secret))), /secret mismatch/],
-  ['is another', responding((l, n) => l.send(welcomeText(claimOf(0, 2), 0, n, secret))), /row mismatch/],
+  ['is another', responding((l, n) => l.send(welcomeText(claimOf(0, 2), 0, n, secret))), /replica id mismatch/],
   [
     'is of another cluster',
     responding((link, n) => link.send(welcomeText(claimOf(1, 2, { cluster: 'x' }), 0, n, secret))),
-    /cluster mismatch/,
+    /cluster name mismatch/,
   ],
   ...(['foreign', 'amnesiac', 'copy'] as const).map(
     (reason): Misbehaviour => [

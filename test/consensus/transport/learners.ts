@@ -152,7 +152,7 @@ export function probeTests(test: Test, newFabric: NewFabric): void {
       judge.seen.admit = async () => 'foreign'
       const cases: readonly (readonly [number, number, string, RegExp])[] = [
         [1, 7, 'bad_change', /is already a member/],
-        [2, 1, 'foreign_cluster', /refused this replica: cluster mismatch/],
+        [2, 1, 'foreign_cluster', /refused this replica: cluster name mismatch/],
         [3, 1, 'unauthorized', /refused this replica: secret mismatch/],
         [4, 1, 'foreign_cluster', /refused this replica: cluster id mismatch/],
       ]

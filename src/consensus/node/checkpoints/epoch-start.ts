@@ -111,8 +111,8 @@ export function memberWith({ members }: Membership, incarnation: Uint8Array): Me
 const NO_INCARNATION = new Uint8Array(0)
 
 const REMEDY =
-  'No acknowledged write is lost as long as a majority of the other replicas have intact disks. This directory lacks ' +
-  'votes and must not be used again: reattach an intact disk of this replica, or replace it with a new member'
+  'No acknowledged write is lost as long as a majority of the other replicas have intact disks. This directory has ' +
+  'lost votes and must not be used again: reattach an intact disk of this replica, or replace it with a new member'
 
 /** The error for a data directory that has lost promises made to peers. Lists all problems found. */
 export function corruptDirectory(problems: readonly string[]): EpaxosError {

@@ -64,12 +64,12 @@ export async function restoreCheckpoint(options: RestoreOptions): Promise<Restor
     if (read === null) continue
     const { reader, state } = read
     const { header, bytes } = reader
-    const has = `the journal holds values ${journal.first} to ${journal.last}`
+    const has = `the journal holds entries ${journal.first} to ${journal.last}`
     // A checkpoint is completed only after the values before it are durable, so missing values were lost.
     if (journal.last < header.journal)
-      throw corruptDirectory([...problems, `${has}, but must reach value ${header.journal}`])
+      throw corruptDirectory([...problems, `${has}, but must reach entry ${header.journal}`])
     if (journal.first > header.journal + 1) {
-      problems.push(`${has}, but must continue from value ${header.journal}`)
+      problems.push(`${has}, but must continue from entry ${header.journal}`)
       break
     }
     if (header.epoch !== options.identity.members.epoch) {
@@ -88,8 +88,7 @@ export async function restoreCheckpoint(options: RestoreOptions): Promise<Restor
   }
   const { origin, members } = options.identity
   if (journal.first > 1 || origin !== undefined || members.epoch > 0) {
-    if (problems.length === 0)
-      problems.push(`the journal begins with value ${journal.first}, and there is no checkpoint`)
+    if (problems.length === 0) problems.push(`the journal starts at entry ${journal.first}, and there is no checkpoint`)
     throw corruptDirectory(problems)
   }
   return { number: 0, bytes: 0, withoutState: false }
@@ -133,10 +132,10 @@ async function restoreStateBefore(options: RestoreOptions, reader: CheckpointRea
   })
   await replayJournal(journal, after, members, { ...parts, clock, execute: () => state.execute() }, header.journal)
   if (!state.executor.closed) {
-    throw corruptDirectory([`the journal up to value ${header.journal} does not end epoch ${members.epoch}`])
+    throw corruptDirectory([`the journal up to entry ${header.journal} does not end epoch ${members.epoch}`])
   }
   machine.useVersion?.(identity.members.clusterVersion)
-  logger.info({ epoch: members.epoch }, 'restored the final state of the previous epoch')
+  logger.info({ epoch: members.epoch }, 'replayed the journal to the end of the previous epoch')
 }
 
 /** A checkpoint whose chunks have all been verified. */
@@ -251,7 +250,7 @@ export async function replayJournal(
 /** Each epoch starts with a checkpoint, so a replay never crosses an epoch boundary. */
 function wrongEpoch(epoch: number, number: number, members: Membership): EpaxosError {
   const state = `the state before it is from epoch ${members.epoch}`
-  return new EpaxosError(ErrorCode.corrupt, `journal value ${number} is from epoch ${epoch}, but ${state}`)
+  return new EpaxosError(ErrorCode.corrupt, `journal entry ${number} is from epoch ${epoch}, but ${state}`)
 }
 
 export interface OfflineReplicaOptions {
@@ -334,7 +333,7 @@ export function batchReader(journal: Journal, members: Membership): (number: num
     if (lastValue === null) return null
     const record = decodeRecord(lastValue, index, members)
     if (!('batch' in record) || record.batch === null) {
-      throw new EpaxosError(ErrorCode.corrupt, `record ${index} of journal value ${number} holds no batch`)
+      throw new EpaxosError(ErrorCode.corrupt, `record ${index} of journal entry ${number} holds no batch`)
     }
     return record.batch
   }

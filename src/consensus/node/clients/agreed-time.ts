@@ -240,7 +240,7 @@ export class AgreedTime {
     // Without a majority the replica is not ready, which is logged already.
     if (this.#isLogged || why === TOO_FEW || nowMs - this.#unknownMs < LOG_AFTER_MS) return
     this.#isLogged = true
-    logger.warn({ reason: why }, 'agreed time is unknown; this replica cannot set TTLs or expire keys')
+    logger.warn({ reason: why }, 'no agreed time (median of member clocks); cannot set TTLs or expire keys')
   }
 
   #whyUnknown(nowMs: number): string | null {

@@ -67,7 +67,8 @@ function incarnationsOf(members: Membership, cluster: ClusterView): IncarnationO
   }
   return ({ id }) => {
     const incarnation = incarnationOf(id)
-    if (incarnation === null) throw new EpaxosError(ErrorCode.notReady, `replica ${id} is not known yet`)
+    if (incarnation === null)
+      throw new EpaxosError(ErrorCode.notReady, `replica ${id} has not connected to this replica yet`)
     return incarnation
   }
 }
@@ -125,13 +126,13 @@ async function learnerOf(
   if (claim.replicas === 0) {
     // All members will dial this address. Any other than the learner's own may not reach it from other machines.
     if (claim.address === address) return { address, incarnation: claim.incarnation }
-    const message = `the replica at ${address} was started to join as ${claim.address}: use that address`
+    const message = `the replica at ${address} was started with --join ${claim.address}: use that address`
     throw new EpaxosError(ErrorCode.badChange, message)
   }
   const whose =
     claim.clusterId === null ? 'another cluster, which is not bootstrapped yet' : `cluster ${claim.clusterId}`
   throw new EpaxosError(
     ErrorCode.badChange,
-    `the replica at ${address} belongs to ${whose}: it was not started to join`,
+    `the replica at ${address} belongs to ${whose}: it was not started with --join`,
   )
 }

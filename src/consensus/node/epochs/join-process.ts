@@ -76,7 +76,7 @@ export class JoinProcess {
     if (this.#down.has(reader.header.id)) this.#state.down(reader.header.id)
     logger.info(
       { from: reader.header.id, epoch: reader.header.epoch },
-      'joining: checkpoint loaded, replicating from the member',
+      'joining: checkpoint loaded; replicating later writes',
     )
   }
 
@@ -110,7 +110,10 @@ export class JoinProcess {
       if (this.#stopped) return
       if (!(error instanceof EpaxosError)) return this.#options.failed(error)
       // The learner can fetch the state from the members again.
-      this.#options.logger.error({ error: error.message }, 'joining: discarded the replicated state')
+      this.#options.logger.error(
+        { error: error.message },
+        'joining: failed to save the received state; will fetch it again',
+      )
       this.#state = null
     })
   }
@@ -134,7 +137,7 @@ export class JoinProcess {
       seal: async () => ({ members, journal: journal?.last ?? 0 }),
     })
     this.#assertRunning()
-    logger.info({ epoch: start.members.epoch, id }, 'joined the cluster with the replicated state')
+    logger.info({ epoch: start.members.epoch, id }, 'joined the cluster; state is up to date')
     joined(start, follower.sessions)
   }
 

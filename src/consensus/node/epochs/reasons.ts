@@ -17,7 +17,7 @@ export function whyNotTakingPart(
 ): string {
   const { members, id } = identity
   if (members !== null && rowOf(members, id) < 0) {
-    return mayLeave ? 'this replica was removed' : 'this replica was removed, and is leaving'
+    return mayLeave ? 'this replica was removed' : 'this replica was removed, and is handing over its state'
   }
   if ((joining?.epoch ?? -1) >= 0) return 'joining: state received, waiting for the membership change'
   // An interrupted change does not resume: the operator must request it again.

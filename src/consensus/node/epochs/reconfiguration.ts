@@ -264,7 +264,7 @@ export class Reconfiguration {
   #warnAddedWithoutState({ id, address }: MemberInfo, { message }: Error): void {
     this.#options.logger.warn(
       { id, address, error: message },
-      'learner failed to catch up; adding it without the state',
+      'learner failed to catch up; adding it anyway, and it will fetch the state as a member',
     )
   }
 

@@ -164,13 +164,13 @@ export class EpochRollover {
     const down = far.map(({ id }) => id)
     logger.warn(
       { down, backlogBytes, limitBytes },
-      'backlog for down or lagging members is too large; starting an epoch rollover',
+      'backlog for down or lagging members is too large; starting a new epoch to discard it',
     )
     try {
       await rollOver()
     } catch (error) {
       const { code, message } = error as { code?: string; message: string }
-      logger.error({ code, error: message }, 'epoch rollover failed')
+      logger.error({ code, error: message }, 'failed to start a new epoch to discard the backlog')
       this.#retryMs = clock.now() + RETRY_MS
     }
     this.#isRunning = false

@@ -102,14 +102,14 @@ const MEANINGS: { readonly [reason in Refusal]: string } = {
   commands: 'state machine commands differ: new commands need `since`, and existing ones must not be removed',
   cluster: 'cluster name mismatch',
   replicas: 'cluster size mismatch',
-  row: 'another replica is expected at that address',
+  row: 'replica id mismatch: check that --id and the order of --peers agree on all members',
   origin: 'the data directories were not restored from the same backup',
   secret: 'secret mismatch',
   certificate: 'the certificate of this replica does not name the host at which its peers reach it',
   foreign: 'cluster id mismatch',
   unknown: 'no member has this id and data directory: add the replica with `epaxos members add` or `members replace`',
   amnesiac: 'this id is registered with a different data directory',
-  copy: 'the peer has seen a later start of this data directory',
+  copy: 'the peer has seen a later start of this data directory, so it may be an outdated copy',
 }
 
 const REPLACE = 'replace a member that lost its disk with `epaxos members replace`'

@@ -137,7 +137,7 @@ export class EpochEnd {
       } catch (error) {
         this.#member.freeze(false)
         if (this.#stopped || !(error instanceof EpaxosError)) throw error
-        logger.error({ error: error.message }, 'failed to write the closing checkpoint of the epoch; retrying')
+        logger.error({ error: error.message }, 'failed to write the checkpoint that ends the epoch; retrying')
         await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve))
       }
     }
@@ -201,7 +201,7 @@ export class EpochEnd {
     const endsHere = () => new EpaxosError(ErrorCode.closed, 'this replica is closing the epoch itself')
     if (!member.isRunning || !epochs.isOpen) throw endsHere()
     if (!member.isFrozen)
-      logger.warn({ epoch: members.epoch }, 'peers are in a later epoch; following them from a checkpoint')
+      logger.warn({ epoch: members.epoch }, 'replica is behind: peers are in a later epoch; fetching a checkpoint')
     member.freeze(true)
     // The last turn may have executed the change.
     if (!epochs.isOpen) {

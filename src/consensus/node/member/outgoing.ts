@@ -43,7 +43,7 @@ export class JournalWriter {
     this.bytes += value.length
     const appended = journal.append(value)
     if (appended !== number)
-      throw new EpaxosError(ErrorCode.storage, `unexpected journal value number: expected ${number}, got ${appended}`)
+      throw new EpaxosError(ErrorCode.storage, `unexpected journal entry number: expected ${number}, got ${appended}`)
   }
 
   /** Writes records about members; resolves with the number of their value when it is durable. */
@@ -252,7 +252,7 @@ export class DropCounter {
 
   /** @param dropped the total number of messages that the core has dropped */
   outOfRange(dropped: number): void {
-    if (dropped > this.#loggedOutOfRange) this.#log('a message out of range', dropped)
+    if (dropped > this.#loggedOutOfRange) this.#log('a field of a message is out of range', dropped)
     this.#loggedOutOfRange = dropped
   }
 

@@ -137,7 +137,8 @@ function authenticating(call: RedisCall, user: string, password: Buffer, plan: P
         .then((principal) => {
           // The user may have been changed while the password was checked.
           if (principal.isValid) port.admitted(session, principal)
-          else problem = new EpaxosError(ErrorCode.unauthorized, 'the user was changed')
+          else
+            problem = new EpaxosError(ErrorCode.unauthorized, 'the user was changed or removed during authentication')
         })
         .catch((error) => {
           problem = error
