@@ -460,7 +460,8 @@ export class Replica {
     if (this.#setup.beats === undefined) return ''
     const heard = this.#heard.map((said) => VECTORS.map((name) => said[name]).join(';')).join(' ')
     const said = this.said === null ? '' : VECTORS.map((name) => this.said?.[name]).join(';')
-    return ` floor ${this.#core.floor} dropped ${this.#core.dropped} said ${said} next ${this.#nextFloor} heard ${heard}`
+    const { floor, dropped } = this.#core
+    return ` floor ${floor} dropped ${dropped} said ${said} next ${this.#nextFloor} heard ${heard}`
   }
 
   /** The replica as it would come back after a restart. */

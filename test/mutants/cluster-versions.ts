@@ -38,7 +38,9 @@ export const CLUSTER_VERSIONS: readonly Mutant[] = [
       {
         file: 'consensus/node/member/member-parts.ts',
         from: 'new JournalWriter({ ...parts, members, journal })',
-        to: 'new JournalWriter({ ...parts, members: { ...members, clusterVersion: identity.known ?? members.clusterVersion }, journal })',
+        to:
+          'new JournalWriter({ ...parts, members: { ...members, ' +
+          'clusterVersion: identity.known ?? members.clusterVersion }, journal })',
       },
     ],
     hunter: TWO_BINARIES,

@@ -214,7 +214,9 @@ export const RECOVERY: readonly Mutant[] = [
       {
         file: 'consensus/protocol/validate.ts',
         from: '  startWait(context, instance, attempt, conflicts)\n',
-        to: '  startAccept(context, instance, attempt.ballot, CommandKind.batch, attempt.deps, attempt.holders, true)\n',
+        to:
+          '  startAccept(context, instance, attempt.ballot, ' +
+          'CommandKind.batch, attempt.deps, attempt.holders, true)\n',
       },
     ],
     hunter: STORIES,

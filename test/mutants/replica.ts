@@ -48,7 +48,8 @@ export const REPLICA: readonly Mutant[] = [
           '  poll(nowMs: number): void {\n    this.#shed(nowMs)\n' +
           '    for (const { entries, sinceMs } of this.#running.values()) {\n' +
           '      if (nowMs - sinceMs < this.#admission.queueTimeoutMs) continue\n' +
-          "      for (const entry of entries) this.#respondAll(entry, { outcome: 'refused', code: ErrorCode.busy, message: '' })\n" +
+          '      for (const entry of entries) ' +
+          "this.#respondAll(entry, { outcome: 'refused', code: ErrorCode.busy, message: '' })\n" +
           '    }\n',
       },
     ],

@@ -17,7 +17,9 @@ export const TTLS: readonly Mutant[] = [
     patches: [
       {
         file: 'store/ttl.ts',
-        from: '  if (expiresAt === 0 || expiresAt !== readU64(bytes, keyEnd)) return writeOutcome(ResultOutcome.unmet, result)\n',
+        from:
+          '  if (expiresAt === 0 || expiresAt !== readU64(bytes, keyEnd)) ' +
+          'return writeOutcome(ResultOutcome.unmet, result)\n',
         to: '',
       },
     ],

@@ -117,7 +117,7 @@ test('keep them on every rare path', async () => {
   await runAll(WAITING_SEEDS, whole)
 })
 
-test('keep them where directories were copied or corrupt, and where members missed the end of the bootstrap', async () => {
+test('keep them where directories were copied or corrupt, or members missed the end of the bootstrap', async () => {
   await runAll(BOOTSTRAP_SEEDS)
   for (const seed of some('seeds of the simulator', LONG_SEEDS, 1)) {
     const { failure } = await runWith(drawOptions(seed), [wasmEngine])
