@@ -81,7 +81,7 @@ test('a usage error is 2, and sends no request', async () => {
     [['ad', 'a:1'], /add, remove or replace, got ad/],
     [['add'], /the address HOST:PORT of a new member is missing/],
     [['add', 'a'], /invalid address: must be HOST:PORT, got a/],
-    [['add', 'a:0'], /port 0/],
+    [['add', 'a:0'], /port must not be 0/],
     [['add', '0.0.0.0:1'], /must not be a wildcard address/],
     [['add', 'a:1', 'b:1'], /unexpected argument b:1/],
     [['remove'], /the member ID is missing/],

@@ -78,7 +78,7 @@ test('a cluster with TLS serves every command, and reads its certificate again a
     await epaxos('certs', certs, '127.0.0.1', '--days', '7')
     await hangUp(/SIGHUP: certificate reloaded/)
     writeFileSync(file('127.0.0.1.crt'), 'no certificate')
-    await hangUp(/SIGHUP: failed to reload the certificate; keeping the old one: .* is no certificate in PEM/)
+    await hangUp(/SIGHUP: failed to reload the certificate; keeping the old one: .* is not in PEM format/)
     assert.is(await epaxos('get', 'greeting'), 'hello\n')
     assert.not.match(cluster.stderr, /disconnected from peer/)
 

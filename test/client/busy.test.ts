@@ -78,7 +78,7 @@ class BusyServer {
   }
 }
 
-test('gets fewer and fewer requests on few connections, and unsent commands are refused at their deadline', async () => {
+test('gets ever fewer requests on few connections, and unsent commands are refused at their deadline', async () => {
   const server = new BusyServer()
   const client = await connect([await server.open()], { requestTimeoutMs: 1000, session: false })
   try {

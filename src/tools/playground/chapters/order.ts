@@ -86,8 +86,9 @@ export const CONFLICT: Chapter = {
     beat((script) => script.until(({ requests }) => requests[0]?.result === 'done'), {
       'Two of three agree that red has no dependencies. That is a quorum, so red commits.': (world) =>
         results(world) === 'done waits',
-      'No other replica agrees with replica 2 that blue has none. So it starts a second round: “Accept blue, after red.”':
-        (world) => inFlight(world, 'accept') === '2→0 2→1' && after(world, 2, '2.1') === '1,0,0',
+      'No peer agrees with replica 2 that blue has none. So a second round follows: “Accept blue, after red.”': (
+        world,
+      ) => inFlight(world, 'accept') === '2→0 2→1' && after(world, 2, '2.1') === '1,0,0',
     }),
     beat((script) => script.settle(), {
       'The others accept. Blue took two round trips instead of one: the slow path.': (world) =>
@@ -125,7 +126,7 @@ export const CYCLE: Chapter = {
     beat((script) => script.until(({ requests }) => requests.every(({ result }) => result !== null)), {
       'Cycles are harmless. Once a replica has the whole cycle committed, it executes the commands in order of their ids.':
         null,
-      'The ids are the same everywhere: first 0.1, which is red, then 2.1, which is blue.': (world) =>
+      'The ids are the same everywhere: first 0.1 (red), then 2.1 (blue).': (world) =>
         order(world) === '0.1,2.1 0.1,2.1 0.1,2.1',
     }),
     beat((script) => script.send('deliver', 'preAccept', 0, 1).send('deliver', 'preAccept', 2, 1).settle(), {
