@@ -44,6 +44,6 @@ export function checkpointText({ head, parts, executed }: Checkpoint): string {
     const payload = `${footprint === null ? ' unseen' : ''}${batch === null ? '' : ' batch'}`
     return [`${row}.${slot}=${isNoop ? 'noop' : `[${deps}]`}${payload}`]
   })
-  const truncated = head.floor.some((slot) => slot > 0) ? ` floor=[${head.floor}] dropped=[${head.dropped}]` : ''
+  const truncated = head.floor.some((slot) => slot > 0) ? ` floor=[${head.floor}] dropped=[${head.truncated}]` : ''
   return `${outcomes.join(' ')} executed=${executed}${truncated}`
 }

@@ -460,8 +460,8 @@ export class Replica {
     if (this.#setup.beats === undefined) return ''
     const heard = this.#heard.map((said) => VECTORS.map((name) => said[name]).join(';')).join(' ')
     const said = this.said === null ? '' : VECTORS.map((name) => this.said?.[name]).join(';')
-    const { floor, dropped } = this.#core
-    return ` floor ${floor} dropped ${dropped} said ${said} next ${this.#nextFloor} heard ${heard}`
+    const { floor, truncated } = this.#core
+    return ` floor ${floor} dropped ${truncated} said ${said} next ${this.#nextFloor} heard ${heard}`
   }
 
   /** The replica as it would come back after a restart. */

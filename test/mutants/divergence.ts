@@ -37,8 +37,10 @@ export const DIVERGENCE: readonly Mutant[] = [
     patches: [
       {
         file: SNAPSHOT,
-        from: '  restoreSums(context, head)\n  context.engine.restart(dropped)\n',
-        to: '  restoreSums(context, { ...head, sums: head.sums.map(() => 0) })\n  context.engine.restart(dropped)\n',
+        from: '  restoreSums(context, head)\n  context.engine.restart(truncated)\n',
+        to:
+          '  restoreSums(context, { ...head, sums: head.sums.map(() => 0) })\n' +
+          '  context.engine.restart(truncated)\n',
       },
     ],
     hunter: { by: 'simulator' },

@@ -18,7 +18,7 @@ export const TRUNCATION: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/protocol/preaccept.ts',
-        from: 'union(context.engine.dependencies(row, slot, message.batch.footprint), context.dropped)',
+        from: 'union(context.engine.dependencies(row, slot, message.batch.footprint), context.truncated)',
         to: 'context.engine.dependencies(row, slot, message.batch.footprint)',
       },
     ],
@@ -29,7 +29,7 @@ export const TRUNCATION: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/protocol/preaccept.ts',
-        from: 'union(context.engine.dependencies(row, slot, message.batch.footprint), context.dropped)',
+        from: 'union(context.engine.dependencies(row, slot, message.batch.footprint), context.truncated)',
         to: 'context.engine.dependencies(row, slot, message.batch.footprint)',
       },
       {
@@ -111,7 +111,7 @@ export const TRUNCATION: readonly Mutant[] = [
       },
       {
         file: 'consensus/protocol/instance.ts',
-        from: '    assert(slot > this.dropped && !this.#instances.has(slot),',
+        from: '    assert(slot > this.truncated && !this.#instances.has(slot),',
         to: '    assert(slot > 0,',
       },
     ],
@@ -127,7 +127,7 @@ export const TRUNCATION: readonly Mutant[] = [
       },
       {
         file: 'consensus/protocol/instance.ts',
-        from: '    assert(slot > this.dropped && !this.#instances.has(slot),',
+        from: '    assert(slot > this.truncated && !this.#instances.has(slot),',
         to: '    assert(slot > 0,',
       },
     ],

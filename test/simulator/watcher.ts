@@ -118,7 +118,7 @@ export class WatchedRun {
     const indexed = this.#slots().filter(([row, slot]) => isIndexed(row, slot))
     const installed = install()
     for (const [row, slot] of indexed) {
-      const isLost = slot > (this.#core.dropped[row] as number) && !isIndexed(row, slot)
+      const isLost = slot > (this.#core.truncated[row] as number) && !isIndexed(row, slot)
       if (isLost) throw new Violation('Install', `${row}.${slot} is not in the index any more`)
     }
     for (const [id, after] of this.#openAsText()) {

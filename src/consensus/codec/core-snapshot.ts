@@ -39,7 +39,7 @@ export function* encodeCoreSnapshot(
   const writer = new ChunkWriter()
   writer.u32(IDENTIFIER)
   writer.u32(clusterVersion.format)
-  writer.u32(snapshot.head.dropped.length)
+  writer.u32(snapshot.head.truncated.length)
   try {
     for (const part of snapshot.parts()) {
       writePart(writer, part, clusterVersion)
@@ -68,10 +68,10 @@ function writePart(writer: ChunkWriter, part: SnapshotPart, clusterVersion: Clus
 }
 
 function writeHead(writer: ChunkWriter, head: SnapshotHead): void {
-  const { epoch, slot, floor, dropped, executed, beyond, sums, changes } = head
+  const { epoch, slot, floor, truncated, executed, beyond, sums, changes } = head
   writer.u32(epoch)
   writer.u64(slot)
-  for (const vector of [floor, dropped, executed]) writeVector(writer, vector)
+  for (const vector of [floor, truncated, executed]) writeVector(writer, vector)
   for (const slots of beyond) {
     writer.u32(slots.length)
     writeVector(writer, slots)
@@ -133,7 +133,7 @@ function readHead(reader: ChunkReader, replicas: number): SnapshotHead {
   const epoch = reader.u32()
   const slot = reader.u64()
   const floor = readVector(reader, replicas)
-  const dropped = readVector(reader, replicas)
+  const truncated = readVector(reader, replicas)
   const executed = readVector(reader, replicas)
   const beyond = executed.map(() => readVector(reader, reader.u32()))
   for (const [row, slots] of beyond.entries()) {
@@ -143,12 +143,12 @@ function readHead(reader: ChunkReader, replicas: number): SnapshotHead {
     check(isAscending, 'slots are not in ascending order')
   }
   check(
-    dropped.every((slot, row) => slot <= (executed[row] as number)),
+    truncated.every((slot, row) => slot <= (executed[row] as number)),
     'truncated slots were not executed',
   )
   const sums = executed.map(() => reader.u32() | 0)
   const changes = beyond.map((slots) => slots.map(() => reader.u32() | 0))
-  return { epoch, slot, floor, dropped, executed, beyond, sums, changes }
+  return { epoch, slot, floor, truncated, executed, beyond, sums, changes }
 }
 
 function readExecuted(reader: ChunkReader, replicas: number): ExecutedPart {

@@ -182,14 +182,14 @@ export class Context {
   }
 
   /** For each row, the slot up to which instances are truncated. */
-  get dropped(): Vector {
-    const dropped: number[] = []
-    for (const row of this.rows) dropped.push(row.dropped)
-    return dropped
+  get truncated(): Vector {
+    const truncated: number[] = []
+    for (const row of this.rows) truncated.push(row.truncated)
+    return truncated
   }
 
   isTruncated(row: number, slot: number): boolean {
-    return slot <= (this.rows[row] as Row).dropped
+    return slot <= (this.rows[row] as Row).truncated
   }
 
   /** Returns the instance if it is known, without creating it. */

@@ -108,7 +108,7 @@ export class Core extends Context {
   }
 
   get backlog(): Backlog {
-    const instances = this.rows.reduce((sum, row) => sum + row.committedPrefix - row.dropped, 0)
+    const instances = this.rows.reduce((sum, row) => sum + row.committedPrefix - row.truncated, 0)
     const batchBytes = this.rows.reduce((sum, row) => sum + row.batchBytes, 0)
     return { instances, bytes: instances * outcomeBytes(this.quorums.replicas) + batchBytes }
   }
@@ -116,7 +116,7 @@ export class Core extends Context {
   /** The members for which this replica retains a backlog. */
   get lags(): Lag[] {
     return this.peers.others.flatMap(({ id, alive, executed }) => {
-      const has = union(executed, this.dropped)
+      const has = union(executed, this.truncated)
       const instances = this.durably.set.vector.reduce((sum, own, r) => sum + Math.max(0, own - (has[r] as number)), 0)
       return instances === 0 ? [] : [{ peer: id, isUp: alive, instances }]
     })

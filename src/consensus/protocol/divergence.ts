@@ -40,7 +40,7 @@ function reportedSum(context: Context, row: number, slot: number): number {
 /** Drops the sums that no peer will report any more, after the pending reports have been compared with them. */
 export function truncateSums(context: Context): void {
   for (const peer of context.peers.others) comparePending(context, peer)
-  for (const { sums, dropped } of context.rows) sums.truncate(dropped)
+  for (const { sums, truncated } of context.rows) sums.truncate(truncated)
 }
 
 /** Compares a heartbeat with the state of this replica. Throws `contradiction` if this replica is outvoted. */

@@ -46,13 +46,13 @@ export function truncate(context: Context): void {
   if (context.openSnapshots > 0) return
   let left = MAX_TRUNCATED_PER_TURN
   for (const row of context.rows) {
-    const upTo = Math.min(truncationLimit(context, row.row), row.dropped + left)
-    if (upTo <= row.dropped) continue
-    left -= upTo - row.dropped
-    context.counts.truncatedInstances += upTo - row.dropped
-    row.drop(upTo)
+    const upTo = Math.min(truncationLimit(context, row.row), row.truncated + left)
+    if (upTo <= row.truncated) continue
+    left -= upTo - row.truncated
+    context.counts.truncatedInstances += upTo - row.truncated
+    row.truncate(upTo)
   }
-  if (left < MAX_TRUNCATED_PER_TURN) context.engine.truncate(context.dropped)
+  if (left < MAX_TRUNCATED_PER_TURN) context.engine.truncate(context.truncated)
 }
 
 function truncationLimit({ floor, durably, peers }: Context, row: number): number {

@@ -234,7 +234,7 @@ export class Row {
   readonly #batches = new Map<number, Batch>()
   batchBytes = 0
   /** Every slot up to here is truncated, because every member has executed it. */
-  dropped = 0
+  truncated = 0
   /** Every slot up to here is committed. */
   committedPrefix = 0
   /** The highest slot that was seen, or that an instance depends on. */
@@ -287,7 +287,7 @@ export class Row {
   }
 
   make(slot: number): Instance {
-    assert(slot > this.dropped && !this.#instances.has(slot), 'an instance is created once', this.row, slot)
+    assert(slot > this.truncated && !this.#instances.has(slot), 'an instance is created once', this.row, slot)
     const instance = new Instance(this.row, slot)
     this.#instances.set(slot, instance)
     if (slot > this.highest) this.highest = slot
@@ -338,16 +338,16 @@ export class Row {
   }
 
   /** Initializes an empty row from a checkpoint. */
-  restore(dropped: number, executed: number): void {
-    this.dropped = dropped
+  restore(truncated: number, executed: number): void {
+    this.truncated = truncated
     this.committedPrefix = executed
     this.mention(executed)
   }
 
   /** Truncates every slot up to `upTo`. All of them must have executed. */
-  drop(upTo: number): void {
-    while (this.dropped < upTo) {
-      const slot = ++this.dropped
+  truncate(upTo: number): void {
+    while (this.truncated < upTo) {
+      const slot = ++this.truncated
       const block = this.#kept.get(blockOf(slot))
       assert(
         block !== undefined && block.state[slot % SLOTS] !== NOTHING,

@@ -117,7 +117,7 @@ export function onPreAccept(context: Context, from: number, message: PreAccept):
   if (instance.ballot > 0) return context.refuse(from, instance)
   if (instance.phase === Phase.none) {
     instance.learn(message.batch)
-    const known = union(context.engine.dependencies(row, slot, message.batch.footprint), context.dropped)
+    const known = union(context.engine.dependencies(row, slot, message.batch.footprint), context.truncated)
     const deps = union(initDeps, known) as number[]
     // Own instances that this replica lost in a restart are not in its index (protocol.md §9).
     deps[context.id] = Math.max(deps[context.id] as number, context.ownSlots.floor)

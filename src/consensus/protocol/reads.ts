@@ -33,7 +33,7 @@ function beginProbe(context: Context, reads: readonly Read[]): void {
     probe,
     reads,
     writers: writersBeyond(context, keys, executed),
-    floor: context.dropped,
+    floor: context.truncated,
     responded: addVote(0, context.id),
     sentMs: context.nowMs,
   }
@@ -81,7 +81,7 @@ export function onProbe(context: Context, from: number, message: Probe): void {
   }
   if (!mayRespondToProbe(context, from, keys.length >>> 1)) return
   const writers = writersBeyond(context, keys, executed)
-  context.sendNow(from, { type: MessageType.probeOk, epoch, start, number, floor: context.dropped, writers })
+  context.sendNow(from, { type: MessageType.probeOk, epoch, start, number, floor: context.truncated, writers })
 }
 
 /** A response to a probe that is not open is ignored: it is late, or was meant for an earlier run of this replica. */
@@ -212,7 +212,7 @@ function writes(footprint: Footprint, { lo, hi }: Read): boolean {
  */
 export function countUnwritten(context: Context, reads: readonly Read[], executed: Vector): number {
   // The index no longer holds the writes of truncated instances.
-  if (context.rows.some(({ row, dropped }) => dropped > (executed[row] as number))) return 0
+  if (context.rows.some(({ row, truncated }) => truncated > (executed[row] as number))) return 0
   return context.engine.writersBeyond(keysOf(reads), executed)[0] ?? reads.length
 }
 

@@ -18,7 +18,7 @@ export interface SnapshotHead {
   readonly slot: number
   /** The floor A: what every member has durably executed (protocol.md §10). */
   readonly floor: Vector
-  readonly dropped: Vector
+  readonly truncated: Vector
   /** For each row, the slot up to which all instances have executed. */
   readonly executed: Vector
   /** Per row: the executed slots after the first gap, ascending. */
@@ -72,7 +72,7 @@ export class CoreSnapshot {
       epoch: context.epoch,
       slot: Math.max(context.slot, context.ownSlots.limit),
       floor: context.floor,
-      dropped: context.dropped,
+      truncated: context.truncated,
       executed: executed.vector,
       beyond,
       sums: rows.map(({ row, sums }) => sums.upTo(executed.prefix(row)) as number),
@@ -85,9 +85,9 @@ export class CoreSnapshot {
   *parts(): Generator<SnapshotPart> {
     assert(this.#isOpen, 'a snapshot is read before it is released')
     yield { kind: 'head', head: this.head }
-    const { dropped, executed, beyond } = this.head
+    const { truncated, executed, beyond } = this.head
     for (const [row, last] of executed.entries()) {
-      for (let slot = (dropped[row] as number) + 1; slot <= last; slot++) yield this.#executed(row, slot)
+      for (let slot = (truncated[row] as number) + 1; slot <= last; slot++) yield this.#executed(row, slot)
       for (const slot of beyond[row] as readonly number[]) yield this.#executed(row, slot)
     }
     for (const record of this.#open) yield { kind: 'open', record }
@@ -172,14 +172,14 @@ export function restore(context: Context, part: SnapshotPart): void {
 }
 
 function restoreHead(context: Context, head: SnapshotHead): void {
-  const { slot, floor, dropped, executed, beyond } = head
+  const { slot, floor, truncated, executed, beyond } = head
   context.ownSlots.restore(slot)
   context.floor = floor
   context.executed.restore(executed, beyond)
   context.durably.set.restore(executed, beyond)
-  for (const row of context.rows) row.restore(dropped[row.row] as number, executed[row.row] as number)
+  for (const row of context.rows) row.restore(truncated[row.row] as number, executed[row.row] as number)
   restoreSums(context, head)
-  context.engine.restart(dropped)
+  context.engine.restart(truncated)
 }
 
 function restoreSums({ rows }: Context, { executed, beyond, sums, changes }: SnapshotHead): void {
@@ -200,7 +200,7 @@ function restoreExecuted(context: Context, part: ExecutedPart): void {
 export function emptySnapshotHead(epoch: number, replicas: number): SnapshotHead {
   const zeros = new Array<number>(replicas).fill(0)
   const beyond = zeros.map(() => [])
-  return { epoch, slot: 0, floor: zeros, dropped: zeros, executed: zeros, beyond, sums: zeros, changes: beyond }
+  return { epoch, slot: 0, floor: zeros, truncated: zeros, executed: zeros, beyond, sums: zeros, changes: beyond }
 }
 
 /** Returns a snapshot that consists only of its head. */
@@ -272,16 +272,16 @@ function checkHead(context: Context, head: SnapshotHead): void {
   const containsAll = contains(executedOf(head.executed, head.beyond), executed.runs)
   assert(containsAll, 'a snapshot contains what has executed here')
   // The sender can have truncated only what every member has durably executed.
-  const isKnown = head.dropped.every((slot, row) => slot <= executed.prefix(row))
+  const isKnown = head.truncated.every((slot, row) => slot <= executed.prefix(row))
   if (!isKnown) throw contradiction('a peer has truncated instances that this replica has not executed')
 }
 
 /** Returns the instances that have executed here and are not truncated. */
 function indexOf({ rows, executed, engine }: Context): Indexed[] {
   const indexed: Indexed[] = []
-  for (const { row, dropped } of rows) {
+  for (const { row, truncated } of rows) {
     const add = (slot: number) => indexed.push({ row, slot, footprint: engine.footprint(row, slot) })
-    for (let slot = dropped + 1; slot <= executed.prefix(row); slot++) add(slot)
+    for (let slot = truncated + 1; slot <= executed.prefix(row); slot++) add(slot)
     for (const slot of executed.beyond(row)) add(slot)
   }
   return indexed
@@ -315,7 +315,7 @@ function installExecuted(context: Context, part: ExecutedPart): void {
 /** Rebuilds the engine: executed instances are only indexed, and committed ones are queued for execution. */
 function rebuild(context: Context, indexed: readonly Indexed[]): void {
   const { engine, rows } = context
-  engine.restart(context.dropped)
+  engine.restart(context.truncated)
   for (const { row, slot, footprint } of indexed) engine.enterExecuted(row, slot, footprint)
   for (const row of rows) {
     for (const instance of row.open) {

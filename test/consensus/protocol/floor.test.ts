@@ -33,7 +33,7 @@ function executeAndTruncate(cluster: Cluster, key: string, count = 1): void {
     cluster.deliverAll()
   }
   pass(cluster)
-  for (const { core } of cluster.replicas) assert.is(core.dropped[0], core.executed.vector[0])
+  for (const { core } of cluster.replicas) assert.is(core.truncated[0], core.executed.vector[0])
 }
 
 /** All replicas truncate 0.1, and receive nothing about 1.1. */
@@ -47,7 +47,7 @@ function truncateAround(cluster: Cluster): void {
     cluster.deliverAll()
   }
   assert.equal(
-    cluster.replicas.map(({ core }) => core.dropped[0]),
+    cluster.replicas.map(({ core }) => core.truncated[0]),
     [1, 1, 1],
   )
 }
@@ -119,7 +119,7 @@ each('a proposal that waits for a slow disk stays on the fast path', (maker) => 
     cluster.replica(1).propose(batch('new', 'b'))
     for (let ms = 0; ms < 300; ms += 10) step(0, 2)
     for (let ms = 0; ms < 1000; ms += 10) step(0, 1, 2)
-    const { counts, dropped } = cluster.replica(1).core
+    const { counts, truncated: dropped } = cluster.replica(1).core
     assert.equal([counts.fast, counts.slow], [1, 0], `proposed ${earlier} ms later`)
     assert.equal(dropped, [1, 1, 0])
   }
@@ -223,14 +223,14 @@ each('a member that is down blocks truncation until it has caught up', (maker) =
   for (let i = 0; i < 50; i++) cluster.replica(i % 2).propose(batch(`${i}`, 'a'))
   pass(cluster)
   for (const id of [0, 1]) {
-    assert.equal(cluster.replica(id).core.dropped, [0, 0, 0])
+    assert.equal(cluster.replica(id).core.truncated, [0, 0, 0])
     assert.is(cluster.replica(id).core.executed.vector[0], 25)
     assert.is(cluster.replica(id).core.instance(0, 25)?.kept, true)
   }
   cluster.restart(2)
   cluster.run(() => cluster.replica(2).executed.length === 50, 5000)
   pass(cluster)
-  for (const { core } of cluster.replicas) assert.equal(core.dropped.slice(0, 2), [25, 25])
+  for (const { core } of cluster.replicas) assert.equal(core.truncated.slice(0, 2), [25, 25])
   cluster.check()
 })
 
@@ -254,9 +254,9 @@ each('truncation waits for the announcements of live peers, whose proposals woul
   }
   for (const id of [0, 1]) {
     assert.equal(cluster.replica(id).core.floor, [1, 0, 0])
-    assert.equal(cluster.replica(id).core.dropped, [0, 0, 0])
+    assert.equal(cluster.replica(id).core.truncated, [0, 0, 0])
   }
-  assert.equal(cluster.replica(2).core.dropped, [1, 0, 0])
+  assert.equal(cluster.replica(2).core.truncated, [1, 0, 0])
 })
 
 each('nothing is truncated while a snapshot is read', (maker) => {
@@ -265,12 +265,12 @@ each('nothing is truncated while a snapshot is read', (maker) => {
   cluster.deliverAll()
   const snapshot = cluster.replica(1).core.snapshot()
   pass(cluster)
-  assert.equal(cluster.replica(0).core.dropped, [1, 0, 0])
-  assert.equal(cluster.replica(1).core.dropped, [0, 0, 0])
+  assert.equal(cluster.replica(0).core.truncated, [1, 0, 0])
+  assert.equal(cluster.replica(1).core.truncated, [0, 0, 0])
   assert.is([...snapshot.parts()].length, 2)
   snapshot.release()
   pass(cluster)
-  assert.equal(cluster.replica(1).core.dropped, [1, 0, 0])
+  assert.equal(cluster.replica(1).core.truncated, [1, 0, 0])
 })
 
 each('a restart loses nothing that is needed, and truncates again what every member has executed', (maker) => {
@@ -279,13 +279,13 @@ each('a restart loses nothing that is needed, and truncates again what every mem
   for (const id of [0, 1, 2]) {
     cluster.crash(id)
     cluster.restart(id)
-    assert.equal(cluster.replica(id).core.dropped, [0, 0, 0])
+    assert.equal(cluster.replica(id).core.truncated, [0, 0, 0])
   }
   cluster.replica(1).propose(batch('new', 'a'))
   pass(cluster)
   for (const { core } of cluster.replicas) {
     // This includes the slots that were closed by the restarts.
-    const [first = 0, second = 0] = core.dropped
+    const [first = 0, second = 0] = core.truncated
     assert.ok(first >= 5 && second >= 1)
   }
   cluster.check()
@@ -349,7 +349,7 @@ each('25: slots beyond 65,536 and around 2³² are truncated like any others', (
     for (const { core } of cluster.replicas) assert.equal(core.executed.vector, [before + 20, 20, before])
     pass(cluster)
     for (const { core, engine } of cluster.replicas) {
-      assert.equal(core.dropped, [before + 20, 20, before])
+      assert.equal(core.truncated, [before + 20, 20, before])
       assert.equal(engine.conflicts(1, 21, batch('c', 'a').footprint, [before, 0, before]), [])
     }
     assert.equal(cluster.replica(2).propose(batch('next', 'a')).initDeps, [before + 20, 20, before])

@@ -148,7 +148,7 @@ for (const maker of engineMakers) {
           const none = new Array(replicas).fill(0)
           const index = restored.engine.conflicts(0, 2 ** 40, probe, none)
           const expected = whole.engine.conflicts(0, 2 ** 40, probe, none)
-          const { dropped } = restored.core
+          const { truncated: dropped } = restored.core
           for (const { row, slot } of expected) {
             const isIndexed = index.some((x) => x.row === row && x.slot === slot)
             assert.ok(isIndexed || slot <= (dropped[row] as number), where)
