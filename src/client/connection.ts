@@ -3,7 +3,7 @@ import {
   decodeFromServer,
   encodeRequest,
   type FromServer,
-  type ReadOptions,
+  type RequestOptions,
   type Response,
   ResponseOutcome,
   type Welcome,
@@ -219,7 +219,7 @@ export class Connection {
    * @param asked request options; by default the group goes through the log and no token is returned
    * @throws EpaxosError with code `too_large` for a group over 4 MiB, or `closed` if the connection is closed
    */
-  send(group: Uint8Array, respond: (response: ConnectionResponse) => void, asked: ReadOptions = {}): void {
+  send(group: Uint8Array, respond: (response: ConnectionResponse) => void, asked: RequestOptions = {}): void {
     if (this.#closed) throw new EpaxosError(ErrorCode.closed, 'the connection is closed')
     const id = this.#nextId()
     const request = encodeRequest(id, group, asked)

@@ -175,7 +175,7 @@ export class EpochReplica {
   }
 
   #onHolds(from: number, epoch: number): readonly Output[] {
-    this.#epochs.heard(from, epoch)
+    this.#epochs.notePeerEpoch(from, epoch)
     return []
   }
 

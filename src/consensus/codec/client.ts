@@ -52,13 +52,13 @@ const encoder = new TextEncoder()
 const writer = new Writer()
 
 /** How a request is to be served; by default through the log, without a token. */
-export type ReadOptions = Partial<Pick<Request, 'consistency' | 'min' | 'tokens' | 'ordered'>>
+export type RequestOptions = Partial<Pick<Request, 'consistency' | 'min' | 'tokens' | 'ordered'>>
 
 /**
  * Returns the size-prefixed message, ready for `frame`. The caller owns the bytes. Throws `too_large` if the group or
  * the token exceeds its limit.
  */
-export function encodeRequest(id: number, group: Uint8Array, options: ReadOptions = {}): Uint8Array {
+export function encodeRequest(id: number, group: Uint8Array, options: RequestOptions = {}): Uint8Array {
   const { consistency = 'log', min = '', tokens = false, ordered = false } = options
   writer.start()
   if (ordered) writer.begin(min === '' ? ORDERED : ORDERED_WITH_TOKEN)

@@ -4,7 +4,7 @@ import { mix } from './session.ts'
 export const TTL_TICKS = 24
 
 /** The state of the clock, as stored in a snapshot. */
-export interface AgeClockState {
+export interface SessionClockState {
   readonly ticks: number
   /** The epoch of `claims`, which has a bit for each row that has claimed that the current tick has ended. */
   readonly epoch: number
@@ -23,7 +23,7 @@ export interface AgeClockState {
  * never early. A clock that jumps ahead ends at most one tick, because measuring the next one starts only when the end
  * of the previous one has executed.
  */
-export class AgeClock {
+export class SessionClock {
   /** The number of completed ticks. */
   ticks = 0
   #epoch = 0
@@ -56,11 +56,11 @@ export class AgeClock {
     return true
   }
 
-  get state(): AgeClockState {
+  get state(): SessionClockState {
     return { ticks: this.ticks, epoch: this.#epoch, claims: this.#claims, begins: [...this.#begins] }
   }
 
-  set state({ ticks, epoch, claims, begins }: AgeClockState) {
+  set state({ ticks, epoch, claims, begins }: SessionClockState) {
     this.ticks = ticks
     this.#epoch = epoch
     this.#claims = claims

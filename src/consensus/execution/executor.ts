@@ -336,7 +336,7 @@ export class SnapshotHash {
   }
 }
 
-export interface FollowerOptions {
+export interface LearnerExecutorOptions {
   readonly machine: StateMachine
   /** The number of members in the epoch whose batches are applied. */
   readonly replicas: number
@@ -348,13 +348,13 @@ export interface FollowerOptions {
  * The state of a learner. It applies batches in the order in which a member executed them, and responds to no clients.
  * An {@link Executor} computes that order itself.
  */
-export class Follower {
+export class LearnerExecutor {
   readonly sessions: SessionTable
   readonly #machine: StateMachine
   readonly #batch: BatchExecution
   readonly #group = new GroupReader()
 
-  constructor({ machine, replicas, sessionLimits }: FollowerOptions) {
+  constructor({ machine, replicas, sessionLimits }: LearnerExecutorOptions) {
     this.#machine = machine
     this.sessions = new SessionTable(sessionLimits)
     // The member that sends the order decides whether a membership change takes effect.

@@ -1,4 +1,4 @@
-import type { AgeClockState } from './age.ts'
+import type { SessionClockState } from './age.ts'
 import { fromLatin1 } from './bytes.ts'
 import { ChunkWriter } from './chunks.ts'
 import { GONE, type Session } from './session.ts'
@@ -18,7 +18,7 @@ export interface SessionTableTotals {
   /** The hash of the table, two lanes. */
   readonly lo: number
   readonly hi: number
-  readonly age: AgeClockState
+  readonly age: SessionClockState
 }
 
 /** A session as it was, or the generation of a tombstone. Results never change, so they are not copied. */

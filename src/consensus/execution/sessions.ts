@@ -1,6 +1,6 @@
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { assert } from '../protocol/assert.ts'
-import { AgeClock, type AgeClockState, TTL_TICKS } from './age.ts'
+import { SessionClock, type SessionClockState, TTL_TICKS } from './age.ts'
 import { fromLatin1, latin1 } from './bytes.ts'
 import { ChunkReader, hex, type Lanes, lanesOf } from './chunks.ts'
 import type { IncrementalRestore } from './machine.ts'
@@ -48,7 +48,7 @@ export class SessionTable {
   #totals = { opened: new SessionTotals(), chosen: new SessionTotals() }
   /** The number of executed sweeps plus the number of completed ticks. */
   generation = 0
-  #age = new AgeClock()
+  #age = new SessionClock()
   /** The snapshot that is being written. */
   #snapshot: SessionSnapshot | null = null
   #snapshotNumber = 0
@@ -284,7 +284,7 @@ function saltOf(id: string): Lanes {
 }
 
 /** Throws an `EpaxosError` with code `corrupt`. */
-function readClockState(source: ChunkReader): AgeClockState {
+function readClockState(source: ChunkReader): SessionClockState {
   const [ticks, epoch, claims] = [source.u64(), source.u64(), source.u32()]
   const count = source.u8()
   if (count < 1 || count > TTL_TICKS + 1) {

@@ -20,7 +20,7 @@ export interface WallClocks {
    * @param wallMs the peer's wall clock, in ms since 1970
    * @param ownMs the peer's monotonic clock
    */
-  heard(peer: number, wallMs: number, ownMs: number, roundTripMs: number): void
+  onPeerClocks(peer: number, wallMs: number, ownMs: number, roundTripMs: number): void
 }
 
 export interface CoreOptions {

@@ -22,9 +22,9 @@ const RECOVERY =
  */
 export function stateHashToReport(context: Context): number {
   const executed = context.executed.vector
-  const stands = equal(executed, context.lastExecuted) && equal(executed, context.durably.set.vector)
+  const isStable = equal(executed, context.lastExecuted) && equal(executed, context.durably.set.vector)
   context.lastExecuted = executed
-  return stands ? (context.options.stateHash?.() ?? 0) : 0
+  return isStable ? (context.options.stateHash?.() ?? 0) : 0
 }
 
 /** Returns `Heartbeat.sums` for a heartbeat that reports `executed`. */

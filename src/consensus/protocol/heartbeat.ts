@@ -95,7 +95,7 @@ export function onHeartbeat(context: Context, from: number, message: Heartbeat):
     const measured = Math.max(0, context.nowMs - message.echoMs)
     peer.roundTripMs = peer.roundTripMs === 0 ? measured : peer.roundTripMs + (measured - peer.roundTripMs) * SMOOTHING
     const { sentMs, wallMs } = message
-    context.options.wallClocks?.heard(from, wallMs + measured / 2, sentMs + measured / 2, measured)
+    context.options.wallClocks?.onPeerClocks(from, wallMs + measured / 2, sentMs + measured / 2, measured)
   }
   peer.suspicionTimeout.decay()
   applyClaims(context)

@@ -196,9 +196,9 @@ export function askForLost(context: Context, committed: readonly number[]): void
 function askForMissing(context: Context, row: Row): void {
   const due = row.askDueMs > 0 && context.nowMs >= row.askDueMs
   // A response may stop at its size limit. Once the row no longer advances, the entire response has arrived.
-  const stands = row.committedPrefix === row.checkedPrefix && row.committedPrefix > row.askedPrefix
+  const hasStalled = row.committedPrefix === row.checkedPrefix && row.committedPrefix > row.askedPrefix
   row.checkedPrefix = row.committedPrefix
-  const progressed = row.askedTo > 0 && (row.committedPrefix >= row.askedTo || stands)
+  const progressed = row.askedTo > 0 && (row.committedPrefix >= row.askedTo || hasStalled)
   const silent = due && row.askedTo > 0 && row.committedPrefix === row.askedPrefix ? row.askedPeer : -1
   const peer = furthest(context, row, silent)
   if (peer === context.id) {

@@ -193,8 +193,8 @@ export function applyChange(
   const { address, incarnation } = change.learner
   const same = members.find((member) => isSameDirectory(member, incarnation))
   if (same !== undefined) throw refused(`the replica at ${address} is already a member: replica ${same.id}`)
-  const neighbour = members.find((member, row) => row !== removedRow && member.address === address)
-  if (neighbour !== undefined) throw refused(`address ${address} is in use by replica ${neighbour.id}`)
+  const addressOwner = members.find((member, row) => row !== removedRow && member.address === address)
+  if (addressOwner !== undefined) throw refused(`address ${address} is in use by replica ${addressOwner.id}`)
   const joined = { id: current.nextId, address, incarnation }
   if (change.kind === 'replace') members[removedRow] = joined
   else if (members.length === MAX_REPLICAS) throw refused(`a cluster has at most ${MAX_REPLICAS} members`)
@@ -228,10 +228,10 @@ export function mayFollow(current: Membership, next: Membership): boolean {
   if (next.epoch !== current.epoch + 1 || !isNextId || !supports(next.clusterVersion, current.clusterVersion))
     return false
   return next.members.every(({ id, incarnation }) => {
-    const isIts = (member: MemberInfo) => isSameDirectory(member, incarnation)
+    const hasIncarnation = (member: MemberInfo) => isSameDirectory(member, incarnation)
     const known = current.members[rowOf(current, id)]
-    if (known === undefined) return id >= current.nextId && !current.members.some(isIts)
-    return known.incarnation === null || isIts(known)
+    if (known === undefined) return id >= current.nextId && !current.members.some(hasIncarnation)
+    return known.incarnation === null || hasIncarnation(known)
   })
 }
 
@@ -353,7 +353,7 @@ export class Epochs {
   }
 
   /** Notes that replica `id` is in this epoch, and so has a durable checkpoint of it or of a later one. */
-  heard(id: number, epoch: number): void {
+  notePeerEpoch(id: number, epoch: number): void {
     // The end of the current epoch was decided by a quorum of its members, all of which have a checkpoint of it.
     if (epoch > this.#members.epoch) this.#isPast = true
     if (epoch >= this.#members.epoch && rowOf(this.#members, id) >= 0) this.#holders.add(id)

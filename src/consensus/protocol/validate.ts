@@ -29,7 +29,7 @@ export function startValidate(
   context: Context,
   instance: Instance,
   recovery: Recovering,
-  found: RecoveredProposal,
+  proposal: RecoveredProposal,
 ): void {
   const attempt: Validating = {
     kind: 'validating',
@@ -37,14 +37,14 @@ export function startValidate(
     holders: recovery.holders,
     sentMs: context.nowMs,
     quorum: recovery.responded,
-    ...found,
+    ...proposal,
     late: [],
     responded: 0,
     conflicts: new Map(),
   }
   instance.attempt = attempt
   resendValidate(context, instance, attempt, ~0)
-  const own = validate(context, instance, found)
+  const own = validate(context, instance, proposal)
   countValidateOk(context, instance, attempt, context.id, own)
 }
 

@@ -228,10 +228,10 @@ export class InspectedDirectory {
     const directory = join(this.path, CHECKPOINTS)
     const names = existsSync(directory) ? readdirSync(directory) : []
     // A running replica removes the data file of a checkpoint before its directory.
-    const isIntact = (name: string) =>
+    const isComplete = (name: string) =>
       /^[1-9]\d*$/.test(name) && !(this.inUse && !existsSync(join(directory, name, DATA_FILE)))
     return names
-      .filter(isIntact)
+      .filter(isComplete)
       .map(Number)
       .sort((a, b) => a - b)
   }

@@ -187,12 +187,12 @@ async function lastValid(
   return own
 }
 
-function whyNot(verifyError: string, isOfClient: boolean, certificate: X509Certificate, host: string): string {
+function whyNot(verifyError: string, isClientError: boolean, certificate: X509Certificate, host: string): string {
   if (verifyError === 'ERR_TLS_CERT_ALTNAME_INVALID') {
     return `it is valid for ${certificate.subjectAltName ?? 'no host'}, but peers reach this replica at ${host}`
   }
   if (verifyError === 'INVALID_PURPOSE') {
-    const whom = isOfClient
+    const whom = isClientError
       ? 'client authentication, which a replica needs to connect to its peers'
       : 'server authentication'
     return `its extended key usage does not allow ${whom}`

@@ -40,10 +40,10 @@ export function eventOf(
   instance: Instance,
   phase: InstanceStep,
   path: CommitPath | null,
-  seen: EventContext,
+  context: EventContext,
 ): InstanceEvent {
   const { row, slot, ballot, command, deps } = instance
-  return { ...seen, row, slot, phase, ballot, deps: command === CommandKind.noop ? [] : (deps ?? []), path }
+  return { ...context, row, slot, phase, ballot, deps: command === CommandKind.noop ? [] : (deps ?? []), path }
 }
 
 /** One replica's report about one instance. */

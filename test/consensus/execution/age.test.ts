@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
-import { AgeClock, TTL_TICKS } from '../../../src/consensus/execution/age.ts'
+import { SessionClock, TTL_TICKS } from '../../../src/consensus/execution/age.ts'
 import {
   encodeTick,
   GroupKind,
@@ -36,7 +36,7 @@ function tick(table: SessionTable): ExpiredSessions {
 }
 
 test('a majority ends a tick; a minority does not, however often it claims', () => {
-  const clock = new AgeClock()
+  const clock = new SessionClock()
   for (let i = 0; i < 9; i++) assert.not.ok(clock.claim(0, 4, 0, 3, 1))
   assert.not.ok(clock.claim(0, 2, 0, 3, 1))
   assert.not.ok(clock.claim(1, 0, 0, 3, 1), 'not the present tick')
@@ -49,7 +49,7 @@ test('a majority ends a tick; a minority does not, however often it claims', () 
 })
 
 test('claims of an epoch do not count in the next one, where rows are other members', () => {
-  const clock = new AgeClock()
+  const clock = new SessionClock()
   clock.claim(0, 0, 0, 2, 1)
   assert.not.ok(clock.claim(0, 1, 1, 2, 1))
   assert.ok(clock.claim(0, 0, 1, 2, 1))

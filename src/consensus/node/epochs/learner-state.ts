@@ -1,5 +1,5 @@
 import type { Budget } from '../../execution/batch-execution.ts'
-import { Follower } from '../../execution/executor.ts'
+import { LearnerExecutor } from '../../execution/executor.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import type { SessionLimits } from '../../execution/sweep.ts'
 import { clusterVersionOf } from '../../protocol/cluster-version.ts'
@@ -36,7 +36,7 @@ export interface LearnerStateOptions {
 export class LearnerState {
   /** The epoch whose batches are applied. */
   readonly epoch: number
-  readonly follower: Follower
+  readonly follower: LearnerExecutor
   readonly #options: LearnerStateOptions
   readonly #feed: number
   readonly #checkpoint: number
@@ -56,7 +56,7 @@ export class LearnerState {
   #stopped = false
   readonly #stopTimer: () => void
 
-  private constructor(options: LearnerStateOptions, { header, number }: CheckpointReader, follower: Follower) {
+  private constructor(options: LearnerStateOptions, { header, number }: CheckpointReader, follower: LearnerExecutor) {
     const { clock } = options
     this.#options = options
     this.epoch = header.epoch
@@ -73,7 +73,11 @@ export class LearnerState {
     const { machine, sessionLimits, clock, throwIfAborted } = options
     const replicas = reader.header.executed.length
     machine.useVersion?.(clusterVersionOf(reader.header))
-    const follower = new Follower({ machine, replicas, ...(sessionLimits === undefined ? {} : { sessionLimits }) })
+    const follower = new LearnerExecutor({
+      machine,
+      replicas,
+      ...(sessionLimits === undefined ? {} : { sessionLimits }),
+    })
     const { steps, finish } = follower.beginRestore((section) => reader.chunks(section))
     await inSlices(steps, clock, throwIfAborted)
     finish()

@@ -88,7 +88,7 @@ export class RemovedMember {
   #heard(peer: number, { epoch, replicas }: Claim): void {
     const { epochs, start, logger, mayLeave } = this.#options
     // A learner holds no state yet.
-    if (replicas > 0) epochs.heard(peer, epoch)
+    if (replicas > 0) epochs.notePeerEpoch(peer, epoch)
     if (this.#left || !epochs.mayLeave) return
     this.#left = true
     logger.info({ epoch: start.members.epoch }, 'removal complete: a quorum of the new members has the state')

@@ -88,7 +88,7 @@ export abstract class MemberParts {
     this.recorder = new Recorder(this)
     this.core = new Core({
       progress: this.recorder.step,
-      wallClocks: { now: () => clock.wall(), heard: (...heard) => this.time.heard(...heard) },
+      wallClocks: { now: () => clock.wall(), onPeerClocks: (...heard) => this.time.heard(...heard) },
       id: row,
       members,
       engine,
