@@ -133,7 +133,7 @@ export class TestReplica {
 
   /** Starts over from a checkpoint of a replica that has truncated all executed instances. */
   beginAfter(executed: Vector): void {
-    const head = { epoch: 0, slot: executed[this.id] as number, floor: executed, dropped: executed, executed }
+    const head = { epoch: 0, slot: executed[this.id] as number, floor: executed, truncated: executed, executed }
     const part = { kind: 'head', head: { ...emptySnapshotHead(0, executed.length), ...head } } as const
     const snapshot = {
       head: part.head,

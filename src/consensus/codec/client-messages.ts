@@ -66,7 +66,7 @@ export const RETRY_ELSEWHERE: readonly ErrorCode[] = ['not_ready', 'clock', 'dis
 
 /**
  * `id` (below 2³²) matches the response to the request. `group` is opaque here; in a decoded message it is a view into
- * the frame. `min` is a consistency token, or empty.
+ * the frame. `min` is a read token, or empty.
  */
 export interface Request {
   readonly type: typeof ClientMessageType.request

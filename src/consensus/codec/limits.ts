@@ -108,7 +108,7 @@ export const MAX_RESULTS_BYTES = MAX_FRAME_BYTES - (64 << 10)
 
 export const MAX_CODE_BYTES = 64
 
-/** A consistency token: the cluster, the epoch, and one slot per row as decimal text. */
+/** A read token: the cluster, the epoch, and one slot per row as decimal text. */
 export const MAX_TOKEN_BYTES = 512
 
 /** A human-readable error message; longer ones are truncated. */

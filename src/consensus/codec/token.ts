@@ -4,7 +4,7 @@ import { hexOf } from '../execution/bytes.ts'
 import type { Executed, SlotRange } from '../protocol/executed.ts'
 
 /**
- * A consistency token identifies what a replica had executed: every write that it had acknowledged or that its
+ * A read token identifies what a replica had executed: every write that it had acknowledged or that its
  * responses had revealed. A read that is at least as recent as the token observes all of that, on any replica. The text
  * form is a prefix of the cluster id, the epoch, and the highest executed slot per row: `3f9a1c02-0-12.7.3`.
  */
@@ -41,7 +41,7 @@ export function readToken(token: string, clusterId: string): { readonly epoch: n
   const [, cluster, epoch, text = ''] = TOKEN.exec(token) ?? []
   const slots = text.split('.').map(Number)
   if (cluster === undefined || !slots.every(Number.isSafeInteger)) {
-    throw new EpaxosError(ErrorCode.malformed, 'invalid token: not a consistency token')
+    throw new EpaxosError(ErrorCode.malformed, 'invalid token: not a read token')
   }
   if (cluster !== clusterId.slice(0, CLUSTER_DIGITS)) {
     throw new EpaxosError(ErrorCode.malformed, 'invalid token: it was issued by another cluster')

@@ -60,7 +60,7 @@ export class Budget {
   }
 }
 
-/** For callers without an event loop. */
+/** The budget for callers without an event loop. */
 export const UNLIMITED = new Budget({
   work: Number.POSITIVE_INFINITY,
   ms: Number.POSITIVE_INFINITY,
@@ -202,7 +202,7 @@ export class BatchExecution {
     return this.#results?.read(this.#machine, this.#bytes, commandStart, commandEnd) ?? 0
   }
 
-  /** Applies a write without a session. Its result is kept only if a client is waiting for it. */
+  /** Applies a write without a session. Its result is produced only if a client is waiting for it. */
   #apply(): number {
     const results = this.#results
     this.#applyTo(results === null ? this.#discardedResult : results.begin())

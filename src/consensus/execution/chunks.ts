@@ -128,14 +128,14 @@ export class ChunkReader {
   /** Reads piece by piece, so that a corrupt length cannot allocate more memory than the input has. */
   #across(size: number): Uint8Array {
     const pieces: Uint8Array[] = []
-    let coalesced = 0
-    while (coalesced < size) {
+    let collected = 0
+    while (collected < size) {
       if (this.#at === this.#chunk.length && !this.#next()) {
         throw new EpaxosError(ErrorCode.corrupt, 'corrupt snapshot: unexpected end of data')
       }
-      const piece = this.#chunk.subarray(this.#at, Math.min(this.#chunk.length, this.#at + size - coalesced))
+      const piece = this.#chunk.subarray(this.#at, Math.min(this.#chunk.length, this.#at + size - collected))
       this.#at += piece.length
-      coalesced += piece.length
+      collected += piece.length
       pieces.push(piece)
     }
     const joined = new Uint8Array(size)

@@ -415,7 +415,7 @@ function prepareCommands(
   machine: StateMachine,
   keys: FootprintBuilder,
   now: (() => number | null) | null,
-): readonly [updates: number, changes: number] {
+): readonly [writeCommands: number, changes: number] {
   let [writeCommands, changes] = [0, 0]
   while (reader.next()) {
     const { commandStart, commandEnd } = reader

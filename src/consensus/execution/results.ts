@@ -230,7 +230,7 @@ export function onlyStatus(results: Uint8Array): Status {
 }
 
 /**
- * Returns the result of the only command of a group, as a view. Throws the {@link errorOf} its status if it has none.
+ * Returns the result of the only command of a group, as a view. If it has none, throws the error from {@link errorOf}.
  *
  * @param onlyReads whether the command is read-only
  */

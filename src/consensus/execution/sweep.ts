@@ -46,11 +46,11 @@ const GENERATION = 1 / 8
 
 /** Names of sessions that a sweep changed, in the order of the changes. */
 export interface SweepResult {
-  /** Their results were dropped: a retry gets the status `gone`. */
+  /** The sessions whose results were dropped: a retry gets the status `gone`. */
   readonly resultsDropped: readonly string[]
-  /** Their unacknowledged requests were discarded up to their highest number: a retry gets the status `expired`. */
+  /** The sessions whose requests were discarded up to the highest executed one: a retry gets the status `expired`. */
   readonly cut: readonly string[]
-  /** They are closed. */
+  /** The sessions that were closed. */
   readonly expired: readonly string[]
 }
 
@@ -82,7 +82,7 @@ export function isCrowded(kept: SessionLimits, limits: SessionLimits): boolean {
   return kept.sessions > limits.sessions || kept.tombstones > limits.tombstones
 }
 
-/** Whether so much was added since `before` that a new generation is due. */
+/** Whether usage has grown enough since `before` for a new generation. */
 export function isGenerationDue(kept: SessionUsage, limits: SessionLimits, before: SessionUsage): boolean {
   const added = {
     bytes: kept.bytes - before.bytes,

@@ -12,7 +12,7 @@ interface StructuredMetrics {
   readonly up: LabeledValues
   readonly roundTripMs: LabeledValues
   readonly dropped: LabeledValues
-  /** By row. */
+  /** The committed and the executed prefix of each row. */
   readonly committed: readonly number[]
   readonly executed: readonly number[]
   readonly refused: LabeledValues

@@ -13,7 +13,7 @@ const COMMITS = 'Instances committed by this replica, by path: fast (one round t
 
 const RESPONSES = 'Responses to command groups, by outcome: done, refused (not applied) or unknown (possibly applied).'
 
-const READ_WAITS = 'Keys of quorum reads that waited for an instance to execute, or first for its payload.'
+const READ_WAITS = 'Keys of quorum and token reads that waited for an instance to execute, or for its payload.'
 
 /**
  * The metrics that `GET /metrics` exports. Keys that end in `Ms` are exported in seconds. The names are a stable
@@ -110,7 +110,7 @@ export const METRICS = {
   reads: counter('epaxos_quorum_reads_total', 'Groups of quorum reads, which bypass the log, by outcome.', {
     by: 'outcome',
   }),
-  readKeys: counter('epaxos_quorum_read_keys_total', 'Keys read by quorum reads.'),
+  readKeys: counter('epaxos_quorum_read_keys_total', 'Keys read without the log: by quorum reads, or up to a token.'),
   readsWaited: counter('epaxos_quorum_read_waits_total', READ_WAITS, { labels: { for: 'execution' } }),
   readsBlocked: counter('epaxos_quorum_read_waits_total', READ_WAITS, { labels: { for: 'payload' } }),
   running: gauge('epaxos_inflight_instances', 'Instances proposed by this replica and not yet executed.'),

@@ -197,7 +197,7 @@ export class DurablyExecuted {
   /**
    * The queue index from which entries depend on an installed snapshot that is not durable yet; -1 if there is none.
    */
-  #isBlocked = -1
+  #blockedFrom = -1
   /** The executed set of that snapshot. */
   #snapshot: Executed | null = null
 
@@ -209,7 +209,7 @@ export class DurablyExecuted {
    * Queues an executed instance. `number` is the journal value that covers its COM and all that its execution needed.
    */
   executed(row: number, slot: number, number: number): void {
-    if (number <= this.#durable && this.#waiting.length === 0 && this.#isBlocked < 0) this.set.add(row, slot)
+    if (number <= this.#durable && this.#waiting.length === 0 && this.#blockedFrom < 0) this.set.add(row, slot)
     else this.#waiting.push(row, slot, number)
   }
 
@@ -217,7 +217,7 @@ export class DurablyExecuted {
   durable(number: number): void {
     this.#durable = number
     const waiting = this.#waiting
-    const end = this.#isBlocked < 0 ? waiting.length : this.#isBlocked
+    const end = this.#blockedFrom < 0 ? waiting.length : this.#blockedFrom
     let at = this.#entered
     for (; at < end && (waiting[at + 2] as number) <= number; at += 3) {
       this.set.add(waiting[at] as number, waiting[at + 1] as number)
@@ -227,18 +227,18 @@ export class DurablyExecuted {
     if (at === 0 || 2 * at < waiting.length) return
     this.#waiting = waiting.slice(at)
     this.#entered = 0
-    if (this.#isBlocked >= 0) this.#isBlocked -= at
+    if (this.#blockedFrom >= 0) this.#blockedFrom -= at
   }
 
   /** Notes that a snapshot was installed. Instances that execute from now on are not durable until the snapshot is. */
   blockUntilDurable(snapshot: Executed): void {
-    if (this.#isBlocked < 0) this.#isBlocked = this.#waiting.length
+    if (this.#blockedFrom < 0) this.#blockedFrom = this.#waiting.length
     this.#snapshot = snapshot
   }
 
   /** Whether an installed snapshot is not durable yet. */
   get isBlocked(): boolean {
-    return this.#isBlocked >= 0
+    return this.#blockedFrom >= 0
   }
 
   /** Notes that a checkpoint is complete and synced. One that was started before the install has no effect. */
@@ -247,8 +247,8 @@ export class DurablyExecuted {
     this.#snapshot = null
     this.set.restore(executed, beyond)
     // Instances in the checkpoint need not wait for their COM.
-    const rest = this.#waiting.slice(Math.max(this.#isBlocked, 0))
-    this.#isBlocked = -1
+    const rest = this.#waiting.slice(Math.max(this.#blockedFrom, 0))
+    this.#blockedFrom = -1
     this.#waiting = []
     this.#entered = 0
     for (let at = 0; at < rest.length; at += 3) {

@@ -71,7 +71,7 @@ export function membership(epoch: number, members: readonly MemberInfo[], option
   for (const { id, address, incarnation } of members) {
     check(isUint32(id) && id < nextId, `id must be an integer below the next id ${nextId}, got ${id}`)
     check(address !== '', `replica ${id} has no address`)
-    check((incarnation === null) === (epoch === 0), `replica ${id} must have an incarnation in every epoch but 0`)
+    check((incarnation === null) === (epoch === 0), `replica ${id} must have an incarnation if and only if epoch > 0`)
     check(incarnation === null || isIncarnation(incarnation), `invalid incarnation of replica ${id}`)
   }
   check(isDistinct(members.map(({ id }) => id)), 'duplicate id')

@@ -87,8 +87,8 @@ function isBallotOf(context: Context, replica: number, message: Balloted): boole
 }
 
 /**
- * Whether a correct replica can have computed the vector for the instance: the entry for the instance's row is `slot -
- * 1`, and the other entries are within reach.
+ * Whether a correct replica can have computed the vector for the instance: the entry for the instance's row is
+ * `slot - 1`, and the other entries are within reach.
  */
 function isComputed(context: Context, deps: Vector, row: number, slot: number): boolean {
   if (deps[row] !== slot - 1) return false
@@ -155,8 +155,8 @@ function areConflicts(context: Context, { row, slot, conflicts }: ValidateOk): b
  *
  * - The committed prefix here, and the prefixes that members claim in their heartbeats. A single member's claim extends
  *   the reach only while the cluster needs every member that is up, so one faulty member cannot affect a cluster that
- *   works without it. In that case all the others may have been down, and could not otherwise vote until they caught
- *   up.
+ *   works without it. A cluster that needs them all must accept a single claim: all the other members may have been
+ *   down, and could not otherwise vote until they caught up.
  * - The highest slot of the row, sampled once a second. No correct replica uses {@link MAX_SLOTS_AHEAD} slots per
  *   second.
  */

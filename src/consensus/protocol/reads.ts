@@ -10,10 +10,10 @@ import { reachOf } from './ranges.ts'
 
 /**
  * Quorum reads (protocol.md §7): a linearizable read of one key that creates no instance, journals nothing and delays
- * no writer. The reader asks all replicas which instances write the key. It takes the highest slot of each row over n −
- * f responses, including its own, and waits until it has executed every instance up to there that writes the key. Its
- * local state is then recent enough: any write acknowledged before the read started is known to n − f replicas, so one
- * of the responses includes it.
+ * no writer. The reader asks all replicas which instances write the key. It takes the highest slot of each row over
+ * n − f responses, including its own, and waits until it has executed every instance up to there that writes the key.
+ * Its local state is then recent enough: any write acknowledged before the read started is known to n − f replicas, so
+ * one of the responses includes it.
  */
 
 /** Starts reads of one key each, or one read of everything. They share one probe, or several if there are too many. */

@@ -46,7 +46,7 @@ export interface ExecutedPart {
   readonly batch: Batch | null
 }
 
-/** A snapshot consists of its head, the executed instances, and the records of the open instances, in this order. */
+/** A snapshot consists of its head, the executed instances, and the records of the other ones, in this order. */
 export type SnapshotPart =
   | { readonly kind: 'head'; readonly head: SnapshotHead }
   | { readonly kind: 'executed'; readonly executed: ExecutedPart }
@@ -211,7 +211,7 @@ export function emptySnapshot(head: SnapshotHead): Pick<CoreSnapshot, 'head' | '
   return { head, parts, release: () => {} }
 }
 
-/** What the clients of this replica must be told after an install. */
+/** The effects of an install on the clients of this replica. */
 export interface InstallResult {
   /** Own slots whose batches were executed elsewhere, so that their results are unknown here. */
   readonly executedElsewhere: readonly number[]

@@ -14,7 +14,7 @@ import type { StoredVersions } from '../protocol/cluster-version.ts'
 /** Identifies the replica and the point at which a checkpoint was taken. */
 export interface CheckpointHeader extends StoredVersions {
   readonly cluster: string
-  /** The replica that took it. */
+  /** The id of the replica that took the checkpoint. */
   readonly id: number
   readonly epoch: number
   /** The checkpoint covers the journal up to this value; a replay starts with the next one. */
@@ -98,9 +98,9 @@ export interface CheckpointWriter {
 
 /** Identifies a peer's checkpoint. The same origin always has the same bytes. */
 export interface CheckpointOrigin {
-  /** The id of the replica that took it. */
+  /** The id of the replica that took the checkpoint. */
   readonly sender: number
-  /** Its {@link CheckpointReader.number} there. */
+  /** The {@link CheckpointReader.number} of the checkpoint at the sender. */
   readonly number: number
 }
 
@@ -127,7 +127,7 @@ export interface CheckpointReceiver {
 
 export interface CheckpointReader {
   readonly header: CheckpointHeader
-  /** In the order in which they were written. */
+  /** The sections, in the order in which they were written. */
   readonly sections: readonly CheckpointSection[]
   /** The total size of all chunks. */
   readonly bytes: number

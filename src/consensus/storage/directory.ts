@@ -73,7 +73,7 @@ export class DataDirectory {
   /** 16 random bytes, generated when the directory is created. */
   readonly incarnation: Uint8Array
   readonly path: string
-  /** See {@link IdentityFile}; null if it began empty. */
+  /** See {@link IdentityFile}; null if the directory started empty. */
   readonly origin: string | null
   /** The recorded owner. Checkpoints take precedence, because the membership may have changed since. */
   owner: IdentityFile

@@ -121,8 +121,8 @@ export function owned(value: Uint8Array): Uint8Array {
 export function storageError(what: string, cause: unknown): EpaxosError {
   if (cause instanceof EpaxosError) return cause
   const { code, message } = cause as { code?: unknown; message?: string }
-  const corrupt = typeof code === 'number' && CORRUPTION_CODES.has(code)
-  return new EpaxosError(corrupt ? ErrorCode.corrupt : ErrorCode.storage, `${what}: ${message ?? cause}`, { cause })
+  const isCorrupt = typeof code === 'number' && CORRUPTION_CODES.has(code)
+  return new EpaxosError(isCorrupt ? ErrorCode.corrupt : ErrorCode.storage, `${what}: ${message ?? cause}`, { cause })
 }
 
 /** Yields the journal values, converting LMDB and file system errors with {@link storageError}. */

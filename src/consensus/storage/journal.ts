@@ -7,8 +7,8 @@ export interface Journal {
   /** The number of the last appended value, or of the last value found at the start; 0 for none. */
   readonly last: number
   /**
-   * The lowest number from which a replay can start; lower values were trimmed, {@link cut} off, or lost. Equals `last
-   * + 1` if there is none.
+   * The lowest number from which a replay can start; lower values were trimmed, {@link cut} off, or lost. Equals
+   * `last + 1` if there is none.
    */
   readonly first: number
   /** The total size of the retained values. */
@@ -46,8 +46,8 @@ export interface Journal {
   trim(before: number): void
 
   /**
-   * Durably excludes the values below `before` from replays and scans, because a checkpoint supersedes them.
-   * {@link read} still finds them until they are trimmed.
+   * Excludes the values below `before` from replays and scans, because a checkpoint supersedes them. The cut becomes
+   * durable asynchronously. {@link read} still finds them until they are trimmed.
    */
   cut(before: number): void
 

@@ -60,10 +60,7 @@ export class FillPattern {
     return bytes.compare(bytes, from, to - first, from + first, to) === 0
   }
 
-  /**
-   * Whether the mark that ends at `end` was written. Two bytes are compared, so one flipped bit cannot hide a torn
-   * write.
-   */
+  /** Whether the mark that ends at `end` was written. It compares two bytes, so one flipped bit changes nothing. */
   isMarked(bytes: Buffer, end: number): boolean {
     const isFree = (at: number) => bytes[at] === this.bytes[at % MARK_BYTES]
     return !isFree(end - 1) && !isFree(end - 2)

@@ -368,7 +368,7 @@ export function* readValues(directory: string, isInUse: boolean): Generator<Numb
     const values = ifThere(isInUse, () => [...segment.values(Math.max(next, segment.first), segment.next)])
     yield* values ?? []
     if (values !== null) next = Math.max(next, segment.next)
-    // Its values were trimmed meanwhile, and there may be new files.
+    // The segment's values were trimmed meanwhile, and there may be new files.
     else segments.splice(0, segments.length, ...readSegments(directory, isInUse))
   }
 }

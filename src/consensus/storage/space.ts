@@ -114,7 +114,7 @@ async function inodeOf(path: string): Promise<string> {
   }
 }
 
-/** In bytes. */
+/** The size and the free space of a file system, in bytes. */
 interface Sizes {
   readonly total: number
   readonly free: number

@@ -100,13 +100,13 @@ export function greet(
       return socket.send(helloText(claimOf(identity, handshakeState(), as), peer, nonces, secret))
     }
     hasResponse = true
-    const payload = nonces as Nonces
+    const bothNonces = nonces as Nonces
     if (response.type === 'refusal') {
-      const isProved = refusalIsProved(response, payload, secret)
+      const isProved = refusalIsProved(response, bothNonces, secret)
       // The details are logged, and an unauthenticated sender could put anything there.
       return callbacks.refusal(isProved ? response : { ...response, details: '' }, isProved || !needsProof(response))
     }
-    const isProved = welcomeIsProved(response, as, payload, secret)
+    const isProved = welcomeIsProved(response, as, bothNonces, secret)
     callbacks.welcome(response, refusalOfDialled(identity, response, peer) ?? (isProved ? null : 'secret'))
   }
 }

@@ -27,7 +27,7 @@ export interface Identity {
   readonly clientUrl: string
   /** The highest cluster version that the binary supports. Defaults to {@link OWN_CLUSTER_VERSION}. */
   readonly known?: ClusterVersion
-  /** The commands of its state machine: see `StateMachine.names`. */
+  /** The commands of the replica's state machine: see `StateMachine.names`. */
   readonly names?: Readonly<Record<string, number>>
   /** False if the cluster is upgraded only on an operator's request. Defaults to true. */
   readonly autoUpgrade?: boolean
@@ -176,8 +176,8 @@ export interface Transport {
   dial(peer: number, address: string, as?: number): void
   /**
    * Identifies the replica at an address (`HOST:PORT`) with a single handshake that addresses it as replica `id`, and
-   * resolves with its claim. The link is then closed; neither `admit` nor `up` is called on this side. Rejects within 3
-   * s with an `EpaxosError`: `unreachable` if there is no response or {@link become} closed the link;
+   * resolves with its claim. The link is then closed; neither `admit` nor `up` is called on this side. Rejects within
+   * 3 s with an `EpaxosError`: `unreachable` if there is no response or {@link become} closed the link;
    * `foreign_cluster`, `unauthorized` or `bad_change`, depending on the reason, if either side refuses the other;
    * `configuration` for an invalid address, for this replica's own id, and on a learner, which has no id; `closed` if
    * the transport is not running.

@@ -108,9 +108,9 @@ export class WebSocketTransport implements Transport {
   readonly #schedule: Schedule
   readonly #lookup: NetLookup
   #identity: Identity
-  /** By the id of the peer. */
+  /** The route to each peer, by id. */
   #routes: Map<number, Route>
-  /** By the id of the peer; empty before the port is open. */
+  /** The dialler of each peer, by id; empty before the port is open. */
   #diallers = new Map<number, Dialler>()
   readonly #probes = new Set<Probe>()
   /** The sockets that are closing. They report no further events. */
@@ -131,7 +131,7 @@ export class WebSocketTransport implements Transport {
 
   async start(handlers: TransportHandlers): Promise<void> {
     if (this.#listener !== null || this.#stage !== 'new')
-      throw new EpaxosError('closed', 'the transport was already started')
+      throw new EpaxosError('closed', 'the transport was already started or closed')
     const { listen, secret, namedHosts = [], tls = null, server } = this.#options
     this.#handlers = handlers
     const options = { secret, namedHosts, schedule: this.#schedule }
@@ -253,7 +253,7 @@ function routesOf(identity: Identity, peers: ReadonlyMap<number, string>): Map<n
   return routes
 }
 
-/** For all transports of this process, because they share its threads. */
+/** All transports of this process use one resolver, because they share its threads. */
 const systemResolver = new Resolver((host) => lookup(host, { all: true }), systemSchedule)
 
 /** Checks that peers can parse this replica's hello. */

@@ -128,8 +128,8 @@ test('a member that was down for long installs a checkpoint from a peer, catches
     const states = () => new Set([0, 1, 2].map((id) => trio.member(id).stateHash))
     await until(() => states().size === 1, 'equal states')
     const isTruncated = (id: number) => {
-      const { truncated: dropped, executed } = trio.member(id).member.core
-      return dropped.every((slot, row) => slot === executed.vector[row])
+      const { truncated, executed } = trio.member(id).member.core
+      return truncated.every((slot, row) => slot === executed.vector[row])
     }
     await until(() => [0, 1, 2].every(isTruncated), 'everything to be forgotten')
     // It comes back from its own disk alone.

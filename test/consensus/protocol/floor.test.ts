@@ -119,9 +119,9 @@ each('a proposal that waits for a slow disk stays on the fast path', (maker) => 
     cluster.replica(1).propose(batch('new', 'b'))
     for (let ms = 0; ms < 300; ms += 10) step(0, 2)
     for (let ms = 0; ms < 1000; ms += 10) step(0, 1, 2)
-    const { counts, truncated: dropped } = cluster.replica(1).core
+    const { counts, truncated } = cluster.replica(1).core
     assert.equal([counts.fast, counts.slow], [1, 0], `proposed ${earlier} ms later`)
-    assert.equal(dropped, [1, 1, 0])
+    assert.equal(truncated, [1, 1, 0])
   }
 })
 

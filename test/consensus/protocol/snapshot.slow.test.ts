@@ -148,10 +148,10 @@ for (const maker of engineMakers) {
           const none = new Array(replicas).fill(0)
           const index = restored.engine.conflicts(0, 2 ** 40, probe, none)
           const expected = whole.engine.conflicts(0, 2 ** 40, probe, none)
-          const { truncated: dropped } = restored.core
+          const { truncated } = restored.core
           for (const { row, slot } of expected) {
             const isIndexed = index.some((x) => x.row === row && x.slot === slot)
-            assert.ok(isIndexed || slot <= (dropped[row] as number), where)
+            assert.ok(isIndexed || slot <= (truncated[row] as number), where)
           }
           volume('snapshots restored', 1)
         }

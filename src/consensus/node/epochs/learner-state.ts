@@ -36,7 +36,7 @@ export interface LearnerStateOptions {
 export class LearnerState {
   /** The epoch whose batches are applied. */
   readonly epoch: number
-  readonly follower: LearnerExecutor
+  readonly executor: LearnerExecutor
   readonly #options: LearnerStateOptions
   readonly #feed: number
   readonly #checkpoint: number
@@ -56,11 +56,11 @@ export class LearnerState {
   #stopped = false
   readonly #stopTimer: () => void
 
-  private constructor(options: LearnerStateOptions, { header, number }: CheckpointReader, follower: LearnerExecutor) {
+  private constructor(options: LearnerStateOptions, { header, number }: CheckpointReader, executor: LearnerExecutor) {
     const { clock } = options
     this.#options = options
     this.epoch = header.epoch
-    this.follower = follower
+    this.executor = executor
     this.#feed = header.id
     this.#checkpoint = number
     this.#budget = turnBudget(clock)
@@ -73,15 +73,15 @@ export class LearnerState {
     const { machine, sessionLimits, clock, throwIfAborted } = options
     const replicas = reader.header.executed.length
     machine.useVersion?.(clusterVersionOf(reader.header))
-    const follower = new LearnerExecutor({
+    const executor = new LearnerExecutor({
       machine,
       replicas,
       ...(sessionLimits === undefined ? {} : { sessionLimits }),
     })
-    const { steps, finish } = follower.beginRestore((section) => reader.chunks(section))
+    const { steps, finish } = executor.beginRestore((section) => reader.chunks(section))
     await inSlices(steps, clock, throwIfAborted)
     finish()
-    return new LearnerState(options, reader, follower)
+    return new LearnerState(options, reader, executor)
   }
 
   /** Whether the end of the epoch has been applied: the next epoch starts with this state. */
@@ -164,8 +164,8 @@ export class LearnerState {
         this.#hasEnded = true
         return this.#options.ended(next)
       }
-      if (!this.#isInBatch) this.follower.begin(next.row, next.commands)
-      this.#isInBatch = !this.follower.resume(this.#budget)
+      if (!this.#isInBatch) this.executor.begin(next.row, next.commands)
+      this.#isInBatch = !this.executor.resume(this.#budget)
       if (this.#isInBatch) break
       this.#queue.shift()
       this.#applied++
