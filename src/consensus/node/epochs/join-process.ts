@@ -121,14 +121,14 @@ export class JoinProcess {
   /** Writes the final state of the closed epoch as the first checkpoint of the next, if that lists this replica. */
   async #write(end: LogEnd, feed: number): Promise<void> {
     const { cluster, incarnation, store, journal, clock, logger, joined } = this.#options
-    const { follower } = this.#state as LearnerState
+    const { executor } = this.#state as LearnerState
     const start = decodeEpochStart(end.start)
     const id = memberWith(start.members, incarnation)?.id
     if (id === undefined) throw new EpaxosError(ErrorCode.badChange, 'the new membership does not include this replica')
     const members = knownOfMembers(end.members, feed, start.members, id, [])
     await writeFirstCheckpoint({
       start,
-      execution: follower.capture(),
+      execution: executor.capture(),
       store,
       cluster,
       id,
@@ -138,7 +138,7 @@ export class JoinProcess {
     })
     this.#assertRunning()
     logger.info({ epoch: start.members.epoch, id }, 'joined the cluster; state is up to date')
-    joined(start, follower.sessions)
+    joined(start, executor.sessions)
   }
 
   #assertRunning(): void {
