@@ -64,7 +64,7 @@ function cells(text: string, ...titles: string[]): string[][] {
   return rows.map((row) => titles.map((title) => row[(head as string[]).indexOf(title)] as string))
 }
 
-test('ids are not indexes: it shows the epoch and visible peers, and queries each replica's own URL', async () => {
+test("ids are not indexes: it shows the epoch and visible peers, and queries each replica's own URL", async () => {
   const text = await statusOf([fakeOf(9, 5, [4, 7, 9]), fakeOf(4, 5, [4, 7, 9]), fakeOf(7, 4, [2, 7, 4])])
   assert.equal(cells(text, 'id', 'epoch', 'sees', 'lag'), [
     ['4', '5', '4,7', '0'],
