@@ -22,6 +22,7 @@ const checks = [
   },
   { name: 'layers import inwards', command: process.execPath, args: ['scripts/layers.mjs'] },
   { name: 'lines of at most 120 characters', command: process.execPath, args: ['scripts/line-lengths.mjs'] },
+  { name: 'standard terms', command: process.execPath, args: ['scripts/terms.mjs'] },
   { name: 'cited sections of the protocol exist', command: process.execPath, args: ['scripts/citations.mjs'] },
   { name: 'generated code is up to date', command: process.execPath, args: ['scripts/generate.mjs', '--check'] },
   {

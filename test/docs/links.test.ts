@@ -55,4 +55,15 @@ test('the README is short, and epaxos --help names the pages for users', async (
   )
 })
 
+test('a search of the user docs finds the standard terms, also outside the glossary', () => {
+  const guides = pages.filter((page) => !/internals|glossary/.test(page))
+  const text = guides.map(read).join(' ').replaceAll(/\s+/g, ' ')
+  const terms = `consensus, quorum, linearizable, availability, partition, write-ahead log, snapshot, idempotent, TTL,
+    rolling upgrade, rollback, bootstrap, learner, backpressure, RESP, pub/sub, blocking, migration`.split(/,\s+/)
+  assert.equal(
+    terms.filter((term) => !new RegExp(`\\b${term}s?\\b`, 'i').test(text)),
+    [],
+  )
+})
+
 test.run()

@@ -1,0 +1,70 @@
+/**
+ * Fails if a file uses a word for which this field has a standard term (docs/glossary.md): exits with 1, and prints
+ * each such word with its replacement. It reads whole files, so it covers prose, messages, comments and identifiers.
+ * A line that must keep a word, such as a label that seeds random numbers, says why in a `terms-ignore:` comment.
+ * `node scripts/terms.mjs [FILE…]`; without files, it checks those that git tracks.
+ */
+import { execFileSync } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+import { dirname, join, relative } from 'node:path'
+import { fileURLToPath } from 'node:url'
+
+/** Only words without a second, legitimate meaning belong here: "level", "image" and "held" need a reviewer. */
+const REPLACEMENTS = [
+  ['(un)?answer(s|ed|ing|er)?', 'response, reply, result or acknowledge'],
+  ['lifetimes?', 'TTL'],
+  ['laps(e|es|ed|ing)', 'expire'],
+  ['found(ing|ers?)', 'bootstrap, initial member'],
+  ['(un)?damag(e|es|ed|ing)', 'corrupt'],
+  ['joiners?', 'learner'],
+  ['givers?|askers?', 'sender, receiver'],
+  ['practis(e|es|ed|ing)', 'warm up'],
+  ['(takes?|taken|taking|took) back', 'roll back'],
+  ['anew', 'again'],
+  ['strangers?', 'unauthenticated connection'],
+  ['lookers?', 'observer'],
+  ['cramped', 'reply too large'],
+  ['patience', 'timeout'],
+  ['gatherings?', 'batching'],
+  ['brak(e|es|ed|ing)', 'throttle'],
+  ['whole numbers?', 'integer'],
+  ['clients? of redis', 'Redis client'],
+  ['protocol of redis', 'RESP'],
+  ['he|his|him|somebody|nobody|whoever', 'the name of the actor: the client, the operator, the replica'],
+].map(([words, term]) => ({ pattern: new RegExp(`(?<![a-z])(${words.replaceAll(' ', '[ _-]')})(?![a-z])`, 'g'), term }))
+
+const EXEMPT = [
+  // These two must spell the rejected words.
+  /^(scripts\/terms\.mjs|test\/runner\/terms\.test\.ts)$/,
+  // These are not written by hand, or pin the output of other programs.
+  /^(LICENSE$|findings\/|bench\/results\/)|\/generated\/|package-lock\.json$|\.png$/,
+]
+
+const root = join(dirname(fileURLToPath(import.meta.url)), '..')
+const given = process.argv.slice(2)
+const files = given.length > 0 ? given : tracked().map((path) => join(root, path))
+if (files.length === 0) throw new Error('no file to check')
+
+for (const file of files) {
+  for (const [i, line] of textOf(file).split('\n').entries()) {
+    if (line.includes('terms-ignore:')) continue
+    const words = line.replaceAll(/(?<=[a-z\d])(?=[A-Z])/g, ' ').toLowerCase()
+    for (const { pattern, term } of REPLACEMENTS) {
+      for (const [word] of words.matchAll(pattern)) {
+        console.log(`${relative('', file)}:${i + 1}: "${word}": use ${term}`)
+        process.exitCode = 1
+      }
+    }
+  }
+}
+
+/** Returns the text to check. The changelog may quote the names of earlier releases as code. */
+function textOf(file) {
+  const text = readFileSync(file, 'utf8')
+  return file.endsWith('changes.md') ? text.replaceAll(/`[^`\n]*`/g, '') : text
+}
+
+function tracked() {
+  const paths = execFileSync('git', ['ls-files', '-z'], { cwd: root, encoding: 'utf8' }).split('\0')
+  return paths.filter((path) => path !== '' && !EXEMPT.some((pattern) => pattern.test(path)))
+}
