@@ -15,7 +15,7 @@ const REPLACEMENTS = [
   ['lifetimes?', 'TTL'],
   ['laps(e|es|ed|ing)', 'expire'],
   ['found(ing|ers?)', 'bootstrap, initial member'],
-  ['(un)?damag(e|es|ed|ing)', 'corrupt'],
+  ['(un)?damag(e|ed|ing)', 'corrupt'],
   ['joiners?', 'learner'],
   ['givers?|askers?', 'sender, receiver'],
   ['practis(e|es|ed|ing)', 'warm up'],
