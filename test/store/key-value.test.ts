@@ -6,6 +6,7 @@ import { EpaxosError, ErrorCode } from '../../src/consensus/errors.ts'
 import type { StateMachine } from '../../src/consensus/execution/machine.ts'
 import { ResultOutcome, readResult, readTransactionResult } from '../../src/store/command-results.ts'
 import {
+  Code,
   compareAndSetCommand,
   deleteCommand,
   getCommand,
@@ -319,7 +320,9 @@ test('changed bytes are refused or are another command, and even unvalidated one
   for (let i = 0; i < total; i++) {
     const command = mutate(encodeStep(randomStep(random, 6)), random)
     if (codeOf(() => footprint(validated, command, new FootprintBuilder())) === 'no error') {
-      assert.is.not(apply(validated, command)[0], ResultOutcome.invalid, `seed ${seed}, command ${i}`)
+      // The changed bytes can form a valid script (seed 709900899), and this machine has no script runner.
+      const isInvalid = apply(validated, command)[0] === ResultOutcome.invalid
+      assert.is(isInvalid, command[0] === Code.script, `seed ${seed}, command ${i}`)
     } else {
       refused++
     }
