@@ -45,8 +45,8 @@ test('explain shows which replica proposed a write, and when it reached each rep
 
 test('an unknown or truncated instance gets a clear message', async () => {
   const explain = async (...args: string[]) => await runCli(['explain', ...args, '--url', replicas.url(0)])
-  assert.match((await explain('nobody')).stdout, 'This replica has no trace of a command for nobody.')
-  assert.match((await explain('nobody')).stdout, /This replica has traces by key for the last \d+ m?s\.\n$/)
+  assert.match((await explain('missing')).stdout, 'This replica has no trace of a command for missing.')
+  assert.match((await explain('missing')).stdout, /This replica has traces by key for the last \d+ m?s\.\n$/)
   assert.match((await explain('0.99999')).stdout, 'No replica knows this instance.')
   assert.match((await explain('--key', '0.1')).stdout, 'no trace of a command for 0.1.')
 })

@@ -202,7 +202,7 @@ test('a gap between the checkpoint and the journal is corruption', () =>
 
 test('the directory of a learner is empty', () =>
   withFolder(async (folder) => {
-    const learner = join(folder, 'joiner')
+    const learner = join(folder, 'learner')
     const owner = { ...OWNER, id: LEARNER_ID, replicas: 0 }
     await (await DataDirectory.open(learner, owner)).close()
     const empty = await inspect(learner)

@@ -53,10 +53,10 @@ test('a user can do what the roles allow; a forbidden command does not affect ot
 })
 
 test('a wrong password and an unknown user are refused alike', async () => {
-  for (const user of ['ann', 'nobody']) {
+  for (const user of ['ann', 'absent']) {
     await rejects(connect(replicas.url(0), { user, password: 'x' }), 'unauthorized')
   }
-  const [one, other] = [await named('nobody'), await named('nobody')]
+  const [one, other] = [await named('absent'), await named('absent')]
   assert.equal(one.challenge.salt, other.challenge.salt, 'as if the user existed')
   await rejects(connect(replicas.url(0), { user: 'ann' }), 'configuration')
   await Promise.all([one.outsider.leave(), other.outsider.leave()])

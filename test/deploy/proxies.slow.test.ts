@@ -51,7 +51,7 @@ function placed(name: string, servers: readonly { readonly port: number }[], por
 }
 
 ;(spawnSync('haproxy', ['-v']).error === undefined ? test : test.skip)(
-  'haproxy: clients of Redis get no replica that refuses writes while others take them',
+  'haproxy: Redis clients are not routed to a replica that refuses writes while others accept them',
   () =>
     withFolder(async (folder) => {
       const fakes = [0, 1, 2].map((id) => new FakeRequests(id))
@@ -75,7 +75,7 @@ function placed(name: string, servers: readonly { readonly port: number }[], por
           for (let i = 0; i < 6; i++) {
             const client = new Client(redisPort)
             client.write('sentinel myid\r\n')
-            await until(() => client.received !== '' || client.isClosed, 'an answer, or none')
+            await until(() => client.received !== '' || client.isClosed, 'a reply, or none')
             ids.add(Number(client.received.split(' ')[1]))
             client.close()
           }
@@ -94,7 +94,7 @@ function placed(name: string, servers: readonly { readonly port: number }[], por
 
 for (const { program, version, file, args } of PROXIES) {
   const isHere = spawnSync(program, [version]).error === undefined
-  ;(isHere ? test : test.skip)(`${program}: nobody notices a replica that refuses`, () =>
+  ;(isHere ? test : test.skip)(`${program}: clients do not notice a replica that refuses`, () =>
     withFolder(async (folder) => {
       const fakes = [0, 1, 2].map((id) => new FakeRequests(id))
       const [, , last] = fakes as [FakeRequests, FakeRequests, FakeRequests]

@@ -136,7 +136,7 @@ test('a replica whose newest checkpoint has lost its epoch never participates in
   assert.is(one.ended, 'corrupt')
   one.directory.undo()
   one.start()
-  await reached(world, () => one.ready && one.epoch === 1, 'it takes part with an undamaged disk')
+  await reached(world, () => one.ready && one.epoch === 1, 'it participates with an intact disk')
 })
 
 test('a member that was stopped before a change comes back after two', async () => {
@@ -257,7 +257,7 @@ test('refused: the last member', async () => {
 test('refused: an address with no replica', async () => {
   const world = await bootstrapped(3)
   const [zero] = world.replicas as [Replica]
-  assert.is(await settled(world, zero.change({ kind: 'add', address: 'nobody:1' }, true)), 'unreachable')
+  assert.is(await settled(world, zero.change({ kind: 'add', address: 'absent:1' }, true)), 'unreachable')
 })
 
 test('when a change completes, the replica that received it knows which members are up', async () => {

@@ -49,7 +49,7 @@ test('a backup never contains the credit of a transfer without the preceding deb
     const machine = new ListMachine()
     machine.restore(readBackup(await settled(world, taken)).machine)
     const [from, to] = [lengthIn(machine, 'taken'), lengthIn(machine, 'given')]
-    assert.ok(from >= transfers, `what was answered before the call is missing: ${from} of ${transfers}`)
+    assert.ok(from >= transfers, `writes acknowledged before the call are missing: ${from} of ${transfers}`)
     assert.ok(to === from || to === from - 1, `${from} taken, ${to} given`)
   }
 })

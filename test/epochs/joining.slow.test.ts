@@ -302,7 +302,7 @@ test('the same replica added at two members: one adds it, and the other refuses 
     ] as const) {
       world.time.after(waitMs, () => void at.change(change).then((code) => codes.push(code)))
     }
-    await reached(world, () => codes.length === 2, 'both are answered')
+    await reached(world, () => codes.length === 2, 'both get a response')
     assert.equal(codes.sort(), ['busy', null], `${delayMs} ms`)
     await reached(world, () => replica.ready && world.replicas.every(({ ready }) => ready), 'it takes part')
     assert.equal(idsOf(one), [0, 1, 2, 3])

@@ -63,7 +63,7 @@ async function neededState(inOnePiece: boolean): Promise<void> {
   }
   await reached(world, goOn, 'both go on')
   const ms = world.time.now - sinceMs
-  assert.ok(ms < SOON_MS, `nobody is answered for ${ms} ms`)
+  assert.ok(ms < SOON_MS, `no client gets a response for ${ms} ms`)
   assert.match([...reasons].join('\n'), /in epoch 1; waiting for replica 0 to write a checkpoint \(\d+ %\)/)
   assert.is((await settled(world, ask(two, 'r k'))).length > STATE_BYTES, true)
 }
@@ -90,5 +90,5 @@ async function silentSender(strike: (sender: Replica) => void, maxMs: number): P
   const remain = () => world.running.filter((replica) => replica !== sender)
   await reached(world, () => remain().every(({ ready }) => ready), 'the others go on')
   const ms = world.time.now - sinceMs
-  assert.ok(ms < maxMs, `nobody is answered for ${ms} ms`)
+  assert.ok(ms < maxMs, `no client gets a response for ${ms} ms`)
 }

@@ -36,7 +36,7 @@ test('decide values that take seconds, and send each of them about once', async 
   for (const [id, replica] of world.replicas.entries()) void write(replica, id, id === 0 ? 300_000 : 100_000)
   await world.run(30_000)
   const [large = 0, ...smaller] = responses
-  assert.ok(large >= 8 && smaller.every((count) => count >= 15), `${responses} were answered`)
+  assert.ok(large >= 8 && smaller.every((count) => count >= 15), `${responses} got a response`)
   const needed = 2 * responses.reduce((sum, count) => sum + count)
   assert.ok(copies < 1.5 * needed, `${copies} copies, and ${needed} are needed`)
 })

@@ -31,7 +31,7 @@ test('does not delay the clients of the others', async () => {
   longestMs = 0
   slow.start()
   await world.run(SLOW_MS)
-  assert.ok(acknowledged > SLOW_MS / 28, `${acknowledged} answers`)
+  assert.ok(acknowledged > SLOW_MS / 28, `${acknowledged} acknowledged writes`)
   assert.ok(longestMs < LONGEST_MS, `a client waited for ${Math.round(longestMs)} ms`)
 })
 

@@ -49,7 +49,7 @@ export async function settled<T>(world: World, promise: Promise<T>): Promise<T> 
   })
   await world.until(() => value !== null)
   assert.is(world.failure, null)
-  assert.ok(value !== null, 'an answer comes')
+  assert.ok(value !== null, 'a response arrives')
   return (value as { readonly is: T }).is
 }
 

@@ -241,7 +241,7 @@ test('lack of memory or stack stops the replica, also deep in a function', () =>
     RangeError,
   )
   const machine = one(() => ({ values: [1] }))
-  assert.is(call(machine, 'run'), undefined, 'the next one begins anew')
+  assert.is(call(machine, 'run'), undefined, 'the next one starts afresh')
 })
 
 test('error messages may differ between Node versions, so replicas do not compare them', () => {

@@ -196,7 +196,7 @@ test('a delayed command with an absolute expiry time, or without a TTL, is appli
   applyAt(machine, expireCommand('k', { atMs: 5100 }), 1500)
   assert.is(machine.expiries.nextMs, 5100)
   applyAt(machine, expireCommand('k', { atMs: 4000 }), 1500)
-  assert.is(machine.expiries.nextMs, 4000, 'it expires as soon as somebody looks')
+  assert.is(machine.expiries.nextMs, 4000, 'it expires at the next expiry check')
   applyAt(machine, expireCommand('k', { inMs: 0 }), 1500)
   assert.is(machine.size, 0)
 })

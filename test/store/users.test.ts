@@ -44,12 +44,12 @@ test('a user is created, changed and deleted, and is not reachable through any k
   assert.is.not(store.stateHash(), empty)
   assert.is(apply(store, putUserCommand('ann', null, rolesOf('admin')))[0], ResultOutcome.done)
   const changed = store.users.find('ann')
-  assert.equal([changed?.id, changed?.credentials], [ann?.id, ann?.credentials], 'he is the same, with his password')
+  assert.equal([changed?.id, changed?.credentials], [ann?.id, ann?.credentials], 'the user keeps its id and password')
   assert.equal(changed?.roles.grants, ALL_ROLES.grants)
   assert.is(
     apply(store, putUserCommand('bob', null, ALL_ROLES))[0],
     ResultOutcome.absent,
-    'he has no password that stays',
+    'the user has no password to keep',
   )
   assert.is(apply(store, deleteUserCommand('ann'))[0], ResultOutcome.done)
   assert.is(apply(store, deleteUserCommand('ann'))[0], ResultOutcome.absent)
@@ -90,7 +90,7 @@ test('snapshots contain the users at their start, and snapshots without users ke
   }
   const bob = store.users.find('bob')
   store.restore(snapshot)
-  assert.is(store.users.find('bob'), bob, 'he stays the same object, so his connections stay')
+  assert.is(store.users.find('bob'), bob, 'the user stays the same object, so its connections stay open')
   const whole = Buffer.concat(snapshot)
   for (const length of [whole.length - 1, before.length + 1]) {
     throws(() => restored([whole.subarray(0, length)]), 'corrupt')

@@ -11,8 +11,8 @@ import { clientMessage, clientTypes, encodeClient, message, messageTypes, record
 const test = suite('bytes')
 
 /**
- * By the format version, and for clients by the version of their protocol: digests of what samples become. Whoever
- * changes only `samples.ts` writes the new ones here.
+ * Digests of the encoded samples, by format version (for clients, by protocol version). If you change only
+ * `samples.ts`, update the digests here.
  */
 const KNOWN_MESSAGES: Readonly<Record<number, string>> = { 11: '88a1a0245cbfe03ebdde730502680351' }
 const KNOWN_RECORDS: Readonly<Record<number, string>> = { 11: '4fed09981b1172ef8754bccc2ed2ee70' }

@@ -126,13 +126,11 @@ const messages: readonly [AnyMessage, string, object][] = [
   [
     {
       type: MessageType.probeOk,
-      ...{
-        epoch: 3,
-        start: 2 ** 32 + 7,
-        number: 9,
-        floor: [0, 1, 2],
-        writers: [{ key: 1, row: 2, slot: 2 ** 32 + 9 }],
-      },
+      epoch: 3,
+      start: 2 ** 32 + 7,
+      number: 9,
+      floor: [0, 1, 2],
+      writers: [{ key: 1, row: 2, slot: 2 ** 32 + 9 }],
     },
     'ProbeOk',
     {

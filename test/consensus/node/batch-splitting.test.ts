@@ -85,7 +85,11 @@ test('a group that leads the next one waits with it', () => {
   // The first writes key 1, the second keys 1 and 2, and key 2 is blocked; the third writes key 3.
   const footprint = Uint32Array.of(4, ...[1, 1, 2, 3].flatMap((key) => [key, key + 100]))
   const end = (count: number, words: number, leads: boolean) => ({
-    ...{ bytes: count, writes: words, reads: 0, work: count, leads },
+    bytes: count,
+    writes: words,
+    reads: 0,
+    work: count,
+    leads,
   })
   const ends = (leads: boolean): GroupEnd[] => [end(1, 2, leads), end(2, 6, false), end(3, 8, false)]
   const commands = Uint8Array.of(0, 1, 2)

@@ -30,7 +30,7 @@ test('does not bootstrap while a member sends it the state, nor with that state 
   assert.equal(bootstrappedMs, [])
   isLearning = false
   await time.run(10.9 * LISTEN_MS)
-  assert.equal(bootstrappedMs, [], 'it listens anew')
+  assert.equal(bootstrappedMs, [], 'it starts listening again')
   await time.run(20 * LISTEN_MS)
   assert.is(bootstrappedMs.length, 1)
 })

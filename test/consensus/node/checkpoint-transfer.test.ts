@@ -178,7 +178,7 @@ test('a sender keeps two checkpoints for their receivers at most, and for a time
     await sender.take()
     sender.sender.receive(row, ask, plus(needed.executed, needed.lacking), 0)
     for (let turn = 0; turn < 5; turn++) await nextTurn()
-    assert.ok(sender.disk.count <= 2, `${sender.disk.count} checkpoints after ${row} askers`)
+    assert.ok(sender.disk.count <= 2, `${sender.disk.count} checkpoints after ${row} receivers`)
   }
   await sender.take()
   await sender.take()

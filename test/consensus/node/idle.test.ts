@@ -67,7 +67,7 @@ test('sleeps until something is due, suspects a silent peer as early as under lo
   })
   await wait(1000, () => outcome !== '')
   assert.is(outcome, 'done')
-  assert.ok(time.now - askedMs < 3 * HOP_MS + 5, `answered after ${time.now - askedMs} ms`)
+  assert.ok(time.now - askedMs < 3 * HOP_MS + 5, `responded after ${time.now - askedMs} ms`)
 
   await wait(2000)
   for (const process of processes.slice(1)) process.pause()

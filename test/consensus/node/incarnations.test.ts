@@ -195,7 +195,7 @@ test('another incarnation is refused permanently, and so is a bootstrapped peer 
     )
     const fresh = new Subject()
     assert.is(await fresh.admits(claimOf(1, 3, { clusterId, bootstrapped: true }), dialled), 'foreign')
-    assert.equal(fresh.journal, [], 'a stranger leaves no trace')
+    assert.equal(fresh.journal, [], 'an unknown peer leaves no trace')
   }
 })
 

@@ -20,14 +20,14 @@ const EARLY_MS = 200
 /** The median of the right clocks differs by that from the time of the test. */
 const CLOCKS_DIFFER_MS = 20
 
-/** Somebody was told that he has the lock. */
+/** A client whose acquisition of the lock was acknowledged. */
 interface Holder {
   readonly client: number
-  /** Nobody else may get it before, in true time. */
+  /** No other client may acquire the lock before this true time. */
   readonly untilMs: number
 }
 
-/** Clients that take locks by "set if absent" with a lifetime, while one replica after the other gets into trouble. */
+/** Clients that take locks by "set if absent" with a TTL, while faults hit one replica at a time. */
 class Campaign {
   readonly cluster = new VirtualCluster()
   taken = 0
@@ -54,9 +54,9 @@ class Campaign {
     this.#trouble()
     await time.run(time.now + ms)
     this.#over = true
-    this.#mend()
+    this.#heal()
     await cluster.ready(20_000)
-    // The longest lifetime, and the time that an expiry may take.
+    // The longest TTL, and the time that an expiry may take.
     await time.run(time.now + 5000)
     const hashes = cluster.replicas.map(({ member }) => member.stateHash)
     assert.is(new Set(hashes).size, 1, this.#why)
@@ -76,17 +76,17 @@ class Campaign {
     const lock = `lock${this.#random.below(LOCKS)}`
     const inMs = 200 + this.#random.below(1200)
     const sentMs = time.now
-    let isAnswered = false
+    let hasEnded = false
     const end = () => {
-      if (!isAnswered) next()
-      isAnswered = true
+      if (!hasEnded) next()
+      hasEnded = true
     }
-    // A replica that is down never answers.
+    // A replica that is down never responds.
     time.after(3000, end)
     const command = setCommand(lock, String(client), { onlyIf: 'absent', ttl: { inMs } })
-    replica.submit(encodeGroup([command]), (answer) => {
-      if (answer.outcome !== 'done') this.refused++
-      else if (readResult(onlyResult(answer.results)).outcome === ResultOutcome.done)
+    replica.submit(encodeGroup([command]), (response) => {
+      if (response.outcome !== 'done') this.refused++
+      else if (readResult(onlyResult(response.results)).outcome === ResultOutcome.done)
         this.#took(client, lock, sentMs + inMs)
       time.after(0, end)
     })
@@ -107,7 +107,7 @@ class Campaign {
   #trouble(): void {
     this.cluster.time.after(300 + this.#random.below(1500), () => {
       if (this.#over) return
-      this.#mend()
+      this.#heal()
       this.#victim = this.#random.below(3)
       const victim = this.cluster.replicas[this.#victim] as VirtualCluster['replicas'][0]
       const kind = this.#random.below(4)
@@ -121,7 +121,7 @@ class Campaign {
     })
   }
 
-  #mend(): void {
+  #heal(): void {
     const victim = this.cluster.replicas[this.#victim] as VirtualCluster['replicas'][0]
     if (this.#isDown) victim.start()
     this.#isDown = false

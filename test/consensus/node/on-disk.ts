@@ -50,10 +50,18 @@ export async function openMember(path: string, journalKind = DEFAULT_JOURNAL): P
     const network = new MemoryNetwork({ schedule: (ms, action) => setTimeout(action, ms).unref() })
     const member = new EpochRunner({
       startNonce: randomBytes(START_NONCE_BYTES),
-      ...{ identity, engine: wasmEngine.make(1), machine: new KeyValueMachine(), journal },
-      ...{ checkpoints: await openCheckpoints(directory.checkpointsPath), checkpointLimits: LIMITS },
-      ...{ transport: new MemoryTransport(network, { identity }), clock: realClock, random: Math.random },
-      ...{ logger: SILENT, requestTimeoutMs: 5000, failed: (error) => failures.push(error) },
+      identity,
+      engine: wasmEngine.make(1),
+      machine: new KeyValueMachine(),
+      journal,
+      checkpoints: await openCheckpoints(directory.checkpointsPath),
+      checkpointLimits: LIMITS,
+      transport: new MemoryTransport(network, { identity }),
+      clock: realClock,
+      random: Math.random,
+      logger: SILENT,
+      requestTimeoutMs: 5000,
+      failed: (error) => failures.push(error),
     })
     await member.start()
     await until(() => member.notReady === null || failures.length > 0, 'the member to be ready')
@@ -75,7 +83,7 @@ export async function openMember(path: string, journalKind = DEFAULT_JOURNAL): P
 export async function fill(member: EpochRunner, first: number, count: number): Promise<void> {
   for (let i = first; i < first + count; i++) {
     const group = encodeGroup([putCommand(`key ${i % 40}`, `value ${i} `.repeat(20))])
-    const outcome = await new Promise((done) => member.requests.submit(group, (answer) => done(answer.outcome)))
+    const outcome = await new Promise((done) => member.requests.submit(group, (response) => done(response.outcome)))
     if (outcome !== 'done') throw new Error(`a write ended as ${outcome}`)
   }
 }

@@ -39,15 +39,26 @@ async function withMembers(
   const network = new MemoryNetwork({ schedule: (ms, action) => setTimeout(action, ms) })
   const opened = Array.from({ length: REPLICAS }, (_, id): Opened => {
     const identity = {
-      ...{ cluster: 'reads', members: members(REPLICAS), id, address: memberAddress(id), clientUrl: '' },
+      cluster: 'reads',
+      members: members(REPLICAS),
+      id,
+      address: memberAddress(id),
+      clientUrl: '',
       incarnation: new Uint8Array(randomBytes(INCARNATION_BYTES)),
     }
     const journal = new MemoryDisk({ schedule: (written) => setTimeout(written, 1) }).open()
     const member = new EpochRunner({
       startNonce: new Uint8Array(randomBytes(START_NONCE_BYTES)),
-      ...{ identity, engine: wasmEngine.make(REPLICAS), machine: new KeyValueMachine(), journal },
-      ...{ transport: new MemoryTransport(network, { identity }), clock: realClock, random: Math.random },
-      ...{ logger: SILENT, requestTimeoutMs, failed: () => {} },
+      identity,
+      engine: wasmEngine.make(REPLICAS),
+      machine: new KeyValueMachine(),
+      journal,
+      transport: new MemoryTransport(network, { identity }),
+      clock: realClock,
+      random: Math.random,
+      logger: SILENT,
+      requestTimeoutMs,
+      failed: () => {},
     })
     return { member, journal }
   })
@@ -201,7 +212,7 @@ test('many groups that wait for such a key get partial responses over several tu
         responded++
       })
     }
-    await until(() => responded === groups, 'all answers')
+    await until(() => responded === groups, 'all responses')
     assert.is(second.member.member.reads.counts.partial, groups)
     assert.ok(max < WORK_PER_TURN + 2 * MAX_VALUE_BYTES, `${max} bytes in a turn`)
   }))

@@ -35,7 +35,8 @@ function openReads() {
       },
       machine: new KeyValueMachine(),
       time: () => null,
-      ...{ clock: realClock, arm: () => {} },
+      clock: realClock,
+      arm: () => {},
       requestTimeoutMs: 1e9,
     }),
   }
@@ -72,7 +73,7 @@ test('served groups are released, although there are always more to serve', asyn
     waiters.push(new WeakRef(respond))
     opened.submit([key], respond)
   }
-  submit('one more than is ever answered')
+  submit('one more than ever gets a response')
   for (let turn = 0; turn < TURNS; turn++) {
     for (let i = 0; i < READS_PER_TURN; i++) submit(`${turn} ${i}`)
     reads.turn()

@@ -198,7 +198,7 @@ test('a member whose restored checkpoint is corrupt or gone does not begin empty
       assert.is(await codeOf(withReplica(data, async () => {})), 'corrupt')
       assert.is(await codeOf(readSurvivor(data, new KeyValueMachine(), '')), 'corrupt')
       const { code, stdout } = await runCli(['inspect', data])
-      assert.equal([code, /damage +none/.test(stdout)], [1, false], stdout)
+      assert.equal([code, /corruption +none/.test(stdout)], [1, false], stdout)
     }
   }))
 
@@ -261,7 +261,7 @@ function batchOf(key: string, value: string): Batch {
   return { footprint: keys.take(), commands }
 }
 
-test('what a survivor knows without knowing that it is committed, and what waits for it, is reported and not applied', () =>
+test('a survivor's uncommitted instances, and those that depend on them, are reported and not applied', () =>
   withFolder(async (folder) => {
     const [path, file] = [join(folder, 'data'), join(folder, 'backup')]
     const owner = { cluster: 'local', id: 0, replicas: 3, formatVersion: FORMAT_VERSION }

@@ -89,7 +89,7 @@ test('where every link is so slow that both seem silent, one of them gives all t
   expectInstalled(world, 600_000)
 })
 
-test('peers that take longer than half a second to respond are asked in turn, and the first to respond sends', async () => {
+test('peers that take over half a second to respond are asked in turn, and the first to respond sends', async () => {
   const { world } = await begun(600_000)
   world.delayMs = 700
   await world.until(() => world.installed !== null, 2000)

@@ -145,7 +145,7 @@ for (const [consistency, command] of Object.entries(LARGE_READS) as [Consistency
         consistency === 'min' ? member.requests.token : '',
       )
     }
-    await until(() => responded.length === READS, 'all answers')
+    await until(() => responded.length === READS, 'all responses')
     assert.equal(responded, [...new Array(READS).keys()])
     // A stale read may be served before the turn, and the next one in it.
     assert.ok(max < 3 * LARGE, `${max} bytes in a turn`)

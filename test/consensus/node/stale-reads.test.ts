@@ -27,9 +27,17 @@ test('the state may be read as it is once the journal is replayed, ready or not,
   const space = { nearlyFullBytes: 2, fullBytes: 1, free: async () => free }
   const member = new EpochRunner({
     startNonce: new Uint8Array(START_NONCE_BYTES),
-    ...{ identity, engine: wasmEngine.make(1), machine: new KeyValueMachine(), journal: null, space },
-    ...{ transport: new MemoryTransport(network, { identity }), clock: realClock, random: Math.random },
-    ...{ logger: SILENT, requestTimeoutMs: 5000, failed: () => {} },
+    identity,
+    engine: wasmEngine.make(1),
+    machine: new KeyValueMachine(),
+    journal: null,
+    space,
+    transport: new MemoryTransport(network, { identity }),
+    clock: realClock,
+    random: Math.random,
+    logger: SILENT,
+    requestTimeoutMs: 5000,
+    failed: () => {},
   })
   assert.match(member.notReadable ?? '', /journal is being replayed/)
   await member.start()

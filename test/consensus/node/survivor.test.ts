@@ -30,7 +30,7 @@ for (const kind of JOURNAL_KINDS) {
       assert.equal(mayBeLost, { committed: [], undecided: [] })
       assert.ok(
         value.startsWith(`value ${last} `),
-        `value ${last} was answered; the survivor has '${value.slice(0, 10)}'`,
+        `value ${last} was acknowledged; the survivor has '${value.slice(0, 10)}'`,
       )
     } finally {
       await rm(path, { recursive: true })

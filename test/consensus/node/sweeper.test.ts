@@ -14,8 +14,11 @@ test('a table that is full right after a sweep is swept again at once, and then 
   const keptBy = (kind: SessionKind) => (kind === 'chosen' ? kept : empty)
   const sessions = { generation: 0, ticks: 0, size: 0, limits: SESSION_LIMITS, keptBy }
   const sweeper = new Sweeper({
-    ...{ sessions: sessions as unknown as SessionTable, ttlMs: 1e9, notReady: () => null },
-    ...{ core: { id: 0 }, identity: { members: { epoch: 0, isReadOnly: false } } },
+    sessions: sessions as unknown as SessionTable,
+    ttlMs: 1e9,
+    notReady: () => null,
+    core: { id: 0 },
+    identity: { members: { epoch: 0, isReadOnly: false } },
     limits: new WriteLimits(sessions as unknown as SessionTable, false),
     proposals: { submitAlone: (_, respond) => void responses.push(respond as () => void) },
   })

@@ -10,7 +10,8 @@ const LIMIT = 10_000
 function kept(limitBytes: number, seconds: number): number[] {
   let [bytes, max] = [0, Number.POSITIVE_INFINITY]
   const throttle = new Throttle({
-    ...{ limitBytes, backlogBytes: () => bytes },
+    limitBytes,
+    backlogBytes: () => bytes,
     accept: (maxBytes) => {
       max = maxBytes
     },

@@ -78,8 +78,14 @@ class Peer {
           return peer.#unfinished === null ? null : { row: 0, slot: 1 }
         },
       },
-      ...{ machine: this.store, clock: realClock, random: () => random.below(2 ** 30) / 2 ** 30 },
-      ...{ epoch: 2, clusterId: () => 'ab'.repeat(16), arm: () => {}, broadcast: () => {}, logBytes },
+      machine: this.store,
+      clock: realClock,
+      random: () => random.below(2 ** 30) / 2 ** 30,
+      epoch: 2,
+      clusterId: () => 'ab'.repeat(16),
+      arm: () => {},
+      broadcast: () => {},
+      logBytes,
     })
   }
 
@@ -100,15 +106,15 @@ class Peer {
   }
 
   /** Takes over the state of a peer that has executed all that this one has. */
-  install(giver: Peer): void {
-    const isBetween = this.#unfinished === null && giver.#unfinished === null
-    if (!isBetween || ![...this.done].every((at) => giver.done.has(at))) return
-    this.store.restore(giver.store.snapshot())
-    for (const at of giver.done) this.done.add(at)
-    const { vector } = giver.executed
+  install(sender: Peer): void {
+    const isBetween = this.#unfinished === null && sender.#unfinished === null
+    if (!isBetween || ![...this.done].every((at) => sender.done.has(at))) return
+    this.store.restore(sender.store.snapshot())
+    for (const at of sender.done) this.done.add(at)
+    const { vector } = sender.executed
     this.executed.restore(
       vector,
-      vector.map((_, row) => giver.executed.beyond(row)),
+      vector.map((_, row) => sender.executed.beyond(row)),
     )
     this.watches.restart()
   }
@@ -240,7 +246,7 @@ test('a client that moves among replicas misses nothing, and no key goes back', 
     assert.not(client.isReading, where)
     compactions += client.compactions
   }
-  volume('answers to a client that watches', responses)
+  volume('responses to a client that watches', responses)
   volume('moves of a client that watches', moves)
   volume('logs of changes that were too short', compactions)
   assert.ok(compactions > 10 && moves > 1000)

@@ -44,7 +44,7 @@ async function verdict(path: string, content: Uint8Array): Promise<string> {
   writeFileSync(path, content)
   try {
     await (await BackupFile.open(path)).close()
-    return 'undamaged'
+    return 'intact'
   } catch (error) {
     if (!(error instanceof EpaxosError)) throw error
     assert.match(error.message, path, 'it names the file')
@@ -74,7 +74,7 @@ test('each flipped bit is found', () =>
   withFolder(async (folder) => {
     const path = join(folder, 'backup')
     const content = encoded()
-    assert.is(await verdict(path, content), 'undamaged')
+    assert.is(await verdict(path, content), 'intact')
     const codes = new Map<string, number>()
     for (let at = 0; at < content.length; at++) {
       const flipped = Buffer.from(content)

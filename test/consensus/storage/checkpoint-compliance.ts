@@ -264,7 +264,7 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
       await store.close()
     }
     assert.ok(outcomes.found > 5, `${JSON.stringify(outcomes)}, seed ${seed}`)
-    volume('damaged checkpoints', outcomes.found + outcomes.harmless)
+    volume('corrupt checkpoints', outcomes.found + outcomes.harmless)
   })
 
   test('a disk that fails is reported; the checkpoint before it stays, and the next one succeeds', async (subject) => {

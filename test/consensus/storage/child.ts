@@ -204,7 +204,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
   },
 
   /** Reads copies of a checkpoint, each corrupt in another way, and reports how often each outcome came. */
-  async 'damaged-checkpoints'(directory, seed) {
+  async 'corrupt-checkpoints'(directory, seed) {
     const random = new Random(Number(seed))
     const sample = Object.fromEntries(['machine', 'core'].map((name) => [name, randomBytes(random, 150_000)]))
     const original = join(directory, 'original')

@@ -102,7 +102,7 @@ directories('one of an older format is refused, with what to do, and left as it 
   }),
 )
 
-directories('it keeps its owner, whoever opens it, until it is given to another one', () =>
+directories('a directory keeps its owner, no matter who opens it, until it is reassigned', () =>
   withDirectory(async (directory) => {
     const path = await made(directory)
     const addresses = ['a:1', 'b:1', 'c:1']

@@ -78,7 +78,7 @@ for (const kind of JOURNAL_KINDS) {
 }
 
 for (const kind of JOURNAL_KINDS) {
-  inspected(`what a running replica removes while it is read is no damage: ${kind}`, () =>
+  inspected(`files that a running replica removes during inspection are not corruption: ${kind}`, () =>
     withDirectory((_, start) =>
       withPlace(async (path) => {
         const replica = start(['replica', path, kind])

@@ -95,12 +95,12 @@ lmdb('where a checkpoint finds no space for its first bytes, it fails, and the p
 lmdb('a corrupt file is found or does not matter: it never ends the process', () =>
   withDirectory(async (directory, start) => {
     const seed = freshSeed()
-    const child = start(['damaged-checkpoints', directory, `${seed}`])
+    const child = start(['corrupt-checkpoints', directory, `${seed}`])
     assert.is(await child.exited(), 0, `seed ${seed}: ${child.errors.join('\n')}`)
     const { harmless, corrupt, ...others } = JSON.parse(child.lines.at(-1) ?? '')
     assert.equal(others, {}, `seed ${seed}`)
-    assert.ok(corrupt > 100 && harmless > 20, `${corrupt} damaged, ${harmless} harmless, seed ${seed}`)
-    volume('damaged checkpoint files', harmless + corrupt)
+    assert.ok(corrupt > 100 && harmless > 20, `${corrupt} corrupt, ${harmless} harmless, seed ${seed}`)
+    volume('corrupt checkpoint files', harmless + corrupt)
   }),
 )
 

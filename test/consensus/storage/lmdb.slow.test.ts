@@ -95,8 +95,8 @@ lmdb('a corrupt file is an error or does not matter: it never ends the process',
     assert.is(await child.exited(), 0, `seed ${seed}: ${child.errors.join('\n')}`)
     const { usable, corrupt, storage, ...others } = JSON.parse(child.lines.at(-1) ?? '')
     assert.equal(others, {}, `seed ${seed}`)
-    assert.ok(corrupt > 40 && usable > 20, `${corrupt} damaged, ${usable} usable, seed ${seed}`)
-    volume('damaged journal files', usable + corrupt + (storage ?? 0))
+    assert.ok(corrupt > 40 && usable > 20, `${corrupt} corrupt, ${usable} usable, seed ${seed}`)
+    volume('corrupt journal files', usable + corrupt + (storage ?? 0))
   }),
 )
 

@@ -194,7 +194,7 @@ withProc('a directory that cannot be written is an error of the storage', () =>
   rejects(DirectoryLock.acquire('/proc'), 'storage'),
 )
 
-lock('a missing permission on the lock is named as such, whether somebody holds it or not', () =>
+lock('a missing permission on the lock is reported as such, whether or not the lock is held', () =>
   withDirectory(async (directory) => {
     const held = await DirectoryLock.acquire(directory)
     for (const path of [directory, join(directory, 'lock')]) await chmod(path, 0o755)

@@ -112,7 +112,7 @@ for (const kind of JOURNAL_KINDS) {
   )
 }
 
-withStrace('what is left of an unfinished write does not look like damage behind the next one', () =>
+withStrace('the remains of an unfinished write are not taken for corruption after the next write', () =>
   withDirectory(async (directory, start) => {
     const path = join(directory, 'journal')
     const [, disk] = await write(path, 'file')
@@ -165,7 +165,7 @@ withStrace('if the disk refuses the last write again, a start waits for space, a
   }),
 )
 
-withStrace('a meta page that the disk has refused to LMDB does not look like damage at the next start', () =>
+withStrace('a meta page that LMDB failed to write is not taken for corruption at the next start', () =>
   withDirectory(async (directory, start) => {
     const path = join(directory, 'journal')
     await write(path, 'lmdb')

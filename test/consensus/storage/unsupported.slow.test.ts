@@ -11,7 +11,7 @@ const test = suite('what a file system does not know')
 /** All fields of the result are zero but the type. */
 const ZEROS = `poke_exit=@arg2=00000000${'00'.repeat(108)}`
 
-const RESULTS: readonly [what: string, call: string, answer: string][] = [
+const RESULTS: readonly [what: string, call: string, result: string][] = [
   ['no directory can be synced', 'fsync', 'error=EINVAL'],
   ['nothing is known of its space', 'statfs', 'error=ENOSYS'],
   ['it has no space by its own account', 'statfs', ZEROS],

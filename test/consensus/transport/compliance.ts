@@ -157,7 +157,7 @@ function frameTests(test: Test, newFabric: () => Promise<Fabric>): void {
     withPair(newFabric, async (fabric, [a, b]) => {
       b.seen.onFrame = (from, bytes) => b.transport.send(from, bytes.slice().reverse())
       for (let i = 0; i < 100; i++) a.transport.send(1, numbered(i, 0))
-      await fabric.until(() => a.seen.from(1).length === 100, 'the answers')
+      await fabric.until(() => a.seen.from(1).length === 100, 'the responses')
       assert.equal(a.seen.from(1)[99], numbered(99, 0).reverse())
     }))
 }

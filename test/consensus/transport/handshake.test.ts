@@ -271,8 +271,8 @@ test('an identity, peers or an address that cannot be is a wrong configuration',
 })
 
 /**
- * A member, one whose directory was made from a backup, and a learner; each field has a value of its own. Whoever
- * changes only these writes the new digest below.
+ * A member, one whose directory was made from a backup, and a learner; each field has a value of its own. If you
+ * change only these claims, update the digest below.
  */
 const CLAIMS: readonly Claim[] = [
   {

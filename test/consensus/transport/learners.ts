@@ -38,8 +38,8 @@ export function learnerTests(test: Test, newFabric: NewFabric): void {
         return 'yes'
       }
       for (const [id, { transport }] of nodes.entries()) transport.dial(7 + id, fabric.address(4))
-      await fabric.until(() => learner.seen.linked.size === 2, 'the links of the joiner')
-      await fabric.until(() => nodes.every(({ seen }, id) => seen.linked.has(7 + id)), 'the links to the joiner')
+      await fabric.until(() => learner.seen.linked.size === 2, 'the links of the learner')
+      await fabric.until(() => nodes.every(({ seen }, id) => seen.linked.has(7 + id)), 'the links to the learner')
       assert.equal(called.map(String).toSorted(), ['0,7,0', '0,7,1', '1,8,0', '1,8,1'])
       for (const [id, { transport, seen }] of nodes.entries()) {
         const own = { id: 7 + id, epoch: 0, replicas: 0, clusterId: null, bootstrapped: false }
@@ -59,7 +59,7 @@ export function learnerTests(test: Test, newFabric: NewFabric): void {
       const learner = await open({ identity: learnerAt(fabric.address(1)), address: 1 })
       const a = await open({ identity: identityOf(0, 2, { members: membersIn(1, 2) }), peers: new Map() })
       a.transport.dial(9, fabric.address(1))
-      await fabric.until(() => a.seen.linked.has(9), 'the link to the joiner')
+      await fabric.until(() => a.seen.linked.has(9), 'the link to the learner')
       a.transport.become(identityOf(0, 2, { members: membersIn(2, 2) }), new Map([[1, fabric.address(1)]]))
       const own = identityOf(1, 2, { members: membersIn(2, 2) })
       learner.transport.become(own, new Map([[0, fabric.address(0)]]))
@@ -115,7 +115,7 @@ async function failure(probe: Promise<Claim>): Promise<{ code: string; message: 
     const { code, message } = error as EpaxosError
     return { code, message }
   }
-  throw new Error('the probe got an answer')
+  throw new Error('the probe got a response')
 }
 
 /** Handshakes without a link. */
@@ -168,8 +168,8 @@ export function probeTests(test: Test, newFabric: NewFabric): void {
   test('a probe of an address that does not respond times out', () =>
     withFabric(newFabric, async (fabric, open) => {
       const a = await open({ identity: identityOf(0, 2), peers: new Map() })
-      const [nobody] = await settled(fabric, [failure(a.transport.probe(fabric.address(4), 1))])
-      assert.is(nobody?.code, 'unreachable')
+      const [absent] = await settled(fabric, [failure(a.transport.probe(fabric.address(4), 1))])
+      assert.is(absent?.code, 'unreachable')
       const silent = await open({ identity: identityOf(1, 2), peers: new Map() })
       silent.seen.admit = () => new Promise(() => {})
       let ended: { code: string; message: string } | null = null

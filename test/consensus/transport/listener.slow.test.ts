@@ -264,7 +264,7 @@ test('the oldest unauthenticated link beyond the limit is evicted, and a member 
     assert.ok(performance.now() - startedAt < 1000, 'at the first try')
     await (rawPeers[6] as RawPeer).hungUp()
     for (let n = 0; n < MAX_UNAUTHENTICATED; n++) await new RawPeer(port).challenged()
-    assert.not(member.closed, 'who was admitted is no stranger')
+    assert.not(member.closed, 'an admitted peer does not count as unauthenticated')
     member.socket.terminate()
     for (const rawPeer of rawPeers) rawPeer.socket.terminate()
     await until(() => seen.drops.length >= MAX_UNAUTHENTICATED + 6, 'the drops')
@@ -294,7 +294,7 @@ test('connections that ask for nothing, however many, keep no member out and end
 
 type Flooding = readonly [string, (rawPeer: RawPeer) => Promise<unknown>]
 const flooding: readonly Flooding[] = [
-  ['a stranger', (rawPeer) => rawPeer.challenged()],
+  ['an unauthenticated peer', (rawPeer) => rawPeer.challenged()],
   ['a member', (rawPeer) => rawPeer.greet(friend, 0, secret)],
 ]
 
@@ -317,7 +317,7 @@ for (const [who, begin] of flooding) {
         const growth = process.memoryUsage().rss - before
         // No more is kept than was sent: after little, the memory is that of Node.js, whose heap grows in large steps.
         const isLittle = sentBytes < 8 << 20
-        assert.ok(isLittle || growth < 20 << 20, `${growth} bytes more for ${sentBytes} bytes of answers`)
+        assert.ok(isLittle || growth < 20 << 20, `${growth} bytes more for ${sentBytes} bytes of responses`)
         flood.socket.terminate()
       },
       () => () => {},

@@ -37,13 +37,13 @@ export class RawPeer {
   /** Sends hello and is welcomed. */
   async greet(claim: Claim, to: number, secret: Uint8Array | null = null): Promise<this> {
     await this.hello(claim, to, secret)
-    await until(() => this.heard.length > 1, 'an answer to the hello')
+    await until(() => this.heard.length > 1, 'a response to the hello')
     if (this.heard[1]?.type !== 'welcome') throw new Error(`heard ${JSON.stringify(this.heard[1])}`)
     return this
   }
 
   async hungUp(): Promise<void> {
-    await until(() => this.closed || this.status !== 0, 'the stranger to be disconnected')
+    await until(() => this.closed || this.status !== 0, 'the peer to be disconnected')
     this.socket.terminate()
   }
 }

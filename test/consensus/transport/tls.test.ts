@@ -82,7 +82,7 @@ test('a certificate that names another host serves for no replica, although its 
     for (const files of [ofClient, await ca.sign(['replica-1'])]) {
       const rawPeer = new RawPeer(port, { ...files, ca: ca.ca })
       await rawPeer.hello(claimOf(2, 3, { address: 'app.example.org:7100' }), 0, secret)
-      await until(() => rawPeer.heard.length > 1, 'an answer')
+      await until(() => rawPeer.heard.length > 1, 'a response')
       assert.equal([rawPeer.heard[1]?.type, rawPeer.heard[1]?.reason], ['refusal', 'certificate'])
       await rawPeer.hungUp()
     }
@@ -95,7 +95,7 @@ test('only the host of a member, or one that the operator has named, may announc
       const files = await ca.sign([host], { usages: null })
       const rawPeer = new RawPeer(port, { ...files, ca: ca.ca })
       await rawPeer.hello(claimOf(0, 3, { ...later, id: 7, address: `${host}:7100` }), 0, secret)
-      await until(() => rawPeer.heard.length > 1 || rawPeer.closed, 'an answer')
+      await until(() => rawPeer.heard.length > 1 || rawPeer.closed, 'a response')
       rawPeer.socket.terminate()
       return rawPeer.heard[1]?.type
     }

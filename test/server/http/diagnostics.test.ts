@@ -133,7 +133,7 @@ test('an instance is explained with what every member knows, and so is a key', a
     none.instances[0]!.accounts.map(({ state }) => state),
     ['unknown', 'unknown', 'unknown'],
   )
-  assert.equal((await explain(0, '/instances?key=nobody')).instances, [])
+  assert.equal((await explain(0, '/instances?key=missing')).instances, [])
 })
 
 test('an invalid query is refused', async () => {

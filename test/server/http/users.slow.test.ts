@@ -102,7 +102,7 @@ test('no password is hashed for an unauthorized user change', async () => {
 
 test('a wrong password, an unknown user and no user get 401 with the same message', async () => {
   const wrong = [
-    ...[basic('ann', 'correct horsf'), basic('nobody', 'correct horse'), basic('ann', ''), basic('default', SECRET)],
+    ...[basic('ann', 'correct horsf'), basic('absent', 'correct horse'), basic('ann', ''), basic('default', SECRET)],
     ...['ann', 'Basic !', 'Bearer ann:', 'Bearer :correct horse', 'Digest ann:correct horse'],
   ].map((line) => (typeof line === 'string' ? { Authorization: line } : line))
   const responses: HttpResponse[] = []

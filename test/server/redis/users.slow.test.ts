@@ -48,7 +48,7 @@ test.after(async () => {
 
 test('a password is hashed only once, and later commands wait for the check', async () => {
   const client = open()
-  client.write('auth ann wrong\r\nget r/1\r\nauth nobody horse\r\nhello 3 auth ann horse setname app\r\nget r/1\r\n')
+  client.write('auth ann wrong\r\nget r/1\r\nauth absent horse\r\nhello 3 auth ann horse setname app\r\nget r/1\r\n')
   const replies = await client.replies(5)
   assert.equal(replies.slice(0, 3), [WRONG, '-NOAUTH Authentication required.', WRONG])
   assert.match(replies[3] as string, /proto :3/)

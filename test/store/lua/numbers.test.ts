@@ -68,7 +68,7 @@ test('in every function of its libraries, around 2³¹, 2³², 2⁵³ and 2⁶³
     return `${expression}\n  ${reply.replace(/^\$\d+\r\n/, '').trimEnd()}\n`
   })
   assert.is(found.join(''), lines.join('\n'))
-  volume('answers compared with those of Redis', expressions.length * NUMBERS.length)
+  volume('results compared with those of Redis', expressions.length * NUMBERS.length)
 })
 
 test.run()

@@ -124,8 +124,7 @@ export const CYCLE: Chapter = {
       'That is a cycle: neither can execute before the other is committed.': (world) => order(world) === '  ',
     }),
     beat((script) => script.until(({ requests }) => requests.every(({ result }) => result !== null)), {
-      'Cycles are harmless. Once the whole cycle is committed, a replica executes its commands in order of their ids.':
-        null,
+      'Cycles are harmless. Once the whole cycle is committed, a replica executes its commands in id order.': null,
       'The ids are the same everywhere: first 0.1 (red), then 2.1 (blue).': (world) =>
         order(world) === '0.1,2.1 0.1,2.1 0.1,2.1',
     }),

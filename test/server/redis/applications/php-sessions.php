@@ -1,6 +1,6 @@
 <?php
-// The sessions of PHP, with locks. PHP connects anew for each request, and shares its sessions out if `save_path` has
-// several servers. So an application names one that responds, before it starts the session.
+// PHP sessions, with locks. PHP reconnects for each request, and shards its sessions if `save_path` lists several
+// servers. So an application picks one that responds, before it starts the session.
 $replicas = array_slice($argv, 1);
 
 function start(array $replicas): void

@@ -27,7 +27,7 @@ def perform(id):
 
 
 # Without a connection, or refused, nothing was taken.
-NO_ANSWER = re.compile('closed|reading|reset|UNKNOWN|timed out|Timeout')
+NO_REPLY = re.compile('closed|reading|reset|UNKNOWN|timed out|Timeout')
 
 
 def taking(take):
@@ -38,7 +38,7 @@ def taking(take):
         try:
             return take(*args, **options)
         except (RedisError, OSError) as error:
-            if NO_ANSWER.search(str(error)):
+            if NO_REPLY.search(str(error)):
                 say(f'taken without a reply: {error}')
             raise
 

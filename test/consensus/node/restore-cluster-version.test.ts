@@ -14,10 +14,10 @@ const test = suite('the cluster version of a state that is restored')
 
 test('is one that the binary supports, also where the state is that of the epoch before', async () => {
   const incarnation = new Uint8Array(16).fill(1)
-  const founders = initialMembership(['a:1'])
-  const members = rolledOver(founders, () => incarnation)
+  const initial = initialMembership(['a:1'])
+  const members = rolledOver(initial, () => incarnation)
   // Formats before the first that was named.
-  const previous = { ...founders, clusterVersion: { format: 0, machine: 0 } }
+  const previous = { ...initial, clusterVersion: { format: 0, machine: 0 } }
   const store = new MemoryCheckpoints().open()
   const journal = new MemoryDisk().open()
   await writeFirstCheckpoint({
