@@ -17,7 +17,7 @@ export const commonFlags = {
   ),
   journal: choice(
     JOURNAL_KINDS,
-    'write-ahead log format of a new data directory: plain files (faster), or LMDB',
+    'write-ahead log format: plain files (faster), or LMDB; an existing data directory keeps its format',
     DEFAULT_JOURNAL,
   ),
   engine: choice(['wasm', 'reference'], 'consensus engine: WebAssembly (fast) or the TypeScript reference', 'wasm'),
@@ -126,7 +126,7 @@ export const replica = {
     'Logs go to stderr: text in a terminal, otherwise one JSON object per line.',
     'Exit codes: 0 stopped, 2 usage or configuration error, 3 data directory is locked, belongs to another replica',
     'or has a newer format, 4 storage failure, 5 removed from the cluster, started on a stale copy of its disk',
-    '(as detected by its peers), or started on an empty disk with --exit-if-refused, 6 state diverges from the',
+    '(reported by more than f peers), or started on an empty disk with --exit-if-refused, 6 state diverges from the',
     'other replicas.',
     '',
     'Bootstrapping a cluster requires all initial members: no replica serves requests until each has durably',

@@ -67,8 +67,8 @@ export function textOf({ clients, plans }: PlanResult): string {
   return `${texts.map((lines) => lines.join('\n')).join('\n\n\n')}\n`
 }
 
-function adviceOf({ sites, mayFail, mean, worst, medians: completed, clients, leaders }: SitePlan): string[] {
-  const slowest = clients[completed.indexOf(worst)]?.region
+function adviceOf({ sites, mayFail, mean, worst, medians, clients, leaders }: SitePlan): string[] {
+  const slowest = clients[medians.indexOf(worst)]?.region
   const [leader] = leaders
   return [
     `${sites.length} replicas: ${sites.join(', ')}`,
@@ -94,8 +94,8 @@ function writesOf({ clients }: SitePlan): string[] {
 
 function othersOf({ down, leaders, mencius, others, ...plan }: SitePlan, clients: readonly string[]): string[] {
   const shown = clients.length > MAX_COLUMNS ? [] : clients
-  const row = (what: string, { mean, worst, medians: completed }: LatencySummary) => {
-    return [what, ms(mean), ms(worst), ...shown.map((_, i) => ms(completed[i] as number))]
+  const row = (what: string, { mean, worst, medians }: LatencySummary) => {
+    return [what, ms(mean), ms(worst), ...shown.map((_, i) => ms(medians[i] as number))]
   }
   return aligned([
     ['Without conflicts, in ms', 'mean', 'worst', ...shown],

@@ -45,12 +45,12 @@ export async function runTop(given: ParsedInput<typeof top.flags>): Promise<numb
 /** Yields once per second, starting with the second sample, since rates need two. Ends with a `CommandError`. */
 async function* healthOf(target: Target): AsyncIterable<Health> {
   const meter = new HealthMeter()
-  const lines = new StreamEventReader()
+  const events = new StreamEventReader()
   const decoder = new TextDecoder()
   let model: Model | null = null
   let isFirst = true
   for await (const { bytes } of bodyOf(target, '/events')) {
-    for (const event of lines.read(decoder.decode(bytes, { stream: true }))) {
+    for (const event of events.read(decoder.decode(bytes, { stream: true }))) {
       if ('instances' in event) {
         for (const packed of event.instances) model?.add(unpack(packed))
         continue

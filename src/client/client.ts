@@ -37,7 +37,7 @@ import type { Watches } from './watches.ts'
 /**
  * A client of the key-value store, created by `connect`. {@link call} invokes commands of a `jsonMachine`, and
  * {@link execute} those of any state machine. Calls are pipelined: there is no need to await one before making the
- * next, and calls made in the same event-loop turn are sent as one batch.
+ * next, and calls made in the same event-loop turn are sent as one group.
  *
  * Every method rejects with a `CommandError`. Its `outcome` is `refused` if the command was certainly not applied, or
  * `unknown` if it may have been applied, or may still be. Its `code` is one of `timeout`, `not_ready`, `clock`,
@@ -63,7 +63,7 @@ export class Client<Machine = unknown> {
   }
 
   /**
-   * A causality token that covers everything this client has written or read; empty before the first response. A `min`
+   * A read token that covers everything this client has written or read; empty before the first response. A `min`
    * read with this token sees all of that, on any replica and from any client. It is safe to use in HTTP headers.
    */
   get token(): string {

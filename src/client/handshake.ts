@@ -77,8 +77,8 @@ export class ClientHandshake {
     }
     const salted = await this.pausing(hashedOnce(password, salt, iterations))
     const exchange = { user, clientNonce: this.#nonce, serverNonce: nonce, salt, iterations }
-    const { proof, signature: hello } = await proveUser(salted, exchange)
-    this.#expected = hello
+    const { proof, signature } = await proveUser(salted, exchange)
+    this.#expected = signature
     return proof
   }
 }

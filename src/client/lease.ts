@@ -220,7 +220,7 @@ export async function free(store: LeaseStore, key: string, value: string): Promi
   await store.transaction({ if: [{ key, equals: value }], then: [{ delete: key }] }).catch(() => {})
 }
 
-/** Patches the signal so that `look` runs before every check of whether it is aborted. */
+/** Patches the signal so that `checkExpiry` runs before every check of whether it is aborted. */
 function withAbortCheck(signal: AbortSignal, checkExpiry: () => void): AbortSignal {
   const { get } = Object.getOwnPropertyDescriptor(AbortSignal.prototype, 'aborted') as { get(): boolean }
   Object.defineProperty(signal, 'aborted', {

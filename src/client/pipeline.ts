@@ -148,7 +148,7 @@ export class Pipeline {
     })
   }
 
-  /** The causality token of all responses so far; empty before the first. */
+  /** The read token of all responses so far; empty before the first. */
   get token(): string {
     return this.#tokens.token
   }

@@ -19,7 +19,7 @@ export interface ReadOptions {
   readonly token?: string
 }
 
-/** A value with its causality token and staleness. */
+/** A value with its read token and staleness. */
 export interface ReadResult {
   /** Null if the key does not exist. */
   readonly value: Uint8Array | null

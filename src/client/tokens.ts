@@ -4,7 +4,7 @@ import { union } from '../consensus/codec/token.ts'
 const MAX_LINKS = 8
 
 /**
- * Tracks a client's causality token. Each response carries its replica's token. A replica's tokens only grow, so the
+ * Tracks a client's read token. Each response carries its replica's token. A replica's tokens only grow, so the
  * last one per connection is enough; they are merged on demand.
  */
 export class Tokens {

@@ -1,7 +1,7 @@
 import { type Login, ReplyError, RespConnection } from './connection.ts'
 import type { Ask } from './contents.ts'
 
-/** What `INFO` says about a server whose keys can be trusted. */
+/** The `INFO` fields of a server whose keys can be trusted. */
 export interface ServerInfo {
   readonly isClusterNode: boolean
   /** Identifies the data set: equal on a primary and its replicas, and on all replicas of an epaxos cluster. */

@@ -17,7 +17,7 @@ interface SlotRange {
   readonly id: string
 }
 
-/** A server that holds a part of the keys, and what it said when the import began. */
+/** A server that holds a part of the keys, and its `INFO` at the start of the import. */
 interface Shard {
   readonly server: Server
   readonly info: ServerInfo

@@ -151,7 +151,7 @@ function optionsOf(
   return {
     ...defined({
       cluster,
-      bootstrap: bootstrap,
+      bootstrap,
       exitIfRefused,
       data,
       durability,

@@ -50,7 +50,7 @@ export function tuneV8(checkIntervalMs = CHECK_INTERVAL_MS): void {
   setTimeout(() => setFlagsFromString(`--interrupt-budget=${BYTECODE_BUDGET}`), checkIntervalMs).unref()
 }
 
-/** By how much a heap of so many bytes may grow, in percent; 0 leaves it to V8. */
+/** The percentage by which a heap of this size may grow; 0 leaves it to V8. */
 export function growth(bytes: number): number {
   return bytes < SMALL_HEAP_BYTES ? SMALL_HEAP_GROWTH : 0
 }

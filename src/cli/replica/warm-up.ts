@@ -38,7 +38,7 @@ const REQUEST_TIMEOUT_MS = 200
  * slower for hours. So the process runs a private cluster with everything that a real one has: servers, links, journals
  * and clients. It listens on loopback and has a random secret.
  *
- * Resolves after `ms`, or when `over` is aborted. Rejects if the warm-up fails.
+ * Resolves after `ms`, or when `finished` is aborted. Rejects if the warm-up fails.
  */
 export async function warmUp(
   { data, durability = 'fsync', journal, engine, server }: ReplicaOptions,

@@ -106,24 +106,24 @@ export class Accounts {
     return this.#find(name)?.credentials ?? this.#decoyCredentials(name)
   }
 
-  /** Verifies a client's proof, and returns its principal and the server's proof. Rejects like {@link login}. */
+  /** Verifies a client's proof, and returns its principal and the server signature. Rejects like {@link login}. */
   async prove(
     exchange: Exchange,
     proof: Uint8Array,
     address: string,
-  ): Promise<{ readonly principal: Principal; readonly response: Uint8Array }> {
+  ): Promise<{ readonly principal: Principal; readonly signature: Uint8Array }> {
     const { user: name } = exchange
     const from = networkOf(address)
     const known = this.#knownFrom(from, name)
     if (known !== undefined) {
-      const response = await this.computed(verifyProof(known.credentials, exchange, proof))
-      if (response !== null) return { principal: this.#as(known), response }
+      const signature = await this.computed(verifyProof(known.credentials, exchange, proof))
+      if (signature !== null) return { principal: this.#as(known), signature }
     }
     await this.#attempts.waitForSlot(from, name)
     const user = this.#find(name)
-    const response = user === undefined ? null : await this.computed(verifyProof(user.credentials, exchange, proof))
-    const principal = this.#finishLogin(response === null ? undefined : user, name, from)
-    return { principal, response: response as Uint8Array }
+    const signature = user === undefined ? null : await this.computed(verifyProof(user.credentials, exchange, proof))
+    const principal = this.#finishLogin(signature === null ? undefined : user, name, from)
+    return { principal, signature: signature as Uint8Array }
   }
 
   /**

@@ -5,7 +5,7 @@ import { type Credentials, credentialsOf, isPassword, MAX_PASSWORD_BYTES } from 
 
 /** The maximum number of passwords queued for hashing. */
 const MAX_WAITING = 1000
-/** The same limit per address, so that one address cannot fill the queue. */
+/** The maximum number of queued passwords per address, so that one address cannot fill the queue. */
 const MAX_PER_ADDRESS = 50
 
 /**

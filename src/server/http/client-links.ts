@@ -133,7 +133,7 @@ export class ClientLinks {
    */
   #sendWelcomes(): void {
     this.#sentUrls = this.#replica.clientUrls
-    for (const link of this.#links) if (link.stage === 'admitted') this.#response(link, this.#welcome())
+    for (const link of this.#links) if (link.stage === 'admitted') this.#enqueue(link, this.#welcome())
   }
 
   /** Call only when the replica has an id and a cluster id, which holds for every admitted client. */
@@ -226,8 +226,8 @@ export class ClientLinks {
     if (user !== link.exchange.user)
       throw new EpaxosError(ErrorCode.malformed, 'the username changed during the handshake')
     const address = link.socket?.remoteAddress ?? ''
-    const { principal, response } = await this.#accounts.prove(link.exchange, proof, address)
-    this.#admit(link, clusterId, principal, response)
+    const { principal, signature } = await this.#accounts.prove(link.exchange, proof, address)
+    this.#admit(link, clusterId, principal, signature)
   }
 
   /**
@@ -271,7 +271,7 @@ export class ClientLinks {
       if (link.inFlightBytes + cost > MAX_IN_FLIGHT_BYTES || unread > MAX_IN_FLIGHT_BYTES) throw OVER_LIMIT
     } catch (error) {
       const { code, message } = error as EpaxosError
-      return this.#response(link, encodeNotDone(id, 'refused', code, message))
+      return this.#enqueue(link, encodeNotDone(id, 'refused', code, message))
     }
     link.inFlightBytes += cost
     const respond = (response: GroupResponse): void => {
@@ -289,18 +289,18 @@ export class ClientLinks {
     // Responses to a disconnected client are not even encoded.
     if (link.socket === null) return
     if (response.outcome !== 'done') {
-      return this.#response(link, encodeNotDone(id, response.outcome, response.code, response.message))
+      return this.#enqueue(link, encodeNotDone(id, response.outcome, response.code, response.message))
     }
     // This stale read was queued behind others whose large results are still unread.
     if (consistency === 'stale' && link.unsentBytes > MAX_IN_FLIGHT_BYTES) {
-      return this.#response(link, encodeNotDone(id, 'refused', OVER_LIMIT.code, OVER_LIMIT.message))
+      return this.#enqueue(link, encodeNotDone(id, 'refused', OVER_LIMIT.code, OVER_LIMIT.message))
     }
     const token = tokens ? union(this.#replica.token, min) : ''
     const ageMs = consistency === 'stale' ? this.#replica.ageMs : null
-    this.#response(link, encodeDone(id, response.results, token, ageMs))
+    this.#enqueue(link, encodeDone(id, response.results, token, ageMs))
   }
 
-  #response(link: ClientLink, message: Uint8Array): void {
+  #enqueue(link: ClientLink, message: Uint8Array): void {
     if (link.parts.length === 0) this.#linksToFlush.push(link)
     link.parts.push(message)
     link.unsentBytes += message.length

@@ -16,7 +16,7 @@ export type Fields = Readonly<Record<string, unknown>>
 
 const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
-/** Checks that `given` is an object with no fields other than `names`. */
+/** Checks that `input` is an object with no fields other than `names`. */
 export function record(input: unknown, what: string, names: readonly string[]): Fields {
   if (typeof input !== 'object' || input === null || Array.isArray(input)) throw malformed(`${what} must be an object`)
   for (const name of Object.keys(input))

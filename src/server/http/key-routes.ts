@@ -104,9 +104,9 @@ const MAX_STEP_BYTES = 64
 export function getValue(key: Uint8Array, call: HttpCall): void {
   const { reply, head } = call
   read(statCommand(key, { value: true }), consistencyOf(head.query), call, (result) => {
-    const onResult = readResult(result)
-    if (onResult.outcome !== ResultOutcome.done) return refuseOutcome(reply, onResult.outcome)
-    const stat = readStat(onResult) as KeyStat
+    const found = readResult(result)
+    if (found.outcome !== ResultOutcome.done) return refuseOutcome(reply, found.outcome)
+    const stat = readStat(found) as KeyStat
     const headers = headersOf(stat)
     for (const [name, value] of Object.entries(headers)) reply.setHeader(name, value)
     if (matchesEtag(head.header('if-none-match'), headers.ETag)) reply.noContent(304)

@@ -303,13 +303,13 @@ export class RedisConnection implements Wire {
   }
 
   #submit(group: PlanGroup): void {
-    if (group.isReady) return this.#response(group, null)
+    if (group.isReady) return this.#onResponse(group, null)
     this.#isInFlight = true
     const { port, flush } = this.#options
     group.submit(port.replica, (response) => {
       this.#isInFlight = false
       this.#guard(() => {
-        this.#response(group, response)
+        this.#onResponse(group, response)
         this.#processInput()
       })
       // The response did not come from the replica, so no end of a turn will flush it.
@@ -317,7 +317,7 @@ export class RedisConnection implements Wire {
     })
   }
 
-  #response(group: PlanGroup, response: GroupResponse | null): void {
+  #onResponse(group: PlanGroup, response: GroupResponse | null): void {
     const { putBacks } = this.#options.port
     if (response?.outcome === 'unknown' && group.hasPops) {
       response.onLateResults?.((results) => this.#guard(() => group.putBack(results, putBacks)))

@@ -129,7 +129,7 @@ export class PlanGroup {
    * Writes the replies, yielding after each plan that {@link isLong}. Returns a follow-up group that must run before
    * any later command, or null. A follow-up starts with the next step of a multi-step command, with reads that must be
    * retried (their results did not fit, took too long, or would be out of order), or with a script that must be retried
-   * in another form. It includes all later plans, which the replicas have refused.
+   * in another form. It includes all later plans; after such a script, the replicas have refused them.
    */
   *reply(response: GroupResponse | null, out: RespWriter): Generator<void, PlanGroup | null> {
     const isBegun = this.#plans[0]?.isBegun === true

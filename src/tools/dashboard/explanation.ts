@@ -87,8 +87,8 @@ function waitOf({ events, state, waitsFor }: InstanceReport, id: number): string
   return [`At replica ${id} it waited ${msText(executedMs - committedMs)} for ${what}.`]
 }
 
-export function reachText({ lastMs, isTruncated: isCut }: KeyCoverage): string {
-  const cut = isCut ? ', but not for all keys of the largest batches' : ''
+export function reachText({ lastMs, isTruncated }: KeyCoverage): string {
+  const cut = isTruncated ? ', but not for all keys of the largest batches' : ''
   return `This replica has traces by key for the last ${msText(lastMs)}${cut}.`
 }
 

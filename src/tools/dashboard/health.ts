@@ -105,8 +105,8 @@ function ratioOf(decided: readonly Decided[]): number | null {
   return all === 0 ? null : decided.reduce((sum, each) => sum + each.fast, 0) / all
 }
 
-function stateOf(status: ReplicaStatus | undefined, isUp: boolean, said: string | undefined): string {
-  if (!isUp) return said ?? 'down'
+function stateOf(status: ReplicaStatus | undefined, isUp: boolean, reported: string | undefined): string {
+  if (!isUp) return reported ?? 'down'
   if (status === undefined) return SILENT
   return status.ready ? 'up' : `not ready: ${status.reason}`
 }

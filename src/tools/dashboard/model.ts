@@ -39,7 +39,7 @@ export class Model {
   readonly #rows: Map<number, GraphInstance>[]
   lastMs = 0
 
-  /** @param most the number of instances to keep per row */
+  /** @param max the number of instances to keep per row */
   constructor({ rows, max = 2000 }: { readonly rows: number; readonly max?: number }) {
     this.rows = rows
     this.#max = max

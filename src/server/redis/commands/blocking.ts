@@ -120,7 +120,7 @@ function blockingRead(command: RedisCommand, call: RedisCall): Plan | null {
   if (at < 0 || call.isQueued) return attempt
   const timeoutMs = call.number(at + 1, -Infinity, Infinity, 'ERR timeout is not an integer or out of range')
   if (timeoutMs < 0) throw new RedisError('ERR timeout is negative')
-  // A client must not hold a place in a line before its command can be sent.
+  // A client must not hold a position in a queue before its command can be sent.
   if (!call.isFirst) return null
   const keys = positions.map((position) => call.key(position))
   if (command.name === 'xreadgroup') {

@@ -293,7 +293,7 @@ function storeAt(call: RedisCall): number {
   return at + 1 < call.count ? at : -1
 }
 
-/** With a BY or GET pattern, `SORT` can read any key, and therefore conflicts with all writes. */
+/** With a BY or GET pattern, `SORT` can read any key, and therefore conflicts with all commands. */
 function sort(call: RedisCall): Plan {
   const store = call.word(0) === 'SORT' ? storeAt(call) : -1
   const isStored = store > 0

@@ -84,7 +84,7 @@ function turnTo(behind: string): void {
   void readKeys()
 }
 
-/** Loads the keys now and then periodically. It uses stale reads, which work without a quorum. */
+/** Loads the keys immediately, then periodically, with stale reads, which work without a quorum. */
 export async function readKeys(): Promise<void> {
   clearTimeout(timer)
   const own = ++asked

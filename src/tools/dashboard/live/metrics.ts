@@ -21,11 +21,11 @@ export function showHealth({ replicas, commandsPerSecond, fastRatio, slow }: Hea
 /** Replaces the list only when more than its numbers changed, because screen readers announce replacements. */
 function showSlow(sentences: readonly string[]): void {
   const list = the('slow')
-  const said = sentences.join(' ').replaceAll(/\d+/g, '')
-  if (list.dataset.said === said) {
+  const shown = sentences.join(' ').replaceAll(/\d+/g, '')
+  if (list.dataset.shown === shown) {
     for (const [i, item] of [...list.children].entries()) item.textContent = sentences[i] as string
   } else list.replaceChildren(...sentences.map((sentence) => element('li', sentence)))
-  list.dataset.said = said
+  list.dataset.shown = shown
 }
 
 function showReplicas(replicas: Health['replicas']): void {

@@ -14,7 +14,7 @@ const NOT_MODIFIED = 304
 const UNKNOWN = 504
 
 interface Listener {
-  onEvent(onEvent: StreamEvent): void
+  onEvent(event: StreamEvent): void
   /** `isKnown`: whether credentials were sent. */
   mustSignIn(isKnown: boolean): void
   /** The stream broke or could not be opened. It is retried automatically. */
@@ -59,10 +59,10 @@ export async function follow({ onEvent, mustSignIn, lost, refused }: Listener): 
 }
 
 async function readAll({ body }: Response, onEvent: Listener['onEvent'], silence: Silence): Promise<void> {
-  const [decoder, lines, reader] = [new TextDecoder(), new StreamEventReader(), (body as ReadableStream).getReader()]
+  const [decoder, events, reader] = [new TextDecoder(), new StreamEventReader(), (body as ReadableStream).getReader()]
   for (let next = await reader.read(); !next.done; next = await reader.read()) {
     silence.begin()
-    for (const one of lines.read(decoder.decode(next.value, { stream: true }))) onEvent(one)
+    for (const event of events.read(decoder.decode(next.value, { stream: true }))) onEvent(event)
   }
 }
 
