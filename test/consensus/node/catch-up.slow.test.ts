@@ -117,7 +117,7 @@ test('a member that was down briefly catches up from the journals of its peers',
   }
 })
 
-test('after a long outage a member installs a peer's checkpoint, catches up, and all members truncate', async () => {
+test('after a long outage, a member installs a checkpoint from a peer, and all members truncate', async () => {
   const trio = new Trio()
   try {
     await leaveBehind(trio, LONG)

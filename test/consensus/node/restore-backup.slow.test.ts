@@ -261,7 +261,7 @@ function batchOf(key: string, value: string): Batch {
   return { footprint: keys.take(), commands }
 }
 
-test('a survivor's uncommitted instances, and those that depend on them, are reported and not applied', () =>
+test('uncommitted instances of a survivor, and those that depend on them, are reported and not applied', () =>
   withFolder(async (folder) => {
     const [path, file] = [join(folder, 'data'), join(folder, 'backup')]
     const owner = { cluster: 'local', id: 0, replicas: 3, formatVersion: FORMAT_VERSION }
