@@ -57,7 +57,7 @@ async function expect(run: Promise<CliResult>, code: number, stdout = ''): Promi
   assert.is(result.stdout, stdout)
 }
 
-test('names each replica, then says that all are ready; a write at one is read at the others', () =>
+test('names each replica, then reports that all are ready; a write at one is read at the others', () =>
   withFolder(async (folder) => {
     const { cli, urls, pids, firstPort } = await start(folder)
     assert.is(pids.length, 3)

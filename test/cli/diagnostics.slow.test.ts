@@ -51,7 +51,7 @@ test('an unknown or truncated instance gets a clear message', async () => {
   assert.match((await explain('--key', '0.1')).stdout, 'no trace of a command for 0.1.')
 })
 
-test('without a replica both say why, and exit with 4', async () => {
+test('without a replica both report why, and exit with 4', async () => {
   for (const args of [
     ['top', '--once'],
     ['explain', 'a'],

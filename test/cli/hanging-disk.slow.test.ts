@@ -66,7 +66,7 @@ async function endOf(
 }
 
 for (const journal of JOURNAL_KINDS) {
-  withStrace(`ends within a limit when it is asked to stop, and says why: journal ${journal}`, async () => {
+  withStrace(`exits within a time limit when it is asked to stop, and logs why: journal ${journal}`, async () => {
     const signal = await endOf(journal, 100, async (cli) => {
       cli.process.kill('SIGTERM')
       await until(() => /shutdown timed out/.test(cli.stderr), 'the reason')

@@ -213,7 +213,7 @@ test('refuses a server that is loading its data', async () => {
   await assertRefused(source.port, /is still loading its data/)
 })
 
-test('refuses a source that does not say what it is', async () => {
+test('refuses a source that does not identify itself', async () => {
   const source = await startRedis('--rename-command', 'INFO', '')
   await assertRefused(source.port, /cannot be checked, because INFO failed/)
 })

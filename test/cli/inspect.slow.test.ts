@@ -120,7 +120,7 @@ for (const kind of JOURNAL_KINDS) {
       assert.equal(hashes(folder), before)
     }))
 
-  test(`works while a replica uses the directory, which goes on: ${kind}`, () =>
+  test(`works while a replica uses the directory, without disturbing it: ${kind}`, () =>
     withFolder(async (folder) => {
       const [port] = await freePorts(1)
       const path = join(folder, 'data')
@@ -213,7 +213,7 @@ test('the directory of a learner is empty', () =>
     assert.equal([refused.code, /never a member/.test(refused.message)], ['foreign_directory', true])
   }))
 
-test('what is no data directory, or has another format, is refused with 3; a wrong command line with 2', () =>
+test('a non-data directory, or one of another format, is refused with 3; a wrong command line with 2', () =>
   withFolder(async (folder) => {
     const other = await inspect(folder)
     assert.equal([other.code, other.stdout], [3, ''])

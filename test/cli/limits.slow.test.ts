@@ -55,7 +55,7 @@ test('the limits of this process are read', () => {
   assert.ok(freeAddressSpace() > 0)
 })
 
-test('too few descriptors are refused with 2 and a plain message, even if the program could still load', () =>
+test('too few descriptors are refused with 2 and a plain message, even if the binary could still load', () =>
   withFolder(async (folder) => {
     const [endpoint] = (await endpoints(1, folder)) as [Endpoint]
     for (const limit of some('limits of descriptors', [MIN_DESCRIPTORS, 24, 28, 32, 40, 48, 56], 2)) {
@@ -122,7 +122,7 @@ for (const [limit, warmsUp] of [
     }))
 }
 
-withProc('too little address space for the journal or the engine is refused with 2, and says what helps', () =>
+withProc('too little address space for the journal or the engine is refused with 2 and a remedy', () =>
   withFolder(async (folder) => {
     const [endpoint] = (await endpoints(1, folder)) as [Endpoint]
     const journal = /the journal needs 65\.0 GiB of address space.*ulimit -v/

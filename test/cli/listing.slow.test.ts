@@ -98,7 +98,7 @@ test('watch prints what changes, also when its replica is gone, and ends with 0 
   assert.equal([(await text.kill('SIGINT')).code, (await json.kill('SIGTERM')).code], [0, 0])
 })
 
-test('without a replica, or without the secret, both end with 4 and say why', async () => {
+test('without a replica, or without the secret, both exit with 4 and report why', async () => {
   for (const name of ['keys', 'watch']) {
     const alone = await runCli([name, '--url', 'http://127.0.0.1:1'])
     assert.is(alone.code, 4)

@@ -197,7 +197,7 @@ test('a response that is not JSON is reported, and makes the outcome of a change
   for (const { stderr } of results) assert.match(stderr, /^epaxos: http:.* returned a response that is not JSON\n$/)
 })
 
-test('waits for a change for as long as the replica says that it works on it', async () => {
+test('waits for a change for as long as the replica reports it as in progress', async () => {
   fake.onChange = () => pause(3500)
   const { code, stderr } = await members('remove', '7', '--timeout-ms', '2000')
   assert.equal([code, stderr], [0, ''])

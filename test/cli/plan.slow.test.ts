@@ -64,7 +64,7 @@ const WRONG = [
   [['plan', 'aws', '--replicas', '2'], /^epaxos: --replicas must be an integer from 3 to 9, got 2\n/],
 ] as const
 
-test('says what is wrong with a command line, with exit code 2', async () => {
+test('reports an invalid command line, with exit code 2', async () => {
   for (const [args, why] of WRONG) {
     const { code, stdout, stderr } = await runCli(args)
     assert.is(code, 2, args.join(' '))

@@ -114,7 +114,7 @@ test('refuses unknown flags and keys, and arguments, with 2', () =>
     }
   }))
 
-test('packages that were installed for another system are refused with 2, and say what helps', () =>
+test('packages that were installed for another system are refused with 2 and a remedy', () =>
   withFolder(async (cwd) => {
     const args = ['replica', '--id', '0', '--peers', '127.0.0.1:7101', '--client', '127.0.0.1:7001', '--data', 'data']
     const { code, stderr } = await runCli(args, { cwd, env: { npm_config_arch: 'another' } })
@@ -321,7 +321,7 @@ test('acknowledged writes survive kill -9', () =>
     assert.is((await runCli(['get', 'k', '--url', endpoint.url])).stdout, 'v\n')
   }))
 
-test('says 503 and why while it is not ready, and stops with 0 also then', () =>
+test('responds with 503 and a reason while it is not ready, and still stops with 0', () =>
   withFolder(async (folder) => {
     const [endpoint] = (await endpoints(3, folder)) as [Endpoint]
     const cli = new Cli(endpoint.args)

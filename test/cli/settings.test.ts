@@ -179,7 +179,7 @@ test('the variables that Kubernetes sets for services of our name are neither re
   assert.is(others.length, 2)
 })
 
-test('what is not UTF-8 is refused, saying where', () => {
+test('invalid UTF-8 is refused, with its location', () => {
   refused(() => read(['--data', 'a\uFFFD']), /^--data is not valid UTF-8/)
   refused(() => read(['--peers', 'a:1,b\uD800:2']), /^--peers is not valid UTF-8/)
   refused(() => read([], { EPAXOS_DATA: '\uFFFD' }), /^EPAXOS_DATA is not valid UTF-8/)

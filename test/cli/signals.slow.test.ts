@@ -13,7 +13,7 @@ import { isRunning } from '../support/running.ts'
 import { until } from '../support/until.ts'
 import { some } from '../support/volumes.ts'
 
-const test = suite('signals, and readers that go away')
+const test = suite('signals and closed pipes')
 const withProc = requiring(test, '/proc', 'bash')
 
 test.after(killAllCli)
@@ -96,14 +96,14 @@ for (const name of ['SIGINT', 'SIGTERM'] as const) {
   )
 }
 
-test('a command whose reader goes away ends quietly', async () => {
+test('a command whose output pipe closes exits quietly', async () => {
   for (const line of some('commands without a reader', ['--help', 'cluster --help', 'help replica', '--version'], 2)) {
     const { code, stderr } = await bash(`$EPAXOS ${line} | true`)
     assert.equal([code, stderr], [0, ''], line)
   }
 })
 
-test('a cluster whose reader goes away stops its replicas in order, quietly', () =>
+test('a cluster whose output pipe closes stops its replicas cleanly and quietly', () =>
   withFolder(async (folder) => {
     const { flags, firstPort } = await clusterFlags(folder)
     const { code, stderr } = await bash(`$EPAXOS cluster ${flags.join(' ')} --log-level error | head -1`)
@@ -111,7 +111,7 @@ test('a cluster whose reader goes away stops its replicas in order, quietly', ()
     for (let i = 0; i < 6; i++) assert.ok(await isFree(firstPort + i))
   }))
 
-withProc('a bench or demo that is stopped, or whose reader goes away, leaves no process or directory behind', () =>
+withProc('a bench or demo that is stopped, or whose output pipe closes, leaves no process or directory behind', () =>
   withFolder(async (folder) => {
     const bench = new Cli(['bench', '--durability', 'memory', '--data', folder, '--seconds', '60'], { group: true })
     await until(() => childrenOf(bench.pid).length === 3, 'the replicas')

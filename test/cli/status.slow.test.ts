@@ -135,7 +135,7 @@ test('it shows which replica runs which version, as an upgrade needs to know', a
   )
 })
 
-test('says so if the URL is that of another port of a replica, or has the wrong scheme', async () => {
+test('reports a URL that names another port of a replica, or has the wrong scheme', async () => {
   const replicas = await Replicas.open({ count: 1 })
   const redis = createServer((socket) => socket.once('data', () => socket.end("-ERR unknown command 'GET'\r\n")))
   const tls = createServer((socket) => socket.once('data', () => socket.end()))

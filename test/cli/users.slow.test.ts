@@ -48,7 +48,7 @@ test('makes the first user with a password that it prints, and then others with 
   assert.equal(JSON.parse((await users(['--json'])).stdout), { users: [] })
 })
 
-test('says what is wrong with a command line', async () => {
+test('reports an invalid command line', async () => {
   const lines: readonly (readonly [args: readonly string[], why: RegExp])[] = [
     [['add'], /NAME/],
     [['add', 'ann'], /--roles/],

@@ -56,7 +56,7 @@ for (const durability of ['fsync', 'memory']) {
   })
 }
 
-test('where no port may be used, it gives up, and says why', async () => {
+test('if no port may be used, the warm-up gives up and logs why', async () => {
   const { listen } = Server.prototype
   Server.prototype.listen = function (this: Server) {
     setImmediate(() => this.emit('error', Object.assign(new Error('listen EPERM'), { code: 'EPERM' })))

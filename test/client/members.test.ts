@@ -158,7 +158,7 @@ test('a ready replica is reached eventually, whatever the others respond and in 
   assert.is(c.fake.done, 2)
 })
 
-test('what a removed replica refuses is done elsewhere', async () => {
+test('a request that a removed replica refuses is applied at another one', async () => {
   a.fake.enter(0, [a.member, b.member])
   const client = await connect(a.url, { session: false, learn: false, requestTimeoutMs: 300 })
   a.fake.notReady = 'this replica was removed from the cluster'

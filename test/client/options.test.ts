@@ -7,7 +7,7 @@ import { clearCommand } from '../../src/store/string-commands.ts'
 import { Replicas } from '../support/replicas.ts'
 import { rejects, throws } from '../support/throws.ts'
 
-const test = suite('Options, as programs without types give them')
+const test = suite('options from untyped callers')
 let replicas: Replicas
 
 test.before(async () => {

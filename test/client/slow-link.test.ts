@@ -25,7 +25,7 @@ test('reads a value that takes longer to arrive than a replica may be silent', a
   }
 })
 
-test('works with a replica that is as far away as a satellite', async () => {
+test('works with a replica at satellite latency', async () => {
   const replicas = await Replicas.open({ count: 1 })
   const valve = await Valve.open(replicas.port(0))
   valve.delayMs = 350

@@ -51,7 +51,7 @@ numbers('they agree with a plain model over random orders', () => {
 
 numbers.run()
 
-const seen = suite('What a client has seen')
+const seen = suite('the state that a client has seen')
 
 seen('the token covers all responses, over all connections', () => {
   const tokens = new Tokens()

@@ -19,7 +19,7 @@ async function take(watch: Watch, count: number): Promise<string[]> {
   return taken
 }
 
-test('a watch gives changes, at the library as well, and the present keys before if it is asked to', async () => {
+test('a watch yields changes, in the library as well, preceded by the existing keys on request', async () => {
   const replicas = await Replicas.open()
   const db = await connect(replicas.urls)
   await db.put('k/1', 'one')
@@ -81,7 +81,7 @@ test('a waiter acquires the lock even if its replica is at the watch limit', asy
   await replicas.close()
 })
 
-test('after a restore a watch says that the cluster is another one, and then gives all keys', async () => {
+test('after a restore a watch reports that the cluster has changed, and then yields all keys', async () => {
   const [port] = (await freePorts(1)) as [number]
   const first = await Replicas.open({ count: 1, clientPorts: [port] })
   const db = await connect(first.urls)

@@ -37,7 +37,7 @@ requiring(test, 'systemd-analyze')('systemd accepts the unit, and finds it well 
   assert.is(spawnSync('systemd-analyze', options).status, 0)
 })
 
-test('the service starts again after what may pass, such as a port that is taken for a moment', () => {
+test('the service restarts after transient failures, such as a port that is briefly in use', () => {
   const [, codes = ''] = /^RestartPreventExitStatus=(.*)$/m.exec(textOf('epaxos.service')) ?? []
   const { directory, refusedByPeers, contradiction } = ReplicaExit
   assert.equal(codes.split(' ').map(Number), [directory, refusedByPeers, contradiction])
@@ -140,7 +140,7 @@ requiring(test, 'kubectl')('kubectl adds what TLS changes to the manifest', () =
     assert.ok(stdout.includes(word), word)
 })
 
-test('they and the program name the version of the package', () => {
+test('the files and the binary name the version of the package', () => {
   const root = new URL('../../', import.meta.url)
   const { version } = JSON.parse(readFileSync(new URL('package.json', root), 'utf8')) as { version: string }
   const named = readdirSync(new URL('deploy', root)).flatMap((name) =>
@@ -155,7 +155,7 @@ test('the image has the same version of uWebSockets.js as the tests', () => {
   assert.ok(textOf('Dockerfile').includes(` uWebSockets.js@${devDependencies['uWebSockets.js']}\n`))
 })
 
-test('what is wrong in a file is found', async () => {
+test('errors in a file are detected', async () => {
   throws(() => commandsOfUnit('[Service]\nnonsense'), /no line of a unit: nonsense/)
   throws(() => parseYaml('a: b\n   c: d'), /line 2 of the file/)
   throws(() => parseYaml('a: b\na: c'), /line 2 of the file/)

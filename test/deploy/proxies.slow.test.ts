@@ -16,7 +16,7 @@ import { suite } from '../support/suite.ts'
 import { HANG_MS, until } from '../support/until.ts'
 import { textOf } from './files.ts'
 
-const test = suite('proxies before the replicas, set up as deploy/ says')
+const test = suite('proxies in front of the replicas, configured as in deploy/')
 
 interface Proxy {
   readonly program: string

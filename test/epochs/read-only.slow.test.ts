@@ -83,7 +83,7 @@ test('a replica that has not learned of the read-only epoch yet still resumes wr
   assert.is(await settled(world, ask(one, 'a a late')), '1')
 })
 
-test('a request that was done before is not refused when it is repeated: its result comes again', async () => {
+test('a repeated request that was applied before is not refused: its result is returned again', async () => {
   const world = await bootstrapped(3)
   const [zero, one] = world.replicas as [Replica, Replica]
   const request = (first: number) =>

@@ -101,7 +101,7 @@ test('the scripts of a transaction take a limited time together', () => {
   assert.is(outcome(4), 0)
 })
 
-test('its keys are what it interferes with: all of them are written', () => {
+test('a script interferes on its keys: all of them count as written', () => {
   const keys = new FootprintBuilder()
   footprint(store(), script('a', 'a b', '1'), keys)
   assert.is(keys.writes, 2)

@@ -89,7 +89,7 @@ const randomValue = (random: Random) => 'v'.repeat(random.chance(0.02) ? random.
 /** So many bytes keys have in common: more than a node is meant to hold. */
 const ALIKE = 'k'.repeat(1100)
 
-test('stays low where long keys begin alike, in whichever order they come', () => {
+test('stays shallow when long keys share a prefix, in any insertion order', () => {
   const count = 512
   for (const numberAt of [(i: number) => i, (i: number) => count - i, (i: number) => (i * 197) % count]) {
     const kept = new Kept(true)
@@ -108,7 +108,7 @@ for (const [what, rounds, grows] of [
   ['growing', 4000, 0.8],
   ['growing and shrinking', 6000, 0.5],
 ] as const) {
-  test(`a list is what an array is: ${what}`, () => {
+  test(`a list behaves like an array: ${what}`, () => {
     const seed = freshSeed()
     const random = new Random(seed)
     const kept = new Kept(false)
@@ -150,7 +150,7 @@ for (const [what, rounds, grows] of [
     volume('changes of trees', rounds)
   })
 
-  test(`a map is what a sorted one is: ${what}`, () => {
+  test(`a map behaves like a sorted map: ${what}`, () => {
     const seed = freshSeed()
     const random = new Random(seed)
     const kept = new Kept(true)

@@ -45,7 +45,7 @@ function fromClient(bytes: Uint8Array): ClientMessage[] {
 const isByClient = (type: ClientMessageType) => type === ClientMessageType.request || type === ClientMessageType.hello
 
 for (const [name, type] of clientTypes) {
-  test(`a ${name} comes back as it was, and only from the side that sends it`, () => {
+  test(`a ${name} round-trips, and is accepted only from the side that sends it`, () => {
     const random = new Random(seed)
     const [right, wrong] = isByClient(type) ? [fromClient, fromServer] : [fromServer, fromClient]
     for (let round = 0; round < 200; round++) {

@@ -4,13 +4,13 @@ import { crc32 } from '../../../src/consensus/codec/frame.ts'
 
 const test = suite('crc32')
 
-test('the check value of the standard', () => {
+test('matches the standard check value', () => {
   const check = new TextEncoder().encode('123456789')
   assert.is(crc32(check), 0xcbf43926)
   assert.is(crc32(new Uint8Array(0)), 0)
 })
 
-test('nothing behind other bytes changes nothing', () => {
+test('appending no bytes leaves the checksum unchanged', () => {
   for (const nothing of [new Uint8Array(0), new Uint8Array(new ArrayBuffer(0))]) assert.is(crc32(nothing, 7), 7)
 })
 

@@ -20,7 +20,7 @@ test('the records of an earlier version can be inspected', () => {
   assert.equal(read, records)
 })
 
-test('they are checked like those of today: one flipped bit is corruption', () => {
+test('old records are verified like current ones: one flipped bit is corruption', () => {
   const flipped = value.slice()
   const last = flipped.length - 1
   flipped[last] = (flipped[last] as number) ^ 1

@@ -31,18 +31,18 @@ function digestOf<T>(
   return digest.digest('hex').slice(0, 32)
 }
 
-test('of messages between replicas are the same in all binaries with this format version', () => {
+test('peer message bytes are the same in all binaries with this format version', () => {
   const found = digestOf(messageTypes, (random, type) => encodeMessage(message(random, type, 3)))
   assertSameInFormat(() => found, KNOWN_MESSAGES, 'Messages between replicas have other bytes than before')
 })
 
-test('of records in the journal are the same in all binaries with this format version', () => {
+test('journal record bytes are the same in all binaries with this format version', () => {
   const found = (level: ClusterVersion) =>
     digestOf(recordTypes, (random, type) => encodeRecords([record(random, type, 3)], level))
   assertSameInFormat(found, KNOWN_RECORDS, 'Records have other bytes than before')
 })
 
-test('of a membership are the same in all binaries with this format version', () => {
+test('membership bytes are the same in all binaries with this format version', () => {
   const incarnation = new Uint8Array(INCARNATION_BYTES).fill(7)
   const later = [{ id: 3, address: 'zürich:7100', incarnation }]
   const found = ({ format }: ClusterVersion) => {
@@ -57,7 +57,7 @@ test('of a membership are the same in all binaries with this format version', ()
   assertSameInFormat(found, KNOWN_MEMBERSHIPS, 'Memberships have other bytes than before')
 })
 
-test('of messages of clients are the same in all binaries with this version of their protocol', () => {
+test('client message bytes are the same in all binaries with this client protocol version', () => {
   const found = digestOf(clientTypes, (random, type) => encodeClient(clientMessage(random, type)))
   assertSameForClients(found, KNOWN_CLIENT_MESSAGES, 'Messages of clients have other bytes than before')
 })

@@ -35,7 +35,7 @@ test('a frame is its parts, one after the other', () => {
   assert.is(frame([]).length, 0)
 })
 
-test('parts that are too much for one frame take several, in order, each within the limit', () => {
+test('parts that exceed one frame are split over several, in order, each within the limit', () => {
   const third = part(MAX_FRAME_BYTES / 2 - 4)
   const split = frames([part(4), third, third, part(8), third])
   assert.equal(
@@ -49,7 +49,7 @@ test('parts that are too much for one frame take several, in order, each within 
   throws(() => frame([third, third, third]), 'too_large')
 })
 
-test('a sealed frame opens to what was sealed, and to nothing if a bit was flipped or bytes are missing', () => {
+test('a sealed frame opens to its content, and is rejected if a bit was flipped or bytes are missing', () => {
   const parts = [part(8), part(64), part(4)]
   const epoch = 2 ** 32 - 2
   const [sealed, ...others] = sealedFrames(parts, epoch)

@@ -21,11 +21,11 @@ async function compiler() {
   return { flatc, schema: (name: string) => ({ entry: `/${name}.fbs`, files }) }
 }
 
-test('is what the schemas give', () => {
+test('matches what the schemas generate', () => {
   execFileSync(process.execPath, [`${root}scripts/generate.mjs`, '--check'], { stdio: 'pipe' })
 })
 
-test('what an enum or a union of the schemas lists has the number that the protocol gives it', () => {
+test('enum and union members in the schemas have the numbers that the protocol assigns', () => {
   const lists = [
     ['peer', 'union PeerBody', MessageType],
     ['journal', 'union JournalBody', RecordType],

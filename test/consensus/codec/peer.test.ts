@@ -47,7 +47,7 @@ function foreign(encoded: Uint8Array): Uint8Array {
 }
 
 for (const [name, type] of messageTypes) {
-  test(`a ${name} comes back as it was, for every number of replicas and at every alignment`, () => {
+  test(`a ${name} round-trips, for every number of replicas and at every alignment`, () => {
     const random = new Random(seed)
     for (let round = 0; round < ROUNDS; round++) {
       const replicas = 1 + (round % 9)
@@ -126,7 +126,7 @@ test('a large batch between small messages is encoded and read', () => {
   }
 })
 
-test('what is beyond a limit is not encoded, and the next message is whole again', () => {
+test('a message beyond a limit is not encoded, and the next message is intact', () => {
   const random = new Random(seed)
   const good = message(random, MessageType.commit, 3)
   const footprint = new Uint32Array([0])
@@ -153,7 +153,7 @@ test('what is beyond a limit is not encoded, and the next message is whole again
   throws(() => encodeMessage({ ...message(random, MessageType.preAcceptOk, 3), deps } as AnyMessage), 'too_large')
 })
 
-/** What each rule forbids, as a message that breaks it: none of them is accepted, in either layout. */
+/** For each rule, a message that breaks it. None may be accepted, in either layout. */
 const forbidden: readonly (readonly [string, (random: Random) => AnyMessage])[] = [
   ['a row that does not exist', (r) => ({ ...message(r, MessageType.acceptOk, 3), row: 3 }) as AnyMessage],
   ['slot 0', (r) => ({ ...message(r, MessageType.preAcceptOk, 3), slot: 0 }) as AnyMessage],
@@ -221,7 +221,7 @@ function withWriter(random: Random, writer: Writer): AnyMessage {
   return { ...message(random, MessageType.probeOk, 3), writers: [writer] } as AnyMessage
 }
 
-/** A pre-accepted one. */
+/** Returns a RecoverOk for a pre-accepted instance. */
 function recoverOk(random: Random): RecoverOk {
   for (;;) {
     const sample = message(random, MessageType.recoverOk, 3) as RecoverOk

@@ -42,7 +42,7 @@ function valueWith(flatbuffer: Uint8Array): Uint8Array {
 }
 
 for (const [name, type] of recordTypes) {
-  test(`a ${name} record comes back as it was, among others and alone`, () => {
+  test(`a ${name} record round-trips, among others and alone`, () => {
     const random = new Random(seed)
     for (let round = 0; round < 100; round++) {
       const replicas = 1 + (round % 9)
@@ -155,7 +155,7 @@ test('the same records give the same bytes, whatever was written before', () => 
   assert.equal(encodeRecords(records, OWN_CLUSTER_VERSION), value, `EPAXOS_SEED=${seed}`)
 })
 
-test('large values are whole, and their bytes are the caller’s', () => {
+test('large values are intact, and the caller owns their bytes', () => {
   const random = new Random(seed)
   const large = { footprint: new Uint32Array([0]), commands: new Uint8Array(3_000_000).fill(7) }
   const records = Array.from({ length: 3 }, () => {

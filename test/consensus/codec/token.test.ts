@@ -16,13 +16,13 @@ function codeOf(action: () => unknown): string {
   return 'none'
 }
 
-test('a token is text, and comes back as it was', () => {
+test('a token is text, and round-trips', () => {
   const token = encodeToken(place, [12, 0, 2 ** 53 - 1])
   assert.is(token, '3f9a1c02-2-12.0.9007199254740991')
   assert.equal(decodeToken(token, place, 3), [12, 0, 2 ** 53 - 1])
 })
 
-test('what is no token of this cluster is refused', () => {
+test('text that is not a token of this cluster is refused', () => {
   const bad = ['', 'x', '3f9a1c02-2-1.2', '3f9a1c02-2-1.2.3.4', '3f9a1c02-2-1.2.', '3f9a1c02-2-1.2.x', '3f9a1c02-2-']
   bad.push('3f9a1c02-2-01.2.3', '3f9a1c02-2-1.2.9007199254740992', '3f9a1c03-2-1.2.3', '3F9A1C02-2-1.2.3')
   for (const token of bad)
@@ -33,7 +33,7 @@ test('what is no token of this cluster is refused', () => {
     )
 })
 
-test('what had executed in an earlier epoch is in every state; a later epoch is not known here', () => {
+test('every state satisfies a token of an earlier epoch; a token of a later epoch is unknown', () => {
   assert.equal(decodeToken('3f9a1c02-1-5.5.5.5.5', place, 3), [0, 0, 0])
   assert.is(
     codeOf(() => decodeToken('3f9a1c02-3-1.2.3', place, 3)),
@@ -41,7 +41,7 @@ test('what had executed in an earlier epoch is in every state; a later epoch is 
   )
 })
 
-test('a token of any epoch may be carried, if it is one of this cluster, and no longer than any', () => {
+test('a token of any epoch may be passed on, if it is of this cluster and within the maximum length', () => {
   const rows = new Array(16).fill(2 ** 53 - 1).join('.')
   assert.equal(readToken('3f9a1c02-3-1.2', place.clusterId), { epoch: 3, slots: [1, 2] })
   assert.is(readToken(`3f9a1c02-9999999999-${rows}`, place.clusterId).slots.length, 16)
@@ -53,7 +53,7 @@ test('a token of any epoch may be carried, if it is one of this cluster, and no 
     )
 })
 
-test('tokens are put together: as new as both', () => {
+test('a merged token is as new as both of its inputs', () => {
   assert.is(union('', 'c-0-1.2.3'), 'c-0-1.2.3')
   assert.is(union('c-0-1.2.3', ''), 'c-0-1.2.3')
   assert.is(union('c-0-1.5.3', 'c-0-4.2.3'), 'c-0-4.5.3')

@@ -57,7 +57,7 @@ for (const { name, encoded, read, fields, required } of subjects) {
     refused([[/wrong file identifier/, (view) => view.setUint8(7, 'J'.charCodeAt(0))]])
   })
 
-  test(`tables and vtables of a ${name} lie within the message, and in their places`, () => {
+  test(`tables and vtables of a ${name} lie within the message, at valid offsets`, () => {
     refused([
       [/ has an invalid offset/, (view) => view.setUint32(0, view.byteLength, true)],
       [/ has an invalid offset/, (view, { root }) => view.setUint32(0, root + 2, true)],

@@ -21,7 +21,7 @@ for (const { name, open } of engines) {
     assert.equal(engine.dependencies(2, 3, write(2)), [0, 0, 2])
   })
 
-  test('the highest slot of a row counts, in whatever order payloads came', (engine) => {
+  test('the highest slot of a row counts, in whatever order payloads arrived', (engine) => {
     engine.enter(0, 9, write(1))
     engine.enter(0, 3, write(1))
     assert.equal(engine.dependencies(1, 1, read(1)), [9, 0, 0])

@@ -34,7 +34,7 @@ for (const { name, open } of engines) {
     assert.equal(executed(engine), ['2.1', '1.1', '0.1'])
   })
 
-  test('components come by level, then by their first member', (engine) => {
+  test('components are ordered by level, then by their first member', (engine) => {
     enterAll(engine, { '0.1': write(1), '1.1': write(1), '2.1': write(2), '2.2': write(3), '0.2': write(3) })
     commitAll(engine, { '0.1': [0, 1, 0], '1.1': [0, 0, 0], '2.2': [2, 0, 1], '0.2': [1, 0, 2], '2.1': [0, 0, 0] })
     assert.equal(executed(engine), ['1.1', '2.1', '0.2 2.2', '0.1'])
@@ -131,7 +131,7 @@ for (const { name, open } of engines) {
     assert.equal(engine.blocker(1, 1, 2), { row: 0, slot: 1 })
   })
 
-  test('the blocker is the smallest, also behind others', (engine) => {
+  test('the blocker is the smallest one, also when it is an indirect dependency', (engine) => {
     enterAll(engine, { '0.1': write(1), '0.2': write(1), '1.1': write(1, 2), '2.1': write(2), '2.2': write(2) })
     commitAll(engine, { '1.1': [2, 0, 2] })
     assert.equal(engine.blocker(1, 1), { row: 0, slot: 1 })

@@ -14,7 +14,7 @@ import { freshSeed, Random } from '../../support/random.ts'
 import { volume } from '../../support/volumes.ts'
 import { batchOf, type Group } from './support.ts'
 
-const test = suite('execution behind the real engines')
+const test = suite('execution with the real engines')
 
 const ROWS = 3
 const KEYS = 5

@@ -21,7 +21,7 @@ function inSession(session: string, first: number, commands: readonly Uint8Array
   return { commands, options: { session, first, acknowledged } }
 }
 
-test('an instance of the own row gives the results of its groups in order, one of another row gives none', () => {
+test('an instance of the local row returns the results of its groups in order, one of another row returns none', () => {
   const replica = new Replica()
   const groups: Group[] = [{ commands: [increment, get] }, { commands: [] }, inSession('s', 1, [increment])]
   assert.equal(replica.run(...groups), [['applied 01', 'applied 01'], [], ['applied 02']])
@@ -217,7 +217,7 @@ test('a read is applied only on the replica that responds to it', () => {
   assert.equal(applied.slice(2), [get[0], increment[0], get[0]], 'the update of the session was done before')
 })
 
-test('two sessions do not know of each other', () => {
+test('two sessions are independent', () => {
   const replica = new Replica()
   replica.run(inSession('s', 1, [increment]))
   assert.equal(replica.run(inSession('t', 1, [increment])), [['applied 02']])
@@ -254,7 +254,7 @@ test('a malformed batch is skipped as a whole', () => {
   assert.is(replica.machine.stateHash?.(), hash)
 })
 
-test('kept results and values do not hold the batch they came in', () => {
+test('cached results and values do not retain the batch they arrived in', () => {
   const replica = new Replica()
   const batch = batchOf(replica.machine, [inSession('s', 1, [putCommand('k', 'value'), increment])])
   replica.execute(batch)

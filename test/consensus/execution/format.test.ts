@@ -21,7 +21,7 @@ import { assertSameInFormat } from '../../support/format-digest.ts'
 import { Random } from '../../support/random.ts'
 import { Replica } from './support.ts'
 
-const test = suite('what commands do')
+const test = suite('the effect of commands')
 
 /** For each format version, a digest of the effects of a few thousand commands. */
 const KNOWN: Readonly<Record<number, string>> = { 11: 'adf46b48ac7973d5673da89e58281e43' }

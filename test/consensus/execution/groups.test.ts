@@ -110,7 +110,7 @@ function marks(group: Uint8Array) {
   return { prepared, updates }
 }
 
-test('a command that interferes with everything writes, also behind another such command', () => {
+test('a command that interferes with everything writes, also after another such command', () => {
   const barrier: StateMachine = {
     footprint: (_bytes, _start, _end, keys) => keys.everything(),
     apply: () => {},

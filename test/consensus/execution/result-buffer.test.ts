@@ -59,7 +59,7 @@ test('after a piece that does not fit, even small pieces are dropped', () => {
   assert.equal([...buffer.copy()], [0xc3, 0x9f])
 })
 
-test('a size is filled in when what it counts is written', () => {
+test('a size field is filled in after the content that it counts is written', () => {
   const buffer = new ResultBuffer()
   buffer.begin()
   buffer.u8(9)

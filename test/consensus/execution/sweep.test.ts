@@ -100,7 +100,7 @@ test('a result that was swept is gone, and its request is remembered: it is neve
   assert.is(judge(restored, 'large', 8), Status.gone)
 })
 
-test('sessions that were not used for long are swept first, then those that keep most', () => {
+test('long-idle sessions are swept first, then the largest ones', () => {
   const table = new SessionTable(LIMITS)
   const sizes: [string, number][] = [
     ['idle', 100_000],
@@ -147,7 +147,7 @@ for (const [crowd, other] of [
   [(i: number) => `chosen ${i}`, openedName],
   [(i: number) => openedName(`${i}`), (name: string) => `chosen ${name}`],
 ] as const) {
-  test(`a crowd of sessions like ${JSON.stringify(crowd(1))} takes nothing from ${JSON.stringify(other('x'))}`, () => {
+  test(`many sessions like ${JSON.stringify(crowd(1))} take nothing from ${JSON.stringify(other('x'))}`, () => {
     const table = new SessionTable({ bytes: 8000, numbers: 40, sessions: 16, tombstones: 20 })
     const idle = ['a', 'b', 'c'].map(other)
     for (const id of idle) {

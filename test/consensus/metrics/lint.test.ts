@@ -7,7 +7,7 @@ const test = suite('the lint of metrics')
 
 const head = (name: string, kind: string) => `# HELP ${name} Something.\n# TYPE ${name} ${kind}\n`
 
-test('what is right passes', () => {
+test('valid metrics pass', () => {
   const text = [
     `${head('a_total', 'counter')}a_total{path="fast"} 1\na_total{path="s\\"l\\\\ow"} 2e+3\n`,
     `${head('b_seconds', 'gauge')}b_seconds -0.5\n`,
@@ -19,7 +19,7 @@ test('what is right passes', () => {
   assert.equal(families[0]?.samples[1], { name: 'a_total', labels: { path: 's\\"l\\\\ow' }, value: 2000 })
 })
 
-test('what is not in the format is found', () => {
+test('syntax errors are reported', () => {
   const wrong = [
     'a_total 1\n',
     `${head('a_total', 'counter')}a_total`,
@@ -35,7 +35,7 @@ test('what is not in the format is found', () => {
   for (const text of wrong) throws(() => parse(text), Error, text)
 })
 
-test('what is in the format and wrong all the same is found', () => {
+test('well-formed but invalid metrics are reported', () => {
   const histogram = (...lines: string[]) => `${head('h_seconds', 'histogram')}${lines.join('\n')}\n`
   const wrong: [text: string, why: RegExp][] = [
     [`${head('a', 'counter')}a 1\n`, /end with _total/],

@@ -1,4 +1,4 @@
-/** What a scrape holds: the families in the order in which they come. */
+/** A metric family of a scrape, which lists them in order. */
 export interface Family {
   readonly name: string
   readonly kind: string

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { AgreedTime } from '../../../src/consensus/node/clients/agreed-time.ts'
 import { SILENT } from '../../../src/consensus/node/logger.ts'
 
-const test = suite('the time on which the members agree')
+const test = suite('the agreed time')
 
 const HOUR_MS = 3_600_000
 const BEGIN_MS = 1_800_000_000_000
@@ -17,7 +17,7 @@ interface Machine {
   readonly time: AgreedTime
 }
 
-/** Members that hear each other every 100 ms. Each has a wall clock and a monotonic one, which may jump. */
+/** Members that exchange clock readings every 100 ms. Each has a wall clock and a monotonic one, which may jump. */
 class Members {
   nowMs = 0
   roundTripMs = 2
@@ -78,7 +78,7 @@ test('is the median: a wrong clock among three changes nothing, and one that jum
   assert.ok(members.warnings.every((reason) => reason === 'a clock has jumped'))
 })
 
-test('does not follow a clock that jumps just when another one is set right, of which it has not heard yet', () => {
+test('does not follow a clock that jumps just as another one is corrected, before the correction is received', () => {
   const members = new Members([HOUR_MS, 0, 0])
   members.run(2000)
   const [mended, jumping, right] = members.all as [Machine, Machine, Machine]
@@ -90,7 +90,7 @@ test('does not follow a clock that jumps just when another one is set right, of 
   assert.equal(members.wrongBy, [0, 0, 0])
 })
 
-test('is not known after a sleep of the machine, whatever it hears that was sent before', () => {
+test('is unknown after the machine was suspended, whatever older messages arrive', () => {
   const members = new Members([0, 0, 0])
   members.run(500)
   const [sleeper, ...others] = members.all as [Machine, Machine, Machine]
@@ -105,7 +105,7 @@ test('is not known after a sleep of the machine, whatever it hears that was sent
   assert.equal(members.wrongBy, [0, 0, 0])
 })
 
-test('is not known after a sleep in which all clocks stood still, before a majority agrees again', () => {
+test('is unknown after a suspension in which all clocks stood still, until a majority agrees again', () => {
   for (const sleepMs of [190, 10_000]) {
     const members = new Members([0, 5, 0])
     members.run(1000)
@@ -125,7 +125,7 @@ test('is not known after a sleep in which all clocks stood still, before a major
   }
 })
 
-test('is not known while a majority is not heard, or two that are heard contradict each other', () => {
+test('is unknown while a majority is silent, or two reporting members contradict each other', () => {
   const members = new Members([0, 0, HOUR_MS])
   assert.equal(members.wrongBy, [null, null, null])
   const [one, two, three] = members.all as [Machine, Machine, Machine]
@@ -147,7 +147,7 @@ test('is not known while a majority is not heard, or two that are heard contradi
   assert.equal(members.wrongBy, [0, 0, 0])
 })
 
-test('is known for a day without a member, while the clocks of the others do not run apart', () => {
+test('stays known for a day with one member down, while the other clocks do not drift apart', () => {
   const members = new Members([0, 20, 10])
   members.run(1000)
   const [one, two, three] = members.all as [Machine, Machine, Machine]
@@ -156,7 +156,7 @@ test('is known for a day without a member, while the clocks of the others do not
     members.run(HOUR_MS, 900)
     assert.ok(one.time.now() !== null && two.time.now() !== null, `after ${hour + 1} hours`)
   }
-  // One goes 50 ppm slow: after two hours they were 361 ms apart, and both knew the time.
+  // One clock runs 50 ppm slow. Regression: after two hours the members were 361 ms apart, and both knew the time.
   for (let minute = 0; minute < 120; minute++) {
     two.off -= 3
     two.ahead -= 3
@@ -243,7 +243,7 @@ test('does not depend on one clock where the number of members is even, either',
   assert.equal(right.wrongBy, [5, 5])
 })
 
-test('of a member that is alone, it is that of its machine', () => {
+test('is the local clock in a single-member cluster', () => {
   const members = new Members([5])
   assert.equal(members.wrongBy, [5])
 })

@@ -5,7 +5,7 @@ import type { Executor } from '../../../src/consensus/execution/executor.ts'
 import { BackupBarrier, type ProposeBarrier } from '../../../src/consensus/node/checkpoints/backup-barrier.ts'
 import type { CheckpointReader } from '../../../src/consensus/storage/checkpoints.ts'
 
-const test = suite('checkpoints as of one moment')
+const test = suite('backup barriers')
 
 /** `barriers`: those that were proposed. `taken`: whether the executor stood still, for each checkpoint. */
 function made() {
@@ -29,7 +29,7 @@ const codeOf = (promise: Promise<unknown>): Promise<string> =>
     (error: EpaxosError) => error.code,
   )
 
-test('they begin when their barrier executes, and the executor stands still', async () => {
+test('a checkpoint starts when its barrier executes, while the executor is paused', async () => {
   const { cuts: backupBarrier, barriers, taken } = made()
   const asked = [codeOf(backupBarrier.want()), codeOf(backupBarrier.want())]
   backupBarrier.turn()
@@ -54,7 +54,7 @@ test('a request during a barrier waits for the next barrier, and until the check
   assert.equal([await second, taken.length], ['done', 2])
 })
 
-test('there is none if no quorum confirms the barrier, or if none can be taken', async () => {
+test('there is no checkpoint if no quorum confirms the barrier, or if none can be taken', async () => {
   const { cuts: backupBarrier, executor, barriers, taken } = made()
   const unconfirmed = codeOf(backupBarrier.want())
   backupBarrier.turn()

@@ -8,7 +8,7 @@ import { identityOf } from '../transport/observer.ts'
 
 const test = suite('a replica with a new directory')
 
-test('does not bootstrap while a member sends it the state, nor with that state later', async () => {
+test('does not bootstrap while a member sends it the state, nor later with that state', async () => {
   const time = new VirtualTime()
   let isLearning = false
   const bootstrappedMs: number[] = []

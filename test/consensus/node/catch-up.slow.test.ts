@@ -20,12 +20,12 @@ import { MemoryNetwork, MemoryTransport } from '../../support/memory-links.ts'
 import { until } from '../../support/until.ts'
 import { fill, LIMITS } from './on-disk.ts'
 
-/** A replica in a real directory that comes back when its peers have forgotten what it missed (protocol.md §10). */
+/** A replica in a real directory that returns after its peers have truncated what it missed (protocol.md §10). */
 const test = suite('catching up on real disks')
 
 const REPLICAS = 3
 
-/** It takes checkpoints only where it must: its journal is never trimmed otherwise. */
+/** This replica takes checkpoints only when it must, so its journal is not trimmed otherwise. */
 const LAGGARD = 2
 
 function limitsOf(id: number): CheckpointLimits {
@@ -92,7 +92,7 @@ class Trio {
   }
 }
 
-/** 0 and 1 write until 0 has taken so many more checkpoints, while 2 is away. */
+/** Replicas 0 and 1 write until 0 has taken the given number of further checkpoints, while 2 is down. */
 async function leaveBehind(trio: Trio, checkpoints: number): Promise<void> {
   for (let id = 0; id < REPLICAS; id++) await trio.start(id)
   await trio.ready(0, 1, 2)
@@ -102,7 +102,7 @@ async function leaveBehind(trio: Trio, checkpoints: number): Promise<void> {
   for (let i = 0; trio.member(0).metrics.checkpoints < enough; i += 50) await fill(trio.member(0), i, 50)
 }
 
-/** The journal of so many is beyond what is kept for a member that is away. */
+/** The journal of this many checkpoints exceeds what is retained for a member that is down. */
 const LONG = 8
 
 test('a member that was down briefly catches up from the journals of its peers', async () => {
@@ -132,7 +132,7 @@ test('after a long outage, a member installs a checkpoint from a peer, and all m
       return truncated.every((slot, row) => slot === executed.vector[row])
     }
     await until(() => [0, 1, 2].every(isTruncated), 'everything to be forgotten')
-    // It comes back from its own disk alone.
+    // The replica restarts from its own disk alone.
     await trio.stop(2)
     await trio.start(2)
     await trio.ready(2)
@@ -151,7 +151,7 @@ test('after a long outage, a member installs a checkpoint from a peer, and all m
   }
 })
 
-test('a machine that does not take over the state ends the replica: the other half is replaced already', async () => {
+test('a machine that fails to restore the state stops the replica, since the rest is already replaced', async () => {
   const trio = new Trio()
   const restore = () => {
     throw new EpaxosError('corrupt', 'a state that this machine does not know')

@@ -17,7 +17,7 @@ const test = suite('the pace of a checkpoint')
 
 const BYTES_PER_MS = 1000
 
-/** A replica of one in virtual time; `rates` has the bytes a ms of each checkpoint that it took. */
+/** Opens a single-member replica in virtual time; `rates` has the bytes per ms of each checkpoint that it took. */
 async function opened(minBytes: number, minInstances: number) {
   const time = new VirtualTime()
   const schedule = (written: () => void) => time.after(1, written)
@@ -68,7 +68,7 @@ async function opened(minBytes: number, minInstances: number) {
   return { member, time, checkpoints, rates, until, put }
 }
 
-test('it leaves the disk to the journal, and is four times as fast if it is awaited', async () => {
+test('a checkpoint yields the disk to the journal, and is four times as fast if it is awaited', async () => {
   const { member, rates, until, put } = await opened(1_000_000, Number.POSITIVE_INFINITY)
   await put(200, 'x'.repeat(10_000))
   await until(() => rates.length === 1)
@@ -117,7 +117,7 @@ test('it is due after so many instances, however small, if the journal has half 
   await member.close()
 })
 
-test('a large state waits for its own size, however many instances there were', async () => {
+test('a large state waits until the journal reaches its size, however many instances there were', async () => {
   const { member, time, rates, until, put } = await opened(1_000_000, 50)
   await put(200, 'x'.repeat(10_000))
   await until(() => rates.length === 1)
@@ -131,7 +131,7 @@ test('a large state waits for its own size, however many instances there were', 
   await member.close()
 })
 
-test('one that could not be written is due again, though nothing more is written', async () => {
+test('a checkpoint that failed is due again, even without further writes', async () => {
   const { member, time, checkpoints, rates, until, put } = await opened(1 << 30, 50)
   checkpoints.full = true
   for (let i = 0; i < 55; i++) await put(1, 'v')

@@ -8,7 +8,7 @@ import { volume } from '../../support/volumes.ts'
 import { nextTurn } from '../storage/compliance.ts'
 import { executedAt, expectInstalled, type Sender, snapshotAt, World } from './transfer.ts'
 
-const test = suite('a checkpoint from one replica to another')
+const test = suite('checkpoint transfer')
 
 test('it arrives intact, with progress, and nothing of it stays on the disk', async () => {
   const world = new World()
@@ -64,7 +64,7 @@ test('a checkpoint without what the receiver lacks is not sent either', async ()
   assert.is(world.installed?.machine?.[0], 2)
 })
 
-test('what has arrived is used after a kill, also when the sender has a newer one by then', async () => {
+test('received chunks are reused after a kill, even if the sender has a newer checkpoint by then', async () => {
   const world = new World()
   const size = 8_000_000
   for (const sender of world.senders) await sender.take(size)
@@ -79,7 +79,7 @@ test('what has arrived is used after a kill, also when the sender has a newer on
   assert.ok(given() - before < 0.6 * size, `${given() - before} bytes were given again`)
 })
 
-test('a sender that cannot read its checkpoint is passed over, and corruption here is fetched again', async () => {
+test('a sender that cannot read its checkpoint is skipped, and a locally corrupt copy is fetched again', async () => {
   const world = new World()
   const random = new Random(3)
   for (const sender of world.senders) await sender.take()
@@ -121,7 +121,7 @@ test('whatever is lost, killed, restarted or taken meanwhile: it ends with a che
   volume('kills in the middle of a fetched checkpoint', kills)
 })
 
-test('a chunk of another checkpoint is none of this one', async () => {
+test('a chunk of another checkpoint is ignored', async () => {
   const world = new World()
   await world.senders[0]?.take()
   world.linkBytes = 20_000
@@ -156,7 +156,7 @@ test('a seal that comes twice, or late, does not restart the transfer', async ()
   assert.is(world.installed?.machine?.[0], 2)
 })
 
-test('one that arrived before a restart is not installed if more has executed here since', async () => {
+test('a checkpoint received before a restart is not installed if more has executed here since', async () => {
   const world = new World()
   for (const sender of world.senders) await sender.take()
   await world.until(() => (world.fetcher.progress?.receivedBytes ?? 0) > 800_000)
@@ -169,7 +169,7 @@ test('one that arrived before a restart is not installed if more has executed he
   assert.is(world.installed?.machine?.[0], 2)
 })
 
-test('a sender keeps two checkpoints for their receivers at most, and for a time only', async () => {
+test('a sender retains at most two checkpoints for its receivers, and only for a limited time', async () => {
   const world = new World()
   const [sender] = world.senders as [Sender, Sender]
   const needed = { lacking: world.lacking, executed: world.executed }
@@ -187,7 +187,7 @@ test('a sender keeps two checkpoints for their receivers at most, and for a time
   assert.is(sender.disk.count, 1)
 })
 
-test('it ends without one when the replica is not behind any more', async () => {
+test('the transfer ends without a checkpoint when the replica is no longer behind', async () => {
   const world = new World()
   await world.senders[0]?.take()
   world.linkBytes = 20_000
@@ -199,7 +199,7 @@ test('it ends without one when the replica is not behind any more', async () => 
   assert.is(world.installed, null)
 })
 
-test('what has arrived is used, although its sender is gone when the last chunk comes', async () => {
+test('a received checkpoint is used, even if its sender is gone when the last chunk arrives', async () => {
   const world = new World()
   await world.senders[0]?.take(8_000_000)
   world.linkBytes = 400_000

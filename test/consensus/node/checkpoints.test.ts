@@ -28,7 +28,7 @@ const LIMITS = {
   longFactor: 4,
 }
 
-/** A replica of one, on disks in memory. */
+/** A single-member replica on in-memory disks. */
 class Subject {
   readonly disk = new MemoryDisk({ schedule: (written) => setImmediate(written) })
   readonly checkpoints = new MemoryCheckpoints({ schedule: (written) => setImmediate(written) })
@@ -111,7 +111,7 @@ class Subject {
   }
 }
 
-test('a restart needs the last checkpoint and the journal behind it; the journal before it is gone', async () => {
+test('a restart needs the last checkpoint and the journal after it; the journal before it is deleted', async () => {
   const subject = new Subject()
   await subject.start()
   await subject.take(3)
@@ -141,7 +141,7 @@ test('a corrupt checkpoint is not used: the replica stops with code corrupt and 
   }
 })
 
-test('a checkpoint that is gone is corruption, where the journal was trimmed', async () => {
+test('a missing checkpoint is corruption if the journal was trimmed', async () => {
   const subject = new Subject()
   await subject.start()
   await subject.take(1)
@@ -163,7 +163,7 @@ test('a journal that ends before the checkpoint was taken is corruption, an empt
   assert.match(error.message, /the journal holds entries \d+ to 0, but must reach entry \d+/)
 })
 
-/** Its state is restored at once, not in steps. */
+/** Returns a state machine that restores its state at once, not in steps. */
 function restoredAtOnce(): StateMachine {
   const machine = new KeyValueMachine()
   const restoring = machine.beginRestore.bind(machine)
@@ -177,7 +177,7 @@ function restoredAtOnce(): StateMachine {
 
 for (const makeMachine of [() => new KeyValueMachine(), restoredAtOnce]) {
   const kind = makeMachine === restoredAtOnce ? 'at once' : 'in steps'
-  test(`a corrupt checkpoint is left out where the journal still reaches back to its beginning (${kind})`, async () => {
+  test(`a corrupt checkpoint is skipped if the journal is still complete (${kind})`, async () => {
     for (let round = 0; round < 10; round++) {
       const subject = new Subject(null, makeMachine)
       await subject.start()
@@ -201,7 +201,7 @@ for (const makeMachine of [() => new KeyValueMachine(), restoredAtOnce]) {
   })
 }
 
-test('a machine that refuses an intact checkpoint ends the replica, though the journal reaches back', async () => {
+test('a machine that refuses an intact checkpoint stops the replica, even if the journal is complete', async () => {
   const subject = new Subject()
   await subject.start()
   await subject.submit(putCommand('k', 'v'))
@@ -221,7 +221,7 @@ test('a machine that refuses an intact checkpoint ends the replica, though the j
   assert.is(error.message, 'an image of another version')
 })
 
-test('none is begun while there is no space for it', async () => {
+test('no checkpoint starts while there is no space for it', async () => {
   let free = LIMITS.minBytes
   const subject = new Subject({ nearlyFullBytes: 2000, fullBytes: 1000, free: async () => free })
   await subject.start()
@@ -232,7 +232,7 @@ test('none is begun while there is no space for it', async () => {
   await subject.member.close()
 })
 
-test('updates are refused while the disk is nearly full, and taken again when there is space', async () => {
+test('writes are refused while the disk is nearly full, and accepted again when there is space', async () => {
   let free = 1_000_000
   const subject = new Subject({ nearlyFullBytes: 1000, fullBytes: 1, free: async () => free })
   await subject.start()
@@ -253,7 +253,7 @@ const codeOf = (promise: Promise<unknown>): Promise<string> =>
     (error: EpaxosError) => error.code,
   )
 
-test('a backup has what was done before it, also while another checkpoint is being written', async () => {
+test('a backup contains all earlier writes, even while another checkpoint is being written', async () => {
   const subject = new Subject()
   await subject.start()
   const held: string[] = []
@@ -277,7 +277,7 @@ test('a backup has what was done before it, also while another checkpoint is bei
   await subject.member.close()
 })
 
-test('a backup ends with the reason where there is no checkpoint, and one is taken later', async () => {
+test('a backup fails with the reason if no checkpoint can be taken, and succeeds later', async () => {
   let free = 1_000_000
   const subject = new Subject({ nearlyFullBytes: 1, fullBytes: 1, free: async () => free })
   await subject.start()

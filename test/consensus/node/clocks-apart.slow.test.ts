@@ -5,7 +5,7 @@ import { SILENT } from '../../../src/consensus/node/logger.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { rounds, volume } from '../../support/volumes.ts'
 
-const test = suite('the time on which the members agree, with clocks that run apart')
+const test = suite('the agreed time with drifting clocks')
 
 const SEEDS = rounds(10)
 
@@ -13,13 +13,13 @@ const SECOND_MS = 1000
 const HOUR_MS = 3_600_000
 const BEGIN_MS = 1_800_000_000_000
 
-/** Between two heartbeats: few, so that an hour takes little time. */
+/** The heartbeat interval. It is long, so that an hour is simulated quickly. */
 const HEARTBEAT_MS = 400
 
-/** How much faster or slower than right a clock goes at most, as a part of the time: so much does NTP allow itself. */
+/** The maximum drift of a clock, as a fraction of the elapsed time. This is the slew limit of NTP. */
 const FASTEST = 0.0005
 
-/** What locks rely on. */
+/** The maximum difference between members, which locks rely on. */
 const APART_MS = 200
 
 /** A machine whose two clocks go at one speed, as those of Linux do. */
@@ -32,7 +32,7 @@ interface Machine {
   time: AgreedTime
 }
 
-/** From a second to an hour, short ones as often as long ones. */
+/** Draws a duration from a second to an hour, short ones as often as long ones. */
 function drawWhile(random: Random): number {
   return SECOND_MS * 3600 ** random.next()
 }
@@ -138,7 +138,7 @@ class Hour {
   }
 }
 
-test('is never 200 ms apart while two know it', () => {
+test('never differs by 200 ms between two members that know it', () => {
   const first = freshSeed()
   let [asked, known] = [0, 0]
   for (let seed = first; seed < first + SEEDS; seed++) {

@@ -14,7 +14,7 @@ import { freePorts, isFree } from '../../support/ports.ts'
 
 const test = suite('closing a replica while it starts')
 
-test('leaves nothing open, whatever moment it comes at, and the directory can be used again', async () => {
+test('leaves nothing open, whenever it is called, and the directory can be reused', async () => {
   const data = await mkdtemp(join(tmpdir(), 'epaxos-closing-'))
   const [port] = (await freePorts(1)) as [number]
   try {

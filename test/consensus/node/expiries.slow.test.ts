@@ -25,7 +25,7 @@ async function started(): Promise<VirtualCluster> {
   return cluster
 }
 
-/** The outcome of a command at a replica, when it has come. */
+/** Submits a command at a replica, and resolves with its outcome. */
 async function ask(
   cluster: VirtualCluster,
   id: number,
@@ -113,7 +113,7 @@ test('a round that was stalled for long, as without a majority, is followed by t
 /** Sets keys that all expire at the same moment, and resolves at that moment. */
 async function herd(cluster: VirtualCluster): Promise<void> {
   const { time, replicas } = cluster
-  // Until all know the time.
+  // Waits until all members know the agreed time.
   await time.run(time.now + 2000)
   const endMs = Math.ceil(time.now) + 3000
   let left = HERD
@@ -191,8 +191,8 @@ test('a lock that expires never has two holders while the clock of a replica jum
     const sentMs = time.now
     replica.submit(lock, (response) => {
       if (time.now < endMs) time.after(3, () => take(replica), true)
-      // After a start a replica may hear the wrong clock first: then it knows no time yet, and refuses. So does the one
-      // whose clock jumps, again and again.
+      // After a start, a replica may receive the wrong clock first; then it does not know the agreed time yet, and
+      // refuses. The replica whose clock jumps does so repeatedly.
       if (response.outcome !== 'done') {
         assert.is(response.code, 'clock')
         assert.ok(replica === replicas[2] || !knowing.has(replica), 'the time is known for good')

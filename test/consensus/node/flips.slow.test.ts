@@ -62,7 +62,7 @@ function flip(path: string, random: Random): string {
 }
 
 for (const kind of JOURNAL_KINDS) {
-  test(`each is detected, or harmless: then nothing is lost, now or after more writes: ${kind}`, async () => {
+  test(`each bit flip is detected, or loses nothing, now or after more writes: ${kind}`, async () => {
     const seed = freshSeed()
     const random = new Random(seed)
     const folder = mkdtempSync(join(tmpdir(), 'epaxos-flips-'))

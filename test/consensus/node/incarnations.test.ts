@@ -158,7 +158,7 @@ test('a replica that learns of the bootstrap from one member needs nothing from 
   assert.is(other.bootstrapped, 1)
 })
 
-test('all of it survives a restart, and nothing that was not durable', async () => {
+test('the records survive a restart, except those that were not durable', async () => {
   const subject = new Subject()
   const clusterId = await subject.bootstrap()
   subject.restart()
@@ -227,7 +227,7 @@ test('a later start is admitted and ends the earlier one; an earlier one, and it
   assert.is(await say(4, 40, 42), 'yes')
 })
 
-test('of two starts that are being admitted at a time the later one is', async () => {
+test('of two starts that are being admitted concurrently, the later one wins', async () => {
   const subject = new Subject()
   const clusterId = await subject.bootstrap()
   const say = (number: number, fill: number) =>

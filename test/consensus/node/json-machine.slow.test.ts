@@ -120,7 +120,7 @@ test('and from the command line, where an argument that is not JSON is a string'
   await server.close()
 })
 
-test('a key-value store has none of them, and says so', async () => {
+test('a key-value store has no functions, and reports that', async () => {
   const [port] = await freePorts(1)
   const machine = new KeyValueStore()
   const db = await Replica.open({ id: 0, peers: [`127.0.0.1:${port}`], durability: 'memory', machine })
@@ -153,7 +153,7 @@ test('one definition serves all replicas of a process, and again after a restart
     }
   }))
 
-test('replicas with other functions refuse each other, and say which', () =>
+test('replicas with different functions refuse each other, and name the difference', () =>
   withFolder(async (data) => {
     const peers = (await freePorts(2)).map((port) => `127.0.0.1:${port}`)
     const [keys, read] = [() => [], () => null]

@@ -37,7 +37,7 @@ async function alone(machine: StateMachine = new KeyValueMachine()): Promise<Rep
   return await Replica.open({ id: 0, peers: [`127.0.0.1:${port}`], durability: 'memory', machine })
 }
 
-test('a command that is proposed right after the start is done', async () => {
+test('a command that is proposed right after the start is applied', async () => {
   const peers = (await freePorts(3)).map((port) => `127.0.0.1:${port}`)
   const open = (id: number) => Replica.open({ id, peers, durability: 'memory', machine: new KeyValueMachine() })
   const replicas = await Promise.all([0, 1, 2].map(open))
@@ -46,7 +46,7 @@ test('a command that is proposed right after the start is done', async () => {
   await Promise.all(replicas.map((replica) => replica.close()))
 })
 
-test('members with durability "memory" cannot change: none of them could follow', async () => {
+test('the membership cannot change with durability "memory", because no member could follow', async () => {
   const peers = (await freePorts(3)).map((port) => `127.0.0.1:${port}`)
   const open = (id: number) => Replica.open({ id, peers, durability: 'memory', machine: new KeyValueMachine() })
   const replicas = await Promise.all([0, 1, 2].map(open))
@@ -56,7 +56,7 @@ test('members with durability "memory" cannot change: none of them could follow'
   await Promise.all(replicas.map((replica) => replica.close()))
 })
 
-test('a command is the one that it was when it was proposed', async () => {
+test('changing a command after proposing it has no effect', async () => {
   const replica = await alone()
   const command = putCommand('a', '1')
   const proposed = replica.propose(command)
@@ -99,7 +99,7 @@ test('another state machine never gets the commands of a key-value store', async
   await replica.close()
 })
 
-test('a replica, its server and a client end with the block that has them by `await using`', async () => {
+test('`await using` closes a replica, its server and a client at the end of the block', async () => {
   const replica = await alone()
   const server = await serveClients(replica, { host: '127.0.0.1', port: 0 })
   const db = await connect(`ws://127.0.0.1:${server.port}`)
@@ -109,7 +109,7 @@ test('a replica, its server and a client end with the block that has them by `aw
   assert.is(await codeOf(connect(`ws://127.0.0.1:${server.port}`)), 'unreachable')
 })
 
-test('nor does it get them from clients, locks, or HTTP', async () => {
+test('another state machine gets no key-value commands from clients, locks, or HTTP either', async () => {
   const applied: number[] = []
   const machine: StateMachine = {
     footprint: (_bytes, _start, _end, keys) => keys.everything(),

@@ -14,10 +14,10 @@ const HOUR_MS = 3_600_000
 const LOCKS = 3
 const CLIENTS = 6
 
-/** What a deadline may come too early, by the clocks of the majority. */
+/** How early a key may expire, by the clocks of the majority. */
 const EARLY_MS = 200
 
-/** The median of the right clocks differs by that from the time of the test. */
+/** The median of the correct clocks differs by up to this much from the time of the test. */
 const CLOCKS_DIFFER_MS = 20
 
 /** A client whose acquisition of the lock was acknowledged. */
@@ -129,10 +129,10 @@ class Campaign {
   }
 }
 
-test('a lock never has two holders, no key stays for ever, and all replicas agree', async () => {
+test('a lock never has two holders, every key expires, and all replicas agree', async () => {
   const first = freshSeed()
   let [taken, refused] = [0, 0]
-  // How many locks are taken depends on who is away when: mostly, three runs are enough.
+  // The number of acquired locks depends on which replica is down when; three runs are usually enough.
   for (let seed = first; seed < first + 3 || (taken <= 60 && seed < first + 9); seed++) {
     const campaign = new Campaign(seed)
     await campaign.run(12_000)

@@ -14,7 +14,7 @@ import { memberAddress, members } from '../../support/members.ts'
 import { MemoryNetwork, MemoryTransport } from '../../support/memory-links.ts'
 import { until } from '../../support/until.ts'
 
-/** Checkpoints often. */
+/** Limits that cause frequent checkpoints. */
 export const LIMITS = {
   minBytes: 20_000,
   minInstances: Number.POSITIVE_INFINITY,
@@ -26,12 +26,12 @@ export const LIMITS = {
 
 export interface OnDisk {
   readonly member: EpochRunner
-  /** Why it stopped by itself; null if it did not. */
+  /** Returns the error with which the replica stopped by itself, or null. */
   readonly failure: () => Error | null
   close(): Promise<void>
 }
 
-/** A replica of one in a real data directory, ready. */
+/** Opens a single-member replica in a real data directory, and waits until it is ready. */
 export async function openMember(path: string, journalKind = DEFAULT_JOURNAL): Promise<OnDisk> {
   const owner = { cluster: 'on-disk', id: 0, replicas: 1, formatVersion: FORMAT_VERSION }
   const directory = await DataDirectory.open(path, owner, journalKind)
@@ -74,7 +74,7 @@ export async function openMember(path: string, journalKind = DEFAULT_JOURNAL): P
     return { member, failure: () => failures[0] ?? null, close }
   } catch (error) {
     await directory.close()
-    // What ended it says more than what was under way then.
+    // The error that stopped the replica is more useful than that of the interrupted operation.
     throw failures[0] ?? error
   }
 }

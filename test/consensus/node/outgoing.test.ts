@@ -94,7 +94,7 @@ test('a frame of another epoch is counted and not handled, and a corrupt one is 
   assert.equal([handled.length, drops[1]], [1, 'corrupt: corrupt frame from replica 1'])
 })
 
-test('what a member and its core drop of other epochs is one number', () => {
+test('a member and its core count messages dropped for another epoch in one metric', () => {
   const dropped = new DropCounter(SILENT)
   dropped.add('epoch', 'a frame')
   dropped.add('corrupt', 'a frame')

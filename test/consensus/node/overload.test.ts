@@ -58,7 +58,7 @@ for (const [costMs, distanceMs] of [
   [100, 5],
   [5, 200],
 ] as const) {
-  test(`10 times the capacity, ${costMs} ms a batch, ${distanceMs} ms to commit: what is taken is done in time`, () => {
+  test(`10 times the capacity, ${costMs} ms a batch, ${distanceMs} ms to commit: admitted work ends in time`, () => {
     const model = new Model()
     const durationMs = 30_000
     let offered = 0
@@ -74,7 +74,7 @@ for (const [costMs, distanceMs] of [
   })
 }
 
-test('a burst on an idle replica is taken, and bounded work is in flight', () => {
+test('a burst on an idle replica is accepted, and bounded work is in flight', () => {
   const admission = new Admission(TIMEOUT_MS)
   for (let i = 0; i < 4; i++) assert.not.ok(admission.refuses(i * BATCH_WORK, 0, 0))
   let proposed = 0

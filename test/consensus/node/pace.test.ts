@@ -6,7 +6,7 @@ import { suite } from '../../support/suite.ts'
 
 const test = suite('the pace of a member')
 
-test('polls go on while a client asks for one thing after the other, and end when nothing is open', async () => {
+test('polling continues while a client sends sequential requests, and stops when none is pending', async () => {
   const time = new VirtualTime()
   const clock = new SimulatedProcess(time, { rate: 1, turnMs: 0 })
   let polls = 0

@@ -181,7 +181,7 @@ test('while only reads are accepted, a write is refused without side effects, un
   assert.equal(client.propose(), [1 + 2 * 1])
 })
 
-test('each opening of a session gets a name of its own from row, slot, how many there were, and cluster', () => {
+test('each opened session gets a unique name from row, slot, count and cluster', () => {
   const client = new Client()
   const names: string[] = []
   for (let i = 0; i < 3; i++) client.proposals.submit(encodeOpen(), 0, () => {})

@@ -19,7 +19,7 @@ test.before(async () => {
 })
 test.after(() => replicas.close())
 
-test('a request number too far beyond the acknowledged one is not done, and unknown', async () => {
+test('a request number too far beyond the acknowledged one is not applied, and its outcome is unknown', async () => {
   const replica = replicas.replica(0)
   const session = { session: 'far', first: 2 ** 20 + 1, acknowledged: 0 }
   const refusal = await replica.propose(putCommand('far', 'x'), session).catch((error) => error)
@@ -27,7 +27,7 @@ test('a request number too far beyond the acknowledged one is not done, and unkn
   assert.is(readResult(await replica.propose(getCommand('far'))).outcome, ResultOutcome.absent)
 })
 
-test('a request is done once, and unknown when it comes again after it was acknowledged', async () => {
+test('a request is applied once, and its outcome is unknown if it is repeated after its acknowledgement', async () => {
   const replica = replicas.replica(0)
   const propose = (first: number, acknowledged: number) =>
     replica.propose(incrementCommand('once', 1), { session: 'once', first, acknowledged })

@@ -91,7 +91,7 @@ function valuesOf(response: GroupResponse): string[] {
   return values
 }
 
-/** Longer than records are held back that nothing waits for. */
+/** Longer than the delay of journal records that nothing waits for. */
 const REST_MS = DEFAULT_TIMING.lazyMs + 100
 
 /** The numbers of the last value of each journal, once nothing more is to be written. */
@@ -121,7 +121,7 @@ test('journal nothing and create no instance on any replica, and see every ackno
     assert.equal(first.member.member.core.committed, instances, 'no instance was made')
   }))
 
-test('of several keys, or with a write, or by name, go through the log', () =>
+test('reads of several keys, with a write, or by name go through the log', () =>
   withMembers(5000, async ([first]) => {
     const { member } = first as Opened
     const slots = () => member.member.core.committed[0] as number
@@ -153,7 +153,7 @@ test('are refused if they are malformed, too many at a time, or the replica is n
     assert.is(await codeOf(read(member, [getCommand('a')], 'linearizable')), 'not_ready')
   }))
 
-/** Replica 1 hears of a write of `slow` far above all slots in use: those below must be decided first. */
+/** Replica 1 learns of a write of `slow` far above all slots in use, so the slots below must be decided first. */
 function beginSlowWrite({ member }: Opened): void {
   const keys = new FootprintBuilder()
   const put = putCommand('slow', '1')

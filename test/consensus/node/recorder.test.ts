@@ -4,7 +4,7 @@ import { FootprintBuilder, hashed, hashKey } from '../../../src/consensus/engine
 import { InstanceObservers, KeyTrail, type Recorded, Recorder } from '../../../src/consensus/node/member/recorder.ts'
 import type { Instance } from '../../../src/consensus/protocol/instance.ts'
 
-const test = suite('what a replica remembers of instances')
+const test = suite('the instance recorder')
 const bytes = (text: string) => new TextEncoder().encode(text)
 
 function footprintOf(...keys: string[]) {

@@ -95,7 +95,7 @@ const put = (value: string, ...keys: string[]) => ({
  * What had executed everywhere was truncated, so 0.1 was decided without a dependency on 1.1, and vice versa
  * (protocol.md §10). By their slots alone, 0.1 comes first.
  */
-test('is that of the journal for what does not know of each other (seed 1210003417)', async () => {
+test('follows the journal for instances that do not depend on each other (seed 1210003417)', async () => {
   const disk = newDisk()
   const journal = disk.open()
   journal.append(encodeRecords([{ ...COM, row: 1, deps: [0, 0, 0], batch: put('before', 'a') }], OWN_CLUSTER_VERSION))
@@ -107,7 +107,7 @@ test('is that of the journal for what does not know of each other (seed 12100034
  * 1.1 writes a and c, and commits while 2.1 is unknown here, which it depends on. The payload of 2.1 comes later and
  * does not interfere, so 1.1 executes with it, and without another commit.
  */
-test('executes what a payload has made executable before the next value', async () => {
+test('executes the instances that a payload has unblocked before the next journal value', async () => {
   const { preAccept, preAcceptOk, commit } = MessageType
   const cluster = new Cluster({ replicas: 5, makeEngine: wasmEngine.make })
   const one = cluster.replica(1)
@@ -136,7 +136,7 @@ test('executes what a payload has made executable before the next value', async 
 })
 
 /** The fast commit of 1.1 is being written when the checkpoint begins, so it is in it, and has not executed. */
-test('executes what a checkpoint holds as committed before the journal behind it', async () => {
+test('executes the committed instances of a checkpoint before the journal after it', async () => {
   const cluster = new Cluster({ replicas: 5, makeEngine: wasmEngine.make, autoSync: false })
   const one = cluster.replica(1)
   one.propose(put('before', 'a'))
@@ -161,7 +161,7 @@ test('executes what a checkpoint holds as committed before the journal behind it
   assert.is(valueIn(machine, 'a'), 'after')
 })
 
-test('begins with the first value behind the checkpoint', async () => {
+test('starts with the first journal value after the checkpoint', async () => {
   const disk = newDisk()
   const journal = disk.open()
   journal.append(

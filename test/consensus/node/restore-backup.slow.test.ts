@@ -47,14 +47,17 @@ async function backUp(replica: Replica, file: string): Promise<void> {
   backup.close()
 }
 
-/** JavaScript has no types. */
+/** An invalid option, as a JavaScript caller could pass it. */
 const WRONG_JOURNAL = { journal: 'paper' as JournalKind }
 
 function restore(file: string, data: string, journal = DEFAULT_JOURNAL) {
   return restoreBackup({ file, data, id: 0, replicas: 1, journal, machine: new KeyValueMachine() })
 }
 
-/** Of a cluster of one with format 8: `epaxos put greeting hello`, `epaxos incr visits 41`, `epaxos backup`. */
+/**
+ * A backup of a single-member cluster with format 8: `epaxos put greeting hello`, `epaxos incr visits 41`, `epaxos
+ * backup`.
+ */
 const FORMAT_8 = join(import.meta.dirname, 'format-8.backup')
 
 async function increment(replica: Replica, session: string | Uint8Array, first: number): Promise<number> {
@@ -82,7 +85,7 @@ const codeOf = (promise: Promise<unknown>): Promise<string> =>
     (error: EpaxosError) => error.code,
   )
 
-test('the state is that of the backup; a request of a session that was done is not done again', () =>
+test('the state is that of the backup; a session request that was applied is not applied again', () =>
   withFolder(async (folder) => {
     const [old, file, data] = ['old', 'backup', 'new'].map((name) => join(folder, name)) as [string, string, string]
     const [opened, oldId] = await withReplica(old, async (replica) => {
@@ -107,15 +110,15 @@ test('the state is that of the backup; a request of a session that was done is n
         assert.is(await increment(replica, session, 1), result, 'the result that the backup kept')
       }
       assert.is(await read(replica, 'n'), '2', 'nothing was done again')
-      // They were done after the backup, so here they are not.
+      // These requests were applied after the backup, so the restored cluster has not applied them.
       assert.is(await increment(replica, 'chosen', 2), 3)
       assert.is(await increment(replica, opened, 2), 4)
     })
-    // A restart finds the journal behind the restored checkpoint.
+    // A restart finds the journal that follows the restored checkpoint.
     await withReplica(data, async (replica) => assert.is(await read(replica, 'n'), '4'))
   }))
 
-test('no name of a session is given twice: not by the restored cluster, nor by another one of the same backup', () =>
+test('no session name is assigned twice, by the restored cluster or by another one from the same backup', () =>
   withFolder(async (folder) => {
     const file = join(folder, 'backup')
     const names = new Set<string>()
@@ -140,7 +143,7 @@ test('no name of a session is given twice: not by the restored cluster, nor by a
     assert.is(names.size, 3 + 3 + 3 + 3)
   }))
 
-test('a restore that ended early is refused by a replica, and is done again', () =>
+test('an incomplete restore is refused by a replica, and can be repeated', () =>
   withFolder(async (folder) => {
     const [file, data] = [join(folder, 'backup'), join(folder, 'data')]
     await withReplica(join(folder, 'old'), async (replica) => {
@@ -176,7 +179,7 @@ test('a restored member that is started with the command line of a learner repor
     assert.match(message, 'start it with --id 2 and all addresses in --peers')
   }))
 
-test('a member whose restored checkpoint is corrupt or gone does not begin empty', () =>
+test('a member whose restored checkpoint is corrupt or missing does not start empty', () =>
   withFolder(async (folder) => {
     const [file, data] = [join(folder, 'backup'), join(folder, 'data')]
     await withReplica(join(folder, 'old'), async (replica) => {
@@ -305,7 +308,7 @@ test('durability memory takes no backup', async () => {
   assert.is(await codeOf(replica.backup()), 'not_ready')
 })
 
-test('a backup of an older format is restored: the way from an older version', () =>
+test('a backup of an older format is restored, as the migration path from an older version', () =>
   withFolder(async (folder) => {
     const data = join(folder, 'data')
     await restore(FORMAT_8, data)

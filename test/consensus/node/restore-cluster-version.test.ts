@@ -12,7 +12,7 @@ import { MemoryDisk } from '../../support/memory-disk.ts'
 
 const test = suite('the cluster version of a state that is restored')
 
-test('is one that the binary supports, also where the state is that of the epoch before', async () => {
+test('is one that the binary supports, even if the state is that of the previous epoch', async () => {
   const incarnation = new Uint8Array(16).fill(1)
   const initial = initialMembership(['a:1'])
   const members = rolledOver(initial, () => incarnation)

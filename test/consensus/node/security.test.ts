@@ -10,7 +10,7 @@ import { TestCa, validFor } from '../../support/certificates.ts'
 import { rejects } from '../../support/throws.ts'
 import { until } from '../../support/until.ts'
 
-const test = suite('What an operator is warned of')
+const test = suite('security warnings')
 
 const DAY_MS = 86_400_000
 

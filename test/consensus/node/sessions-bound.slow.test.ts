@@ -8,7 +8,7 @@ import { Replicas } from '../../support/replicas.ts'
 import { until } from '../../support/until.ts'
 import { quickestMs } from '../../support/waits.ts'
 
-const test = suite('the bound on what sessions keep')
+const test = suite('the limit on cached session results')
 
 const SESSIONS = 176
 const READS = 3
@@ -34,7 +34,7 @@ test('176 sessions with 3 MiB of results each stay within the bound, and the sta
     assert.ok(tookMs < 50, `the status took ${tookMs} ms`)
     assert.equal([sessions.open, sessions.requests], [SESSIONS, SESSIONS])
 
-    // A request whose result is gone is not done again, and says so; one whose result is kept is told again.
+    // A request whose result was swept is not applied again, and fails; a cached result is returned again.
     const gone = await propose(0).catch((error: CommandError) => error)
     assert.equal([(gone as CommandError).code, (gone as CommandError).outcome], ['result_gone', 'unknown'])
     assert.is(readTransactionResult((await propose(SESSIONS - 1)) as Uint8Array).results.length, 1 + READS)

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { MessageType } from '../../../src/consensus/protocol/messages.ts'
 import { expectInstalled, type Sender, World } from './transfer.ts'
 
-/** Two peers have a checkpoint, and something happens to the first one while it gives. */
+/** Two peers have a checkpoint, and the first one fails while it is sending. */
 const test = suite('a sender that falls silent')
 
 const SIZE = 4_000_000
@@ -15,20 +15,20 @@ async function begun(size = SIZE): Promise<{ world: World; one: Sender; two: Sen
   return { world, one, two }
 }
 
-/** Until half of it has come from the first one. */
+/** Runs until half of the checkpoint has arrived from the first sender. */
 async function half(world: World): Promise<void> {
   world.linkBytes = 200_000
   await world.until(() => (world.fetcher.progress?.receivedBytes ?? 0) > SIZE / 2)
 }
 
-/** How long it takes until the second one gives, in ms. */
+/** Returns the time until the second peer sends, in ms. */
 async function untilNext(world: World, two: Sender): Promise<number> {
   const sinceMs = world.nowMs
   await world.until(() => two.sender.sentBytes > 0)
   return world.nowMs - sinceMs
 }
 
-test('it is left at once if its link closes before it has sent anything', async () => {
+test('is abandoned at once if its link closes before it has sent anything', async () => {
   const { world, one, two } = await begun()
   one.stopped = true
   for (let step = 0; step < 2; step++) await world.step()
@@ -40,14 +40,14 @@ test('it is left at once if its link closes before it has sent anything', async 
   expectInstalled(world, SIZE)
 })
 
-test('it is left after half a second if it does not start to respond', async () => {
+test('is abandoned after half a second if it does not start to respond', async () => {
   const { world, one, two } = await begun()
   one.stopped = true
   const ms = await untilNext(world, two)
   assert.ok(ms >= 500 && ms <= 700, `${ms} ms`)
 })
 
-test('it is left after some seconds if it has begun', async () => {
+test('is abandoned after some seconds if it has started to send', async () => {
   const { world, one, two } = await begun()
   await half(world)
   one.stopped = true
@@ -71,7 +71,7 @@ test('the transfer resumes if its link is back soon; otherwise the next peer sen
   }
 })
 
-test('it is kept if it is slow and gets further, and is not asked for everything twice', async () => {
+test('is kept if it is slow but makes progress, and is not asked for everything twice', async () => {
   const { world, two } = await begun(2_000_000)
   // A chunk takes two seconds.
   world.linkBytes = 1600
@@ -81,7 +81,7 @@ test('it is kept if it is slow and gets further, and is not asked for everything
   assert.ok(world.arrivedBytes < 1.3 * 2_000_000, `${world.arrivedBytes} bytes came`)
 })
 
-test('where every link is so slow that both seem silent, one of them gives all the same', async () => {
+test('if all links are so slow that both senders seem silent, one of them still completes the transfer', async () => {
   const { world } = await begun(600_000)
   // A chunk takes eight seconds.
   world.linkBytes = 400

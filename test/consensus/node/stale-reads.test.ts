@@ -12,7 +12,7 @@ import { until } from '../../support/until.ts'
 
 const test = suite('stale reads')
 
-test('the state may be read as it is once the journal is replayed, ready or not, also on a full disk', async () => {
+test('stale reads are served once the journal is replayed, ready or not, even on a full disk', async () => {
   const incarnation = new Uint8Array(INCARNATION_BYTES)
   const identity = {
     cluster: 'stale',

@@ -14,7 +14,7 @@ import { fill, openMember } from './on-disk.ts'
 const test = suite('the state of a survivor')
 
 for (const kind of JOURNAL_KINDS) {
-  test(`has the write that was acknowledged last, also when a checkpoint began with it: ${kind}`, async () => {
+  test(`has the last acknowledged write, even if a checkpoint started with it: ${kind}`, async () => {
     const path = await mkdtemp(join(tmpdir(), 'epaxos-survivor-'))
     try {
       const { member, close } = await openMember(path, kind)
@@ -38,7 +38,7 @@ for (const kind of JOURNAL_KINDS) {
   })
 }
 
-test('has what a replica that was alone acknowledged right before it was killed', async () => {
+test('has the writes that a single replica acknowledged right before it was killed', async () => {
   const path = await mkdtemp(join(tmpdir(), 'epaxos-survivor-'))
   try {
     const { member, close } = await openMember(join(path, 'data'), 'file')

@@ -27,7 +27,7 @@ export class Sender {
   wanted = 0
   /** The reported write progress of the checkpoint that a receiver waits for. */
   percent = 0
-  /** As by SIGSTOP. */
+  /** Whether the sender is paused, as by SIGSTOP. */
   stopped = false
   readonly #world: World
   readonly #row: number
@@ -85,9 +85,9 @@ export class World {
   arrivedBytes = 0
   /** The probability that a message is lost. */
   loss = 0
-  /** Bytes that the links of the senders take in a step. */
+  /** The bytes that the links of the senders carry per step. */
   linkBytes = Number.POSITIVE_INFINITY
-  /** Before a message arrives. */
+  /** The delivery delay of each message. */
   delayMs = 0
   /** Each chunk is delayed by up to this much more, so chunks overtake each other. */
   jitterMs = 0
@@ -119,7 +119,7 @@ export class World {
     return this.#inFlight.reduce((sum, { from, left }) => sum + (from === row ? left : 0), 0)
   }
 
-  /** kill -9 of the one that fetches. */
+  /** Simulates kill -9 of the receiver. */
   kill(): void {
     this.disk.crash()
     this.store = this.disk.open()
@@ -154,7 +154,7 @@ export class World {
     }
   }
 
-  /** The link to a sender closes: what is on its way is lost. */
+  /** Closes the link to a sender; messages in flight are lost. */
   close(row: number): void {
     this.up = this.up.filter((other) => other !== row)
     this.#inFlight = this.#inFlight.filter(({ from, to }) => from !== row && to !== row)
@@ -200,7 +200,7 @@ export class World {
 
 export function expectInstalled({ installed }: World, size?: number): void {
   const expected = snapshotAt((installed?.machine?.[0] ?? 0) as number, size)
-  // A comparison that explains itself takes minutes for so many bytes.
+  // An assertion that prints a diff takes minutes for so many bytes.
   for (const [name, bytes] of Object.entries(expected)) {
     assert.ok(Buffer.compare(installed?.[name] ?? new Uint8Array(0), bytes) === 0, name)
   }

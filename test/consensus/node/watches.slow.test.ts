@@ -20,7 +20,7 @@ const test = suite('watches')
 const ROWS = 3
 const KEYS = 6
 
-/** What happens to a key: its nth change, in the one order that all replicas have. */
+/** The nth change of a key, in the order that all replicas share. */
 interface Step {
   readonly key: string
   /** Null for a delete. */
@@ -119,7 +119,7 @@ class Peer {
     this.watches.restart()
   }
 
-  /** Any of the next ones whose keys no earlier one has that is still to come. */
+  /** Chooses one of the next instances that shares no key with an earlier unexecuted one. */
   #choose(random: Random): { at: number; steps: number } | null {
     const busy = new Set<string>()
     const free: number[] = []

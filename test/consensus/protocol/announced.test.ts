@@ -5,7 +5,7 @@ import { batch } from '../../support/batches.ts'
 import { Cluster, type Sent } from '../../support/cluster.ts'
 import { engineMakers } from '../../support/engine-makers.ts'
 
-const test = suite('what a replica announces as executed (protocol.md §10)')
+const test = suite('instances that a replica announces as executed (protocol.md §10)')
 
 const { accept, acceptOk, commit, heartbeat, preAccept, preAcceptOk, recover, recoverOk } = MessageType
 
@@ -41,7 +41,7 @@ class Steps extends Cluster {
  * would know of no order between the two, and would execute y first.
  */
 for (const { kind, make } of engineMakers) {
-  test(`has executed after a restart, too, in the same order (${kind})`, () => {
+  test(`are also executed after a restart, in the same order (${kind})`, () => {
     const cluster = new Steps({ replicas: 5, makeEngine: make, timing: TIMING, autoSync: true })
     const at = (id: number) => cluster.replica(id)
     at(0).propose(batch('y', 'a'))

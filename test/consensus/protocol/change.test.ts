@@ -181,7 +181,7 @@ test('every change may follow its membership, and no other one: from 1 member to
   }
 })
 
-test('of two changes at once the second one does not follow any more', () => {
+test('of two concurrent changes, the second one no longer follows the membership', () => {
   const current = later(3)
   const first = applyChange(current, { kind: 'add', learner: learner(50) })
   const second = applyChange(current, { kind: 'remove', id: 1 })

@@ -36,7 +36,7 @@ test('the first Reconfigure closes the epoch, and nothing of it executes afterwa
   assert.equal([epochs.isOpen, epochs.next], [false, without2])
 })
 
-test('a second Reconfigure in an epoch is void, whatever it says', () => {
+test('a second Reconfigure in an epoch is void, whatever it contains', () => {
   const epochs = new Epochs(INITIAL_MEMBERS, 0)
   epochs.executed(without2)
   for (const second of [with3, without2]) assert.not(epochs.executed(second))
@@ -63,7 +63,7 @@ test('the epoch changes when its closing checkpoint is durable, not before', () 
   assert.equal([epochs.members.epoch, epochs.isOpen], [1, true])
 })
 
-test('a checkpoint of the present epoch, or of an earlier one, begins no epoch', () => {
+test('a checkpoint of the current epoch, or of an earlier one, starts no epoch', () => {
   const epochs = new Epochs(INITIAL_MEMBERS, 1)
   assert.not(epochs.holds(INITIAL_MEMBERS))
   epochs.executed(without2)
@@ -133,7 +133,7 @@ test('the holders of a checkpoint are counted separately in each epoch', () => {
   assert.equal([epochs.mayLeave, epochs.membersWithoutCheckpoint], [false, [0, 1, 3]])
 })
 
-test('two members of a pair both hold it before the third may go', () => {
+test('both members of a pair must hold the checkpoint before the third may leave', () => {
   const epochs = new Epochs(INITIAL_MEMBERS, 2)
   epochs.holds(without2)
   epochs.notePeerEpoch(0, 1)
@@ -142,7 +142,7 @@ test('two members of a pair both hold it before the third may go', () => {
   assert.ok(epochs.mayLeave)
 })
 
-test('a replica that comes back begins in the epoch of its durable checkpoint', () => {
+test('a restarted replica starts in the epoch of its durable checkpoint', () => {
   const epochs = new Epochs(membership(4, without2.members), 1)
   assert.equal([epochs.members.epoch, epochs.row], [4, 1])
 })

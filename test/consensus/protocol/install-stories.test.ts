@@ -45,7 +45,7 @@ function decideTwice(story: Story): void {
   story.accept(0, 3, [1, 4])
 }
 
-each('a no-op whose payload is known here stays in the index, if it comes by its Commit', (maker) => {
+each('a no-op whose payload is known here stays in the index, if it arrives in a Commit', (maker) => {
   const story = noopOfWhichTwoKnowThePayload(maker)
   story.deliver({ type: commit, row: 2, to: 2 })
   story.lose()
@@ -53,7 +53,7 @@ each('a no-op whose payload is known here stays in the index, if it comes by its
   assert.is(story.at(0).core.counts.fast, 0)
 })
 
-each('and also if it comes by the checkpoint of a replica that has never seen the payload', (maker) => {
+each('a no-op also stays if it arrives in the checkpoint of a replica that has never seen the payload', (maker) => {
   const story = noopOfWhichTwoKnowThePayload(maker)
   story.at(2).install(story.at(0))
   story.lose()
@@ -97,7 +97,7 @@ function without2(cluster: Cluster, names: readonly string[]): void {
   assert.ok(cluster.replica(2).core.peersWithCheckpoint.length > 0)
 }
 
-each('a checkpoint that was begun before a second install does not make that durable', (maker) => {
+each('a checkpoint that started before a second install does not make that install durable', (maker) => {
   const cluster = new Cluster({ replicas: 3, makeEngine: maker.make })
   const [sender, , replica] = cluster.replicas
   if (sender === undefined || replica === undefined) throw new Error('there are three')

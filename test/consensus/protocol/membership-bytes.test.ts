@@ -38,7 +38,7 @@ function drawn(random: Random): Membership {
   )
 }
 
-test('comes back as it was, at every size and alignment', () => {
+test('a membership round-trips, at every size and alignment', () => {
   const seed = freshSeed()
   const random = new Random(seed)
   for (let round = 0; round < 200; round++) {
@@ -55,7 +55,7 @@ test('comes back as it was, at every size and alignment', () => {
   }
 })
 
-test('keeps nothing of the bytes that it was read from', () => {
+test('a decoded membership does not retain the bytes that it was read from', () => {
   const value = drawn(new Random(1))
   const bytes = encodeMembership(value)
   const read = decodeMembership(bytes)

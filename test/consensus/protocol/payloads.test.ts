@@ -26,14 +26,14 @@ function proposeAll(cluster: Cluster): void {
 
 for (const { kind, make } of engineMakers) {
   for (const replicas of [1, 2, 3]) {
-    test(`with a journal they leave when they have executed, of ${replicas} (${kind})`, () => {
+    test(`with a journal, payloads are released once executed, n = ${replicas} (${kind})`, () => {
       const cluster = new Cluster({ replicas, makeEngine: make })
       proposeAll(cluster)
       cluster.run(() => cluster.replicas.every(({ executed }) => executed.length === replicas * INSTANCES), 5000)
       for (const replica of cluster.replicas) assert.is(held(replica, replicas), 0)
     })
 
-    test(`without one they leave when all have executed them, of ${replicas} (${kind})`, () => {
+    test(`without a journal, payloads are released once all have executed them, n = ${replicas} (${kind})`, () => {
       const cluster = new Cluster({ replicas, makeEngine: make, memory: true })
       proposeAll(cluster)
       cluster.run(() => cluster.replicas.every((replica) => held(replica, replicas) === 0), 5000)
@@ -41,7 +41,7 @@ for (const { kind, make } of engineMakers) {
     })
   }
 
-  test(`without one they stay while a member has not executed them (${kind})`, () => {
+  test(`without a journal, payloads are retained while a member has not executed them (${kind})`, () => {
     const cluster = new Cluster({ replicas: 3, makeEngine: make, memory: true })
     cluster.crash(2)
     proposeAll(cluster)

@@ -26,7 +26,7 @@ test('each replica reports each step, and only the deciding one reports the path
   assert.equal(reported, [['preaccepted', 'committed fast', 'executed'], other, other])
 })
 
-test('the slow path goes over accepted', () => {
+test('the slow path passes through the accepted phase', () => {
   const { story, reported } = watched()
   story.propose(1, 'a')
   story.propose(2, 'a')

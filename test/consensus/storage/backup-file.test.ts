@@ -52,7 +52,7 @@ async function verdict(path: string, content: Uint8Array): Promise<string> {
   }
 }
 
-test('what was written is read again, and the size was known before', () =>
+test('a backup round-trips, and its size is known in advance', () =>
   withFolder(async (folder) => {
     const path = join(folder, 'backup')
     writeFileSync(path, encoded())
@@ -70,7 +70,7 @@ test('what was written is read again, and the size was known before', () =>
     await backup.close()
   }))
 
-test('each flipped bit is found', () =>
+test('each flipped bit is detected', () =>
   withFolder(async (folder) => {
     const path = join(folder, 'backup')
     const content = encoded()

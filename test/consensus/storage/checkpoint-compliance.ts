@@ -21,21 +21,21 @@ import {
 } from './checkpoint-samples.ts'
 import { text } from './compliance.ts'
 
-/** A place that keeps checkpoints: the store is opened again and again on it, within one test. */
+/** The storage under test, on which one test opens a checkpoint store repeatedly. */
 export interface Subject {
   open(): Promise<CheckpointStore>
-  /** How many checkpoints take space, whole or not. */
+  /** Returns how many checkpoints occupy space, complete or not. */
   count(): number
-  /** As after kill -9 of the process that has the store open. */
+  /** Simulates kill -9 of the process that has the store open. */
   crash(store: CheckpointStore): Promise<void>
-  /** Changes a whole checkpoint: flips a bit, or cuts it off. The store is closed. */
+  /** Corrupts a complete checkpoint: flips a bit, or truncates it. The store must be closed. */
   corruption(random: Random): void
   /** From now on writes fail, or succeed again. */
   breakDisk?(broken: boolean): void
   remove(): Promise<void>
 }
 
-/** What every checkpoint store promises: run for each implementation. */
+/** The contract of a checkpoint store, run for each implementation. */
 export function checkpointCompliance(name: string, create: () => Promise<Subject>): void {
   const checkpoints = suite(`checkpoints (${name})`)
 
@@ -136,7 +136,7 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
     assert.is(subject.count(), 1, 'closing abandons it')
   })
 
-  test('the previous one is there until the next is whole, and gone then', async (subject) => {
+  test('the previous checkpoint remains until the next is complete, and is then deleted', async (subject) => {
     let store = await subject.open()
     for (let round = 1; round <= 4; round++) {
       const writer = store.begin(header(round))
@@ -174,7 +174,7 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
     assert.is(subject.count(), 1)
   })
 
-  test('one that a crash left behind can be read until the newest is known to be good', async (subject) => {
+  test('a checkpoint that a crash left behind is readable until the newest is known to be good', async (subject) => {
     let store = await subject.open()
     await take(store, { machine: text('one') }, header(1))
     store.latest()
@@ -191,7 +191,7 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
     assert.is(subject.count(), 1)
   })
 
-  test('one without a state keeps the one before it, until there is one with a state', async (subject) => {
+  test('a checkpoint without a state retains its predecessor, until there is one with a state', async (subject) => {
     let store = await subject.open()
     await take(store, { machine: text('one') }, header(1))
     await take(store, { machine: text('two') }, header(2))
@@ -226,7 +226,7 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
     assert.is(seen.size, 4)
   })
 
-  test('a closed store gives nothing, takes nothing, and its readers read nothing', async (subject) => {
+  test('a closed store rejects reads and writes, and so do its readers', async (subject) => {
     const store = await subject.open()
     await take(store, { machine: text('x') })
     const reader = store.latest() as CheckpointReader
@@ -239,7 +239,7 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
     reader.close()
   })
 
-  test('whatever is corrupt is found, and named, and never given out', async (subject) => {
+  test('corruption is detected and reported, and corrupt data is never returned', async (subject) => {
     const seed = freshSeed()
     const random = new Random(seed)
     const outcomes = { found: 0, harmless: 0 }
@@ -287,7 +287,7 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
 
   receivingTests(test)
 
-  test('random taking, giving up, reading, crashing and opening again agrees with a model', async (subject) => {
+  test('random writes, aborts, reads, crashes and reopens agree with a model', async (subject) => {
     const seed = freshSeed()
     const random = new Random(seed)
     let store = await subject.open()

@@ -8,7 +8,7 @@ import { bytes, expectLatest, header, type Sample, same, sampleOf, take } from '
 import { text } from './compliance.ts'
 
 type Test = (title: string, body: (subject: Subject) => Promise<void>) => void
-/** A whole checkpoint of another replica, to be received. */
+/** Returns a complete checkpoint of another replica, to be received. */
 async function checkpointOf(sample: Sample, of = header(1)): Promise<CheckpointReader> {
   const store = new MemoryCheckpoints().open()
   await take(store, sample, of)
@@ -19,7 +19,7 @@ async function receiveRest(receiver: CheckpointReceiver, sender: CheckpointReade
   while (receiver.received < upTo) await receiver.append(sender.chunk(receiver.received))
 }
 
-/** What every checkpoint store promises of one that comes from a peer. */
+/** The contract of a checkpoint store for checkpoints that are received from a peer. */
 export function receivingTests(test: Test): void {
   test('a checkpoint of a peer is received chunk by chunk, and is not the latest', async (subject) => {
     const random = new Random(freshSeed())
@@ -42,7 +42,7 @@ export function receivingTests(test: Test): void {
     await store.close()
   })
 
-  test('what was received outlives restarts and kills, and is continued', async (subject) => {
+  test('received chunks survive restarts and kills, and the transfer resumes', async (subject) => {
     const seed = freshSeed()
     const random = new Random(seed)
     const sample = { machine: bytes(random, 6_000_000), sessions: bytes(random, 300_000) }
@@ -71,7 +71,7 @@ export function receivingTests(test: Test): void {
     await store.close()
   })
 
-  test('another origin takes the place of what was received, a checkpoint of its own does not', async (subject) => {
+  test('a checkpoint of another origin replaces the received chunks, a local checkpoint does not', async (subject) => {
     const store = await subject.open()
     const first = await checkpointOf({ machine: new Uint8Array(2_000_000) })
     const second = await checkpointOf({ machine: text('second') }, header(2))
@@ -88,7 +88,7 @@ export function receivingTests(test: Test): void {
     assert.is(subject.count(), 2)
   })
 
-  test('what is no seal, or no chunk of the checkpoint, is refused', async (subject) => {
+  test('an invalid seal, or a chunk of another checkpoint, is refused', async (subject) => {
     const store = await subject.open()
     const sender = await checkpointOf({ machine: new Uint8Array(200_000) })
     const flipped = sender.seal.slice()

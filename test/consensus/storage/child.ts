@@ -1,5 +1,5 @@
 /**
- * What the storage tests do in processes of their own, to kill them or to make their disk fail: `child.ts VERB
+ * Operations that the storage tests run in child processes, to kill them or to make their disk fail: `child.ts VERB
  * DIRECTORY …`. Reports on stdout, line by line.
  */
 import { closeSync, openSync } from 'node:fs'
@@ -64,7 +64,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     say('done')
   },
 
-  /** Takes all descriptors of the process from a journal, and gives them back. */
+  /** Exhausts the file descriptors of the process while a journal is open, and then releases them. */
   async crowded(directory) {
     const journal = await FileJournal.open(directory, { segmentBytes: 65_536 })
     const watch = watchDurable(journal)
@@ -81,7 +81,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     } catch {}
     for (let i = 0; i < 3; i++) {
       if (journal.read(1)?.length === testValue(1).length && i === 2) say('value 1 is read')
-      // Others take what a read has left.
+      // Takes any descriptors that a read has released.
       try {
         taken.push(openSync('/dev/null', 'r'))
       } catch {}
@@ -191,7 +191,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     await store.close()
   },
 
-  /** Begins a checkpoint where its files cannot be made, and reports the outcome. */
+  /** Starts a checkpoint whose files cannot be created, and reports the outcome. */
   async 'first-checkpoint'(directory) {
     process.on('SIGXFSZ', () => {})
     const store = await openCheckpoints(directory)
@@ -291,7 +291,7 @@ async function fillJournal(directory: string): Promise<void> {
   await journal.close()
 }
 
-/** The file cut off, with one page of garbage or of zeros, and other files altogether. */
+/** Corrupt copies of the file: truncated, with one page of garbage or of zeros, and entirely different files. */
 function corruptCopies(file: Buffer, random: Random): Uint8Array[] {
   const pages = file.length / 4096
   const changed = (start: number, bytes: number, byte: () => number) => {
@@ -338,7 +338,7 @@ function randomBytes(random: Random, length: number): Uint8Array {
 function* flippedCopies(file: Buffer, random: Random): Iterable<Uint8Array> {
   for (let i = 0; i < 300; i++) {
     const copy = Buffer.from(file)
-    // Half of them where the trees are, which is little of the file.
+    // Half of the flips hit the trees, which are a small part of the file.
     const at = random.chance(0.5) ? random.below(3 * 4096) : random.below(file.length)
     copy[at] = (copy[at] as number) ^ (1 << random.below(8))
     yield copy

@@ -6,7 +6,7 @@ import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
 import { volume } from '../../support/volumes.ts'
 
-/** A place that keeps a journal: the journal is closed and opened again on it, within one test. */
+/** The storage under test, on which one test closes and reopens a journal. */
 export interface Subject {
   open(): Promise<Journal>
   /** From now on writes fail. */
@@ -19,7 +19,7 @@ export interface Traits {
   readonly breaks: boolean
 }
 
-/** What every journal promises: run for each implementation. */
+/** The contract of a journal, run for each implementation. */
 export function journalCompliance(name: string, create: () => Promise<Subject>, { breaks }: Traits): void {
   const journals = suite(`journal (${name})`)
 
@@ -34,7 +34,7 @@ export function journalCompliance(name: string, create: () => Promise<Subject>, 
     })
   }
 
-  test('an empty journal has no values, and numbers begin at 1', async (subject) => {
+  test('an empty journal has no values, and numbers start at 1', async (subject) => {
     const journal = await subject.open()
     assert.is(journal.last, 0)
     assert.is(journal.first, 1)
@@ -104,7 +104,7 @@ export function journalCompliance(name: string, create: () => Promise<Subject>, 
     await journal.close()
   })
 
-  test('empty, small and large values, and views into larger arrays, come back as they were', async (subject) => {
+  test('empty, small and large values, and views into larger arrays, round-trip', async (subject) => {
     const seed = freshSeed()
     const random = new Random(seed)
     const sizes = [0, 1, 7, 2000, 4096, 5000, 100_000, 3 << 20]
@@ -145,7 +145,7 @@ export function journalCompliance(name: string, create: () => Promise<Subject>, 
     await journal.close()
   })
 
-  test('a scan may be given up half-way', async (subject) => {
+  test('a scan may be abandoned half-way', async (subject) => {
     const journal = await subject.open()
     const watch = watchDurable(journal)
     for (let number = 1; number <= 10; number++) journal.append(text(`value ${number}`))
@@ -169,7 +169,7 @@ export function journalCompliance(name: string, create: () => Promise<Subject>, 
     throws(() => [...journal.scan(1)], 'closed')
   })
 
-  test('what is trimmed is gone, the rest and the bytes stay', async (subject) => {
+  test('trimmed values are gone; the other values and the byte count remain', async (subject) => {
     const journal = await subject.open()
     const watch = watchDurable(journal)
     for (let number = 1; number <= 2000; number++) journal.append(text(`value ${number}`))
@@ -185,7 +185,7 @@ export function journalCompliance(name: string, create: () => Promise<Subject>, 
     await journal.close()
   })
 
-  test('what is cut off is read, and never replayed, also after opening again', async (subject) => {
+  test('values that were cut off can be read but are never replayed, also after reopening', async (subject) => {
     let journal = await subject.open()
     const watch = watchDurable(journal)
     for (let number = 1; number <= 20; number++) journal.append(text(`value ${number}`))
@@ -219,7 +219,7 @@ export function journalCompliance(name: string, create: () => Promise<Subject>, 
     await journal.close()
   })
 
-  test('nothing is appended to a closed journal, and closing twice is closing', async (subject) => {
+  test('nothing is appended to a closed journal, and closing is idempotent', async (subject) => {
     const journal = await subject.open()
     await Promise.all([journal.close(), journal.close()])
     throws(() => journal.append(text('late')), 'closed')
@@ -237,7 +237,7 @@ export function journalCompliance(name: string, create: () => Promise<Subject>, 
 
 type Test = (title: string, body: (subject: Subject) => Promise<void>) => void
 
-/** What journals promise if they outlive their process. */
+/** The contract of a journal that outlives its process. */
 function keepingTests(test: Test): void {
   test('closing waits until everything is durable', async (subject) => {
     const journal = await subject.open()
@@ -253,7 +253,7 @@ function keepingTests(test: Test): void {
     await again.close()
   })
 
-  test('what is appended while a write is in progress forms the next group', async (subject) => {
+  test('values appended while a write is in progress form the next group', async (subject) => {
     const journal = await subject.open()
     const watch = watchDurable(journal)
     for (let number = 1; number <= 1000; number++) journal.append(text(`value ${number}`))

@@ -65,7 +65,7 @@ directories('a new directory gets the journal that is asked for, and keeps it', 
   }),
 )
 
-directories('an empty directory that exists is taken', () =>
+directories('an existing empty directory is accepted', () =>
   withDirectory(async (directory) => {
     await (await DataDirectory.open(directory, owner)).close()
   }),
@@ -89,7 +89,7 @@ directories('another cluster, or a newer format is refused, and nothing changes'
   }),
 )
 
-directories('one of an older format is refused, with what to do, and left as it is', () =>
+directories('a directory of an older format is refused with a remedy, and left unchanged', () =>
   withDirectory(async (directory) => {
     const path = await made(directory)
     const file = join(path, 'identity.json')
@@ -177,7 +177,7 @@ directories('a directory that lost its identity, or its journal, is refused: it 
   }),
 )
 
-directories('a crash at any moment of the making is finished, or begun again, by the next start', () =>
+directories('after a crash at any point of its creation, the next start finishes or recreates the directory', () =>
   withDirectory(async (directory) => {
     const before = join(directory, 'before-the-identity')
     await (await LmdbJournal.open(join(before, '.new-journal'))).close()
@@ -214,7 +214,7 @@ directories('a directory in use is refused, to this process and to others, and f
   }),
 )
 
-directories('of many starts on one empty directory one makes it, and the others learn that it is locked', () =>
+directories('of many starts on one empty directory, one initializes it and the others find it locked', () =>
   withDirectory(async (directory) => {
     const path = join(directory, 'data')
     const starts = await Promise.allSettled(Array.from({ length: 12 }, () => DataDirectory.open(path, owner)))

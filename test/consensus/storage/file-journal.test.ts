@@ -58,7 +58,7 @@ withStrace('a group is one write, which waits for the disk, and nothing is flush
   }),
 )
 
-file('a value is read in any turn, also while its file is closed because the next one has begun', () =>
+file('a value is readable in any turn, even while its file is being closed because the next one has started', () =>
   withDirectory(async (directory) => {
     const journal = await FileJournal.open(directory, { segmentBytes: 4096 })
     const watch = watchDurable(journal)
@@ -103,7 +103,7 @@ file('the files of trimmed values are removed, also after a scan that still read
   }),
 )
 
-file('one that is read from outside may lose files meanwhile: then the reader continues with the next ones', () =>
+file('an external reader may lose files meanwhile, and then continues with the next ones', () =>
   withDirectory(async (directory) => {
     const journal = await FileJournal.open(directory, { segmentBytes: 16_384 })
     const watch = watchDurable(journal)

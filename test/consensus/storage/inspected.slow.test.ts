@@ -46,7 +46,7 @@ function writeTo(journal: Journal): () => Promise<void> {
 }
 
 for (const kind of JOURNAL_KINDS) {
-  inspected(`what is durable stays, and each visit finds what was written: ${kind}`, () =>
+  inspected(`durable values stay, and each inspection finds what was written: ${kind}`, () =>
     withDirectory((_, start) =>
       withPlace(async (path) => {
         const directory = await DataDirectory.open(path, owner, kind)

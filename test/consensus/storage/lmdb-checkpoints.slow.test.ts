@@ -76,7 +76,7 @@ lmdb('after kill -9 at whatever moment the last finished checkpoint is there, or
   }),
 )
 
-lmdb('a file that can grow no more fails the checkpoint only: the one before stays, and the process continues', () =>
+lmdb('a file that cannot grow fails only the checkpoint: the previous one stays, and the process continues', () =>
   withDirectory(async (directory, start) => {
     const child = start(['full-checkpoints', directory], ['bash', '-c', 'ulimit -f 2000; exec "$@"', 'bash'])
     assert.is(await child.exited(), 0, child.errors.join('\n'))
@@ -92,7 +92,7 @@ lmdb('where a checkpoint finds no space for its first bytes, it fails, and the p
   }),
 )
 
-lmdb('a corrupt file is found or does not matter: it never ends the process', () =>
+lmdb('a corrupt file is detected or harmless: it never crashes the process', () =>
   withDirectory(async (directory, start) => {
     const seed = freshSeed()
     const child = start(['corrupt-checkpoints', directory, `${seed}`])

@@ -63,7 +63,7 @@ lmdb('a file that can grow no more fails the journal, once; what was durable is 
   }),
 )
 
-lmdb('what a reader that was killed could still read does not keep its space', () =>
+lmdb('the snapshot of a killed reader does not pin disk space', () =>
   withDirectory(async (directory, start) => {
     const journal = await LmdbJournal.open(directory)
     const watch = watchDurable(journal)
@@ -88,7 +88,7 @@ lmdb('what a reader that was killed could still read does not keep its space', (
   }),
 )
 
-lmdb('a corrupt file is an error or does not matter: it never ends the process', () =>
+lmdb('a corrupt file is an error or harmless: it never crashes the process', () =>
   withDirectory(async (directory, start) => {
     const seed = freshSeed()
     const child = start(['corruption', directory, `${seed}`])

@@ -66,7 +66,7 @@ lock('on Bun, which cannot tell a dead lock from a missing one, no directory is 
   }),
 )
 
-lock('of many who take over one dead lock at once, within a process, one gets it', () =>
+lock('of many concurrent takeovers of a stale lock within a process, one succeeds', () =>
   withDirectory(async (directory) => {
     const rounds = 20
     for (let round = 0; round < rounds; round++) {
@@ -121,7 +121,7 @@ lock('of many processes that take over the lock of a killed one at once, one get
   }),
 )
 
-lock('a start that was overtaken twice between finding a dead lock and taking it gives up', () =>
+lock('a start that was overtaken twice between finding a stale lock and taking it gives up', () =>
   withDirectory(async (directory) => {
     await (await DirectoryLock.acquire(directory)).release()
     const { listen } = Server.prototype
@@ -142,7 +142,7 @@ lock('a start that was overtaken twice between finding a dead lock and taking it
   }),
 )
 
-lock('a directory with a path longer than a socket may have is locked as any other, without a temporary folder', () =>
+lock('a directory whose path is too long for a socket is locked normally, without a temporary directory', () =>
   withDirectory(async (directory) => {
     const deep = join(directory, 'd'.repeat(120), 'e'.repeat(120))
     await mkdir(deep, { recursive: true })
@@ -163,7 +163,7 @@ lock('a directory with a path longer than a socket may have is locked as any oth
   }),
 )
 
-lock('what a start that was killed half-way left does not matter', () =>
+lock('leftovers of a start that was killed half-way are harmless', () =>
   withDirectory(async (directory) => {
     await (await DirectoryLock.acquire(directory)).release()
     await writeFile(join(directory, 'lock', 'starting-0123456789ab'), '')

@@ -24,7 +24,7 @@ checkpointCompliance('memory', async () => {
 
 const memory = suite('memory checkpoints')
 
-memory('a slow disk holds the writer up: it keeps a few groups in memory, whatever comes', async () => {
+memory('a slow disk blocks the writer, which buffers only a few groups in memory', async () => {
   const writes: (() => void)[] = []
   const disk = new MemoryCheckpoints({ schedule: (written) => writes.push(written) })
   const writer = disk.open().begin(header(1))

@@ -65,7 +65,7 @@ memory('a crash in the middle of a write loses the write, which is never reporte
   assert.equal(contents(disk), [])
 })
 
-memory('a write takes what waited when it started, and what comes meanwhile is lost with a crash', () => {
+memory('a write covers the values pending at its start; later ones are lost in a crash', () => {
   const writes: (() => void)[] = []
   const disk = new MemoryDisk({ schedule: (written) => writes.push(written) })
   const journal = disk.open()
@@ -102,7 +102,7 @@ memory('a crash may keep whole values that were not reported, and tear the next 
   assert.ok(seen.none > 0 && seen.kept > 0 && seen.torn > 0, `${JSON.stringify(seen)}, seed ${seed}`)
 })
 
-memory('a failure told to come next comes once, and the disk is whole afterwards', () => {
+memory('an injected failure occurs once, and the disk is intact afterwards', () => {
   const disk = new MemoryDisk()
   const journal = disk.open()
   const failures: Error[] = []
@@ -138,7 +138,7 @@ memory('a value that is changed before it is durable is changed on the disk, as 
   assert.equal(contents(disk), ['xxx'])
 })
 
-memory('one disk is open once', async () => {
+memory('a disk can be opened only once at a time', async () => {
   const disk = new MemoryDisk()
   const journal = disk.open()
   throws(() => disk.open(), 'locked')

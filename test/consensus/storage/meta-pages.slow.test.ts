@@ -51,7 +51,7 @@ async function numbersIn(path: string, act: (journal: LmdbJournal) => Promise<vo
   }
 }
 
-metaPages('each bit that flips is found, or harmless: no value that was durable is missing', async () => {
+metaPages('each flipped bit is detected or harmless: no durable value is missing', async () => {
   const folder = await mkdtemp(join(existsSync('/dev/shm') ? '/dev/shm' : tmpdir(), 'epaxos-meta-'))
   try {
     const original = join(folder, 'original')

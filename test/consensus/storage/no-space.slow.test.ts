@@ -24,7 +24,7 @@ for (const kind of JOURNAL_KINDS) {
   )
 }
 
-withMounts('a checkpoint without space fails before LMDB does, which could spoil the memory of the process', () =>
+withMounts('a checkpoint without space fails before LMDB does, which could corrupt the memory of the process', () =>
   withDirectory(async (directory, start) => {
     const child = start(['full-checkpoints', directory], onSmallDisk(directory, '8m'))
     assert.is(await child.exited(), 0, child.errors.join('\n'))

@@ -133,7 +133,7 @@ function outcomeOf(directory: string): string {
   }
 }
 
-test('every flipped bit is found, also in the last write; in free space it does not matter', () =>
+test('every flipped bit is detected, also in the last write; in free space it is harmless', () =>
   withDirectory(async (directory) => {
     const files = await makeSmall(directory)
     const whole = contentsOf(directory)
@@ -172,7 +172,7 @@ test('a sector of zeros, a file that is cut off, and one that is missing are cor
     }
   }))
 
-test('what was trimmed and cut off counts only as far as the values reached the disk', () =>
+test('trims and cut-offs count only as far as the values reached the disk', () =>
   withDirectory(async (directory) => {
     const journal = await FileJournal.open(directory)
     const watch = watchDurable(journal)

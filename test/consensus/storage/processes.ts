@@ -27,7 +27,7 @@ export class Child {
   #changed: () => void = () => {}
   #exited = false
 
-  /** Runs `child.ts` with the arguments, under another program if one is named. */
+  /** Runs `child.ts` with the arguments, under a wrapper command if one is given. */
   constructor(args: readonly string[], under: readonly string[] = []) {
     const command = [...under, process.execPath, ...CHILD]
     this.process = spawn(command[0] as string, [...command.slice(1), ...args], { stdio: ['pipe', 'pipe', 'pipe'] })

@@ -15,7 +15,7 @@ import { type Child, testValue, withDirectory } from './processes.ts'
  * A disk refuses a write, or the process is killed before it is told so. The system keeps the bytes in its memory, with
  * nothing left to flush: they are readable, until the power fails.
  */
-const test = suite('what the disk has refused')
+const test = suite('writes that the disk has refused')
 
 const withStrace = requiring(test, 'strace')
 
@@ -150,7 +150,7 @@ function refusing(call: string, path: string, error: string, when: string): stri
   return ['env', 'UV_THREADPOOL_SIZE=1', 'strace', '-f', '-o', '/dev/null', '-P', path, ...inject]
 }
 
-withStrace('if the disk refuses the last write again, a start waits for space, and ends for any other reason', () =>
+withStrace('if the disk refuses the last write again, a start waits for space, or fails for any other error', () =>
   withDirectory(async (directory, start) => {
     const path = join(directory, 'journal')
     await write(path, 'file')
@@ -176,7 +176,7 @@ withStrace('a meta page that LMDB failed to write is not taken for corruption at
   }),
 )
 
-test('without a descriptor left, values are written and read, and what needs a new file waits for one', () =>
+test('when file descriptors run out, writes and reads continue, and a write that needs a new file waits', () =>
   withDirectory(async (directory, start) => {
     const child = start(['crowded', join(directory, 'journal')], ['sh', '-c', 'ulimit -n 100 && exec "$0" "$@"'])
     assert.is(await child.exited(), 0, child.errors.join('\n'))

@@ -6,7 +6,7 @@ import { requiring } from '../../support/requirements.ts'
 import { withDirectory } from './processes.ts'
 
 /** Network and FUSE file systems do not support every call, or return nonsense. */
-const test = suite('what a file system does not know')
+const test = suite('unsupported file system calls')
 
 /** All fields of the result are zero but the type. */
 const ZEROS = `poke_exit=@arg2=00000000${'00'.repeat(108)}`

@@ -13,12 +13,12 @@ function memberIn(epoch: number, id: number, replicas: number): MemberIdentity {
   return identityOf(id, replicas, { members: membersIn(epoch, replicas) })
 }
 
-/** These places, by the ids that are equal to them. */
+/** Returns the addresses of these indexes, keyed by the ids that equal them. */
 function at(fabric: Fabric, ...places: readonly number[]): ReadonlyMap<number, string> {
   return new Map(places.map((place) => [place, fabric.address(place)]))
 }
 
-/** Makes `node` see no verdict any more before the returned function gives it one. */
+/** Holds back the admission verdicts of `node` until the returned function delivers one. */
 function holdAdmits({ seen }: Node): { readonly waiting: number; give(verdict: Verdict | Error): void } {
   const held: ((verdict: Verdict | Error) => void)[] = []
   seen.admit = () =>
@@ -35,7 +35,7 @@ function holdAdmits({ seen }: Node): { readonly waiting: number; give(verdict: V
   }
 }
 
-/** The link events that a replica sees when it takes another identity. */
+/** Tests the link events that a replica sees when its identity changes. */
 export function becomeTests(test: Test, newFabric: NewFabric): void {
   test('a replica that changes identity closes its links at once in both directions, and reconnects', () =>
     withPair(newFabric, async (fabric, [a, b]) => {
@@ -53,7 +53,7 @@ export function becomeTests(test: Test, newFabric: NewFabric): void {
     ['small frames that arrived with one that is being handled', 0],
     ['large frames of which some are still on their way', 1 << 20],
   ] as const) {
-    test(`what was on an old link is not handled after another identity was taken: ${title}`, () =>
+    test(`frames of an old link are not handled after an identity change: ${title}`, () =>
       withPair(newFabric, async (fabric, [a, b]) => {
         a.seen.admit = async () => 'row'
         a.seen.onFrame = () => {
@@ -66,7 +66,7 @@ export function becomeTests(test: Test, newFabric: NewFabric): void {
       }))
   }
 
-  test('what was on an old link is not handled after another identity was taken between two frames', () =>
+  test('frames of an old link are not handled after an identity change between two frames', () =>
     withPair(newFabric, async (fabric, [a, b]) => {
       a.seen.admit = async () => 'row'
       for (let i = 0; i < 12; i++) b.transport.send(0, numbered(i, 4 << 20))
@@ -78,7 +78,7 @@ export function becomeTests(test: Test, newFabric: NewFabric): void {
     }))
 
   for (const verdict of ['yes', 'again', 'amnesiac', new Error('disk')] as const) {
-    test(`a verdict of before another identity has no effect: ${verdict}`, () =>
+    test(`a verdict from before an identity change has no effect: ${verdict}`, () =>
       withFabric(newFabric, async (fabric, open) => {
         const a = await open({ identity: identityOf(0, 2) })
         const held = holdAdmits(a)
@@ -132,7 +132,7 @@ export function becomeTests(test: Test, newFabric: NewFabric): void {
       assert.equal([asked, [...a.seen.linked], a.seen.ups, given.seen.drops], [[], [3], [2, 3], []])
     }))
 
-  test('whenever another identity is taken, no frame is handled that was meant for an earlier one', () =>
+  test('whenever the identity changes, no frame that was meant for an earlier one is handled', () =>
     withPair(newFabric, async (fabric, [a, b]) => {
       const random = lottery(20_261_127)
       let epoch = 0
@@ -163,7 +163,7 @@ export function becomeTests(test: Test, newFabric: NewFabric): void {
       volume('frames between changes of the identity', before)
     }))
 
-  test('a handler of a closed link may take yet another identity', () =>
+  test('a handler of a closed link may change the identity again', () =>
     withThree(newFabric, async (fabric, [a, one, two]) => {
       const probers: number[] = []
       for (const { seen } of [one, two]) {
@@ -210,7 +210,7 @@ export function becomeTests(test: Test, newFabric: NewFabric): void {
       assert.is(a.seen.ups.length, 2)
     }))
 
-  test('closing right after another identity was taken ends everything, and nothing is taken after closing', () =>
+  test('closing right after an identity change ends everything, and no change is accepted afterwards', () =>
     withPair(newFabric, async (fabric, [a, b], open) => {
       a.transport.become(memberIn(1, 0, 2), at(fabric, 1))
       await a.transport.close()
@@ -222,7 +222,7 @@ export function becomeTests(test: Test, newFabric: NewFabric): void {
       assert.equal([a.seen.ups, a.seen.downs, b.seen.identities.get(0)?.epoch], [[1], [1], 3])
     }))
 
-  test('a drop right after another identity was taken leaves the links that are being made', () =>
+  test('a drop right after an identity change leaves links that are being established alone', () =>
     withPair(newFabric, async (fabric, [a, b]) => {
       a.transport.become(memberIn(1, 0, 2), at(fabric, 1))
       a.transport.drop(1)
@@ -233,7 +233,7 @@ export function becomeTests(test: Test, newFabric: NewFabric): void {
       await fabric.until(() => a.seen.linked.has(1) && b.seen.linked.has(0), 'both links again')
     }))
 
-  test('an identity that is taken before the start is the one that peers meet', () =>
+  test('peers see an identity that was set before the start', () =>
     withFabric(newFabric, async (fabric, open) => {
       const b = await open({ identity: identityOf(1, 2), peers: new Map() })
       const a = await open({ identity: identityOf(0, 2), peers: new Map() }, ({ transport }) => {
@@ -246,7 +246,7 @@ export function becomeTests(test: Test, newFabric: NewFabric): void {
       assert.equal(b.seen.drops, [])
     }))
 
-  test('an identity that cannot be changes nothing', () =>
+  test('an invalid identity changes nothing', () =>
     withPair(newFabric, async (fabric, [a, b]) => {
       const learner = { ...identityOf(0, 2), members: null, id: -1 }
       for (const [identity, peers] of [
@@ -262,7 +262,7 @@ export function becomeTests(test: Test, newFabric: NewFabric): void {
     }))
 }
 
-/** Peers beside those that came with the identity. */
+/** Tests dialling peers other than those that were set with the identity. */
 export function dialTests(test: Test, newFabric: NewFabric): void {
   test('a peer that was removed and is dialled again is linked, until the next identity', () =>
     withPair(newFabric, async (fabric, [a, b]) => {
@@ -283,7 +283,7 @@ export function dialTests(test: Test, newFabric: NewFabric): void {
       assert.equal([a.seen.ups, b.seen.identities.get(0)?.epoch], [[1, 1], 2])
     }))
 
-  test('the same address again has no effect, another one ends the link and makes one there', () =>
+  test('dialling the same address again has no effect; a new address replaces the link', () =>
     withPair(newFabric, async (fabric, [a, b], open) => {
       a.transport.dial(1, fabric.address(1))
       assert.ok(a.transport.send(1, numbered(1, 0)))
@@ -296,7 +296,7 @@ export function dialTests(test: Test, newFabric: NewFabric): void {
       assert.equal([moved.seen.from(0), a.seen.ups, b.seen.downs], [[numbered(3, 0)], [1, 1], []])
     }))
 
-  test('an address without a listener is left for another one, and never dialled again', () =>
+  test('an address without a listener is abandoned for a new one, and never dialled again', () =>
     withFabric(newFabric, async (fabric, open) => {
       const a = await open({ identity: identityOf(0, 2) })
       await fabric.pass(60)
@@ -313,13 +313,13 @@ export function dialTests(test: Test, newFabric: NewFabric): void {
       assert.equal([asked, a.seen.ups], [[], [1]])
     }))
 
-  test('oneself is not dialled', () =>
+  test('a replica does not dial itself', () =>
     withPair(newFabric, async (fabric, [a]) => {
       throws(() => a.transport.dial(0, fabric.address(0)), 'configuration')
     }))
 }
 
-/** Replica 0, which is linked with 1 and 2. */
+/** Runs a test with replica 0 linked to replicas 1 and 2. */
 function withThree(
   newFabric: NewFabric,
   story: (fabric: Fabric, nodes: readonly [Node, Node, Node], open: Open) => Promise<void>,

@@ -9,7 +9,7 @@ import { type Fabric, type Member, type Node, numbered, withFabric, withPair } f
 import { learnerTests, probeTests } from './learners.ts'
 import { identityOf, membersIn, Observer, standingOf } from './observer.ts'
 
-/** What every {@link Transport} does, whatever its implementation. */
+/** The contract of a {@link Transport}, run for each implementation. */
 export function complianceSuite(name: string, newFabric: () => Promise<Fabric>): void {
   const test = suite(`${name} transport`)
   linkTests(test, newFabric)
@@ -101,7 +101,7 @@ function frameTests(test: Test, newFabric: () => Promise<Fabric>): void {
       volume('frames sent over links', 2 * count)
     }))
 
-  test('frames of nothing, of 8 MiB and of the limit arrive whole, at any offset of the sender', () =>
+  test('empty, 8 MiB and maximum-size frames arrive intact, at any offset of the sender', () =>
     withPair(newFabric, async (fabric, [a, b]) => {
       const large = new Uint8Array(MAX_FRAME_BYTES + 3).map((_, i) => (i * 31) ^ (i >> 8))
       const frames = [new Uint8Array(0), large.subarray(1, (8 << 20) + 1), large.subarray(3), numbered(1, 0)]
@@ -110,7 +110,7 @@ function frameTests(test: Test, newFabric: () => Promise<Fabric>): void {
       for (const [i, frame] of frames.entries()) {
         assert.is(Buffer.compare(frame, b.seen.from(0)[i] as Uint8Array), 0, `frame ${i}`)
       }
-      // The system reports what it has taken a little later than the other side has it.
+      // The kernel may report bytes as sent slightly after the other side has received them.
       await fabric.until(() => a.transport.buffered(1) === 0, 'nothing to be left')
     }))
 
@@ -301,7 +301,7 @@ function directoryTests(test: Test, newFabric: () => Promise<Fabric>): void {
       await fabric.until(() => a.seen.linked.has(1) && b.seen.linked.has(0), 'both links again')
     }))
 
-  test('a peer that is of no use yet is dialled again, without being up', () =>
+  test('a peer that is not usable yet is dialled again, without being reported as up', () =>
     withFabric(newFabric, async (fabric, open) => {
       const a = await open({ identity: identityOf(0, 2) })
       let asked = 0
@@ -329,7 +329,7 @@ function directoryTests(test: Test, newFabric: () => Promise<Fabric>): void {
       await fabric.until(() => a.seen.from(1).length === 2, 'a frame on the new link')
     }))
 
-  test('a drop leaves the link alone that is being made', () =>
+  test('a drop does not affect a link that is being established', () =>
     withFabric(newFabric, async (fabric, open) => {
       const a = await open({ identity: identityOf(0, 2) })
       a.seen.admit = async (peer, _claim, _dialled) => {

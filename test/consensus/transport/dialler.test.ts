@@ -150,7 +150,7 @@ function rawSocket(link: WebSocket): Socket {
 }
 
 for (const [title, onLink, expected] of impostors) {
-  test(`a replica that ${title} is hung up on and dialled again`, () =>
+  test(`a replica that ${title} is disconnected and dialled again`, () =>
     withDialling(
       async ({ impostor, seen }) => {
         const one = impostor(onLink)
@@ -298,7 +298,7 @@ test('pauses between dials double up to a second, jittered', async () => {
   }
 })
 
-test('a link that does not last does not end the backing off, one that lasts does', async () => {
+test('a short-lived link does not reset the backoff, a lasting one does', async () => {
   const time = new SimulatedTime()
   const pauses: number[] = []
   const schedule: Schedule = (delayMs, action) => {

@@ -5,22 +5,22 @@ import { identityOf, Observer } from './observer.ts'
 export interface Member {
   readonly identity: Identity
   readonly secret?: Uint8Array
-  /** The place where it listens; that of its own id if absent. */
+  /** The index of the address at which the node listens; defaults to its id. */
   readonly address?: number
   /** The peers to dial initially; all members if absent. */
   readonly peers?: ReadonlyMap<number, string>
 }
 
-/** The places 0, 1, … of a fabric: members are dialled at those of their ids. */
+/** The number of addresses in a fabric. Members are dialled at the address whose index is their id. */
 export const PLACES = 5
 
 /** One network under test. */
 export interface Fabric {
-  /** The address of a place. */
+  /** Returns the address with this index. */
   address(place: number): string
   transport(member: Member): Transport
   until(condition: () => boolean, what: string): Promise<void>
-  /** So much time goes by. */
+  /** Lets `ms` milliseconds pass. */
   pass(ms: number): Promise<void>
   /** Frames stay unchanged after their handler has returned; otherwise their bytes are gone then. */
   readonly keepsFrames?: boolean

@@ -47,7 +47,7 @@ function isMalformed(read: () => unknown): boolean {
   }
 }
 
-test('what is written is read, and proved by the secret alone', () => {
+test('handshake messages round-trip, and only the secret proves them', () => {
   const hello = readHello(bytes(helloText(own, 2, nonces, secret))) as Hello
   const { type: _, signedText: _said, to, nonce, proof, ...identity } = hello
   assert.equal([identity, to, nonce, proof?.length], [own, 2, nonces.hello, 64])
@@ -103,7 +103,7 @@ test('fields that only a later version knows are skipped, and the proof covers t
   assert.ok(helloIsProved(hello, nonces.challenge, secret))
 })
 
-test('the commands of a machine are versions by name, and a refusal says in a few words which differ', () => {
+test('a machine announces command versions by name, and a refusal briefly lists those that differ', () => {
   const said = (names: unknown) => bytes(helloText({ ...own, names: names as Claim['names'] & {} }, 2, nonces, secret))
   const names = JSON.parse('{"add":0,"__proto__":1,"toString":2}')
   assert.equal(JSON.stringify((readHello(said(names)) as Hello).names), JSON.stringify(names))
@@ -166,7 +166,7 @@ test('a hello of another version is distinguished from a corrupt one, whatever e
   assert.ok(isMalformed(() => readHello(bytes(`{"type":"hello","version":${FORMAT_VERSION}}`))))
 })
 
-test('fields that lack or are of another type are malformed', () => {
+test('fields that are missing or of the wrong type are malformed', () => {
   const text = helloText(own, 2, nonces, secret)
   const fields = JSON.parse(text) as Record<string, unknown>
   for (const name of Object.keys(fields)) {
@@ -237,7 +237,7 @@ test('mutated texts are malformed or unproved, and never throw anything else', (
   volume('mutated handshakes', count)
 })
 
-test('an identity, peers or an address that cannot be is a wrong configuration', () => {
+test('an invalid identity, peer list or address is a configuration error', () => {
   const listen = { host: '127.0.0.1', port: 1 }
   const make =
     (identity: Identity, address = '127.0.0.1:1') =>

@@ -99,7 +99,7 @@ export function learnerTests(test: Test, newFabric: NewFabric): void {
       const b = await open({ identity: { ...removed, members }, peers: new Map([[0, fabric.address(0)]]) })
       await fabric.until(() => b.seen.refusals.length > 0, 'the refusal')
       assert.equal([b.seen.refusals[0]?.reason, heard.length], ['row', 0])
-      // With TLS, only the host of a member may announce a later epoch: it has taken the place of replica 1.
+      // With TLS, only the host of a member may announce a later epoch, so this one uses the address of replica 1.
       const later = identityOf(2, 3, { members: membersIn(1, 3), address: memberAddress(1) })
       b.transport.become(later, new Map([[0, fabric.address(0)]]))
       await fabric.until(() => b.seen.linked.has(0), 'the link')
@@ -118,7 +118,7 @@ async function failure(probe: Promise<Claim>): Promise<{ code: string; message: 
   throw new Error('the probe got a response')
 }
 
-/** Handshakes without a link. */
+/** Tests probes: handshakes that establish no link. */
 export function probeTests(test: Test, newFabric: NewFabric): void {
   test('a probe returns the claims of a member and a learner, and makes no link', () =>
     withFabric(newFabric, async (fabric, open) => {
@@ -180,7 +180,7 @@ export function probeTests(test: Test, newFabric: NewFabric): void {
       assert.is((ended as { code: string } | null)?.code, 'unreachable')
     }))
 
-  test('a probe ends when its replica takes another identity or closes, and needs one that runs', () =>
+  test('a probe ends when its replica changes identity or closes, and needs a running replica', () =>
     withFabric(newFabric, async (fabric, open) => {
       const early: Promise<{ code: string }>[] = []
       const identity = identityOf(0, 2)
@@ -204,7 +204,7 @@ export function probeTests(test: Test, newFabric: NewFabric): void {
       await fabric.until(() => asked === 1, 'the question')
       a.transport.become(identityOf(0, 2, { members: membersIn(1, 2) }), new Map())
       await fabric.until(() => codes.length === 1, 'its end')
-      // Not because it took too long.
+      // The probe must not have failed by timeout.
       assert.match(whys[0] as string, 'changed during the probe')
       probe()
       await fabric.until(() => asked === 2, 'the question')

@@ -179,7 +179,7 @@ test('refusals name the first reason: version, cluster, replicas, row, secret, i
     assert.is(seen.drops.length, steps.length)
   }))
 
-test('a newer link of a peer takes the place of the older one, also when that is admitted later', () =>
+test('a newer link of a peer replaces the older one, even if that is admitted later', () =>
   withVictim(async ({ port, seen }) => {
     const older = await new RawPeer(port).greet(friend, 0, secret)
     const newer = await new RawPeer(port).greet(friend, 0, secret)
@@ -220,7 +220,7 @@ test('a frame before the welcome ends the link, whatever becomes of its admissio
     assert.equal([seen.drops, seen.from(1)], [['unexpected message before welcome'], []])
   }))
 
-test('the opening of a link that comes in two packets opens it, or is refused at once', () =>
+test('an opening request that arrives in two packets opens the link, or is refused at once', () =>
   withVictim(async ({ port }) => {
     const bytes = Buffer.from(upgrade)
     const cuts = Array.from({ length: bytes.length }, (_, cut) => cut)
@@ -378,7 +378,7 @@ test('a linked peer that sends much is pinged: its own pings may wait behind a b
   }, time.schedule)
 })
 
-test('closing disconnects everybody and frees the port', () =>
+test('closing disconnects all peers and frees the port', () =>
   withVictim(async ({ port }) => {
     const ports = await freePorts(3)
     const [own] = ports

@@ -39,7 +39,7 @@ async function pair(options: Omit<MemoryNetworkOptions, 'schedule'> = {}) {
 
 const received = (seen: Observer) => seen.from(0).map((bytes) => bytes[0])
 
-test('loses, duplicates and delays frames as its fate says, in order where it is ordered', async () => {
+test('loses, duplicates and delays frames as configured, and keeps their order on ordered links', async () => {
   const fates: Record<number, number[]> = { 1: [9], 2: [], 3: [1, 5], 4: [2] }
   const fate = (_: number, __: number, frame: Uint8Array) => fates[frame[0] as number] ?? [1]
   for (const [ordered, expected] of [
@@ -134,7 +134,7 @@ test('a link behind by more than the limit is closed, and comes back', async () 
   assert.equal([seen[0].downs, seen[1].from(0)], [[1], []])
 })
 
-test('what was on its way when its sender closed arrives, unless the restarted one came first', async () => {
+test('frames in flight when their sender closed arrive, unless the restarted sender connected first', async () => {
   for (const [delayMs, expected] of [
     [3, [1]],
     [900, []],
@@ -150,7 +150,7 @@ test('what was on its way when its sender closed arrives, unless the restarted o
   }
 })
 
-test('the same options give the same story', async () => {
+test('the same options produce the same run', async () => {
   const story = async () => {
     let state = 12345
     const random = () => {

@@ -26,7 +26,7 @@ export class Observer implements TransportHandlers {
   readonly known = new Map<number, string>()
   /** The state that the replica announces. */
   says: HandshakeState = standingOf()
-  /** Called with each frame after it was recorded; returns whether it is whole. */
+  /** Called with each frame after it was recorded; returns whether the frame is intact. */
   onFrame: (from: number, bytes: Uint8Array) => boolean = () => true
   /** Peers whose link is up. */
   readonly linked = new Set<number>()
@@ -106,7 +106,7 @@ export function standingOf(changes: Partial<HandshakeState> = {}): HandshakeStat
   return { start, earlier: new Uint8Array(0), journal: 1, clusterId: null, bootstrapped: false, ...changes }
 }
 
-/** As {@link identityOf}, with all that a handshake says. */
+/** Like {@link identityOf}, but with all fields of a handshake. */
 export function claimOf(id: number, replicas: number, changes: Partial<Claim> = {}): Claim {
   return { ...claimed(identityOf(id, replicas), standingOf(), id), ...changes }
 }

@@ -215,7 +215,7 @@ test('a name that is not found, or too few descriptors, is reported once for eac
   )
 })
 
-test('a lookup of before another identity leads nowhere', async () => {
+test('a lookup from before an identity change has no effect', async () => {
   const [own = 0, old = 0, now = 0] = await freePorts(3)
   const servers = new NameServers()
   const listen = { host: '127.0.0.1', port: own }

@@ -11,7 +11,7 @@ function open(limit: number, graceMs = 0) {
   return { connections, evicted }
 }
 
-test('beyond the limit the oldest goes', () => {
+test('beyond the limit the oldest connection is evicted', () => {
   const { connections, evicted } = open(3)
   for (const name of ['a', 'b', 'c', 'd', 'e']) connections.add(name, '10.0.0.1')
   assert.equal(evicted, ['a', 'b'])

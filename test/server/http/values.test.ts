@@ -14,7 +14,7 @@ test.before(async () => {
 })
 test.after(() => replicas.close())
 
-test('what is put at one replica is read at each, as the same bytes', async () => {
+test('a value put at one replica is read at every replica, as the same bytes', async () => {
   const value = Uint8Array.from({ length: 256 }, (_, i) => i)
   const put = await ask(url(0), 'PUT', '/kv/bytes', value)
   assert.is(put.status, 204)

@@ -106,7 +106,7 @@ test('an invalid watch request gets an HTTP error', async () => {
   assert.is((await ask(url(), 'HEAD', '/watch')).status, 405)
 })
 
-test('without a quorum, a browser is told when to reconnect', async () => {
+test('without a quorum, a browser receives a reconnection delay', async () => {
   const lone = await Replicas.open({ open: [1] })
   const texts = new Set<string>()
   for (const query of ['', '?present=true', '?prefix=x']) {

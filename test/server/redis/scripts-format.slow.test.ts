@@ -15,7 +15,7 @@ import { assertSameInFormat } from '../../support/format-digest.ts'
 import { Random } from '../../support/random.ts'
 import { randomCommand } from './random-commands.ts'
 
-const test = suite('what scripts do')
+const test = suite('the effect of scripts')
 
 /** By the format version: a digest of Lua, and of all that some thousand scripts did. */
 const KNOWN: Readonly<Record<number, string>> = {

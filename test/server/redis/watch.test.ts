@@ -86,7 +86,7 @@ test('EXEC replies as Redis does, whatever has happened to the watched key', asy
   }
 })
 
-test('FLUSHALL of very many keys tells watchers to start again', async () => {
+test('FLUSHALL of very many keys notifies watchers to start again', async () => {
   const one = client(0)
   for (let from = 0; from < 30_000; from += 5000) {
     await one.ask(`mset ${Array.from({ length: 5000 }, (_, i) => `many${from + i} v`).join(' ')}`)

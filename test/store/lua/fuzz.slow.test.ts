@@ -23,7 +23,7 @@ function shortestMs(lua: Interpreter, program: string): number {
   return shortest
 }
 
-test('any program ends in time, in the same step and with the same reply, whatever ran before', () => {
+test('any script ends in time, in the same step and with the same reply, whatever ran before', () => {
   const seed = freshSeed()
   const programs = new Programs(new Random(seed))
   const [first, second] = [new Interpreter(), new Interpreter()]

@@ -33,7 +33,7 @@ test('names the proposer, the commit path, and each wait for a dependency', () =
   assert.equal(replicas[0], { replica: 0, afterMs: { preaccepted: 10, committed: 30, executed: 65 } })
 })
 
-test('one that is open says what it waits for', () => {
+test('an open instance shows what it waits for', () => {
   const open = account(2, { preaccepted: 1000, committed: 1020 }, { state: 'open', waitsFor: '0.5' })
   assert.ok(explainInstance('1.8', [open]).sentences.includes('At replica 2 it waits for 0.5.'))
   const young = account(2, { preaccepted: 1000 }, { state: 'open' })

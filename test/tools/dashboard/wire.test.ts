@@ -27,7 +27,7 @@ test('an event arrives as it was sent, however the stream is cut', () => {
   }
 })
 
-test('what 1,000 instances a second need of a turn is a small part of it', () => {
+test('encoding 1,000 instances a second takes a small part of a turn', () => {
   const events = Array.from({ length: 500 }, (_, i) => eventOf(`1.${i + 1}`, { ...EVENT, row: 1, slot: i + 1 }))
   const times = Array.from({ length: 20 }, () => {
     const beganMs = performance.now()

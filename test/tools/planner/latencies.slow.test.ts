@@ -67,7 +67,7 @@ test('the simulation agrees with the formula of the search, also while a replica
   for (const [down, { medians }] of plan.down.entries()) isNear(medians, down)
 })
 
-test('two runs give the same', async () => {
+test('two runs give the same results', async () => {
   const options = { table: cloudTable('gcp'), clients: [3, 8, 11], by: 'worst', flushMs: 0.5 } as const
   assert.equal(await planOf([0, 5, 11], options), await planOf([0, 5, 11], options))
 })

@@ -136,7 +136,7 @@ test('undo reverts only the last action', async () => {
   assert.equal([run.actions.length, run.world.requests.length], [0, 0])
 })
 
-test('what cannot be done has a reason, and changes nothing', async () => {
+test('an impossible action reports a reason, and changes nothing', async () => {
   const run = await begin()
   const whyNot = (action: Action) => run.do(action) ?? 'done'
   assert.match(whyNot({ kind: 'deliver', message: 1 }), /no longer in flight/)
