@@ -24,7 +24,7 @@ inTerminal('in bash, a tab completes commands, flags, their values and files', (
   withFolder(async (folder) => {
     const { stdout: script } = await runCli(['completion', 'bash'])
     writeFileSync(join(folder, 'a-file'), '')
-    // What was typed, as the program would get it.
+    // Prints the typed arguments as the binary would receive them.
     const program = 'epaxos() { printf "<%s>" "$@" >> typed; echo >> typed; }'
     writeFileSync(join(folder, 'start'), `${script}${program}\n`)
     // `script` provides a terminal to type into.

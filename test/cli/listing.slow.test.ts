@@ -39,7 +39,7 @@ test('a value comes from an argument, a file or standard input, and goes out as 
       [`epaxos put b --file ${file} && epaxos get b --no-newline | cmp - ${file}`, 0],
       ['printf text | epaxos put c && [ "$(epaxos get c)" = text ]', 0],
       ["epaxos put d '' && epaxos get d --no-newline | cmp - /dev/null", 0],
-      // The value was forgotten, and the input is not interactive.
+      // The value is missing, and the input is not interactive.
       ['epaxos put e < /dev/null', 2],
       ['epaxos put e text --file x', 2],
       [`epaxos put e --file ${folder}/nothing`, 2],

@@ -16,7 +16,7 @@ const test = suite('the package')
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
 
-/** Runs a program to its end and gives its stdout. */
+/** Runs a program to its end and returns its stdout. */
 async function run(cwd: string, program: string, ...args: string[]): Promise<string> {
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(npm_|EPAXOS_)/i.test(name)))
   const child = spawn(program, args, { cwd, env, stdio: ['ignore', 'pipe', 'pipe'] })
@@ -143,7 +143,7 @@ test('its tarball works as a command and as a library, with types, and again wit
     assert.is(await run(folder, process.execPath, 'library.js', String(port)), 'works\n')
   }))
 
-/** What the files take on a disk, in whole blocks. */
+/** Returns the disk usage of the files, in whole blocks. */
 function diskBytes(folder: string): number {
   const paths = readdirSync(folder, { recursive: true }).map((path) => lstatSync(join(folder, `${path}`)))
   return paths.reduce((sum, { blocks }) => sum + 512 * blocks, 0)

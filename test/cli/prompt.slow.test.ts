@@ -54,7 +54,7 @@ inTerminal('opens a prompt, which completes commands and keys, and remembers its
       ['first\\ key', '\r'],
       ['\n42', ' put hidden 1\r'],
       [prompt, 'watch\r'],
-      // A command that goes on has a process of its own, and Ctrl-C ends only that.
+      // A long-running command has a process of its own, and Ctrl-C ends only that.
       ['press Ctrl-C', '\x03'],
       [prompt, 'get nothing\r'],
       ['(not_found)', 'exit\r'],

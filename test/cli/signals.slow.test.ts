@@ -18,7 +18,7 @@ const withProc = requiring(test, '/proc', 'bash')
 
 test.after(killAllCli)
 
-/** Runs a line of bash with the program as `$EPAXOS`; resolves with its exit code and its standard error. */
+/** Runs a line of bash with the binary as `$EPAXOS`; resolves with its exit code and its standard error. */
 async function bash(line: string): Promise<{ code: number | null; stderr: string }> {
   const program = `${process.execPath} ${PROGRAM}`
   const result = await new Cli(['-c', `set -o pipefail; ${line}`], { env: { EPAXOS: program } }, ['bash']).exited()

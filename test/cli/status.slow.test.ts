@@ -30,7 +30,7 @@ test('reports a replica of another cluster at an advertised address', async () =
   }
 })
 
-/** Serves fakes, and what `epaxos status` says of the first one. */
+/** Serves fake replicas, and returns the output of `epaxos status` for the first one. */
 async function statusOf(fakes: readonly FakeRequests[], ...args: string[]): Promise<string> {
   const servers = await Promise.all(fakes.map((fake) => serveClients(fake, { host: '127.0.0.1', port: 0 })))
   const urls = servers.map(({ port }) => `http://127.0.0.1:${port}`)

@@ -29,7 +29,7 @@ async function rejection(call: Promise<unknown>): Promise<CommandError> {
   throw new Error('it did not reject')
 }
 
-/** What B executed. */
+/** Counts what cluster B has executed. */
 function doneByB(): number {
   return b.replica(0).status().counts.commands
 }

@@ -1,6 +1,6 @@
 import { connect } from '../../src/client/index.ts'
 
-/** What a page does with the client library; resolves with what it saw, as JSON. */
+/** Exercises the client library in a web page; resolves with the observations, as JSON. */
 export async function useClient(urls: string[], foreign: string, secret: string): Promise<string> {
   const client = await connect(urls, { secret })
   await client.put('page', 'välue')

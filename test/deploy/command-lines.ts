@@ -4,7 +4,7 @@ import { parserOf } from '../../src/cli/command.ts'
 import { COMMANDS } from '../../src/cli/program.ts'
 import { type Environment, readSettings, variableName } from '../../src/cli/settings.ts'
 
-/** The lines of a unit of systemd that say what it runs. Throws if a line is none of a unit. */
+/** Returns the command lines of a systemd unit. Throws if a line is not valid in a unit. */
 export function commandsOfUnit(text: string): string[] {
   const lines = text.replaceAll('\\\n', '').split('\n')
   const strange = lines.filter((line) => line !== '' && !/^(#.*|\[(Unit|Service|Install)\]|[A-Z]\w+=.*)$/.test(line))

@@ -29,7 +29,7 @@ export class Pods {
   static async in(folder: string, count: number): Promise<Pods> {
     const ports = await freePorts(2 * count)
     const clients = ports.slice(0, count)
-    // Stands for the name server, and for the network: the program gets loopback addresses for the names of pods.
+    // Replaces DNS and the network: the binary gets loopback addresses for the names of pods.
     const known = { 7000: clients, 7100: ports.slice(count) }
     writeFileSync(
       join(folder, 'epaxos'),

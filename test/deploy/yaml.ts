@@ -1,4 +1,4 @@
-/** What a file holds. */
+/** The parsed contents of a YAML file. */
 export type Yaml = string | readonly Yaml[] | { readonly [key: string]: Yaml }
 
 interface Line {

@@ -76,7 +76,7 @@ class Kept {
 /** An entry is valid until the next one. */
 const valuesOf = (entries: Iterable<Entry>) => Array.from(entries, ({ value }) => text(value))
 
-/** Says where they differ, and not all that they hold. */
+/** Reports the first difference instead of printing both lists. */
 function assertSame(found: readonly string[], expected: readonly string[], where: string): void {
   const at = expected.findIndex((one, at) => one !== found[at])
   assert.ok(at < 0 && found.length === expected.length, `${where}: ${found.length} of ${expected.length}, at ${at}`)
@@ -86,7 +86,7 @@ const NO_ENTRIES = { level: 0, count: 0, content: EMPTY }
 
 const randomValue = (random: Random) => 'v'.repeat(random.chance(0.02) ? random.below(3000) : random.below(30))
 
-/** So many bytes keys have in common: more than a node is meant to hold. */
+/** A common key prefix that is longer than a node is meant to hold. */
 const ALIKE = 'k'.repeat(1100)
 
 test('stays shallow when long keys share a prefix, in any insertion order', () => {

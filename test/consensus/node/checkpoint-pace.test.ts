@@ -98,7 +98,7 @@ test('a request in the middle speeds up only the remainder', async () => {
   await member.close()
 })
 
-test('it is due after so many instances, however small, if the journal has half the size of the last one', async () => {
+test('a checkpoint is due after enough instances, if the journal is half the size of the last one', async () => {
   const { member, time, rates, until, put } = await opened(1 << 30, 50)
   for (let i = 0; i < 40; i++) await put(1, 'v')
   assert.is(rates.length, 0)

@@ -94,7 +94,7 @@ test('a sender that cannot read its checkpoint is skipped, and a locally corrupt
   expectInstalled(world)
 })
 
-test('whatever is lost, killed, restarted or taken meanwhile: it ends with a checkpoint that has all', async () => {
+test('despite losses, kills, restarts and new checkpoints, a sufficient checkpoint arrives', async () => {
   const seed = freshSeed()
   const random = new Random(seed)
   let kills = 0

@@ -65,7 +65,7 @@ function* farVectors(own: number): Generator<number[]> {
     for (let r = 0; r < 3; r++) yield [0, 0, 0].map((last, i) => (i === r ? far : i === own ? 0 : last))
 }
 
-/** What is out of range, one change each. */
+/** Yields messages that are out of range, each by one change. */
 function* wrongs(name: string): Generator<readonly [string, Message, number]> {
   const valid = VALID[name] as Fields
   const change = (changes: Fields, from = 2) =>

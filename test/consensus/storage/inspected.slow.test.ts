@@ -15,7 +15,7 @@ const inspected = suite('a data directory that is read while it is used')
 
 const VISITS = rounds(40)
 
-/** In memory if possible: a visit then falls into many transactions. */
+/** Uses a RAM disk if possible, so that one inspection overlaps many transactions. */
 const DIRECTORY = existsSync('/dev/shm') ? '/dev/shm' : tmpdir()
 
 async function withPlace(body: (path: string) => Promise<void>): Promise<void> {
@@ -27,7 +27,7 @@ async function withPlace(body: (path: string) => Promise<void>): Promise<void> {
   }
 }
 
-/** Appends value after value, and trims, until it is told to end; then all of them are durable. */
+/** Appends and trims continuously until it is stopped; then all values are durable. */
 function writeTo(journal: Journal): () => Promise<void> {
   let goesOn = true
   const written = new Promise<void>((resolve, reject) => {

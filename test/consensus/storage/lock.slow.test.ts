@@ -147,7 +147,7 @@ lock('a directory whose path is too long for a socket is locked normally, withou
     const deep = join(directory, 'd'.repeat(120), 'e'.repeat(120))
     await mkdir(deep, { recursive: true })
     const { TMPDIR } = process.env
-    // Outside Linux there must be one.
+    // Outside Linux, a temporary directory is required.
     if (process.platform === 'linux') process.env.TMPDIR = join(directory, 'nowhere')
     try {
       const first = await DirectoryLock.acquire(deep)
@@ -206,7 +206,7 @@ lock('a missing permission on the lock is reported as such, whether or not the l
   }),
 )
 
-/** Runs it without the rights of root, which nothing is denied to. */
+/** Runs `act` without root privileges, because root is never denied access. */
 async function asAnybody(act: () => Promise<void>): Promise<void> {
   const user = process.geteuid?.() as number
   if (user === 0) process.seteuid?.(65_534)

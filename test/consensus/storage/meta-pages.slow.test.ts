@@ -18,10 +18,10 @@ const PAGE_BYTES = 4096
 const USED_BYTES = 168
 const BEGIN = 136
 
-/** The share of the other bits that is tried: a seed draws them. */
+/** The fraction of the other bits that is flipped, drawn from a seed. */
 const TRIED = 0.15
 
-/** Every so many flips, the journal is written and opened again, too. */
+/** Once in this many flips, the journal is also written and reopened. */
 const WRITES_EVERY = 40
 
 /** Appends values, each in a transaction of its own. */
@@ -33,7 +33,7 @@ async function append(journal: LmdbJournal, count: number): Promise<void> {
   }
 }
 
-/** The numbers that a journal says it has, each with the value that was written. */
+/** Returns the numbers that a journal contains, and checks that each has the value that was written. */
 async function numbersIn(path: string, act: (journal: LmdbJournal) => Promise<void> = async () => {}) {
   const journal = await LmdbJournal.open(path)
   try {
@@ -91,7 +91,7 @@ metaPages('each flipped bit is detected or harmless: no durable value is missing
     }
     assert.ok(counts.found > 300, JSON.stringify(counts))
     volume('flipped bits in meta pages', counts.found + counts.harmless)
-    // The rest of these pages is never read: all of it changes nothing.
+    // The rest of these pages is never read, so inverting all of it changes nothing.
     const inverted = file.map((byte, at) => (at < 2 * PAGE_BYTES && at % PAGE_BYTES >= USED_BYTES ? ~byte : byte))
     const { harmless } = counts
     await judge('the rest', inverted, true)

@@ -41,7 +41,7 @@ async function write(directory: string, groups: readonly Uint8Array[][], segment
   await journal.close()
 }
 
-/** What is in the files, by name. */
+/** Returns the contents of the files, by name. */
 function filesOf(directory: string): Map<string, Buffer> {
   return new Map(readdirSync(directory).map((name) => [name, readFileSync(join(directory, name))]))
 }
@@ -68,7 +68,7 @@ const HARD = [
   text('the end'),
 ]
 
-/** The last write falls into a segment that has others, begins one, or needs one that is longer than usual. */
+/** The last write goes into a used segment, starts a new one, or needs one that is longer than usual. */
 const LAST_WRITES: readonly [where: string, before: Uint8Array[][], last: Uint8Array, segmentBytes: number][] = [
   ['behind others', [[text('one')], HARD], new Uint8Array(1500).fill(7), 16_384],
   ['behind others, all zeros', [[text('one')], HARD], new Uint8Array(1500), 16_384],
@@ -104,7 +104,7 @@ for (const [where, before, last, segmentBytes] of LAST_WRITES) {
       for (let lost = 1; lost < 2 ** sectors.length; lost++) {
         crash(...sectors.filter((_, i) => (lost & (1 << i)) !== 0))
         if (lost % 5 !== 1) continue
-        // Another write takes the place of what is left of this one.
+        // Another write overwrites the remains of this one.
         await write(directory, [[text('next')]], segmentBytes)
         assert.is(contentsOf(directory).replace(/\n.*\n(?=trim)/, '\n'), found)
         assert.equal([...readValues(directory, false)].at(-1)?.value, text('next'))
@@ -124,7 +124,7 @@ async function makeSmall(directory: string): Promise<[path: string, usedBytes: n
   return segments.map(({ path, last }) => [path, last === null ? HEADER_BYTES : last.position + last.bytes])
 }
 
-/** What a start finds, or the code of its error. */
+/** Returns the contents that a start finds, or the code of its error. */
 function outcomeOf(directory: string): string {
   try {
     return contentsOf(directory)

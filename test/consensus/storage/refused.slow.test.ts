@@ -12,8 +12,8 @@ import { watchDurable } from './compliance.ts'
 import { type Child, testValue, withDirectory } from './processes.ts'
 
 /**
- * A disk refuses a write, or the process is killed before it is told so. The system keeps the bytes in its memory, with
- * nothing left to flush: they are readable, until the power fails.
+ * A disk refuses a write, or the process is killed before it learns of that. The kernel keeps the bytes in the page
+ * cache and marks them clean, so they stay readable until the power fails.
  */
 const test = suite('writes that the disk has refused')
 
@@ -46,7 +46,7 @@ function filesOf(path: string): Files {
   return new Map(readdirSync(path).map((name) => [name, readFileSync(join(path, name))]))
 }
 
-/** What a process has written, by its system calls: each of them was synchronous, or a sync came after it. */
+/** Yields the writes of a process from its system calls: each was synchronous, or was followed by a sync. */
 function* writesIn(log: string): Generator<{ readonly path: string; readonly at: number; readonly bytes: number }> {
   const threads = readdirSync(log).map((name) => readFileSync(join(log, name), 'utf8'))
   for (const calls of threads) {
@@ -119,7 +119,7 @@ withStrace('the remains of an unfinished write are not taken for corruption afte
     const [{ last }] = readSegments(path, false) as [Segment]
     const { position, bytes } = last as Frame
     const end = position + bytes
-    // A start has found a long one that was unfinished, and has made free space of it: the disk has refused that.
+    // A start found a long unfinished write and overwrote it with free space, but the disk refused that.
     disk.get('1')?.fill(7, end + HEADER_BYTES, end + 50_000)
     await restartThenLosePower(path, disk, start)
     assert.is(await lastOf(path), LAST + 1)
@@ -135,7 +135,7 @@ test('a start removes no file for a last write that the disk may lack', () =>
     const disk = filesOf(path)
     journal.trim(LAST)
     await journal.close()
-    // The disk has refused what trims the values, and the system has it. So their files are still there.
+    // The disk refused the write that trims the values, but the page cache has it, so their files still exist.
     for (const [name, bytes] of new Map([...disk, ...filesOf(path)])) writeFileSync(join(path, name), bytes)
     await (await open()).close()
     // The power fails. Names that are gone do not come back.

@@ -324,7 +324,7 @@ test('a short-lived link does not reset the backoff, a lasting one does', async 
   )
 })
 
-/** The three doubling pauses from `from` on. */
+/** Returns three doubling backoff delays, starting at `from`. */
 function rising(from: number): number[] {
   return [0, 1, 2].map((i) => (FIRST_PAUSE_MS / 2) * 2 ** (from + i))
 }

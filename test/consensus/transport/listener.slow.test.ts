@@ -224,7 +224,8 @@ test('an opening request that arrives in two packets opens the link, or is refus
   withVictim(async ({ port }) => {
     const bytes = Buffer.from(upgrade)
     const cuts = Array.from({ length: bytes.length }, (_, cut) => cut)
-    // uWebSockets' parser does not wait for the rest of a request line: it says 505, and the dialler dials again.
+    // uWebSockets' parser does not wait for the rest of a request line: it responds with 505, and the dialler dials
+    // again.
     const expected = test.server().kind === 'uws' ? /^HTTP\/1\.1 (101|505)/ : /^HTTP\/1\.1 101/
     for (let i = 0; i < cuts.length; i += 32) {
       const responses = await Promise.all(cuts.slice(i, i + 32).map((cut) => inTwoPackets(port, bytes, cut)))
@@ -233,7 +234,7 @@ test('an opening request that arrives in two packets opens the link, or is refus
     volume('hostile links', cuts.length)
   }))
 
-/** The first response to bytes of which those behind `cut` come in a packet of their own. */
+/** Returns the first response to a request whose bytes after `cut` arrive in a separate packet. */
 function inTwoPackets(port: number, bytes: Buffer, cut: number): Promise<string> {
   return new Promise((resolve) => {
     const socket = connect(port, '127.0.0.1').setNoDelay(true)

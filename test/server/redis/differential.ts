@@ -7,7 +7,7 @@ import type { RealRedis } from './real-redis.ts'
 
 type Command = readonly string[]
 
-/** What the store and Redis disagree on. */
+/** A difference between the store and Redis. */
 export interface Difference {
   /** `reply`, `watch KEY`, or the command that inspected a key afterwards. */
   readonly what: string

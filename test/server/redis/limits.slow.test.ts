@@ -25,7 +25,7 @@ function command(words: readonly string[]): string {
   return `*${words.length}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join('')}`
 }
 
-/** So many different words. */
+/** Returns `count` distinct words. */
 function words(count: number, length = 1): string[] {
   return Array.from({ length: count }, (_, i) => `k${i}`.padEnd(length, '.'))
 }

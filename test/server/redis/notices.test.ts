@@ -9,7 +9,7 @@ import type { StoreRequests } from '../../../src/store/requests.ts'
 
 const test = suite('notices between Redis ports')
 
-/** Member 0 of three, with its port; the others are as the test says. */
+/** Opens member 0 of three, with its port; the test controls which of the others are up. */
 function open(up: Set<number>, hosts = '127.0.0.') {
   const told: string[] = []
   let hear: BroadcastListener = () => {}

@@ -8,7 +8,7 @@ import { volume } from '../../support/volumes.ts'
 const test = suite('The parser of commands')
 const seed = freshSeed()
 
-/** What the bytes hold, when they come in these pieces. */
+/** Parses bytes that arrive in these pieces. */
 function parse(pieces: readonly Buffer[]): Args[] {
   const parser = new Parser()
   const commands: Args[] = []

@@ -16,7 +16,7 @@ export function redisBinary(): string | null {
       const output = execFileSync(program, ['--version'], { encoding: 'utf8', stdio: 'pipe' })
       if (Number(/v=(\d+)/.exec(output)?.[1]) >= 8) return program
     } catch {
-      // It is not there.
+      // Redis is not installed there.
     }
   }
   return null

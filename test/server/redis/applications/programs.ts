@@ -33,7 +33,10 @@ function found(pack: string, file: string, ...args: string[]): string | null {
   return null
 }
 
-/** Installs the packages of this folder if there is a registry. Two versions of one library stand side by side. */
+/**
+ * Installs the packages of this directory if there is a registry. Two versions of one library are installed side by
+ * side.
+ */
 function isInstalled(): boolean {
   // npm writes this file when all others are there.
   if (existsSync(join(FOLDER, 'node_modules/.package-lock.json'))) return true

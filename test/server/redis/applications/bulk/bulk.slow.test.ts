@@ -18,8 +18,8 @@ async function output(cluster: LiveCluster, kind: 'delayed' | 'flow', count: num
   return stdout
 }
 
-// In this order: three replicas that share two cores, and have never run a script, take more than a second for the
-// flow. Its client may then hear `UNKNOWN`.
+// The order matters: three replicas that share two cores, and have never run a script, take more than a second for the
+// flow. Its client may then receive `UNKNOWN`.
 onDemand('2,000 delayed jobs that are due at once are done, and then a flow of 1,000: each job once', async () => {
   await LiveCluster.use({}, async (cluster) => {
     assert.match(await output(cluster, 'delayed', 2000), /^2000 done, 2000 different,/)

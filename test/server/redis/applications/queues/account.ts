@@ -36,7 +36,7 @@ export class Account {
     return [...this.#added].filter((id) => !this.#done.has(id))
   }
 
-  /** Jobs that were done more than once, though the library did not say that it does them again. */
+  /** Jobs that ran more than once, although the library reported no retry. */
   get twice(): string[] {
     return [...this.#done].flatMap(([id, times]) => (times > 1 && !this.#again.has(id) ? [id] : []))
   }

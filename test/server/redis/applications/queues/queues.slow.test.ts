@@ -12,7 +12,9 @@ import { Account } from './account.ts'
 const test = sideBySide('Queues on Redis, as they are', 2)
 const FOLDER = import.meta.dirname
 
-/** So many jobs each queue does, at least. By default none: it takes minutes, and a machine that does nothing else. */
+/**
+ * The minimum number of jobs per queue. The default is none, because the test takes minutes and needs an idle machine.
+ */
 const JOBS = Number(process.env.EPAXOS_JOBS ?? 0)
 
 /** More than a program has in its queue at a time. */
