@@ -11,13 +11,13 @@ const lease = kind === 'elect' ? await db.elect(name, { ...options, value: 'the 
 console.log(`has ${lease.token}`)
 
 let believedMs = 0
-const look = () => {
+const poll = () => {
   if (!lease.signal.aborted) believedMs = Date.now()
 }
 // What has arrived during a pause is read before any timer runs.
-process.stdin.on('data', look)
+process.stdin.on('data', poll)
 while (!lease.signal.aborted) {
-  look()
+  poll()
   await new Promise((resolve) => setTimeout(resolve, 1))
 }
 process.stdin.destroy()

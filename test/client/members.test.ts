@@ -251,13 +251,13 @@ test('a real replica always reports the URLs of exactly the members that it list
   const replicas = await Promise.all([open({ id: 0, peers: [first] }, 'one'), open({ join: second }, 'two')])
   const seen = new Set<string>()
   let isAdded = false
-  const look = () => {
+  const poll = () => {
     for (const replica of replicas) seen.add(`${replica.clientUrls.length} of ${replica.members().members.length}`)
-    if (!isAdded) setImmediate(look)
+    if (!isAdded) setImmediate(poll)
   }
   try {
     await (replicas[0] as Replica).ready()
-    look()
+    poll()
     await (replicas[0] as Replica).change({ kind: 'add', address: second }, false)
     await (replicas[1] as Replica).ready()
     assert.equal([...seen].sort(), ['0 of 0', '1 of 1', '2 of 2'])

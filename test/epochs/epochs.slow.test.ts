@@ -91,8 +91,8 @@ test('a replica that closes an epoch keeps its state; one that follows installs 
   const world = await bootstrapped(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   const restores = [0, 0, 0]
-  for (const [i, { run: life }] of [zero, one, two].entries()) {
-    const { machine } = life as ReplicaRun
+  for (const [i, { run }] of [zero, one, two].entries()) {
+    const { machine } = run as ReplicaRun
     const restore = machine.restore.bind(machine)
     machine.restore = (chunks) => {
       restores[i] = (restores[i] as number) + 1

@@ -28,8 +28,8 @@ async function fill(world: World, replica: Replica): Promise<void> {
 }
 
 /** Makes the machine produce its snapshot in many chunks, while commands continue. */
-function divide({ run: life }: Replica): void {
-  const { machine } = life as ReplicaRun
+function divide({ run }: Replica): void {
+  const { machine } = run as ReplicaRun
   const capture = (): IncrementalSnapshot => {
     const bytes = Buffer.concat([...machine.snapshot()])
     function* chunks() {

@@ -37,8 +37,8 @@ test('peer message bytes are the same in all binaries with this format version',
 })
 
 test('journal record bytes are the same in all binaries with this format version', () => {
-  const found = (level: ClusterVersion) =>
-    digestOf(recordTypes, (random, type) => encodeRecords([record(random, type, 3)], level))
+  const found = (clusterVersion: ClusterVersion) =>
+    digestOf(recordTypes, (random, type) => encodeRecords([record(random, type, 3)], clusterVersion))
   assertSameInFormat(found, KNOWN_RECORDS, 'Records have other bytes than before')
 })
 

@@ -1,7 +1,7 @@
 import type { Random } from '../../support/random.ts'
 
 /** Numbers near the limits that lengths, offsets and lanes are likely to be checked against. */
-const TELLING = [
+const BOUNDARY_VALUES = [
   0,
   1,
   2,
@@ -42,7 +42,11 @@ const lie: Mutation = (random, flatbuffer) => {
   const view = new DataView(bytes.buffer)
   const at = 4 * random.below(bytes.length >> 2)
   const was = view.getUint32(at, true)
-  view.setUint32(at, random.chance(0.5) ? random.pick(TELLING) : was + random.pick([-8, -4, -2, -1, 1, 2, 4, 8]), true)
+  view.setUint32(
+    at,
+    random.chance(0.5) ? random.pick(BOUNDARY_VALUES) : was + random.pick([-8, -4, -2, -1, 1, 2, 4, 8]),
+    true,
+  )
   return bytes
 }
 
@@ -52,7 +56,7 @@ const halfLie: Mutation = (random, flatbuffer) => {
   const view = new DataView(bytes.buffer)
   const at = 2 * random.below(Math.min(bytes.length, 64) >> 1)
   const was = view.getUint16(at, true)
-  view.setUint16(at, random.chance(0.5) ? random.pick(TELLING) : was + random.pick([-4, -2, -1, 1, 2, 4]), true)
+  view.setUint16(at, random.chance(0.5) ? random.pick(BOUNDARY_VALUES) : was + random.pick([-4, -2, -1, 1, 2, 4]), true)
   return bytes
 }
 
@@ -100,14 +104,14 @@ export class Surroundings {
   ]
 
   /** Calls `look` with the bytes inside each buffer, at the same offset. */
-  both<T>(bytes: Uint8Array, offset: number, look: (placed: Uint8Array) => T): [T, T] {
+  both<T>(bytes: Uint8Array, offset: number, read: (placed: Uint8Array) => T): [T, T] {
     const results = this.#buffers.map((buffer) => {
       const whole =
         bytes.length + 2048 > buffer.length ? new Uint8Array(bytes.length + 4096).fill(buffer[0] as number) : buffer
       const start = 1024 + offset
       const covered = whole.slice(start, start + bytes.length)
       whole.set(bytes, start)
-      const result = look(whole.subarray(start, start + bytes.length))
+      const result = read(whole.subarray(start, start + bytes.length))
       whole.set(covered, start)
       return result
     })

@@ -80,12 +80,12 @@ export class Reborn implements Engine {
   restart(floor: Vector): void {
     this.rebirths++
     const kept = [...this.#known.values()].filter(({ row, slot }) => slot > (floor[row] as number))
-    const held = kept.map((known) => ({ ...known, footprint: this.#engine.footprint(known.row, known.slot) }))
+    const retained = kept.map((known) => ({ ...known, footprint: this.#engine.footprint(known.row, known.slot) }))
     this.#engine.restart(floor)
-    for (const { row, slot, footprint } of held.filter(({ executed }) => executed)) {
+    for (const { row, slot, footprint } of retained.filter(({ executed }) => executed)) {
       this.#engine.enterExecuted(row, slot, footprint)
     }
-    for (const { row, slot, footprint, outcome } of held.filter(({ executed }) => !executed)) {
+    for (const { row, slot, footprint, outcome } of retained.filter(({ executed }) => !executed)) {
       if (footprint !== null) this.#engine.enter(row, slot, footprint)
       if (outcome !== undefined) this.#engine.commit(row, slot, outcome)
     }

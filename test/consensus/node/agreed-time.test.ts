@@ -81,11 +81,11 @@ test('is the median: a wrong clock among three changes nothing, and one that jum
 test('does not follow a clock that jumps just as another one is corrected, before the correction is received', () => {
   const members = new Members([HOUR_MS, 0, 0])
   members.run(2000)
-  const [mended, jumping, right] = members.all as [Machine, Machine, Machine]
-  ;[mended.off, mended.silent, jumping.off] = [0, true, HOUR_MS]
+  const [corrected, jumping, right] = members.all as [Machine, Machine, Machine]
+  ;[corrected.off, corrected.silent, jumping.off] = [0, true, HOUR_MS]
   members.run(100)
   assert.is(right.time.passed(), Number.NEGATIVE_INFINITY)
-  mended.silent = false
+  corrected.silent = false
   members.run(2000)
   assert.equal(members.wrongBy, [0, 0, 0])
 })
@@ -109,8 +109,8 @@ test('is unknown after a suspension in which all clocks stood still, until a maj
   for (const sleepMs of [190, 10_000]) {
     const members = new Members([0, 5, 0])
     members.run(1000)
-    const [sleeper, awake, away] = members.all as [Machine, Machine, Machine]
-    away.silent = true
+    const [sleeper, awake, down] = members.all as [Machine, Machine, Machine]
+    down.silent = true
     members.run(60_000)
     for (const peer of [1, 2]) sleeper.time.lost(peer)
     members.nowMs += sleepMs
@@ -119,7 +119,7 @@ test('is unknown after a suspension in which all clocks stood still, until a maj
     members.run(200)
     assert.is(sleeper.time.now(), null, `${sleepMs}`)
     assert.is(awake.time.now(), null, `${sleepMs}`)
-    away.silent = false
+    down.silent = false
     members.run(2000)
     for (const wrong of members.wrongBy) assert.ok(wrong !== null && Math.abs(wrong) <= 5, `${sleepMs}: ${wrong}`)
   }

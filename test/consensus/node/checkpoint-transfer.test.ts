@@ -70,13 +70,13 @@ test('received chunks are reused after a kill, even if the sender has a newer ch
   for (const sender of world.senders) await sender.take(size)
   world.linkBytes = 200_000
   await world.until(() => (world.fetcher.progress?.receivedBytes ?? 0) > 0.7 * size)
-  const given = () => world.senders.reduce((sum, { sender }) => sum + sender.sentBytes, 0)
-  const before = given()
+  const sentBytes = () => world.senders.reduce((sum, { sender }) => sum + sender.sentBytes, 0)
+  const before = sentBytes()
   for (const sender of world.senders) await sender.take(size)
   world.kill()
   await world.until(() => world.installed !== null)
   assert.is(world.installed?.machine?.[0], 1, 'the one that had begun')
-  assert.ok(given() - before < 0.6 * size, `${given() - before} bytes were given again`)
+  assert.ok(sentBytes() - before < 0.6 * size, `${sentBytes() - before} bytes were given again`)
 })
 
 test('a sender that cannot read its checkpoint is skipped, and a locally corrupt copy is fetched again', async () => {

@@ -209,34 +209,34 @@ test('a learner is admitted by no initial member, unless a member has asked for 
 test('a later start is admitted and ends the earlier one; an earlier one, and its twin, are refused', async () => {
   const subject = new Subject()
   const clusterId = await subject.bootstrap()
-  const say = (number: number, fill: number, journal: number) =>
+  const announce = (number: number, fill: number, journal: number) =>
     subject.admits(claimOf(1, 3, { ...startOf(number, fill, journal), clusterId, bootstrapped: true }))
   subject.superseded.length = 0
-  assert.is(await say(2, 20, 10), 'yes')
+  assert.is(await announce(2, 20, 10), 'yes')
   assert.equal(subject.superseded, [1])
-  assert.is(await say(2, 20, 10), 'yes', 'the same start links again')
-  assert.is(await say(2, 21, 10), 'copy', 'the same number with another nonce')
-  assert.is(await say(1, 7, 10), 'copy', 'a lower number')
-  assert.is(await say(3, 30, 10), 'copy', 'its start came where another one is in the journal')
+  assert.is(await announce(2, 20, 10), 'yes', 'the same start links again')
+  assert.is(await announce(2, 21, 10), 'copy', 'the same number with another nonce')
+  assert.is(await announce(1, 7, 10), 'copy', 'a lower number')
+  assert.is(await announce(3, 30, 10), 'copy', 'its start came where another one is in the journal')
   subject.heard = 40
-  assert.is(await say(3, 30, 40), 'copy', 'it lacks what was heard of')
-  assert.is(await say(3, 30, 41), 'yes')
+  assert.is(await announce(3, 30, 40), 'copy', 'it lacks what was heard of')
+  assert.is(await announce(3, 30, 41), 'yes')
   assert.equal(subject.superseded, [1, 1])
   subject.restart()
-  assert.is(await say(4, 40, 41), 'copy', 'the highest number heard is durable with the start')
-  assert.is(await say(4, 40, 42), 'yes')
+  assert.is(await announce(4, 40, 41), 'copy', 'the highest number heard is durable with the start')
+  assert.is(await announce(4, 40, 42), 'yes')
 })
 
 test('of two starts that are being admitted concurrently, the later one wins', async () => {
   const subject = new Subject()
   const clusterId = await subject.bootstrap()
-  const say = (number: number, fill: number) =>
+  const announce = (number: number, fill: number) =>
     subject.incarnations.admit(
       1,
       claimOf(1, 3, { ...startOf(number, fill, 10 * number), clusterId, bootstrapped: true }),
       false,
     )
-  const [earlier, later] = [say(2, 20), say(3, 30)]
+  const [earlier, later] = [announce(2, 20), announce(3, 30)]
   await subject.sync()
   assert.equal([await earlier, await later], ['copy', 'yes'])
 })
@@ -254,7 +254,7 @@ test('a start is refused if a later one connected while the bootstrap was being 
 
 test('an older copy is refused however often it starts', async () => {
   const [subject, original] = [new Subject(), new Subject()]
-  const says = async (one: Subject): Promise<Claim> => {
+  const announced = async (one: Subject): Promise<Claim> => {
     one.startNonce = crypto.getRandomValues(new Uint8Array(16))
     one.restart()
     const started = one.incarnations.start()
@@ -262,14 +262,18 @@ test('an older copy is refused however often it starts', async () => {
     await started
     return { ...claimOf(1, 3), ...one.incarnations.handshakeState }
   }
-  for (let i = 0; i < 3; i++) assert.is(await subject.admits(await says(original)), 'yes')
+  for (let i = 0; i < 3; i++) assert.is(await subject.admits(await announced(original)), 'yes')
   const copy = original.copy()
-  assert.is(await subject.admits(await says(original)), 'yes')
-  for (let i = 0; i < 100; i++) assert.is(await subject.admits(await says(copy)), 'copy', `start ${i} of the copy`)
-  for (let i = 0; i < 10; i++) await says(original)
-  assert.is(await subject.admits(await says(original)), 'yes', 'a start that comes after some that were not heard of')
-  for (let i = 0; i < 1000; i++) await says(original)
-  assert.is(await subject.admits(await says(original)), 'yes', 'however many were not heard of')
+  assert.is(await subject.admits(await announced(original)), 'yes')
+  for (let i = 0; i < 100; i++) assert.is(await subject.admits(await announced(copy)), 'copy', `start ${i} of the copy`)
+  for (let i = 0; i < 10; i++) await announced(original)
+  assert.is(
+    await subject.admits(await announced(original)),
+    'yes',
+    'a start that comes after some that were not heard of',
+  )
+  for (let i = 0; i < 1000; i++) await announced(original)
+  assert.is(await subject.admits(await announced(original)), 'yes', 'however many were not heard of')
 })
 
 test('the snapshot restores starts, peers and the bootstrap, including pending writes', async () => {

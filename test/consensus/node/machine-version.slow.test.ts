@@ -22,9 +22,9 @@ class Lists extends ListMachine {
     this.version = version
   }
 
-  override useVersion(level: ClusterVersion): void {
-    super.useVersion(level)
-    this.notified.push(level.machine)
+  override useVersion(clusterVersion: ClusterVersion): void {
+    super.useVersion(clusterVersion)
+    this.notified.push(clusterVersion.machine)
   }
 }
 
@@ -46,8 +46,8 @@ test('is upgraded when all replicas have the new release, and the application is
       await replicas.ready()
       assert.is(replicas.replica(id).machineVersion, 2)
     }
-    const { clusterVersion: level } = await replicas.replica(1).change({ kind: 'upgrade' }, false)
-    assert.is(level.machine, 3)
+    const { clusterVersion } = await replicas.replica(1).change({ kind: 'upgrade' }, false)
+    assert.is(clusterVersion.machine, 3)
     await replicas.ready()
     for (const { replica } of replicas.served) assert.is(replica.machineVersion, 3)
     for (const { notified } of machines.slice(-3)) assert.equal([notified[0], notified.at(-1)], [2, 3])

@@ -58,16 +58,16 @@ test('is abandoned after some seconds if it has started to send', async () => {
 })
 
 test('the transfer resumes if its link is back soon; otherwise the next peer sends', async () => {
-  for (const awayMs of [200, 1000]) {
+  for (const downMs of [200, 1000]) {
     const { world, two } = await begun()
     await half(world)
     world.close(1)
-    for (const sinceMs = world.nowMs; world.nowMs - sinceMs < awayMs; ) await world.step()
+    for (const sinceMs = world.nowMs; world.nowMs - sinceMs < downMs; ) await world.step()
     world.up = [1, 2]
     await world.until(() => world.installed !== null)
     expectInstalled(world, SIZE)
-    assert.is(two.sender.sentBytes > 0, awayMs === 1000)
-    if (awayMs === 200) assert.ok(world.arrivedBytes < 1.3 * SIZE, `${world.arrivedBytes} bytes came`)
+    assert.is(two.sender.sentBytes > 0, downMs === 1000)
+    if (downMs === 200) assert.ok(world.arrivedBytes < 1.3 * SIZE, `${world.arrivedBytes} bytes came`)
   }
 })
 

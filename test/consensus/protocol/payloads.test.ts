@@ -10,7 +10,7 @@ const test = suite('payloads in memory')
 
 const INSTANCES = 20
 
-function held({ core }: TestReplica, rows: number): number {
+function retained({ core }: TestReplica, rows: number): number {
   let count = 0
   for (let row = 0; row < rows; row++) {
     for (let slot = 1; slot <= INSTANCES; slot++) if (core.instance(row, slot)?.batch) count++
@@ -30,13 +30,13 @@ for (const { kind, make } of engineMakers) {
       const cluster = new Cluster({ replicas, makeEngine: make })
       proposeAll(cluster)
       cluster.run(() => cluster.replicas.every(({ executed }) => executed.length === replicas * INSTANCES), 5000)
-      for (const replica of cluster.replicas) assert.is(held(replica, replicas), 0)
+      for (const replica of cluster.replicas) assert.is(retained(replica, replicas), 0)
     })
 
     test(`without a journal, payloads are released once all have executed them, n = ${replicas} (${kind})`, () => {
       const cluster = new Cluster({ replicas, makeEngine: make, memory: true })
       proposeAll(cluster)
-      cluster.run(() => cluster.replicas.every((replica) => held(replica, replicas) === 0), 5000)
+      cluster.run(() => cluster.replicas.every((replica) => retained(replica, replicas) === 0), 5000)
       for (const { executed } of cluster.replicas) assert.is(executed.length, replicas * INSTANCES)
     })
   }
@@ -48,7 +48,7 @@ for (const { kind, make } of engineMakers) {
     cluster.run(() => cluster.replica(0).executed.length === 2 * INSTANCES, 5000)
     const end = cluster.nowMs + 1000
     cluster.run(() => cluster.nowMs >= end, 2000)
-    assert.is(held(cluster.replica(0), 3), 2 * INSTANCES)
+    assert.is(retained(cluster.replica(0), 3), 2 * INSTANCES)
   })
 }
 

@@ -57,7 +57,7 @@ export class Promises {
   readonly #values = new Map<string, Map<number, { votes: number } & Value>>()
   readonly #chosen = new Map<string, { ballot: number } & Value>()
   /** By instance and ballot: the Recover that began it, the same object however often it is sent. */
-  readonly #begun = new Map<string, { readonly life: object; readonly from: number }>()
+  readonly #begun = new Map<string, { readonly run: object; readonly from: number }>()
 
   constructor(cluster: Speakers) {
     this.#cluster = cluster
@@ -164,10 +164,10 @@ export class Promises {
 
   #began(from: number, id: string, ballot: number): void {
     const key = `${id} ${ballot}`
-    const life = this.#cluster.replica(from).core
+    const run = this.#cluster.replica(from).core
     const begun = this.#begun.get(key)
-    if (begun === undefined) this.#begun.set(key, { life, from })
-    else if (begun.life !== life) throw new Error(`${from} began ballot ${ballot} of ${id} twice`)
+    if (begun === undefined) this.#begun.set(key, { run, from })
+    else if (begun.run !== run) throw new Error(`${from} began ballot ${ballot} of ${id} twice`)
   }
 
   #proposed(id: string, ballot: number, { command, deps }: Value): void {

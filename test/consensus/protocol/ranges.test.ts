@@ -278,13 +278,13 @@ test('a flood of requests is served up to the allowance of the peer, and resumes
     cluster.messages = []
     return responses
   }
-  const look = () => {
+  const poll = () => {
     cluster.nowMs += 10
     for (const replica of cluster.replicas) replica.tick()
     cluster.messages = []
   }
   const ask = (i: number): Message => ({ type: MessageType.ask, epoch: 0, row: 1, slot: 1 + (i % 1000), count: 65_536 })
-  look()
+  poll()
   assert.is(flood(ask), 512)
   assert.is(
     flood((i) => messageOf('recover', { row: 1, slot: 1 + (i % 2000) })),
@@ -292,9 +292,9 @@ test('a flood of requests is served up to the allowance of the peer, and resumes
     'recoveries have the other half',
   )
   assert.is(flood(ask), 0)
-  look()
+  poll()
   assert.is(flood(ask), 512)
-  look()
+  poll()
   assert.is(
     flood((i) => messageOf('tryRecover', { row: 0, slot: 1 + i })),
     256,

@@ -22,7 +22,7 @@ import { header, sampleOf, take } from './checkpoint-samples.ts'
 import { failureCompliance, watchDurable } from './compliance.ts'
 import { owner, testValue } from './processes.ts'
 
-function say(line: string): void {
+function print(line: string): void {
   process.stdout.write(`${line}\n`)
 }
 
@@ -34,7 +34,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     journal.onDurable(
       (upTo) => {
         durable = upTo
-        say(`${upTo}`)
+        print(`${upTo}`)
       },
       (error) => {
         throw error
@@ -61,7 +61,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
       journal.append(testValue(first + 1))
     })
     await journal.close()
-    say('done')
+    print('done')
   },
 
   /** Exhausts the file descriptors of the process while a journal is open, and then releases them. */
@@ -80,21 +80,21 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
       for (;;) taken.push(openSync('/dev/null', 'r'))
     } catch {}
     for (let i = 0; i < 3; i++) {
-      if (journal.read(1)?.length === testValue(1).length && i === 2) say('value 1 is read')
+      if (journal.read(1)?.length === testValue(1).length && i === 2) print('value 1 is read')
       // Takes any descriptors that a read has released.
       try {
         taken.push(openSync('/dev/null', 'r'))
       } catch {}
     }
     await write(60_000)
-    say('the next file was there')
+    print('the next file was there')
     const { length } = watch.reports
     while (journal.bytes < 400_000) journal.append(testValue(journal.last + 1))
     await pause(500)
-    if (watch.reports.length - length <= 1) say('it waits')
+    if (watch.reports.length - length <= 1) print('it waits')
     for (const one of taken) closeSync(one)
     await watch.reached(journal.last)
-    say('all are durable')
+    print('all are durable')
     await journal.close()
   },
 
@@ -103,7 +103,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     process.on('SIGXFSZ', () => {})
     const journal = await openJournal(directory)
     const durable = await failureCompliance(journal, () => {}, 3000)
-    say(`failed after ${durable}`)
+    print(`failed after ${durable}`)
   },
 
   /** Fills the disk below a journal that is written to, and frees space again, several times. */
@@ -137,7 +137,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     await journal.close()
     const again = await openJournal(path)
     const isSame = [...again.scan(1)].every(({ number, value }) => Buffer.from(testValue(number)).equals(value))
-    say(`${isSame} ${again.last - last} ${again.first - first}`)
+    print(`${isSame} ${again.last - last} ${again.first - first}`)
     await again.close()
   },
 
@@ -155,7 +155,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
       outcomes[outcome] = (outcomes[outcome] ?? 0) + 1
       await rm(copy, { recursive: true })
     }
-    say(JSON.stringify(outcomes))
+    print(JSON.stringify(outcomes))
   },
 
   /** Takes checkpoints forever, and reports each that is finished. */
@@ -168,7 +168,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
       number++
       const core = new TextEncoder().encode(`${number}`)
       await take(store, { machine: new Uint8Array(2_000_000).fill(number % 251), core }, header(number))
-      say(`${number}`)
+      print(`${number}`)
     }
   },
 
@@ -181,12 +181,12 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
       try {
         for (let at = 0; at < size; at += 100_000) await writer.append('machine', new Uint8Array(100_000))
         await writer.finish()
-        say(`finished ${number + 1}`)
+        print(`finished ${number + 1}`)
       } catch (error) {
-        say((error as EpaxosError).code)
+        print((error as EpaxosError).code)
         await writer.abandon()
       }
-      if (number > 0) say(`latest ${store.latest()?.header.journal}`)
+      if (number > 0) print(`latest ${store.latest()?.header.journal}`)
     }
     await store.close()
   },
@@ -198,7 +198,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     try {
       await store.begin(header(1)).abandon()
     } catch (error) {
-      say((error as EpaxosError).code)
+      print((error as EpaxosError).code)
     }
     await store.close()
   },
@@ -221,7 +221,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
       outcomes[outcome] = (outcomes[outcome] ?? 0) + 1
       await rm(copy, { recursive: true })
     }
-    say(JSON.stringify(outcomes))
+    print(JSON.stringify(outcomes))
   },
 
   /** Reads the journal of a data directory from its first to its last value, forever, and reports each such visit. */
@@ -230,11 +230,11 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
       const inspected = await InspectedDirectory.open(directory)
       let count = 0
       for (const { number, value } of inspected.journal()) {
-        if (Buffer.compare(value, testValue(number)) !== 0) return say(`value ${number} is not what was written`)
+        if (Buffer.compare(value, testValue(number)) !== 0) return print(`value ${number} is not what was written`)
         count++
       }
       await inspected.close()
-      say(`${count}`)
+      print(`${count}`)
     }
   },
 
@@ -242,7 +242,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
   async snapshot(directory) {
     const environment = openLmdb({ path: directory, noSubdir: false, readOnly: true })
     environment.useReadTransaction()
-    say('reads')
+    print('reads')
     setInterval(() => {}, 1000)
   },
 
@@ -252,14 +252,14 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     const { member } = await openMember(directory, journal as JournalKind)
     for (let i = 0; ; i += 10) {
       await fill(member, i, 10)
-      say(`${member.metrics.checkpoints}`)
+      print(`${member.metrics.checkpoints}`)
     }
   },
 
   /** Opens the data directory, and keeps it until the process is killed. */
   async hold(directory) {
     await DataDirectory.open(directory, owner)
-    say('held')
+    print('held')
     setInterval(() => {}, 1000)
   },
 
@@ -268,13 +268,13 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
    * keeps the lock until the process is killed.
    */
   async race(directory) {
-    say('ready')
+    print('ready')
     for await (const line of createInterface({ input: process.stdin })) {
       const attempts = Array.from({ length: Number(line) }, () => DirectoryLock.acquire(directory))
       const outcomes = await Promise.allSettled(attempts)
       const others = outcomes.filter((outcome) => outcome.status === 'rejected' && outcome.reason.code !== 'locked')
-      for (const other of others) say(`${(other as PromiseRejectedResult).reason}`)
-      say(`${outcomes.filter((outcome) => outcome.status === 'fulfilled').length}`)
+      for (const other of others) print(`${(other as PromiseRejectedResult).reason}`)
+      print(`${outcomes.filter((outcome) => outcome.status === 'fulfilled').length}`)
     }
   },
 }

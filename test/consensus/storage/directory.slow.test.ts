@@ -199,7 +199,7 @@ directories('a directory in use is refused, to this process and to others, and f
   withDirectory(async (directory, start) => {
     const path = join(directory, 'data')
     const holder = start(['hold', path])
-    assert.is(await holder.said(1), 'held')
+    assert.is(await holder.printed(1), 'held')
     const error = await refusal(path)
     assert.is(error.code, 'locked')
     assert.match(error.message, path)

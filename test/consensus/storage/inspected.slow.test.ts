@@ -18,7 +18,7 @@ const VISITS = rounds(40)
 /** Uses a RAM disk if possible, so that one inspection overlaps many transactions. */
 const DIRECTORY = existsSync('/dev/shm') ? '/dev/shm' : tmpdir()
 
-async function withPlace(body: (path: string) => Promise<void>): Promise<void> {
+async function withDataPath(body: (path: string) => Promise<void>): Promise<void> {
   const path = await mkdtemp(join(DIRECTORY, 'epaxos-inspected-'))
   try {
     await body(path)
@@ -48,12 +48,12 @@ function writeTo(journal: Journal): () => Promise<void> {
 for (const kind of JOURNAL_KINDS) {
   inspected(`durable values stay, and each inspection finds what was written: ${kind}`, () =>
     withDirectory((_, start) =>
-      withPlace(async (path) => {
+      withDataPath(async (path) => {
         const directory = await DataDirectory.open(path, owner, kind)
         const journal = await directory.openJournal()
         const end = writeTo(journal)
         const visitor = start(['visit', path])
-        await visitor.said(VISITS)
+        await visitor.printed(VISITS)
         await visitor.kill()
         await end()
         const { first, last } = journal
@@ -80,9 +80,9 @@ for (const kind of JOURNAL_KINDS) {
 for (const kind of JOURNAL_KINDS) {
   inspected(`files that a running replica removes during inspection are not corruption: ${kind}`, () =>
     withDirectory((_, start) =>
-      withPlace(async (path) => {
+      withDataPath(async (path) => {
         const replica = start(['replica', path, kind])
-        await replica.said(20)
+        await replica.printed(20)
         const problems: string[] = []
         for (let i = 0; i < VISITS; i++) {
           const directory = await InspectedDirectory.open(path)

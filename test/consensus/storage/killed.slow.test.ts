@@ -32,7 +32,7 @@ for (const kind of JOURNAL_KINDS) {
       let durable = 0
       for (const lines of [1, 40, 200]) {
         const child = start(['append', directory])
-        await child.said(lines)
+        await child.printed(lines)
         await child.kill()
         const said = Number(child.lines.at(-1))
         assert.ok(said > durable, 'numbers go on')

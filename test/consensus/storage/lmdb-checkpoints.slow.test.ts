@@ -56,7 +56,7 @@ lmdb('after kill -9 at whatever moment the last finished checkpoint is there, or
     let finished = 0
     for (const lines of [1, 3, 9]) {
       const child = start(['checkpoints', directory])
-      await child.said(lines)
+      await child.printed(lines)
       await child.kill()
       const said = Number(child.lines.at(-1))
       const store = await openCheckpoints(directory)

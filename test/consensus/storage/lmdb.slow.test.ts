@@ -77,7 +77,7 @@ lmdb('the snapshot of a killed reader does not pin disk space', () =>
     }
     await write(500)
     const reader = start(['snapshot', directory])
-    await reader.said(1)
+    await reader.printed(1)
     await reader.kill()
     const before = await write(2000)
     const { last } = journal

@@ -38,9 +38,9 @@ lock('a locked directory is refused within the same process, and free after the 
 lock('a directory locked by another process is refused, even a stopped one, and free after kill -9 (scenario 29)', () =>
   withDirectory(async (directory, start) => {
     const holder = start(['race', directory])
-    await holder.said(1)
+    await holder.printed(1)
     holder.say('1')
-    assert.is(await holder.said(2), '1')
+    assert.is(await holder.printed(2), '1')
     assert.is((await refusal(directory)).code, 'locked')
     holder.process.kill('SIGSTOP')
     assert.is((await refusal(directory)).code, 'locked')
@@ -107,10 +107,10 @@ lock('while many lock and release in turn, never two hold it', () =>
 lock('of many processes that take over the lock of a killed one at once, one gets it', () =>
   withDirectory(async (directory, start) => {
     const contenders = Array.from({ length: 8 }, () => start(['race', directory]))
-    await Promise.all(contenders.map((contender) => contender.said(1)))
+    await Promise.all(contenders.map((contender) => contender.printed(1)))
     for (let round = 2; contenders.length > 0; round++) {
       for (const contender of contenders) contender.say('4')
-      const wins = await Promise.all(contenders.map((contender) => contender.said(round)))
+      const wins = await Promise.all(contenders.map((contender) => contender.printed(round)))
       assert.is(wins.filter((count) => count === '1').length, 1, `round ${round}: ${wins}`)
       assert.is(wins.filter((count) => count === '0').length, wins.length - 1, `round ${round}: ${wins}`)
       const winner = wins.indexOf('1')

@@ -50,7 +50,7 @@ export class Child {
   }
 
   /** Resolves when the child has printed `count` lines; rejects if it exits first. */
-  async said(count: number): Promise<string> {
+  async printed(count: number): Promise<string> {
     while (this.lines.length < count) {
       if (this.#exited) throw new Error(`The child exited: ${this.lines.join('\n')}\n${this.errors.join('\n')}`)
       await new Promise<void>((resolve) => {

@@ -40,7 +40,7 @@ for (const [what, call, result] of RESULTS) {
         ]
         const replica = start(['replica', join(directory, 'data'), kind], strace)
         const end = setTimeout(() => replica.process.kill('SIGKILL'), LONGEST_MS)
-        while (Number(replica.lines.at(-1) ?? 0) < 2) await replica.said(replica.lines.length + 1)
+        while (Number(replica.lines.at(-1) ?? 0) < 2) await replica.printed(replica.lines.length + 1)
         clearTimeout(end)
         assert.equal(replica.errors, [])
       }),

@@ -14,8 +14,8 @@ function memberIn(epoch: number, id: number, replicas: number): MemberIdentity {
 }
 
 /** Returns the addresses of these indexes, keyed by the ids that equal them. */
-function at(fabric: Fabric, ...places: readonly number[]): ReadonlyMap<number, string> {
-  return new Map(places.map((place) => [place, fabric.address(place)]))
+function at(fabric: Fabric, ...indexes: readonly number[]): ReadonlyMap<number, string> {
+  return new Map(indexes.map((index) => [index, fabric.address(index)]))
 }
 
 /** Holds back the admission verdicts of `node` until the returned function delivers one. */

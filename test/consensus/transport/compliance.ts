@@ -261,7 +261,7 @@ function directoryTests(test: Test, newFabric: () => Promise<Fabric>): void {
       withFabric(newFabric, async (fabric, open) => {
         const [own, secret] = [identityOf(0, 2), Uint8Array.of(1, 2)]
         const a = await open({ identity: own, secret })
-        a.seen.says = standingOf({ clusterId, bootstrapped: true })
+        a.seen.announced = standingOf({ clusterId, bootstrapped: true })
         a.seen.admit = async () => reason
         const b = await open({ identity: identityOf(1, 2), secret })
         await fabric.until(() => b.seen.refusals.length > 1 && a.seen.drops.length > 1, 'refusals, again and again')
@@ -280,7 +280,7 @@ function directoryTests(test: Test, newFabric: () => Promise<Fabric>): void {
       }
       const b = await open({ identity: identityOf(1, 2) })
       await fabric.until(() => a.seen.linked.has(1) && b.seen.linked.has(0), 'both links')
-      b.seen.says = standingOf({
+      b.seen.announced = standingOf({
         start: { number: 2, nonce: new Uint8Array(16) },
         journal: 5,
         clusterId,
@@ -295,7 +295,7 @@ function directoryTests(test: Test, newFabric: () => Promise<Fabric>): void {
       for (const [claim] of heard.slice(before)) {
         assert.equal(
           [claim.start, claim.journal, claim.clusterId, claim.bootstrapped],
-          [b.seen.says.start, 5, clusterId, true],
+          [b.seen.announced.start, 5, clusterId, true],
         )
       }
       await fabric.until(() => a.seen.linked.has(1) && b.seen.linked.has(0), 'both links again')

@@ -318,14 +318,14 @@ test('a short-lived link does not reset the backoff, a lasting one does', async 
       for (const standsMs of [10, 10, 10, 1001, 10]) await relink(standsMs)
       const [first] = pauses
       assert.is(first, FIRST_PAUSE_MS / 2)
-      assert.equal(pauses.slice(-5), [...rising(pauses.length - 5), FIRST_PAUSE_MS / 2, FIRST_PAUSE_MS])
+      assert.equal(pauses.slice(-5), [...backoffs(pauses.length - 5), FIRST_PAUSE_MS / 2, FIRST_PAUSE_MS])
     },
     { schedule, random: () => 0 },
   )
 })
 
 /** Returns three doubling backoff delays, starting at `from`. */
-function rising(from: number): number[] {
+function backoffs(from: number): number[] {
   return [0, 1, 2].map((i) => (FIRST_PAUSE_MS / 2) * 2 ** (from + i))
 }
 

@@ -12,12 +12,12 @@ export interface Member {
 }
 
 /** The number of addresses in a fabric. Members are dialled at the address whose index is their id. */
-export const PLACES = 5
+export const ADDRESS_COUNT = 5
 
 /** One network under test. */
 export interface Fabric {
   /** Returns the address with this index. */
-  address(place: number): string
+  address(index: number): string
   transport(member: Member): Transport
   until(condition: () => boolean, what: string): Promise<void>
   /** Lets `ms` milliseconds pass. */

@@ -11,7 +11,7 @@ import { identityOf, learnerAt, membersIn, standingOf } from './observer.ts'
 type NewFabric = () => Promise<Fabric>
 
 /** Records what a node receives in handshakes, and admits every peer. */
-function hears({ seen }: Node): { readonly claim: Claim; readonly dialled: boolean; readonly as: number }[] {
+function recordHandshakes({ seen }: Node): { readonly claim: Claim; readonly dialled: boolean; readonly as: number }[] {
   const heard: { readonly claim: Claim; readonly dialled: boolean; readonly as: number }[] = []
   seen.admit = async (_, claim, dialled, as) => {
     heard.push({ claim, dialled, as })
@@ -26,11 +26,11 @@ export function learnerTests(test: Test, newFabric: NewFabric): void {
     withFabric(newFabric, async (fabric, open) => {
       const members = membersIn(1, 2)
       const learner = await open({ identity: learnerAt(fabric.address(4)), address: 4 })
-      learner.seen.says = standingOf({ clusterId: 'c'.repeat(32), bootstrapped: true })
+      learner.seen.announced = standingOf({ clusterId: 'c'.repeat(32), bootstrapped: true })
       const at = (id: number) => ({ ...identityOf(id, 2, { members, address: fabric.address(id) }) })
       const nodes = [await open({ identity: at(0) }), await open({ identity: at(1) })] as const
       await fabric.until(() => nodes.every(({ seen }) => seen.linked.size === 1), 'the links of the members')
-      const heard = nodes.map(hears)
+      const heard = nodes.map(recordHandshakes)
       const called: number[][] = []
       learner.seen.admit = async (peer, { address }, dialled, as) => {
         called.push([peer, as, Number(dialled)])
@@ -93,7 +93,7 @@ export function learnerTests(test: Test, newFabric: NewFabric): void {
   test('a non-member of an epoch is refused by its members, and judged by those of another one', () =>
     withFabric(newFabric, async (fabric, open) => {
       const a = await open({ identity: identityOf(0, 2), peers: new Map() })
-      const heard = hears(a)
+      const heard = recordHandshakes(a)
       const removed = identityOf(2, 3)
       const members = { ...membersIn(0, 3), quorums: membersIn(0, 2).quorums }
       const b = await open({ identity: { ...removed, members }, peers: new Map([[0, fabric.address(0)]]) })
@@ -124,7 +124,7 @@ export function probeTests(test: Test, newFabric: NewFabric): void {
     withFabric(newFabric, async (fabric, open) => {
       const secret = Uint8Array.of(1, 2, 3)
       const a = await open({ identity: identityOf(0, 2), peers: new Map(), secret })
-      const heard = hears(a)
+      const heard = recordHandshakes(a)
       const b = await open({ identity: identityOf(1, 2), peers: new Map(), secret })
       const learner = await open({ identity: learnerAt(fabric.address(4)), address: 4, secret })
       const probed = await settled(fabric, [
@@ -132,8 +132,8 @@ export function probeTests(test: Test, newFabric: NewFabric): void {
         a.transport.probe(fabric.address(4), 7),
       ])
       assert.equal(probed, [
-        claimed(identityOf(1, 2), b.seen.says, 1),
-        claimed(learnerAt(fabric.address(4)), learner.seen.says, 7),
+        claimed(identityOf(1, 2), b.seen.announced, 1),
+        claimed(learnerAt(fabric.address(4)), learner.seen.announced, 7),
       ])
       assert.equal([heard, a.seen.ups, a.transport.send(1, numbered(1, 0))], [[], [], false])
       assert.equal([[...b.seen.known.keys()], b.seen.ups, a.seen.drops, b.seen.drops], [[0], [], [], []])
@@ -156,11 +156,11 @@ export function probeTests(test: Test, newFabric: NewFabric): void {
         [3, 1, 'unauthorized', /refused this replica: secret mismatch/],
         [4, 1, 'foreign_cluster', /refused this replica: cluster id mismatch/],
       ]
-      for (const [place, id, code, why] of cases) {
-        const [error] = await settled(fabric, [failure(a.transport.probe(fabric.address(place), id))])
+      for (const [index, id, code, why] of cases) {
+        const [error] = await settled(fabric, [failure(a.transport.probe(fabric.address(index), id))])
         assert.is(error?.code, code)
         assert.match(error?.message as string, why)
-        assert.ok(error?.message.includes(fabric.address(place)))
+        assert.ok(error?.message.includes(fabric.address(index)))
       }
       assert.equal([a.seen.ups, a.seen.refusals], [[], []])
     }))

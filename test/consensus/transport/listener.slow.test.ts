@@ -173,7 +173,7 @@ test('refusals name the first reason: version, cluster, replicas, row, secret, i
       await rawPeer.challenged()
       await step(rawPeer)
       await rawPeer.hungUp()
-      assert.is(rawPeer.heard[1]?.reason, reason)
+      assert.is(rawPeer.received[1]?.reason, reason)
       assert.is(seen.drops.at(-1), `link refused: ${reason}`)
     }
     assert.is(seen.drops.length, steps.length)
@@ -282,7 +282,7 @@ test('connections that ask for nothing, however many, keep no member out and end
     let member = new RawPeer(port)
     await until(() => {
       if (member.closed) member = new RawPeer(port)
-      return member.heard.length > 0
+      return member.received.length > 0
     }, 'the challenge of a member')
     assert.ok(performance.now() - startedAt < 4000, 'before any of them is closed for its silence')
     linked.socket.send(Uint8Array.of(7))

@@ -25,7 +25,7 @@ export class Observer implements TransportHandlers {
   /** Incarnations at first contact. */
   readonly known = new Map<number, string>()
   /** The state that the replica announces. */
-  says: HandshakeState = standingOf()
+  announced: HandshakeState = standingOf()
   /** Called with each frame after it was recorded; returns whether the frame is intact. */
   onFrame: (from: number, bytes: Uint8Array) => boolean = () => true
   /** Peers whose link is up. */
@@ -40,7 +40,7 @@ export class Observer implements TransportHandlers {
   }
 
   handshakeState(): HandshakeState {
-    return this.says
+    return this.announced
   }
 
   async admit(peer: number, { incarnation }: Claim, _dialled: boolean, _as: number): Promise<Verdict> {

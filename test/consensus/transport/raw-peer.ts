@@ -6,14 +6,14 @@ import { until } from '../../support/until.ts'
 /** A hand-driven dialler: sends what a test wants, and records what it receives. */
 export class RawPeer {
   readonly socket: WebSocket
-  readonly heard: Record<string, unknown>[] = []
+  readonly received: Record<string, unknown>[] = []
   closed = false
   status = 0
 
   constructor(port: number, options: WebSocket.ClientOptions = {}) {
     const scheme = options.ca === undefined ? 'ws' : 'wss'
     this.socket = new WebSocket(`${scheme}://127.0.0.1:${port}/peer`, { perMessageDeflate: false, ...options })
-    this.socket.on('message', (data) => this.heard.push(JSON.parse(data.toString())))
+    this.socket.on('message', (data) => this.received.push(JSON.parse(data.toString())))
     this.socket.on('unexpected-response', (_, response) => {
       this.status = response.statusCode ?? 0
       response.destroy()
@@ -26,8 +26,8 @@ export class RawPeer {
 
   /** Resolves when the challenge has arrived: the nonces of this link. */
   async challenged(): Promise<Nonces> {
-    await until(() => this.heard.length > 0, 'a challenge')
-    return { challenge: this.heard[0]?.nonce as string, hello: newNonce() }
+    await until(() => this.received.length > 0, 'a challenge')
+    return { challenge: this.received[0]?.nonce as string, hello: newNonce() }
   }
 
   async hello(claim: Claim, to: number, secret: Uint8Array | null = null): Promise<void> {
@@ -37,8 +37,8 @@ export class RawPeer {
   /** Sends hello and is welcomed. */
   async greet(claim: Claim, to: number, secret: Uint8Array | null = null): Promise<this> {
     await this.hello(claim, to, secret)
-    await until(() => this.heard.length > 1, 'a response to the hello')
-    if (this.heard[1]?.type !== 'welcome') throw new Error(`heard ${JSON.stringify(this.heard[1])}`)
+    await until(() => this.received.length > 1, 'a response to the hello')
+    if (this.received[1]?.type !== 'welcome') throw new Error(`heard ${JSON.stringify(this.received[1])}`)
     return this
   }
 

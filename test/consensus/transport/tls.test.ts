@@ -71,7 +71,7 @@ for (const [title, files, expected] of rawPeers) {
       const rawPeer = new RawPeer(port, { ...files, ca: ca.ca })
       await rawPeer.hungUp()
       await until(() => seen.drops.length > 0, 'the drop')
-      assert.equal(rawPeer.heard, [])
+      assert.equal(rawPeer.received, [])
       assert.match(seen.drops.join(), expected)
     }))
 }
@@ -82,8 +82,8 @@ test('a certificate that names another host serves for no replica, although its 
     for (const files of [ofClient, await ca.sign(['replica-1'])]) {
       const rawPeer = new RawPeer(port, { ...files, ca: ca.ca })
       await rawPeer.hello(claimOf(2, 3, { address: 'app.example.org:7100' }), 0, secret)
-      await until(() => rawPeer.heard.length > 1, 'a response')
-      assert.equal([rawPeer.heard[1]?.type, rawPeer.heard[1]?.reason], ['refusal', 'certificate'])
+      await until(() => rawPeer.received.length > 1, 'a response')
+      assert.equal([rawPeer.received[1]?.type, rawPeer.received[1]?.reason], ['refusal', 'certificate'])
       await rawPeer.hungUp()
     }
   }))
@@ -95,9 +95,9 @@ test('only the host of a member, or one that the operator has named, may announc
       const files = await ca.sign([host], { usages: null })
       const rawPeer = new RawPeer(port, { ...files, ca: ca.ca })
       await rawPeer.hello(claimOf(0, 3, { ...later, id: 7, address: `${host}:7100` }), 0, secret)
-      await until(() => rawPeer.heard.length > 1 || rawPeer.closed, 'a response')
+      await until(() => rawPeer.received.length > 1 || rawPeer.closed, 'a response')
       rawPeer.socket.terminate()
-      return rawPeer.heard[1]?.type
+      return rawPeer.received[1]?.type
     }
     assert.is(await ask('app.example.org'), undefined)
     assert.match(seen.drops.join(), /from a host that belongs to no member: app.*--peers/)
@@ -129,7 +129,7 @@ test('TLS 1.0 and 1.1 are refused, and so is a link without TLS', () =>
     }
     const plain = new RawPeer(port)
     await plain.hungUp()
-    assert.equal([plain.heard, plain.status], [[], 0])
+    assert.equal([plain.received, plain.status], [[], 0])
     await until(() => seen.drops.length === 3, 'the drops')
     assert.match(seen.drops[2] as string, /connection without TLS/)
   }))

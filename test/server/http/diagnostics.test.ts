@@ -119,9 +119,9 @@ test('an instance is explained with what every member knows, and so is a key', a
     'the write',
   )
   await until(() => new Set(replicas.served.map(({ replica }) => replica.status().stateHash)).size === 1, 'all')
-  const lives = await explain(2, '/instances?key=why')
-  const [{ instance, accounts }] = lives.instances as [InstanceTraces['instances'][number]]
-  assert.equal([accounts.map(({ replica }) => replica), lives.silent], [[0, 1, 2], []])
+  const explanations = await explain(2, '/instances?key=why')
+  const [{ instance, accounts }] = explanations.instances as [InstanceTraces['instances'][number]]
+  assert.equal([accounts.map(({ replica }) => replica), explanations.silent], [[0, 1, 2], []])
   assert.is(accounts[1]!.events[0]!.phase, 'preaccepted')
   const same = await explain(0, `/instances/${instance}`)
   assert.equal(

@@ -120,9 +120,9 @@ test('transactions are atomic: money moved to and fro stays the same', async () 
       i % 3,
     )
   })
-  const looks = Array.from({ length: 60 }, (_, i) => transact({ then: [{ get: 'left' }, { get: 'right' }] }, i % 3))
+  const reads = Array.from({ length: 60 }, (_, i) => transact({ then: [{ get: 'left' }, { get: 'right' }] }, i % 3))
   for (const { status } of await Promise.all(moves)) assert.is(status, 200)
-  for (const { text } of await Promise.all(looks)) {
+  for (const { text } of await Promise.all(reads)) {
     const [left, right] = JSON.parse(text).results
     assert.is(Number(left.value) + Number(right.value), 100)
   }

@@ -142,8 +142,8 @@ test('the tag that EXEC compares in the log covers the entries of a stream, and 
   const [here, there] = [new Alone(), new Alone()]
   for (const client of [here, there]) client.say(PENDING)
   const tag = () => {
-    const look = statCommand('x')
-    return [here, there].map(({ store }) => String(readStat(readResult(apply(store, look)))?.tag))
+    const stat = statCommand('x')
+    return [here, there].map(({ store }) => String(readStat(readResult(apply(store, stat)))?.tag))
   }
   there.say('xack x g 1-0')
   assert.is(new Set(tag()).size, 1)

@@ -11,8 +11,8 @@ const test = suite('notices between Redis ports')
 
 /** Opens member 0 of three, with its port; the test controls which of the others are up. */
 function open(up: Set<number>, hosts = '127.0.0.') {
-  const told: string[] = []
-  let hear: BroadcastListener = () => {}
+  const broadcasts: string[] = []
+  let onBroadcast: BroadcastListener = () => {}
   const replica: Partial<StoreRequests> = {
     id: 0,
     members: () => ({
@@ -23,41 +23,41 @@ function open(up: Set<number>, hosts = '127.0.0.') {
       clusterVersion: OWN_CLUSTER_VERSION,
       members: [0, 1, 2].map((id) => ({ id, address: `${hosts}${id}:7100`, client: '', up: up.has(id) })),
     }),
-    broadcast: (notice) => told.push(Buffer.from(notice).toString('latin1').replaceAll('\r\n', ' ')),
+    broadcast: (notice) => broadcasts.push(Buffer.from(notice).toString('latin1').replaceAll('\r\n', ' ')),
     onBroadcast(listener) {
-      hear = listener
+      onBroadcast = listener
       return () => {}
     },
   }
   const notices = new Notices(replica as StoreRequests, new Channels())
-  const say = (from: number, ...words: readonly string[]) => {
+  const deliver = (from: number, ...words: readonly string[]) => {
     const parts = words.map((word) => `$${word.length}\r\n${word}\r\n`)
-    hear(from, Buffer.from(`*${words.length}\r\n${parts.join('')}`, 'latin1'))
+    onBroadcast(from, Buffer.from(`*${words.length}\r\n${parts.join('')}`, 'latin1'))
   }
-  return { notices, told, say }
+  return { notices, told: broadcasts, say: deliver }
 }
 
 test('a port announces its address as soon as a member comes up, however long that took', () => {
   mock.timers.enable({ apis: ['setTimeout'] })
   try {
     const up = new Set([0])
-    const { notices, told, say } = open(up)
+    const { notices, told: broadcasts, say: deliver } = open(up)
     notices.start('here:1')
     mock.timers.tick(100_000)
     for (const id of [1, 2]) {
-      const { length } = told
+      const { length } = broadcasts
       up.add(id)
       mock.timers.tick(500)
-      assert.is(told.length, length + 1)
+      assert.is(broadcasts.length, length + 1)
     }
-    const { length } = told
+    const { length } = broadcasts
     mock.timers.tick(100_000)
-    assert.ok(told.length > length && told.length < length + 12, 'rarely if no member responds')
-    say(1, 'here', 'there:1')
-    say(2, 'here', 'there:2')
-    const last = told.length
+    assert.ok(broadcasts.length > length && broadcasts.length < length + 12, 'rarely if no member responds')
+    deliver(1, 'here', 'there:1')
+    deliver(2, 'here', 'there:2')
+    const last = broadcasts.length
     mock.timers.tick(1_000_000)
-    assert.is(told.length, last)
+    assert.is(broadcasts.length, last)
     notices.close()
   } finally {
     mock.timers.reset()
@@ -65,35 +65,35 @@ test('a port announces its address as soon as a member comes up, however long th
 })
 
 test('a port with a wildcard address is known to others by its peer host', () => {
-  const { notices, say } = open(new Set([0, 1, 2]), '10.0.0.')
+  const { notices, say: deliver } = open(new Set([0, 1, 2]), '10.0.0.')
   notices.start('here:1')
-  say(1, 'here', '0.0.0.0:6400')
-  say(2, 'here', '[::]:6400')
+  deliver(1, 'here', '0.0.0.0:6400')
+  deliver(2, 'here', '[::]:6400')
   assert.equal([...notices.addresses.values()], ['10.0.0.1:6400', '10.0.0.2:6400'])
-  say(1, 'here', 'db-1.example:6400')
+  deliver(1, 'here', 'db-1.example:6400')
   assert.is(notices.addresses.get(1), 'db-1.example:6400')
   notices.close()
 })
 
 test('a malformed notice does no harm', () => {
-  const { notices, told, say } = open(new Set([0, 1, 2]))
+  const { notices, told: broadcasts, say: deliver } = open(new Set([0, 1, 2]))
   notices.start('here:1')
-  say(1, 'here', 'there:1')
+  deliver(1, 'here', 'there:1')
   const counted = new Map<string, number>()
   let isDone = false
   notices.count({ kind: 'channels', names: ['a'] }, counted, () => {
     isDone = true
   })
-  const { length } = told
-  say(1, 'count', '1', 'nothing', 'all')
-  say(1, 'count', '1')
-  say(1, 'publish', 'patterns', 'a', 'b')
-  say(1, 'publish', 'a')
-  say(1, 'nothing', 'a')
-  say(1, 'count')
-  assert.is(told.length, length)
-  say(1, 'counted', '1', 'more', 'a', 'many', 'a')
-  say(1, 'counted', '1', 'last', 'a', '2')
+  const { length } = broadcasts
+  deliver(1, 'count', '1', 'nothing', 'all')
+  deliver(1, 'count', '1')
+  deliver(1, 'publish', 'patterns', 'a', 'b')
+  deliver(1, 'publish', 'a')
+  deliver(1, 'nothing', 'a')
+  deliver(1, 'count')
+  assert.is(broadcasts.length, length)
+  deliver(1, 'counted', '1', 'more', 'a', 'many', 'a')
+  deliver(1, 'counted', '1', 'last', 'a', '2')
   assert.ok(isDone)
   assert.equal([...counted], [['a', 2]])
   notices.close()

@@ -49,9 +49,9 @@ function* scripts(random: Random): Iterable<readonly [text: string, args: readon
 
 test('is the same in all binaries with this format version', () => assertSameInFormat(digestAt, KNOWN, CHANGED))
 
-function digestAt(level: ClusterVersion): string {
+function digestAt(clusterVersion: ClusterVersion): string {
   const store: StateMachine & KeyValueStore = new KeyValueStore()
-  store.useVersion?.(level)
+  store.useVersion?.(clusterVersion)
   const digest = createHash('sha256').update(luaWasm).update(PRELUDE).update(String(SCRIPT_STEPS))
   const result = new ResultBuffer()
   let nowMs = 1_700_000_000_000

@@ -112,10 +112,10 @@ test('messages that a script publishes are sent once, unless it is rolled back',
   const lines = ['multi', `eval "${publish} return {1, 2}" 0 queued`, 'ping', 'exec', 'publish news end']
   first().write(`${lines.join('\r\n')}\r\n`)
   assert.equal((await first().replies(lines.length))[3], '*2 *2 :1 :2 +PONG')
-  const told = await listener.replies(5)
+  const messages = await listener.replies(5)
   listener.close()
   assert.equal(
-    told.map((reply) => reply.split(' ').at(-1)),
+    messages.map((reply) => reply.split(' ').at(-1)),
     ['plain', 'failed', 'again', 'queued', 'end'],
   )
 })

@@ -70,9 +70,9 @@ function waiting(
 test('a worker blocks and leaves without visiting the other waiters of its key', () => {
   for (const type of ['list', 'stream'] as const) {
     const { waiters } = empty()
-    let looks = 0
+    let checks = 0
     const get = () => {
-      looks++
+      checks++
       return false
     }
     Object.defineProperty(
@@ -81,7 +81,7 @@ test('a worker blocks and leaves without visiting the other waiters of its key',
       { get },
     )
     waiters.leave(waiting(waiters, () => {}, type))
-    assert.is(looks, 0, type)
+    assert.is(checks, 0, type)
   }
 })
 

@@ -33,14 +33,14 @@ test('any script ends in time, in the same step and with the same reply, whateve
     const ending = run(first, program)
     // The second instance has run other programs, and only half of these.
     if (at % 2 === 0) run(second, programs.next())
-    const told = `program ${at} of seed ${seed}:\n${program}`
-    assert.equal(run(second, program), ending, told)
-    assert.equal(run(first, program), ending, told)
-    assert.ok(ending.steps <= SCRIPT_STEPS + 200_000, `${ending.steps} steps: ${told}`)
+    const context = `program ${at} of seed ${seed}:\n${program}`
+    assert.equal(run(second, program), ending, context)
+    assert.equal(run(first, program), ending, context)
+    assert.ok(ending.steps <= SCRIPT_STEPS + 200_000, `${ending.steps} steps: ${context}`)
     if (ending.isCutOff) cutOff++
     else if (!ending.reply.startsWith('-')) done++
     const ms = shortestMs(first, program)
-    assert.ok(ms <= LIMIT_MS, `${ms} ms: ${told}`)
+    assert.ok(ms <= LIMIT_MS, `${ms} ms: ${context}`)
   }
   assert.ok(cutOff > PROGRAMS / 20 && done > PROGRAMS / 5, `${cutOff} cut off, ${done} done`)
 })

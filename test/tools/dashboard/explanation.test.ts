@@ -48,9 +48,9 @@ test('a truncated or unknown instance gets a clear message', () => {
 })
 
 test('replicas have their ids, which are not always their rows', () => {
-  const life = explainInstance('1.8', [account(1, { preaccepted: 1000 })], (row) => row + 4)
-  assert.match(life.sentences[0]!, 'Replica 5 proposed')
-  assert.is(life.replicas[0]!.replica, 5)
+  const explanation = explainInstance('1.8', [account(1, { preaccepted: 1000 })], (row) => row + 4)
+  assert.match(explanation.sentences[0]!, 'Replica 5 proposed')
+  assert.is(explanation.replicas[0]!.replica, 5)
 })
 
 test.run()

@@ -42,10 +42,10 @@ for (const replicas of [3, 5]) {
         const latencies = measure(world, new Epaxos(world, engines), { locations: places, clients: 2, conflicts: 0 })
         for (const [site, { committed, acknowledged }] of latencies.entries()) {
           const others = roundTripMs[site]?.filter((_, to) => to !== site).sort((a, b) => a - b) as number[]
-          const leastMs = others[(replicas - 1) / 2 - 1] as number
-          const where = `${cloud} ${sites.map((position) => table.regions[position])}, ${site}: ${leastMs}`
+          const minMs = others[(replicas - 1) / 2 - 1] as number
+          const where = `${cloud} ${sites.map((position) => table.regions[position])}, ${site}: ${minMs}`
           for (const { median, p99 } of [committed, acknowledged]) {
-            assert.ok(median >= leastMs - 0.1 && p99 <= 1.05 * leastMs, `${where}, not ${median}, ${p99}`)
+            assert.ok(median >= minMs - 0.1 && p99 <= 1.05 * minMs, `${where}, not ${median}, ${p99}`)
           }
         }
       }

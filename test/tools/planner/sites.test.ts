@@ -39,9 +39,9 @@ for (const [by, judge] of [
       const table = randomTable(random, REGIONS)
       const clients = [0, 3, 4, 8, 11].slice(0, 1 + random.below(5))
       const [best] = bestSites({ table, clients, replicas: 5, by }, 3)
-      const least = Math.min(...choicesOfFive(REGIONS).map((sites) => judge(timesOf(table, sites, clients))))
+      const min = Math.min(...choicesOfFive(REGIONS).map((sites) => judge(timesOf(table, sites, clients))))
       const found = judge(timesOf(table, best as number[], clients))
-      assert.ok(found <= 1.01 * least + 1e-9, `${found} and ${least}`)
+      assert.ok(found <= 1.01 * min + 1e-9, `${found} and ${min}`)
     }
   })
 }

@@ -56,13 +56,13 @@ for (const file of readdirSync(FOLDER)) {
 
 async function killTwice(cluster: LiveCluster, cli: Cli, name: string): Promise<void> {
   const account = new Account()
-  const look = () => {
+  const poll = () => {
     account.read(cli.stdout)
     return account
   }
   const doMore = async (jobs: number) => {
-    const wanted = look().done + jobs
-    await until(() => cli.ended || look().done >= wanted, `${name} to do ${wanted} jobs`, 100 * JOBS + 120_000)
+    const wanted = poll().done + jobs
+    await until(() => cli.ended || poll().done >= wanted, `${name} to do ${wanted} jobs`, 100 * JOBS + 120_000)
     assert.not(cli.ended, cli.stderr)
   }
   await doMore(JOBS / 3)
@@ -73,9 +73,9 @@ async function killTwice(cluster: LiveCluster, cli: Cli, name: string): Promise<
   await killTheirs(cluster)
   await doMore(JOBS / 3)
 
-  const due = look().open
+  const due = poll().open
   const lost = () => {
-    const open = new Set(look().open)
+    const open = new Set(poll().open)
     return due.filter((id) => open.has(id))
   }
   const mayLose = LOSING.includes(name)
