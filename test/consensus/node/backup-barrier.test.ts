@@ -20,7 +20,7 @@ function made() {
       return {} as CheckpointReader
     },
   })
-  return { barrier: backupBarrier, executor, barriers, taken }
+  return { backupBarrier, executor, barriers, taken }
 }
 
 const codeOf = (promise: Promise<unknown>): Promise<string> =>
@@ -30,7 +30,7 @@ const codeOf = (promise: Promise<unknown>): Promise<string> =>
   )
 
 test('a checkpoint starts when its barrier executes, while the executor is paused', async () => {
-  const { barrier: backupBarrier, barriers, taken } = made()
+  const { backupBarrier, barriers, taken } = made()
   const asked = [codeOf(backupBarrier.want()), codeOf(backupBarrier.want())]
   backupBarrier.turn()
   assert.equal([barriers.length, taken, backupBarrier.inFlight], [1, [], true])
@@ -40,7 +40,7 @@ test('a checkpoint starts when its barrier executes, while the executor is pause
 })
 
 test('a request during a barrier waits for the next barrier, and until the checkpoint has started', async () => {
-  const { barrier: backupBarrier, executor, barriers, taken } = made()
+  const { backupBarrier, executor, barriers, taken } = made()
   const first = codeOf(backupBarrier.want())
   backupBarrier.turn()
   const second = codeOf(backupBarrier.want())
@@ -55,7 +55,7 @@ test('a request during a barrier waits for the next barrier, and until the check
 })
 
 test('there is no checkpoint if no quorum confirms the barrier, or if none can be taken', async () => {
-  const { barrier: backupBarrier, executor, barriers, taken } = made()
+  const { backupBarrier, executor, barriers, taken } = made()
   const unconfirmed = codeOf(backupBarrier.want())
   backupBarrier.turn()
   barriers[0]?.('no quorum')
