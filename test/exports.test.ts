@@ -99,4 +99,16 @@ test('the servers refuse the Replica of epaxos/consensus', async () => {
   }
 })
 
+test('serveRedis refuses a custom state machine, which would misinterpret the commands of the store', async () => {
+  const peers = (await freePorts(1)).map((port) => `127.0.0.1:${port}`)
+  const machine = epaxos.jsonMachine({ ping: { keys: () => ['key'], run: () => ({ result: 'pong' }) } })
+  const replica = await epaxos.Replica.open({ id: 0, peers, durability: 'memory', machine })
+  try {
+    const served = epaxos.serveRedis(replica, { host: '127.0.0.1', port: 0 }).then((server) => server.close())
+    await rejects(served, epaxos.ErrorCode.configuration)
+  } finally {
+    await replica.close()
+  }
+})
+
 test.run()

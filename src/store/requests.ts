@@ -22,3 +22,10 @@ export function assertServable(replica: Requests): void {
     throw new EpaxosError(ErrorCode.configuration, "a server needs the Replica of 'epaxos', not of 'epaxos/consensus'")
   }
 }
+
+/** Throws an `EpaxosError` with code `configuration` for a replica that runs a custom state machine. */
+export function assertKeyValueStore(replica: StoreRequests): void {
+  if (replica instanceof LocalCalls && replica.keys === null) {
+    throw new EpaxosError(ErrorCode.configuration, 'the Redis server requires a replica that runs a KeyValueStore')
+  }
+}

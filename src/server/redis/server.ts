@@ -8,7 +8,7 @@ import { Subscribers } from '../../consensus/node/subscribers.ts'
 import { type Runtime, systemRuntime } from '../../consensus/runtime.ts'
 import { listen } from '../../consensus/transport/links.ts'
 import { UnauthenticatedConnections, watchHandshakes } from '../../consensus/transport/unauthenticated.ts'
-import { assertServable, type StoreRequests } from '../../store/requests.ts'
+import { assertKeyValueStore, assertServable, type StoreRequests } from '../../store/requests.ts'
 import type { Principal } from '../auth/accounts.ts'
 import { Accounts } from '../auth/accounts.ts'
 import type { CountQuery, Counts, Port } from './call.ts'
@@ -72,10 +72,11 @@ export interface RedisServer {
 /**
  * Serves a replica to Redis clients, over RESP2 and RESP3. It can be called while the replica is still replaying its
  * journal; commands fail with `LOADING` until the replica is ready. Rejects with an `EpaxosError` with code
- * `configuration` for invalid options, including a non-loopback address without a secret.
+ * `configuration` for invalid options, a non-loopback address without a secret, or a custom state machine.
  */
 export async function serveRedis(replica: StoreRequests, options: RedisOptions): Promise<RedisServer> {
   assertServable(replica)
+  assertKeyValueStore(replica)
   const secret = secretBytes(options.secret)
   if (secret === null && !isLoopback(options.host)) {
     const what = `a secret is required to serve Redis clients on a non-loopback address (${options.host})`
