@@ -120,10 +120,10 @@ test('the report accepts the results of the parts', () => {
 test('an unknown part and an unsupported flag are errors', async () => {
   const unknown = await new Cli(['nonsense'], {}, RUN).exited()
   assert.is(unknown.code, 2)
-  assert.match(unknown.stderr, /no part is named nonsense: there are .*engine/)
+  assert.match(unknown.stderr, /no part matches nonsense; available parts: .*engine/)
   const plain = await new Cli(['walk', '--json'], {}, RUN).exited()
   assert.is(plain.code, 2)
-  assert.match(plain.stderr, /--json is not for walk/)
+  assert.match(plain.stderr, /--json is not supported by walk/)
 })
 
 test.run()
