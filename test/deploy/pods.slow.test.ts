@@ -30,7 +30,7 @@ function checkQuery(query: string, families: readonly Family[]): void {
   if (unknown !== undefined) throw new Error(`no metric has the label ${unknown}`)
 }
 
-test('one command line founds a cluster of three, and lets a fourth join; the probes and the checks work', () =>
+test('one command line bootstraps a cluster of three, and lets a fourth join; the probes and the checks work', () =>
   withFolder(async (folder) => {
     const pods = await Pods.in(folder, 4)
     const first = [0, 1, 2].map((id) => pods.start(id))
@@ -47,7 +47,7 @@ test('one command line founds a cluster of three, and lets a fourth join; the pr
     const healthy = async (id: number) => (await pods.exec(id, image().healthCheck).exited()).code
     assert.is(await healthy(1), 0)
     const learner = pods.start(3)
-    await until(() => learner.stderr.includes('waits'), 'the fourth waits to be taken in')
+    await until(() => learner.stderr.includes('waiting to be added'), 'the fourth replica to wait as a learner')
     assert.is(await healthy(3), 1)
     const add = ['epaxos', 'members', 'add', 'epaxos-3.epaxos.test.svc.cluster.local:7100']
     assert.is((await pods.exec(0, add).exited()).code, 0)

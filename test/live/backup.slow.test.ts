@@ -245,8 +245,8 @@ test('members that were restored from different backups, or not at all, do not b
         why.test(await reason(2)) && /bootstrap: waiting for/.test(await reason(0))
       const origin = /not restored from the same backup/
       await until('the one from the second backup is refused', () => isRefused(origin))
-      const unfounded = await fetch(`${cluster.url(0)}/kv/k?consistency=stale`)
-      assert.is(unfounded.status, 503, 'nothing is served before bootstrap')
+      const beforeBootstrap = await fetch(`${cluster.url(0)}/kv/k?consistency=stale`)
+      assert.is(beforeBootstrap.status, 503, 'nothing is served before bootstrap')
 
       await cluster.stop(2)
       rmSync(two, { recursive: true })

@@ -38,7 +38,7 @@ test('is upgraded when all replicas have the new release, and the application is
   }
   const replicas = await Replicas.open({ durability: 'fsync', machine })
   try {
-    for (const { replica } of replicas.served) assert.is(replica.machineVersion, 2, 'they were founded with it')
+    for (const { replica } of replicas.served) assert.is(replica.machineVersion, 2, 'they were bootstrapped with it')
     release = 3
     for (const id of [0, 1, 2]) {
       await replicas.stop(id)

@@ -258,7 +258,7 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
       } catch (error) {
         if (!(error instanceof EpaxosError)) throw error
         assert.is(error.code, 'corrupt', error.message)
-        assert.match(error.message, /checkpoint .*(chunk \d+ \((machine|core)\)|seal|data\.mdb)/)
+        assert.match(error.message, /checkpoint .*(chunk \d+ \((machine|core)\)|footer|data\.mdb)/)
         outcomes.found++
       }
       await store.close()
