@@ -209,7 +209,7 @@ export const CHANGES: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/epochs/follow-epoch.ts',
-        from: 'current.identity !== identity',
+        from: 'current.identity !== identity || current.beginning !== beginning',
         to: 'options.isClosing()',
       },
     ],
