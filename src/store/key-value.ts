@@ -9,9 +9,9 @@ import type {
   StateMachine,
 } from '../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
-import { IS_KEY_VALUE_STORE } from '../consensus/execution/traits.ts'
+import { COMMAND_NAME, IS_KEY_VALUE_STORE } from '../consensus/execution/traits.ts'
 import { ProtocolError } from '../consensus/protocol/assert.ts'
-import { collectionCommand, hasName } from './collection-command.ts'
+import { collectionCommand, hasName, readCollectionCommand } from './collection-command.ts'
 import { fieldsDue, progressOf, sizeOf, type TypeName, typeAt } from './collections/collection.ts'
 import { undeliveredOf } from './collections/consumer-group.ts'
 import { MAX_REMOVED } from './collections/field-ttls.ts'
@@ -76,6 +76,12 @@ export class KeyValueMachine implements StateMachine {
 
   get [IS_KEY_VALUE_STORE](): boolean {
     return true
+  }
+
+  [COMMAND_NAME](bytes: Uint8Array, start: number, end: number): string | undefined {
+    const code = bytes[start]
+    if (code !== Code.collection) return Object.entries(Code).find(([, value]) => value === code)?.[0]
+    return readCollectionCommand(bytes, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2), end)?.name
   }
 
   /** Applies an item that may take much longer than its size and its result suggest, and accounts for that work. */

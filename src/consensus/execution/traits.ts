@@ -7,7 +7,11 @@ export const NEW_INSTANCE = Symbol('new instance')
 /** A property that is true for the key-value store. A data directory records it, and refuses the other kind. */
 export const IS_KEY_VALUE_STORE = Symbol('is key-value store')
 
+/** A method that returns the name of the valid command `bytes[start, end)`, for logs. */
+export const COMMAND_NAME = Symbol('command name')
+
 interface Traits {
+  [COMMAND_NAME]?(bytes: Uint8Array, start: number, end: number): string | undefined
   [NEW_INSTANCE]?(): StateMachine
   readonly [IS_KEY_VALUE_STORE]?: boolean
 }
@@ -15,6 +19,11 @@ interface Traits {
 /** Returns the machine that holds the state of one replica. An invalid option is returned as it is. */
 export function instantiate(machine: StateMachine): StateMachine {
   return (machine as Traits | undefined)?.[NEW_INSTANCE]?.() ?? machine
+}
+
+/** Returns the name of the command `bytes[start, end)`; undefined if the machine does not name its commands. */
+export function commandName(machine: StateMachine, bytes: Uint8Array, start: number, end: number): string | undefined {
+  return (machine as Traits)[COMMAND_NAME]?.(bytes, start, end)
 }
 
 export function isKeyValueStore(machine: StateMachine): boolean {

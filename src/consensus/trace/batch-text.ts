@@ -3,6 +3,7 @@ import { EpaxosError } from '../errors.ts'
 import { GroupReader } from '../execution/groups.ts'
 import type { StateMachine } from '../execution/machine.ts'
 import { addFootprint } from '../execution/machine.ts'
+import { commandName } from '../execution/traits.ts'
 import { keyText } from './key-text.ts'
 
 /** The maximum number of keys shown. */
@@ -11,11 +12,23 @@ const MAX_KEYS = 3
 /** The maximum number of commands examined per group, because a transaction may have many. */
 const MAX_COMMANDS = 8
 
+/** The maximum length of a name or a key in the description of a single command. */
+const MAX_CHARACTERS = 100
+
+/** The number of bytes shown of a command without a name. They tell its kind, and reveal little of its values. */
+const FIRST_BYTES = 4
+
 export type BatchText = ReturnType<typeof batchText>
 
 /** A footprint builder that records the first keys as text, for any state machine. */
 class KeyTexts extends FootprintBuilder {
   readonly texts = new Set<string>()
+  readonly #maxCharacters: number | undefined
+
+  constructor(maxCharacters?: number) {
+    super()
+    this.#maxCharacters = maxCharacters
+  }
 
   override write(key: Uint8Array, start = 0, end = key.length): void {
     this.#add(key, start, end)
@@ -30,7 +43,7 @@ class KeyTexts extends FootprintBuilder {
   }
 
   #add(key: Uint8Array, start: number, end: number): void {
-    if (this.texts.size < MAX_KEYS) this.texts.add(keyText(key.subarray(start, end)))
+    if (this.texts.size < MAX_KEYS) this.texts.add(keyText(key.subarray(start, end), this.#maxCharacters))
   }
 }
 
@@ -52,4 +65,20 @@ export function batchText(machine: StateMachine, batch: Uint8Array) {
     if (!(error instanceof EpaxosError)) throw error
   }
   return { commands, keys: [...keys.texts] }
+}
+
+/** Describes the command `bytes[start, end)` by its name and its first keys, without applying it. Never throws. */
+export function commandText(machine: StateMachine, bytes: Uint8Array, start: number, end: number): string {
+  const keys = new KeyTexts(MAX_CHARACTERS)
+  const first = Array.from(bytes.subarray(start, end).subarray(0, FIRST_BYTES), (byte) => byte.toString(16))
+  let text = `${end - start} bytes starting with 0x${first.map((digits) => digits.padStart(2, '0')).join('')}`
+  try {
+    machine.footprint(bytes, start, end, keys)
+    const name = commandName(machine, bytes, start, end)
+    if (name !== undefined) text = keyText(new TextEncoder().encode(name), MAX_CHARACTERS)
+  } catch {
+    // A command that the machine rejects is described by its bytes.
+  }
+  const { size } = keys.texts
+  return size === 0 ? text : `${text}, ${size === 1 ? 'key' : 'keys'} ${[...keys.texts].join(', ')}`
 }

@@ -8,7 +8,7 @@ import type {
   StateMachine,
 } from '../../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
-import { NEW_INSTANCE } from '../../consensus/execution/traits.ts'
+import { COMMAND_NAME, NEW_INSTANCE } from '../../consensus/execution/traits.ts'
 import type { ClusterVersion } from '../../consensus/protocol/cluster-version.ts'
 import { KeyQueries } from '../key-queries.ts'
 import { Table } from '../table.ts'
@@ -70,6 +70,10 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
 
   [NEW_INSTANCE](): StateMachine {
     return this.fresh()
+  }
+
+  [COMMAND_NAME](bytes: Uint8Array, start: number, end: number): string {
+    return readCall(bytes, start, end).name
   }
 
   /** Whether the command exists and is read-only. */
