@@ -3,6 +3,7 @@ import { decodeRecords } from '../consensus/codec/core.ts'
 import { isReadable, READABLE } from '../consensus/codec/limits.ts'
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { epochStartOf } from '../consensus/node/checkpoints/epoch-start.ts'
+import { POISON_REMEDY, poisonText, readPoison } from '../consensus/node/checkpoints/poison.ts'
 import { clusterVersionOf } from '../consensus/protocol/cluster-version.ts'
 import { initialMembership, type Membership } from '../consensus/protocol/membership.ts'
 import { type JournalRecord, RecordType } from '../consensus/protocol/records.ts'
@@ -43,7 +44,7 @@ async function inspectBackup(path: string, json: boolean): Promise<number> {
 }
 
 function contentsText({ path, ...contents }: Contents): string {
-  const { inUse, identity, members, starts, peers, journal, checkpoints, corruption } = contents
+  const { inUse, identity, members, starts, peers, journal, checkpoints, poison, corruption } = contents
   const { replicas, formatVersion, incarnation, origin } = identity
   const { first, last, bytes } = journal
   const records = Object.entries(journal.records).filter(([, count]) => count > 0)
@@ -61,6 +62,7 @@ function contentsText({ path, ...contents }: Contents): string {
     ['journal', last === 0 ? 'no entries' : `entries ${first} to ${last}, ${bytes} bytes`],
     ['records', records.map(([name, count]) => `${name} ${count}`).join(', ')],
     ['checkpoints', ...checkpoints.map(checkpointText)],
+    ...(poison.length === 0 ? [] : [['poison', ...poison.map(poisonText), POISON_REMEDY] as const]),
     ['corruption', ...corruption],
   ])
 }
@@ -115,7 +117,8 @@ function readOnce(directory: InspectedDirectory) {
   const journal = reading.journal()
   reading.checkLink(checkpoints, journal)
   const { members, starts, peers, corruption } = reading
-  return { path, inUse, identity, members, starts, peers, journal, checkpoints, corruption }
+  const poison = readPoison(path, members?.epoch ?? 0)
+  return { path, inUse, identity, members, starts, peers, journal, checkpoints, poison, corruption }
 }
 
 class DirectoryScan {

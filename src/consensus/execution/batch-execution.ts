@@ -70,12 +70,21 @@ export const UNLIMITED = new Budget({
 /** The scratch buffer for results that sessions keep is shrunk again when it has grown beyond this size. */
 const MAX_SCRATCH_BYTES = 64 << 10
 
+/** Observes the calls into the state machine for the instance `Executor.unfinished`. It must not throw. */
+export interface ExecutionObserver {
+  /** Called before the command `batch[start, end)` executes. `position` counts the commands of the batch from 1. */
+  beforeCommand(batch: Uint8Array, start: number, end: number, position: number): void
+  /** Called after each slice of a batch, unless the state machine threw. */
+  afterSlice(hasFinished: boolean): void
+}
+
 /** Applies a batch to the machine, group by group and command by command, in as many slices as needed. */
 export class BatchExecution {
   /** The commands of all batches, including duplicates that were not applied again. */
   commands = 0
   /** The commands from clients of this replica that halted their groups. */
   halted = 0
+  observer: ExecutionObserver | null = null
   readonly #machine: StateMachine
   readonly #sessions: SessionTable
   readonly #majority: number
@@ -140,9 +149,10 @@ export class BatchExecution {
   resume(budget: Budget): boolean {
     while (this.#bytes.length > 0 && !budget.spent) {
       if (this.#group.next()) {
-        if (!this.#isLone) this.#prefetcher.step()
         this.done++
         const { commandStart, commandEnd } = this.#group
+        this.observer?.beforeCommand(this.#bytes, commandStart, commandEnd, this.done)
+        if (!this.#isLone) this.#prefetcher.step()
         this.#work = commandEnd - commandStart
         const resultBytes = this.#execute()
         budget.spend(this.#work + resultBytes)

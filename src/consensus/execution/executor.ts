@@ -2,7 +2,7 @@ import type { Engine, Vector } from '../engine/engine.ts'
 import { assert } from '../protocol/assert.ts'
 import type { ExecutedSet } from '../protocol/executed.ts'
 import type { Batch } from '../protocol/messages.ts'
-import { BatchExecution, type Budget, UNLIMITED } from './batch-execution.ts'
+import { BatchExecution, type Budget, type ExecutionObserver, UNLIMITED } from './batch-execution.ts'
 import { hashChunks } from './chunks.ts'
 import { areGroups, GroupReader } from './groups.ts'
 import type { IncrementalRestore, StateMachine } from './machine.ts'
@@ -143,6 +143,11 @@ export class Executor {
     return this.#members === 0
   }
 
+  /** Sets the observer of the commands that execute from now on; null removes it. */
+  observe(observer: ExecutionObserver | null): void {
+    this.#batch.observer = observer
+  }
+
   /** Marks the instance as committed with `deps`, or as a no-op (`null`). A repeated commit has no effect. */
   commit(row: number, slot: number, deps: Vector | null): void {
     if (this.executed.has(row, slot)) return
@@ -269,8 +274,10 @@ export class Executor {
 
   /** Returns whether the instance has ended. */
   #resume(budget: Budget): boolean {
-    if (!this.#batch.resume(budget)) return false
+    const hasEnded = this.#batch.resume(budget)
     const { row, slot, batch, results, sumBefore } = this.#current as CurrentInstance
+    if (batch !== null) this.#batch.observer?.afterSlice(hasEnded)
+    if (!hasEnded) return false
     const change = ((this.#options.machine.stateSum?.() ?? 0) - sumBefore) | 0
     this.#current = null
     this.#members--

@@ -98,6 +98,7 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
     journal: disk?.journal ?? null,
     ...(disk !== null && {
       needs: disk.directory,
+      directory: disk.directory.path,
       checkpoints: disk.checkpoints,
       space: disk.space,
       checkpointLimits: checkpointLimits(disk.space),

@@ -86,6 +86,8 @@ interface ReadinessOptions extends PartOptions {
   readonly proposals: Pick<Proposals, 'submitEmpty'>
   /** Whether this replica has currently stopped participating. */
   readonly suspended: () => boolean
+  /** Called each time the readiness check succeeds. */
+  readonly caughtUp: () => void
 }
 
 /**
@@ -153,6 +155,7 @@ export class Readiness implements TurnPart {
     this.#stage = 'writes'
     this.#options.proposals.submitEmpty(0, ({ outcome }) => {
       if (this.#stage === 'writes') this.#stage = outcome === 'done' ? 'done' : 'begins'
+      if (this.#stage === 'done') this.#options.caughtUp()
     })
   }
 

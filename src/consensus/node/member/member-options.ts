@@ -45,6 +45,8 @@ export interface MemberOptions {
   readonly bootstrapGuard?: BootstrapRules
   /** Null for durability "memory": everything counts as durable at once. */
   readonly journal: Journal | null
+  /** The path of the data directory; without it, poison commands are not detected. */
+  readonly directory?: string
   /** Where checkpoints are kept; without it none are taken, and the journal is never trimmed. */
   readonly checkpoints?: CheckpointStore
   /** When checkpoints are taken; {@link CHECKPOINT_LIMITS} by default. */

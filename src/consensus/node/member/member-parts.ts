@@ -7,6 +7,7 @@ import { Refuses } from '../../protocol/messages.ts'
 import { DEFAULT_TIMING } from '../../protocol/timing.ts'
 import { CatchUp } from '../checkpoints/catch-up.ts'
 import { Checkpointer } from '../checkpoints/checkpointer.ts'
+import type { PoisonDetector } from '../checkpoints/poison.ts'
 import { batchReader } from '../checkpoints/restore.ts'
 import { turnBudget } from '../checkpoints/slices.ts'
 import { CHECKPOINT_LIMITS } from '../checkpoints/write-checkpoint.ts'
@@ -59,6 +60,11 @@ export abstract class MemberParts {
   readonly throttle: Throttle
   /** Null if disk space is not monitored. */
   readonly space: SpaceWatch | null
+  /**
+   * Set from the start until the member has caught up. The replay alone is not enough: a poison command may end the
+   * process before its commit is in the journal, and then executes only when the commit arrives again.
+   */
+  protected poison: PoisonDetector | null = null
   /** True while the disk is full: nothing is received, sent or started, as if the process were paused. */
   suspended = false
   /** Like {@link suspended}, but because the epoch is ending. */
@@ -195,6 +201,10 @@ export abstract class MemberParts {
       ...parts,
       proposals: this.proposals,
       suspended: () => this.suspended || this.executor.paused,
+      caughtUp: () => {
+        this.poison?.clear()
+        this.poison = null
+      },
     })
     this.sweeper = new Sweeper({
       ...parts,

@@ -8,6 +8,7 @@ import type { MemberRecord } from '../../protocol/records.ts'
 import { BackupEncoder, type BackupInfo, backupSize } from '../../storage/backup-file.ts'
 import type { CheckpointReader } from '../../storage/checkpoints.ts'
 import type { Checkpointer } from '../checkpoints/checkpointer.ts'
+import { PoisonDetector } from '../checkpoints/poison.ts'
 import { replayJournal } from '../checkpoints/restore.ts'
 import { STATE_SECTIONS } from '../checkpoints/write-checkpoint.ts'
 import type { ServingParts } from '../clients/client-requests.ts'
@@ -155,7 +156,10 @@ export class Member extends MemberParts implements ServingParts {
   /** Restores the state. Afterwards the member may connect to its peers. */
   async start(): Promise<void> {
     try {
-      const { space, incarnations } = this
+      const { space, incarnations, executor, epoch } = this
+      const { directory, machine, logger } = this.options
+      if (directory !== undefined) this.poison = new PoisonDetector({ directory, epoch, executor, machine, logger })
+      this.poison?.report()
       if (space !== null) await space.start()
       await this.#replay()
       this.#run()
@@ -194,6 +198,8 @@ export class Member extends MemberParts implements ServingParts {
     this.#hasEnded = true
     const { space, checkpointer, catchUp } = this
     space?.stop()
+    this.poison?.stop()
+    this.poison = null
     this.#turns.pace.stop()
     const why = this.#failure === null ? 'the replica was closed' : 'the replica failed'
     for (const part of this.#parts) part.abandon?.(ErrorCode.closed, `${why} before it could respond`)
