@@ -252,7 +252,7 @@ export const resume = {
 export const restore = {
   name: 'restore',
   args: ['<FILE>'],
-  usage: '<FILE> --data DIR --id I --replicas N [--cluster NAME] [--from-survivor DIR]',
+  usage: '<FILE> --data DIR --id I --replicas N [--cluster NAME] [--from-survivor DIR [--skip ROW.SLOT]]',
   summary: 'Creates the data directory for one member of a new cluster from a backup.',
   flags: {
     data: text('DIR', 'data directory to create; must be empty or not exist'),
@@ -265,6 +265,7 @@ export const restore = {
       DEFAULT_JOURNAL,
     ),
     fromSurvivor: text('DIR', 'first create FILE from the data directory of a stopped replica'),
+    skip: list('ROW.SLOT', 'with --from-survivor: leave out this instance, with every command in its batch'),
   },
   notes: [
     'Run this once for each member of the new cluster, on its machine, with a copy of the SAME file; then start the',
@@ -273,7 +274,8 @@ export const restore = {
     '',
     '--from-survivor is for a cluster that has permanently lost its majority: it creates FILE, which must not exist,',
     'from the data directory of a stopped replica, and reports what may be lost. Make sure that no other replica of',
-    'the old cluster ever runs again. Without --data, it only creates FILE.',
+    'the old cluster ever runs again. Without --data, it only creates FILE. Add --skip for each poison command',
+    'that `epaxos inspect DIR` names.',
     'Exit codes: 0 success, 2 usage error, 3 FILE is not a backup, has another format or already exists, or a',
     'directory is in use, not empty or belongs to another replica, 4 FILE is corrupt, or the disk is unreadable,',
     'full or not writable.',
@@ -294,7 +296,7 @@ export const inspect = {
   notes: [
     'Safe to run while a replica uses the directory, even from another container; the report then reflects one point',
     "in time. Never open a running replica's data with any other LMDB program: concurrent writes by the replica can",
-    'be lost.',
+    'be lost. The report also names any poison command: one at which the replica has crashed or hung in two starts.',
     'Exit codes: 0 no corruption, 1 corruption found, 2 usage error, 3 not a data directory or backup, or',
     'unsupported format, 4 read error.',
   ].join('\n'),

@@ -11,15 +11,16 @@ const MAX_NAMED = 10
 
 export async function runRestore({ settings, positionals }: ParsedInput<typeof restore.flags>): Promise<number> {
   const file = positionals[0] as string
-  const { data, id, replicas, cluster, journal, fromSurvivor } = settings
+  const { data, id, replicas, cluster, journal, fromSurvivor, skip } = settings
   if (data === undefined && fromSurvivor === undefined) throw configurationError('--data is missing')
+  if (skip.length > 0 && fromSurvivor === undefined) throw configurationError('--skip requires --from-survivor')
   if (data !== undefined && replicas === undefined) throw configurationError('--replicas is missing')
   if (data !== undefined && id === undefined) throw configurationError('--id is missing')
   if (id !== undefined && replicas !== undefined && id >= replicas) {
     throw configurationError(`invalid --id: must be less than --replicas (${replicas}), got ${id}`)
   }
   try {
-    if (fromSurvivor !== undefined) await backUpDirectory(fromSurvivor, file)
+    if (fromSurvivor !== undefined) await backUpDirectory(fromSurvivor, file, skip)
     if (data !== undefined) {
       await restoreMember({ file, data, id: id as number, replicas: replicas as number, cluster, journal })
     }
@@ -42,20 +43,25 @@ async function restoreMember(options: Omit<RestoreBackupOptions, 'machine' | 'pr
   process.stdout.write(listed(rows))
 }
 
-async function backUpDirectory(data: string, file: string): Promise<void> {
-  const { header, mayBeLost } = await backUpSurvivor({ data, file, machine: new KeyValueStore() })
+async function backUpDirectory(data: string, file: string, skip: readonly string[]): Promise<void> {
+  const { header, mayBeLost } = await backUpSurvivor({ data, file, machine: new KeyValueStore(), skip })
   process.stdout.write(listed([['backup', `${file}: the state of ${data}, executed ${header.executed.join(' ')}`]]))
   process.stdout.write(lostText(mayBeLost, header.id))
 }
 
 /** Describes the possible data loss, which the operator must know before clients reconnect. */
-function lostText({ committed, undecided }: MayBeLost, id: number): string {
+function lostText({ committed, undecided, skipped }: MayBeLost, id: number): string {
+  const skippedLines = [
+    `  every command in the skipped batches: ${named(skipped)}`,
+    '  (another replica may have executed them; later commands on their keys may have different results here)',
+  ]
   return [
     'Acknowledged writes that may be lost:',
     `  any write that replica ${id} had not executed: it has no record of what the others committed without it`,
     `  batches committed here whose dependencies are missing: ${named(committed)}`,
     `  batches proposed but not known here to be committed: ${named(undecided)}`,
     `  (replica ${id} itself may have acknowledged the last of these just before it was killed)`,
+    ...(skipped.length === 0 ? [] : skippedLines),
     '',
   ].join('\n')
 }

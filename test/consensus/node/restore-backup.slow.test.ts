@@ -241,7 +241,7 @@ test('the state of a directory is read when its replica does not run, and only t
     })
     const { pieces, about, mayBeLost } = await survivor()
     writeFileSync(file, Buffer.concat([...pieces]))
-    assert.equal([about.clusterId, mayBeLost], [id, { committed: [], undecided: [] }])
+    assert.equal([about.clusterId, mayBeLost], [id, { committed: [], undecided: [], skipped: [] }])
     await restore(file, join(folder, 'new'))
     await withReplica(join(folder, 'new'), async (replica) => {
       assert.is(await read(replica, 'k'), 'v')
@@ -285,7 +285,7 @@ test('uncommitted instances of a survivor, and those that depend on them, are re
     await journal.close()
     await directory.close()
     const { mayBeLost, header, pieces, about } = await readSurvivor(path, new KeyValueMachine(), '')
-    assert.equal(mayBeLost, { committed: ['1.2'], undecided: ['0.1'] })
+    assert.equal(mayBeLost, { committed: ['1.2'], undecided: ['0.1'], skipped: [] })
     assert.equal([header.executed, about.clusterId], [[0, 1, 0], null])
     writeFileSync(file, Buffer.concat([...pieces]))
     for (const kind of JOURNAL_KINDS) {

@@ -27,7 +27,7 @@ for (const kind of JOURNAL_KINDS) {
       const machine = new KeyValueMachine()
       const { mayBeLost } = await readSurvivor(path, machine, new Date().toISOString())
       const value = Buffer.from(readResult(apply(machine, getCommand(`key ${last % 40}`))).value).toString()
-      assert.equal(mayBeLost, { committed: [], undecided: [] })
+      assert.equal(mayBeLost, { committed: [], undecided: [], skipped: [] })
       assert.ok(
         value.startsWith(`value ${last} `),
         `value ${last} was acknowledged; the survivor has '${value.slice(0, 10)}'`,
@@ -52,7 +52,7 @@ test('has the writes that a single replica acknowledged right before it was kill
     const machine = new KeyValueMachine()
     const { mayBeLost } = await readSurvivor(join(path, 'killed'), machine, new Date().toISOString())
     assert.match(Buffer.from(readResult(apply(machine, getCommand('key 1'))).value).toString(), /^value 1 /)
-    assert.equal(mayBeLost, { committed: [], undecided: [] })
+    assert.equal(mayBeLost, { committed: [], undecided: [], skipped: [] })
   } finally {
     await rm(path, { recursive: true })
   }

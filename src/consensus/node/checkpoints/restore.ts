@@ -261,6 +261,8 @@ export interface OfflineReplicaOptions {
   /** The sessions that commands update; a new table if absent. */
   readonly sessions?: SessionTable
   readonly readBatch: ((number: number, index: number) => Batch | null) | null
+  /** The instances that execute as no-ops, as `row.slot`. The state must then never rejoin its cluster. */
+  readonly skip?: ReadonlySet<string>
 }
 
 /** The core and executor of an offline replica: the state in its data directory, without links or clients. */
@@ -268,7 +270,7 @@ export class OfflineReplica {
   readonly core: Core
   readonly executor: Executor
 
-  constructor({ members, row, engine, machine, sessions, readBatch }: OfflineReplicaOptions) {
+  constructor({ members, row, engine, machine, sessions, readBatch, skip }: OfflineReplicaOptions) {
     machine.useVersion?.(members.clusterVersion)
     this.core = new Core({ id: row, members, engine, random: Math.random, timing: DEFAULT_TIMING, start: 1, readBatch })
     this.executor = new Executor({
@@ -277,7 +279,7 @@ export class OfflineReplica {
       executed: this.core.executed,
       ownRow: row,
       ...(sessions !== undefined && { sessions }),
-      batchOf: (row, slot) => this.core.batchToExecute(row, slot),
+      batchOf: (row, slot) => (skip?.has(`${row}.${slot}`) ? null : this.core.batchToExecute(row, slot)),
       onExecuted: (row, slot, _, change) => this.core.markExecuted(row, slot, change),
       // Commands ordered after a membership change are void (protocol.md §11).
       reconfigure: (bytes) => {

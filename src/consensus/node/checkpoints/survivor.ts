@@ -20,7 +20,9 @@ import { Incarnations } from '../identity/incarnations.ts'
 import { knownWith, machineIn } from '../identity/own-directory.ts'
 import { SILENT } from '../logger.ts'
 import { newestEpochStart } from './epoch-start.ts'
+import { PoisonDetector } from './poison.ts'
 import { batchReader, OfflineReplica, replayJournal, restoreCheckpoint } from './restore.ts'
+import { assertSkippable, parseSkip } from './skip.ts'
 
 /** The instances that a data directory knows of but that are not in its state, as `row.slot`. */
 export interface MayBeLost {
@@ -28,6 +30,8 @@ export interface MayBeLost {
   readonly committed: readonly string[]
   /** Proposed, but not known to be committed. They may have been committed and acknowledged, even by this replica. */
   readonly undecided: readonly string[]
+  /** Skipped on request, with all of their commands. Other replicas may have executed and acknowledged them. */
+  readonly skipped: readonly string[]
 }
 
 /** The state that one replica has on its disk. */
@@ -46,21 +50,27 @@ export interface BackUpSurvivorOptions {
   readonly file: string
   /** An empty state machine of the kind that the cluster runs. It executes the journal after the last checkpoint. */
   readonly machine: StateMachine
+  /**
+   * The instances to leave out because they hold a poison command, as `epaxos inspect` names them for this directory:
+   * `['0.17']`. Every command in their batches is lost. Default: none.
+   */
+  readonly skip?: readonly string[]
 }
 
 /**
- * Writes a backup from the data directory of a stopped replica, for a cluster that has lost its quorum or whose
- * replicas have diverged (docs/backup.md). The backup lacks the writes that this replica had not executed.
+ * Writes a backup from the data directory of a stopped replica, for a cluster that has lost its quorum, has diverged,
+ * or cannot get past a poison command (docs/backup.md). The backup lacks the writes that this replica had not executed.
  *
  * @throws EpaxosError `exists`, `foreign_directory`, `locked` while the replica runs, `corrupt`, `disk_full`,
- *   `storage`, or `configuration`
+ *   `storage`, or `configuration`, also for an instance in `skip` that is unknown or already in the checkpoint
  */
 export async function backUpSurvivor(options: BackUpSurvivorOptions): Promise<Omit<Survivor, 'pieces'>> {
-  assertNames('an offline backup', options, ['data', 'file', 'machine'], ErrorCode.configuration)
+  assertNames('an offline backup', options, ['data', 'file', 'machine', 'skip'], ErrorCode.configuration)
+  const skip = parseSkip(options.skip ?? [])
   const machine = instantiate(options.machine)
   const created = await NewFile.create(options.file)
   try {
-    const { pieces, ...survivor } = await readSurvivor(options.data, machine, new Date().toISOString())
+    const { pieces, ...survivor } = await readSurvivor(options.data, machine, new Date().toISOString(), skip)
     for (const piece of pieces) await created.write(piece)
     await created.finish()
     return survivor
@@ -75,13 +85,19 @@ const MAX_CHUNK_BYTES = 64 << 10
 
 /**
  * Reads the state from the data directory of a stopped replica: the last checkpoint, plus every committed instance in
- * the journal that can be executed. The result is a state that the cluster once had. It lacks whatever this replica did
- * not know to be committed. The directory is not modified, except for its lock.
+ * the journal that can be executed. Without `skip`, the result is a state that the cluster once had. It lacks whatever
+ * this replica did not know to be committed. The directory is not modified, except for its lock and its attempts file.
  *
  * @param machine an empty state machine of the kind that the cluster runs
- * @throws EpaxosError `foreign_directory`, `locked` while the replica runs, `corrupt`, or `storage`
+ * @param skip the instances to leave out, as `row.slot`
+ * @throws EpaxosError `foreign_directory`, `locked` while the replica runs, `corrupt`, `storage`, or `configuration`
  */
-export async function readSurvivor(path: string, machine: StateMachine, takenAt: string): Promise<Survivor> {
+export async function readSurvivor(
+  path: string,
+  machine: StateMachine,
+  takenAt: string,
+  skip: ReadonlySet<string> = new Set(),
+): Promise<Survivor> {
   const identity = await readIdentity(path).catch((error) => {
     throw storageError(`failed to read ${path}`, error)
   })
@@ -93,10 +109,10 @@ export async function readSurvivor(path: string, machine: StateMachine, takenAt:
   try {
     journal = await directory.openJournal()
     store = await openCheckpoints(directory.checkpointsPath)
-    const { state, members, clusterId, id } = await readState(directory, machine, journal, store)
+    const { state, members, clusterId, id } = await readState(directory, machine, journal, store, skip)
     const versions = versionsOf(members.clusterVersion)
     const about = { ...versions, cluster, clusterId, replicas: members.quorums.replicas, takenAt }
-    return survivorOf(state, about, id, journal.last)
+    return survivorOf(state, about, id, journal.last, skip)
   } finally {
     await store?.close()
     await journal?.close()
@@ -104,7 +120,13 @@ export async function readSurvivor(path: string, machine: StateMachine, takenAt:
   }
 }
 
-async function readState(directory: DataDirectory, machine: StateMachine, journal: Journal, store: CheckpointStore) {
+async function readState(
+  directory: DataDirectory,
+  machine: StateMachine,
+  journal: Journal,
+  store: CheckpointStore,
+  skip: ReadonlySet<string>,
+) {
   const { cluster, id: initialId, replicas, incarnation, origin } = directory.owner
   const newest = newestEpochStart(store)
   if (newest === null && replicas === 0) {
@@ -121,7 +143,7 @@ async function readState(directory: DataDirectory, machine: StateMachine, journa
   const engine = await loadEngine({ replicas: members.quorums.replicas })
   // A replica that was removed has a state, too.
   const row = Math.max(0, rowOf(members, id))
-  const state = new OfflineReplica({ members, row, engine, machine, readBatch: batchReader(journal, members) })
+  const state = new OfflineReplica({ members, row, engine, machine, readBatch: batchReader(journal, members), skip })
   const { core, executor } = state
   const bytes = Buffer.from(incarnation, 'hex')
   const incarnations = new Incarnations({
@@ -152,18 +174,37 @@ async function readState(directory: DataDirectory, machine: StateMachine, journa
   const makeEngine = ({ quorums }: Membership) => loadEngine({ replicas: quorums.replicas })
   const parts = { core, executor, machine, makeEngine, incarnations, hasState: false, clock: realClock, logger: SILENT }
   const { number } = await restoreCheckpoint({ ...parts, store: kept, journal, identity })
-  await replayJournal(journal, number, members, { ...parts, execute: () => state.execute() })
-  incarnations.restored()
-  state.end(journal.last)
+  assertSkippable(skip, { directory: directory.path, members, core, journal, after: number })
+  // No replica gets past the first poison command, so only this replay can find the next one.
+  const poison = new PoisonDetector({
+    directory: directory.path,
+    epoch: members.epoch,
+    executor,
+    machine,
+    logger: SILENT,
+  })
+  try {
+    await replayJournal(journal, number, members, { ...parts, execute: () => state.execute() })
+    incarnations.restored()
+    state.end(journal.last)
+  } finally {
+    poison.stop()
+  }
   return { state, members, clusterId: incarnations.handshakeState.clusterId, id }
 }
 
-function survivorOf({ core, executor }: OfflineReplica, about: BackupInfo, id: number, journal: number): Survivor {
+function survivorOf(
+  { core, executor }: OfflineReplica,
+  about: BackupInfo,
+  id: number,
+  journal: number,
+  skip: ReadonlySet<string>,
+): Survivor {
   const snapshot = core.snapshot()
   const { epoch, executed, beyond } = snapshot.head
   const { formatVersion, machineVersion = 0, cluster } = about
   const header = { formatVersion, machineVersion, cluster, id, epoch, journal, executed, beyond }
-  const mayBeLost = lostOf(snapshot.parts())
+  const mayBeLost = lostOf(snapshot.parts(), skip)
   snapshot.release()
   const execution = executor.capture()
   function* pieces(): Iterable<Uint8Array> {
@@ -177,18 +218,19 @@ function survivorOf({ core, executor }: OfflineReplica, about: BackupInfo, id: n
   return { about, header, mayBeLost, pieces: pieces() }
 }
 
-function lostOf(parts: Iterable<SnapshotPart>): MayBeLost {
+function lostOf(parts: Iterable<SnapshotPart>, skip: ReadonlySet<string>): MayBeLost {
   const committed = new Set<string>()
   const undecided = new Set<string>()
   for (const part of parts) {
     if (part.kind !== 'open') continue
     const { type, row, slot } = part.record
+    if (skip.has(`${row}.${slot}`)) continue
     // A ballot promise alone does not imply a command.
     if (type === RecordType.com) committed.add(`${row}.${slot}`)
     else if (type !== RecordType.bal) undecided.add(`${row}.${slot}`)
   }
   for (const name of committed) undecided.delete(name)
-  return { committed: [...committed], undecided: [...undecided] }
+  return { committed: [...committed], undecided: [...undecided], skipped: [...skip] }
 }
 
 function* splitChunks(chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {

@@ -1,0 +1,57 @@
+/** Validates the instances that an offline backup skips (`BackUpSurvivorOptions.skip`). */
+import { decodeRecords } from '../../codec/core.ts'
+import { EpaxosError, ErrorCode } from '../../errors.ts'
+import type { Core } from '../../protocol/core.ts'
+import type { Membership } from '../../protocol/membership.ts'
+import { AttemptsFile } from '../../storage/attempts-file.ts'
+import type { Journal } from '../../storage/journal.ts'
+
+/** Returns the distinct instances. Throws an `EpaxosError` with code `configuration` unless each is `ROW.SLOT`. */
+export function parseSkip(skip: unknown): ReadonlySet<string> {
+  const isName = (name: unknown) => typeof name === 'string' && /^(0|[1-9]\d*)\.[1-9]\d*$/.test(name)
+  if (Array.isArray(skip) && skip.every(isName)) return new Set(skip)
+  const rule = 'must be a list of instances, each as a string ROW.SLOT such as "0.17"'
+  throw new EpaxosError(ErrorCode.configuration, `invalid skip: ${rule}, got ${JSON.stringify(skip)}`)
+}
+
+interface BeforeReplay {
+  /** The path of the data directory. */
+  readonly directory: string
+  readonly members: Membership
+  /** The core, restored from the checkpoint. */
+  readonly core: Core
+  readonly journal: Journal
+  /** The checkpoint covers the journal up to this value. */
+  readonly after: number
+}
+
+/**
+ * Throws an `EpaxosError` with code `configuration` if an instance is unknown or already in the checkpoint. Call it
+ * before the replay, which a mistyped instance would lead into the poison command.
+ */
+export function assertSkippable(skip: ReadonlySet<string>, state: BeforeReplay): void {
+  if (skip.size === 0) return
+  const { directory, members, core, journal, after } = state
+  const missing = new Set(skip)
+  for (const { value } of journal.scan(after + 1)) {
+    decodeRecords(value, members, (record) => {
+      if ('slot' in record) missing.delete(`${record.row}.${record.slot}`)
+    })
+  }
+  // An instance that arrives from a peer can end the process before its record reaches the journal.
+  for (const { instance } of new AttemptsFile(directory).read(members.epoch)) missing.delete(instance)
+  for (const name of skip) {
+    const [row, slot] = name.split('.').map(Number) as [number, number]
+    const isRow = row < members.quorums.replicas
+    if (isRow && core.executed.has(row, slot)) {
+      throw cannotSkip(name, `it has executed in epoch ${members.epoch}, and its effects are in the checkpoint`)
+    }
+    if (missing.has(name) && !(isRow && core.find(row, slot) !== undefined)) {
+      throw cannotSkip(name, `${directory} has no record of it in epoch ${members.epoch}`)
+    }
+  }
+}
+
+function cannotSkip(name: string, why: string): EpaxosError {
+  return new EpaxosError(ErrorCode.configuration, `cannot skip instance ${name}: ${why}`)
+}
