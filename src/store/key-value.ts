@@ -9,7 +9,7 @@ import type {
   StateMachine,
 } from '../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
-import { COMMAND_NAME, IS_KEY_VALUE_STORE } from '../consensus/execution/traits.ts'
+import { COMMAND_KEYS, COMMAND_NAME, IS_KEY_VALUE_STORE } from '../consensus/execution/traits.ts'
 import { ProtocolError } from '../consensus/protocol/assert.ts'
 import { collectionCommand, hasName, readCollectionCommand } from './collection-command.ts'
 import { fieldsDue, progressOf, sizeOf, type TypeName, typeAt } from './collections/collection.ts'
@@ -82,6 +82,12 @@ export class KeyValueMachine implements StateMachine {
     const code = bytes[start]
     if (code !== Code.collection) return Object.entries(Code).find(([, value]) => value === code)?.[0]
     return readCollectionCommand(bytes, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2), end)?.name
+  }
+
+  /** The footprint of a script also has keys that no client has named: for the script cache, or made from its seed. */
+  [COMMAND_KEYS](bytes: Uint8Array, start: number, end: number): readonly Uint8Array[] | undefined {
+    if (bytes[start] !== Code.script) return undefined
+    return readScript(bytes, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2), end)?.keys
   }
 
   /** Applies an item that may take much longer than its size and its result suggest, and accounts for that work. */

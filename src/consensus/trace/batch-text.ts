@@ -3,7 +3,7 @@ import { EpaxosError } from '../errors.ts'
 import { GroupReader } from '../execution/groups.ts'
 import type { StateMachine } from '../execution/machine.ts'
 import { addFootprint } from '../execution/machine.ts'
-import { commandName } from '../execution/traits.ts'
+import { commandKeys, commandName } from '../execution/traits.ts'
 import { keyText } from './key-text.ts'
 
 /** The maximum number of keys shown. */
@@ -73,7 +73,9 @@ export function commandText(machine: StateMachine, bytes: Uint8Array, start: num
   const first = Array.from(bytes.subarray(start, end).subarray(0, FIRST_BYTES), (byte) => byte.toString(16))
   let text = `${end - start} bytes starting with 0x${first.map((digits) => digits.padStart(2, '0')).join('')}`
   try {
-    machine.footprint(bytes, start, end, keys)
+    const named = commandKeys(machine, bytes, start, end)
+    if (named === undefined) machine.footprint(bytes, start, end, keys)
+    else for (const key of named) keys.read(key)
     const name = commandName(machine, bytes, start, end)
     if (name !== undefined) text = keyText(new TextEncoder().encode(name), MAX_CHARACTERS)
   } catch {

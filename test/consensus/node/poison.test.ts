@@ -15,6 +15,7 @@ import {
 } from '../../../src/index.ts'
 import { collectionCommand } from '../../../src/store/collection-command.ts'
 import { jsonCall } from '../../../src/store/json/call.ts'
+import { scriptCommand, TextForm } from '../../../src/store/script-command.ts'
 import { withFolder } from '../../support/cli.ts'
 import { freePorts } from '../../support/ports.ts'
 import { sideBySide } from '../../support/side-by-side.ts'
@@ -233,6 +234,16 @@ test('a command of the store has its name, and one of another machine its first 
   assert.is(textOf(new KeyValueStore(), collectionCommand('smove', ['a', 'b'], ['x'])), 'smove, keys a, b')
   const plain = { footprint() {}, apply() {}, snapshot: () => [], restore() {} }
   assert.is(textOf(plain, Uint8Array.of(1, 2, 3, 255, 5)), '5 bytes starting with 0x010203ff')
+})
+
+test('a script is described by the keys that it declares, not by the other keys of its footprint', () => {
+  const textOf = (...names: string[]) => {
+    const [text, keys] = [Buffer.from('return 1'), names.map((name) => Buffer.from(name))]
+    const settings = { database: 0, seed: 7, version: 2, isReadOnly: false, form: TextForm.kept } as const
+    const command = scriptCommand({ text, keys, args: [Buffer.from('secret')], ...settings })
+    return commandText(new KeyValueStore(), command, 0, command.length)
+  }
+  assert.equal([textOf('a'), textOf()], ['script, key a', 'script'])
 })
 
 test.run()
