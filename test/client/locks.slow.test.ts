@@ -123,6 +123,13 @@ test('a lock has one holder at a time, in FIFO order, and tokens increase', asyn
   assert.equal(tokens, tokens.map((_, i) => (tokens[0] as number) + i).slice(0, tokens.length))
 })
 
+test('a new client does not acquire a free lock ahead of a waiter that has not woken up yet', async () => {
+  await db.put('locks/handover/last', 'a waiter', { ttlMs: 60_000 })
+  await rejects(db.lock('handover', { waitMs: 0 }), 'held')
+  await db.delete('locks/handover/last')
+  await (await db.lock('handover', { waitMs: 0 })).release()
+})
+
 test('a waiter gives up after waitMs, and those behind it keep their positions', async () => {
   const [a, b, c] = others as [Client, Client, Client]
   const lock = await db.lock('limited')

@@ -300,7 +300,7 @@ export const EXECUTION: readonly Mutant[] = [
       {
         file: 'consensus/execution/sessions.ts',
         from: '  /** From now on no request of the session is applied. */\n',
-        to: '  reopen(_id: string): void {\n    this.#tombstones = new Tombstones()\n  }\n\n',
+        to: '  reopen(id: string): void {\n    this.#tombstones.delete(id)\n  }\n\n',
       },
     ],
     hunter: { by: 'simulator' },

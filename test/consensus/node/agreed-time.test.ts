@@ -231,6 +231,15 @@ test('is not known for a while when a monotonic clock jumps, and no key expires 
   }
 })
 
+test('expires no key more than 200 ms early when both local clocks jump together, before the next heartbeat', () => {
+  const members = new Members([0, 1, 2])
+  members.run(1000)
+  const jumping = members.all[0] as Machine
+  jumping.ahead += 800
+  jumping.off += 800
+  assert.ok(jumping.time.passed() <= BEGIN_MS + members.nowMs + 200)
+})
+
 test('does not depend on one clock where the number of members is even, either', () => {
   for (const off of [HOUR_MS, -HOUR_MS]) {
     const [two, four] = [new Members([0, off]), new Members([0, 0, 0, off])]

@@ -230,7 +230,7 @@ export class AgreedTime {
     this.#reason = why
     const { logger } = this.#options
     if (why === null) {
-      if (this.#isLogged) logger.info({ offMs: this.metrics.clockOffsetMs }, 'agreed time is known again')
+      if (this.#isLogged) logger.info({ offsetMs: this.metrics.clockOffsetMs }, 'agreed time is known again')
       this.#unknownMs = Number.POSITIVE_INFINITY
       this.#isLogged = false
       return
