@@ -187,7 +187,8 @@ test('a replica that follows but cannot write the state stops, and follows on re
   two.crash()
   assert.is(await settled(world, zero.change({ kind: 'remove', id: 3 })), null)
   two.start()
-  const follows = () => two.warnings.includes('replica is behind: peers are in a later epoch; fetching a checkpoint')
+  const follows = () =>
+    two.warnings.includes('replica is behind: peers are in a later membership epoch; fetching a checkpoint')
   await reached(world, follows, 'it follows')
   two.fill('checkpoints')
   await reached(world, () => two.ended !== null, 'it ends')

@@ -130,7 +130,7 @@ export class RunWatch {
 
   /** Counts the events that only show in the log. */
   logged(message: string): void {
-    if (message === 'replica is behind: peers are in a later epoch; fetching a checkpoint')
+    if (message === 'replica is behind: peers are in a later membership epoch; fetching a checkpoint')
       this.#followsMs = this.#world.time.now
     const what = LOGGED.get(message)
     if (what !== undefined) this.#world.counters.add(what)
@@ -305,7 +305,7 @@ export class RunWatch {
 const LOGGED = new Map([
   ['joining: checkpoint loaded; replicating later writes', 'learners that replicate the state'],
   ['joined the cluster; state is up to date', 'learners that join with the replicated state'],
-  ['replayed the journal to the end of the previous epoch', 'restarts that execute the epoch before once more'],
+  ['replayed the journal up to the last membership change', 'restarts that execute the epoch before once more'],
 ])
 
 const MESSAGE_NAMES = new Map<number, string>(Object.entries(MessageType).map(([name, type]) => [type, name]))

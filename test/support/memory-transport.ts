@@ -115,7 +115,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
     this.#outgoing = next
     for (const link of [...this.#handshaking, ...this.#accepted.values()]) link.break()
     this.#accepted.clear()
-    this.#endProbes(new EpaxosError('unreachable', 'the epoch of this replica changed during the probe'))
+    this.#endProbes(new EpaxosError('unreachable', 'the membership epoch of this replica changed during the probe'))
     for (const outgoing of before.values()) this.#leave(outgoing)
     // The handlers of `down` may have called this again, or `dial`, or `close`.
     if (this.#outgoing !== next || this.#closed || this.#handlers === null) return

@@ -29,7 +29,10 @@ export function encodeToken({ clusterId, epoch }: ClusterEpoch, frontier: Vector
 export function decodeToken(token: string, { clusterId, epoch }: ClusterEpoch, rows: number): Vector {
   const read = readToken(token, clusterId)
   if (read.epoch > epoch)
-    throw new EpaxosError(ErrorCode.notReady, 'the token is from a later epoch than this replica has reached')
+    throw new EpaxosError(
+      ErrorCode.notReady,
+      'the token is from a later membership epoch than this replica has reached',
+    )
   // Every state of this epoch includes everything executed in earlier epochs.
   if (read.epoch < epoch) return new Array<number>(rows).fill(0)
   if (read.slots.length === rows) return read.slots
@@ -109,7 +112,10 @@ export function decodeWatchToken(
   if (cluster === undefined) throw new EpaxosError(ErrorCode.malformed, 'invalid token: not a watch token')
   if (cluster !== clusterId.slice(0, CLUSTER_DIGITS)) return null
   if (Number(epochText) > epoch)
-    throw new EpaxosError(ErrorCode.notReady, 'the token is from a later epoch than this replica has reached')
+    throw new EpaxosError(
+      ErrorCode.notReady,
+      'the token is from a later membership epoch than this replica has reached',
+    )
   if (Number(epochText) < epoch) return null
   const seen = { prefix: prefixes.split('.').map(Number), runs: runs === '' ? [] : runs.split(',').map(runOf) }
   if (seen.prefix.length !== rows || seen.runs.some(({ row }) => row >= rows)) {

@@ -279,5 +279,5 @@ export function errorOf(
 }
 
 function malformed(): EpaxosError {
-  return new EpaxosError(ErrorCode.malformed, 'malformed group of results')
+  return new EpaxosError(ErrorCode.malformed, 'malformed response: failed to decode the command results')
 }

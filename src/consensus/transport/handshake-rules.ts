@@ -40,7 +40,10 @@ export function checkIdentity({ id, members }: Identity, peers: ReadonlyMap<numb
 export function announcedId({ id, members }: Identity, peer: number, as = -1): number {
   const announced = members === null ? as : id
   if (Number.isSafeInteger(announced) && announced >= 0 && announced !== peer) return announced
-  throw new EpaxosError(ErrorCode.configuration, `cannot connect to replica ${peer}: invalid own id ${announced}`)
+  throw new EpaxosError(
+    ErrorCode.configuration,
+    `cannot connect to replica ${peer}: this replica's id must be an integer ≥ 0 and differ from it, got ${announced}`,
+  )
 }
 
 /** Whether the peer belongs to a bootstrapped cluster other than the one that this replica is still bootstrapping. */

@@ -163,7 +163,7 @@ export class WebSocketTransport implements Transport {
     this.#identity = identity
     this.#routes = routes
     this.#listener?.become(identity)
-    this.#endProbes(new EpaxosError('unreachable', 'the epoch of this replica changed during the probe'))
+    this.#endProbes(new EpaxosError('unreachable', 'the membership epoch of this replica changed during the probe'))
     this.#hangUp()
     // The handlers of `down` may have called this again, or `dial`, or `close`.
     if (this.#routes !== routes || this.#stage !== 'running') return

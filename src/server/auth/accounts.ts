@@ -312,7 +312,10 @@ export class Principal {
       }
       reader.open(group, 0)
       if (reader.end !== group.length)
-        throw new EpaxosError(ErrorCode.malformed, 'invalid request: must be exactly one group of commands')
+        throw new EpaxosError(
+          ErrorCode.malformed,
+          'malformed request: expected a list of commands, and nothing after it',
+        )
       if (!roles.has(Role.admin)) this.#checkAll(group, roles)
       return user === null ? group : ownSession(user, group)
     } catch (error) {

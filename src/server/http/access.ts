@@ -32,7 +32,10 @@ export class Access {
   ) {
     const wrong = openPaths.find((path) => !OPENABLE.includes(path))
     if (wrong !== undefined)
-      throw new EpaxosError('configuration', `invalid open path: must be one of ${OPENABLE.join(', ')}, got ${wrong}`)
+      throw new EpaxosError(
+        'configuration',
+        `invalid path to serve without authentication: must be one of ${OPENABLE.join(', ')}, got ${wrong}`,
+      )
     this.openPaths = openPaths
     this.#host = host
     this.#scheme = replica.security.tls === null ? 'http' : 'https'

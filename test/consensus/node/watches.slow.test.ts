@@ -295,7 +295,7 @@ test('a token of a later epoch, or a malformed one, is refused; a token of anoth
   }
   ask('')
   assert.match(token, /^abababab-2-0\.0\.0--[0-9a-f]{8}-0-$/)
-  throws(() => ask(token.replace('-2-', '-3-')), ['not_ready', /later epoch/])
+  throws(() => ask(token.replace('-2-', '-3-')), ['not_ready', /later membership epoch/])
   for (const wrong of [
     'x',
     `${token}x`,

@@ -135,7 +135,7 @@ async function restoreStateBefore(options: RestoreOptions, reader: CheckpointRea
     throw corruptDirectory([`the journal up to entry ${header.journal} does not end epoch ${members.epoch}`])
   }
   machine.useVersion?.(identity.members.clusterVersion)
-  logger.info({ epoch: members.epoch }, 'replayed the journal to the end of the previous epoch')
+  logger.info({ epoch: members.epoch }, 'replayed the journal up to the last membership change')
 }
 
 /** A checkpoint whose chunks have all been verified. */

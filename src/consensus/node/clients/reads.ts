@@ -209,11 +209,11 @@ export class Reads implements TurnPart {
   #checkQueries(bytes: Uint8Array): void {
     const reader = this.#reader
     if (!isOneGroup(reader, bytes))
-      throw new EpaxosError(ErrorCode.malformed, 'malformed request: expected exactly one group of queries')
+      throw new EpaxosError(ErrorCode.malformed, 'malformed request: expected a list of queries, and nothing after it')
     while (reader.next()) {
       const { commandStart, commandEnd } = reader
       if (commandStart === commandEnd || !this.#machineQueries.has(bytes, commandStart)) {
-        throw new EpaxosError(ErrorCode.badCommand, 'invalid group: queries cannot be mixed with other commands')
+        throw new EpaxosError(ErrorCode.badCommand, 'invalid request: queries cannot be mixed with other commands')
       }
       try {
         this.#machineQueries.prepare(bytes, commandStart, commandEnd)

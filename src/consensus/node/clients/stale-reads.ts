@@ -76,7 +76,7 @@ export class StaleReads implements TurnPart {
   #results(bytes: Uint8Array): Uint8Array {
     const reader = this.#reader
     if (!isOneGroup(reader, bytes))
-      throw new EpaxosError(ErrorCode.malformed, 'malformed request: expected exactly one group of commands')
+      throw new EpaxosError(ErrorCode.malformed, 'malformed request: expected a list of commands, and nothing after it')
     const notReady = reader.count === 0 ? this.#options.notReady() : null
     if (notReady !== null) throw new EpaxosError(ErrorCode.notReady, notReady)
     while (reader.next()) this.#check(bytes, reader.commandStart, reader.commandEnd)

@@ -324,7 +324,7 @@ export class EpochRunner {
       if (this.#closing !== null) return
       await this.#current.member.start()
     } else await this.#leave(nonceOf(this.#options, members.epoch))
-    logger.info({ epoch: members.epoch, members: members.members.map(({ id }) => id) }, 'epoch started')
+    logger.info({ epoch: members.epoch, members: members.members.map(({ id }) => id) }, 'new membership epoch started')
     if (this.#closing !== null) return
     this.#current.otherEpochs = makeOtherEpochLinks(this.#context)
     transport.become(this.#current.identity, peersIn(start, this.#current.identity.id))

@@ -49,7 +49,7 @@ export async function follow(options: FollowOptions): Promise<EpochStart | null>
     if (options.isClosing()) throw new EpaxosError(ErrorCode.closed, 'the replica is closed')
     // The replica may have votes in that epoch which the checkpoint lacks. `beginning` changes before `identity` does.
     if (current.identity !== identity || current.beginning !== beginning) {
-      throw new EpaxosError(ErrorCode.closed, 'another epoch has started on this replica in the meantime')
+      throw new EpaxosError(ErrorCode.closed, 'this replica has entered another membership epoch in the meantime')
     }
   }
   // Read the whole checkpoint first, to detect corruption before this replica freezes its member.

@@ -91,7 +91,10 @@ export class RemovedMember {
     if (replicas > 0) epochs.notePeerEpoch(peer, epoch)
     if (this.#left || !epochs.mayLeave) return
     this.#left = true
-    logger.info({ epoch: start.members.epoch }, 'removal complete: a quorum of the new members has the state')
+    logger.info(
+      { epoch: start.members.epoch },
+      'this replica was removed and can stop: a quorum of the remaining members has its data',
+    )
     mayLeave()
   }
 

@@ -134,7 +134,10 @@ export class Upgrade {
     this.#needed.set(id, version)
     if (supports(needs.requiredVersion, version) || !supports(known, version)) return
     this.#need(version).catch((error) =>
-      logger.error({ error: (error as Error).message }, 'failed to record the required cluster version'),
+      logger.error(
+        { error: (error as Error).message },
+        'failed to write the new cluster version to the data directory; the upgrade cannot proceed',
+      ),
     )
   }
 

@@ -64,7 +64,11 @@ export class Handshakes implements TurnPart {
     // A refusal by a removed replica or one of a later epoch is never fatal: it may not know this epoch's members.
     if (rowOf(members, peer) < 0) {
       const isNew = this.#others.refused(peer, reason, clusterId)
-      if (isNew) logger.info({ peer, reason, clusterId }, 'connection refused by a replica of another epoch')
+      if (isNew)
+        logger.info(
+          { peer, reason, clusterId },
+          'connection refused by a replica that is not in the current membership',
+        )
       return
     }
     if (!this.#refusals.refused(peer, reason, clusterId, details)) return

@@ -137,7 +137,7 @@ export class EpochEnd {
       } catch (error) {
         this.#member.freeze(false)
         if (this.#stopped || !(error instanceof EpaxosError)) throw error
-        logger.error({ error: error.message }, 'failed to write the checkpoint that ends the epoch; retrying')
+        logger.error({ error: error.message }, 'failed to write the checkpoint for a membership change; retrying')
         await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve))
       }
     }
@@ -198,10 +198,13 @@ export class EpochEnd {
     const member = this.#member
     const { incarnations, checkpointer, catchUp, options } = member
     const { epochs, logger, journal } = options
-    const endsHere = () => new EpaxosError(ErrorCode.closed, 'this replica is closing the epoch itself')
+    const endsHere = () => new EpaxosError(ErrorCode.closed, 'this replica is already applying that membership change')
     if (!member.isRunning || !epochs.isOpen) throw endsHere()
     if (!member.isFrozen)
-      logger.warn({ epoch: members.epoch }, 'replica is behind: peers are in a later epoch; fetching a checkpoint')
+      logger.warn(
+        { epoch: members.epoch },
+        'replica is behind: peers are in a later membership epoch; fetching a checkpoint',
+      )
     member.freeze(true)
     // The last turn may have executed the change.
     if (!epochs.isOpen) {
