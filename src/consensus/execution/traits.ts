@@ -31,7 +31,12 @@ export function commandName(machine: StateMachine, bytes: Uint8Array, start: num
 }
 
 /** Returns the keys that the command `bytes[start, end)` names; undefined if they are those of its footprint. */
-export function commandKeys(machine: StateMachine, bytes: Uint8Array, start: number, end: number) {
+export function commandKeys(
+  machine: StateMachine,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): readonly Uint8Array[] | undefined {
   return (machine as Traits)[COMMAND_KEYS]?.(bytes, start, end)
 }
 
