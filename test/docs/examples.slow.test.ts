@@ -3,9 +3,8 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { freePortRange } from '../../src/cli/ports.ts'
 import { installPackages } from '../support/npm.ts'
-import { freePorts } from '../support/ports.ts'
+import { freePorts, reservePortRange } from '../support/ports.ts'
 
 const test = suite('the examples')
 
@@ -41,7 +40,7 @@ test('engine.mjs orders a dependency cycle, and both engines agree', async () =>
 const withBullMq = installPackages('examples/bullmq') ? test : test.skip
 
 withBullMq('bullmq/queue.mjs completes every job although its replica is killed', async () => {
-  const port = await freePortRange(9)
+  const port = await reservePortRange(9)
   const ports = ['--client-port', port, '--peer-port', port + 3, '--redis-port', port + 6]
   assert.equal(await outputOf('bullmq/queue.mjs', ports), [
     'added 100 jobs',

@@ -2,9 +2,9 @@ import { chmodSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, wr
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { transform } from 'esbuild'
-import { freePortRange } from '../../src/cli/ports.ts'
 import { logText } from '../../src/cli/replica/log.ts'
 import { plainEnvironment } from '../support/cli.ts'
+import { reservePortRange } from '../support/ports.ts'
 import { isAvailable } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 import { type Block, blocksOf } from './page.ts'
@@ -38,7 +38,7 @@ const PASSIVE = ['', 'text', 'json', 'dockerfile', 'diff']
  * @throws Error with the line of the first block that does not behave as documented
  */
 export async function follow(markdown: string): Promise<void> {
-  const reader = new Reader(await freePortRange(40))
+  const reader = new Reader(await reservePortRange(40))
   try {
     const blocks = blocksOf(markdown)
     for (const [i, block] of blocks.entries()) {

@@ -26,6 +26,17 @@ export async function freePorts(count: number): Promise<number[]> {
   return ports
 }
 
+/** Like {@link freePorts}, but for consecutive ports, fewer than a block has. Returns the first. */
+export async function reservePortRange(count: number): Promise<number> {
+  for (;;) {
+    while (end - next < count) await takeBlock()
+    const first = next
+    next += count
+    const free = await Promise.all(Array.from({ length: count }, (_, i) => isFree(first + i)))
+    if (free.every(Boolean)) return first
+  }
+}
+
 async function takeBlock(): Promise<void> {
   for (;;) {
     const first = FIRST + BLOCK * Math.floor(Math.random() * BLOCKS)
