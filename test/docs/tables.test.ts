@@ -93,6 +93,7 @@ const MEMBERS = {
     stamp: 0,
     stateHash: 0,
     stateSum: 0,
+    liveBytes: 0,
     changed: 0,
     queries: 0,
     expiries: 0,

@@ -92,6 +92,12 @@ export interface StateMachine {
    */
   stateSum?(): number
   /**
+   * The logical size of the state in bytes, including the overhead of each entry. A command must change it by the same
+   * amount on every replica. It is read after each write, so maintain it in `apply`. Without this property, the memory
+   * limit of the cluster does not apply.
+   */
+  readonly liveBytes?: number
+  /**
    * The listener for changed keys. To support watches, define this property as null; the replica assigns a listener,
    * which `apply` must call after each change of a key. A restore does not call it, since any key may have changed. A
    * command that deletes very many keys does not call it either, and resets the property to null instead.

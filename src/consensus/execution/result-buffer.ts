@@ -1,3 +1,4 @@
+import { type Allowance, type Excess, NO_LIMITS, type Resource } from './allowance.ts'
 import { copyBytes, writeU32 } from './bytes.ts'
 
 /** The empty result. */
@@ -98,6 +99,17 @@ export class ResultBuffer {
     this.isCostly = isCostly
   }
 
+  /** What the command may use. A machine that ignores it is not limited. */
+  allowance: Allowance = NO_LIMITS
+
+  /**
+   * Signals that the command had no effect, because it needs at least `needed` units of a resource, which is more than
+   * its {@link allowance}. The replica retries it with a larger allowance, or returns an error to its client.
+   */
+  exceed(resource: Resource, needed: number): void {
+    this.excess = { resource, needed }
+  }
+
   // The members below are for the caller of the state machine.
 
   /** Reserves `size` bytes for the caller to fill in later. Until then their contents are undefined. */
@@ -109,6 +121,7 @@ export class ResultBuffer {
   work = 0
   isHalted = false
   isCostly = false
+  excess: Excess | null = null
 
   /** Starts a result of at most `budget` bytes, after the results that were written since {@link clear}. */
   begin(budget = Number.POSITIVE_INFINITY): void {
