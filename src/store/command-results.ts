@@ -2,6 +2,7 @@ import { CommandError, EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { readU16, readU32, readU64 } from '../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
 import { TAG_BYTES, TIME_BYTES } from './commands.ts'
+import { meter } from './meter.ts'
 import type { Table } from './table.ts'
 
 /**
@@ -254,5 +255,6 @@ export function writeValueResult(table: Table, entry: number, result: ResultBuff
 }
 
 export function writeValue({ records }: Table, entry: number, result: ResultBuffer): void {
+  meter.visit(records.valueEnd(entry) - records.valueStart(entry))
   result.bytes(records.bytes(entry), records.valueStart(entry), records.valueEnd(entry))
 }

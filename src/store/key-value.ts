@@ -1,4 +1,5 @@
 import type { FootprintBuilder } from '../consensus/engine/footprint.ts'
+import { type Allowance, NO_LIMITS } from '../consensus/execution/allowance.ts'
 import { readU16 } from '../consensus/execution/bytes.ts'
 import { ChunkReader, hex } from '../consensus/execution/chunks.ts'
 import type {
@@ -19,6 +20,7 @@ import { Pages, TIMER_BYTES } from './collections/pages.ts'
 import { Code, ITEM_HEADER_BYTES, isList, isUserCommand } from './commands.ts'
 import { KeyQueries } from './key-queries.ts'
 import { KeyWatch, type WatchedKey } from './key-watches.ts'
+import { AllowanceExceeded, meter } from './meter.ts'
 import {
   applyOperation,
   type CheckedItem,
@@ -33,14 +35,11 @@ import { applyScript, type ScriptRunner } from './script.ts'
 import { readScript } from './script-command.ts'
 import { ScriptTexts } from './script-texts.ts'
 import { deleteExpiredCommand } from './string-commands.ts'
-import { Table } from './table.ts'
+import { ENTRY_BYTES, Table } from './table.ts'
 import { readTable, writeTable } from './table-snapshot.ts'
 import { type ApplyItem, applyTransaction } from './transaction.ts'
 import { isUnchanged } from './ttl.ts'
 import { Users } from './users.ts'
-
-/** The cost of traversing one byte of a collection, in ns. */
-const WALK_WORK = 4
 
 /** The state machine of the key-value store. commands.ts describes its commands, command-results.ts its results. */
 export class KeyValueMachine implements StateMachine {
@@ -90,14 +89,14 @@ export class KeyValueMachine implements StateMachine {
     return readScript(bytes, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2), end)?.keys
   }
 
-  /** Applies an item that may take much longer than its size and its result suggest, and accounts for that work. */
   readonly #applyItem: ApplyItem = (table, bytes, start, end, result) => {
-    if (bytes[start] === Code.script)
-      return applyScript(table, this.#scripts, this.texts, { bytes, start, end }, result)
-    const { walkedBytes } = this.#pages
-    const outcome = applyOperation(table, bytes, start, end, result)
-    result.addWork(WALK_WORK * (this.#pages.walkedBytes - walkedBytes))
-    return outcome
+    if (bytes[start] !== Code.script) return applyOperation(table, bytes, start, end, result)
+    return applyScript(table, this.#scripts, this.texts, { bytes, start, end }, result)
+  }
+
+  /** The logical size of the state in bytes, which is the same on all replicas that have the same state. */
+  get liveBytes(): number {
+    return this.#table.liveBytes + this.#reserved.liveBytes + this.users.liveBytes + this.texts.liveBytes
   }
 
   get size(): number {
@@ -173,19 +172,44 @@ export class KeyValueMachine implements StateMachine {
     stampCommand(bytes, start, end, now, this.#seeds)
   }
 
+  /** Applies a command within `result.allowance`. A command that would exceed it changes nothing. */
   apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
-    const code = bytes[start] as number
-    const table = this.#table
-    const writtenBytes = table.writtenBytes + this.#reserved.writtenBytes
-    if (isList(code)) applyTransaction(table, bytes, start, end, result, this.#applyItem)
-    else if (code === Code.script || code === Code.collection || code === Code.copy) {
-      this.#applyItem(table, bytes, start, end, result)
-    } else if (isUserCommand(code)) this.users.apply(bytes, start, end, result)
-    else applyOperation(table, bytes, start, end, result)
-    // A small command may rewrite large values.
-    const written = table.writtenBytes + this.#reserved.writtenBytes - writtenBytes
-    if (code !== Code.script && written > end - start) result.addWork(written)
+    const onlyDeletes = isDeletion(bytes, start)
+    const allowance = onlyDeletes ? NO_LIMITS : result.allowance
+    meter.begin(allowance)
+    try {
+      if (isUserCommand(bytes[start] as number)) this.users.apply(bytes, start, end, result)
+      else if (onlyDeletes || needsNoUndoLog(bytes[start] as number, end - start, allowance)) {
+        applyOperation(this.#table, bytes, start, end, result)
+        meter.check('reply', result.written)
+      } else this.#applyAtomically(bytes, start, end, result)
+    } catch (error) {
+      this.texts.rollBack()
+      if (!(error instanceof AllowanceExceeded)) throw error
+      result.restart()
+      result.isHalted = false
+      result.exceed(error.resource, error.needed)
+    } finally {
+      meter.end()
+    }
+    // Work is charged before it is done, so what exceeded the allowance was not done.
+    result.addWork(Math.min(meter.work, allowance.work))
     if (this.#pages.ended.length > 0) this.#freePages()
+  }
+
+  #applyAtomically(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
+    const table = this.#table
+    const { liveBytes } = this
+    table.attempt(() => {
+      if (isList(bytes[start] as number)) applyTransaction(table, bytes, start, end, result, this.#applyItem)
+      else this.#applyItem(table, bytes, start, end, result)
+      meter.check('reply', result.written)
+      meter.check('growth', this.liveBytes - liveBytes)
+      // Nothing may stop the commit.
+      meter.end()
+      return true
+    })
+    this.texts.commit()
   }
 
   /**
@@ -279,6 +303,25 @@ export class KeyValueMachine implements StateMachine {
   stateSum(): number {
     return (this.#table.sumLo + this.#reserved.sumLo + this.users.hash.lo + this.texts.hash.lo) | 0
   }
+}
+
+/** The collection commands that only remove a range of elements, and reply with at most a number. */
+const TRIMS = ['ltrim', 'xtrim', 'zremrangebyrank', 'zremrangebyscore', 'zremrangebylex']
+
+/**
+ * Whether a command only deletes. Its work is counted but not limited, because data must be removable whatever its
+ * size, and deleting it costs less than writing it did. In a script or a transaction it is limited like any command.
+ */
+function isDeletion(bytes: Uint8Array, start: number): boolean {
+  const code = bytes[start]
+  if (code !== Code.collection) return code === Code.delete || code === Code.deleteExpired || code === Code.clear
+  const payload = start + ITEM_HEADER_BYTES + readU16(bytes, start + 2)
+  return hasName(bytes, payload, EXPIRE_FIELDS) || TRIMS.some((name) => hasName(bytes, payload, name))
+}
+
+/** Whether a command of `size` bytes is a get, or a put that cannot exceed its allowance once it has been charged. */
+function needsNoUndoLog(code: number, size: number, allowance: Allowance): boolean {
+  return code === Code.get || (code === Code.put && allowance.growth >= ENTRY_BYTES + size && allowance.reply >= 1)
 }
 
 function* joined(...parts: readonly Iterable<Uint8Array>[]): Iterable<Uint8Array> {

@@ -36,6 +36,8 @@ class Meter {
   work = 0
   /** The transient memory that is reserved now, in bytes. */
   memory = 0
+  /** The part of {@link memory} that {@link releaseScratch} returns. */
+  #scratch = 0
   #allowance: Allowance = NO_LIMITS
 
   get allowance(): Allowance {
@@ -46,6 +48,7 @@ class Meter {
     this.#allowance = allowance
     this.work = 0
     this.memory = 0
+    this.#scratch = 0
   }
 
   /** Lifts the limits, because snapshots, restores and listeners use the same primitives between commands. */
@@ -80,6 +83,39 @@ class Meter {
   /** Returns reserved memory that the command no longer holds, such as the reply to one call of a script. */
   release(bytes: number): void {
     this.memory -= bytes
+  }
+
+  /** Like {@link reserve}, for memory that is held only until the current data command ends. */
+  reserveScratch(bytes: number): void {
+    this.#scratch += bytes
+    this.reserve(bytes)
+  }
+
+  /** Ends a data command, which may be one of many in a script or a transaction. */
+  releaseScratch(): void {
+    this.memory -= this.#scratch
+    this.#scratch = 0
+  }
+
+  /** Checks the size of the reply so far, or the net growth at the end of the command, in bytes. */
+  check(resource: 'reply' | 'growth', bytes: number): void {
+    if (bytes > this.#allowance[resource]) throw new AllowanceExceeded(resource, bytes)
+  }
+
+  /** Runs code that uses the primitives for something that differs between replicas, such as notifying listeners. */
+  unmetered<T>(run: () => T): T {
+    const { work, memory } = this
+    const scratch = this.#scratch
+    const allowance = this.#allowance
+    this.#allowance = NO_LIMITS
+    try {
+      return run()
+    } finally {
+      this.work = work
+      this.memory = memory
+      this.#scratch = scratch
+      this.#allowance = allowance
+    }
   }
 }
 

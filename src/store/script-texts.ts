@@ -2,6 +2,7 @@ import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { fromLatin1, latin1 } from '../consensus/execution/bytes.ts'
 import { type ChunkReader, ChunkWriter, type Lanes, lanesOf } from '../consensus/execution/chunks.ts'
 import { MAX_VALUE_BYTES } from './commands.ts'
+import { meter } from './meter.ts'
 
 /** The limit for all sources together. The oldest one is evicted first. */
 const MAX_BYTES = 16 << 20
@@ -17,6 +18,8 @@ export const NAME_BYTES = 20
 export class ScriptTexts {
   readonly #texts = new Map<string, Uint8Array>()
   #bytes = 0
+  /** The names that the current command has added. */
+  readonly #added: string[] = []
   /** The sum of the hashes of all names. A name is the SHA-1 of its text, so the sum covers the texts. */
   hash: Lanes = { lo: 0, hi: 0 }
 
@@ -24,23 +27,46 @@ export class ScriptTexts {
     return this.#texts.size
   }
 
+  /** The logical size of the cache, in bytes. */
+  get liveBytes(): number {
+    return this.#bytes
+  }
+
   /** @param name the SHA-1 of the text, as bytes */
   find(name: Uint8Array): Uint8Array | undefined {
     return this.#texts.get(latin1(name))
   }
 
+  /** Adds a source. Call {@link commit} or {@link rollBack} when the command ends. */
   keep(name: Uint8Array, text: Uint8Array): void {
     const key = latin1(name)
     if (this.#texts.has(key)) return
+    meter.write(text.length)
     this.#texts.set(key, text.slice())
     this.#bytes += text.length
     this.#addHash(name, 1)
-    for (const [oldest, { length }] of this.#texts) {
-      if (this.#bytes <= MAX_BYTES || oldest === key) break
-      this.#texts.delete(oldest)
-      this.#bytes -= length
-      this.#addHash(fromLatin1(oldest), -1)
+    this.#added.push(key)
+  }
+
+  /** Evicts the oldest sources to make room for those that the command has added. */
+  commit(): void {
+    if (this.#added.length === 0) return
+    this.#added.length = 0
+    for (const oldest of this.#texts.keys()) {
+      if (this.#bytes <= MAX_BYTES) break
+      this.#remove(oldest)
     }
+  }
+
+  /** Removes the sources that the command has added. */
+  rollBack(): void {
+    for (const key of this.#added.splice(0)) this.#remove(key)
+  }
+
+  #remove(key: string): void {
+    this.#bytes -= (this.#texts.get(key) as Uint8Array).length
+    this.#texts.delete(key)
+    this.#addHash(fromLatin1(key), -1)
   }
 
   #addHash(name: Uint8Array, sign: 1 | -1): void {
@@ -61,6 +87,7 @@ export class ScriptTexts {
       if (length > MAX_VALUE_BYTES)
         throw new EpaxosError(ErrorCode.corrupt, 'corrupt key-value snapshot: invalid script length')
       this.keep(name, source.view(length))
+      this.commit()
     }
   }
 

@@ -7,6 +7,7 @@ import { GrowingHashIndex, PrefetchedKeys } from './hash-index.ts'
 import { IncrementalTableSnapshot, type TableTotals } from './incremental-snapshot.ts'
 import { KeyOrder } from './key-order.ts'
 import { KeyWatches } from './key-watches.ts'
+import { meter } from './meter.ts'
 import { GENERATIONS, Records } from './records.ts'
 import { isReserved, RESERVED_FIRST_BYTE } from './reserved-keys.ts'
 
@@ -17,6 +18,12 @@ export const MARK = 0xff
 
 /** Notifying the listener of this many keys takes tens of ms. */
 const MAX_NOTIFIED = 20_000
+
+/** What a key adds to {@link Table.liveBytes} besides its name and its value: its record header and its bucket. */
+export const ENTRY_BYTES = 48
+
+/** Allocating the structures of an empty table costs as much as reserving this many bytes. */
+const EMPTY_TABLE_BYTES = 64 << 10
 
 /** Represents an absent record. */
 const NONE = -1
@@ -57,6 +64,7 @@ interface Contents {
   readonly marked: Uint32Array
   readonly order: KeyOrder | null
   readonly totals: TableTotals
+  readonly liveBytes: number
   readonly snapshot: IncrementalTableSnapshot | null
 }
 
@@ -90,6 +98,8 @@ export class Table {
   /** The low 32 bits of {@link hash}. Only the table changes them. */
   sumLo = 0
   #sumHi = 0
+  /** The logical size of all entries, in bytes. Only the table changes it. */
+  liveBytes = 0
   /** The undo log of the current attempt: single changes, and the previous contents for each clear. */
   #changes: (Change | Contents)[] | null = null
   /** The collection records that the current attempt created. It may overwrite them in place. */
@@ -125,6 +135,7 @@ export class Table {
 
   /** Returns the entry of a key, or -1. Leaves the hash of the key in `hashed`. */
   find(key: Uint8Array, start: number, end: number): number {
+    meter.visit(end - start)
     const { prefetched } = this
     const known = prefetched.find(key, start)
     if (known < 0) hashKey(key, start, end)
@@ -159,6 +170,8 @@ export class Table {
     isCollection = false,
     isQuiet = false,
   ): void {
+    // The record of a collection is not its logical contents, which its trees charge for.
+    meter.write(end - start + (isCollection ? 0 : valueEnd - valueStart))
     const { records } = this
     const present = this.find(bytes, start, end)
     const { lo, hi } = hashed
@@ -194,6 +207,7 @@ export class Table {
     }
     this.sumLo = (this.sumLo + shareLo) | 0
     this.#sumHi = (this.#sumHi + shareHi) | 0
+    this.liveBytes += ENTRY_BYTES + end - start + valueEnd - valueStart
     if (isCollection) this.collections?.begin(bytes, start, end, value, valueStart)
     if (this.#hasListeners && this.#changes === null) {
       if (isCollection) this.#notifyCollection(bytes, start, end, isQuiet)
@@ -223,6 +237,7 @@ export class Table {
     const shareLo = records.shareLo(present) + change(lo)
     const shareHi = records.shareHi(present) + change(hi)
     this.#beforeChange(present)
+    this.liveBytes += this.#sizeOf(present)
     records.setShare(present, shareLo | 0, shareHi | 0)
     records.clearExpiry(present)
     records.setExpiry(present, expiresAt)
@@ -251,6 +266,7 @@ export class Table {
   }
 
   #take(bytes: Uint8Array, start: number, end: number, hasMoved: boolean, isNotified: boolean): boolean {
+    meter.write(end - start)
     hashKey(bytes, start, end)
     const hash = hashed.lo | 0
     const bucket = this.#bucketOf(hash, bytes, start, end)
@@ -264,16 +280,23 @@ export class Table {
 
   /** Removes all keys in constant time, by replacing the data structures. */
   clear(): void {
+    meter.reserve(EMPTY_TABLE_BYTES)
     this.collections?.clear()
-    // Watches fire even if the clear is rolled back, which only causes a needless retry.
-    this.watches.cleared((key) => this.find(key, 0, key.length) !== NONE)
     const before = this.#contents
     const records = new Records()
     const order = before.order === null ? null : new KeyOrder(records)
     for (const _ of order?.build() ?? []);
     const index = new GrowingHashIndex(FIRST_HOMES)
     // A snapshot in progress continues with the records that it started with.
-    this.#contents = { records, index, marked: new Uint32Array(256), order, totals: EMPTY, snapshot: null }
+    this.#contents = {
+      records,
+      index,
+      marked: new Uint32Array(256),
+      order,
+      totals: EMPTY,
+      liveBytes: 0,
+      snapshot: null,
+    }
     if (this.#changes !== null) this.#changes.push(before)
     else this.#notifyCleared(before)
   }
@@ -409,10 +432,12 @@ export class Table {
     if (after !== NONE) {
       this.sumLo = (this.sumLo - records.shareLo(after)) | 0
       this.#sumHi = (this.#sumHi - records.shareHi(after)) | 0
+      this.liveBytes -= this.#sizeOf(after)
       records.free(after)
     }
     if (before === NONE) return
     records.reattach(before)
+    this.liveBytes += this.#sizeOf(before)
     if (expiresAt > 0) records.setExpiry(before, expiresAt)
     this.sumLo = (this.sumLo + records.shareLo(before)) | 0
     this.#sumHi = (this.#sumHi + records.shareHi(before)) | 0
@@ -451,24 +476,35 @@ export class Table {
   }
 
   #notify(...[bytes, start, end, ...rest]: Parameters<ChangeListener>): void {
-    if (this.watches.byKey.size > 0) this.watches.changed(latin1(bytes, start, end))
-    this.changed?.(bytes, start, end, ...rest)
+    meter.unmetered(() => {
+      if (this.watches.byKey.size > 0) this.watches.changed(latin1(bytes, start, end))
+      this.changed?.(bytes, start, end, ...rest)
+    })
   }
 
   #notifyCollection(bytes: Uint8Array, start: number, end: number, isQuiet: boolean): void {
-    if (this.watches.byKey.size > 0) this.watches.changed(latin1(bytes, start, end), isQuiet)
-    this.changed?.(bytes, start, end)
+    meter.unmetered(() => {
+      if (this.watches.byKey.size > 0) this.watches.changed(latin1(bytes, start, end), isQuiet)
+      this.changed?.(bytes, start, end)
+    })
   }
 
   /**
    * Notifies the listener that all these keys are deleted. If that would block for too long, it is detached instead.
    */
-  #notifyCleared({ records, index }: Contents): void {
-    if (index.count > MAX_NOTIFIED) this.changed = null
-    if (this.changed === null) return
-    for (const one of index.handles()) {
-      this.changed(records.bytes(one), records.keyStart(one), records.valueStart(one), null)
-    }
+  #notifyCleared(cleared: Contents): void {
+    const { records, index } = cleared
+    if (!this.#hasListeners) return
+    const former = new Table()
+    former.#contents = cleared
+    meter.unmetered(() => {
+      this.watches.cleared((key) => former.find(key, 0, key.length) !== NONE)
+      if (index.count > MAX_NOTIFIED) this.changed = null
+      if (this.changed === null) return
+      for (const one of index.handles()) {
+        this.changed(records.bytes(one), records.keyStart(one), records.valueStart(one), null)
+      }
+    })
   }
 
   /** Takes over the contents of `other`, which must not be used afterwards. The listener and the watches remain. */
@@ -480,11 +516,12 @@ export class Table {
   }
 
   get #contents(): Contents {
-    const { records, marked, order, totals } = this
-    return { records, index: this.index, marked, order, totals, snapshot: this.#snapshot }
+    const { records, marked, order, totals, liveBytes } = this
+    return { records, index: this.index, marked, order, totals, liveBytes, snapshot: this.#snapshot }
   }
 
-  set #contents({ records, index, marked, order, totals, snapshot }: Contents) {
+  set #contents({ records, index, marked, order, totals, liveBytes, snapshot }: Contents) {
+    this.liveBytes = liveBytes
     this.records = records
     this.index = index
     this.marked = marked
@@ -504,7 +541,13 @@ export class Table {
     if (!hasMoved) collections.end(bytes, valueStart, records.valueEnd(record))
   }
 
+  /** What a record adds to {@link liveBytes}. */
+  #sizeOf(record: number): number {
+    return ENTRY_BYTES + this.records.valueEnd(record) - this.records.keyStart(record)
+  }
+
   #beforeChange(record: number): void {
+    this.liveBytes -= this.#sizeOf(record)
     if (this.#snapshot !== null) this.#snapshot.save(record)
     this.sumLo = (this.sumLo - this.records.shareLo(record)) | 0
     this.#sumHi = (this.#sumHi - this.records.shareHi(record)) | 0

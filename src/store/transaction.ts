@@ -1,26 +1,11 @@
 import { readU16, readU32 } from '../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
-import {
-  isFailure,
-  isHalted,
-  MAX_TRANSACTION_RESULT_BYTES,
-  ResultOutcome,
-  TRANSACTION_RESULT_HEADER_BYTES,
-  writeFailedTransaction,
-} from './command-results.ts'
+import { isFailure, isHalted, ResultOutcome, writeFailedTransaction } from './command-results.ts'
 import { Code, ITEM_HEADER_BYTES, TRANSACTION_HEADER_BYTES } from './commands.ts'
+import { meter } from './meter.ts'
 import { hasValue, isCommand } from './operations.ts'
 import type { Table } from './table.ts'
 import { isUnchanged } from './ttl.ts'
-
-/** The maximum bytes that a transaction writes. Small operations can rewrite large values. */
-const MAX_TRANSACTION_BYTES = 24 << 20
-
-/**
- * The maximum estimated time, in ns, of all scripts and collection traversals in a transaction. It equals that of the
- * longest script, and lets BullMQ add a flow of 1,500 jobs.
- */
-const MAX_TRANSACTION_WORK = 256_000_000
 
 /** Applies one item, writes its result, and returns the outcome. */
 export type ApplyItem = (
@@ -62,7 +47,6 @@ export function applyTransaction(
     operations = readU16(bytes, start + 6)
   }
   let outcome: ResultOutcome = ResultOutcome.done
-  const { work } = result
   let failedAt = 0
   result.restart()
   result.u8(ResultOutcome.done)
@@ -74,15 +58,11 @@ export function applyTransaction(
       outcome = apply(table, bytes, at + 4, itemEnd(bytes, at), result)
       if (isHalted(outcome) || outcome === ResultOutcome.noTime || (isFailure(outcome) && !isSequence)) return false
       result.patchU32(size, result.written - size - 4)
-      const exceedsLimits = table.attemptBytes > MAX_TRANSACTION_BYTES || result.work - work > MAX_TRANSACTION_WORK
-      if (!exceedsLimits && result.written - TRANSACTION_RESULT_HEADER_BYTES <= MAX_TRANSACTION_RESULT_BYTES) continue
-      outcome = ResultOutcome.tooLarge
-      return false
+      meter.check('reply', result.written)
     }
     return true
   })
   if (isDone) return
-  result.addWork(result.written)
   result.restart()
   writeFailedTransaction(outcome, failedAt, result)
 }

@@ -5,6 +5,7 @@ import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
 import { ResultOutcome } from './command-results.ts'
 import { Code, EMPTY, EXPECTED_BYTES, ITEM_HEADER_BYTES, item } from './commands.ts'
 import { type Credentials, ITERATIONS, KEY_BYTES, MAX_ITERATIONS, MIN_ITERATIONS, SALT_BYTES } from './credentials.ts'
+import { meter } from './meter.ts'
 import { type Roles, readRoles } from './roles.ts'
 
 /**
@@ -136,6 +137,9 @@ type ByName = ReadonlyMap<string, User>
 
 const MAX_RECORD_BYTES = 1 << 14
 
+/** The memory of a user besides its record: its objects, and its entry in the map. */
+const USER_BYTES = 1024
+
 /**
  * The users of a key-value store: replicated state that is not reachable through any key. If there are users, they
  * follow the keys in a snapshot: `u32 count, 16 bytes seed`, and per user `u32 name length, u32 record length, name,
@@ -151,16 +155,20 @@ export class Users {
   hash: Lanes = { lo: 0, hi: 0 }
   /** Incremented on each change. */
   changes = 0
+  /** The logical size of all users, in bytes. */
+  liveBytes = 0
 
   find(name: string): User | undefined {
     return this.all.get(name)
   }
 
-  /** Applies the command `bytes[start, end)`, and writes its result. */
+  /** Applies the command `bytes[start, end)`, and writes its result. It is charged before it changes anything. */
   apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
     const keyEnd = start + ITEM_HEADER_BYTES + readU16(bytes, start + 2)
     const name = keyEnd <= end ? latin1(bytes, start + ITEM_HEADER_BYTES, keyEnd) : ''
     const rest = keyEnd + EXPECTED_BYTES
+    meter.reserve(USER_BYTES * (1 + this.size) + end - start)
+    meter.check('reply', 1)
     if (!isUserName(name) || rest > end) result.u8(ResultOutcome.invalid)
     else if (isChecked(bytes, keyEnd) && !isCheckedFor(this.hash, bytes, keyEnd)) result.u8(ResultOutcome.unmet)
     else if (bytes[start] === Code.deleteUser) result.u8(this.#delete(name))
@@ -209,6 +217,7 @@ export class Users {
     if (credentials === undefined) return ResultOutcome.absent
     if (present === undefined && this.size >= MAX_USERS) return ResultOutcome.tooLarge
     const user = userOf(name, { id: present?.id ?? given.id, credentials, roles: given.roles })
+    meter.check('growth', sizeOf(user) - (present === undefined ? 0 : sizeOf(present)))
     const byName = new Map(this.all).set(name, user)
     this.#become(byName, this.size === 0 ? given.id : this.seed)
     return ResultOutcome.done
@@ -227,7 +236,10 @@ export class Users {
     this.seed = seed
     this.changes++
     let { lo, hi } = seed.length === 0 ? { lo: 0, hi: 0 } : lanesOf([seed])
-    for (const { hash } of byName.values()) {
+    this.liveBytes = 0
+    for (const user of byName.values()) {
+      const { hash } = user
+      this.liveBytes += sizeOf(user)
       lo = (lo + hash.lo) | 0
       hi = (hi + hash.hi) | 0
     }
@@ -240,6 +252,10 @@ const encoder = new TextEncoder()
 function userOf(name: string, user: Pick<User, 'id' | 'credentials' | 'roles'>): User {
   const record = writeUser(user)
   return { ...user, name, record, hash: lanesOf([encoder.encode(name), record]) }
+}
+
+function sizeOf({ record }: User): number {
+  return USER_BYTES + record.length
 }
 
 /** Equal users give equal bytes. */

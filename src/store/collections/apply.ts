@@ -1,6 +1,7 @@
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { type CollectionCommand, readCollectionCommand } from '../collection-command.ts'
 import { type Item, MAX_TRANSACTION_RESULT_BYTES, ResultOutcome, writeOutcome } from '../command-results.ts'
+import { meter } from '../meter.ts'
 import type { Table } from '../table.ts'
 import { type CollectionOperation, CommandContext, ReplyError } from './command-context.ts'
 import { FIELD_TTLS } from './field-ttls.ts'
@@ -8,8 +9,8 @@ import { HASHES } from './hash.ts'
 import { KEYS } from './keys.ts'
 import { LISTS } from './list.ts'
 import type { Pages } from './pages.ts'
-import { asksGroups, REMOVED_ENTRIES } from './removed-entries.ts'
-import { LimitExceededError, ReplyWriter } from './reply-writer.ts'
+import { REMOVED_ENTRIES } from './removed-entries.ts'
+import { ReplyWriter } from './reply-writer.ts'
 import { SETS } from './set.ts'
 import { SORTING } from './sort.ts'
 import { SORTED_SETS } from './sorted-set.ts'
@@ -38,19 +39,6 @@ const OPERATIONS: ReadonlyMap<string, CollectionOperation> = new Map(
 )
 
 const reply = new ReplyWriter()
-
-/**
- * Each argument of a command may make it walk over a whole collection, or return a long value: all replicas would work
- * for hours, or run out of memory, and again after a restart. So one with more arguments than these has limits, and is
- * rolled back if it comes to one; so has one that stores what it makes of other keys. The others take a small multiple
- * of what is there, and are faster without that.
- */
-const FEW_ARGUMENTS = 16
-
-/** Of such a command, and of all that only read: some seconds. */
-const MAX_WALKED_BYTES = 256 << 20
-/** Of a read: twice what a client is given. */
-const MAX_REPLY_BYTES = 16 << 20
 
 /** These take or claim as many elements as their arguments ask for. */
 const TAKERS: ReadonlySet<string> = new Set([
@@ -113,46 +101,26 @@ export function applyCollection(table: Table, item: Item, result: ResultBuffer):
   const keys = [bytes.subarray(keyStart, keyEnd), ...command.others]
   const pages = table.collections as Pages
   const context = new CommandContext(table, pages, command, keys, reply)
-  const mayMultiply = keys.length + command.args.length > FEW_ARGUMENTS || command.name.endsWith('store')
-  if (operation.writes === 0) runLimited(operation, context, command.version, pages, MAX_REPLY_BYTES)
-  else if (mayMultiply || asksGroups(context) || takesSeveral(command.name, command.args.length)) {
-    table.attempt(() => runLimited(operation, context, command.version, pages, MAX_TAKEN_BYTES))
-  } else if (command.nowMs === 0) {
-    // The command may read the time after its first change.
-    table.attempt(() => run(operation, context, command.version))
-  } else run(operation, context, command.version)
+  // The command may find an error, or read the time, after its first change.
+  if (operation.writes === 0) run(operation, context, command.version)
+  else table.attempt(() => run(operation, context, command.version))
+  meter.releaseScratch()
   if (context.lacksTime) return writeOutcome(ResultOutcome.noTime, result)
   result.u8(ResultOutcome.done)
   result.bytes(reply.written)
   return ResultOutcome.done
 }
 
-/** Returns whether it was done; otherwise the reply says why not. */
-function run(operation: CollectionOperation, context: CommandContext, version: 2 | 3, maxReplyBytes?: number): boolean {
-  reply.begin(version, maxReplyBytes)
+/** Returns whether the command succeeded; otherwise the reply is its error. */
+function run(operation: CollectionOperation, context: CommandContext, version: 2 | 3): boolean {
+  reply.begin(version)
   try {
     operation.run(context)
     return true
   } catch (error) {
-    if (!(error instanceof ReplyError || error instanceof LimitExceededError)) throw error
-    context.wasted(reply.written.length)
+    if (!(error instanceof ReplyError)) throw error
     reply.begin(version)
-    reply.error(error instanceof LimitExceededError ? `ERR ${error.message}: nothing was changed` : error.message)
+    reply.error(error.message)
     return false
-  }
-}
-
-function runLimited(
-  operation: CollectionOperation,
-  context: CommandContext,
-  version: 2 | 3,
-  pages: Pages,
-  maxReplyBytes: number,
-): boolean {
-  pages.maxWalkedBytes = pages.walkedBytes + MAX_WALKED_BYTES
-  try {
-    return run(operation, context, version, maxReplyBytes)
-  } finally {
-    pages.maxWalkedBytes = Number.POSITIVE_INFINITY
   }
 }

@@ -66,11 +66,6 @@ export class CommandContext {
     this.#pages.walk(bytes)
   }
 
-  /** So many bytes of a reply were written for nothing: they count for the script, or the transaction, around it. */
-  wasted(bytes: number): void {
-    this.#pages.walkedBytes += bytes
-  }
-
   /** Returns the next pseudo-random integer in `[0, below)`. */
   random(below: number): number {
     const [lo, hi] = this.#moment.seed

@@ -2,10 +2,10 @@ import { writeU16, writeU32 } from '../../consensus/execution/bytes.ts'
 import { type ChunkReader, ChunkWriter } from '../../consensus/execution/chunks.ts'
 import type { IncrementalSnapshot } from '../../consensus/execution/machine.ts'
 import { assert } from '../../consensus/protocol/assert.ts'
+import { meter } from '../meter.ts'
 import type { CollectionStorage, Table } from '../table.ts'
 import { writeTable } from '../table-snapshot.ts'
 import { childrenOf } from './entries.ts'
-import { LimitExceededError } from './reply-writer.ts'
 import { NAME_BYTES, nextExpiryIn, readRoot } from './root.ts'
 
 const KEY_BYTES = NAME_BYTES + 6
@@ -45,8 +45,6 @@ export class Pages implements CollectionStorage {
   /** What {@link free} has yet to do. */
   ended: Ended[] = []
   walkedBytes = 0
-  /** Beyond this, {@link walk} throws. */
-  maxWalkedBytes: number = Number.POSITIVE_INFINITY
   /** Pages that were written while others had ended: as many of these go, and more, or they would fill the memory. */
   #puts = 0
   /** There was a field with a TTL. */
@@ -60,10 +58,9 @@ export class Pages implements CollectionStorage {
     return this.table.size
   }
 
-  /** Charges a command for this many bytes of work. Throws {@link LimitExceededError} beyond its limit. */
+  /** Charges a command for traversing this many bytes. */
   walk(bytes: number): void {
-    this.walkedBytes += bytes
-    if (this.walkedBytes > this.maxWalkedBytes) throw new LimitExceededError('the command is too much work')
+    meter.spend(4 * bytes)
   }
 
   /** The record of a page. */
@@ -114,7 +111,7 @@ export class Pages implements CollectionStorage {
   leave(bytes: Uint8Array, start: number, end: number): void {
     if (!this.#timers) return
     const key = timerKey(bytes, start, end)
-    this.table.remove(key, 0, key.length)
+    meter.unmetered(() => this.table.remove(key, 0, key.length))
   }
 
   /** When the next field of the hash of a key ends; 0 if none does. */

@@ -1,23 +1,18 @@
 import { copyBytes } from '../../consensus/execution/bytes.ts'
+import { meter } from '../meter.ts'
 
 const FIRST_BYTES = 1024
 /** A larger buffer is not kept. */
 const KEPT_BYTES = 64 << 10
-
-/** A command has come to a limit, wherever it was: what it has changed must be rolled back. */
-export class LimitExceededError extends Error {}
 
 /** Writes the reply of a command, in the RESP version that its client or script uses. */
 export class ReplyWriter {
   version: 2 | 3 = 2
   #bytes = new Uint8Array(FIRST_BYTES)
   #end = 0
-  #maxBytes = 0
 
-  /** @param maxBytes beyond these it throws {@link LimitExceededError} */
-  begin(version: 2 | 3, maxBytes = Number.POSITIVE_INFINITY): void {
+  begin(version: 2 | 3): void {
     this.version = version
-    this.#maxBytes = maxBytes
     this.#end = 0
     if (this.#bytes.length > KEPT_BYTES) this.#bytes = new Uint8Array(FIRST_BYTES)
   }
@@ -122,7 +117,7 @@ export class ReplyWriter {
   }
 
   #reserve(size: number): void {
-    if (this.#end + size > this.#maxBytes) throw new LimitExceededError('the reply is too large')
+    meter.reserveScratch(size)
     if (this.#end + size <= this.#bytes.length) return
     const larger = new Uint8Array(Math.max(2 * this.#bytes.length, this.#end + size))
     larger.set(this.#bytes.subarray(0, this.#end))
