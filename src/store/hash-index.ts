@@ -1,4 +1,4 @@
-import { hashed, hashKey } from '../consensus/engine/footprint.ts'
+import { type HashKey, keyedHash } from './keyed-hash.ts'
 
 /** Overflow buckets after the last home bucket, for records that probe past it. The tail grows if necessary. */
 const FIRST_TAIL = 32
@@ -235,10 +235,9 @@ const NOTHING = new Uint8Array(0)
  * command may be skipped, and the table may have changed by the time a key is used.
  */
 export class PrefetchedKeys {
-  /** The lanes of the hash of each key. */
-  lo: Int32Array = new Int32Array(0)
-  hi: Int32Array = new Int32Array(0)
-  /** The record of each key at prefetch time, or that of another key with the same `lo`; -1 if there was none. */
+  /** The keyed hash of each key. */
+  hashes: Int32Array = new Int32Array(0)
+  /** The record of each key at prefetch time, or that of another key with the same hash; -1 if there was none. */
   records: Int32Array = new Int32Array(0)
   count = 0
   #starts = new Int32Array(0)
@@ -253,18 +252,15 @@ export class PrefetchedKeys {
     this.#next = 0
     if (count <= this.#starts.length) return
     this.#starts = new Int32Array(count)
-    this.lo = new Int32Array(count)
-    this.hi = new Int32Array(count)
+    this.hashes = new Int32Array(count)
     this.records = new Int32Array(count)
   }
 
   /** Adds the key `bytes[start, end)`. */
-  add(start: number, end: number): void {
-    hashKey(this.#bytes, start, end)
+  add(hashKey: HashKey, start: number, end: number): void {
     const i = this.count++
     this.#starts[i] = start
-    this.lo[i] = hashed.lo
-    this.hi[i] = hashed.hi
+    this.hashes[i] = keyedHash(hashKey, this.#bytes, start, end)
   }
 
   /** The index of the key at `start`, searching forward from the previous match; -1 if it was not prefetched. */

@@ -1,6 +1,7 @@
 import { ChunkWriter } from '../consensus/execution/chunks.ts'
 import type { IncrementalSnapshot } from '../consensus/execution/machine.ts'
 import { assert } from '../consensus/protocol/assert.ts'
+import { type HashKey, NO_HASH_KEY } from './keyed-hash.ts'
 import type { Records } from './records.ts'
 
 /** The number of blocks that one step visits if they do not fill a chunk. */
@@ -13,12 +14,21 @@ export const HAS_STAMP = 0x4000_0000
 /** A flag in the key length: the entry is a collection, or a page of one. */
 export const IS_COLLECTION = 0x2000_0000
 
+/** This marker precedes the hash key, at the position of the entry count. Snapshots of 0.1.0 have no hash key. */
+export const HAS_HASH_KEY = 0xffff_fffd
+
 /** The entry count and the hash of a table at the start of a snapshot. */
 export interface TableTotals {
   readonly count: number
   /** The hash of all entries, two lanes. */
   readonly lo: number
   readonly hi: number
+}
+
+/** What a snapshot stores before the entries. */
+interface TableHeader {
+  readonly hashKey: HashKey
+  readonly totals: TableTotals
 }
 
 /**
@@ -33,6 +43,7 @@ export interface TableTotals {
  * restore to equal tables. Format: `u32 count, u32 lo, u32 hi` of the table, and per entry `u32 key length, u32 value
  * length, key, value`. An entry with a TTL has {@link HAS_EXPIRY} in its key length, and `u64 expiry time` before the
  * key; with {@link HAS_STAMP}, `u64 stamp` follows the expiry time. The key length may also have {@link IS_COLLECTION}.
+ * A table with a hash key starts with {@link HAS_HASH_KEY}, the two words of the key, and their XOR as a checksum.
  */
 export class IncrementalTableSnapshot implements IncrementalSnapshot {
   readonly chunks: Iterable<Uint8Array>
@@ -49,14 +60,15 @@ export class IncrementalTableSnapshot implements IncrementalSnapshot {
   #hi: number
   #open = true
 
-  constructor(records: Records, generation: number, { count, lo, hi }: TableTotals, released: () => void) {
+  constructor(records: Records, generation: number, header: TableHeader, released: () => void) {
+    const { count, lo, hi } = header.totals
     this.#records = records
     this.#generation = generation
     this.#released = released
     this.#left = count
     this.#lo = lo
     this.#hi = hi
-    writeTotals({ count, lo, hi }, this.#out)
+    writeHeader(header, this.#out)
     this.chunks = this.#walk(records.blocks())
   }
 
@@ -112,10 +124,11 @@ export class IncrementalTableSnapshot implements IncrementalSnapshot {
   }
 }
 
-export function writeTotals({ count, lo, hi }: TableTotals, out: ChunkWriter): void {
-  out.u32(count)
-  out.u32(lo)
-  out.u32(hi)
+export function writeHeader({ hashKey, totals }: TableHeader, out: ChunkWriter): void {
+  if (hashKey !== NO_HASH_KEY) {
+    for (const word of [HAS_HASH_KEY, hashKey.lo, hashKey.hi, hashKey.lo ^ hashKey.hi]) out.u32(word)
+  }
+  for (const word of [totals.count, totals.lo, totals.hi]) out.u32(word)
 }
 
 export function writeEntry(records: Records, record: number, out: ChunkWriter): void {

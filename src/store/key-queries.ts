@@ -1,4 +1,3 @@
-import { hashed, hashKey } from '../consensus/engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { compareBytes, equalBytes, readU16, readU32 } from '../consensus/execution/bytes.ts'
 import type { EntryListener, Queries } from '../consensus/execution/machine.ts'
@@ -143,9 +142,8 @@ export function evaluateForScript(table: Table, query: Uint8Array, result: Resul
 }
 
 /** The cursor position of an entry, as defined by {@link GrowingHashIndex.collect}. */
-function positionOf({ records }: Table, entry: number): number {
-  hashKey(records.bytes(entry), records.keyStart(entry), records.valueStart(entry))
-  return reversed(hashed.lo)
+function positionOf(table: Table, entry: number): number {
+  return reversed(table.hashOf(entry))
 }
 
 function scan(table: Table, bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {

@@ -6,6 +6,7 @@ import type {
   ChangeListener,
   IncrementalRestore,
   IncrementalSnapshot,
+  KeyedHashing,
   MachineExpiries,
   StateMachine,
 } from '../consensus/execution/machine.ts'
@@ -16,6 +17,7 @@ import { collectionCommand, hasName, readCollectionCommand } from './collection-
 import { fieldsDue, progressOf, sizeOf, type TypeName, typeAt } from './collections/collection.ts'
 import { undeliveredOf } from './collections/consumer-group.ts'
 import { MAX_REMOVED } from './collections/field-ttls.ts'
+import { useHashKey } from './collections/members.ts'
 import { Pages, TIMER_BYTES } from './collections/pages.ts'
 import { Code, ITEM_HEADER_BYTES, isList, isUserCommand } from './commands.ts'
 import { KeyQueries } from './key-queries.ts'
@@ -45,6 +47,7 @@ import { Users } from './users.ts'
 export class KeyValueMachine implements StateMachine {
   readonly queries: KeyQueries
   readonly expiries: MachineExpiries
+  readonly hashing: KeyedHashing
   readonly users: Users = new Users()
   readonly texts: ScriptTexts = new ScriptTexts()
   readonly #scripts: ScriptRunner | null
@@ -69,6 +72,7 @@ export class KeyValueMachine implements StateMachine {
     this.#pages = new Pages(new Table())
     this.#table.collections = this.#pages
     this.#seeds = new Seeds(random() * 2 ** 32, random() * 2 ** 32)
+    this.hashing = this.#table
     this.queries = new KeyQueries(this.#table)
     this.expiries = new KeyExpiries(this.#table, this.#reserved, this.#pages)
   }
@@ -176,6 +180,7 @@ export class KeyValueMachine implements StateMachine {
   apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
     const onlyDeletes = isDeletion(bytes, start)
     const allowance = onlyDeletes ? NO_LIMITS : result.allowance
+    useHashKey(this.#table.hashKey)
     meter.begin(allowance)
     try {
       if (isUserCommand(bytes[start] as number)) this.users.apply(bytes, start, end, result)
@@ -225,13 +230,14 @@ export class KeyValueMachine implements StateMachine {
   }
 
   prefetch(bytes: Uint8Array, ranges: Int32Array, count: number): void {
-    const { prefetched } = this.#table
+    const { prefetched, hashKey } = this.#table
     prefetched.begin(bytes, count)
     for (let i = 0; i < count; i++) {
       const start = ranges[2 * i] as number
       const keyStart = start + ITEM_HEADER_BYTES
       const keyEnd = keyStart + readU16(bytes, start + 2)
-      if (!isList(bytes[start] as number) && keyEnd <= (ranges[2 * i + 1] as number)) prefetched.add(keyStart, keyEnd)
+      if (!isList(bytes[start] as number) && keyEnd <= (ranges[2 * i + 1] as number))
+        prefetched.add(hashKey, keyStart, keyEnd)
     }
     this.#table.prefetch()
   }

@@ -1,7 +1,7 @@
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { type ChunkReader, ChunkWriter, inChunks } from '../consensus/execution/chunks.ts'
 import { MAX_KEY_BYTES } from './commands.ts'
-import { HAS_EXPIRY, HAS_STAMP, IS_COLLECTION, writeEntry, writeTotals } from './incremental-snapshot.ts'
+import { HAS_EXPIRY, HAS_HASH_KEY, HAS_STAMP, IS_COLLECTION, writeEntry, writeHeader } from './incremental-snapshot.ts'
 import type { Table } from './table.ts'
 
 /** Entries that are read in one step: a fraction of a millisecond, unless they are large. */
@@ -15,7 +15,7 @@ const LONGEST_KEY_BYTES = 2 * MAX_KEY_BYTES
  */
 export function writeTable(table: Table): Iterable<Uint8Array> {
   const start = new ChunkWriter()
-  writeTotals(table.totals, start)
+  writeHeader(table, start)
   return inChunks(table.sorted(), (entry, out) => writeEntry(table.records, entry, out), start)
 }
 
@@ -24,7 +24,13 @@ export function writeTable(table: Table): Iterable<Uint8Array> {
  * amount of work. Throws an `EpaxosError` with code `corrupt`.
  */
 export function* readTable(table: Table, source: ChunkReader): Iterable<void> {
-  const count = source.u32()
+  let count = source.u32()
+  if (count === HAS_HASH_KEY) {
+    const [keyLo, keyHi] = [source.u32(), source.u32()]
+    if ((keyLo ^ keyHi) !== (source.u32() | 0)) throw corrupt('invalid hash key')
+    table.setKey(keyLo, keyHi)
+    count = source.u32()
+  }
   const lo = source.u32() | 0
   const hi = source.u32() | 0
   for (let left = count; left > 0; left--) {

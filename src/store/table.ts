@@ -1,12 +1,13 @@
 import { hashed, hashKey } from '../consensus/engine/footprint.ts'
 import { latin1 } from '../consensus/execution/bytes.ts'
 import { hex } from '../consensus/execution/chunks.ts'
-import type { ChangeListener } from '../consensus/execution/machine.ts'
+import type { ChangeListener, KeyedHashing } from '../consensus/execution/machine.ts'
 import { assert } from '../consensus/protocol/assert.ts'
 import { GrowingHashIndex, PrefetchedKeys } from './hash-index.ts'
 import { IncrementalTableSnapshot, type TableTotals } from './incremental-snapshot.ts'
 import { KeyOrder } from './key-order.ts'
 import { KeyWatches } from './key-watches.ts'
+import { type HashKey, keyedHash, NO_HASH_KEY } from './keyed-hash.ts'
 import { meter } from './meter.ts'
 import { GENERATIONS, Records } from './records.ts'
 import { isReserved, RESERVED_FIRST_BYTE } from './reserved-keys.ts'
@@ -77,7 +78,7 @@ interface Contents {
  * remove} access a key. An entry is the handle of its record, a non-negative number; the entry and its bytes stay valid
  * until the next change.
  */
-export class Table {
+export class Table implements KeyedHashing {
   /** Called after each change of a key. Changes within an {@link attempt} are reported when it commits. */
   changed: ChangeListener | null = null
   collections: CollectionStorage | null = null
@@ -95,6 +96,8 @@ export class Table {
   /** The keys that are likely to be used next; see {@link prefetch}. */
   readonly prefetched = new PrefetchedKeys()
   index = new GrowingHashIndex(FIRST_HOMES)
+  /** Determines the positions of the keys in the index. It is part of the state, and survives {@link clear}. */
+  hashKey: HashKey = NO_HASH_KEY
   /** The low 32 bits of {@link hash}. Only the table changes them. */
   sumLo = 0
   #sumHi = 0
@@ -111,6 +114,8 @@ export class Table {
   #snapshot: IncrementalTableSnapshot | null = null
   /** The generation of the latest snapshot. */
   #generation = 0
+  /** The keyed hash of the key that {@link find} saw last. */
+  readonly #foundHash = new Int32Array(1)
   /** Accumulates the prefetched words: V8 would eliminate the loads if their results were unused. */
   #sink = 0
 
@@ -133,19 +138,38 @@ export class Table {
     return isReserved(bytes, start, end) ? this.reserved : this
   }
 
-  /** Returns the entry of a key, or -1. Leaves the hash of the key in `hashed`. */
+  get hasKey(): boolean {
+    return this.hashKey !== NO_HASH_KEY
+  }
+
+  /** Only a backup of 0.1.0 has entries and no hash key. They are all rehashed at once, in a fraction of a µs each. */
+  setKey(lo: number, hi: number): void {
+    this.reserved?.setKey(lo, hi)
+    const entries = this.entries()
+    this.hashKey = { lo: lo | 0, hi: hi | 0 }
+    this.index = new GrowingHashIndex(FIRST_HOMES)
+    for (const entry of entries) this.index.insert(this.hashOf(entry), entry)
+    this.prefetched.count = 0
+  }
+
+  /** The keyed hash by which the index finds an entry. */
+  hashOf(entry: number): number {
+    const { records } = this
+    return keyedHash(this.hashKey, records.bytes(entry), records.keyStart(entry), records.valueStart(entry))
+  }
+
+  /** Returns the entry of a key, or -1. */
   find(key: Uint8Array, start: number, end: number): number {
     meter.visit(end - start)
     const { prefetched } = this
     const known = prefetched.find(key, start)
-    if (known < 0) hashKey(key, start, end)
+    if (known < 0) this.#foundHash[0] = keyedHash(this.hashKey, key, start, end)
     else {
-      hashed.lo = prefetched.lo[known] as number
-      hashed.hi = prefetched.hi[known] as number
+      this.#foundHash[0] = prefetched.hashes[known] as number
       const record = prefetched.records[known] as number
       if (this.records.isOf(record, key, start, end)) return record
     }
-    const hash = hashed.lo | 0
+    const hash = this.#foundHash[0] as number
     const bucket = this.#bucketOf(hash, key, start, end)
     return bucket < 0 ? -1 : this.index.of(hash).handle(bucket)
   }
@@ -174,6 +198,8 @@ export class Table {
     meter.write(end - start + (isCollection ? 0 : valueEnd - valueStart))
     const { records } = this
     const present = this.find(bytes, start, end)
+    const hash = this.#foundHash[0] as number
+    hashKey(bytes, start, end)
     const { lo, hi } = hashed
     this.writtenBytes += valueEnd - valueStart
     hashKey(value, valueStart, valueEnd)
@@ -197,7 +223,7 @@ export class Table {
       const length = valueEnd - valueStart
       const record = records.make(bytes, start, end, length, this.#generation, expiresAt > 0, isCollection)
       records.setValue(record, value, valueStart, valueEnd, shareLo, shareHi, isCollection)
-      this.#replace(lo | 0, present, record, !isQuiet)
+      this.#replace(hash, present, record, !isQuiet)
       // A later change must not overwrite the record of a quiet one in place, or it would be quiet too.
       if (isCollection && this.#changes !== null && !isQuiet) this.#made.add(record)
       if (expiresAt > 0) {
@@ -230,6 +256,7 @@ export class Table {
       this.put(bytes, start, end, value, valueStart, valueEnd, expiresAt, stampMs, isCollection)
       return
     }
+    hashKey(bytes, start, end)
     const { lo, hi } = hashed
     const presentMs = records.stamp(present)
     const latestMs = Math.max(stampMs, presentMs)
@@ -267,8 +294,7 @@ export class Table {
 
   #take(bytes: Uint8Array, start: number, end: number, hasMoved: boolean, isNotified: boolean): boolean {
     meter.write(end - start)
-    hashKey(bytes, start, end)
-    const hash = hashed.lo | 0
+    const hash = keyedHash(this.hashKey, bytes, start, end)
     const bucket = this.#bucketOf(hash, bytes, start, end)
     if (bucket < 0) return false
     const record = this.index.of(hash).handle(bucket)
@@ -341,10 +367,10 @@ export class Table {
    * load depends on another load of the same pass, so the CPU overlaps their cache misses.
    */
   prefetch(): void {
-    const { lo, records, count } = this.prefetched
-    const sink = this.index.touch(lo, count)
+    const { hashes, records, count } = this.prefetched
+    const sink = this.index.touch(hashes, count)
     for (let i = 0; i < count; i++) {
-      const hash = lo[i] as number
+      const hash = hashes[i] as number
       const index = this.index.of(hash)
       const bucket = index.seek(hash, index.home(hash))
       records[i] = bucket < 0 ? -1 : index.handle(bucket)
@@ -371,7 +397,7 @@ export class Table {
   capture(): IncrementalTableSnapshot {
     assert(this.#snapshot === null, 'one snapshot of a table is written at a time')
     this.#generation = (this.#generation + 1) % GENERATIONS
-    const snapshot = new IncrementalTableSnapshot(this.records, this.#generation, this.totals, () => {
+    const snapshot = new IncrementalTableSnapshot(this.records, this.#generation, this, () => {
       if (this.#snapshot === snapshot) this.#snapshot = null
     })
     this.#snapshot = snapshot
@@ -512,6 +538,8 @@ export class Table {
     // Any key may have changed, even if it has the same value again.
     this.watches.cleared(() => true)
     this.#generation = other.#generation
+    this.hashKey = other.hashKey
+    this.prefetched.count = 0
     this.#contents = other.#contents
   }
 

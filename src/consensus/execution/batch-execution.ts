@@ -177,6 +177,8 @@ export class BatchExecution {
     else if (group.kind === GroupKind.open) this.#openSession()
     else if (group.kind === GroupKind.tick) {
       this.#sessions.tick(group.first, this.#row, group.acknowledged, this.#majority)
+    } else if (group.kind === GroupKind.hashKey && this.#machine.hashing?.hasKey === false) {
+      this.#machine.hashing.setKey(group.first, group.acknowledged)
     }
   }
 

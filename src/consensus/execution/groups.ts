@@ -21,7 +21,7 @@ import { refusalOf } from './machine.ts'
  * | 20 | u64 acknowledged: the client has the results of its requests up to here; of a tick: the epoch |
  * | 28 | session id, then per command u32 length with bit 31 = {@link ONLY_READS}, and its bytes |
  */
-export const GroupKind = { commands: 1, expire: 2, sweep: 3, open: 4, tick: 5, reconfigure: 6 } as const
+export const GroupKind = { commands: 1, expire: 2, sweep: 3, open: 4, tick: 5, reconfigure: 6, hashKey: 7 } as const
 export type GroupKind = (typeof GroupKind)[keyof typeof GroupKind]
 
 export const GROUP_HEADER_BYTES = 28
@@ -129,6 +129,14 @@ export function encodeSweep(generation: number): Uint8Array {
 /** Encodes the claim that a tick of the session clock has ended (age.ts). It is proposed like a sweep. */
 export function encodeTick(tick: number, epoch: number): Uint8Array {
   return encodeHeader(GroupKind.tick, 0, 0, { first: tick, acknowledged: epoch })
+}
+
+/**
+ * Encodes a candidate for the key of `StateMachine.hashing`: its two 32-bit words replace the request numbers. It is
+ * proposed like a sweep, so all replicas execute the same candidate first, and ignore the others.
+ */
+export function encodeHashKey(lo: number, hi: number): Uint8Array {
+  return encodeHeader(GroupKind.hashKey, 0, 0, { first: lo, acknowledged: hi })
 }
 
 /**
@@ -284,6 +292,9 @@ export class GroupReader {
     } else if (this.kind === GroupKind.tick) {
       const areIntegers = Number.isSafeInteger(first) && Number.isSafeInteger(acknowledged)
       if (this.hasSession || count !== 0 || !areIntegers) throw malformed('invalid tick')
+    } else if (this.kind === GroupKind.hashKey) {
+      if (this.hasSession || count !== 0 || Math.max(first, acknowledged) >= 2 ** 32)
+        throw malformed('invalid hash key')
     } else if (this.kind === GroupKind.reconfigure) {
       if (this.hasSession || count !== 1 || first !== 0 || acknowledged !== 0)
         throw malformed('invalid membership change')

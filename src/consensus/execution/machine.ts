@@ -107,6 +107,19 @@ export interface StateMachine {
   readonly queries?: Queries
   /** The expiry times in the state. Without this property, nothing in the state expires. */
   readonly expiries?: MachineExpiries
+  /** Requests a secret key for hash tables, so that clients cannot choose keys that collide. */
+  readonly hashing?: KeyedHashing
+}
+
+/**
+ * Receives 64 random bits that are the same on all replicas, and unknown to clients. The cluster draws them before it
+ * accepts its first request. They are part of the state: snapshots must contain them, and a restore must keep them.
+ */
+export interface KeyedHashing {
+  /** Whether the state has a key, from {@link setKey} or from a snapshot. */
+  readonly hasKey: boolean
+  /** Called with two unsigned 32-bit integers while there is no key, at the same point of the log on all replicas. */
+  setKey(lo: number, hi: number): void
 }
 
 /**

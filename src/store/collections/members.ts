@@ -1,6 +1,6 @@
-import { hashed, hashKey } from '../../consensus/engine/footprint.ts'
 import { readU32 } from '../../consensus/execution/bytes.ts'
 import { effortOf, matches } from '../glob.ts'
+import { type HashKey, keyedHash, NO_HASH_KEY } from '../keyed-hash.ts'
 import { type CommandContext, ELEMENT_BYTES, ReplyError, SYNTAX } from './command-context.ts'
 import type { Entry } from './entries.ts'
 import type { Tree } from './tree.ts'
@@ -10,10 +10,16 @@ export const HASH_BYTES = 4
 /** Cursors are below this. */
 const END = 2 ** 32
 
+let hashKey = NO_HASH_KEY
+
+/** Selects the hash key for {@link memberKey}. Stores share a thread, so each calls this before it accesses members. */
+export function useHashKey(key: HashKey): void {
+  hashKey = key
+}
+
 /** The key of a member, or of a field, in the tree of its collection. */
 export function memberKey(member: Uint8Array): Uint8Array {
-  hashKey(member)
-  const key = rankOf(hashed.lo, HASH_BYTES + member.length)
+  const key = rankOf(keyedHash(hashKey, member, 0, member.length), HASH_BYTES + member.length)
   key.set(member, HASH_BYTES)
   return key
 }

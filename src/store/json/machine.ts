@@ -5,6 +5,7 @@ import type {
   ChangeListener,
   IncrementalRestore,
   IncrementalSnapshot,
+  KeyedHashing,
   StateMachine,
 } from '../../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
@@ -51,6 +52,7 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
   readonly #byName: ReadonlyMap<string, JsonWrite | JsonRead>
   readonly #table = new Table()
   readonly queries = new KeyQueries(this.#table)
+  readonly hashing: KeyedHashing = this.#table
   /** The state machine version that the cluster uses. */
   #version = Number.POSITIVE_INFINITY
 

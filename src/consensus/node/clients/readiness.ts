@@ -1,4 +1,6 @@
+import { encodeHashKey } from '../../execution/groups.ts'
 import type { Core } from '../../protocol/core.ts'
+import type { Respond } from '../requests.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
 import type { Proposals } from './proposals.ts'
 import type { OwnedRead } from './read-groups.ts'
@@ -82,8 +84,13 @@ export class Freshness implements TurnPart {
   }
 }
 
+/** Each row waits this much longer than the previous one before it proposes a hash key, so that they rarely conflict. */
+const HASH_KEY_STAGGER_MS = 100
+
 interface ReadinessOptions extends PartOptions {
-  readonly proposals: Pick<Proposals, 'submitEmpty'>
+  readonly proposals: Pick<Proposals, 'submitEmpty' | 'submitAlone'>
+  /** Returns at least 8 bytes that no client can guess. */
+  readonly drawHashKey: () => Buffer
   /** Whether this replica has currently stopped participating. */
   readonly suspended: () => boolean
   /** Called each time the readiness check succeeds. */
@@ -95,12 +102,17 @@ interface ReadinessOptions extends PartOptions {
  * restart must be committed. Then it does a quorum read of all keys, so that all acknowledged writes have executed
  * here, and a trial write, which needs its journal and a quorum. Neither blocks other commands: a barrier would stall
  * the whole cluster while this replica has a slow disk or a slow network.
+ *
+ * In a new cluster, the trial write carries the key of `StateMachine.hashing`, and is a barrier. So a ready replica has
+ * executed the key, and every command that it proposes follows the key on all replicas.
  */
 export class Readiness implements TurnPart {
   readonly #options: ReadinessOptions
   /** The last own slot that was found in the journal. */
   #slot = 0
-  #stage: 'begins' | 'reads' | 'writes' | 'done' = 'begins'
+  #stage: 'begins' | 'reads' | 'waits' | 'writes' | 'done' = 'begins'
+  /** When this replica stops waiting for the hash key of another, in ms. */
+  #drawMs = 0
   #read: ReadOfAll | null = null
 
   constructor(options: ReadinessOptions) {
@@ -120,8 +132,8 @@ export class Readiness implements TurnPart {
 
   /** Cancels the running read, because earlier responses of peers are no longer valid. */
   abandon(): void {
-    if (this.#read === null) return
-    this.#read.wanted = false
+    if (this.#stage !== 'reads' && this.#stage !== 'waits') return
+    if (this.#read !== null) this.#read.wanted = false
     this.#read = null
     this.#stage = 'begins'
   }
@@ -141,22 +153,33 @@ export class Readiness implements TurnPart {
 
   /** Starts the readiness check once its preconditions hold. */
   poll(): void {
-    const { core, suspended, arm } = this.#options
+    const { core, clock, suspended, arm } = this.#options
+    if (this.#stage === 'waits') this.#write()
     if (this.#stage !== 'begins' || suspended() || !core.bootstrapped) return
     if (core.isDiskHung || !core.hasQuorum || !this.#decided) return
     this.#stage = 'reads'
-    this.#read = new ReadOfAll(() => this.#write())
+    this.#read = new ReadOfAll(() => {
+      this.#read = null
+      this.#stage = 'waits'
+      this.#drawMs = clock.now() + core.id * HASH_KEY_STAGGER_MS
+      this.#write()
+    })
     core.read([this.#read])
     arm()
   }
 
   #write(): void {
-    this.#read = null
+    const { machine, clock, proposals, drawHashKey } = this.#options
+    const needsKey = machine.hashing?.hasKey === false
+    if (needsKey && clock.now() < this.#drawMs) return
     this.#stage = 'writes'
-    this.#options.proposals.submitEmpty(0, ({ outcome }) => {
+    const respond: Respond = ({ outcome }) => {
       if (this.#stage === 'writes') this.#stage = outcome === 'done' ? 'done' : 'begins'
       if (this.#stage === 'done') this.#options.caughtUp()
-    })
+    }
+    if (!needsKey) return proposals.submitEmpty(0, respond)
+    const bytes = drawHashKey()
+    proposals.submitAlone(encodeHashKey(bytes.readUInt32LE(0), bytes.readUInt32LE(4)), respond)
   }
 
   get #decided(): boolean {

@@ -200,6 +200,7 @@ export abstract class MemberParts {
     this.readiness = new Readiness({
       ...parts,
       proposals: this.proposals,
+      drawHashKey: () => createHmac('sha256', options.startNonce).update('hash key').digest(),
       suspended: () => this.suspended || this.executor.paused,
       caughtUp: () => {
         this.poison?.clear()
