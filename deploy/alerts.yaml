@@ -51,6 +51,22 @@ groups:
         annotations:
           summary: >-
             {{ $labels.instance }} is refusing writes: its disk is nearly full
+      - alert: EpaxosMemoryHigh
+        expr: >-
+          epaxos_memory_used_bytes / epaxos_memory_limit_bytes > 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            {{ $labels.instance }} uses {{ $value | humanizePercentage }} of the memory limit; nothing is evicted
+      - alert: EpaxosMemoryFull
+        expr: epaxos_memory_full == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: >-
+            {{ $labels.instance }} is refusing writes that add data: the memory limit is reached
       - alert: EpaxosCertificateExpiring
         expr: epaxos_certificate_expiry_timestamp_seconds - time() < 864000
         labels:

@@ -31,6 +31,7 @@ The exit codes are those of \`put\`, \`get\`, \`del\`, \`incr\`, \`cas\` and \`m
       not_ready: 'Retry on another replica. `/readyz` and the message report what this one is waiting for.',
       clock: 'Retry on another replica. If it persists, synchronize the clocks of the hosts.',
       disk_full: 'Free space on the disk of this replica, or enlarge it. Another replica may accept the write.',
+      memory_full: 'Delete data, let workers drain their queues, or raise `--memory-limit-bytes` on all replicas.',
       read_only: 'Send the write to the cluster that replaces this one, or enable writes with `epaxos resume`.',
       closed: 'Retry on another replica.',
       unreachable: 'Check the URL or the address, and that the replica is running.',

@@ -4,6 +4,7 @@ import { join, resolve } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { CommandError } from '../consensus/errors.ts'
 import { makeDirectory } from '../consensus/storage/files.ts'
+import { availableMemory, defaultMemoryLimit } from '../consensus/system/memory.ts'
 import { ReplicaExit } from '../server/outcomes.ts'
 import { type cluster, type commonFlags, replica } from './commands.ts'
 import { ask, caFor, type Target } from './http.ts'
@@ -24,7 +25,10 @@ import { onSecondSignal, STOP_GRACE_MS, stopSignal, untilAborted } from './stop.
 
 /** Runs the cluster until it is asked to stop, or no replica is left; resolves with the exit code. */
 export async function runCluster(given: ParsedInput<typeof cluster.flags>): Promise<number> {
-  const { replicas, clientPort, peerPort, redisPort, data, ...common } = given.settings
+  const { replicas, clientPort, peerPort, redisPort, data, ...shared } = given.settings
+  // The replicas share the memory of this machine.
+  const { memoryLimitBytes = defaultMemoryLimit(availableMemory() / replicas) } = shared
+  const common = { ...shared, memoryLimitBytes }
   const plan: ClusterPlan = { replicas, clientPort, peerPort, redisPort, data, common }
   const secret = readSecret(given)
   const tls = tlsOf(common)

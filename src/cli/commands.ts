@@ -1,6 +1,7 @@
 import { BACKLOG_LIMIT_BYTES, MIN_SESSION_TTL_MS, SESSION_TTL_MS } from '../consensus/node/requests.ts'
 import { MAX_REPLICAS } from '../consensus/protocol/quorums.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS } from '../consensus/storage/journal.ts'
+import { MAX_MEMORY_LIMIT_BYTES } from '../consensus/system/memory.ts'
 import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../store/commands.ts'
 import { clientFlags } from './http.ts'
 import { choice, decimal, integer, list, secretFlags, text, tlsFlags, toggle } from './settings.ts'
@@ -45,6 +46,11 @@ export const commonFlags = {
     'maximum log retained for members that are down; beyond it, they catch up from a checkpoint; 0: no limit',
     [0],
     BACKLOG_LIMIT_BYTES,
+  ),
+  memoryLimitBytes: integer(
+    'N',
+    'maximum size of the data; the smallest limit among the members applies (default: derived from the memory)',
+    [1, MAX_MEMORY_LIMIT_BYTES],
   ),
   upgradeAfter: choice(
     ['day', 'never'],

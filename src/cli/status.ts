@@ -92,6 +92,7 @@ function statusTable(reports: readonly Report[]): string {
     ['format', ({ format = '' }) => String(format)],
     ['epoch', ({ epoch }) => String(epoch)],
     ['sees', ({ replicas }) => idsOf(replicas.filter(({ up }) => up))],
+    ['memory', memoryOf],
     ['lag', (status) => lagOf(status, known)],
     ['uncommitted', ({ oldestUncommittedMs }) => `${oldestUncommittedMs} ms`],
     ['state', ({ stateHash }) => stateHash.slice(0, STATE_DIGITS)],
@@ -123,6 +124,12 @@ function reasonsOf(report: Report): string[] {
   const { id, ready, reason, warnings = [] } = report
   const reasons = [...(ready ? [] : [`not ready: ${reason}`]), ...warnings.map((warning) => `warning: ${warning}`)]
   return reasons.map((text) => `${nameOf(id)}  ${text}`)
+}
+
+/** The used share of the memory limit. Older versions do not report it. */
+function memoryOf({ id, memory }: Status): string {
+  if (id === null || memory === undefined) return ''
+  return memory === null ? 'no limit' : `${Math.floor((100 * memory.usedBytes) / memory.limitBytes)}%`
 }
 
 function idsOf(replicas: Status['replicas']): string {

@@ -14,6 +14,8 @@ export const ErrorCode = {
   locked: 'locked',
   /** The disk is full or nearly full. Writes are refused until space is freed. */
   diskFull: 'disk_full',
+  /** The write would grow the state beyond the memory limit of the cluster. Nothing was changed. */
+  memoryFull: 'memory_full',
   /** A disk read or write failed. The replica stops; no acknowledged write is lost. */
   storage: 'storage',
   /** The process has run out of memory, address space or file descriptors (`ulimit`). */

@@ -59,6 +59,8 @@ export const ERROR_MAPPINGS: { readonly [code in ErrorCode]: ErrorMapping } = {
   wrong_format: { status: 500, command: refused, replica: directory },
   locked: { status: 500, command: refused, replica: directory },
   disk_full: { status: 503, command: refused, replica: storage },
+  // Not 503: all replicas are equally full, and they still serve reads and deletions.
+  memory_full: { status: 507, command: refused, replica: internal },
   storage: { status: 500, command: refused, replica: storage },
   resources: { status: 500, command: refused, replica: configuration },
   corrupt: { status: 500, command: refused, replica: storage },

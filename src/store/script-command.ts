@@ -17,7 +17,7 @@ import { type Roles, readRoles } from './roles.ts'
  * The payload of a script, little-endian: the time and a seed for its commands, both filled in by the receiving
  * replica; `u8 flags, u8 database, u16 number of keys, u32 Lua seed, u32 text length`; the text; the keys (`u16
  * length`, bytes); and the arguments (`u32 length`, bytes). With the flag `limited`, the user's roles are encoded as an
- * extra first argument. The high bits of the database byte hold {@link TextForm} and {@link NO_MEMORY}.
+ * extra first argument. The high bits of the database byte hold {@link TextForm}.
  */
 const FLAGS_AT = TIME_BYTES + SEED_BYTES
 const TEXT_START = FLAGS_AT + 12
@@ -34,7 +34,6 @@ export const TextForm = {
 } as const
 export type TextForm = (typeof TextForm)[keyof typeof TextForm]
 const DATABASE_MASK = 0x1f
-const NO_MEMORY = 0x20
 
 /** From this bit on, the flags encode the reply budget: 0 for the maximum, n for {@link MIN_REPLY_BUDGET} · 2ⁿ⁻¹. */
 const BUDGET_SHIFT = 4
@@ -65,8 +64,6 @@ export interface Script {
   /** The RESP version of the reply. */
   readonly version: 2 | 3
   readonly isReadOnly: boolean
-  /** The receiving replica was low on memory: the script may not add data unless it has already written something. */
-  readonly lacksMemory?: boolean
   /** The roles that limit the commands of the script; null (the default) for no limits. */
   readonly roles?: Roles | null
   /**
@@ -110,7 +107,7 @@ export function scriptCommand(script: Script): Uint8Array {
   const budgetCode = replyBudget === MAX_SCRIPT_REPLY_BYTES ? 0 : Math.log2(replyBudget / MIN_REPLY_BUDGET) + 1
   const flags = [isReadOnly && Flag.readOnly, version === 3 && Flag.version3, roles !== null && Flag.limited]
   payload[FLAGS_AT] = flags.reduce<number>((all, flag) => all | Number(flag), budgetCode << BUDGET_SHIFT)
-  payload[FLAGS_AT + 1] = database | form | (script.lacksMemory ? NO_MEMORY : 0)
+  payload[FLAGS_AT + 1] = database | form
   writeU16(payload, FLAGS_AT + 2, keys.length)
   writeU32(payload, FLAGS_AT + 4, seed)
   writeU32(payload, FLAGS_AT + 8, text.length)
@@ -191,8 +188,7 @@ export function readScript(bytes: Uint8Array, start: number, end: number): SentS
     keys,
     args,
     database: (bytes[start + FLAGS_AT + 1] as number) & DATABASE_MASK,
-    form: ((bytes[start + FLAGS_AT + 1] as number) & ~DATABASE_MASK & ~NO_MEMORY) as TextForm,
-    lacksMemory: ((bytes[start + FLAGS_AT + 1] as number) & NO_MEMORY) !== 0,
+    form: ((bytes[start + FLAGS_AT + 1] as number) & ~DATABASE_MASK) as TextForm,
     seed: readU32(bytes, start + FLAGS_AT + 4),
     version: (flags & Flag.version3) === 0 ? 2 : 3,
     isReadOnly: (flags & Flag.readOnly) !== 0,

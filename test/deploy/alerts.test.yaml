@@ -25,6 +25,16 @@ tests:
         values: 0.1x10
       - series: epaxos_clock_offset_seconds{job="e",instance="b"}
         values: -3600x10
+      - series: epaxos_memory_used_bytes{job="e",instance="a"}
+        values: 79x10
+      - series: epaxos_memory_used_bytes{job="e",instance="b"}
+        values: 100x10
+      - series: epaxos_memory_limit_bytes{job="e",instance="a"}
+        values: 100x10
+      - series: epaxos_memory_limit_bytes{job="e",instance="b"}
+        values: 100x10
+      - series: epaxos_memory_full{job="e",instance="b"}
+        values: 0 1x9
     promql_expr_test:
       - expr: count by (alertname, instance, peer) (ALERTS{alertstate="firing"})
         eval_time: 0m
@@ -45,6 +55,10 @@ tests:
           - labels: '{alertname="EpaxosOverloaded", instance="b"}'
             value: 1
           - labels: '{alertname="EpaxosCheckpointFailed", instance="b"}'
+            value: 1
+          - labels: '{alertname="EpaxosMemoryHigh", instance="b"}'
+            value: 1
+          - labels: '{alertname="EpaxosMemoryFull", instance="b"}'
             value: 1
           - labels: '{alertname="EpaxosClockSkew", instance="b"}'
             value: 1

@@ -43,6 +43,7 @@ const MEMBERS = {
     requestTimeoutMs: 0,
     sessionTtlMs: 0,
     backlogLimitBytes: 0,
+    memoryLimitBytes: 0,
     upgradeAfterMs: 0,
     advertise: 0,
     logger: 0,

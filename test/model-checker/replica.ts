@@ -286,6 +286,7 @@ export class Replica {
       rowFloor: this.#core.slot,
       wallMs: 0,
       refuses: 0,
+      memoryLimit: 0,
     }
     for (let to = 0; to < this.#replicas; to++) if (to !== this.id) this.#outputs.push({ to, message })
   }
@@ -319,6 +320,7 @@ export class Replica {
       rowFloor: 0,
       wallMs: 0,
       refuses: 0,
+      memoryLimit: 0,
     }
     for (const [peer, said] of heard.entries()) {
       if (said === null) continue

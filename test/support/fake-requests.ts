@@ -163,6 +163,8 @@ export class FakeRequests implements StoreRequests {
     return { ...(Object.fromEntries(numbers) as Metrics), epoch: this.epoch }
   }
 
+  setMemoryLimit(): void {}
+
   broadcast(): void {}
 
   onBroadcast(): () => void {

@@ -160,6 +160,7 @@ function optionsOf(
       server,
       secret,
       tls,
+      memoryLimitBytes: settings.memoryLimitBytes,
     }),
     ...identity,
     ...advertised(settings, address, identity, logger),

@@ -21,6 +21,10 @@ interface StructuredMetrics {
   readonly reads: LabeledValues
   /** Null without a disk. */
   readonly freeBytes: number | null
+  /** These three are null if the state machine does not report its size. */
+  readonly liveBytes: number | null
+  readonly memoryLimitBytes: number | null
+  readonly ownMemoryLimitBytes: number | null
   /** Unix time in ms; null without TLS. */
   readonly certificateExpiresAtMs: number | null
 }
@@ -64,6 +68,11 @@ export interface StatusMetrics {
    * is how far the local clock is ahead of the agreed time.
    */
   readonly time: { readonly known: number; readonly offsetMs: number }
+  /**
+   * The logical size of the state, the memory limit of the cluster, and the limit of this replica. Null for a learner,
+   * and if the state machine does not report its size, so that no limit applies.
+   */
+  readonly memory: { readonly usedBytes: number; readonly limitBytes: number; readonly ownLimitBytes: number } | null
   readonly oldestUncommittedMs: number
   /**
    * The number of checkpoints installed from peers since the process started, and the progress of the current fetch:
@@ -95,6 +104,7 @@ export function statusOf(metrics: Metrics): StatusMetrics {
     committed,
     executed,
     time: { known: metrics.timeKnown, offsetMs: metrics.clockOffsetMs },
+    memory: memoryOf(metrics),
     oldestUncommittedMs,
     sessions: { open: metrics.sessions, requests: metrics.sessionRequests, bytes: metrics.sessionBytes },
     journalBytes,
@@ -103,4 +113,10 @@ export function statusOf(metrics: Metrics): StatusMetrics {
     catchUp: { installed: metrics.checkpointsInstalled, receivedBytes, bytes, remainingMs: metrics.fetchRemainingMs },
     replayMs,
   }
+}
+
+function memoryOf(metrics: Metrics): StatusMetrics['memory'] {
+  const { liveBytes: usedBytes, memoryLimitBytes: limitBytes, ownMemoryLimitBytes: ownLimitBytes } = metrics
+  if (usedBytes === null || limitBytes === null || ownLimitBytes === null) return null
+  return { usedBytes, limitBytes, ownLimitBytes }
 }

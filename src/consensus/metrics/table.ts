@@ -155,6 +155,10 @@ export const METRICS = {
   freeBytes: gauge('epaxos_disk_free_bytes', 'Free disk space at the latest check.'),
   nearlyFull: gauge('epaxos_disk_nearly_full', 'Whether writes are refused because the disk is nearly full (1 or 0).'),
   full: gauge('epaxos_disk_full', 'Whether the replica has stopped participating because the disk is full (1 or 0).'),
+  liveBytes: gauge('epaxos_memory_used_bytes', 'Logical size of the state, which counts against the memory limit.'),
+  memoryLimitBytes: gauge('epaxos_memory_limit_bytes', 'Memory limit of the cluster: the smallest among the members.'),
+  ownMemoryLimitBytes: gauge('epaxos_memory_own_limit_bytes', 'Memory limit of this replica.'),
+  memoryFull: gauge('epaxos_memory_full', 'Whether writes that add data are refused at the memory limit (1 or 0).'),
   certificateExpiresAtMs: gauge(
     'epaxos_certificate_expiry_timestamp_seconds',
     'Unix time at which the TLS certificate or its CA expires.',

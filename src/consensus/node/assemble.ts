@@ -110,6 +110,7 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
     requestTimeoutMs,
     sessionTtlMs,
     backlogLimitBytes,
+    memoryLimitBytes: options.memoryLimitBytes,
     upgradeAfterMs,
     ...hooks,
   })

@@ -6,6 +6,7 @@ import { instantiate } from '../execution/traits.ts'
 import { type ClusterVersion, FORMAT_VERSION } from '../protocol/cluster-version.ts'
 import { MAX_REPLICAS } from '../protocol/quorums.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS, type JournalKind } from '../storage/journal.ts'
+import { defaultMemoryLimit, MAX_MEMORY_LIMIT_BYTES } from '../system/memory.ts'
 import type { TlsFiles } from '../tls/credentials.ts'
 import { type Address, parseAddress } from '../transport/links.ts'
 import type { ServerKind } from '../transport/server.ts'
@@ -87,6 +88,12 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
    */
   readonly backlogLimitBytes?: number
   /**
+   * The maximum size of the state (`StateMachine.liveBytes`), from 1 byte to 8 GiB. The smallest limit among the members
+   * applies. Writes that would exceed it fail with `memory_full`; nothing is evicted. The default is a little under a
+   * quarter of the memory of the cgroup or the machine.
+   */
+  readonly memoryLimitBytes?: number
+  /**
    * The time in ms after which the cluster upgrades automatically once all members support a newer cluster version.
    * `Infinity` on any member disables automatic upgrades. Default 86,400,000 (a day).
    */
@@ -142,6 +149,7 @@ const NAMES: Record<keyof ReplicaOptions, true> = {
   requestTimeoutMs: true,
   sessionTtlMs: true,
   backlogLimitBytes: true,
+  memoryLimitBytes: true,
   advertise: true,
   upgradeAfterMs: true,
   logger: true,
@@ -193,6 +201,11 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   const { backlogLimitBytes = BACKLOG_LIMIT_BYTES } = options
   const isLimit = Number.isSafeInteger(backlogLimitBytes) && backlogLimitBytes >= 0
   check(isLimit, `invalid backlogLimitBytes: must be an integer of 0 or more, got ${backlogLimitBytes}`)
+  const { memoryLimitBytes = defaultMemoryLimit() } = options
+  check(
+    Number.isInteger(memoryLimitBytes) && memoryLimitBytes >= 1 && memoryLimitBytes <= MAX_MEMORY_LIMIT_BYTES,
+    `invalid memoryLimitBytes: must be an integer from 1 to ${MAX_MEMORY_LIMIT_BYTES}, got ${memoryLimitBytes}`,
+  )
   const { upgradeAfterMs = UPGRADE_AFTER_MS } = options
   check(upgradeAfterMs >= 0, `invalid upgradeAfterMs: must be 0 or more, got ${upgradeAfterMs}`)
   const { version = 0 } = machine
@@ -223,6 +236,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     requestTimeoutMs,
     sessionTtlMs,
     backlogLimitBytes,
+    memoryLimitBytes,
     clientUrl: advertise,
     server: server ?? null,
     upgradeAfterMs,

@@ -8,6 +8,7 @@ import type { ChosenServer } from '../transport/server.ts'
 import { VERSION } from '../version.ts'
 import { assemble, createRunner, type ReplicaParts } from './assemble.ts'
 import { ClientUrls } from './client-urls.ts'
+import { MEMORY_FULL } from './clients/memory-limit.ts'
 import { NEARLY_FULL } from './clients/write-limits.ts'
 import { realClock } from './clock.ts'
 import type { Disk } from './disk.ts'
@@ -145,9 +146,11 @@ export class Replica extends LocalCalls implements Requests {
   }
 
   async #start(): Promise<void> {
-    const { logger, durability } = this.#options
+    const { logger, durability, machine, memoryLimitBytes } = this.#options
     const { kind, reason } = this.#server
     logger.info({ server: kind, ...(reason !== '' && { reason }) }, 'selected the WebSocket server for the peer port')
+    if (machine.liveBytes === undefined) logger.info({}, 'no memory limit applies: the state machine has no liveBytes')
+    else logger.info({ limitBytes: memoryLimitBytes }, 'memory limit of this replica set')
     if (this.#disk !== null) logger.info({ journal: this.#disk.journal.kind }, 'journal opened')
     if (durability === 'memory') {
       logger.warn(
@@ -275,6 +278,13 @@ export class Replica extends LocalCalls implements Requests {
     return this.members()
   }
 
+  setMemoryLimit(bytes: number | null): void {
+    if (bytes !== null && !(Number.isInteger(bytes) && bytes > 0)) {
+      throw new EpaxosError(ErrorCode.configuration, `invalid memory limit: must be a positive integer, got ${bytes}`)
+    }
+    this.#runner.memoryLimit.setOwn(bytes)
+  }
+
   onTurn(listener: () => void): () => void {
     return this.#runner.onTurn(listener)
   }
@@ -328,10 +338,11 @@ export class Replica extends LocalCalls implements Requests {
     }
   }
 
-  #warningsOf({ nearlyFull, full }: Metrics): string[] {
+  #warningsOf({ nearlyFull, full, memoryFull }: Metrics): string[] {
     const isReadOnly = this.#runner.members?.isReadOnly === true
     const refusesWrites = nearlyFull === 1 && full === 0
     const warnings = [...this.security.warnings, ...(isReadOnly ? [READ_ONLY] : [])]
+    if (memoryFull === 1) warnings.push(MEMORY_FULL)
     return [...warnings, ...(refusesWrites ? [NEARLY_FULL] : []), ...this.#upgradeWarnings]
   }
 

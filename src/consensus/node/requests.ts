@@ -242,6 +242,13 @@ export interface Requests {
    */
   change(change: ChangeRequest, force: boolean): Promise<Members>
 
+  /**
+   * Sets the memory limit of this replica until it restarts, or with null restores the configured one. The smallest
+   * limit among the members applies to the cluster. Values above 8 GiB count as 8 GiB. Throws an `EpaxosError` with code
+   * `configuration` unless `bytes` is null or a positive integer.
+   */
+  setMemoryLimit(bytes: number | null): void
+
   status(): Status
 
   /** Like {@link status}, without the state hash, which reads the whole state unless the machine maintains one. */

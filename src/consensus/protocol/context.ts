@@ -44,6 +44,8 @@ export interface CoreOptions {
   readonly stateHash?: () => number
   /** Returns which client requests this replica refuses, as one of `Refuses`. Default: none. */
   readonly refuses?: () => number
+  /** The memory limits of the members, in bytes. The core only carries them in heartbeats. */
+  readonly memoryLimits?: { own(): number; onPeerLimit(row: number, bytes: number): void }
   /** Called when the state has diverged from that of the peers. Without this callback, the replica stops. */
   readonly differs?: ((why: string) => void) | undefined
   /** How far a message may reach beyond the known slots of a row. Default: {@link MAX_SLOTS_AHEAD}; less in tests. */

@@ -46,6 +46,7 @@ export function sendHeartbeats(context: Context): void {
       rowFloor: rowFloorToAnnounce(context),
       wallMs: context.options.wallClocks?.now() ?? 0,
       refuses: context.options.refuses?.() ?? Refuses.nothing,
+      memoryLimit: context.options.memoryLimits?.own() ?? 0,
     })
   }
 }
@@ -89,6 +90,7 @@ export function onHeartbeat(context: Context, from: number, message: Heartbeat):
   raiseFloor(context, message.floor)
   peer.journal = Math.max(peer.journal, message.journal)
   peer.refuses = message.refuses
+  context.options.memoryLimits?.onPeerLimit(from, message.memoryLimit)
   peer.rowFloor = Math.max(peer.rowFloor, Math.min(message.rowFloor, reachOf(context, from)))
   compareStates(context, peer, message)
   if (message.echoMs > 0) {

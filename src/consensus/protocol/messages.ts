@@ -213,6 +213,8 @@ export interface Heartbeat {
   readonly wallMs: number
   /** One of {@link Refuses}. */
   readonly refuses: number
+  /** The sender's memory limit, in bytes; 0 for none. */
+  readonly memoryLimit: number
 }
 
 /**

@@ -81,8 +81,6 @@ export interface Port {
   readonly counts: Counts
   /** What clients have set by `CONFIG SET`. */
   readonly settings: Map<string, string>
-  /** Above this memory usage, this port refuses `denyoom` commands; 0 for no limit. */
-  memoryLimit: number
   /** Sets the identity of a client; the anonymous principal logs it out. */
   admitted(session: RedisSession, principal: Principal): void
   /** Sends a message to the subscribers on all replicas; returns the number of local receivers. */

@@ -16,8 +16,12 @@ const PREFIXES: { readonly [code in ErrorCode]?: string } = {
   forbidden: 'NOPERM',
 }
 
+/** The text of Redis, which some clients match. */
+const OUT_OF_MEMORY = "OOM command not allowed when used memory > 'maxmemory'."
+
 /** The RESP error for a command that the port or the store refused before applying anything. */
 export function errorText({ code, message }: Pick<EpaxosError, 'code' | 'message'>): string {
+  if (code === ErrorCode.memoryFull) return OUT_OF_MEMORY
   return `${PREFIXES[code] ?? 'ERR'} ${message}`
 }
 

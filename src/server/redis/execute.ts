@@ -1,5 +1,5 @@
 import { EpaxosError } from '../../consensus/errors.ts'
-import { type CallContext, type Port, RedisCall, type RedisCommand } from './call.ts'
+import { type CallContext, RedisCall, type RedisCommand } from './call.ts'
 import { errorText } from './errors.ts'
 import { type Args, COST_BYTES, MAX_COMMAND_BYTES, MAX_KEPT_ARGUMENTS } from './parser.ts'
 import { checkKeys, checkRun } from './permission.ts'
@@ -18,8 +18,6 @@ const QUEUED: Plan = replying((out) => out.status('QUEUED'))
 const MAX_QUEUED_BYTES = 16 << 20
 const TOO_LONG = `ERR command too large: the limit is ${MAX_COMMAND_BYTES} bytes and ${MAX_KEPT_ARGUMENTS} arguments`
 const TOO_MANY = `ERR transaction too large: queued commands must use at most ${MAX_QUEUED_BYTES} bytes of memory`
-
-export const NO_MEMORY = "OOM command not allowed when used memory > 'maxmemory'."
 
 /**
  * Plans a command. Returns null if it cannot be planned until all earlier commands have their replies. Never throws:
@@ -78,22 +76,11 @@ function isWebPage([name]: Args): boolean {
   return /^(post|host:)$/i.test(name.toString('latin1'))
 }
 
-/** Whether the process uses more memory than `maxmemory`. */
-export function lacksMemory({ memoryLimit }: Port): boolean {
-  return memoryLimit > 0 && process.memoryUsage.rss() > memoryLimit
-}
-
-/** Throws an OOM error if the process uses more memory than `maxmemory`. */
-export function checkMemory(port: Port): void {
-  if (lacksMemory(port)) throw new RedisError(NO_MEMORY)
-}
-
-function check(command: RedisCommand, args: Args, { session, port }: CallContext): void {
+function check(command: RedisCommand, args: Args, { session }: CallContext): void {
   const { name, flags } = command
   if (!takes(command, args.length)) throw new RedisError(`ERR wrong number of arguments for '${name}' command`)
   if (!session.isAdmitted && !flags.includes('no_auth')) throw new RedisError('NOAUTH Authentication required.')
   checkRun(command, session)
-  if (flags.includes('denyoom')) checkMemory(port)
   if (session.isSubscriberOnly && !flags.includes('pubsub') && !WHILE_SUBSCRIBED.has(name)) {
     throw new RedisError(
       `ERR Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this ` +

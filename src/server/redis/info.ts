@@ -38,6 +38,10 @@ function textOf(name: string, section: Section): string {
   return [title, ...Object.entries(section).map(([field, value]) => `${field}:${value}`), ''].join('\r\n')
 }
 
+function mebibytes(bytes: number): string {
+  return `${(bytes / 2 ** 20).toFixed(2)}M`
+}
+
 const SECTIONS: Readonly<Record<string, (port: Port, sizes: readonly number[]) => Section>> = {
   server: ({ port, counts, runtime }) => {
     const seconds = Math.floor((runtime.now() - counts.sinceMs) / 1000)
@@ -52,13 +56,15 @@ const SECTIONS: Readonly<Record<string, (port: Port, sizes: readonly number[]) =
     }
   },
   clients: ({ sessions, waiters }) => ({ connected_clients: sessions.size, blocked_clients: waiters.count }),
-  memory: ({ memoryLimit, scripts }) => {
-    const bytes = process.memoryUsage.rss()
+  memory: ({ replica, scripts }) => {
+    const { liveBytes, memoryLimitBytes } = replica.metrics()
+    const [used, limit] = [liveBytes ?? 0, memoryLimitBytes ?? 0]
     return {
-      used_memory: bytes,
-      used_memory_human: `${(bytes / 2 ** 20).toFixed(2)}M`,
-      used_memory_rss: bytes,
-      maxmemory: memoryLimit,
+      used_memory: used,
+      used_memory_human: mebibytes(used),
+      used_memory_rss: process.memoryUsage.rss(),
+      maxmemory: limit,
+      maxmemory_human: mebibytes(limit),
       maxmemory_policy: 'noeviction',
       number_of_cached_scripts: scripts.size,
     }

@@ -19,7 +19,7 @@ import { TABLE } from './commands/index.ts'
 import { KEYS } from './commands/keys.ts'
 import { STRINGS } from './commands/strings.ts'
 import { NO_TIME } from './errors.ts'
-import { NO_MEMORY, refusalOf } from './execute.ts'
+import { refusalOf } from './execute.ts'
 import { commandOf, write } from './group.ts'
 import { lua } from './lua.ts'
 import { checkRun, Forbidden } from './permission.ts'
@@ -91,7 +91,6 @@ class ScriptCommands {
   readonly #apply: (command: Uint8Array) => AppliedCommand
   readonly #out: RespWriter
   readonly #session: RedisSession
-  #hasWritten = false
   readonly #port = {
     publish: (kind: ScriptMessage['kind'], channel: Buffer, message: Buffer) => {
       this.messages.push({ kind, channel: Buffer.from(channel), message: Buffer.from(message) })
@@ -188,7 +187,7 @@ class ScriptCommands {
   #planOf(args: Buffer[]): Plan {
     const command = find(args, 'ERR Unknown Redis command called from script')
     const { name, flags } = command
-    const { isReadOnly, lacksMemory, nowMs } = this.#script
+    const { isReadOnly, nowMs } = this.#script
     if (!ALLOWED.has(command)) throw new RedisError('ERR This Redis command is not allowed from script')
     if (!takes(command, args.length)) throw new RedisError('ERR Wrong number of args calling Redis command from script')
     if (args.some(({ length }) => length > MAX_VALUE_BYTES)) {
@@ -197,8 +196,6 @@ class ScriptCommands {
     if (isReadOnly && (flags.includes('write') || PUBLISHING.includes(name))) {
       throw new RedisError('ERR Write commands are not allowed from read-only scripts.')
     }
-    if (lacksMemory && !this.#hasWritten && flags.includes('denyoom')) throw new RedisError(NO_MEMORY)
-    this.#hasWritten ||= flags.includes('write')
     if (name === 'time') return timePlan(nowMs)
     const own = name.includes('|') ? args.slice(1) : args
     const context = { session: this.#session, port: this.#port, isFirst: true, isQueued: true, nowMs: nowMs ?? 0 }

@@ -12,12 +12,8 @@ const FIRST_BUDGET = 64 << 10
 export class CachedScript {
   readonly sha: string
   readonly text: Uint8Array
-  /** The script has a shebang line, which can carry flags. */
-  readonly hasFlags: boolean
   /** The script has the `no-writes` flag. */
   readonly isReadOnly: boolean
-  /** The script may run even above `maxmemory`. */
-  readonly mayGrow: boolean
   /** The script may publish, which can make writing its reply slow. */
   readonly mayPublish: boolean
   /** The script has touched an undeclared key; from then on it runs with access to all keys. */
@@ -29,10 +25,7 @@ export class CachedScript {
   constructor(sha: string, text: Uint8Array) {
     this.sha = sha
     this.text = text
-    const flags = flagsOf(text)
-    this.hasFlags = flags !== null
-    this.isReadOnly = flags?.includes('no-writes') === true
-    this.mayGrow = this.isReadOnly || flags?.includes('allow-oom') === true
+    this.isReadOnly = flagsOf(text)?.includes('no-writes') === true
     this.mayPublish = /publish/i.test(Buffer.from(text).toString('latin1'))
   }
 

@@ -106,7 +106,6 @@ export class RedisPort implements Port, RedisServer {
   readonly host: string
   readonly counts: Counts
   readonly settings = new Map<string, string>()
-  memoryLimit = 0
   readonly masterNames = new Set(['mymaster'])
   readonly listeners: Subscribers
   port: number

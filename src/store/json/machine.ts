@@ -12,12 +12,12 @@ import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { COMMAND_NAME, NEW_INSTANCE } from '../../consensus/execution/traits.ts'
 import type { ClusterVersion } from '../../consensus/protocol/cluster-version.ts'
 import { KeyQueries } from '../key-queries.ts'
-import { Table } from '../table.ts'
+import { ENTRY_BYTES, Table } from '../table.ts'
 import { readTable, writeTable } from '../table-snapshot.ts'
 import { readCall, timeOf, writeFailure, writeSuccess, writeTime } from './call.ts'
 import { checkCommands } from './check.ts'
 import { imitatesOutOfMemory } from './imitation.ts'
-import { type CallEffects, keysOf, runCommand } from './run.ts'
+import { type CallEffects, type Change, keysOf, runCommand } from './run.ts'
 import { assertJson } from './text.ts'
 import type { JsonCommands, JsonRead, JsonWrite } from './types.ts'
 
@@ -83,6 +83,10 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
     return 'read' in (this.#byName.get(name) ?? {})
   }
 
+  get liveBytes(): number {
+    return this.#table.liveBytes
+  }
+
   get changed(): ChangeListener | null {
     return this.#table.changed
   }
@@ -144,6 +148,11 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
       if (isOutOfMemory(error) && !imitatesOutOfMemory(() => run(readCall(bytes, start, end).args))) throw error
       writeFailure(error, result)
     }
+    const growth = this.#growthOf(effects?.changes ?? [])
+    if (growth > result.allowance.growth) {
+      result.exceed('growth', growth)
+      effects = null
+    }
     for (const [key, value] of effects?.changes ?? []) {
       if (value === null) table.remove(key, 0, key.length)
       else table.put(key, 0, key.length, value, 0, value.length)
@@ -151,6 +160,18 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
     }
     if (effects !== null) writeSuccess(effects.result, 'read' in command, result)
     result.addWork(FUNCTION_WORK + JSON_WORK * work)
+  }
+
+  /** By how much the changes would increase {@link liveBytes}. */
+  #growthOf(changes: readonly Change[]): number {
+    const { records } = this.#table
+    let growth = 0
+    for (const [key, value] of changes) {
+      const entry = this.#table.find(key, 0, key.length)
+      if (entry >= 0) growth -= ENTRY_BYTES + key.length + records.valueEnd(entry) - records.valueStart(entry)
+      if (value !== null) growth += ENTRY_BYTES + key.length + value.length
+    }
+    return growth
   }
 
   #textOf(key: Uint8Array): string | undefined {

@@ -123,6 +123,7 @@ export function message(random: Random, type: MessageType, replicas: number): An
         rowFloor: uint53(random),
         wallMs: 0,
         refuses: random.below(3),
+        memoryLimit: random.below(3),
       }
       return { type, epoch: id.epoch, sentMs: ms(), echoMs: ms(), committed, executed, floor, ...numbers }
     }

@@ -73,6 +73,10 @@ gauge epaxos_info cluster durability engine format id server version
 gauge epaxos_journal_bytes
 gauge epaxos_journal_file_bytes
 gauge epaxos_journal_write_seconds
+gauge epaxos_memory_full
+gauge epaxos_memory_limit_bytes
+gauge epaxos_memory_own_limit_bytes
+gauge epaxos_memory_used_bytes
 gauge epaxos_oldest_uncommitted_seconds
 gauge epaxos_peer_round_trip_seconds peer
 gauge epaxos_peer_up peer
@@ -173,7 +177,7 @@ test('the status keeps its fields', async () => {
   assert.equal(Object.keys(sessions).sort(), ['bytes', 'open', 'requests'])
   const names =
     'certificateUntil,cluster,clusterId,clusterVersion,committed,durability,engine,epoch,executed,format,' +
-    'id,journalBytes,journalFileBytes,journalWriteMs,' +
+    'id,journalBytes,journalFileBytes,journalWriteMs,memory,' +
     'oldestUncommittedMs,ready,reason,replayMs,replicas,' +
     'rollovers,roundTripMs,server,stateHash,time,version,warnings'
   assert.equal(Object.keys(others).sort(), names.split(','))

@@ -57,7 +57,17 @@ test('a broken member alone lifts no bound as long as the others can continue wi
   core.linkDown(4)
   const claim = (from: number, slot: number): void => {
     const committed = [slot, 0, 0, 0, 0]
-    const about = { epoch: 0, sentMs: 1, echoMs: 1, journal: 0, state: 0, rowFloor: 0, wallMs: 0, refuses: 0 }
+    const about = {
+      epoch: 0,
+      sentMs: 1,
+      echoMs: 1,
+      journal: 0,
+      state: 0,
+      rowFloor: 0,
+      wallMs: 0,
+      refuses: 0,
+      memoryLimit: 0,
+    }
     replica.receive(from, {
       type: heartbeat,
       ...about,

@@ -33,7 +33,16 @@ function coreOf(
   core.start(0, 1000)
   let nowMs = 1000
   const executed = new Array(replicas).fill(0)
-  const said = { committed: executed, executed, floor: executed, journal: 1, rowFloor: 0, wallMs: 0, refuses: 0 }
+  const said = {
+    committed: executed,
+    executed,
+    floor: executed,
+    journal: 1,
+    rowFloor: 0,
+    wallMs: 0,
+    refuses: 0,
+    memoryLimit: 0,
+  }
   return {
     core,
     receive: (from, state, afterMs) => {
@@ -146,6 +155,7 @@ function lagBehind(changeAtPeer: number): void {
       rowFloor: 0,
       wallMs: 0,
       refuses: 0,
+      memoryLimit: 0,
     })
     if (slot <= 3) continue
     const about = { epoch: 0, row: 1, slot: slot - 3, ballot: 0, command: CommandKind.batch }

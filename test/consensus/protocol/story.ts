@@ -106,6 +106,7 @@ export class Story {
       rowFloor: this.at(id).core.slot,
       wallMs: 0,
       refuses: 0,
+      memoryLimit: 0,
     })
   }
 

@@ -174,6 +174,7 @@ export const VARIANTS: Readonly<Record<string, readonly Variant[]>> = {
       rowFloor: 0,
       wallMs: 0,
       refuses: 0,
+      memoryLimit: 0,
     })),
     variant('Recover of another epoch', RECOVERER, (about) => ({ ...recover(13)(about), epoch: 1 })),
     variant('Heartbeat of another epoch', 3, () => ({
@@ -190,6 +191,7 @@ export const VARIANTS: Readonly<Record<string, readonly Variant[]>> = {
       rowFloor: 0,
       wallMs: 0,
       refuses: 0,
+      memoryLimit: 0,
     })),
   ],
 }

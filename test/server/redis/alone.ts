@@ -37,7 +37,6 @@ export class Alone {
       table: TABLE,
       runtime: systemRuntime,
       counts: { commands: 0 },
-      memoryLimit: 0,
       replica: { keys: store },
       scripts: new ScriptCache(),
     }

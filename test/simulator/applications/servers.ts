@@ -127,6 +127,7 @@ function requestsOf({ runner, process, machine, boot }: ReplicaRun): StoreReques
     keys,
     users: keys === null ? null : new Users(),
     clientUrl: urlOf(boot.address),
+    setMemoryLimit: (bytes) => runner.memoryLimit.setOwn(bytes),
     get id() {
       return idOf()
     },

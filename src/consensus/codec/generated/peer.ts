@@ -466,7 +466,7 @@ function writeTruncated(to: Writer, value: types.Truncated): void {
 }
 
 function readHeartbeat(from: Reader): types.Heartbeat {
-  from.enter('Heartbeat', 12)
+  from.enter('Heartbeat', 13)
   return {
     type: 15,
     epoch: from.uint32(0, 'epoch'),
@@ -481,12 +481,13 @@ function readHeartbeat(from: Reader): types.Heartbeat {
     wallMs: from.ms(9, 'wall_us'),
     sums: from.uint53s(10, 'sums'),
     refuses: from.within(from.byte(11, 'refuses'), 0, 2, 'refuses'),
+    memoryLimit: from.uint53(12, 'memory_limit'),
   }
 }
 
 const HEARTBEAT = [
-  shape(0x50585045, 15, 72, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68]),
-  shape(0x50585045, 15, 73, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 72]),
+  shape(0x50585045, 15, 80, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72]),
+  shape(0x50585045, 15, 81, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 80, 72]),
 ]
 
 function writeHeartbeat(to: Writer, value: types.Heartbeat): void {
@@ -502,6 +503,7 @@ function writeHeartbeat(to: Writer, value: types.Heartbeat): void {
   to.uint53(value.rowFloor)
   to.uint53(Math.round(value.wallMs * 1000))
   to.uint53s(value.sums, 'sums')
+  to.uint53(value.memoryLimit)
   if (value.refuses !== 0) to.uint32(value.refuses)
 }
 

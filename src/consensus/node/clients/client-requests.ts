@@ -189,6 +189,7 @@ class ResponseMetrics {
     ['busy', 0],
     ['not_ready', 0],
     ['disk_full', 0],
+    ['memory_full', 0],
   ])
   readonly #unknown = new Map<string, number>([['timeout', 0]])
 

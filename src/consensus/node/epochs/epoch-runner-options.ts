@@ -9,7 +9,7 @@ import type { RequiredVersion } from './upgrade.ts'
 
 type Shared = Omit<
   MemberOptions,
-  'identity' | 'epochs' | 'epochStart' | 'sessions' | 'makeEngine' | 'listener' | 'ended' | 'transport'
+  'identity' | 'epochs' | 'epochStart' | 'sessions' | 'makeEngine' | 'listener' | 'ended' | 'transport' | 'memoryLimit'
 >
 
 export interface EpochRunnerOptions extends Shared {
@@ -21,6 +21,8 @@ export interface EpochRunnerOptions extends Shared {
   readonly transport: Transport
   /** The version that the data directory requires; absent for durability "memory" and in tests. */
   readonly needs?: RequiredVersion
+  /** See `ReplicaOptions.memoryLimitBytes`; by default the highest possible limit. */
+  readonly memoryLimitBytes?: number
   /** The delay of an automatic upgrade after all members support a newer version; a day by default. */
   readonly upgradeAfterMs?: number
   /** Creates the engine for a later epoch; the first one uses `engine`. */

@@ -10,6 +10,7 @@ import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoint
 import type { Claim, Identity, MemberIdentity } from '../../transport/transport.ts'
 import { type EpochStart, memberWith, peersIn } from '../checkpoints/epoch-start.ts'
 import { ClientRequests } from '../clients/client-requests.ts'
+import { MemoryLimit } from '../clients/memory-limit.ts'
 import type { BootstrapGuard } from '../identity/bootstrap-guard.ts'
 import { assertOwnDirectory } from '../identity/own-directory.ts'
 import { type InFlight, refuse } from '../member/epoch-end.ts'
@@ -41,6 +42,7 @@ import type { Upgrade } from './upgrade.ts'
 export class EpochRunner {
   /** The entry point for client requests. Operator requests are methods of the runner. */
   readonly requests: ClientRequests
+  readonly memoryLimit: MemoryLimit
   readonly #options: EpochRunnerOptions
   readonly #context: RunnerContext
   /** The live view of this replica that the links and the other parts share. */
@@ -64,6 +66,7 @@ export class EpochRunner {
 
   constructor(options: EpochRunnerOptions) {
     this.#options = options
+    this.memoryLimit = new MemoryLimit(options.machine, options.logger, options.memoryLimitBytes)
     this.#context = this.#makeContext()
     this.requests = new ClientRequests(this, options.clock)
     const { startNonce, transport, logger, linked = () => {} } = options
@@ -270,6 +273,7 @@ export class EpochRunner {
         for (const listener of this.#broadcastListeners) listener(from, notice)
       },
       observers: this.instances,
+      memoryLimit: this.memoryLimit,
       makeEngine: (members) => this.#makeEngine(members),
       epochs: this.#epochs as Epochs,
       epochStart: this.#start,

@@ -14,6 +14,7 @@ import type { MemberIdentity, MemberTransport } from '../../transport/transport.
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import type { CheckpointLimits } from '../checkpoints/write-checkpoint.ts'
 import type { AgreedTime } from '../clients/agreed-time.ts'
+import type { MemoryLimit } from '../clients/memory-limit.ts'
 import type { Clock } from '../clock.ts'
 import type { BootstrapRules } from '../identity/bootstrap-guard.ts'
 import type { Logger } from '../logger.ts'
@@ -77,6 +78,8 @@ export interface MemberOptions {
   readonly sessionTtlMs?: number
   /** The maximum backlog for down members, in bytes; {@link BACKLOG_LIMIT_BYTES} by default, 0 for no limit. */
   readonly backlogLimitBytes?: number
+  /** The memory limit, which outlives the epoch; by default the highest possible limit. */
+  readonly memoryLimit?: MemoryLimit
   readonly listener: MemberListener
   /** The observers of this member's instances, if any. */
   readonly observers?: InstanceObservers

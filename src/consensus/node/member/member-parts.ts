@@ -2,7 +2,7 @@ import { createHmac } from 'node:crypto'
 import { EVERYTHING } from '../../engine/footprint.ts'
 import { Executor } from '../../execution/executor.ts'
 import { Core } from '../../protocol/core.ts'
-import { rowOf } from '../../protocol/membership.ts'
+import { type MemberInfo, rowOf } from '../../protocol/membership.ts'
 import { Refuses } from '../../protocol/messages.ts'
 import { DEFAULT_TIMING } from '../../protocol/timing.ts'
 import { CatchUp } from '../checkpoints/catch-up.ts'
@@ -13,6 +13,7 @@ import { turnBudget } from '../checkpoints/slices.ts'
 import { CHECKPOINT_LIMITS } from '../checkpoints/write-checkpoint.ts'
 import { AgreedTime } from '../clients/agreed-time.ts'
 import { Expiries, NO_EXPIRIES } from '../clients/expiries.ts'
+import { MemoryLimit } from '../clients/memory-limit.ts'
 import { Proposals } from '../clients/proposals.ts'
 import { Freshness, Readiness } from '../clients/readiness.ts'
 import { Reads } from '../clients/reads.ts'
@@ -44,6 +45,7 @@ export abstract class MemberParts {
   readonly incarnations: Incarnations
   readonly handshakes: Handshakes
   readonly limits: WriteLimits
+  readonly memoryLimit: MemoryLimit
   readonly proposals: Proposals
   readonly reads: Reads
   readonly staleReads: StaleReads
@@ -90,11 +92,17 @@ export abstract class MemberParts {
     const row = rowOf(members, id)
     machine.useVersion?.(members.clusterVersion)
     this.time = options.time ?? new AgreedTime({ clock, logger, members: members.members.length })
+    this.memoryLimit = options.memoryLimit ?? new MemoryLimit(machine, logger)
+    this.memoryLimit.keepOnly(members)
     const readBatch = journal === null ? null : batchReader(journal, members)
     this.recorder = new Recorder(this)
     this.core = new Core({
       progress: this.recorder.step,
       wallClocks: { now: () => clock.wall(), onPeerClocks: (...heard) => this.time.heard(...heard) },
+      memoryLimits: {
+        own: () => this.memoryLimit.ownBytes,
+        onPeerLimit: (row, bytes) => this.memoryLimit.heard((members.members[row] as MemberInfo).id, bytes),
+      },
       id: row,
       members,
       engine,

@@ -94,10 +94,10 @@ export class Member extends MemberParts implements ServingParts {
   constructor(options: MemberOptions) {
     super(options)
     const { proposals, reads, watches, staleReads, timeHold, freshness, readiness } = this
-    const { handshakes, sweeper, expiries, frames, throttle, space, checkpointer, catchUp } = this
+    const { handshakes, sweeper, expiries, frames, throttle, memoryLimit, space, checkpointer, catchUp } = this
     const requests = [proposals, reads, watches, staleReads, timeHold, freshness, readiness]
     // The checkpointer must run after the other work of a turn.
-    const others = [handshakes, sweeper, expiries, frames, throttle, space, checkpointer, catchUp]
+    const others = [handshakes, sweeper, expiries, frames, throttle, memoryLimit, space, checkpointer, catchUp]
     this.#parts = [...requests, ...others].filter((part) => part !== null)
     this.#turns = new Turns(this, this.#epochEnd, this.#parts)
   }

@@ -11,7 +11,19 @@ export type MemberMetrics = Omit<
 
 /** @param own the metrics that only the member itself has */
 export function metricsOf(
-  { core, executor, time, proposals, reads, drops: dropped, checkpointer, catchUp, space, options }: MemberParts,
+  {
+    core,
+    executor,
+    time,
+    proposals,
+    reads,
+    drops: dropped,
+    checkpointer,
+    catchUp,
+    space,
+    memoryLimit,
+    options,
+  }: MemberParts,
   own: Pick<Metrics, 'ready' | 'replayMs'>,
 ): MemberMetrics {
   const { identity, engine, journal } = options
@@ -68,6 +80,7 @@ export function metricsOf(
     journalWriteMs: tenths(core.writeMs),
     ...(checkpointer?.metrics ?? { checkpoints: 0, checkpointFailures: 0, checkpointBytes: 0 }),
     ...(catchUp?.metrics ?? NO_CATCH_UP),
+    ...memoryLimit.metrics,
     ...(space?.metrics ?? { freeBytes: null, nearlyFull: 0, full: 0 }),
   }
 }
@@ -95,4 +108,7 @@ export const NO_MEMBER = {
   executed: [],
   reads: {},
   freeBytes: null,
+  liveBytes: null,
+  memoryLimitBytes: null,
+  ownMemoryLimitBytes: null,
 } as unknown as MemberMetrics

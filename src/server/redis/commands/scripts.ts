@@ -3,7 +3,6 @@ import { Role } from '../../../store/roles.ts'
 import { scriptCommand, TextForm, wideScript } from '../../../store/script-command.ts'
 import type { CommandGroup, RedisCall } from '../call.ts'
 import { failed } from '../errors.ts'
-import { lacksMemory, NO_MEMORY } from '../execute.ts'
 import { lua } from '../lua.ts'
 import { OK, type Plan, RedisError, replying } from '../plan.ts'
 import { type ScriptMessage, takeMessages } from '../script-messages.ts'
@@ -50,8 +49,6 @@ function evaluate(call: RedisCall, find: (call: RedisCall) => CachedScript, isRe
   const script = find(call)
   const { budget } = script
   const { isWide } = script
-  const isShort = !script.mayGrow && lacksMemory(call.port)
-  if (isShort && script.hasFlags) throw new RedisError(NO_MEMORY)
   const { isKept } = script
   // Later commands will find the text in the store.
   script.isKept = true
@@ -65,7 +62,6 @@ function evaluate(call: RedisCall, find: (call: RedisCall) => CachedScript, isRe
     seed: Math.floor(call.port.runtime.random() * 2 ** 32),
     version: session.version,
     isReadOnly: isReadOnly || script.isReadOnly,
-    lacksMemory: isShort,
     roles: roles.has(Role.write) ? null : roles,
     replyBudget: budget,
   })

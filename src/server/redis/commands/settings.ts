@@ -48,8 +48,8 @@ const WITHOUT_EFFECT: Readonly<Record<string, string>> = {
 const UNITS: Readonly<Record<string, number>> = { k: 1e3, kb: 1024, m: 1e6, mb: 1 << 20, g: 1e9, gb: 1 << 30 }
 
 /** The settings of `CONFIG GET`, by name. */
-export function settingsOf({ host, port, settings, memoryLimit }: Port): Map<string, string> {
-  const own = { bind: host, port: String(port), maxmemory: String(memoryLimit) }
+export function settingsOf({ host, port, settings, replica }: Port): Map<string, string> {
+  const own = { bind: host, port: String(port), maxmemory: String(replica.metrics().memoryLimitBytes ?? 0) }
   return new Map([...Object.entries({ ...FIXED, ...WITHOUT_EFFECT, ...own }), ...settings])
 }
 
@@ -64,7 +64,9 @@ export function changeSetting(port: Port, name: string, value: string): void {
   if (known === 'maxmemory') {
     const [, digits, unit = ''] = /^(\d+)(b|kb?|mb?|gb?)?$/i.exec(value) ?? []
     if (digits === undefined) throw new RedisError(`${failure} argument must be a memory value`)
-    port.memoryLimit = Number(digits) * (UNITS[unit.toLowerCase()] ?? 1)
+    const bytes = Math.min(Number(digits) * (UNITS[unit.toLowerCase()] ?? 1), Number.MAX_SAFE_INTEGER)
+    // In Redis, 0 removes the limit. Here it restores the configured one.
+    port.replica.setMemoryLimit(bytes === 0 ? null : bytes)
     return
   }
   const fixed = settingsOf(port).get(known)

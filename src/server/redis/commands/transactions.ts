@@ -2,7 +2,7 @@ import { type CommandResult, NO_TAG, readStat } from '../../../store/command-res
 import { statCommand } from '../../../store/commands.ts'
 
 import type { CommandGroup, Port, RedisCall } from '../call.ts'
-import { checkMemory, refusalOf, run } from '../execute.ts'
+import { refusalOf, run } from '../execute.ts'
 import type { Args } from '../parser.ts'
 import { checkKeys, Forbidden } from '../permission.ts'
 import { OK, type Plan, RedisError, reading, refused, replying, replyOf } from '../plan.ts'
@@ -86,12 +86,6 @@ function exec(call: RedisCall): Plan | null {
   if (queue.isBroken) return refused('EXECABORT Transaction discarded because of previous errors.')
   if (watched !== null && watched.pending > 0) return refused('EXECABORT Transaction discarded because WATCH failed.')
   if (watched?.watches.some(({ hasChanged }) => hasChanged)) return replying((out) => out.noArray())
-  const adds = queue.commands.some((args) => port.table.find(args).flags.includes('denyoom'))
-  try {
-    if (adds) checkMemory(port)
-  } catch (error) {
-    return refused(`EXECABORT Transaction discarded because of: ${(error as RedisError).message}`)
-  }
   let plans: readonly Plan[]
   try {
     plans = queue.commands.map((args) => planQueued(args, call))
