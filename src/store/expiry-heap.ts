@@ -16,6 +16,10 @@ export class ExpiryHeap {
     this.#owner = owner
   }
 
+  get allocatedBytes(): number {
+    return this.#times.length * (12 << PAGE_BITS)
+  }
+
   at(position: number): number {
     return (this.#times[position >> PAGE_BITS] as Float64Array)[position & PAGE_MASK] as number
   }
@@ -31,11 +35,21 @@ export class ExpiryHeap {
 
   remove(position: number): void {
     const last = --this.#count
+    // One spare page stays, so that a count near a page boundary does not allocate repeatedly.
+    if ((last >> PAGE_BITS) + 2 < this.#times.length) {
+      this.#times.pop()
+      this.#records.pop()
+    }
     if (last === 0) this.nextMs = Number.POSITIVE_INFINITY
     if (position === last) return
     const [record, timeMs] = [this.recordAt(last), this.at(last)]
     if (position > 0 && timeMs < this.at((position - 1) >> 1)) this.#siftUp(position, record, timeMs)
     else this.#siftDown(position, record, timeMs)
+  }
+
+  /** Updates an entry whose record has moved. */
+  replace(position: number, record: number): void {
+    this.#store(position, record, this.at(position))
   }
 
   /**

@@ -128,17 +128,17 @@ export function reversed(hash: number): number {
 export const POSITIONS = 2 ** 32
 
 /**
- * Buckets rehashed per insert. With 1, the old index would be empty just before the new one is half full. A larger
- * number shortens the time with two indexes, and slows each insert: 16 buckets take 1 to 2 µs.
+ * Buckets rehashed per insert or removal: enough to finish before the new index must be resized again. A larger number
+ * shortens the time with two indexes, and slows each change: 16 buckets take 1 to 2 µs.
  */
-const MOVED_PER_INSERT = 16
+const MOVED_PER_CHANGE = 16
 
 /** The minimum size to which an index shrinks. */
 const MIN_HOMES = 128
 
 /**
- * A hash index that doubles when it is half full. Rehashing is incremental: each insert moves a few buckets, so no put
- * waits for all of them.
+ * A hash index that doubles when it is half full, and halves when it is less than a sixth full. Rehashing is
+ * incremental: each insert and removal moves a few buckets, so no command waits for all of them.
  *
  * During rehashing there are two indexes. The home of a hash in the old one decides where the hash belongs: homes
  * before a boundary have moved. The boundary always stops at an empty bucket, so no record has its home on one side of
@@ -180,6 +180,9 @@ export class GrowingHashIndex {
   vacate(hash: number, bucket: number): void {
     this.of(hash).vacate(bucket)
     this.count--
+    const { homes } = this.#current
+    if (this.#previous !== null) this.#move(this.#previous)
+    else if (6 * this.count < homes && homes > MIN_HOMES) this.#moveTo(homes / 2)
   }
 
   /** Returns all handles, unordered. */
@@ -193,26 +196,31 @@ export class GrowingHashIndex {
   /**
    * Performs one step of a scan over all records: adds some handles, and returns the next position, or {@link
    * POSITIONS} at the end. The position of a record is its bit-reversed hash. That keeps the records of one home
-   * adjacent whatever the number of homes, so a position is valid on every replica, and while the table grows.
+   * adjacent whatever the number of homes, so a position is valid on every replica, and while the index is resized.
    */
   collect(position: number, handles: number[]): number {
     const previous = this.#previous
-    const { homes } = previous ?? this.#current
+    const homes = Math.min(this.#current.homes, previous?.homes ?? POSITIONS)
     const home = reversed(position) & (homes - 1)
-    if (previous === null || home < this.#moved) this.#current.collectHome(home, position, handles)
-    else previous.collectHome(home, position, handles)
-    if (previous !== null && home < this.#moved) this.#current.collectHome(home + homes, position, handles)
+    for (const index of previous === null ? [this.#current] : [previous, this.#current]) {
+      for (let own = home; own < index.homes; own += homes) index.collectHome(own, position, handles)
+    }
     const width = POSITIONS / homes
     return (Math.floor(position / width) + 1) * width
   }
 
-  /** Shrinks the index after many removals, so that a scan takes time proportional to the number of records. */
-  shrink(): void {
-    while (this.#previous !== null) this.#move(this.#previous)
-    const enough = 2 ** Math.ceil(Math.log2(4 * this.count + MIN_HOMES))
-    if (this.#current.homes <= 4 * enough) return
-    this.#moveTo(enough)
-    while (this.#previous !== null) this.#move(this.#previous)
+  /** Whether {@link rehash} has work to do. */
+  get isRehashing(): boolean {
+    return this.#previous !== null
+  }
+
+  /** Continues the rehashing for about this many buckets, without waiting for inserts and removals. */
+  rehash(buckets: number): void {
+    for (let left = buckets; left > 0 && this.#previous !== null; left -= MOVED_PER_CHANGE) this.#move(this.#previous)
+  }
+
+  get allocatedBytes(): number {
+    return 8 * (this.#current.homes + (this.#previous?.homes ?? 0))
   }
 
   #moveTo(homes: number): void {
@@ -222,7 +230,7 @@ export class GrowingHashIndex {
   }
 
   #move(previous: HashIndex): void {
-    const next = previous.moveTo(this.#current, this.#moved, MOVED_PER_INSERT)
+    const next = previous.moveTo(this.#current, this.#moved, MOVED_PER_CHANGE)
     this.#moved = next
     if (next >= previous.homes) this.#previous = null
   }

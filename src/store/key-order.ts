@@ -26,6 +26,10 @@ export class KeyOrder {
     this.#left = records.blocks()[Symbol.iterator]()
   }
 
+  get allocatedBytes(): number {
+    return this.#leaves.length * 4 * LEAF_RECORDS
+  }
+
   get isComplete(): boolean {
     return this.#left === null
   }
@@ -71,7 +75,7 @@ export class KeyOrder {
 
   /** Replaces a record that is about to be freed with `next`, which has the same key, or removes it if `next` is -1. */
   replace(record: number, next: number): void {
-    if (this.#leaves.length === 0) return assert(!this.isComplete, 'a freed record is in the index')
+    if (this.#leaves.length === 0) return this.#replaceUnvisited(next)
     const key = this.#records.bytes(record)
     const start = this.#records.keyStart(record)
     const end = this.#records.valueStart(record)
@@ -79,17 +83,37 @@ export class KeyOrder {
     const index = this.#indexIn(at, key, start, end)
     const leaf = this.#leaves[at] as Int32Array
     const count = this.#counts[at] as number
-    if (index === count || leaf[index] !== record) {
-      assert(!this.isComplete, 'a freed record is in the index')
-      if (next >= 0) this.insert(next)
-    } else if (next >= 0) leaf[index] = next
+    if (index === count || leaf[index] !== record) this.#replaceUnvisited(next)
+    else if (next >= 0) leaf[index] = next
     else if (count > 1) {
       leaf.copyWithin(index, index + 1, count)
       this.#counts[at] = count - 1
-    } else {
-      this.#leaves.splice(at, 1)
-      this.#counts.splice(at, 1)
-    }
+      this.#mergeIfSparse(at)
+      this.#mergeIfSparse(at - 1)
+    } else this.#removeLeaf(at)
+  }
+
+  /** The build has not reached the replaced record, but may have passed the block of its replacement. */
+  #replaceUnvisited(next: number): void {
+    assert(!this.isComplete, 'a freed record is in the index')
+    if (next >= 0) this.insert(next)
+  }
+
+  /** Merges a leaf with the next one if together they fill at most half a leaf. */
+  #mergeIfSparse(at: number): void {
+    if (at < 0 || at + 1 >= this.#leaves.length) return
+    const count = this.#counts[at] as number
+    const added = this.#counts[at + 1] as number
+    if (count + added > LEAF_RECORDS / 2) return
+    const leaf = this.#leaves[at] as Int32Array
+    leaf.set((this.#leaves[at + 1] as Int32Array).subarray(0, added), count)
+    this.#counts[at] = count + added
+    this.#removeLeaf(at + 1)
+  }
+
+  #removeLeaf(at: number): void {
+    this.#leaves.splice(at, 1)
+    this.#counts.splice(at, 1)
   }
 
   /** Yields the records whose keys are at least `key[start, end)`. The iterator is valid until the table changes. */

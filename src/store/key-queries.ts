@@ -121,7 +121,6 @@ export function evaluateForScript(table: Table, query: Uint8Array, result: Resul
   const prefix = query.subarray(SCAN_HEADER_BYTES)
   const cursorAt = result.length
   result.u32(0)
-  table.index.shrink()
   const count = readU16(query, 8)
   let visited = 0
   for (let from = readU32(query, 4); from < POSITIONS && visited < count; ) {

@@ -8,6 +8,7 @@ import type {
   IncrementalSnapshot,
   KeyedHashing,
   MachineExpiries,
+  Maintenance,
   StateMachine,
 } from '../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
@@ -38,6 +39,7 @@ import { readScript } from './script-command.ts'
 import { ScriptTexts } from './script-texts.ts'
 import { deleteExpiredCommand } from './string-commands.ts'
 import { ENTRY_BYTES, Table } from './table.ts'
+import { TableMaintenance } from './table-maintenance.ts'
 import { readTable, writeTable } from './table-snapshot.ts'
 import { type ApplyItem, applyTransaction } from './transaction.ts'
 import { isUnchanged } from './ttl.ts'
@@ -48,6 +50,7 @@ export class KeyValueMachine implements StateMachine {
   readonly queries: KeyQueries
   readonly expiries: MachineExpiries
   readonly hashing: KeyedHashing
+  readonly maintenance: Maintenance
   readonly users: Users = new Users()
   readonly texts: ScriptTexts = new ScriptTexts()
   readonly #scripts: ScriptRunner | null
@@ -73,6 +76,7 @@ export class KeyValueMachine implements StateMachine {
     this.#table.collections = this.#pages
     this.#seeds = new Seeds(random() * 2 ** 32, random() * 2 ** 32)
     this.hashing = this.#table
+    this.maintenance = new TableMaintenance([this.#table, this.#reserved])
     this.queries = new KeyQueries(this.#table)
     this.expiries = new KeyExpiries(this.#table, this.#reserved, this.#pages)
   }
@@ -110,6 +114,11 @@ export class KeyValueMachine implements StateMachine {
   /** The number of pages of all collections, including pages that are not freed yet. */
   get pages(): number {
     return this.#pages.size
+  }
+
+  /** The memory of the keys and their indexes, in bytes. It differs between replicas. */
+  get allocatedBytes(): number {
+    return this.#table.allocatedBytes + this.#reserved.allocatedBytes
   }
 
   get changed(): ChangeListener | null {

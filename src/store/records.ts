@@ -1,146 +1,6 @@
 import { compareBytes, copyBytes, equalBytes } from '../consensus/execution/bytes.ts'
-import { assert } from '../consensus/protocol/assert.ts'
 import { ExpiryHeap } from './expiry-heap.ts'
-
-const UNIT_BITS = 4
-const PAGE_BITS = 20
-const UNITS_PER_PAGE = 1 << (PAGE_BITS - UNIT_BITS)
-/** Records of up to this many units share pages; a larger record has an array of its own. */
-const MAX_SHARED_UNITS = 256
-/** The handle bit that marks a record with its own array. */
-const ALONE = 0x4000_0000
-const MAX_PAGES = ALONE / UNITS_PER_PAGE
-
-/**
- * A slab allocator for records: a million small records are a few arrays, not a million objects for the garbage
- * collector. Space is allocated in units of 16 bytes and reused by records with the same number of units. A record is a
- * range of bytes, whose start can also be read as words.
- *
- * A handle is a number from 0 to 2³¹−2: the first unit of the record, counted over all pages; or {@link ALONE} plus an
- * index. Records never move, and a block keeps its size whether it is used or free. So a caller that can derive the
- * size of each block from its contents can iterate over all blocks ({@link pages}, {@link firstIn}, {@link endOf}). The
- * few units at the end of a page where the next record did not fit are wasted.
- */
-class Slab {
-  readonly #pages: Uint8Array[] = []
-  readonly #wordPages: Int32Array[] = []
-  /** The number of units ever used in each page. */
-  readonly #used: number[] = []
-  /** Freed handles, by number of units. */
-  readonly #free: number[][] = Array.from({ length: MAX_SHARED_UNITS + 1 }, () => [])
-  readonly #alone: (Uint8Array | null)[] = []
-  readonly #freeAlone: number[] = []
-
-  /** Allocates `size` bytes, at least 4. The contents are undefined. */
-  allocate(size: number): number {
-    const units = unitsOf(size)
-    if (units > MAX_SHARED_UNITS) return this.#allocateAlone(units)
-    return this.#free[units]?.pop() ?? this.#allocateShared(units)
-  }
-
-  /** @param size the allocated size, or another size for which {@link fits} is true */
-  free(handle: number, size: number): void {
-    if (handle >= ALONE) {
-      this.#alone[handle ^ ALONE] = null
-      this.#freeAlone.push(handle)
-    } else {
-      this.#free[unitsOf(size)]?.push(handle)
-    }
-  }
-
-  /** Whether a record of `size` bytes may replace one of `present` bytes. */
-  fits(size: number, present: number): boolean {
-    return unitsOf(size) === unitsOf(present)
-  }
-
-  /** Whether the handle refers to a block, used or free. */
-  has(handle: number): boolean {
-    return handle < ALONE || this.#alone[handle ^ ALONE] !== null
-  }
-
-  /** The array that holds the record, from {@link offset} on. */
-  bytes(handle: number): Uint8Array {
-    if (handle >= ALONE) return this.#alone[handle ^ ALONE] as Uint8Array
-    return this.#pages[handle >>> (PAGE_BITS - UNIT_BITS)] as Uint8Array
-  }
-
-  offset(handle: number): number {
-    return handle >= ALONE ? 0 : (handle & (UNITS_PER_PAGE - 1)) << UNIT_BITS
-  }
-
-  /** The array that holds the record as 32-bit words, from a quarter of {@link offset} on. */
-  words(handle: number): Int32Array {
-    if (handle >= ALONE) return new Int32Array((this.#alone[handle ^ ALONE] as Uint8Array).buffer)
-    return this.#wordPages[handle >>> (PAGE_BITS - UNIT_BITS)] as Int32Array
-  }
-
-  /** Prefetches the first word of records in shared pages; see {@link Table.prefetch}. The result is meaningless. */
-  touch(handles: Int32Array, count: number): number {
-    const pages = this.#wordPages
-    let sink = 0
-    for (let i = 0; i < count; i++) {
-      const handle = handles[i] as number
-      if (handle >= ALONE || handle < 0) continue
-      const words = pages[handle >>> (PAGE_BITS - UNIT_BITS)] as Int32Array
-      sink ^= words[(handle & (UNITS_PER_PAGE - 1)) << (UNIT_BITS - 2)] as number
-    }
-    return sink
-  }
-
-  get pages(): number {
-    return this.#pages.length
-  }
-
-  /** The handle of the first block in a page. Adding the size of a block in units gives the next handle. */
-  firstIn(page: number): number {
-    return page * UNITS_PER_PAGE
-  }
-
-  /** The end of the blocks in a page. */
-  endOf(page: number): number {
-    return page * UNITS_PER_PAGE + (this.#used[page] as number)
-  }
-
-  /** The number of handles, used or free, for records with their own array. */
-  get alone(): number {
-    return this.#alone.length
-  }
-
-  /** The i-th handle for a record with its own array; -1 if it is free. */
-  aloneAt(i: number): number {
-    return this.#alone[i] === null ? -1 : i | ALONE
-  }
-
-  #allocateShared(units: number): number {
-    const page = this.#pages.length - 1
-    const used = this.#used[page] ?? UNITS_PER_PAGE
-    if (used + units > UNITS_PER_PAGE) {
-      this.#addPage()
-      return this.#allocateShared(units)
-    }
-    this.#used[page] = used + units
-    return page * UNITS_PER_PAGE + used
-  }
-
-  #addPage(): void {
-    assert(this.#pages.length < MAX_PAGES, 'the keys and values up to 4 KiB fit into 16 GiB')
-    const page = new Uint8Array(1 << PAGE_BITS)
-    this.#pages.push(page)
-    this.#wordPages.push(new Int32Array(page.buffer))
-    this.#used.push(0)
-  }
-
-  #allocateAlone(units: number): number {
-    const handle = this.#freeAlone.pop() ?? this.#alone.length | ALONE
-    this.#alone[handle ^ ALONE] = new Uint8Array(units << UNIT_BITS)
-    return handle
-  }
-}
-
-/** Units of 16 bytes that a record of `size` bytes takes. */
-function unitsOf(size: number): number {
-  return (size + (1 << UNIT_BITS) - 1) >>> UNIT_BITS
-}
+import { type BlockOwner, Slab, UNIT_BITS, unitsOf } from './slab.ts'
 
 // The header words of a record. The key and the value follow them.
 /** The length of the key, whether the record is free, and its generation. */
@@ -183,15 +43,15 @@ function sizeClassOf(size: number): number {
 
 /**
  * The records of a table: each holds a key, its value, and their metadata. A record is identified by its slab handle,
- * and its bytes do not move until it is freed.
+ * and its bytes move only in {@link compact}.
  *
  * Incremental snapshots (incremental-snapshot.ts) use the generation of a record: the number of the last snapshot that
  * contains it, or that started before the record was created.
  */
-export class Records {
+export class Records implements BlockOwner {
   /** The expiry times of the records that have a TTL. */
   readonly expiries: ExpiryHeap = new ExpiryHeap(this)
-  readonly #slab = new Slab()
+  readonly #slab: Slab = new Slab(this)
 
   /** Creates a record: copies the key, and reserves space for the value and, if `isTimed`, for an expiry time. */
   make(
@@ -215,7 +75,7 @@ export class Records {
 
   free(record: number): void {
     this.detach(record)
-    this.#slab.free(record, this.#sizeOf(record))
+    this.#slab.free(record)
   }
 
   /** Detaches the record from its key, and removes its expiry time. The record stays readable. */
@@ -299,10 +159,10 @@ export class Records {
     if (isCollection) {
       if (present < COLLECTION) return false
       const size = keyEnd + (present & VALUE_LENGTH_MASK)
-      if (!this.#slab.fits(sizeClassOf(keyEnd + length), sizeClassOf(size))) return false
+      if (sizeClassOf(keyEnd + length) !== sizeClassOf(size)) return false
       words[head + VALUE] = length | COLLECTION
     } else {
-      if (!this.#slab.fits(keyEnd + length, keyEnd + present)) return false
+      if (unitsOf(keyEnd + length) !== unitsOf(keyEnd + present)) return false
       words[head + VALUE] = length
     }
     words[head + SHARE_LO] = shareLo
@@ -375,22 +235,50 @@ export class Records {
     this.#setWord(record, HEAD, head | (generation << GENERATION_SHIFT))
   }
 
-  /**
-   * Iterates in memory order over all blocks that existed at the start: yields the record, or -1 for a free block.
-   * Records may be created, changed and freed between two steps.
-   */
-  *blocks(): Iterable<number> {
-    const slab = this.#slab
-    const { pages, alone } = slab
-    for (let page = 0; page < pages; page++) {
-      for (let record = slab.firstIn(page); record < slab.endOf(page); record += unitsOf(this.#sizeOf(record))) {
-        yield (this.#word(record, HEAD) & FREE) === 0 ? record : -1
-      }
-    }
-    for (let i = 0; i < alone; i++) yield slab.aloneAt(i)
+  /** Yields each record, or -1 for a free block; see {@link Slab.blocks}. */
+  blocks(): Iterable<number> {
+    return this.#slab.blocks()
   }
 
-  #sizeOf(record: number): number {
+  /** The memory of the records and of their expiry times, in bytes. */
+  get allocatedBytes(): number {
+    return this.#slab.allocatedBytes + this.expiries.allocatedBytes
+  }
+
+  /** Whether {@link compact} has work to do. */
+  get isSparse(): boolean {
+    return this.#slab.isSparse
+  }
+
+  /**
+   * Moves records out of sparse pages; see {@link Slab.compact}. No record may be detached.
+   *
+   * @param moved replaces the references to a record with those to its copy; both are readable during the call
+   */
+  compact(work: number, isIdle: boolean, moved: (from: number, to: number) => void): void {
+    const slab = this.#slab
+    slab.compact(work, isIdle, (from, to) => {
+      const start = slab.offset(from)
+      copyBytes(
+        slab.bytes(from),
+        start,
+        start + (unitsOf(this.sizeOf(from)) << UNIT_BITS),
+        slab.bytes(to),
+        slab.offset(to),
+      )
+      moved(from, to)
+      const position = this.#position(from)
+      if (position !== NOT_IN_HEAP) this.expiries.replace(position, to)
+      this.#setWord(from, HEAD, this.#word(from, HEAD) | FREE)
+    })
+  }
+
+  isFree(record: number): boolean {
+    return (this.#word(record, HEAD) & FREE) !== 0
+  }
+
+  /** The size of the record in the slab, in bytes. */
+  sizeOf(record: number): number {
     const value = this.#word(record, VALUE)
     const length = HEADER_BYTES + this.keyLength(record) + (value & VALUE_LENGTH_MASK)
     const size = value < 0 ? length + TIMED_BYTES : length
@@ -405,7 +293,7 @@ export class Records {
 
   /** The index of the last word of the record, which stores its heap position. */
   #positionAt(record: number): number {
-    return (this.#slab.offset(record) >> 2) + 4 * unitsOf(this.#sizeOf(record)) - 1
+    return (this.#slab.offset(record) >> 2) + 4 * unitsOf(this.sizeOf(record)) - 1
   }
 
   #word(record: number, word: number): number {

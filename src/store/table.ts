@@ -20,8 +20,8 @@ export const MARK = 0xff
 /** Notifying the listener of this many keys takes tens of ms. */
 const MAX_NOTIFIED = 20_000
 
-/** What a key adds to {@link Table.liveBytes} besides its name and its value: its record header and its bucket. */
-export const ENTRY_BYTES = 48
+/** What a key adds to {@link Table.liveBytes} besides its name and its value: its record header, TTL and index entries. */
+export const ENTRY_BYTES = 80
 
 /** Allocating the structures of an empty table costs as much as reserving this many bytes. */
 const EMPTY_TABLE_BYTES = 64 << 10
@@ -60,6 +60,7 @@ export interface CollectionStorage {
 
 /** The whole contents of a table, which {@link Table.clear} replaces. */
 interface Contents {
+  readonly hashKey: HashKey
   readonly records: Records
   readonly index: GrowingHashIndex
   readonly marked: Uint32Array
@@ -76,7 +77,7 @@ interface Contents {
  *
  * Keys are passed as ranges of larger arrays, and copied. Only {@link find}, {@link put}, {@link expire} and {@link
  * remove} access a key. An entry is the handle of its record, a non-negative number; the entry and its bytes stay valid
- * until the next change.
+ * until the next change or {@link compact}.
  */
 export class Table implements KeyedHashing {
   /** Called after each change of a key. Changes within an {@link attempt} are reported when it commits. */
@@ -315,6 +316,7 @@ export class Table implements KeyedHashing {
     const index = new GrowingHashIndex(FIRST_HOMES)
     // A snapshot in progress continues with the records that it started with.
     this.#contents = {
+      hashKey: this.hashKey,
       records,
       index,
       marked: new Uint32Array(256),
@@ -376,6 +378,24 @@ export class Table implements KeyedHashing {
       records[i] = bucket < 0 ? -1 : index.handle(bucket)
     }
     this.#sink ^= sink ^ this.records.touch(records, count)
+  }
+
+  /** The memory of the records and their indexes, in bytes. Unlike {@link liveBytes}, it differs between replicas. */
+  get allocatedBytes(): number {
+    return this.records.allocatedBytes + this.index.allocatedBytes + (this.order?.allocatedBytes ?? 0)
+  }
+
+  /** Moves records out of sparse pages, which changes their entries; see `Slab.compact`. Call it between commands. */
+  compact(work: number, isIdle: boolean): void {
+    assert(this.#changes === null, 'records do not move during an attempt')
+    const { records } = this
+    records.compact(work, isIdle, (from, to) => {
+      // The snapshot may have passed the new block already.
+      this.#snapshot?.save(to)
+      this.#move(this.hashOf(from), from, to)
+    })
+    // A prefetched handle could now point into the middle of another record.
+    this.prefetched.records.fill(NONE)
   }
 
   /** All entries, unordered. */
@@ -538,17 +558,17 @@ export class Table implements KeyedHashing {
     // Any key may have changed, even if it has the same value again.
     this.watches.cleared(() => true)
     this.#generation = other.#generation
-    this.hashKey = other.hashKey
     this.prefetched.count = 0
     this.#contents = other.#contents
   }
 
   get #contents(): Contents {
-    const { records, marked, order, totals, liveBytes } = this
-    return { records, index: this.index, marked, order, totals, liveBytes, snapshot: this.#snapshot }
+    const { hashKey, records, marked, order, totals, liveBytes } = this
+    return { hashKey, records, index: this.index, marked, order, totals, liveBytes, snapshot: this.#snapshot }
   }
 
-  set #contents({ records, index, marked, order, totals, liveBytes, snapshot }: Contents) {
+  set #contents({ hashKey, records, index, marked, order, totals, liveBytes, snapshot }: Contents) {
+    this.hashKey = hashKey
     this.liveBytes = liveBytes
     this.records = records
     this.index = index

@@ -98,6 +98,8 @@ const MEMBERS = {
     changed: 0,
     queries: 0,
     expiries: 0,
+    hashing: 0,
+    maintenance: 0,
   } satisfies Record<keyof StateMachine, 0>,
 }
 

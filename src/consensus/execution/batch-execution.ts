@@ -162,6 +162,8 @@ export class BatchExecution {
         else this.#bytes = NOTHING
       }
     }
+    const { maintenance } = this.#machine
+    if (maintenance?.isDue === true) maintenance.step(false)
     return this.#bytes.length === 0
   }
 

@@ -109,6 +109,24 @@ export interface StateMachine {
   readonly expiries?: MachineExpiries
   /** Requests a secret key for hash tables, so that clients cannot choose keys that collide. */
   readonly hashing?: KeyedHashing
+  /** Local background work, such as compacting memory. */
+  readonly maintenance?: Maintenance
+}
+
+/**
+ * Work that each replica does at its own pace, between commands and possibly during an incremental snapshot. It must
+ * not affect results, hashes, `StateMachine.liveBytes` or the contents of snapshots.
+ */
+export interface Maintenance {
+  /** Whether {@link step} has work to do. It is read very often. */
+  readonly isDue: boolean
+  /**
+   * Does a few ms of work at most. It must not throw.
+   *
+   * @param isIdle true for the calls by a timer, every 25 ms. False for the calls after some commands have executed,
+   * which should do only as much work as those commands have caused.
+   */
+  step(isIdle: boolean): void
 }
 
 /**

@@ -6,6 +6,7 @@ import type {
   IncrementalRestore,
   IncrementalSnapshot,
   KeyedHashing,
+  Maintenance,
   StateMachine,
 } from '../../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
@@ -13,6 +14,7 @@ import { COMMAND_NAME, NEW_INSTANCE } from '../../consensus/execution/traits.ts'
 import type { ClusterVersion } from '../../consensus/protocol/cluster-version.ts'
 import { KeyQueries } from '../key-queries.ts'
 import { ENTRY_BYTES, Table } from '../table.ts'
+import { TableMaintenance } from '../table-maintenance.ts'
 import { readTable, writeTable } from '../table-snapshot.ts'
 import { readCall, timeOf, writeFailure, writeSuccess, writeTime } from './call.ts'
 import { checkCommands } from './check.ts'
@@ -53,6 +55,7 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
   readonly #table = new Table()
   readonly queries = new KeyQueries(this.#table)
   readonly hashing: KeyedHashing = this.#table
+  readonly maintenance: Maintenance = new TableMaintenance([this.#table])
   /** The state machine version that the cluster uses. */
   #version = Number.POSITIVE_INFINITY
 

@@ -17,6 +17,7 @@ import type { Backup } from '../requests.ts'
 import type { TurnPart } from '../turn-part.ts'
 import { type Backlog, backlogBytes } from './backlog.ts'
 import { EpochEnd, type InFlight, superseded } from './epoch-end.ts'
+import { IdleWork } from './idle-work.ts'
 import type { MemberOptions } from './member-options.ts'
 import { MemberParts } from './member-parts.ts'
 import { type MemberMetrics, metricsOf } from './metrics.ts'
@@ -96,8 +97,20 @@ export class Member extends MemberParts implements ServingParts {
     const { proposals, reads, watches, staleReads, timeHold, freshness, readiness } = this
     const { handshakes, sweeper, expiries, frames, throttle, memoryLimit, space, checkpointer, catchUp } = this
     const requests = [proposals, reads, watches, staleReads, timeHold, freshness, readiness]
+    const idleWork = new IdleWork(options.machine)
     // The checkpointer must run after the other work of a turn.
-    const others = [handshakes, sweeper, expiries, frames, throttle, memoryLimit, space, checkpointer, catchUp]
+    const others = [
+      handshakes,
+      sweeper,
+      expiries,
+      frames,
+      throttle,
+      memoryLimit,
+      space,
+      idleWork,
+      checkpointer,
+      catchUp,
+    ]
     this.#parts = [...requests, ...others].filter((part) => part !== null)
     this.#turns = new Turns(this, this.#epochEnd, this.#parts)
   }

@@ -1,0 +1,20 @@
+import type { StateMachine } from '../../execution/machine.ts'
+import type { TurnPart } from '../turn-part.ts'
+
+/** Lets the state machine finish its maintenance when no more commands arrive, in one step per poll. */
+export class IdleWork implements TurnPart {
+  readonly #machine: StateMachine
+
+  constructor(machine: StateMachine) {
+    this.#machine = machine
+  }
+
+  get dueMs(): number {
+    return this.#machine.maintenance?.isDue === true ? 0 : Number.POSITIVE_INFINITY
+  }
+
+  poll(): void {
+    const { maintenance } = this.#machine
+    if (maintenance?.isDue === true) maintenance.step(true)
+  }
+}
