@@ -1,3 +1,8 @@
+import { meter } from './meter.ts'
+
+/** The cost of comparing one byte of a pattern with one byte of a text, in ns. */
+const STEP_WORK = 10
+
 const STAR = 0x2a
 const QUESTION = 0x3f
 const OPEN = 0x5b
@@ -11,9 +16,11 @@ const same = (byte: number) => byte
 
 /**
  * Whether the whole text matches a Redis glob pattern: `*`, `?`, `[a-z]`, `[^a]`, and `\` as the escape character. The
- * running time is proportional to the text length times {@link effortOf} the pattern, plus both lengths.
+ * running time is proportional to the text length times {@link effortOf} the pattern, plus both lengths. Within a
+ * command, it is charged to the meter.
  */
 export function matches(pattern: Uint8Array, text: Uint8Array, ignoresCase = false): boolean {
+  meter.spend(STEP_WORK * pattern.length)
   const fold = ignoresCase ? lower : same
   let [p, t] = [0, 0]
   /** The pattern position after the latest star, and the end of the text that this star matches so far. */
@@ -31,6 +38,7 @@ export function matches(pattern: Uint8Array, text: Uint8Array, ignoresCase = fal
       continue
     }
     const next = p < pattern.length ? matchOne(pattern, p, text[t] as number, fold) : -1
+    meter.spend(STEP_WORK * Math.max(1, Math.abs(next) - p))
     if (next > 0) {
       p = next
       t++

@@ -2,10 +2,12 @@ import { copyBytes } from '../../consensus/execution/bytes.ts'
 import { meter } from '../meter.ts'
 
 const FIRST_BYTES = 1024
-/** A larger buffer is not kept. */
+/** The cost of writing one line of a reply, without its bytes, in ns. */
+const LINE_WORK = 30
+/** A larger buffer is not reused. */
 const KEPT_BYTES = 64 << 10
 
-/** Writes the reply of a command, in the RESP version that its client or script uses. */
+/** Writes the reply of a command, in the RESP version that its client or script uses. It charges the meter. */
 export class ReplyWriter {
   version: 2 | 3 = 2
   #bytes = new Uint8Array(FIRST_BYTES)
@@ -34,9 +36,9 @@ export class ReplyWriter {
     this.#line(`+${text}`)
   }
 
-  /** @param message begins with a word in capitals, which programs read */
+  /** @param message starts with an error code in capitals, such as `ERR` */
   error(message: string): void {
-    // It may name an argument.
+    // The message may quote an argument.
     this.#line(`-${message.replace(/[\r\n]/g, ' ')}`)
   }
 
@@ -54,28 +56,28 @@ export class ReplyWriter {
     this.#line(text)
   }
 
-  /** A number that need not be whole. */
+  /** Writes a floating-point number. */
   double(text: string): void {
     if (this.version === 2) this.text(text)
     else this.#line(`,${text}`)
   }
 
-  /** No value. */
+  /** Writes a null string. */
   nothing(): void {
     this.#line(this.version === 2 ? '$-1' : '_')
   }
 
-  /** No list. */
+  /** Writes a null array. */
   noArray(): void {
     this.#line(this.version === 2 ? '*-1' : '_')
   }
 
-  /** So many replies follow. */
+  /** Starts an array of `count` replies. */
   array(count: number): void {
     this.#line(`*${count}`)
   }
 
-  /** So many pairs follow. */
+  /** Starts a map of `count` pairs. */
   map(count: number): void {
     this.#line(this.version === 2 ? `*${2 * count}` : `%${count}`)
   }
@@ -84,18 +86,23 @@ export class ReplyWriter {
     this.#line(this.version === 2 ? `*${count}` : `~${count}`)
   }
 
-  /** The same where only `write` finds out how many they are, and returns that. */
-  setOf(write: () => number): void {
+  /** Writes an array whose length is not known in advance: `write` writes the elements, and returns their number. */
+  arrayOf(write: () => number): void {
+    this.headed(write, (count) => this.array(count))
+  }
+
+  /** Calls `write`, and then inserts what `header` writes for its result in front of what it has written. */
+  headed(write: () => number, header: (count: number) => void): void {
     const start = this.#end
     const count = write()
     const middle = this.#end
-    this.set(count)
+    header(count)
     const line = this.#bytes.slice(middle, this.#end)
     this.#bytes.copyWithin(start + line.length, start, middle)
     this.#bytes.set(line, start)
   }
 
-  /** So many pairs follow, each behind {@link pair}. In version 2 they are one list. */
+  /** Starts an array of pairs, each of which starts with {@link pair}. RESP2 flattens them. */
   pairs(count: number): void {
     this.array(this.version === 2 ? 2 * count : count)
   }
@@ -106,6 +113,7 @@ export class ReplyWriter {
 
   /** @param text in ASCII */
   #line(text: string): void {
+    meter.spend(LINE_WORK)
     const { length } = text
     this.#reserve(length + 2)
     const bytes = this.#bytes

@@ -1,13 +1,23 @@
+import { meter } from '../meter.ts'
+
+/** The cost of formatting a score that is not a safe integer, and of parsing any score, in ns. */
+const FORMAT_WORK = 600
+const PARSE_WORK = 100
+/** The cost of parsing one character of a score, in ns. */
+const DIGIT_WORK = 4
+
 const view = new DataView(new ArrayBuffer(8))
 
-/** Up to here a whole score is written with all its digits. */
+/** An integer score up to this size is written with all its digits. */
 const MAX_WHOLE = 2 ** 62
 
 /** A score as Redis 8 writes it: the shortest text that reads back the same. */
 export function scoreText(score: number): string {
   if (!Number.isFinite(score)) return score > 0 ? 'inf' : '-inf'
-  // A weight can make it. What is kept has no sign.
+  // A weight can produce -0 in a reply. Stored scores are never -0.
   if (Object.is(score, -0)) return '-0'
+  if (Number.isSafeInteger(score)) return String(score)
+  meter.spend(FORMAT_WORK)
   if (Number.isInteger(score) && Math.abs(score) <= MAX_WHOLE) return String(BigInt(score))
   const [mantissa = '', power = ''] = score.toExponential().split('e')
   const digits = mantissa.replace(/[-.]/g, '')
@@ -27,8 +37,9 @@ const NUMBER = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i
 const HEXADECIMAL = /^([+-]?)0x([\da-f]+)$/i
 const INFINITE = /^([+-]?)inf(inity)?$/i
 
-/** Null for what is no number, and for a number beyond the range of scores. */
+/** Parses a score. Returns null if the text is not a number, or is beyond the range of a double. */
 export function readScore(text: string): number | null {
+  meter.spend(PARSE_WORK + DIGIT_WORK * text.length)
   if (NUMBER.test(text)) {
     const score = Number(text)
     return Number.isFinite(score) ? score : null

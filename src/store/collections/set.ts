@@ -133,11 +133,14 @@ function difference(context: CommandContext, keys: readonly Uint8Array[]): Walk 
 }
 
 function writeMembers(context: CommandContext, members: Walk): void {
-  context.out.setOf(() => {
-    let count = 0
-    for (let entry = members.next(); entry !== null; entry = members.next(), count++) writeMember(context, entry)
-    return count
-  })
+  context.out.headed(
+    () => {
+      let count = 0
+      for (let entry = members.next(); entry !== null; entry = members.next(), count++) writeMember(context, entry)
+      return count
+    },
+    (count) => context.out.set(count),
+  )
 }
 
 /** They become the set of the first key, whatever it had. */

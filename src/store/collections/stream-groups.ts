@@ -185,7 +185,7 @@ function deliverNew(
   const { first } = stream
   for (const id of ids) {
     // The count goes on only if no entry between the group's position and this one was trimmed or deleted.
-    const counts = group.read !== UNKNOWN && compareIds(group.last, first) >= 0 && !stream.lacksBehind(group.last)
+    const counts = group.read !== UNKNOWN && compareIds(group.last, first) >= 0 && !stream.hasDeletionsFrom(group.last)
     group.read = counts ? group.read + 1 : (stream.countUpTo(id) ?? UNKNOWN)
     group.last = id
     if (!isSilent) group.deliver({ id, consumer, deliveredMs: context.nowMs, deliveries: 1 })

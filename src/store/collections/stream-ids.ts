@@ -1,8 +1,9 @@
 import { compareBytes, copyBytes } from '../../consensus/execution/bytes.ts'
+import { meter } from '../meter.ts'
 import { type CommandContext, ReplyError } from './command-context.ts'
 import type { Entry } from './entries.ts'
 
-/** The id of an entry of a stream: two 64-bit numbers, the highest byte first, so that the bytes have their order. */
+/** The ID of a stream entry: two big-endian 64-bit numbers, so that byte order is ID order. */
 export type Id = Uint8Array
 
 export const ID_BYTES = 16
@@ -13,11 +14,17 @@ export const LAST_ID: Id = new Uint8Array(ID_BYTES).fill(0xff)
 const INVALID = 'ERR Invalid stream ID specified as stream command argument'
 const MAX = 2n ** 64n - 1n
 
+/** The costs of comparing, formatting and parsing an ID, in ns. */
+const COMPARE_WORK = 25
+const FORMAT_WORK = 200
+const PARSE_WORK = 400
+
 export function compareIds(a: Id, b: Id): number {
+  meter.spend(COMPARE_WORK)
   return compareBytes(a, 0, ID_BYTES, b, 0, ID_BYTES)
 }
 
-/** The bytes of one id, and its numbers: to make a view for each takes longer than to copy it. */
+/** A buffer for one ID: copying an ID into it is faster than creating a view of the ID. */
 const bytes = new Uint8Array(ID_BYTES)
 const numbers = new DataView(bytes.buffer)
 
@@ -33,12 +40,14 @@ export function idOf(first: bigint, second: bigint): Id {
 }
 
 export function idText(id: Id): string {
-  return `${parts(id).getBigUint64(0)}-${parts(id).getBigUint64(8)}`
+  meter.spend(FORMAT_WORK)
+  const view = parts(id)
+  return `${view.getBigUint64(0)}-${view.getBigUint64(8)}`
 }
 
 /**
- * The key of an entry: each number of its id as the count of its bytes, and these without the zeros in front. Keys have
- * the order of their ids, and most take half the bytes.
+ * The tree key of an entry: each number of its ID as a byte count, followed by its bytes without leading zeros. Keys
+ * sort like their IDs, and most are half as long.
  */
 export function keyOf(id: Id): Uint8Array {
   let [first, second] = [0, HALF]
@@ -52,7 +61,7 @@ export function keyOf(id: Id): Uint8Array {
   return key
 }
 
-/** Reads what {@link keyOf} has made. */
+/** The ID of a stream entry; the inverse of {@link keyOf}. */
 export function idIn({ bytes, keyStart, keyEnd }: Entry): Id {
   const id = new Uint8Array(ID_BYTES)
   const firstEnd = keyStart + 1 + (bytes[keyStart] as number)
@@ -61,14 +70,24 @@ export function idIn({ bytes, keyStart, keyEnd }: Entry): Id {
   return id
 }
 
-/** The next one, or with -1 the one before; null if there is none. */
+/** The next ID, or the previous one if `step` is -1; null if there is none. */
 export function neighbour(id: Id, step: 1 | -1 = 1): Id | null {
-  const number = ((parts(id).getBigUint64(0) << 64n) | parts(id).getBigUint64(8)) + BigInt(step)
-  return number < 0n || number >> 64n > MAX ? null : idOf(number >> 64n, number & MAX)
+  const next = id.slice()
+  for (let at = ID_BYTES - 1; at >= 0; at--) {
+    const byte = (id[at] as number) + step
+    next[at] = byte
+    if (byte >= 0 && byte <= 0xff) return next
+  }
+  return null
 }
 
-/** @param missing the second part, if the text has only one */
+/**
+ * Parses an ID, or throws a {@link ReplyError}.
+ *
+ * @param missing the sequence number, if the text has none
+ */
 export function readId(text: string, missing = 0n): Id {
+  meter.spend(PARSE_WORK)
   const [, first, second] = /^(\d{1,20})(?:-(\d{1,20}))?$/.exec(text) ?? []
   if (first === undefined) throw new ReplyError(INVALID)
   const [high, low] = [BigInt(first), second === undefined ? missing : BigInt(second)]
@@ -77,8 +96,8 @@ export function readId(text: string, missing = 0n): Id {
 }
 
 /**
- * The id for a new entry behind `last`: the given one, or what `*` stands for. Throws a {@link ReplyError} if it does
- * not come behind.
+ * The ID of a new entry: the given one, with any `*` filled in. Throws a {@link ReplyError} unless it is greater than
+ * `last`.
  */
 export function newId(context: CommandContext, text: string, last: Id): Id {
   const smaller = 'ERR The ID specified in XADD is equal or smaller than the target stream top item'
@@ -103,7 +122,7 @@ export function newId(context: CommandContext, text: string, last: Id): Id {
   return id
 }
 
-/** An end of a range: `-`, `+`, an id, or one behind `(` that is not in it. */
+/** Parses a range bound into an inclusive one: `-`, `+`, an ID, or an exclusive ID after `(`. */
 export function endOf(text: string, isLow: boolean): Id {
   if (text === '-') return FIRST_ID
   if (text === '+') return LAST_ID

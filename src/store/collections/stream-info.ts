@@ -48,7 +48,7 @@ export const STREAM_INFO: CollectionOperations = {
 
 /** How many entries a group has got, and how many are still before it. */
 function writeProgress({ out }: CommandContext, { stream, last, read }: ConsumerGroup): void {
-  const isCounted = read !== UNKNOWN && !stream.lacksBehind(last)
+  const isCounted = read !== UNKNOWN && !stream.hasDeletionsFrom(last)
   const passed = isCounted ? read : stream.countUpTo(last)
   out.text('entries-read')
   if (read === UNKNOWN) out.nothing()

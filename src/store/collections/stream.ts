@@ -3,12 +3,13 @@ import type { Collection } from './collection.ts'
 import { compareIds, FIRST_ID, ID_BYTES, type Id, idIn, keyOf } from './stream-ids.ts'
 import type { Tree } from './tree.ts'
 
-/** What a stream keeps besides its entries: its last id, the highest that was deleted, and how many were added. */
+/** The size of the metadata of a stream: its last ID, the highest deleted ID, and the number of entries added. */
 const EXTRA_BYTES = 2 * ID_BYTES + 8
 
-/** A client may say that so many were added, or read: counting on from there is still exact. */
+/** The maximum count of added or read entries that a client may set. Counting on from it is still exact. */
 export const MAX_ENTRIES: number = 2 ** 52
 
+/** A stream during one command: its entries and its metadata. */
 export class Stream {
   readonly collection: Collection
 
@@ -22,7 +23,7 @@ export class Stream {
     return this.collection.elements
   }
 
-  /** The highest id that there ever was. */
+  /** The highest ID that the stream has ever had. */
   get last(): Id {
     return this.collection.extra.slice(0, ID_BYTES)
   }
@@ -49,17 +50,17 @@ export class Stream {
     writeU64(this.collection.extra, 2 * ID_BYTES, count)
   }
 
-  /** The id of the first entry that is there; 0-0 if there is none. */
+  /** The ID of the first entry; 0-0 if the stream is empty. */
   get first(): Id {
     return this.entries.count === 0 ? FIRST_ID : this.idAt(0)
   }
 
-  /** Of the entry at a place that there is. */
-  idAt(place: number): Id {
-    return idIn(this.entries.at(place))
+  /** The ID of the entry at an existing rank. */
+  idAt(rank: number): Id {
+    return idIn(this.entries.at(rank))
   }
 
-  /** If it has, that is `entries.entry` afterwards. */
+  /** Whether an entry has this ID. If so, it is in `entries.entry` afterwards. */
   has(id: Id): boolean {
     return this.entries.find(keyOf(id)) >= 0
   }
@@ -68,13 +69,13 @@ export class Stream {
     this.collection.save()
   }
 
-  /** The place of the first entry that is not before the id. */
+  /** The rank of the first entry whose ID is at least `id`. */
   rankOf(id: Id): number {
-    const place = this.entries.find(keyOf(id))
-    return place < 0 ? ~place : place
+    const rank = this.entries.find(keyOf(id))
+    return rank < 0 ? ~rank : rank
   }
 
-  /** The places from one id to another one, both included. */
+  /** The ranks `[from, to)` of the entries in an inclusive range of IDs. */
   ranksOf(from: Id, to: Id): readonly [from: number, to: number] {
     const first = this.rankOf(from)
     const last = this.entries.find(keyOf(to))
@@ -87,7 +88,7 @@ export class Stream {
     return true
   }
 
-  /** How many entries were added up to an id, that one included; null if that is not known any more. */
+  /** How many entries were added up to and including an ID; null if deletions make that unknown. */
   countUpTo(id: Id): number | null {
     const { added, last, entries, first, deleted } = this
     if (added === 0) return 0
@@ -95,8 +96,8 @@ export class Stream {
     if (entries.count === 0 && order <= 0) return added
     if (compareIds(id, FIRST_ID) > 0 && compareIds(id, deleted) < 0) return null
     if (order >= 0) return order === 0 ? added : null
-    const place = compareIds(id, first)
-    return this.#hasNoGaps && place <= 0 ? added - entries.count + (place === 0 ? 1 : 0) : null
+    const toFirst = compareIds(id, first)
+    return this.#hasNoGaps && toFirst <= 0 ? added - entries.count + (toFirst === 0 ? 1 : 0) : null
   }
 
   /** Whether all entries come after the ID, with no deleted ones between them. */
@@ -108,8 +109,8 @@ export class Stream {
     return compareIds(this.deleted, FIRST_ID) === 0 || compareIds(this.deleted, this.first) < 0
   }
 
-  /** Whether an entry behind the id was deleted, as far as is known. */
-  lacksBehind(id: Id): boolean {
+  /** Whether an entry at or after the ID is known to have been deleted. */
+  hasDeletionsFrom(id: Id): boolean {
     return this.entries.count > 0 && compareIds(this.deleted, FIRST_ID) > 0 && compareIds(this.deleted, id) >= 0
   }
 }

@@ -1,0 +1,57 @@
+import { meter } from './meter.ts'
+
+// Arrays and byte loops for command handlers. They charge the meter, so a handler that uses nothing else for work that
+// grows with the data is bounded by its allowance. The memory counts until the current data command ends.
+
+/** The cost of one comparison and move in a sort of numbers, in ns. */
+const SORT_STEP_WORK = 8
+/** The cost of a comparison of byte strings, without their bytes, in ns. */
+const COMPARE_WORK = 25
+/** The cost of handling one byte in a JavaScript loop, in ns. */
+const LOOP_BYTE_WORK = 2
+
+/** Returns `length` zeroed bytes. */
+export function allocateBytes(length: number): Uint8Array {
+  meter.reserveScratch(length)
+  return new Uint8Array(length)
+}
+
+/** Returns `count` zeroed integers, such as the ranks of elements. */
+export function allocateRanks(count: number): Uint32Array {
+  meter.reserveScratch(Uint32Array.BYTES_PER_ELEMENT * count)
+  return new Uint32Array(count)
+}
+
+/** Sorts in place, ascending. */
+export function sortRanks(ranks: Uint32Array): Uint32Array {
+  chargeSort(ranks.length)
+  return ranks.sort()
+}
+
+/** Charges for a sort in advance: how many comparisons a native sort makes may differ between versions of Node.js. */
+export function chargeSort(count: number): void {
+  meter.spend(SORT_STEP_WORK * count * (32 - Math.clz32(count)))
+}
+
+/** Returns its argument, after charging for a loop over all its bytes. */
+export function traversed(bytes: Uint8Array): Uint8Array {
+  meter.spend(LOOP_BYTE_WORK * bytes.length)
+  return bytes
+}
+
+/** Compares `a[aStart, aEnd)` with `b[bStart, bEnd)` like `compareBytes`, and charges for their common prefix. */
+export function compareMetered(
+  a: Uint8Array,
+  aStart: number,
+  aEnd: number,
+  b: Uint8Array,
+  bStart: number,
+  bEnd: number,
+): number {
+  const length = Math.min(aEnd - aStart, bEnd - bStart)
+  let common = 0
+  while (common < length && a[aStart + common] === b[bStart + common]) common++
+  meter.spend(COMPARE_WORK + LOOP_BYTE_WORK * common)
+  if (common === length) return aEnd - aStart - (bEnd - bStart)
+  return (a[aStart + common] as number) - (b[bStart + common] as number)
+}
