@@ -67,6 +67,7 @@ const LAYERS = {
 
   store: [CORE],
   'store/collections': [STORE],
+  'store/redis': [STORE],
   'store/json': [STORE],
   'store/lua': [[], NODE],
   'store/requests.ts': [['consensus/node']],

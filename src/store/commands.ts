@@ -92,7 +92,7 @@ export function isTimed(code: number): boolean {
 
 /** Whether an item must have a key. A script has a list of keys instead, and clear has a prefix. */
 export function hasKey(code: number): boolean {
-  return code !== Code.clear && code !== Code.script
+  return code !== Code.clear && code !== Code.script && code !== Code.collection
 }
 
 /** Whether a seed follows the time. */

@@ -14,7 +14,7 @@ import type {
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
 import { COMMAND_KEYS, COMMAND_NAME, IS_KEY_VALUE_STORE } from '../consensus/execution/traits.ts'
 import { ProtocolError } from '../consensus/protocol/assert.ts'
-import { collectionCommand, hasName, readCollectionCommand } from './collection-command.ts'
+import { collectionCommand } from './collection-command.ts'
 import { fieldsDue, progressOf, sizeOf, type TypeName, typeAt } from './collections/collection.ts'
 import { undeliveredOf } from './collections/consumer-group.ts'
 import { MAX_REMOVED } from './collections/field-ttls.ts'
@@ -34,6 +34,7 @@ import {
   Seeds,
   stampCommand,
 } from './operations.ts'
+import { rowAt } from './redis/data-command.ts'
 import { applyScript, type ScriptRunner } from './script.ts'
 import { readScript } from './script-command.ts'
 import { ScriptTexts } from './script-texts.ts'
@@ -85,10 +86,10 @@ export class KeyValueMachine implements StateMachine {
     return true
   }
 
-  [COMMAND_NAME](bytes: Uint8Array, start: number, end: number): string | undefined {
+  [COMMAND_NAME](bytes: Uint8Array, start: number): string | undefined {
     const code = bytes[start]
     if (code !== Code.collection) return Object.entries(Code).find(([, value]) => value === code)?.[0]
-    return readCollectionCommand(bytes, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2), end)?.name
+    return rowAt(bytes, start)?.name
   }
 
   /** The footprint of a script also has keys that no client has named: for the script cache, or made from its seed. */
@@ -320,9 +321,6 @@ export class KeyValueMachine implements StateMachine {
   }
 }
 
-/** The collection commands that only remove a range of elements, and reply with at most a number. */
-const TRIMS = ['ltrim', 'xtrim', 'zremrangebyrank', 'zremrangebyscore', 'zremrangebylex']
-
 /**
  * Whether a command only deletes. Its work is counted but not limited, because data must be removable whatever its
  * size, and deleting it costs less than writing it did. In a script or a transaction it is limited like any command.
@@ -330,8 +328,7 @@ const TRIMS = ['ltrim', 'xtrim', 'zremrangebyrank', 'zremrangebyscore', 'zremran
 function isDeletion(bytes: Uint8Array, start: number): boolean {
   const code = bytes[start]
   if (code !== Code.collection) return code === Code.delete || code === Code.deleteExpired || code === Code.clear
-  const payload = start + ITEM_HEADER_BYTES + readU16(bytes, start + 2)
-  return hasName(bytes, payload, EXPIRE_FIELDS) || TRIMS.some((name) => hasName(bytes, payload, name))
+  return rowAt(bytes, start)?.onlyDeletes === true
 }
 
 /** Whether a command of `size` bytes is a get, or a put that cannot exceed its allowance once it has been charged. */
@@ -444,7 +441,7 @@ class KeyExpiries implements MachineExpiries {
 
   isExpireCommand(bytes: Uint8Array, start: number): boolean {
     if (bytes[start] !== Code.collection) return bytes[start] === Code.deleteExpired
-    return hasName(bytes, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2), EXPIRE_FIELDS)
+    return rowAt(bytes, start)?.name === EXPIRE_FIELDS
   }
 
   before(bytes: Uint8Array, start: number, end: number, timeMs: number): Uint8Array[] {

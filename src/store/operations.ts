@@ -2,8 +2,7 @@ import type { FootprintBuilder } from '../consensus/engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { equalBytes, latin1, readU16, readU32, writeU32, writeU64 } from '../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
-import { type CollectionCommand, readCollectionCommand } from './collection-command.ts'
-import { applyCollection, isCollectionCommand, writtenKeys } from './collections/apply.ts'
+import { applyCollection } from './collections/apply.ts'
 import { type Item, type ItemRange, ResultOutcome, writeOutcome, writeValueResult } from './command-results.ts'
 import {
   ABSENT,
@@ -28,6 +27,8 @@ import {
   TTL_BYTES,
   TtlKind,
 } from './commands.ts'
+import { readDataCommand } from './redis/data-command.ts'
+import type { DataCommand } from './redis/row.ts'
 import { isReserved, RESERVED_PREFIXES, reservedPrefixOf } from './reserved-keys.ts'
 import { readScript, type SentScript, TextForm } from './script-command.ts'
 import { add, addFloat, append, clear, increment, moveTo, readStep, setBit, setRange } from './strings.ts'
@@ -121,12 +122,7 @@ const KINDS: { readonly [code: number]: Kind } = {
   [Code.getAndExpire]: kind({ minBytes: TTL_BYTES, isValid: hasValidTtl, apply: getAndExpire }),
   [Code.stat]: kind({ minBytes: TIME_BYTES + 1, reads: true, apply: stat }),
   [Code.script]: kind({ extraBytes: ANY, isValid: (bytes, start, end) => readScript(bytes, start, end) !== null }),
-  [Code.collection]: kind({
-    minBytes: SEEDED_BYTES,
-    extraBytes: ANY,
-    isValid: isCollectionCommand,
-    apply: applyCollection,
-  }),
+  [Code.collection]: kind({ extraBytes: ANY }),
 }
 
 function isComparison(bytes: Uint8Array, start: number, end: number): boolean {
@@ -183,18 +179,14 @@ interface NamedKey {
 
 /** The keys that an item names. A script lists its keys separately, and the key of clear is a prefix. */
 export function keysOf({ code, bytes, keyStart, keyEnd, end }: CheckedItem): readonly NamedKey[] {
-  const key = bytes.subarray(keyStart, keyEnd)
   if (code === Code.collection) {
-    return keysOfCollection(key, readCollectionCommand(bytes, keyEnd, end) as CollectionCommand)
+    const { row, keys } = readDataCommand(bytes, keyStart, keyEnd, end) as DataCommand
+    return keys.map((key, at) => ({ key, isWritten: row.keys.isWritten(at, keys.length) }))
   }
+  const key = bytes.subarray(keyStart, keyEnd)
   const { reads, otherAt } = KINDS[code] as Kind
   const own = { key, isWritten: !reads }
   return otherAt === 0 ? [own] : [own, { key: bytes.subarray(keyEnd + otherAt, end), isWritten: true }]
-}
-
-function keysOfCollection(key: Uint8Array, command: CollectionCommand): readonly NamedKey[] {
-  const written = writtenKeys(command)
-  return [key, ...command.others].map((one, at) => ({ key: one, isWritten: at < written }))
 }
 
 /**
@@ -212,6 +204,7 @@ export function applyOperation(
   const keyStart = start + ITEM_HEADER_BYTES
   const keyLength = readU16(bytes, start + 2)
   const keyEnd = keyStart + keyLength
+  if (code === Code.collection) return applyCollection(keys, { bytes, keyStart, keyEnd, end }, result)
   const isKey = keyLength > 0 && keyLength <= MAX_KEY_BYTES
   if (keyEnd > end || (!isKey && code !== Code.clear)) return writeOutcome(ResultOutcome.invalid, result)
   const table = isForOneString(code) ? keys.tableFor(bytes, keyStart, keyEnd) : keys
@@ -332,7 +325,7 @@ function checkItem(bytes: Uint8Array, start: number, end: number, keys: Footprin
     keys?.write(USERS_KEY)
   } else if (code === Code.clear) keys?.everything()
   else if (code === Code.script) addScriptKeys(bytes, keyEnd, end, keys)
-  else if (code === Code.collection) addCollectionKeys({ code, bytes, keyStart, keyEnd, end }, keys)
+  else if (code === Code.collection) checkDataCommand(readDataCommand(bytes, keyStart, keyEnd, end), keys)
   else if (known.reads) keys?.read(bytes, keyStart, keyEnd)
   else keys?.write(bytes, keyStart, keyEnd)
   if (known.otherAt > 0) keys?.write(bytes, keyEnd + known.otherAt, end)
@@ -340,19 +333,18 @@ function checkItem(bytes: Uint8Array, start: number, end: number, keys: Footprin
   if (floorKey !== null) keys?.read(floorKey)
 }
 
-function addCollectionKeys(item: CheckedItem, keys: FootprintBuilder | null): void {
-  if (keys === null) return
-  const { bytes, keyStart, keyEnd, end } = item
-  const command = readCollectionCommand(bytes, keyEnd, end) as CollectionCommand
-  if (command.isWide) {
-    keys.everything()
-    // The command only reads the keys that it does not name.
-    keys.unchanging++
+function checkDataCommand(command: DataCommand | null, footprint: FootprintBuilder | null): void {
+  if (command === null) throw bad('malformed payload')
+  const { row, keys, isWide } = command
+  if (isWide && footprint !== null) {
+    footprint.everything()
+    if (row.keys.all !== 'writes') footprint.unchanging++
   }
-  for (const { key, isWritten } of keysOfCollection(bytes.subarray(keyStart, keyEnd), command)) {
-    if (isReserved(key)) throw reserved('hold collections')
-    if (isWritten) keys.write(key)
-    else keys.read(key)
+  for (let at = 0; at < keys.length; at++) {
+    const key = keys[at] as Uint8Array
+    if (isReserved(key)) throw reserved('be used by Redis commands')
+    if (row.keys.isWritten(at, keys.length)) footprint?.write(key)
+    else footprint?.read(key)
   }
 }
 
@@ -416,17 +408,29 @@ export function stampCommand(
   seeds: Seeds,
 ): void {
   const outerCode = bytes[start] as number
-  if (!isTimed(outerCode) && !isList(outerCode)) return
+  if (isTimed(outerCode))
+    stampItem(bytes, outerCode, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2), now(), seeds)
+  if (!isList(outerCode)) return
   for (const { code, keyEnd } of itemsOf(bytes, start, end)) {
-    if (!isTimed(code)) continue
-    const nowMs = now()
-    if (isSeeded(code)) seeds.write(bytes, keyEnd + TIME_BYTES)
-    if (nowMs === null && needsTime(code, bytes[keyEnd + TIME_BYTES] as number, isList(outerCode))) {
-      const why = 'agreed time is unknown on this replica: check the clocks of all replicas for skew'
-      throw new EpaxosError(ErrorCode.clock, why)
-    }
-    writeU64(bytes, keyEnd, nowMs ?? 0)
+    if (isTimed(code)) stampItem(bytes, code, keyEnd, now(), seeds, true)
   }
+}
+
+/** @param at the start of the payload */
+function stampItem(
+  bytes: Uint8Array,
+  code: number,
+  at: number,
+  nowMs: number | null,
+  seeds: Seeds,
+  isInList = false,
+): void {
+  if (isSeeded(code)) seeds.write(bytes, at + TIME_BYTES)
+  if (nowMs === null && needsTime(code, bytes[at + TIME_BYTES] as number, isInList)) {
+    const why = 'agreed time is unknown on this replica: check the clocks of all replicas for skew'
+    throw new EpaxosError(ErrorCode.clock, why)
+  }
+  writeU64(bytes, at, nowMs ?? 0)
 }
 
 /**
@@ -435,7 +439,7 @@ export function stampCommand(
  *
  * @param first the byte of its payload that follows the time
  */
-function needsTime(code: Code, first: number, isInList: boolean): boolean {
+function needsTime(code: number, first: number, isInList: boolean): boolean {
   if (isSeeded(code)) return false
   // The parser of a single stat reports the missing time. In a transaction, the other operations would be applied.
   if (code === Code.stat) return isInList && (first & StatFlag.withoutTime) === 0

@@ -1,8 +1,10 @@
 import { latin1, readU16 } from '../consensus/execution/bytes.ts'
-import { readCollectionCommand } from './collection-command.ts'
 import { Code, EXPECTED_BYTES, isUserCommand } from './commands.ts'
 import { type CheckedItem, checkCommand, itemsOf, keysOf } from './operations.ts'
 import { PAGE_HEADER_BYTES, Query, SCAN_HEADER_BYTES } from './queries.ts'
+import { readDataCommand } from './redis/data-command.ts'
+import type { BoundArguments } from './redis/key-specs.ts'
+import type { DataCommand, Row } from './redis/row.ts'
 import { Role, type Roles } from './roles.ts'
 import { readScript } from './script-command.ts'
 import { isCheckedFor, readUser, type Users } from './users.ts'
@@ -41,9 +43,17 @@ function mayDoItem(roles: Roles, item: CheckedItem, users: Users | null): boolea
     const given = code === Code.putUser ? readUser(bytes, keyEnd + EXPECTED_BYTES, end)?.roles : undefined
     return [present?.roles, given].every((others) => others === undefined || roles.manages(others))
   }
-  const isWide = code === Code.collection && readCollectionCommand(bytes, keyEnd, end)?.isWide
-  if (isWide && !roles.has(Role.read)) return false
+  if (code === Code.collection) {
+    const command = readDataCommand(bytes, keyStart, keyEnd, end) as DataCommand
+    return mayAccess(roles, command.row, command)
+  }
   return keysOf(item).every(({ key, isWritten }) => roles.has(isWritten ? Role.write : Role.read, key))
+}
+
+/** Whether a user with these roles may access the keys of a data command. */
+export function mayAccess(roles: Roles, row: Row, { keys, isWide }: BoundArguments): boolean {
+  if (isWide && !roles.has(row.keys.all === 'writes' ? Role.write : Role.read)) return false
+  return keys.every((key, at) => roles.has(row.keys.isWritten(at, keys.length) ? Role.write : Role.read, key))
 }
 
 /** A script is authorized while it runs, against the roles that it carries. The user must hold those roles. */

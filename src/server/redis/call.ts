@@ -2,6 +2,9 @@ import type { Subscribers } from '../../consensus/node/subscribers.ts'
 import type { Runtime } from '../../consensus/runtime.ts'
 import { storedKey } from '../../store/databases.ts'
 import { effortOf } from '../../store/glob.ts'
+import { parseInteger } from '../../store/redis/arguments.ts'
+import type { KeyPositions } from '../../store/redis/key-specs.ts'
+import type { Row } from '../../store/redis/row.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import type { Accounts, Principal } from '../auth/accounts.ts'
 import type { Channels, SubscriptionKind } from './channels.ts'
@@ -17,7 +20,15 @@ import type { BlockedClients } from './waiting.ts'
 export type CommandHandler = (call: RedisCall) => Plan | null
 
 /** The command flags that `COMMAND` reports. */
-export type CommandFlag = 'readonly' | 'write' | 'fast' | 'denyoom' | 'pubsub' | 'no_auth' | 'no_multi'
+export const REPORTED_FLAGS: readonly string[] = [
+  'readonly',
+  'write',
+  'fast',
+  'denyoom',
+  'pubsub',
+  'no_auth',
+  'no_multi',
+]
 
 /** One entry of the command table. */
 export interface RedisCommand {
@@ -26,13 +37,20 @@ export interface RedisCommand {
   /** The arguments, as the help shows them. */
   readonly syntax: string
   readonly summary: string
-  readonly flags: readonly CommandFlag[]
+  /**
+   * The {@link REPORTED_FLAGS}, and those of the port:
+   * - `any_user`: needs no role, because it reveals nothing secret, affects only its connection, or checks by itself
+   * - `not_queued`: runs immediately between `MULTI` and `EXEC`
+   * - `while_subscribed`: a RESP2 subscriber may send it, although it is no `pubsub` command
+   */
+  readonly flags: readonly string[]
+  readonly isSubcommand: boolean
   /** The number of arguments including the name (two words for a subcommand); -N means at least N. */
   readonly arity: number
-  /** Which arguments are keys: the first, the last (negative from the end) and the step; 0, 0, 0 for none. */
-  readonly keys: readonly [first: number, last: number, step: number]
-  /** Finds the key positions, if they depend on the arguments. */
-  readonly keysAt?: (call: RedisCall) => readonly number[]
+  /** Which arguments are keys, counted from the name of the command or subcommand. */
+  readonly keys: KeyPositions
+  /** The row of the store's command table; null for the port's own commands. */
+  readonly data: Row | null
   readonly run: CommandHandler
   /** The subcommands by lower-case name. */
   readonly subcommands: ReadonlyMap<string, RedisCommand>
@@ -107,9 +125,6 @@ export interface Counts {
 /** The limit on pattern complexity: matching a name takes at most about 100,000 steps. */
 const MAX_EFFORT = 128
 
-const MIN_INT64 = -(2n ** 63n)
-const MAX_INT64 = 2n ** 63n - 1n
-
 /** The context in which a command is planned. */
 export interface CallContext {
   readonly session: RedisSession
@@ -183,13 +198,10 @@ export class RedisCall {
   }
 
   /** The argument as a signed 64-bit integer, in the strict format of Redis. */
-  integer(at: number, problem = NO_INTEGER): bigint {
-    const text = this.args[at]?.toString('latin1') ?? ''
-    if (text.length <= 20 && /^(0|-?[1-9]\d*)$/.test(text)) {
-      const number = BigInt(text)
-      if (number >= MIN_INT64 && number <= MAX_INT64) return number
-    }
-    throw new RedisError(problem)
+  integer(at: number, problem = NO_INTEGER): number | bigint {
+    const number = at < this.count ? parseInteger(this.bytes(at)) : null
+    if (number === null) throw new RedisError(problem)
+    return number
   }
 
   /** Like {@link integer}, but returns a number within the given bounds. */

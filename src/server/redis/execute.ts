@@ -1,16 +1,11 @@
 import { EpaxosError } from '../../consensus/errors.ts'
+import { ReplyError } from '../../store/redis/arguments.ts'
+import { takes } from '../../store/redis/row.ts'
 import { type CallContext, RedisCall, type RedisCommand } from './call.ts'
 import { errorText } from './errors.ts'
 import { type Args, COST_BYTES, MAX_COMMAND_BYTES, MAX_KEPT_ARGUMENTS } from './parser.ts'
 import { checkKeys, checkRun } from './permission.ts'
 import { asOne, type Plan, RedisError, refused, replying } from './plan.ts'
-import { takes } from './table.ts'
-
-/** These commands run immediately between `MULTI` and `EXEC`; all others are queued. */
-const NOT_QUEUED: ReadonlySet<string> = new Set(['exec', 'discard', 'multi', 'watch', 'quit', 'reset'])
-
-/** The commands that a RESP2 subscriber may send, besides the subscription commands. */
-const WHILE_SUBSCRIBED: ReadonlySet<string> = new Set(['ping', 'quit', 'reset'])
 
 const QUEUED: Plan = replying((out) => out.status('QUEUED'))
 
@@ -39,7 +34,7 @@ export function planOf(args: Args, isTooLong: boolean, context: CallContext): Pl
     session.lastCommand = command.name
     if (isTooLong) throw new RedisError(TOO_LONG)
     check(command, args, context)
-    if (queue === null || NOT_QUEUED.has(command.name)) {
+    if (queue === null || command.flags.includes('not_queued')) {
       const plan = run(command, args, context)
       return plan === null ? null : asOne(plan)
     }
@@ -57,7 +52,7 @@ export function planOf(args: Args, isTooLong: boolean, context: CallContext): Pl
 
 /** Plans a command without queueing it. Throws if its arguments are invalid or its keys are forbidden. */
 export function run(command: RedisCommand, args: Args, context: CallContext): Plan | null {
-  const own = command.name.includes('|') ? args.slice(1) : args
+  const own = command.isSubcommand ? args.slice(1) : args
   const plan = command.run(new RedisCall(own, context))
   if (plan !== null) checkKeys(plan, context.session)
   return plan
@@ -66,7 +61,7 @@ export function run(command: RedisCommand, args: Args, context: CallContext): Pl
 export function refusalOf(error: unknown): Plan {
   if (error instanceof EpaxosError) return refused(errorText(error))
   const { message } = error as Error
-  return refused(error instanceof RedisError ? message : `ERR internal: ${message}`)
+  return refused(error instanceof ReplyError ? message : `ERR internal: ${message}`)
 }
 
 /** Detects cross-protocol attacks: a web page could send commands in the body of an HTTP request. */
@@ -81,7 +76,7 @@ function check(command: RedisCommand, args: Args, { session }: CallContext): voi
   if (!takes(command, args.length)) throw new RedisError(`ERR wrong number of arguments for '${name}' command`)
   if (!session.isAdmitted && !flags.includes('no_auth')) throw new RedisError('NOAUTH Authentication required.')
   checkRun(command, session)
-  if (session.isSubscriberOnly && !flags.includes('pubsub') && !WHILE_SUBSCRIBED.has(name)) {
+  if (session.isSubscriberOnly && !flags.includes('pubsub') && !flags.includes('while_subscribed')) {
     throw new RedisError(
       `ERR Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this ` +
         'context',

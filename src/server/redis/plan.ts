@@ -2,6 +2,7 @@ import { isOutOfMemory } from '../../consensus/errors.ts'
 import { GROUP_HEADER_BYTES, MAX_GROUP_BYTES } from '../../consensus/execution/groups.ts'
 import { type CommandResult, ResultOutcome } from '../../store/command-results.ts'
 import { type Condition, sequenceCommand } from '../../store/commands.ts'
+import { NO_INTEGER, ReplyError, SYNTAX } from '../../store/redis/arguments.ts'
 import { failed } from './errors.ts'
 import type { RespWriter } from './reply.ts'
 
@@ -60,11 +61,10 @@ export interface Plan {
   rest?(out: RespWriter): Iterable<void>
 }
 
-/** An error reply. Its message has the Redis format `CODE text`. */
-export class RedisError extends Error {}
+/** The port refuses a command. */
+export class RedisError extends ReplyError {}
 
-export const SYNTAX = 'ERR syntax error'
-export const NO_INTEGER = 'ERR value is not an integer or out of range'
+export { NO_INTEGER, SYNTAX }
 
 const NONE: readonly Uint8Array[] = []
 const NOTHING: Uint8Array = new Uint8Array(0)
@@ -134,6 +134,6 @@ export function replyOf(
   } catch (error) {
     if (out.isReplicated && isOutOfMemory(error)) throw error
     out.rewind(length)
-    out.error(error instanceof RedisError ? error.message : `ERR ${(error as Error).message}`)
+    out.error(error instanceof ReplyError ? error.message : `ERR ${(error as Error).message}`)
   }
 }

@@ -7,14 +7,13 @@ import { MAX_VALUES_BYTES } from '../../store/lua/interpreter.ts'
 import { ScriptAbort } from '../../store/lua/memory.ts'
 import { MAY_RUN } from '../../store/lua/prelude.ts'
 import { mayDo } from '../../store/permission.ts'
+import { takes } from '../../store/redis/row.ts'
 import { ALL_ROLES } from '../../store/roles.ts'
 import type { AppliedCommand, FoundScript, ScriptResult, ScriptRunner } from '../../store/script.ts'
 import { type SentScript, TextForm } from '../../store/script-command.ts'
 import type { Principal } from '../auth/accounts.ts'
 import { type Port, RedisCall, type RedisCommand } from './call.ts'
 import { BITS } from './commands/bits.ts'
-import { BLOCKING } from './commands/blocking.ts'
-import { HASHES, LISTS, OTHERS, SETS, SORTED_SETS, STREAMS } from './commands/collections.ts'
 import { TABLE } from './commands/index.ts'
 import { KEYS } from './commands/keys.ts'
 import { STRINGS } from './commands/strings.ts'
@@ -27,7 +26,6 @@ import { asOne, type Plan, RedisError, replying, replyOf } from './plan.ts'
 import { type RespVersion, RespWriter } from './reply.ts'
 import { type ScriptMessage, withMessages } from './script-messages.ts'
 import { RedisSession } from './session.ts'
-import { takes } from './table.ts'
 
 /** The estimated cost of one Lua step, in ns. */
 const STEP_WORK = 4
@@ -40,7 +38,12 @@ const PUBLISHING: readonly string[] = ['publish', 'spublish']
 
 /** The commands that scripts may call: they depend on no replica-local state. */
 const ALLOWED: ReadonlySet<RedisCommand> = new Set([
-  ...[STRINGS, BITS, KEYS, HASHES, LISTS, SETS, SORTED_SETS, STREAMS, ...BLOCKING, ...OTHERS]
+  ...[
+    STRINGS,
+    BITS,
+    KEYS,
+    { commands: TABLE.commands.filter((one) => one.data !== null || [...one.subcommands.values()][0]?.data) },
+  ]
     .flatMap(({ commands }) => commands)
     .filter(({ name }) => !LONG.has(name))
     .flatMap((command) => [command, ...command.subcommands.values()]),

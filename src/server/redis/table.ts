@@ -1,54 +1,44 @@
-import type { CommandFlag, CommandHandler, RedisCommand } from './call.ts'
+import { type KeyPositions, NO_KEYS } from '../../store/redis/key-specs.ts'
+import type { Row } from '../../store/redis/row.ts'
+import type { CommandHandler, RedisCommand } from './call.ts'
 import { replying } from './plan.ts'
 
 const NO_SUBCOMMANDS: ReadonlyMap<string, RedisCommand> = new Map()
 
 /**
- * Builds a table entry from its help line: the name, then the arguments. Arguments in brackets are optional, and a word
- * that ends with `key` is a key.
+ * Builds the entry of a command that the port implements. Data commands are declared in the store instead.
+ *
+ * @param spec see {@link RedisCommand}; the arity of a subcommand does not count its container
+ * @param help is only shown, never parsed
  */
-export function row(line: string, summary: string, flags: string, run: CommandHandler): RedisCommand {
-  const [name = '', ...words] = line.split(' ')
-  const required = requiredWords(line)
+export function row(
+  [name, arity, flags = '', keys = NO_KEYS]: readonly [
+    name: string,
+    arity: number,
+    flags?: string,
+    keys?: KeyPositions,
+  ],
+  [syntax, summary]: readonly [syntax: string, summary: string],
+  run: CommandHandler,
+): RedisCommand {
   return {
     name,
-    syntax: words.join(' '),
+    syntax,
     summary,
-    flags: flags.split(' ').filter((flag) => flag !== '') as CommandFlag[],
-    arity: line.includes('[') ? -required : required,
-    keys: keysOf(words),
+    flags: flags.split(' '),
+    isSubcommand: false,
+    arity,
+    keys,
+    data: null,
     run,
     subcommands: NO_SUBCOMMANDS,
   }
 }
 
-/** Counts the words that are not in brackets. */
-function requiredWords(line: string): number {
-  let depth = 0
-  const outside = line.replaceAll(/[[\]]|[^[\]]+/g, (part) => {
-    if (part === '[') depth++
-    else if (part === ']') depth--
-    else if (depth === 0) return part
-    return ''
-  })
-  return outside.trim().split(/ +/).length
-}
-
-/** Whether the command accepts `count` arguments, including its name. */
-export function takes({ arity }: RedisCommand, count: number): boolean {
-  return arity > 0 ? count === arity : count >= -arity
-}
-
-function keysOf(words: readonly string[]): RedisCommand['keys'] {
-  const first = words.findIndex((word) => /^\[?(\w+-)?key$/.test(word)) + 1
-  // Keys that are located by a count or a keyword have no fixed positions.
-  if (first === 0 || words.includes('numkeys') || words.includes('STREAMS')) return [0, 0, 0]
-  const line = words.join(' ')
-  if (line.includes('[key value …]')) return [first, -1, 2]
-  const [, behind] = line.split('[key …]')
-  if (behind !== undefined) return [first, -requiredWords(`name${behind}`), 1]
-  const last = words.findLastIndex((word) => /^(\w+-)?key$/.test(word)) + 1
-  return [first, last, 1]
+/** Builds the entry of a data command, under its name without a container. */
+export function dataRow(data: Row, run: CommandHandler): RedisCommand {
+  const name = data.name.slice(data.name.indexOf('|') + 1)
+  return { ...row([name, data.arity, data.flags.join(' '), data.keys], [data.syntax, data.summary], run), data }
 }
 
 /**
@@ -61,18 +51,15 @@ export function container(
   rows: readonly RedisCommand[],
   run?: CommandHandler,
 ): RedisCommand {
-  const help = row('help', 'Prints this help.', '', () => replying((out) => out.texts(helpOf(name, rows))))
-  const subcommands = [...rows, help].map((command) => {
-    const { arity, keys } = command
-    const shifted = arity < 0 ? arity - 1 : arity + 1
-    const [first, last, step] = keys[0] === 0 ? keys : [keys[0] + 1, keys[1] < 0 ? keys[1] : keys[1] + 1, keys[2]]
-    return { ...command, name: `${name}|${command.name}`, arity: shifted, keys: [first, last, step] as const }
+  const help = row(['help', 1, 'any_user'], ['', 'Prints this help.'], () =>
+    replying((out) => out.texts(helpOf(name, rows))),
+  )
+  const subcommands = [...rows, help].map((command): [string, RedisCommand] => {
+    const arity = command.arity + Math.sign(command.arity)
+    return [command.name, { ...command, name: `${name}|${command.name}`, arity, isSubcommand: true }]
   })
-  return {
-    ...row(`${name} [argument …]`, summary, '', run ?? (() => null)),
-    arity: run === undefined ? -2 : -1,
-    subcommands: new Map(subcommands.map((command) => [command.name.slice(name.length + 1), command])),
-  }
+  const spec = run === undefined ? ([name, -2] as const) : ([name, -1, 'any_user'] as const)
+  return { ...row(spec, ['[argument …]', summary], run ?? (() => null)), subcommands: new Map(subcommands) }
 }
 
 function helpOf(name: string, rows: readonly RedisCommand[]): string[] {

@@ -1,6 +1,7 @@
-import { latin1 } from '../../consensus/execution/bytes.ts'
-import type { CollectionCommand } from '../collection-command.ts'
 import { databaseOf } from '../databases.ts'
+import { Arguments, NO_INTEGER, ReplyError, SYNTAX } from '../redis/arguments.ts'
+import type { DataCommand } from '../redis/row.ts'
+import type { Roles } from '../roles.ts'
 import type { Table } from '../table.ts'
 import { Collection, type TypeName } from './collection.ts'
 import type { Pages } from './pages.ts'
@@ -8,24 +9,20 @@ import type { ReplyWriter } from './reply-writer.ts'
 import { type CommandStamp, nameFor } from './root.ts'
 import { readScore } from './scores.ts'
 
-/** A command cannot be done; nothing was changed. The message begins with a word in capitals, which programs read. */
-export class ReplyError extends Error {}
+export { NO_INTEGER, ReplyError, SYNTAX }
 
-export const SYNTAX = 'ERR syntax error'
-export const NO_INTEGER = 'ERR value is not an integer or out of range'
 export const NO_FLOAT = 'ERR value is not a valid float'
 export const WRONG_TYPE = 'WRONGTYPE Operation against a key holding the wrong kind of value'
 
 /** To look an element up, or to keep it for later, takes as long as a walk over so many bytes. */
 export const ELEMENT_BYTES = 100
 
-const INTEGER = /^(0|-?[1-9]\d{0,18})$/
-
 /** The context of one command: its keys and its other arguments, in the order in which they were sent. */
-export class CommandContext {
-  readonly name: string
+export class CommandContext extends Arguments {
   readonly keys: readonly Uint8Array[]
-  readonly args: readonly Uint8Array[]
+  readonly database: number
+  /** See {@link DataCommand.roles}. */
+  readonly roles: Roles | null
   readonly out: ReplyWriter
   /** The command has read {@link nowMs}, and was stamped without a time: its outcome is `noTime`. */
   lacksTime = false
@@ -36,21 +33,21 @@ export class CommandContext {
   #random = 0
   #names = 0
 
-  constructor(
-    table: Table,
-    pages: Pages,
-    command: Pick<CollectionCommand, 'name' | 'args' | 'nowMs' | 'seed' | 'isWide'>,
-    keys: readonly Uint8Array[],
-    out: ReplyWriter,
-  ) {
+  constructor(table: Table, pages: Pages, command: DataCommand, out: ReplyWriter) {
+    super(command.row.name, command.args)
     this.#table = table
     this.#pages = pages
-    this.name = command.name
-    this.args = command.args
     this.#moment = command
     this.#isWide = command.isWide
-    this.keys = keys
+    this.keys = command.keys
+    this.database = command.database
+    this.roles = command.roles
     this.out = out
+  }
+
+  /** The table of all keys. A handler may access only {@link keys}, unless its row covers all keys. */
+  get table(): Table {
+    return this.#table
   }
 
   /** The agreed time of the command, in ms since 1970. Throws a {@link ReplyError} if it has none. */
@@ -144,37 +141,6 @@ export class CommandContext {
     return Collection.of(table, this.#pages, key, () => nameFor(key, this.#moment, this.#names++), record)
   }
 
-  text(at: number): string {
-    const arg = this.args[at]
-    return arg === undefined ? '' : latin1(arg)
-  }
-
-  /** The argument as the name of an option; empty if there is none. */
-  word(at: number): string {
-    return this.text(at).toUpperCase()
-  }
-
-  /** A 64-bit integer, as Redis writes it. */
-  integer(at: number, problem = NO_INTEGER): bigint {
-    const text = this.text(at)
-    const number = INTEGER.test(text) ? BigInt(text) : null
-    if (number === null || number !== BigInt.asIntN(64, number)) throw new ReplyError(problem)
-    return number
-  }
-
-  /** The same as a number: beyond ±2⁵³ it is the nearest one. */
-  number(at: number, problem = NO_INTEGER): number {
-    return Number(this.integer(at, problem))
-  }
-
-  /** At least `least`, or that is the problem; and at most `most`. */
-  count(at: number, min: number, problem: string, max = Number.POSITIVE_INFINITY): number {
-    const number = this.number(at, problem)
-    if (number < min) throw new ReplyError(problem)
-    if (number > max) throw new ReplyError(`ERR value is out of range, must be at most ${max}`)
-    return number
-  }
-
   score(at: number, problem = NO_FLOAT): number {
     const score = readScore(this.text(at))
     if (score === null) throw new ReplyError(problem)
@@ -193,23 +159,6 @@ export function badOptions({ name }: CommandContext): ReplyError {
 /** A key of the store as its client names it. */
 export function shown(key: Uint8Array): Uint8Array {
   return databaseOf(key)[1]
-}
-
-/** What a command does with its keys, and how it is done. */
-export interface CollectionOperation {
-  /** How many of its first keys it may change. */
-  readonly writes: number
-  readonly run: (context: CommandContext) => void
-}
-
-export type CollectionOperations = { readonly [name: string]: CollectionOperation }
-
-export function reads(run: CollectionOperation['run']): CollectionOperation {
-  return { writes: 0, run }
-}
-
-export function writes(run: CollectionOperation['run'], keys = 1): CollectionOperation {
-  return { writes: keys, run }
 }
 
 /** The places from `start` to `end`, counted from the end if they are negative, of `count`: `[from, to)`. */

@@ -1,13 +1,8 @@
 import { latin1 } from '../../consensus/execution/bytes.ts'
+import { reads, writes } from '../redis/key-specs.ts'
+import type { Rows } from '../redis/row.ts'
 import type { Collection } from './collection.ts'
-import {
-  type CollectionOperations,
-  type CommandContext,
-  ELEMENT_BYTES,
-  ReplyError,
-  reads,
-  writes,
-} from './command-context.ts'
+import { type CommandContext, ELEMENT_BYTES, ReplyError } from './command-context.ts'
 import { type Entry, entryOf } from './entries.ts'
 import { memberKey } from './members.ts'
 import { expiredUntil, TIME_BYTES, timeAt, timeBytes } from './root.ts'
@@ -31,27 +26,72 @@ export interface FieldTtl {
 }
 
 /** `HEXPIRE` and its family: fields of hashes that end by themselves. */
-export const FIELD_TTLS: CollectionOperations = {
-  hexpire: writes((context) => expire(context, 1000, false)),
-  hpexpire: writes((context) => expire(context, 1, false)),
-  hexpireat: writes((context) => expire(context, 1000, true)),
-  hpexpireat: writes((context) => expire(context, 1, true)),
-  httl: reads((context) =>
-    writeCodes(context, (expiresAt, stampMs) => Math.ceil(remainingMs(context, expiresAt, stampMs) / 1000)),
-  ),
-  hpttl: reads((context) => writeCodes(context, (expiresAt, stampMs) => remainingMs(context, expiresAt, stampMs))),
-  hexpiretime: reads((context) => writeCodes(context, (expiresAt) => Math.ceil(expiresAt / 1000))),
-  hpexpiretime: reads((context) => writeCodes(context, (expiresAt) => expiresAt)),
-  hpersist: writes((context) => {
-    // A wrong type is said first.
-    context.find(context.keys[0], 'hash')
-    each(context, fieldsOf(context, 0), (hash, key) => {
-      if (fieldExpiry(hash, key) === 0) return Code.noTtl
-      setFieldExpiry(hash, key, 0)
-      return Code.done
-    })
-  }),
-  hlapse: writes(deleteExpired),
+export const FIELD_TTLS: Rows = {
+  hexpire: {
+    spec: [-6, writes(1), 'write fast'],
+    help: ['key seconds [NX | XX | GT | LT] FIELDS numfields field [field …]', 'Sets field TTLs in seconds.'],
+    run: (context) => expire(context, 1000, false),
+  },
+  hpexpire: {
+    spec: [-6, writes(1), 'write fast'],
+    help: ['key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field …]', 'Sets field TTLs in ms.'],
+    run: (context) => expire(context, 1, false),
+  },
+  hexpireat: {
+    spec: [-6, writes(1), 'write fast'],
+    help: [
+      'key seconds [NX | XX | GT | LT] FIELDS numfields field [field …]',
+      'Sets field expiry times in Unix seconds.',
+    ],
+    run: (context) => expire(context, 1000, true),
+  },
+  hpexpireat: {
+    spec: [-6, writes(1), 'write fast'],
+    help: [
+      'key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field …]',
+      'Sets field expiry times in Unix ms.',
+    ],
+    run: (context) => expire(context, 1, true),
+  },
+  httl: {
+    spec: [-5, reads(1), 'readonly fast'],
+    help: ['key FIELDS numfields field [field …]', 'Returns field TTLs in seconds.'],
+    run: (context) =>
+      writeCodes(context, (expiresAt, stampMs) => Math.ceil(remainingMs(context, expiresAt, stampMs) / 1000)),
+  },
+  hpttl: {
+    spec: [-5, reads(1), 'readonly fast'],
+    help: ['key FIELDS numfields field [field …]', 'Returns field TTLs in ms.'],
+    run: (context) => writeCodes(context, (expiresAt, stampMs) => remainingMs(context, expiresAt, stampMs)),
+  },
+  hexpiretime: {
+    spec: [-5, reads(1), 'readonly fast'],
+    help: ['key FIELDS numfields field [field …]', 'Returns field expiry times in Unix seconds.'],
+    run: (context) => writeCodes(context, (expiresAt) => Math.ceil(expiresAt / 1000)),
+  },
+  hpexpiretime: {
+    spec: [-5, reads(1), 'readonly fast'],
+    help: ['key FIELDS numfields field [field …]', 'Returns field expiry times in Unix ms.'],
+    run: (context) => writeCodes(context, (expiresAt) => expiresAt),
+  },
+  hpersist: {
+    spec: [-5, writes(1), 'write fast'],
+    help: ['key FIELDS numfields field [field …]', 'Removes field TTLs.'],
+    run: (context) => {
+      // A wrong type is said first.
+      context.find(context.keys[0], 'hash')
+      each(context, fieldsOf(context, 0), (hash, key) => {
+        if (fieldExpiry(hash, key) === 0) return Code.noTtl
+        setFieldExpiry(hash, key, 0)
+        return Code.done
+      })
+    },
+  },
+  hlapse: {
+    spec: [-3, writes(1), 'write internal deletes'],
+    help: ['key time [PURGE]', 'Expires the fields that are due.'],
+    run: deleteExpired,
+  },
 }
 
 /**

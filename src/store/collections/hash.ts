@@ -1,15 +1,9 @@
 import { fromLatin1, latin1 } from '../../consensus/execution/bytes.ts'
+import { reads, writes } from '../redis/key-specs.ts'
+import type { Rows } from '../redis/row.ts'
 import { addDecimals, INFINITE, MAX_NUMBER_LENGTH } from '../strings.ts'
 import type { Collection } from './collection.ts'
-import {
-  type CollectionOperations,
-  type CommandContext,
-  NO_FLOAT,
-  ReplyError,
-  reads,
-  SYNTAX,
-  writes,
-} from './command-context.ts'
+import { type CommandContext, NO_FLOAT, ReplyError, SYNTAX } from './command-context.ts'
 import { type Entry, entryOf } from './entries.ts'
 import {
   expiryOf,
@@ -30,106 +24,189 @@ import { expiredUntil } from './root.ts'
 const INTEGER = /^(0|-?[1-9]\d{0,18})$/
 
 /** Hashes: fields with values. The key of an entry is that of its field as a member. */
-export const HASHES: CollectionOperations = {
-  hset: writes((context) => context.out.integer(setAll(context, 'hset'))),
-  hmset: writes((context) => {
-    setAll(context, 'hmset')
-    context.out.ok()
-  }),
-  hsetnx: writes((context) => {
-    const hash = context.open(context.keys[0], 'hash')
-    const [field, value] = context.args as [Uint8Array, Uint8Array]
-    const isNew = fieldOf(hash, field) === null
-    if (isNew) {
-      put(hash, field, value)
-      hash.save()
-    }
-    context.out.integer(isNew ? 1 : 0)
-  }),
-  hget: reads((context) => writeValue(context, context.find(context.keys[0], 'hash'), context.args[0])),
-  hmget: reads((context) => {
-    const hash = context.find(context.keys[0], 'hash')
-    context.out.array(context.args.length)
-    for (const field of context.args) writeValue(context, hash, field)
-  }),
-  hdel: writes((context) => {
-    const hash = context.find(context.keys[0], 'hash')
-    let count = 0
-    for (const field of context.args) if (remove(hash, field)) count++
-    if (count > 0) hash?.save()
-    context.out.integer(count)
-  }),
-  hexists: reads((context) =>
-    context.out.integer(fieldOf(context.find(context.keys[0], 'hash'), context.args[0]) === null ? 0 : 1),
-  ),
-  hlen: reads((context) => context.out.integer(context.find(context.keys[0], 'hash')?.count ?? 0)),
-  hstrlen: reads((context) => {
-    context.out.integer(fieldOf(context.find(context.keys[0], 'hash'), context.args[0])?.length ?? 0)
-  }),
-  hgetall: reads((context) => {
-    const hash = context.find(context.keys[0], 'hash')
-    context.out.map(hash?.count ?? 0)
-    for (const entry of liveEntries(context, hash)) {
-      writeMember(context, entry)
-      context.out.bytes(entry.value)
-    }
-  }),
-  hkeys: reads((context) => {
-    const hash = context.find(context.keys[0], 'hash')
-    context.out.array(hash?.count ?? 0)
-    for (const entry of liveEntries(context, hash)) writeMember(context, entry)
-  }),
-  hvals: reads((context) => {
-    const hash = context.find(context.keys[0], 'hash')
-    context.out.array(hash?.count ?? 0)
-    for (const entry of liveEntries(context, hash)) context.out.bytes(entry.value)
-  }),
-  hincrby: writes((context) => {
-    const step = context.integer(1)
-    change(context, (text) => {
-      if (!INTEGER.test(text)) throw new ReplyError('ERR hash value is not an integer')
-      const sum = BigInt(text) + step
-      if (sum !== BigInt.asIntN(64, sum)) throw new ReplyError('ERR increment or decrement would overflow')
-      context.out.integer(sum)
-      return String(sum)
-    })
-  }),
-  hincrbyfloat: writes((context) => {
-    const step = context.text(1)
-    if (/inf/i.test(step)) throw new ReplyError('ERR value is NaN or Infinity')
-    if (addDecimals(step, '0') === null) throw new ReplyError(NO_FLOAT)
-    change(context, (text) => {
-      const sum = addDecimals(text, step)
-      if (sum === null) throw new ReplyError('ERR hash value is not a float')
-      if (sum === INFINITE) throw new ReplyError('ERR increment would produce NaN or Infinity')
-      context.out.text(sum)
-      return sum
-    })
-  }),
-  hrandfield: reads(random),
-  hscan: reads((context) => {
-    const hash = context.find(context.keys[0], 'hash')
-    scan(
-      context,
-      hash?.elements,
-      2,
-      (entry) => context.out.bytes(entry.value),
-      (entry) => isLive(context, hash as Collection, entry),
-    )
-  }),
-  hgetex: writes(getEx),
-  hsetex: writes(setEx),
-  hgetdel: writes((context) => {
-    const hash = context.find(context.keys[0], 'hash')
-    const fields = fieldsOf(context, 0)
-    context.out.array(fields.length)
-    let hasChanged = false
-    for (const field of fields) {
-      writeValue(context, hash, field)
-      hasChanged = remove(hash, field) || hasChanged
-    }
-    if (hasChanged) hash?.save()
-  }),
+export const HASHES: Rows = {
+  hset: {
+    spec: [-4, writes(1), 'write denyoom fast'],
+    help: ['key field value [field value …]', 'Sets fields of a hash.'],
+    run: (context) => context.out.integer(setAll(context, 'hset')),
+  },
+  hmset: {
+    spec: [-4, writes(1), 'write denyoom fast'],
+    help: ['key field value [field value …]', 'Legacy form of HSET.'],
+    run: (context) => {
+      setAll(context, 'hmset')
+      context.out.ok()
+    },
+  },
+  hsetnx: {
+    spec: [4, writes(1), 'write denyoom fast'],
+    help: ['key field value', 'Sets a field if it does not exist.'],
+    run: (context) => {
+      const hash = context.open(context.keys[0], 'hash')
+      const [field, value] = context.args as [Uint8Array, Uint8Array]
+      const isNew = fieldOf(hash, field) === null
+      if (isNew) {
+        put(hash, field, value)
+        hash.save()
+      }
+      context.out.integer(isNew ? 1 : 0)
+    },
+  },
+  hget: {
+    spec: [3, reads(1), 'readonly fast'],
+    help: ['key field', 'Returns the value of a field.'],
+    run: (context) => writeValue(context, context.find(context.keys[0], 'hash'), context.args[0]),
+  },
+  hmget: {
+    spec: [-3, reads(1), 'readonly fast'],
+    help: ['key field [field …]', 'Returns the values of several fields.'],
+    run: (context) => {
+      const hash = context.find(context.keys[0], 'hash')
+      context.out.array(context.args.length)
+      for (const field of context.args) writeValue(context, hash, field)
+    },
+  },
+  hdel: {
+    spec: [-3, writes(1), 'write fast'],
+    help: ['key field [field …]', 'Deletes fields.'],
+    run: (context) => {
+      const hash = context.find(context.keys[0], 'hash')
+      let count = 0
+      for (const field of context.args) if (remove(hash, field)) count++
+      if (count > 0) hash?.save()
+      context.out.integer(count)
+    },
+  },
+  hexists: {
+    spec: [3, reads(1), 'readonly fast'],
+    help: ['key field', 'Checks whether a field exists.'],
+    run: (context) =>
+      context.out.integer(fieldOf(context.find(context.keys[0], 'hash'), context.args[0]) === null ? 0 : 1),
+  },
+  hlen: {
+    spec: [2, reads(1), 'readonly fast'],
+    help: ['key', 'Counts the fields of a hash.'],
+    run: (context) => context.out.integer(context.find(context.keys[0], 'hash')?.count ?? 0),
+  },
+  hstrlen: {
+    spec: [3, reads(1), 'readonly fast'],
+    help: ['key field', 'Returns the length of a field value.'],
+    run: (context) => {
+      context.out.integer(fieldOf(context.find(context.keys[0], 'hash'), context.args[0])?.length ?? 0)
+    },
+  },
+  hgetall: {
+    spec: [2, reads(1), 'readonly'],
+    help: ['key', 'Returns all fields and values.'],
+    run: (context) => {
+      const hash = context.find(context.keys[0], 'hash')
+      context.out.map(hash?.count ?? 0)
+      for (const entry of liveEntries(context, hash)) {
+        writeMember(context, entry)
+        context.out.bytes(entry.value)
+      }
+    },
+  },
+  hkeys: {
+    spec: [2, reads(1), 'readonly'],
+    help: ['key', 'Returns all field names.'],
+    run: (context) => {
+      const hash = context.find(context.keys[0], 'hash')
+      context.out.array(hash?.count ?? 0)
+      for (const entry of liveEntries(context, hash)) writeMember(context, entry)
+    },
+  },
+  hvals: {
+    spec: [2, reads(1), 'readonly'],
+    help: ['key', 'Returns all field values.'],
+    run: (context) => {
+      const hash = context.find(context.keys[0], 'hash')
+      context.out.array(hash?.count ?? 0)
+      for (const entry of liveEntries(context, hash)) context.out.bytes(entry.value)
+    },
+  },
+  hincrby: {
+    spec: [4, writes(1), 'write denyoom fast'],
+    help: ['key field increment', 'Increments a field by an integer.'],
+    run: (context) => {
+      const step = context.integer(1)
+      change(context, (text) => {
+        if (!INTEGER.test(text)) throw new ReplyError('ERR hash value is not an integer')
+        const sum = BigInt(text) + step
+        if (sum !== BigInt.asIntN(64, sum)) throw new ReplyError('ERR increment or decrement would overflow')
+        context.out.integer(sum)
+        return String(sum)
+      })
+    },
+  },
+  hincrbyfloat: {
+    spec: [4, writes(1), 'write denyoom fast'],
+    help: ['key field increment', 'Increments a field by a float.'],
+    run: (context) => {
+      const step = context.text(1)
+      if (/inf/i.test(step)) throw new ReplyError('ERR value is NaN or Infinity')
+      if (addDecimals(step, '0') === null) throw new ReplyError(NO_FLOAT)
+      change(context, (text) => {
+        const sum = addDecimals(text, step)
+        if (sum === null) throw new ReplyError('ERR hash value is not a float')
+        if (sum === INFINITE) throw new ReplyError('ERR increment would produce NaN or Infinity')
+        context.out.text(sum)
+        return sum
+      })
+    },
+  },
+  hrandfield: {
+    spec: [-2, reads(1), 'readonly'],
+    help: ['key [count [WITHVALUES]]', 'Returns random fields.'],
+    run: random,
+  },
+  hscan: {
+    spec: [-3, reads(1), 'readonly'],
+    help: ['key cursor [MATCH pattern] [COUNT count] [NOVALUES]', 'Iterates over the fields.'],
+    run: (context) => {
+      const hash = context.find(context.keys[0], 'hash')
+      scan(
+        context,
+        hash?.elements,
+        2,
+        (entry) => context.out.bytes(entry.value),
+        (entry) => isLive(context, hash as Collection, entry),
+      )
+    },
+  },
+  hgetex: {
+    spec: [-5, writes(1), 'write fast'],
+    help: [
+      'key [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | PERSIST] FIELDS numfields ' +
+        'field [field …]',
+      'Returns field values and optionally changes their TTLs.',
+    ],
+    run: getEx,
+  },
+  hsetex: {
+    spec: [-6, writes(1), 'write denyoom fast'],
+    help: [
+      'key [FNX | FXX] [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | KEEPTTL] FIELDS ' +
+        'numfields field value [field value …]',
+      'Sets fields, optionally with a TTL.',
+    ],
+    run: setEx,
+  },
+  hgetdel: {
+    spec: [-5, writes(1), 'write fast'],
+    help: ['key FIELDS numfields field [field …]', 'Deletes fields, and returns their values.'],
+    run: (context) => {
+      const hash = context.find(context.keys[0], 'hash')
+      const fields = fieldsOf(context, 0)
+      context.out.array(fields.length)
+      let hasChanged = false
+      for (const field of fields) {
+        writeValue(context, hash, field)
+        hasChanged = remove(hash, field) || hasChanged
+      }
+      if (hasChanged) hash?.save()
+    },
+  },
 }
 
 /** Reads fields, and changes when they end. */

@@ -1,6 +1,8 @@
 import { latin1 } from '../../consensus/execution/bytes.ts'
+import { reads } from '../redis/key-specs.ts'
+import type { Rows } from '../redis/row.ts'
 import type { Collection } from './collection.ts'
-import { type CollectionOperations, reads } from './command-context.ts'
+import { type CommandContext, ReplyError } from './command-context.ts'
 
 /** The longest text that Redis keeps within its object. */
 const EMBEDDED_BYTES = 44
@@ -15,33 +17,70 @@ const INTEGER = /^(0|-?[1-9]\d{0,18})$/
 const isInteger = (text: string) => INTEGER.test(text) && BigInt(text) === BigInt.asIntN(64, BigInt(text))
 
 /** What can be asked of a key with anything. */
-export const KEYS: CollectionOperations = {
-  type: reads((context) => {
-    const found = context.look(context.keys[0] as Uint8Array)
-    context.out.status(found === null ? 'none' : found instanceof Uint8Array ? 'string' : found.type)
-  }),
+export const KEYS: Rows = {
+  type: {
+    spec: [2, reads(1), 'readonly fast'],
+    help: ['key', 'Returns the type of a key, or none.'],
+    run: (context) => {
+      const found = context.look(context.keys[0] as Uint8Array)
+      context.out.status(found === null ? 'none' : found instanceof Uint8Array ? 'string' : found.type)
+    },
+  },
   /** About how many bytes it takes: of a large collection some entries are measured. */
-  memory: reads((context) => {
-    const found = context.look(context.keys[0] as Uint8Array)
-    const key = (context.keys[0] as Uint8Array).length + RECORD_BYTES
-    if (found === null) context.out.nothing()
-    else if (found instanceof Uint8Array) context.out.integer(key + found.length)
-    else {
-      let [bytes, seen] = [0, 0]
-      for (const { keyStart, end } of found.elements.entries(0, Math.min(found.count, MEASURED))) {
-        bytes += end - keyStart
-        seen++
+  'memory|usage': {
+    spec: [-2, reads(1), 'readonly'],
+    help: ['key [SAMPLES count]', 'Estimates the memory usage of a key in bytes.'],
+    run: (context) => {
+      const found = context.look(context.keys[0] as Uint8Array)
+      const key = (context.keys[0] as Uint8Array).length + RECORD_BYTES
+      if (found === null) context.out.nothing()
+      else if (found instanceof Uint8Array) context.out.integer(key + found.length)
+      else {
+        let [bytes, seen] = [0, 0]
+        for (const { keyStart, end } of found.elements.entries(0, Math.min(found.count, MEASURED))) {
+          bytes += end - keyStart
+          seen++
+        }
+        const trees = found.type === 'zset' ? 2 : 1
+        context.out.integer(key + Math.ceil((trees * bytes * found.count) / Math.max(1, seen)))
       }
-      const trees = found.type === 'zset' ? 2 : 1
-      context.out.integer(key + Math.ceil((trees * bytes * found.count) / Math.max(1, seen)))
-    }
-  }),
+    },
+  },
   /** The name of the form in which Redis would keep what the key has. */
-  encoding: reads((context) => {
-    const found = context.look(context.keys[0] as Uint8Array)
-    if (found === null) context.out.nothing()
-    else context.out.text(found instanceof Uint8Array ? formOfString(found) : formOf(found))
-  }),
+  'object|encoding': {
+    spec: [2, reads(1), 'readonly'],
+    help: ['key', 'Returns the encoding that Redis would use.'],
+    run: (context) => {
+      const found = context.look(context.keys[0] as Uint8Array)
+      if (found === null) context.out.nothing()
+      else context.out.text(found instanceof Uint8Array ? formOfString(found) : formOf(found))
+    },
+  },
+  'object|refcount': {
+    spec: [2, reads(1), 'readonly'],
+    help: ['key', 'Always returns 1.'],
+    run: (context) => replyIfExists(context, 1),
+  },
+  'object|idletime': {
+    spec: [2, reads(1), 'readonly'],
+    help: ['key', 'Always returns 0: access times are not tracked.'],
+    run: (context) => replyIfExists(context, 0),
+  },
+  'object|freq': {
+    spec: [2, reads(1), 'readonly'],
+    help: ['key', 'Not supported: access frequency is not tracked.'],
+    run: () => {
+      throw new ReplyError(
+        'ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching ' +
+          'between policies at runtime LRU and LFU data will take some time to adjust.',
+      )
+    },
+  },
+}
+
+function replyIfExists(context: CommandContext, number: number): void {
+  if (context.look(context.keys[0] as Uint8Array) === null) context.out.nothing()
+  else context.out.integer(number)
 }
 
 function formOfString(value: Uint8Array): string {

@@ -1,15 +1,8 @@
 import { equalBytes } from '../../consensus/execution/bytes.ts'
+import { counted, reads, writes } from '../redis/key-specs.ts'
+import type { Rows } from '../redis/row.ts'
 import type { Collection } from './collection.ts'
-import {
-  type CollectionOperations,
-  type CommandContext,
-  ReplyError,
-  rangeOf,
-  reads,
-  SYNTAX,
-  shown,
-  writes,
-} from './command-context.ts'
+import { type CommandContext, ReplyError, rangeOf, SYNTAX, shown } from './command-context.ts'
 import { entryOf } from './entries.ts'
 
 type End = 'LEFT' | 'RIGHT'
@@ -17,86 +10,185 @@ type End = 'LEFT' | 'RIGHT'
 const ALL = Number.POSITIVE_INFINITY
 
 /** Lists: elements without keys, each at its place. */
-export const LISTS: CollectionOperations = {
-  lpush: writes((context) => push(context, 'LEFT')),
-  rpush: writes((context) => push(context, 'RIGHT')),
-  lpushx: writes((context) => pushToExisting(context, 'LEFT')),
-  rpushx: writes((context) => pushToExisting(context, 'RIGHT')),
-  lpop: writes((context) => pop(context, 'LEFT')),
-  rpop: writes((context) => pop(context, 'RIGHT')),
-  llen: reads((context) => context.out.integer(context.find(context.keys[0], 'list')?.count ?? 0)),
-  lindex: reads((context) => {
-    const list = context.find(context.keys[0], 'list')
-    const place = list === null ? -1 : rankOf(context.number(0), list)
-    if (place < 0) context.out.nothing()
-    else context.out.bytes((list as Collection).elements.at(place).value)
-  }),
-  lset: writes((context) => {
-    const list = context.find(context.keys[0], 'list')
-    if (list === null) throw new ReplyError('ERR no such key')
-    const place = rankOf(context.number(0), list)
-    if (place < 0) throw new ReplyError('ERR index out of range')
-    list.elements.splice(place, place + 1, [entryOf(null, context.args[1] as Uint8Array)])
-    list.save()
-    context.out.ok()
-  }),
-  linsert: writes((context) => {
-    const where = context.word(0)
-    if (where !== 'BEFORE' && where !== 'AFTER') throw new ReplyError(SYNTAX)
-    const list = context.find(context.keys[0], 'list')
-    if (list === null) return context.out.integer(0)
-    const [found] = ranksOf(list, context.args[1] as Uint8Array, 1, 1, ALL)
-    if (found === undefined) return context.out.integer(-1)
-    const place = where === 'BEFORE' ? found : found + 1
-    list.elements.splice(place, place, [entryOf(null, context.args[2] as Uint8Array)])
-    list.save()
-    context.out.integer(list.count)
-  }),
-  lrange: reads((context) => {
-    const [start, end] = [context.number(0), context.number(1)]
-    const list = context.find(context.keys[0], 'list')
-    const [from, to] = rangeOf(start, end, list?.count ?? 0)
-    context.out.array(to - from)
-    for (const { bytes, valueStart, end } of list?.elements.entries(from, to) ?? [])
-      context.out.bytes(bytes, valueStart, end)
-  }),
-  ltrim: writes((context) => {
-    const [start, end] = [context.number(0), context.number(1)]
-    const list = context.find(context.keys[0], 'list')
-    if (list !== null) {
-      const [from, to] = rangeOf(start, end, list.count)
-      list.elements.splice(to, list.count)
-      list.elements.splice(0, from)
+export const LISTS: Rows = {
+  lpush: {
+    spec: [-3, writes(1), 'write denyoom fast'],
+    help: ['key element [element …]', 'Prepends elements to a list.'],
+    run: (context) => push(context, 'LEFT'),
+  },
+  rpush: {
+    spec: [-3, writes(1), 'write denyoom fast'],
+    help: ['key element [element …]', 'Appends elements to a list.'],
+    run: (context) => push(context, 'RIGHT'),
+  },
+  lpushx: {
+    spec: [-3, writes(1), 'write denyoom fast'],
+    help: ['key element [element …]', 'Prepends elements if the list exists.'],
+    run: (context) => pushToExisting(context, 'LEFT'),
+  },
+  rpushx: {
+    spec: [-3, writes(1), 'write denyoom fast'],
+    help: ['key element [element …]', 'Appends elements if the list exists.'],
+    run: (context) => pushToExisting(context, 'RIGHT'),
+  },
+  lpop: {
+    spec: [-2, writes(1), 'write fast'],
+    help: ['key [count]', 'Removes and returns the first elements.'],
+    pops: { from: 'LEFT', namesKey: false },
+    run: (context) => pop(context, 'LEFT'),
+  },
+  rpop: {
+    spec: [-2, writes(1), 'write fast'],
+    help: ['key [count]', 'Removes and returns the last elements.'],
+    pops: { from: 'RIGHT', namesKey: false },
+    run: (context) => pop(context, 'RIGHT'),
+  },
+  llen: {
+    spec: [2, reads(1), 'readonly fast'],
+    help: ['key', 'Returns the length of a list.'],
+    run: (context) => context.out.integer(context.find(context.keys[0], 'list')?.count ?? 0),
+  },
+  lindex: {
+    spec: [3, reads(1), 'readonly'],
+    help: ['key index', 'Returns the element at an index.'],
+    run: (context) => {
+      const list = context.find(context.keys[0], 'list')
+      const place = list === null ? -1 : rankOf(context.number(0), list)
+      if (place < 0) context.out.nothing()
+      else context.out.bytes((list as Collection).elements.at(place).value)
+    },
+  },
+  lset: {
+    spec: [4, writes(1), 'write denyoom'],
+    help: ['key index element', 'Replaces the element at an index.'],
+    run: (context) => {
+      const list = context.find(context.keys[0], 'list')
+      if (list === null) throw new ReplyError('ERR no such key')
+      const place = rankOf(context.number(0), list)
+      if (place < 0) throw new ReplyError('ERR index out of range')
+      list.elements.splice(place, place + 1, [entryOf(null, context.args[1] as Uint8Array)])
       list.save()
-    }
-    context.out.ok()
-  }),
-  lrem: writes((context) => {
-    const count = context.number(0)
-    const list = context.find(context.keys[0], 'list')
-    if (list === null) return context.out.integer(0)
-    const places = ranksOf(list, context.args[1] as Uint8Array, count < 0 ? -1 : 1, Math.abs(count) || ALL, ALL)
-    // From the last one on: the others keep their places.
-    for (const place of count < 0 ? places : places.reverse()) list.elements.splice(place, place + 1)
-    if (places.length > 0) list.save()
-    context.out.integer(places.length)
-  }),
-  lpos: reads(find),
-  lmove: writes((context) => move(context, endOf(context, 0), endOf(context, 1)), 2),
-  rpoplpush: writes((context) => move(context, 'RIGHT', 'LEFT'), 2),
-  lmpop: writes((context) => {
-    const end = endOf(context, 1)
-    popSome(context, end, countOf(context, 2))
-  }, ALL),
+      context.out.ok()
+    },
+  },
+  linsert: {
+    spec: [5, writes(1), 'write denyoom'],
+    help: ['key BEFORE|AFTER pivot element', 'Inserts an element next to a pivot.'],
+    run: (context) => {
+      const where = context.word(0)
+      if (where !== 'BEFORE' && where !== 'AFTER') throw new ReplyError(SYNTAX)
+      const list = context.find(context.keys[0], 'list')
+      if (list === null) return context.out.integer(0)
+      const [found] = ranksOf(list, context.args[1] as Uint8Array, 1, 1, ALL)
+      if (found === undefined) return context.out.integer(-1)
+      const place = where === 'BEFORE' ? found : found + 1
+      list.elements.splice(place, place, [entryOf(null, context.args[2] as Uint8Array)])
+      list.save()
+      context.out.integer(list.count)
+    },
+  },
+  lrange: {
+    spec: [4, reads(1), 'readonly'],
+    help: ['key start stop', 'Returns the elements in a range.'],
+    run: (context) => {
+      const [start, end] = [context.number(0), context.number(1)]
+      const list = context.find(context.keys[0], 'list')
+      const [from, to] = rangeOf(start, end, list?.count ?? 0)
+      context.out.array(to - from)
+      for (const { bytes, valueStart, end } of list?.elements.entries(from, to) ?? [])
+        context.out.bytes(bytes, valueStart, end)
+    },
+  },
+  ltrim: {
+    spec: [4, writes(1), 'write deletes'],
+    help: ['key start stop', 'Trims a list to a range.'],
+    run: (context) => {
+      const [start, end] = [context.number(0), context.number(1)]
+      const list = context.find(context.keys[0], 'list')
+      if (list !== null) {
+        const [from, to] = rangeOf(start, end, list.count)
+        list.elements.splice(to, list.count)
+        list.elements.splice(0, from)
+        list.save()
+      }
+      context.out.ok()
+    },
+  },
+  lrem: {
+    spec: [4, writes(1), 'write'],
+    help: ['key count element', 'Removes occurrences of an element.'],
+    run: (context) => {
+      const count = context.number(0)
+      const list = context.find(context.keys[0], 'list')
+      if (list === null) return context.out.integer(0)
+      const places = ranksOf(list, context.args[1] as Uint8Array, count < 0 ? -1 : 1, Math.abs(count) || ALL, ALL)
+      // From the last one on: the others keep their places.
+      for (const place of count < 0 ? places : places.reverse()) list.elements.splice(place, place + 1)
+      if (places.length > 0) list.save()
+      context.out.integer(places.length)
+    },
+  },
+  lpos: {
+    spec: [-3, reads(1), 'readonly'],
+    help: ['key element [RANK rank] [COUNT num-matches] [MAXLEN len]', 'Finds the index of an element.'],
+    run: find,
+  },
+  lmove: {
+    spec: [5, writes(1, 2), 'write denyoom'],
+    help: ['key new-key LEFT|RIGHT LEFT|RIGHT', 'Moves an element to a list.'],
+    run: (context) => move(context, endOf(context, 0), endOf(context, 1)),
+  },
+  rpoplpush: {
+    spec: [3, writes(1, 2), 'write denyoom'],
+    help: ['key new-key', 'Legacy form of LMOVE.'],
+    run: (context) => move(context, 'RIGHT', 'LEFT'),
+  },
+  lmpop: {
+    spec: [-4, writes(counted(1)), 'write'],
+    help: ['numkeys key [key …] LEFT|RIGHT [COUNT count]', 'Pops elements from the first non-empty list.'],
+    pops: { from: 'argument', namesKey: true },
+    run: (context) => {
+      const end = endOf(context, 1)
+      popSome(context, end, countOf(context, 2))
+    },
+  },
   // These wait at their port. Here they take what is there.
-  blpop: writes((context) => popOne(context, 'LEFT'), ALL),
-  brpop: writes((context) => popOne(context, 'RIGHT'), ALL),
-  blmove: writes((context) => move(context, endOf(context, 0), endOf(context, 1)), 2),
-  brpoplpush: writes((context) => move(context, 'RIGHT', 'LEFT'), 2),
-  blmpop: writes((context) => {
-    const end = endOf(context, 2)
-    popSome(context, end, countOf(context, 3))
-  }, ALL),
+  blpop: {
+    spec: [-3, writes(1, -2), 'write'],
+    help: ['key [key …] timeout', 'Blocking variant of LPOP.'],
+    blocks: { type: 'list', timeoutAt: -1 },
+    pops: { from: 'LEFT', namesKey: true },
+    run: (context) => popOne(context, 'LEFT'),
+  },
+  brpop: {
+    spec: [-3, writes(1, -2), 'write'],
+    help: ['key [key …] timeout', 'Blocking variant of RPOP.'],
+    blocks: { type: 'list', timeoutAt: -1 },
+    pops: { from: 'RIGHT', namesKey: true },
+    run: (context) => popOne(context, 'RIGHT'),
+  },
+  blmove: {
+    spec: [6, writes(1, 2), 'write'],
+    help: ['key new-key LEFT|RIGHT LEFT|RIGHT timeout', 'Blocking variant of LMOVE.'],
+    blocks: { type: 'list', timeoutAt: -1, isOnFirstKey: true },
+    run: (context) => move(context, endOf(context, 0), endOf(context, 1)),
+  },
+  brpoplpush: {
+    spec: [4, writes(1, 2), 'write'],
+    help: ['key new-key timeout', 'Legacy form of BLMOVE.'],
+    blocks: { type: 'list', timeoutAt: -1, isOnFirstKey: true },
+    run: (context) => move(context, 'RIGHT', 'LEFT'),
+  },
+  blmpop: {
+    spec: [-5, writes(counted(2)), 'write'],
+    help: ['timeout numkeys key [key …] LEFT|RIGHT [COUNT count]', 'Blocking variant of LMPOP.'],
+    blocks: { type: 'list', timeoutAt: 1 },
+    pops: { from: 'argument', namesKey: true },
+    run: (context) => {
+      const end = endOf(context, 2)
+      popSome(context, end, countOf(context, 3))
+    },
+  },
 }
 
 function push(context: CommandContext, end: End): void {

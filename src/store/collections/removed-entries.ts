@@ -1,11 +1,6 @@
-import {
-  type CollectionOperations,
-  type CommandContext,
-  ELEMENT_BYTES,
-  ReplyError,
-  SYNTAX,
-  writes,
-} from './command-context.ts'
+import { writes } from '../redis/key-specs.ts'
+import type { Rows } from '../redis/row.ts'
+import { type CommandContext, ELEMENT_BYTES, ReplyError, SYNTAX } from './command-context.ts'
 import { type ConsumerGroup, findGroup, groupsOf } from './consumer-group.ts'
 import { Stream } from './stream.ts'
 import { compareIds, type Id, readId } from './stream-ids.ts'
@@ -13,36 +8,55 @@ import { compareIds, type Id, readId } from './stream-ids.ts'
 const ALL = Number.POSITIVE_INFINITY
 
 /** How entries of streams go: one by one, or the oldest ones. */
-export const REMOVED_ENTRIES: CollectionOperations = {
-  xdel: writes((context) => {
-    const found = context.find(context.keys[0], 'stream')
-    if (found === null) return context.out.integer(0)
-    const ids = context.args.map((_, at) => readId(context.text(at)))
-    const stream = new Stream(found)
-    const count = ids.filter((id) => stream.delete(id)).length
-    if (count > 0) stream.save()
-    context.out.integer(count)
-  }),
-  xdelex: writes((context) => {
-    const found = context.find(context.keys[0], 'stream')
-    const { ids, way } = idsOf(context, 0)
-    each(context, found === null ? null : new Stream(found), ids, way)
-  }),
-  xackdel: writes((context) => {
-    const { stream, group } = findGroup(context, context.keys[0], context.args[0])
-    const { ids, way } = idsOf(context, 1)
-    each(context, group === null ? null : stream, ids, way, group)
-  }),
-  xtrim: writes((context) => {
-    const { trim } = trimOf(context, false)
-    if (trim === null) throw new ReplyError('ERR syntax error, XTRIM must be called with a trimming strategy')
-    const found = context.find(context.keys[0], 'stream')
-    if (found === null) return context.out.integer(0)
-    const stream = new Stream(found)
-    const count = trimmed(context, stream, trim)
-    if (count > 0) stream.save()
-    context.out.integer(count)
-  }),
+export const REMOVED_ENTRIES: Rows = {
+  xdel: {
+    spec: [-3, writes(1), 'write fast'],
+    help: ['key id [id …]', 'Deletes entries.'],
+    run: (context) => {
+      const found = context.find(context.keys[0], 'stream')
+      if (found === null) return context.out.integer(0)
+      const ids = context.args.map((_, at) => readId(context.text(at)))
+      const stream = new Stream(found)
+      const count = ids.filter((id) => stream.delete(id)).length
+      if (count > 0) stream.save()
+      context.out.integer(count)
+    },
+  },
+  xdelex: {
+    spec: [-5, writes(1), 'write fast'],
+    help: ['key [KEEPREF | DELREF | ACKED] IDS numids id [id …]', 'Deletes entries; can also clear group references.'],
+    run: (context) => {
+      const found = context.find(context.keys[0], 'stream')
+      const { ids, way } = idsOf(context, 0)
+      each(context, found === null ? null : new Stream(found), ids, way)
+    },
+  },
+  xackdel: {
+    spec: [-6, writes(1), 'write fast'],
+    help: ['key group [KEEPREF | DELREF | ACKED] IDS numids id [id …]', 'Acknowledges and deletes entries.'],
+    run: (context) => {
+      const { stream, group } = findGroup(context, context.keys[0], context.args[0])
+      const { ids, way } = idsOf(context, 1)
+      each(context, group === null ? null : stream, ids, way, group)
+    },
+  },
+  xtrim: {
+    spec: [-4, writes(1), 'write deletes'],
+    help: [
+      'key MAXLEN|MINID threshold [LIMIT count] [KEEPREF | DELREF | ACKED]',
+      'Deletes the oldest entries; = or ~ may precede the threshold.',
+    ],
+    run: (context) => {
+      const { trim } = trimOf(context, false)
+      if (trim === null) throw new ReplyError('ERR syntax error, XTRIM must be called with a trimming strategy')
+      const found = context.find(context.keys[0], 'stream')
+      if (found === null) return context.out.integer(0)
+      const stream = new Stream(found)
+      const count = trimmed(context, stream, trim)
+      if (count > 0) stream.save()
+      context.out.integer(count)
+    },
+  },
 }
 
 /**
@@ -57,14 +71,6 @@ function isWay(word: string): word is Way {
 
 /** To look for an entry among those that a group has pending takes as long as a walk over so many bytes. */
 const LOOK_BYTES = 4 * ELEMENT_BYTES
-
-/** Whether a command may ask each group of a stream about each entry that it removes. */
-export function asksGroups(context: CommandContext): boolean {
-  if (!context.name.startsWith('x')) return false
-  return context.args.some(
-    ({ length }, at) => (length === 5 || length === 6) && /^(ACKED|DELREF)$/.test(context.word(at)),
-  )
-}
 
 const Code = { absent: -1, deleted: 1, needed: 2 } as const
 

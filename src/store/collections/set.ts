@@ -1,6 +1,8 @@
 import { latin1 } from '../../consensus/execution/bytes.ts'
+import { counted, reads, stores, writes } from '../redis/key-specs.ts'
+import type { Rows } from '../redis/row.ts'
 import type { Collection } from './collection.ts'
-import { type CollectionOperations, type CommandContext, ReplyError, reads, SYNTAX, writes } from './command-context.ts'
+import { type CommandContext, ReplyError, SYNTAX } from './command-context.ts'
 import { entryOf, type Walk } from './entries.ts'
 import { EMPTY_WALK, filtered, union } from './member-walks.ts'
 import { memberKey, randomRanks, scan, writeMember } from './members.ts'
@@ -9,87 +11,153 @@ const NOTHING = new Uint8Array(0)
 const ALL = Number.POSITIVE_INFINITY
 
 /** Sets: members, which are the keys of their entries. */
-export const SETS: CollectionOperations = {
-  sadd: writes((context) => {
-    const set = context.open(context.keys[0], 'set')
-    let count = 0
-    for (const member of context.args) if (add(set, member)) count++
-    if (count > 0) set.save()
-    context.out.integer(count)
-  }),
-  srem: writes((context) => {
-    const set = context.find(context.keys[0], 'set')
-    let count = 0
-    for (const member of context.args) if (set?.elements.delete(memberKey(member))) count++
-    if (count > 0) set?.save()
-    context.out.integer(count)
-  }),
-  scard: reads((context) => context.out.integer(context.find(context.keys[0], 'set')?.count ?? 0)),
-  sismember: reads((context) =>
-    context.out.integer(has(context.find(context.keys[0], 'set'), context.args[0]) ? 1 : 0),
-  ),
-  smismember: reads((context) => {
-    const set = context.find(context.keys[0], 'set')
-    context.out.array(context.args.length)
-    for (const member of context.args) context.out.integer(has(set, member) ? 1 : 0)
-  }),
-  smembers: reads((context) => {
-    const set = context.find(context.keys[0], 'set')
-    context.out.set(set?.count ?? 0)
-    for (const entry of set?.elements.entries() ?? []) writeMember(context, entry)
-  }),
-  smove: writes((context) => {
-    const [from, to] = context.keys as [Uint8Array, Uint8Array]
-    const set = context.find(from, 'set')
-    const member = context.args[0] as Uint8Array
-    if (set === null) return context.out.integer(0)
-    context.find(to, 'set')
-    if (latin1(from) === latin1(to)) return context.out.integer(has(set, member) ? 1 : 0)
-    const isThere = set.elements.delete(memberKey(member))
-    if (isThere) {
-      set.save()
-      const target = context.open(to, 'set')
-      if (add(target, member)) target.save()
-    }
-    context.out.integer(isThere ? 1 : 0)
-  }, 2),
-  spop: writes((context) => {
-    const { out, args } = context
-    const count = args.length > 0 ? context.count(0, 0, 'ERR value is out of range, must be positive') : null
-    if (args.length > 1) throw new ReplyError(SYNTAX)
-    const set = context.find(context.keys[0], 'set')
-    if (set === null) return count === null ? out.nothing() : out.set(0)
-    const places = randomRanks(context, count ?? 1, set.count).sort((a, b) => b - a)
-    if (count !== null) out.set(places.length)
-    for (const place of places) writeMember(context, set.elements.at(place))
-    if (places.length === set.count) set.elements.splice(0, set.count)
-    else for (const place of places) set.elements.splice(place, place + 1)
-    if (places.length > 0) set.save()
-  }),
-  srandmember: reads((context) => {
-    const { out, args } = context
-    const count = args.length > 0 ? context.number(0) : null
-    if (args.length > 1) throw new ReplyError(SYNTAX)
-    const set = context.find(context.keys[0], 'set')
-    if (set === null) return count === null ? out.nothing() : out.array(0)
-    const places = randomRanks(context, count ?? 1, set.count)
-    if (count !== null) out.array(places.length)
-    for (const place of places) writeMember(context, set.elements.at(place))
-  }),
-  sscan: reads((context) => scan(context, context.find(context.keys[0], 'set')?.elements, 1, () => {})),
-  sinter: reads((context) => writeMembers(context, intersection(context, context.keys))),
-  sunion: reads((context) => writeMembers(context, unionOf(context, context.keys))),
-  sdiff: reads((context) => writeMembers(context, difference(context, context.keys))),
-  sinterstore: writes((context) => store(context, intersection(context, context.keys.slice(1)))),
-  sunionstore: writes((context) => store(context, unionOf(context, context.keys.slice(1)))),
-  sdiffstore: writes((context) => store(context, difference(context, context.keys.slice(1)))),
-  sintercard: reads((context) => {
-    const max = limitOf(context, 1)
-    const members = intersection(context, context.keys)
-    let count = 0
-    while (count < max && members.next() !== null) count++
-    context.out.integer(count)
-  }),
+export const SETS: Rows = {
+  sadd: {
+    spec: [-3, writes(1), 'write denyoom fast'],
+    help: ['key member [member …]', 'Adds members.'],
+    run: (context) => {
+      const set = context.open(context.keys[0], 'set')
+      let count = 0
+      for (const member of context.args) if (add(set, member)) count++
+      if (count > 0) set.save()
+      context.out.integer(count)
+    },
+  },
+  srem: {
+    spec: [-3, writes(1), 'write fast'],
+    help: ['key member [member …]', 'Removes members.'],
+    run: (context) => {
+      const set = context.find(context.keys[0], 'set')
+      let count = 0
+      for (const member of context.args) if (set?.elements.delete(memberKey(member))) count++
+      if (count > 0) set?.save()
+      context.out.integer(count)
+    },
+  },
+  scard: {
+    spec: [2, reads(1), 'readonly fast'],
+    help: ['key', 'Counts the members of a set.'],
+    run: (context) => context.out.integer(context.find(context.keys[0], 'set')?.count ?? 0),
+  },
+  sismember: {
+    spec: [3, reads(1), 'readonly fast'],
+    help: ['key member', 'Tests one value for membership.'],
+    run: (context) => context.out.integer(has(context.find(context.keys[0], 'set'), context.args[0]) ? 1 : 0),
+  },
+  smismember: {
+    spec: [-3, reads(1), 'readonly fast'],
+    help: ['key member [member …]', 'Tests several values for membership.'],
+    run: (context) => {
+      const set = context.find(context.keys[0], 'set')
+      context.out.array(context.args.length)
+      for (const member of context.args) context.out.integer(has(set, member) ? 1 : 0)
+    },
+  },
+  smembers: {
+    spec: [2, reads(1), 'readonly'],
+    help: ['key', 'Returns all members.'],
+    run: (context) => {
+      const set = context.find(context.keys[0], 'set')
+      context.out.set(set?.count ?? 0)
+      for (const entry of set?.elements.entries() ?? []) writeMember(context, entry)
+    },
+  },
+  smove: {
+    spec: [4, writes(1, 2), 'write fast'],
+    help: ['key new-key member', 'Moves a member to another set.'],
+    run: (context) => {
+      const [from, to] = context.keys as [Uint8Array, Uint8Array]
+      const set = context.find(from, 'set')
+      const member = context.args[0] as Uint8Array
+      if (set === null) return context.out.integer(0)
+      context.find(to, 'set')
+      if (latin1(from) === latin1(to)) return context.out.integer(has(set, member) ? 1 : 0)
+      const isThere = set.elements.delete(memberKey(member))
+      if (isThere) {
+        set.save()
+        const target = context.open(to, 'set')
+        if (add(target, member)) target.save()
+      }
+      context.out.integer(isThere ? 1 : 0)
+    },
+  },
+  spop: {
+    spec: [-2, writes(1), 'write fast'],
+    help: ['key [count]', 'Removes and returns random members.'],
+    run: (context) => {
+      const { out, args } = context
+      const count = args.length > 0 ? context.count(0, 0, 'ERR value is out of range, must be positive') : null
+      if (args.length > 1) throw new ReplyError(SYNTAX)
+      const set = context.find(context.keys[0], 'set')
+      if (set === null) return count === null ? out.nothing() : out.set(0)
+      const places = randomRanks(context, count ?? 1, set.count).sort((a, b) => b - a)
+      if (count !== null) out.set(places.length)
+      for (const place of places) writeMember(context, set.elements.at(place))
+      if (places.length === set.count) set.elements.splice(0, set.count)
+      else for (const place of places) set.elements.splice(place, place + 1)
+      if (places.length > 0) set.save()
+    },
+  },
+  srandmember: {
+    spec: [-2, reads(1), 'readonly'],
+    help: ['key [count]', 'Returns random members.'],
+    run: (context) => {
+      const { out, args } = context
+      const count = args.length > 0 ? context.number(0) : null
+      if (args.length > 1) throw new ReplyError(SYNTAX)
+      const set = context.find(context.keys[0], 'set')
+      if (set === null) return count === null ? out.nothing() : out.array(0)
+      const places = randomRanks(context, count ?? 1, set.count)
+      if (count !== null) out.array(places.length)
+      for (const place of places) writeMember(context, set.elements.at(place))
+    },
+  },
+  sscan: {
+    spec: [-3, reads(1), 'readonly'],
+    help: ['key cursor [MATCH pattern] [COUNT count]', 'Iterates over the members.'],
+    run: (context) => scan(context, context.find(context.keys[0], 'set')?.elements, 1, () => {}),
+  },
+  sinter: {
+    spec: [-2, reads(1, -1), 'readonly'],
+    help: ['key [key …]', 'Returns the intersection of sets.'],
+    run: (context) => writeMembers(context, intersection(context, context.keys)),
+  },
+  sunion: {
+    spec: [-2, reads(1, -1), 'readonly'],
+    help: ['key [key …]', 'Returns the union of sets.'],
+    run: (context) => writeMembers(context, unionOf(context, context.keys)),
+  },
+  sdiff: {
+    spec: [-2, reads(1, -1), 'readonly'],
+    help: ['key [key …]', 'Returns the difference of sets.'],
+    run: (context) => writeMembers(context, difference(context, context.keys)),
+  },
+  sinterstore: {
+    spec: [-3, stores(1, -1), 'write denyoom'],
+    help: ['new-key key [key …]', 'Stores the result of SINTER.'],
+    run: (context) => store(context, intersection(context, context.keys.slice(1))),
+  },
+  sunionstore: {
+    spec: [-3, stores(1, -1), 'write denyoom'],
+    help: ['new-key key [key …]', 'Stores the result of SUNION.'],
+    run: (context) => store(context, unionOf(context, context.keys.slice(1))),
+  },
+  sdiffstore: {
+    spec: [-3, stores(1, -1), 'write denyoom'],
+    help: ['new-key key [key …]', 'Stores the result of SDIFF.'],
+    run: (context) => store(context, difference(context, context.keys.slice(1))),
+  },
+  sintercard: {
+    spec: [-3, reads(counted(1, { tooMany: "ERR Number of keys can't be greater than number of args" })), 'readonly'],
+    help: ['numkeys key [key …] [LIMIT limit]', 'Counts the members of an intersection.'],
+    run: (context) => {
+      const max = limitOf(context, 1)
+      const members = intersection(context, context.keys)
+      let count = 0
+      while (count < max && members.next() !== null) count++
+      context.out.integer(count)
+    },
+  },
 }
 
 function add({ elements }: Collection, member: Uint8Array): boolean {

@@ -1,25 +1,28 @@
 import { compareBytes, fromLatin1, latin1 } from '../../consensus/execution/bytes.ts'
 import { databaseOf, storedKey } from '../databases.ts'
-import {
-  type CollectionOperations,
-  type CommandContext,
-  ELEMENT_BYTES,
-  ReplyError,
-  reads,
-  SYNTAX,
-  WRONG_TYPE,
-  writes,
-} from './command-context.ts'
+import { SORT_KEYS, SORT_RO_KEYS } from '../redis/key-specs.ts'
+import type { Rows } from '../redis/row.ts'
+import { type CommandContext, ELEMENT_BYTES, ReplyError, SYNTAX, WRONG_TYPE } from './command-context.ts'
 import { entryOf } from './entries.ts'
 import { liveValue } from './field-ttls.ts'
 import { memberKey, memberOf } from './members.ts'
 import { readScore, SCORE_BYTES } from './scores.ts'
 
 /** `SORT`, which looks up other keys, too, if its patterns have a star. */
-export const SORTING: CollectionOperations = {
-  sort: reads((context) => sort(context, false)),
-  /** The first key gets the result. */
-  sortstore: writes((context) => sort(context, true)),
+export const SORTING: Rows = {
+  sort: {
+    spec: [-2, SORT_KEYS, 'write denyoom'],
+    help: [
+      'key [BY pattern] [LIMIT offset count] [GET pattern …] [ASC | DESC] [ALPHA] [STORE new-key]',
+      'Sorts the elements of a collection.',
+    ],
+    run: (context) => sort(context, context.keys.length === 2),
+  },
+  sort_ro: {
+    spec: [-2, SORT_RO_KEYS, 'readonly'],
+    help: ['key [BY pattern] [LIMIT offset count] [GET pattern …] [ASC | DESC] [ALPHA]', 'Read-only variant of SORT.'],
+    run: (context) => sort(context, false),
+  },
 }
 
 interface Options {

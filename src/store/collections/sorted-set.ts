@@ -1,17 +1,9 @@
 import { compareBytes } from '../../consensus/execution/bytes.ts'
+import { counted, inputs, reads, stores, withDestination, writes } from '../redis/key-specs.ts'
+import type { Rows } from '../redis/row.ts'
 import type { Collection } from './collection.ts'
 import { combined, hasScores, type Scored } from './combined-sets.ts'
-import {
-  type CollectionOperations,
-  type CommandContext,
-  ELEMENT_BYTES,
-  ReplyError,
-  rangeOf,
-  reads,
-  SYNTAX,
-  shown,
-  writes,
-} from './command-context.ts'
+import { type CommandContext, ELEMENT_BYTES, ReplyError, rangeOf, SYNTAX, shown } from './command-context.ts'
 import { type Entry, entryOf } from './entries.ts'
 import { countOf } from './list.ts'
 import { chosen } from './member-walks.ts'
@@ -28,89 +20,258 @@ const NO_NUMBER = 'ERR resulting score is not a number (NaN)'
  * Sorted sets. The first tree leads from a member to its score; in the second one the score stands in front of the
  * member, so its places are the ranks.
  */
-export const SORTED_SETS: CollectionOperations = {
-  zadd: writes(add),
-  zincrby: writes((context) => {
-    const step = context.score(0)
-    const set = context.open(context.keys[0], 'zset')
-    const member = context.args[1] as Uint8Array
-    const present = scoreOf(set, member)
-    const score = (present ?? 0) + step
-    if (Number.isNaN(score)) throw new ReplyError(NO_NUMBER)
-    put(set, member, score, present)
-    if (score !== present) set.save()
-    context.out.double(scoreText(score))
-  }),
-  zrem: writes((context) => {
-    const set = context.find(context.keys[0], 'zset')
-    let count = 0
-    for (const member of context.args) if (set !== null && remove(set, member)) count++
-    if (count > 0) set?.save()
-    context.out.integer(count)
-  }),
-  zcard: reads((context) => context.out.integer(context.find(context.keys[0], 'zset')?.count ?? 0)),
-  zscore: reads((context) => writeScoreOf(context, context.find(context.keys[0], 'zset'), context.args[0])),
-  zmscore: reads((context) => {
-    const set = context.find(context.keys[0], 'zset')
-    context.out.array(context.args.length)
-    for (const member of context.args) writeScoreOf(context, set, member)
-  }),
-  zrank: reads((context) => rank(context, false)),
-  zrevrank: reads((context) => rank(context, true)),
-  zcount: reads((context) => {
-    const bounds = scoresFrom(context, 0, 1)
-    const set = context.find(context.keys[0], 'zset')
-    const [from, to] = set === null ? [0, 0] : bounds(set)
-    context.out.integer(to - from)
-  }),
-  zlexcount: reads((context) => {
-    const bounds = membersFrom(context, 0, 1)
-    const set = context.find(context.keys[0], 'zset')
-    const [from, to] = set === null ? [0, 0] : bounds(set)
-    context.out.integer(to - from)
-  }),
-  zrange: reads((context) => range(context, context.keys[0], optionsOf(context, 2), reply)),
-  zrangestore: writes((context) => range(context, context.keys[1], optionsOf(context, 2, true), store)),
-  zrevrange: reads((context) => range(context, context.keys[0], withScores(context, 'index', true), reply)),
-  zrangebyscore: reads((context) => range(context, context.keys[0], withScores(context, 'score', false), reply)),
-  zrevrangebyscore: reads((context) => range(context, context.keys[0], withScores(context, 'score', true), reply)),
-  zrangebylex: reads((context) => range(context, context.keys[0], withScores(context, 'member', false), reply)),
-  zrevrangebylex: reads((context) => range(context, context.keys[0], withScores(context, 'member', true), reply)),
-  zremrangebyrank: writes((context) => {
-    const [start, end] = [context.number(0), context.number(1)]
-    removeRange(context, ({ count }) => rangeOf(start, end, count))
-  }),
-  zremrangebyscore: writes((context) => removeRange(context, scoresFrom(context, 0, 1))),
-  zremrangebylex: writes((context) => removeRange(context, membersFrom(context, 0, 1))),
-  zpopmin: writes((context) => pop(context, 'MIN')),
-  zpopmax: writes((context) => pop(context, 'MAX')),
-  zmpop: writes((context) => popSome(context, endOf(context, 1), countOf(context, 2)), ALL),
+export const SORTED_SETS: Rows = {
+  zadd: {
+    spec: [-4, writes(1), 'write denyoom fast'],
+    help: [
+      'key [NX | XX] [GT | LT] [CH] [INCR] score member [score member …]',
+      'Adds members, or changes their scores.',
+    ],
+    run: add,
+  },
+  zincrby: {
+    spec: [4, writes(1), 'write denyoom fast'],
+    help: ['key increment member', 'Increments the score of a member.'],
+    run: (context) => {
+      const step = context.score(0)
+      const set = context.open(context.keys[0], 'zset')
+      const member = context.args[1] as Uint8Array
+      const present = scoreOf(set, member)
+      const score = (present ?? 0) + step
+      if (Number.isNaN(score)) throw new ReplyError(NO_NUMBER)
+      put(set, member, score, present)
+      if (score !== present) set.save()
+      context.out.double(scoreText(score))
+    },
+  },
+  zrem: {
+    spec: [-3, writes(1), 'write fast'],
+    help: ['key member [member …]', 'Removes members.'],
+    run: (context) => {
+      const set = context.find(context.keys[0], 'zset')
+      let count = 0
+      for (const member of context.args) if (set !== null && remove(set, member)) count++
+      if (count > 0) set?.save()
+      context.out.integer(count)
+    },
+  },
+  zcard: {
+    spec: [2, reads(1), 'readonly fast'],
+    help: ['key', 'Counts the members of a sorted set.'],
+    run: (context) => context.out.integer(context.find(context.keys[0], 'zset')?.count ?? 0),
+  },
+  zscore: {
+    spec: [3, reads(1), 'readonly fast'],
+    help: ['key member', 'Returns the score of a member.'],
+    run: (context) => writeScoreOf(context, context.find(context.keys[0], 'zset'), context.args[0]),
+  },
+  zmscore: {
+    spec: [-3, reads(1), 'readonly fast'],
+    help: ['key member [member …]', 'Returns the scores of several members.'],
+    run: (context) => {
+      const set = context.find(context.keys[0], 'zset')
+      context.out.array(context.args.length)
+      for (const member of context.args) writeScoreOf(context, set, member)
+    },
+  },
+  zrank: {
+    spec: [-3, reads(1), 'readonly fast'],
+    help: ['key member [WITHSCORE]', 'Returns the rank of a member.'],
+    run: (context) => rank(context, false),
+  },
+  zrevrank: {
+    spec: [-3, reads(1), 'readonly fast'],
+    help: ['key member [WITHSCORE]', 'Returns the rank of a member in descending order.'],
+    run: (context) => rank(context, true),
+  },
+  zcount: {
+    spec: [4, reads(1), 'readonly fast'],
+    help: ['key min max', 'Counts the members in a score range.'],
+    run: (context) => {
+      const bounds = scoresFrom(context, 0, 1)
+      const set = context.find(context.keys[0], 'zset')
+      const [from, to] = set === null ? [0, 0] : bounds(set)
+      context.out.integer(to - from)
+    },
+  },
+  zlexcount: {
+    spec: [4, reads(1), 'readonly fast'],
+    help: ['key min max', 'Counts the members in a lexicographic range.'],
+    run: (context) => {
+      const bounds = membersFrom(context, 0, 1)
+      const set = context.find(context.keys[0], 'zset')
+      const [from, to] = set === null ? [0, 0] : bounds(set)
+      context.out.integer(to - from)
+    },
+  },
+  zrange: {
+    spec: [-4, reads(1), 'readonly'],
+    help: [
+      'key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]',
+      'Returns the members in a range.',
+    ],
+    run: (context) => range(context, context.keys[0], optionsOf(context, 2), reply),
+  },
+  zrangestore: {
+    spec: [-5, stores(1, 2), 'write denyoom'],
+    help: ['new-key key min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]', 'Stores the result of ZRANGE.'],
+    run: (context) => range(context, context.keys[1], optionsOf(context, 2, true), store),
+  },
+  zrevrange: {
+    spec: [-4, reads(1), 'readonly'],
+    help: ['key start stop [WITHSCORES]', 'Legacy form of ZRANGE REV.'],
+    run: (context) => range(context, context.keys[0], withScores(context, 'index', true), reply),
+  },
+  zrangebyscore: {
+    spec: [-4, reads(1), 'readonly'],
+    help: ['key min max [WITHSCORES] [LIMIT offset count]', 'Legacy form of ZRANGE BYSCORE.'],
+    run: (context) => range(context, context.keys[0], withScores(context, 'score', false), reply),
+  },
+  zrevrangebyscore: {
+    spec: [-4, reads(1), 'readonly'],
+    help: ['key max min [WITHSCORES] [LIMIT offset count]', 'Legacy form of ZRANGE BYSCORE REV.'],
+    run: (context) => range(context, context.keys[0], withScores(context, 'score', true), reply),
+  },
+  zrangebylex: {
+    spec: [-4, reads(1), 'readonly'],
+    help: ['key min max [LIMIT offset count]', 'Legacy form of ZRANGE BYLEX.'],
+    run: (context) => range(context, context.keys[0], withScores(context, 'member', false), reply),
+  },
+  zrevrangebylex: {
+    spec: [-4, reads(1), 'readonly'],
+    help: ['key max min [LIMIT offset count]', 'Legacy form of ZRANGE BYLEX REV.'],
+    run: (context) => range(context, context.keys[0], withScores(context, 'member', true), reply),
+  },
+  zremrangebyrank: {
+    spec: [4, writes(1), 'write deletes'],
+    help: ['key start stop', 'Removes the members in a rank range.'],
+    run: (context) => {
+      const [start, end] = [context.number(0), context.number(1)]
+      removeRange(context, ({ count }) => rangeOf(start, end, count))
+    },
+  },
+  zremrangebyscore: {
+    spec: [4, writes(1), 'write deletes'],
+    help: ['key min max', 'Removes the members in a score range.'],
+    run: (context) => removeRange(context, scoresFrom(context, 0, 1)),
+  },
+  zremrangebylex: {
+    spec: [4, writes(1), 'write deletes'],
+    help: ['key min max', 'Removes the members in a lexicographic range.'],
+    run: (context) => removeRange(context, membersFrom(context, 0, 1)),
+  },
+  zpopmin: {
+    spec: [-2, writes(1), 'write fast'],
+    help: ['key [count]', 'Pops the members with the lowest scores.'],
+    pops: { from: 'scores', namesKey: false },
+    run: (context) => pop(context, 'MIN'),
+  },
+  zpopmax: {
+    spec: [-2, writes(1), 'write fast'],
+    help: ['key [count]', 'Pops the members with the highest scores.'],
+    pops: { from: 'scores', namesKey: false },
+    run: (context) => pop(context, 'MAX'),
+  },
+  zmpop: {
+    spec: [-4, writes(counted(1)), 'write'],
+    help: ['numkeys key [key …] MIN|MAX [COUNT count]', 'Pops from the first non-empty sorted set.'],
+    pops: { from: 'scores', namesKey: true },
+    run: (context) => popSome(context, endOf(context, 1), countOf(context, 2)),
+  },
   // These wait at their port. Here they take what is there.
-  bzpopmin: writes((context) => popOne(context, 'MIN'), ALL),
-  bzpopmax: writes((context) => popOne(context, 'MAX'), ALL),
-  bzmpop: writes((context) => popSome(context, endOf(context, 2), countOf(context, 3)), ALL),
-  zrandmember: reads(random),
-  zscan: reads((context) => {
-    const set = context.find(context.keys[0], 'zset')
-    scan(context, set?.elements, 2, ({ bytes, valueStart }) => context.out.text(scoreText(scoreAt(bytes, valueStart))))
-  }),
-  zunion: reads((context) => reply(context, combined(context, context.keys, 1, 'union'), hasScores(context))),
-  zinter: reads((context) => reply(context, combined(context, context.keys, 1, 'intersection'), hasScores(context))),
-  zdiff: reads((context) => reply(context, combined(context, context.keys, 1, 'difference'), hasScores(context))),
-  zunionstore: writes((context) => store(context, combined(context, context.keys.slice(1), 1, 'union'))),
-  zinterstore: writes((context) => store(context, combined(context, context.keys.slice(1), 1, 'intersection'))),
-  zdiffstore: writes((context) => store(context, combined(context, context.keys.slice(1), 1, 'difference'))),
-  zintercard: reads((context) => {
-    const sets = context.keys.map((key) => context.findSet(key))
-    const max = limitOf(context, 1)
-    const [min, ...others] = sets.some((set) => set === null) ? [] : (sets as Collection[]).sort(byCount)
-    let count = 0
-    for (const { key } of min?.elements.entries() ?? []) {
-      context.spend((ELEMENT_BYTES + key.length) * others.length)
-      if (others.every(({ elements }) => elements.find(key) >= 0) && ++count >= max) break
-    }
-    context.out.integer(count)
-  }),
+  bzpopmin: {
+    spec: [-3, writes(1, -2), 'write'],
+    help: ['key [key …] timeout', 'Blocking variant of ZPOPMIN.'],
+    blocks: { type: 'zset', timeoutAt: -1 },
+    pops: { from: 'scores', namesKey: true },
+    run: (context) => popOne(context, 'MIN'),
+  },
+  bzpopmax: {
+    spec: [-3, writes(1, -2), 'write'],
+    help: ['key [key …] timeout', 'Blocking variant of ZPOPMAX.'],
+    blocks: { type: 'zset', timeoutAt: -1 },
+    pops: { from: 'scores', namesKey: true },
+    run: (context) => popOne(context, 'MAX'),
+  },
+  bzmpop: {
+    spec: [-5, writes(counted(2)), 'write'],
+    help: ['timeout numkeys key [key …] MIN|MAX [COUNT count]', 'Blocking variant of ZMPOP.'],
+    blocks: { type: 'zset', timeoutAt: 1 },
+    pops: { from: 'scores', namesKey: true },
+    run: (context) => popSome(context, endOf(context, 2), countOf(context, 3)),
+  },
+  zrandmember: {
+    spec: [-2, reads(1), 'readonly'],
+    help: ['key [count [WITHSCORES]]', 'Returns random members.'],
+    run: random,
+  },
+  zscan: {
+    spec: [-3, reads(1), 'readonly'],
+    help: ['key cursor [MATCH pattern] [COUNT count]', 'Iterates over the members.'],
+    run: (context) => {
+      const set = context.find(context.keys[0], 'zset')
+      scan(context, set?.elements, 2, ({ bytes, valueStart }) =>
+        context.out.text(scoreText(scoreAt(bytes, valueStart))),
+      )
+    },
+  },
+  zunion: {
+    spec: [-3, reads(inputs(1)), 'readonly'],
+    help: [
+      'numkeys key [key …] [WEIGHTS weight [weight …]] [AGGREGATE SUM | MIN | MAX] [WITHSCORES]',
+      'Returns the union.',
+    ],
+    run: (context) => reply(context, combined(context, context.keys, 1, 'union'), hasScores(context)),
+  },
+  zinter: {
+    spec: [-3, reads(inputs(1)), 'readonly'],
+    help: [
+      'numkeys key [key …] [WEIGHTS weight [weight …]] [AGGREGATE SUM | MIN | MAX] [WITHSCORES]',
+      'Returns the intersection.',
+    ],
+    run: (context) => reply(context, combined(context, context.keys, 1, 'intersection'), hasScores(context)),
+  },
+  zdiff: {
+    spec: [-3, reads(inputs(1)), 'readonly'],
+    help: ['numkeys key [key …] [WITHSCORES]', 'Returns the difference.'],
+    run: (context) => reply(context, combined(context, context.keys, 1, 'difference'), hasScores(context)),
+  },
+  zunionstore: {
+    spec: [-4, stores(withDestination(inputs(2))), 'write denyoom'],
+    help: [
+      'new-key numkeys key [key …] [WEIGHTS weight [weight …]] [AGGREGATE SUM | MIN | MAX]',
+      'Stores the result of ZUNION.',
+    ],
+    run: (context) => store(context, combined(context, context.keys.slice(1), 1, 'union')),
+  },
+  zinterstore: {
+    spec: [-4, stores(withDestination(inputs(2))), 'write denyoom'],
+    help: [
+      'new-key numkeys key [key …] [WEIGHTS weight [weight …]] [AGGREGATE SUM | MIN | MAX]',
+      'Stores the result of ZINTER.',
+    ],
+    run: (context) => store(context, combined(context, context.keys.slice(1), 1, 'intersection')),
+  },
+  zdiffstore: {
+    spec: [-4, stores(withDestination(inputs(2))), 'write denyoom'],
+    help: ['new-key numkeys key [key …]', 'Stores the result of ZDIFF.'],
+    run: (context) => store(context, combined(context, context.keys.slice(1), 1, 'difference')),
+  },
+  zintercard: {
+    spec: [-3, reads(inputs(1)), 'readonly'],
+    help: ['numkeys key [key …] [LIMIT limit]', 'Counts the members of an intersection.'],
+    run: (context) => {
+      const sets = context.keys.map((key) => context.findSet(key))
+      const max = limitOf(context, 1)
+      const [min, ...others] = sets.some((set) => set === null) ? [] : (sets as Collection[]).sort(byCount)
+      let count = 0
+      for (const { key } of min?.elements.entries() ?? []) {
+        context.spend((ELEMENT_BYTES + key.length) * others.length)
+        if (others.every(({ elements }) => elements.find(key) >= 0) && ++count >= max) break
+      }
+      context.out.integer(count)
+    },
+  },
 }
 
 const byCount = (a: Collection, b: Collection) => a.count - b.count

@@ -1,13 +1,6 @@
-import {
-  type CollectionOperations,
-  type CommandContext,
-  NO_INTEGER,
-  ReplyError,
-  reads,
-  SYNTAX,
-  shown,
-  writes,
-} from './command-context.ts'
+import { afterStreams, reads, writes } from '../redis/key-specs.ts'
+import type { Rows } from '../redis/row.ts'
+import { type CommandContext, NO_INTEGER, ReplyError, SYNTAX, shown } from './command-context.ts'
 import { afterLength, type Entry, entryOf, readLength, sizeOfLength, writeLength } from './entries.ts'
 import { trimmed, trimOf } from './removed-entries.ts'
 import { MAX_ENTRIES, Stream } from './stream.ts'
@@ -16,21 +9,57 @@ import { compareIds, endOf, FIRST_ID, type Id, idIn, idText, keyOf, newId, readI
 const ALL = Number.POSITIVE_INFINITY
 
 /** Streams: entries by id; the value of an entry has its fields and values, each behind its length. */
-export const STREAMS: CollectionOperations = {
-  xadd: writes(add),
-  xlen: reads((context) => context.out.integer(context.find(context.keys[0], 'stream')?.count ?? 0)),
-  xrange: reads((context) => range(context, false)),
-  xrevrange: reads((context) => range(context, true)),
-  xsetid: writes(setId),
-  xread: reads(read),
+export const STREAMS: Rows = {
+  xadd: {
+    spec: [-5, writes(1), 'write denyoom fast'],
+    help: [
+      'key [NOMKSTREAM] [MAXLEN|MINID threshold [LIMIT count] [KEEPREF | DELREF | ACKED]] *|id field value ' +
+        '[field value …]',
+      'Adds an entry.',
+    ],
+    run: add,
+  },
+  xlen: {
+    spec: [2, reads(1), 'readonly fast'],
+    help: ['key', 'Counts the entries of a stream.'],
+    run: (context) => context.out.integer(context.find(context.keys[0], 'stream')?.count ?? 0),
+  },
+  xrange: {
+    spec: [-4, reads(1), 'readonly'],
+    help: ['key start end [COUNT count]', 'Returns the entries in a range.'],
+    run: (context) => range(context, false),
+  },
+  xrevrange: {
+    spec: [-4, reads(1), 'readonly'],
+    help: ['key end start [COUNT count]', 'Returns the entries in a range, newest first.'],
+    run: (context) => range(context, true),
+  },
+  xsetid: {
+    spec: [-3, writes(1), 'write fast'],
+    help: ['key last-id [ENTRIESADDED count] [MAXDELETEDID id]', 'Sets the last id of a stream.'],
+    run: setId,
+  },
+  xread: {
+    spec: [-4, reads(afterStreams("an ID, '+', or '$'")), 'readonly'],
+    help: [
+      '[COUNT count] [BLOCK milliseconds] STREAMS key [key …] id [id …]',
+      'Reads the entries after the given IDs.',
+    ],
+    blocks: { type: 'stream', hasGroup: false },
+    run: read,
+  },
   /** For a port that lets its client wait: what `$` stands for, at each key. */
-  xlast: reads((context) => {
-    context.out.array(context.keys.length)
-    for (const key of context.keys) {
-      const found = context.find(key, 'stream')
-      context.out.text(idText(found === null ? FIRST_ID : new Stream(found).last))
-    }
-  }),
+  xlast: {
+    spec: [-2, reads(1, -1), 'readonly internal'],
+    help: ['key [key …]', 'Returns the last ID of each stream.'],
+    run: (context) => {
+      context.out.array(context.keys.length)
+      for (const key of context.keys) {
+        const found = context.find(key, 'stream')
+        context.out.text(idText(found === null ? FIRST_ID : new Stream(found).last))
+      }
+    },
+  },
 }
 
 function add(context: CommandContext): void {

@@ -1,14 +1,7 @@
 import { latin1 } from '../../consensus/execution/bytes.ts'
-import {
-  badOptions,
-  type CollectionOperations,
-  type CommandContext,
-  ELEMENT_BYTES,
-  ReplyError,
-  reads,
-  SYNTAX,
-  writes,
-} from './command-context.ts'
+import { afterStreams, reads, writes } from '../redis/key-specs.ts'
+import type { Rows } from '../redis/row.ts'
+import { badOptions, type CommandContext, ELEMENT_BYTES, ReplyError, SYNTAX } from './command-context.ts'
 import {
   type Consumer,
   ConsumerGroup,
@@ -33,60 +26,111 @@ const ALL = Number.POSITIVE_INFINITY
  * got and have not acknowledged, by id and by consumer. The keys of the last three begin with the name of the group
  * behind its length.
  */
-export const STREAM_GROUPS: CollectionOperations = {
-  'xgroup|create': writes(create),
-  'xgroup|setid': writes((context) => {
-    const read = readCount(context, 2)
-    const { stream, group } = groupOf(context)
-    group.last = positionOf(context.text(1), stream)
-    group.read = Math.min(read, stream.added)
-    group.save()
-    stream.save()
-    context.out.ok()
-  }),
-  'xgroup|destroy': writes((context) => {
-    const found = context.find(context.keys[0], 'stream')
-    if (found === null) throw new ReplyError(NO_KEY)
-    const name = context.args[0] as Uint8Array
-    const isThere = found.tree(1).delete(name)
-    if (isThere) {
-      for (const tree of [found.tree(2), found.tree(3), found.tree(4)]) tree.splice(...ranksWith(tree, prefixOf(name)))
-      found.save()
-    }
-    context.out.integer(isThere ? 1 : 0)
-  }),
-  'xgroup|createconsumer': writes((context) => {
-    const { stream, group } = groupOf(context)
-    const isNew = group.consumer(context.args[1] as Uint8Array) === null
-    if (isNew) {
-      group.saveConsumer({ name: newName(context, 1), seenMs: context.nowMs, activeMs: 0 })
+export const STREAM_GROUPS: Rows = {
+  'xgroup|create': {
+    spec: [-4, writes(1), 'write denyoom'],
+    help: ['key group id|$ [MKSTREAM] [ENTRIESREAD entries-read]', 'Creates a consumer group.'],
+    run: create,
+  },
+  'xgroup|setid': {
+    spec: [-4, writes(1), 'write'],
+    help: ['key group id|$ [ENTRIESREAD entries-read]', 'Sets the last delivered ID.'],
+    run: (context) => {
+      const read = readCount(context, 2)
+      const { stream, group } = groupOf(context)
+      group.last = positionOf(context.text(1), stream)
+      group.read = Math.min(read, stream.added)
+      group.save()
       stream.save()
-    }
-    context.out.integer(isNew ? 1 : 0)
-  }),
-  'xgroup|delconsumer': writes((context) => {
-    const { stream, group } = groupOf(context)
-    const consumer = group.consumer(context.args[1] as Uint8Array)
-    const pending = consumer === null ? [] : group.pendingOf(consumer.name, FIRST_ID, ALL)
-    if (consumer !== null) {
-      for (const { id } of pending) group.acknowledge(id)
-      group.deleteConsumer(consumer.name)
-      stream.save()
-    }
-    context.out.integer(pending.length)
-  }),
-  xreadgroup: writes(read, ALL),
-  xack: writes((context) => {
-    const { stream, group } = findGroup(context, context.keys[0], context.args[0])
-    if (group === null) return context.out.integer(0)
-    const ids = context.args.slice(1).map((_, at) => readId(context.text(at + 1)))
-    const count = ids.filter((id) => group.acknowledge(id)).length
-    if (count > 0) stream?.save()
-    context.out.integer(count)
-  }),
-  xpending: reads(pending),
-  xclaim: writes(claim),
-  xautoclaim: writes(claimSome),
+      context.out.ok()
+    },
+  },
+  'xgroup|destroy': {
+    spec: [3, writes(1), 'write'],
+    help: ['key group', 'Deletes a group.'],
+    run: (context) => {
+      const found = context.find(context.keys[0], 'stream')
+      if (found === null) throw new ReplyError(NO_KEY)
+      const name = context.args[0] as Uint8Array
+      const isThere = found.tree(1).delete(name)
+      if (isThere) {
+        for (const tree of [found.tree(2), found.tree(3), found.tree(4)])
+          tree.splice(...ranksWith(tree, prefixOf(name)))
+        found.save()
+      }
+      context.out.integer(isThere ? 1 : 0)
+    },
+  },
+  'xgroup|createconsumer': {
+    spec: [4, writes(1), 'write denyoom'],
+    help: ['key group consumer', 'Creates a consumer.'],
+    run: (context) => {
+      const { stream, group } = groupOf(context)
+      const isNew = group.consumer(context.args[1] as Uint8Array) === null
+      if (isNew) {
+        group.saveConsumer({ name: newName(context, 1), seenMs: context.nowMs, activeMs: 0 })
+        stream.save()
+      }
+      context.out.integer(isNew ? 1 : 0)
+    },
+  },
+  'xgroup|delconsumer': {
+    spec: [4, writes(1), 'write'],
+    help: ['key group consumer', 'Deletes a consumer.'],
+    run: (context) => {
+      const { stream, group } = groupOf(context)
+      const consumer = group.consumer(context.args[1] as Uint8Array)
+      const pending = consumer === null ? [] : group.pendingOf(consumer.name, FIRST_ID, ALL)
+      if (consumer !== null) {
+        for (const { id } of pending) group.acknowledge(id)
+        group.deleteConsumer(consumer.name)
+        stream.save()
+      }
+      context.out.integer(pending.length)
+    },
+  },
+  xreadgroup: {
+    spec: [-7, writes(afterStreams("an ID or '>'")), 'write'],
+    help: [
+      'GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key …] id [id …]',
+      'Reads entries as a consumer of a group.',
+    ],
+    blocks: { type: 'stream', hasGroup: true },
+    run: read,
+  },
+  xack: {
+    spec: [-4, writes(1), 'write fast'],
+    help: ['key group id [id …]', 'Acknowledges entries.'],
+    run: (context) => {
+      const { stream, group } = findGroup(context, context.keys[0], context.args[0])
+      if (group === null) return context.out.integer(0)
+      const ids = context.args.slice(1).map((_, at) => readId(context.text(at + 1)))
+      const count = ids.filter((id) => group.acknowledge(id)).length
+      if (count > 0) stream?.save()
+      context.out.integer(count)
+    },
+  },
+  xpending: {
+    spec: [-3, reads(1), 'readonly'],
+    help: ['key group [[IDLE min-idle-time] start end count [consumer]]', 'Returns the pending entries of a group.'],
+    run: pending,
+  },
+  xclaim: {
+    spec: [-6, writes(1), 'write fast'],
+    help: [
+      'key group consumer min-idle-time id [id …] [IDLE ms] [TIME ms] [RETRYCOUNT count] [FORCE] [JUSTID]',
+      'Transfers pending entries to a consumer.',
+    ],
+    run: claim,
+  },
+  xautoclaim: {
+    spec: [-6, writes(1), 'write fast'],
+    help: [
+      'key group consumer min-idle-time start [COUNT count] [JUSTID]',
+      'Scans for idle pending entries and transfers them to a consumer.',
+    ],
+    run: claimSome,
+  },
 }
 
 /** The ID in an argument of `XGROUP SETID`, which may also be `$`, `-` or `+`. */

@@ -1,4 +1,6 @@
-import { badOptions, type CollectionOperations, type CommandContext, ReplyError, reads } from './command-context.ts'
+import { reads } from '../redis/key-specs.ts'
+import type { Rows } from '../redis/row.ts'
+import { badOptions, type CommandContext, ReplyError } from './command-context.ts'
 import { type ConsumerGroup, groupOf, groupsOf, UNKNOWN } from './consumer-group.ts'
 import { Stream } from './stream.ts'
 import { writeEntry } from './stream-entries.ts'
@@ -7,43 +9,55 @@ import { FIRST_ID, idText } from './stream-ids.ts'
 const ALL = Number.POSITIVE_INFINITY
 
 /** `XINFO`: what a stream, its groups and their consumers have. */
-export const STREAM_INFO: CollectionOperations = {
-  'xinfo|stream': reads(describe),
-  'xinfo|groups': reads((context) => {
-    const found = context.find(context.keys[0], 'stream')
-    if (found === null) throw new ReplyError('ERR no such key')
-    const stream = new Stream(found)
-    const groups = groupsOf(stream)
-    context.out.array(groups.length)
-    for (const group of groups) {
-      context.out.map(6)
-      context.out.text('name')
-      context.out.bytes(group.name)
-      context.out.text('consumers')
-      context.out.integer(group.consumers().length)
-      context.out.text('pending')
-      context.out.integer(group.pendingCount())
-      context.out.text('last-delivered-id')
-      context.out.text(idText(group.last))
-      writeProgress(context, group)
-    }
-  }),
-  'xinfo|consumers': reads((context) => {
-    const { group } = groupOf(context, 'ERR no such key')
-    const consumers = group.consumers()
-    context.out.array(consumers.length)
-    for (const { name, seenMs, activeMs } of consumers) {
-      context.out.map(4)
-      context.out.text('name')
-      context.out.bytes(name)
-      context.out.text('pending')
-      context.out.integer(group.pendingCount(name))
-      context.out.text('idle')
-      context.out.integer(Math.max(0, context.nowMs - seenMs))
-      context.out.text('inactive')
-      context.out.integer(activeMs === 0 ? -1 : Math.max(0, context.nowMs - activeMs))
-    }
-  }),
+export const STREAM_INFO: Rows = {
+  'xinfo|stream': {
+    spec: [-2, reads(1), 'readonly'],
+    help: ['key [FULL [COUNT count]]', 'Describes a stream.'],
+    run: describe,
+  },
+  'xinfo|groups': {
+    spec: [2, reads(1), 'readonly'],
+    help: ['key', 'Lists the consumer groups of a stream.'],
+    run: (context) => {
+      const found = context.find(context.keys[0], 'stream')
+      if (found === null) throw new ReplyError('ERR no such key')
+      const stream = new Stream(found)
+      const groups = groupsOf(stream)
+      context.out.array(groups.length)
+      for (const group of groups) {
+        context.out.map(6)
+        context.out.text('name')
+        context.out.bytes(group.name)
+        context.out.text('consumers')
+        context.out.integer(group.consumers().length)
+        context.out.text('pending')
+        context.out.integer(group.pendingCount())
+        context.out.text('last-delivered-id')
+        context.out.text(idText(group.last))
+        writeProgress(context, group)
+      }
+    },
+  },
+  'xinfo|consumers': {
+    spec: [3, reads(1), 'readonly'],
+    help: ['key group', 'Lists the consumers of a group.'],
+    run: (context) => {
+      const { group } = groupOf(context, 'ERR no such key')
+      const consumers = group.consumers()
+      context.out.array(consumers.length)
+      for (const { name, seenMs, activeMs } of consumers) {
+        context.out.map(4)
+        context.out.text('name')
+        context.out.bytes(name)
+        context.out.text('pending')
+        context.out.integer(group.pendingCount(name))
+        context.out.text('idle')
+        context.out.integer(Math.max(0, context.nowMs - seenMs))
+        context.out.text('inactive')
+        context.out.integer(activeMs === 0 ? -1 : Math.max(0, context.nowMs - activeMs))
+      }
+    },
+  },
 }
 
 /** How many entries a group has got, and how many are still before it. */

@@ -1,4 +1,6 @@
-import { type CollectionOperations, type CommandContext, ReplyError, reads, SYNTAX, writes } from './command-context.ts'
+import { reads, stores, writes } from '../redis/key-specs.ts'
+import type { Rows } from '../redis/row.ts'
+import { type CommandContext, ReplyError, SYNTAX } from './command-context.ts'
 
 const MAX_BYTES = 1 << 20
 const NO_TYPE = 'ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.'
@@ -29,25 +31,43 @@ const COMBINED: { readonly [name: string]: (bytes: readonly number[]) => number 
 }
 
 /** Commands on the bits of strings that are more than one of the store. */
-export const STRINGS: CollectionOperations = {
-  bitop: writes((context) => {
-    const name = context.word(0)
-    const combine = Object.hasOwn(COMBINED, name) ? COMBINED[name] : undefined
-    if (combine === undefined) throw new ReplyError(SYNTAX)
-    const sources = context.keys.slice(1)
-    if (name === 'NOT' && sources.length !== 1)
-      throw new ReplyError('ERR BITOP NOT must be called with a single source key.')
-    if (/^(DIFF1?|ANDOR)$/.test(name) && sources.length < 2) {
-      throw new ReplyError(`ERR BITOP ${name} must be called with at least two source keys.`)
-    }
-    const values = sources.map((key) => context.string(key) ?? new Uint8Array(0))
-    const result = new Uint8Array(values.reduce((max, { length }) => Math.max(max, length), 0))
-    context.spend(result.length * values.length)
-    for (let at = 0; at < result.length; at++) result[at] = combine(values.map((value) => value[at] ?? 0))
-    context.store(result)
-  }),
-  bitfield: writes((context) => bitfield(context, false)),
-  bitfield_ro: reads((context) => bitfield(context, true)),
+export const STRINGS: Rows = {
+  bitop: {
+    spec: [-4, stores(2, -1), 'write denyoom'],
+    help: [
+      'AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE new-key key [key …]',
+      'Stores the result of a bitwise operation on strings.',
+    ],
+    run: (context) => {
+      const name = context.word(0)
+      const combine = Object.hasOwn(COMBINED, name) ? COMBINED[name] : undefined
+      if (combine === undefined) throw new ReplyError(SYNTAX)
+      const sources = context.keys.slice(1)
+      if (name === 'NOT' && sources.length !== 1)
+        throw new ReplyError('ERR BITOP NOT must be called with a single source key.')
+      if (/^(DIFF1?|ANDOR)$/.test(name) && sources.length < 2) {
+        throw new ReplyError(`ERR BITOP ${name} must be called with at least two source keys.`)
+      }
+      const values = sources.map((key) => context.string(key) ?? new Uint8Array(0))
+      const result = new Uint8Array(values.reduce((max, { length }) => Math.max(max, length), 0))
+      context.spend(result.length * values.length)
+      for (let at = 0; at < result.length; at++) result[at] = combine(values.map((value) => value[at] ?? 0))
+      context.store(result)
+    },
+  },
+  bitfield: {
+    spec: [-2, writes(1), 'write denyoom'],
+    help: [
+      'key [GET type offset | SET type offset value | INCRBY type offset increment | OVERFLOW how …]',
+      'Reads and writes integer bit fields in a string.',
+    ],
+    run: (context) => bitfield(context, false),
+  },
+  bitfield_ro: {
+    spec: [-2, reads(1), 'readonly fast'],
+    help: ['key [GET type offset …]', 'Read-only variant of BITFIELD.'],
+    run: (context) => bitfield(context, true),
+  },
 }
 
 type Overflow = 'WRAP' | 'SAT' | 'FAIL'

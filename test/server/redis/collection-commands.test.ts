@@ -223,7 +223,7 @@ test('SORT with patterns changes nothing, unless it stores: it works where nothi
     new KeyValueStore().footprint(command, 0, command.length, footprint)
     return footprint.writes - footprint.unchanging
   }
-  assert.equal([changes('sort', ['k']), changes('sortstore', ['target', 'k'])], [0, 1])
+  assert.equal([changes('sort', ['k']), changes('sort', ['target', 'k'])], [0, 1])
 })
 
 test.run()

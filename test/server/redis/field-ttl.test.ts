@@ -211,7 +211,7 @@ test('a pipeline on a hash with many expired fields does not wait for their remo
 test('reads do not walk over the expired fields to find a few live ones', () => {
   const client = overdue()
   client.say('hlen h')
-  for (const name of ['hrandfield', 'hgetall', 'hkeys', 'hvals', 'encoding']) {
+  for (const name of ['hrandfield', 'hgetall', 'hkeys', 'hvals', 'object|encoding']) {
     const [command, result] = [collectionCommand(name, ['h'], []), new ResultBuffer()]
     result.begin()
     client.store.apply(command, 0, command.length, result)

@@ -9,11 +9,11 @@ export const ACL: CommandGroup = {
   name: 'server',
   commands: [
     container('acl', 'Inspects users.', [
-      row('whoami', 'Returns the user of this connection.', '', whoAmI),
-      row('users', 'Lists all usernames.', '', ({ port }) =>
+      row(['whoami', 1, 'any_user'], ['', 'Returns the user of this connection.'], whoAmI),
+      row(['users', 1], ['', 'Lists all usernames.'], ({ port }) =>
         replying((out) => out.texts([DEFAULT_USER, ...names(port)])),
       ),
-      row('list', 'Lists all users and their permissions.', '', list),
+      row(['list', 1], ['', 'Lists all users and their permissions.'], list),
     ]),
   ],
 }

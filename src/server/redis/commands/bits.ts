@@ -9,13 +9,24 @@ import { writeNumber } from './numbers.ts'
 export const BITS: CommandGroup = {
   name: 'bitmap',
   commands: [
-    row('setbit key offset value', 'Sets a bit of a string and returns its previous value.', 'write denyoom', setBit),
-    row('getbit key offset', 'Returns one bit of a string.', 'readonly fast', getBit),
-    row('bitcount key [start end [BYTE | BIT]]', 'Counts the bits that are 1.', 'readonly', bitCount),
     row(
-      'bitpos key bit [start [end [BYTE | BIT]]]',
-      'Returns the position of the first 0 or 1 bit.',
-      'readonly',
+      ['setbit', 4, 'write denyoom', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key offset value', 'Sets a bit of a string and returns its previous value.'],
+      setBit,
+    ),
+    row(
+      ['getbit', 3, 'readonly fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key offset', 'Returns one bit of a string.'],
+      getBit,
+    ),
+    row(
+      ['bitcount', -2, 'readonly', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key [start end [BYTE | BIT]]', 'Counts the bits that are 1.'],
+      bitCount,
+    ),
+    row(
+      ['bitpos', -3, 'readonly', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key bit [start [end [BYTE | BIT]]]', 'Returns the position of the first 0 or 1 bit.'],
       bitPos,
     ),
   ],

@@ -1,153 +1,77 @@
 import { latin1 } from '../../../consensus/execution/bytes.ts'
 import type { Timer } from '../../../consensus/runtime.ts'
 import { collectionCommand } from '../../../store/collection-command.ts'
+import { runCommand } from '../../../store/collections/apply.ts'
 import { type CommandResult, ResultOutcome } from '../../../store/command-results.ts'
-import type { CommandGroup, RedisCall, RedisCommand } from '../call.ts'
+import { Arguments } from '../../../store/redis/arguments.ts'
+import { type BoundArguments, optionAt } from '../../../store/redis/key-specs.ts'
+import { type Blocking, type Row, timeoutOf } from '../../../store/redis/row.ts'
+import { Table } from '../../../store/table.ts'
+import type { RedisCall } from '../call.ts'
 import { notDone } from '../errors.ts'
 import { checkKeys } from '../permission.ts'
-import { type Plan, RedisError, refused, replying, SYNTAX } from '../plan.ts'
+import { type Plan, RedisError, refused, replying } from '../plan.ts'
 import { type RespWriter, textsOf } from '../reply.ts'
-import { row } from '../table.ts'
 import type { Awaited, BlockedClient, Woken } from '../waiting.ts'
-import { ELEMENT_BUDGET, keysAt, optionAt, planOf } from './collections.ts'
+import { bind, boundPlan } from './data.ts'
 
 /** The maximum delay of a timer. */
 const MAX_TIMER_MS = 2 ** 31 - 1
 
-/** Builds the table entry of a blocking command. */
-function waiting(line: string, summary: string, rules: Waiting): RedisCommand {
-  const command = row(line, summary, 'write', (call) => blocking(command, call, rules))
-  return { ...command, keysAt: (call) => keysAt(command, call) }
-}
+/** A store without keys. */
+const NO_DATA = new Table()
 
-function readingOn(line: string, summary: string, flags: string): RedisCommand {
-  const command = row(line, summary, flags, (call) => blockingRead(command, call))
-  return { ...command, keysAt: (call) => keysAt(command, call) }
-}
-
-/** The blocking commands. */
-export const BLOCKING: readonly CommandGroup[] = [
-  {
-    name: 'list',
-    commands: [
-      waiting('blpop key [key …] timeout', 'Blocking variant of LPOP.', { type: 'list', timeoutAt: -1 }),
-      waiting('brpop key [key …] timeout', 'Blocking variant of RPOP.', { type: 'list', timeoutAt: -1 }),
-      waiting('blmove key new-key LEFT|RIGHT LEFT|RIGHT timeout', 'Blocking variant of LMOVE.', {
-        type: 'list',
-        timeoutAt: -1,
-        isOfFirst: true,
-      }),
-      waiting('brpoplpush key new-key timeout', 'Legacy form of BLMOVE.', {
-        type: 'list',
-        timeoutAt: -1,
-        isOfFirst: true,
-      }),
-      waiting('blmpop timeout numkeys key [key …] LEFT|RIGHT [COUNT count]', 'Blocking variant of LMPOP.', {
-        type: 'list',
-        timeoutAt: 1,
-      }),
-    ],
-  },
-  {
-    name: 'sorted-set',
-    commands: [
-      waiting('bzpopmin key [key …] timeout', 'Blocking variant of ZPOPMIN.', { type: 'zset', timeoutAt: -1 }),
-      waiting('bzpopmax key [key …] timeout', 'Blocking variant of ZPOPMAX.', { type: 'zset', timeoutAt: -1 }),
-      waiting('bzmpop timeout numkeys key [key …] MIN|MAX [COUNT count]', 'Blocking variant of ZMPOP.', {
-        type: 'zset',
-        timeoutAt: 1,
-      }),
-    ],
-  },
-  {
-    name: 'stream',
-    commands: [
-      readingOn(
-        'xread [COUNT count] [BLOCK milliseconds] STREAMS key [key …] id [id …]',
-        'Reads the entries after the given IDs.',
-        'readonly',
-      ),
-      readingOn(
-        'xreadgroup GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key …] id [id …]',
-        'Reads entries as a consumer of a group.',
-        'write',
-      ),
-    ],
-  },
-]
-
-/** How a command blocks. */
-interface Waiting {
-  readonly type: Awaited
-  /** The position of the timeout argument, in seconds; negative counts from the end. */
-  readonly timeoutAt: number
-  /** The command blocks only on its first key. */
-  readonly isOfFirst?: boolean
-}
-
-/** Plans a blocking pop or move. In transactions and scripts it does not block. */
-function blocking(
-  command: RedisCommand,
-  call: RedisCall,
-  { type, timeoutAt, isOfFirst = false }: Waiting,
-): Plan | null {
-  const { operations, reads, budget, reply, isPop = false } = planOf(command, call, { budget: ELEMENT_BUDGET })
-  const timeoutMs = timeoutOf(call, timeoutAt < 0 ? call.count + timeoutAt : timeoutAt)
-  if (call.isQueued) return { operations, reads, budget, reply }
+/** Plans a command that may block. In a transaction it does not. */
+export function blockingPlan(row: Row, blocks: Blocking, call: RedisCall): Plan | null {
+  const bound = bind(row, call)
+  const attempt = boundPlan(row, bound, call)
+  const words = new Arguments(row.name, call.args)
+  if (blocks.type === 'stream') return blockingRead(row, blocks.hasGroup, call, words, bound, attempt)
+  const timeoutMs = timeoutOf(words, blocks.timeoutAt)
+  if (call.isQueued) return attempt
   // The client is enqueued only after its earlier commands have completed, so that it sees their writes.
   if (!call.isFirst) return null
-  const positions = keysAt(command, call)
-  const last = positions.at(-1) as number
-  // Errors in the arguments after the keys are reported before blocking.
-  const isSide = (at: number) => (type === 'list' ? /^(LEFT|RIGHT)$/ : /^(MIN|MAX)$/).test(call.word(at))
-  if (command.name === 'blmove' && !(isSide(last + 1) && isSide(last + 2))) throw new RedisError(SYNTAX)
-  if (timeoutAt === 1) {
-    const hasCount = call.count === last + 4 && call.word(last + 2) === 'COUNT'
-    if (!isSide(last + 1) || !(hasCount || call.count === last + 2)) throw new RedisError(SYNTAX)
-    if (hasCount) call.number(last + 3, 1, Infinity, 'ERR count should be greater than 0')
-  }
-  const keys = positions.map((at) => call.key(at))
-  // Idle workers get here thousands of times a second: an object spread would add 10% to their time.
-  const attempt = { operations, reads, budget, reply, isPop }
-  return new Wait(call, attempt, isOfFirst ? keys.slice(0, 1) : keys, type, timeoutMs).plan
+  // Without data, the handler reports errors in the arguments, or else gives the reply for a timeout.
+  const { keys, args } = bound
+  const { version, database } = call.session
+  const command = { row, keys, args, isWide: false, database, version, roles: null, nowMs: 0, seed: [0, 0] } as const
+  const empty = latin1(runCommand(NO_DATA, command) as Uint8Array)
+  if (empty.startsWith('-')) throw new RedisError(empty.slice(1, -2))
+  const wait = new Wait(call, attempt, blocks.isOnFirstKey ? keys.slice(0, 1) : keys, blocks.type, timeoutMs)
+  wait.timesOutWithNull = empty.startsWith('$')
+  return wait.plan
 }
 
 /** Plans `XREAD` and `XREADGROUP`, which block with the option `BLOCK`. */
-function blockingRead(command: RedisCommand, call: RedisCall): Plan | null {
-  const positions = keysAt(command, call)
-  const at = optionAt(call, 'BLOCK')
-  const attempt = planOf(command, call)
+function blockingRead(
+  row: Row,
+  hasGroup: boolean,
+  call: RedisCall,
+  words: Arguments,
+  bound: BoundArguments,
+  attempt: Plan,
+): Plan | null {
+  const at = optionAt(words, 'BLOCK')
   if (at < 0 || call.isQueued) return attempt
-  const timeoutMs = call.number(at + 1, -Infinity, Infinity, 'ERR timeout is not an integer or out of range')
+  const timeoutMs = words.number(at + 1, 'ERR timeout is not an integer or out of range')
   if (timeoutMs < 0) throw new RedisError('ERR timeout is negative')
   // A client must not hold a position in a queue before its command can be sent.
   if (!call.isFirst) return null
-  const keys = positions.map((position) => call.key(position))
-  if (command.name === 'xreadgroup') {
-    const group = call.args[optionAt(call, 'GROUP') + 1] as Buffer
-    return new Wait(call, attempt, keys, 'stream', timeoutMs, latin1(group)).plan
-  }
+  const { keys, args } = bound
+  if (hasGroup) return new Wait(call, attempt, keys, 'stream', timeoutMs, words.text(optionAt(words, 'GROUP') + 1)).plan
   const wait = (plan: Plan) => new Wait(call, plan, keys, 'stream', timeoutMs).plan
-  const isOpen = (position: number) => call.word(position + positions.length) === '$'
-  if (!positions.some(isOpen)) return wait(attempt)
+  // The last arguments are the IDs.
+  const firstId = args.length - keys.length
+  const isOpen = (arg: Uint8Array, index: number) => index >= firstId && arg.length === 1 && latin1(arg) === '$'
+  if (!args.some(isOpen)) return wait(attempt)
   // Resolve `$` to the current last entry.
-  const last = collectionCommand('xlast', keys, [], 2)
   const more = (_: Uint8Array, [result]: readonly CommandResult[]) => {
     const ids = result?.outcome === ResultOutcome.done ? textsOf(result.value) : []
-    if (ids.length < positions.length) return null
-    const args = [...call.args]
-    for (const [i, position] of positions.entries())
-      if (isOpen(position)) args[position + positions.length] = ids[i] as Buffer
-    return wait(planOf(command, call, { given: args }))
+    if (ids.length < keys.length) return null
+    const resolved = args.map((arg, index) => (isOpen(arg, index) ? (ids[index - firstId] as Buffer) : arg))
+    return wait(boundPlan(row, { ...bound, args: resolved }, call))
   }
-  return { ...attempt, operations: [last], isAlone: true, more }
-}
-
-function timeoutOf(call: RedisCall, at: number): number {
-  const seconds = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(call.text(at)) ? Number(call.text(at)) : Number.NaN
-  if (!(Math.abs(seconds) < 2 ** 53 / 1000)) throw new RedisError('ERR timeout is not a float or out of range')
-  if (seconds < 0) throw new RedisError('ERR timeout is negative')
-  return Math.ceil(1000 * seconds)
+  return { ...attempt, operations: [collectionCommand('xlast', keys, [], 2)], isAlone: true, more }
 }
 
 /** A blocked command: a sequence of plans that alternate between waiting and retrying, until there is a reply. */
@@ -157,6 +81,8 @@ class Wait implements BlockedClient {
   readonly group: string | undefined
   isInFlight = false
   seen = ''
+  /** The reply after a timeout is a null string, not a null array. */
+  timesOutWithNull = false
   readonly #call: RedisCall
   readonly #attempt: Plan
   #timer: Timer | undefined
@@ -264,7 +190,7 @@ class Wait implements BlockedClient {
     // Redis sends no further replies either.
     else if (why === 'gone') this.#call.session.isClosing = true
     else if (why === 'unblocked') out.error('UNBLOCKED client unblocked via CLIENT UNBLOCK')
-    else if (this.type === 'list' && /^b(lmove|rpoplpush)$/.test(this.#call.word(0).toLowerCase())) out.nothing()
+    else if (this.timesOutWithNull) out.nothing()
     else out.noArray()
   }
 

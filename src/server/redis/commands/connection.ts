@@ -13,25 +13,43 @@ import { endWatch } from './transactions.ts'
 export const CONNECTION: CommandGroup = {
   name: 'connection',
   commands: [
-    row('ping [message]', 'Returns PONG, or the message.', 'fast', ping),
-    row('echo message', 'Returns the message.', 'fast', (call) => replying((out) => out.bytes(call.bytes(1)))),
-    row('hello [2 | 3] [AUTH username password] [SETNAME name]', 'Selects the RESP version.', 'fast no_auth', hello),
-    row('auth [username] password', 'Authenticates the connection.', 'fast no_auth', auth),
-    row('select index', 'Selects one of 16 databases.', 'fast', select),
-    row('reset', 'Resets the connection to its initial state.', 'fast no_auth', reset),
-    row('quit', 'Closes the connection.', 'fast no_auth', quit),
+    row(['ping', -1, 'fast any_user while_subscribed'], ['[message]', 'Returns PONG, or the message.'], ping),
+    row(['echo', 2, 'fast any_user'], ['message', 'Returns the message.'], (call) =>
+      replying((out) => out.bytes(call.bytes(1))),
+    ),
+    row(
+      ['hello', -1, 'fast no_auth'],
+      ['[2 | 3] [AUTH username password] [SETNAME name]', 'Selects the RESP version.'],
+      hello,
+    ),
+    row(['auth', -2, 'fast no_auth'], ['[username] password', 'Authenticates the connection.'], auth),
+    row(['select', 2, 'fast any_user'], ['index', 'Selects one of 16 databases.'], select),
+    row(
+      ['reset', 1, 'fast no_auth not_queued while_subscribed'],
+      ['', 'Resets the connection to its initial state.'],
+      reset,
+    ),
+    row(['quit', 1, 'fast no_auth not_queued while_subscribed'], ['', 'Closes the connection.'], quit),
     container('client', 'Manages the connections to this replica.', [
-      row('id', 'Returns the ID of this connection.', '', ({ session }) => replying((out) => out.integer(session.id))),
-      row('getname', 'Returns the name of this connection.', '', ({ session }) => textOrNothing(session.name)),
-      row('setname name', 'Names this connection.', '', setName),
-      row('setinfo LIB-NAME|LIB-VER value', 'Records the name or version of the client library.', '', setInfo),
-      row('info', 'Describes this connection in one line.', '', ({ session, port }) =>
+      row(['id', 1, 'any_user'], ['', 'Returns the ID of this connection.'], ({ session }) =>
+        replying((out) => out.integer(session.id)),
+      ),
+      row(['getname', 1, 'any_user'], ['', 'Returns the name of this connection.'], ({ session }) =>
+        textOrNothing(session.name),
+      ),
+      row(['setname', 2, 'any_user'], ['name', 'Names this connection.'], setName),
+      row(
+        ['setinfo', 3, 'any_user'],
+        ['LIB-NAME|LIB-VER value', 'Records the name or version of the client library.'],
+        setInfo,
+      ),
+      row(['info', 1, 'any_user'], ['', 'Describes this connection in one line.'], ({ session, port }) =>
         replying((out) => out.verbatim(line(session, port.runtime.now()))),
       ),
-      row('list [TYPE type | ID id …]', 'Lists the connections to this replica, one per line.', '', list),
-      row('kill [address] [ID id] [ADDR address] [TYPE type] [SKIPME yes|no]', 'Closes connections.', '', kill),
-      row('unblock client-id [TIMEOUT | ERROR]', 'Unblocks a blocked client.', '', unblock),
-      row('no-evict ON|OFF', 'No-op, accepted for compatibility.', '', () => OK),
+      row(['list', -1], ['[TYPE type | ID id …]', 'Lists the connections to this replica, one per line.'], list),
+      row(['kill', -1], ['[address] [ID id] [ADDR address] [TYPE type] [SKIPME yes|no]', 'Closes connections.'], kill),
+      row(['unblock', -2, 'any_user'], ['client-id [TIMEOUT | ERROR]', 'Unblocks a blocked client.'], unblock),
+      row(['no-evict', 2, 'any_user'], ['ON|OFF', 'No-op, accepted for compatibility.'], () => OK),
     ]),
   ],
 }

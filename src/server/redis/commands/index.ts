@@ -1,11 +1,15 @@
-import type { CommandGroup, CommandTable, RedisCommand } from '../call.ts'
+import { NameIndex } from '../../../store/redis/name-index.ts'
+import type { Row } from '../../../store/redis/row.ts'
+import { CONTAINERS, ROWS } from '../../../store/redis/table.ts'
+import type { CommandGroup, CommandHandler, CommandTable, RedisCommand } from '../call.ts'
 import type { Args } from '../parser.ts'
 import { RedisError } from '../plan.ts'
+import { container, dataRow } from '../table.ts'
 import { ACL } from './acl.ts'
 import { BITS } from './bits.ts'
-import { BLOCKING } from './blocking.ts'
-import { HASHES, LISTS, OTHERS, SETS, SORTED_SETS, STREAMS } from './collections.ts'
+import { blockingPlan } from './blocking.ts'
 import { CONNECTION } from './connection.ts'
+import { dataPlan } from './data.ts'
 import { KEYS } from './keys.ts'
 import { PUBSUB } from './pubsub.ts'
 import { SCANS } from './scans.ts'
@@ -18,16 +22,26 @@ import { TRANSACTIONS } from './transactions.ts'
 /** How much of the arguments the error for an unknown command repeats. */
 const SHOWN = 128
 
+function plannerOf(row: Row): CommandHandler {
+  const { blocks } = row
+  return blocks === null ? (call) => dataPlan(row, call) : (call) => blockingPlan(row, blocks, call)
+}
+
+/** The entries for the rows of the store's command table that belong to a section of the help. */
+function dataGroup(name: string): CommandGroup {
+  const rows = ROWS.filter(({ group, flags }) => group === name && !flags.includes('internal'))
+  const entriesIn = (parent: string | null) =>
+    rows.filter(({ container }) => container === parent).map((row) => dataRow(row, plannerOf(row)))
+  const containers = Object.entries(CONTAINERS)
+    .filter(([parent]) => rows.some(({ container }) => container === parent))
+    .map(([parent, summary]) => container(parent, summary, entriesIn(parent)))
+  return { name, commands: [...entriesIn(null), ...containers] }
+}
+
 const GROUPS: readonly CommandGroup[] = [
+  ...[...new Set(ROWS.map(({ group }) => group))].map(dataGroup),
   STRINGS,
   BITS,
-  HASHES,
-  LISTS,
-  SETS,
-  SORTED_SETS,
-  STREAMS,
-  ...BLOCKING,
-  ...OTHERS,
   KEYS,
   SCANS,
   TRANSACTIONS,
@@ -39,35 +53,17 @@ const GROUPS: readonly CommandGroup[] = [
   SENTINEL,
 ]
 
-/** Encodes a name of up to 6 letters as a number, ignoring case; 0 for any other name. */
-function lettersOf(name: Buffer): number {
-  if (name.length > 6) return 0
-  let letters = 0
-  for (const byte of name) {
-    const letter = byte | 0x20
-    if (letter < 0x61 || letter > 0x7a) return 0
-    letters = letters * 32 + letter - 0x60
-  }
-  return letters
-}
-
 class AllCommands implements CommandTable {
   readonly commands = GROUPS.flatMap(({ commands }) => commands)
   readonly #byName = new Map(this.commands.map((command) => [command.name, command]))
-  /** A faster index for the commands with short names. */
-  readonly #byLetters = new Map(
-    this.commands.flatMap((command) => {
-      const letters = lettersOf(Buffer.from(command.name))
-      return letters === 0 ? [] : [[letters, command]]
-    }),
-  )
+  readonly #byBytes = new NameIndex(this.#byName)
 
   groupOf(command: RedisCommand): string {
     return GROUPS.find(({ commands }) => commands.includes(command))?.name ?? ''
   }
 
   find(args: Args): RedisCommand {
-    const command = this.#byLetters.get(lettersOf(args[0] as Buffer)) ?? this.#byName.get(wordOf(args, 0).toLowerCase())
+    const command = this.#byBytes.find(args[0] as Buffer)
     if (command === undefined) throw unknownCommand(wordOf(args, 0), args)
     if (command.subcommands.size === 0 || args.length === 1) return command
     const word = wordOf(args, 1)

@@ -1,4 +1,3 @@
-import { collectionCommand } from '../../../store/collection-command.ts'
 import { type CommandResult, ResultOutcome, readStat } from '../../../store/command-results.ts'
 import { deleteCommand, statCommand } from '../../../store/commands.ts'
 import { DATABASES, storedKey } from '../../../store/databases.ts'
@@ -6,8 +5,7 @@ import { copyCommand, existsCommand, expireCommand, renameCommand } from '../../
 import type { CommandGroup, RedisCall } from '../call.ts'
 import { NO_TIME } from '../errors.ts'
 import { type Plan, RedisError, reading, SYNTAX, writing } from '../plan.ts'
-import { container, row } from '../table.ts'
-import { writeEncoded } from './collections.ts'
+import { row } from '../table.ts'
 import { flushAll, flushDb } from './flush.ts'
 import { checkedTtl } from './ttl.ts'
 
@@ -16,40 +14,93 @@ const ONLY_IF = '[NX | XX | GT | LT]'
 export const KEYS: CommandGroup = {
   name: 'generic',
   commands: [
-    row('del key [key …]', 'Deletes keys.', 'write', del),
-    row('unlink key [key …]', 'Deletes keys.', 'write fast', del),
-    row('exists key [key …]', 'Counts the keys that exist.', 'readonly fast', exists),
-    row('touch key [key …]', 'Counts the keys that exist.', 'readonly fast', exists),
-    row('type key', 'Returns the type of a key, or none.', 'readonly fast', (call) => inspect(call, 'type')),
-    row(`expire key seconds ${ONLY_IF}`, 'Sets a TTL in seconds.', 'write fast', (call) => expire(call, 1000n)),
-    row(`pexpire key milliseconds ${ONLY_IF}`, 'Sets a TTL in ms.', 'write fast', (call) => expire(call, 1n)),
-    row(`expireat key seconds ${ONLY_IF}`, 'Sets an expiry time in Unix seconds.', 'write fast', (call) =>
-      expire(call, 1000n, true),
+    row(
+      ['del', -2, 'write', { range: [1, -1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key [key …]', 'Deletes keys.'],
+      del,
     ),
-    row(`pexpireat key milliseconds ${ONLY_IF}`, 'Sets an expiry time in Unix ms.', 'write fast', (call) =>
-      expire(call, 1n, true),
+    row(
+      ['unlink', -2, 'write fast', { range: [1, -1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key [key …]', 'Deletes keys.'],
+      del,
     ),
-    row('ttl key', 'Returns the TTL in seconds.', 'readonly fast', (call) => remaining(call, 1000)),
-    row('pttl key', 'Returns the TTL in ms.', 'readonly fast', (call) => remaining(call, 1)),
-    row('expiretime key', 'Returns the expiry time in Unix seconds.', 'readonly fast', (call) =>
-      expiryTime(call, 1000),
+    row(
+      ['exists', -2, 'readonly fast', { range: [1, -1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key [key …]', 'Counts the keys that exist.'],
+      exists,
     ),
-    row('pexpiretime key', 'Returns the expiry time in Unix ms.', 'readonly fast', (call) => expiryTime(call, 1)),
-    row('persist key', 'Removes the TTL of a key.', 'write fast', persist),
-    row('rename key new-key', 'Renames a key.', 'write', rename),
-    row('renamenx key new-key', 'Renames a key if the new key does not exist.', 'write fast', renameNx),
-    row('copy key new-key [DB index] [REPLACE]', 'Copies a value.', 'write denyoom', copy),
-    row('move key index', 'Moves a key to another database.', 'write fast', move),
-    row('flushdb [ASYNC | SYNC]', 'Deletes all keys of the database.', 'write', flushDb),
-    row('flushall [ASYNC | SYNC]', 'Deletes all keys of all databases.', 'write', flushAll),
-    container('object', 'Inspects the value of a key.', [
-      row('encoding key', 'Returns the encoding that Redis would use.', 'readonly', (call) =>
-        inspect(call, 'encoding'),
-      ),
-      row('refcount key', 'Always returns 1.', 'readonly', (call) => ofExisting(call, 1)),
-      row('idletime key', 'Always returns 0: access times are not tracked.', 'readonly', (call) => ofExisting(call, 0)),
-      row('freq key', 'Not supported: access frequency is not tracked.', 'readonly', noFrequency),
-    ]),
+    row(
+      ['touch', -2, 'readonly fast', { range: [1, -1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key [key …]', 'Counts the keys that exist.'],
+      exists,
+    ),
+    row(
+      ['expire', -3, 'write fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      [`key seconds ${ONLY_IF}`, 'Sets a TTL in seconds.'],
+      (call) => expire(call, 1000n),
+    ),
+    row(
+      ['pexpire', -3, 'write fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      [`key milliseconds ${ONLY_IF}`, 'Sets a TTL in ms.'],
+      (call) => expire(call, 1n),
+    ),
+    row(
+      ['expireat', -3, 'write fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      [`key seconds ${ONLY_IF}`, 'Sets an expiry time in Unix seconds.'],
+      (call) => expire(call, 1000n, true),
+    ),
+    row(
+      ['pexpireat', -3, 'write fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      [`key milliseconds ${ONLY_IF}`, 'Sets an expiry time in Unix ms.'],
+      (call) => expire(call, 1n, true),
+    ),
+    row(
+      ['ttl', 2, 'readonly fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key', 'Returns the TTL in seconds.'],
+      (call) => remaining(call, 1000),
+    ),
+    row(
+      ['pttl', 2, 'readonly fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key', 'Returns the TTL in ms.'],
+      (call) => remaining(call, 1),
+    ),
+    row(
+      ['expiretime', 2, 'readonly fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key', 'Returns the expiry time in Unix seconds.'],
+      (call) => expiryTime(call, 1000),
+    ),
+    row(
+      ['pexpiretime', 2, 'readonly fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key', 'Returns the expiry time in Unix ms.'],
+      (call) => expiryTime(call, 1),
+    ),
+    row(
+      ['persist', 2, 'write fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key', 'Removes the TTL of a key.'],
+      persist,
+    ),
+    row(
+      ['rename', 3, 'write', { range: [1, 2, 1], min: 1, max: 1, find: () => [1] }],
+      ['key new-key', 'Renames a key.'],
+      rename,
+    ),
+    row(
+      ['renamenx', 3, 'write fast', { range: [1, 2, 1], min: 1, max: 1, find: () => [1] }],
+      ['key new-key', 'Renames a key if the new key does not exist.'],
+      renameNx,
+    ),
+    row(
+      ['copy', -3, 'write denyoom', { range: [1, 2, 1], min: 1, max: 1, find: () => [1] }],
+      ['key new-key [DB index] [REPLACE]', 'Copies a value.'],
+      copy,
+    ),
+    row(
+      ['move', 3, 'write fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key index', 'Moves a key to another database.'],
+      move,
+    ),
+    row(['flushdb', -1, 'write'], ['[ASYNC | SYNC]', 'Deletes all keys of the database.'], flushDb),
+    row(['flushall', -1, 'write'], ['[ASYNC | SYNC]', 'Deletes all keys of all databases.'], flushAll),
   ],
 }
 
@@ -93,11 +144,6 @@ function exists(call: RedisCall): Plan {
   return countEach(call, existsCommand, true)
 }
 
-/** Plans a query about a key of any type. */
-function inspect(call: RedisCall, name: 'type' | 'encoding'): Plan {
-  return reading([collectionCommand(name, [call.key(1)], [], call.session.version)], 0, writeEncoded)
-}
-
 const CONFLICTS = [
   [/NX.*(XX|GT|LT)|(XX|GT|LT).*NX/, 'ERR NX and XX, GT or LT options at the same time are not compatible'],
   [/GT.*LT|LT.*GT/, 'ERR GT and LT options at the same time are not compatible'],
@@ -110,7 +156,7 @@ function expire(call: RedisCall, unit: bigint, isTime = false): Plan {
     if (!['NX', 'XX', 'GT', 'LT'].includes(option)) throw new RedisError(`ERR Unsupported option ${call.text(at + 3)}`)
   }
   for (const [conflict, message] of CONFLICTS) if (conflict.test([...options].join())) throw new RedisError(message)
-  const ttl = checkedTtl(call, call.integer(2) * unit, isTime)
+  const ttl = checkedTtl(call, BigInt(call.integer(2)) * unit, isTime)
   return writing([expireCommand(call.key(1), ttl, conditionOf(options))], doneCount)
 }
 
@@ -183,18 +229,4 @@ function move(call: RedisCall): Plan {
   const database = databaseOf(call, 2)
   if (database === call.session.database) throw new RedisError(SAME)
   return writing([renameCommand(call.key(1), storedKey(database, call.bytes(1)), true)], doneCount)
-}
-
-function ofExisting(call: RedisCall, number: number): Plan {
-  return reading([existsCommand(call.key(1))], 0, (out, [result]) => {
-    if (isDone(result)) out.integer(number)
-    else out.nothing()
-  })
-}
-
-function noFrequency(): Plan {
-  throw new RedisError(
-    'ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching ' +
-      'between policies at runtime LRU and LFU data will take some time to adjust.',
-  )
 }

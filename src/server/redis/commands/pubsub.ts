@@ -9,44 +9,52 @@ import type { RespWriter } from '../reply.ts'
 import type { RedisSession } from '../session.ts'
 import { container, row } from '../table.ts'
 
-/** In a transaction, messages would come between its replies. */
-const SUBSCRIBE_FLAGS = 'pubsub no_multi'
-
+/** Subscribing is not allowed in a transaction, because messages would come between its replies. */
 export const PUBSUB: CommandGroup = {
   name: 'pubsub',
   commands: [
-    row('subscribe channel [channel …]', 'Subscribes to channels.', SUBSCRIBE_FLAGS, (call) =>
+    row(['subscribe', -2, 'pubsub no_multi any_user'], ['channel [channel …]', 'Subscribes to channels.'], (call) =>
       subscribe(call, 'channels'),
     ),
-    row('psubscribe pattern [pattern …]', 'Subscribes to patterns.', SUBSCRIBE_FLAGS, (call) =>
+    row(['psubscribe', -2, 'pubsub no_multi any_user'], ['pattern [pattern …]', 'Subscribes to patterns.'], (call) =>
       subscribe(call, 'patterns'),
     ),
-    row('ssubscribe channel [channel …]', 'Subscribes to shard channels.', SUBSCRIBE_FLAGS, (call) =>
-      subscribe(call, 'shardChannels'),
+    row(
+      ['ssubscribe', -2, 'pubsub no_multi any_user'],
+      ['channel [channel …]', 'Subscribes to shard channels.'],
+      (call) => subscribe(call, 'shardChannels'),
     ),
-    row('unsubscribe [channel …]', 'Unsubscribes from channels.', SUBSCRIBE_FLAGS, (call) =>
+    row(['unsubscribe', -1, 'pubsub no_multi any_user'], ['[channel …]', 'Unsubscribes from channels.'], (call) =>
       unsubscribe(call, 'channels'),
     ),
-    row('punsubscribe [pattern …]', 'Unsubscribes from patterns.', SUBSCRIBE_FLAGS, (call) =>
+    row(['punsubscribe', -1, 'pubsub no_multi any_user'], ['[pattern …]', 'Unsubscribes from patterns.'], (call) =>
       unsubscribe(call, 'patterns'),
     ),
-    row('sunsubscribe [channel …]', 'Unsubscribes from shard channels.', SUBSCRIBE_FLAGS, (call) =>
-      unsubscribe(call, 'shardChannels'),
+    row(
+      ['sunsubscribe', -1, 'pubsub no_multi any_user'],
+      ['[channel …]', 'Unsubscribes from shard channels.'],
+      (call) => unsubscribe(call, 'shardChannels'),
     ),
-    row('publish channel message', 'Publishes to a channel.', 'fast', (call) => publish(call, 'channels')),
-    row('spublish channel message', 'Publishes to a shard channel.', 'fast', (call) => publish(call, 'shardChannels')),
+    row(['publish', 3, 'fast any_user'], ['channel message', 'Publishes to a channel.'], (call) =>
+      publish(call, 'channels'),
+    ),
+    row(['spublish', 3, 'fast any_user'], ['channel message', 'Publishes to a shard channel.'], (call) =>
+      publish(call, 'shardChannels'),
+    ),
     container('pubsub', 'Inspects the subscriptions on all replicas.', [
-      row('channels [pattern]', 'Lists the channels that have subscribers.', 'no_multi', (call) =>
+      row(['channels', -1, 'no_multi'], ['[pattern]', 'Lists the channels that have subscribers.'], (call) =>
         names(call, 'channels'),
       ),
-      row('shardchannels [pattern]', 'Lists the shard channels that have subscribers.', 'no_multi', (call) =>
+      row(['shardchannels', -1, 'no_multi'], ['[pattern]', 'Lists the shard channels that have subscribers.'], (call) =>
         names(call, 'shardChannels'),
       ),
-      row('numsub [channel …]', 'Counts subscribers per channel.', 'no_multi', (call) => counts(call, 'channels')),
-      row('shardnumsub [channel …]', 'Counts subscribers per shard channel.', 'no_multi', (call) =>
+      row(['numsub', -1, 'no_multi'], ['[channel …]', 'Counts subscribers per channel.'], (call) =>
+        counts(call, 'channels'),
+      ),
+      row(['shardnumsub', -1, 'no_multi'], ['[channel …]', 'Counts subscribers per shard channel.'], (call) =>
         counts(call, 'shardChannels'),
       ),
-      row('numpat', 'Counts the subscribed patterns.', 'no_multi', numPat),
+      row(['numpat', 1, 'no_multi'], ['', 'Counts the subscribed patterns.'], numPat),
     ]),
   ],
 }

@@ -9,16 +9,18 @@ import type { RespWriter } from '../reply.ts'
 import type { RedisSession } from '../session.ts'
 import { row } from '../table.ts'
 
-const FLAGS = 'readonly no_multi'
-
 /** Commands that read many keys. Each runs alone in its group, and never in a transaction. */
 export const SCANS: CommandGroup = {
   name: 'generic',
   commands: [
-    row('scan cursor [MATCH pattern] [COUNT count] [TYPE type]', 'Iterates over the keys.', FLAGS, scan),
-    row('keys pattern', 'Returns all keys that match a pattern.', FLAGS, keys),
-    row('randomkey', 'Returns a random key.', FLAGS, randomKey),
-    row('dbsize', 'Counts the keys of the database.', FLAGS, dbSize),
+    row(
+      ['scan', -2, 'readonly no_multi'],
+      ['cursor [MATCH pattern] [COUNT count] [TYPE type]', 'Iterates over the keys.'],
+      scan,
+    ),
+    row(['keys', 2, 'readonly no_multi'], ['pattern', 'Returns all keys that match a pattern.'], keys),
+    row(['randomkey', 1, 'readonly no_multi'], ['', 'Returns a random key.'], randomKey),
+    row(['dbsize', 1, 'readonly no_multi'], ['', 'Counts the keys of the database.'], dbSize),
   ],
 }
 

@@ -1,4 +1,5 @@
 import { ResultOutcome } from '../../../store/command-results.ts'
+import type { KeyPositions } from '../../../store/redis/key-specs.ts'
 import { Role } from '../../../store/roles.ts'
 import { scriptCommand, TextForm, wideScript } from '../../../store/script-command.ts'
 import type { CommandGroup, RedisCall } from '../call.ts'
@@ -11,18 +12,37 @@ import { container, row } from '../table.ts'
 
 const INPUT = 'numkeys [key …] [arg …]'
 
+/** The keys of a script follow their number. For `COMMAND GETKEYS`, an invalid number means none. */
+const SCRIPT_KEYS: KeyPositions = {
+  range: [0, 0, 0],
+  min: 0,
+  max: Number.POSITIVE_INFINITY,
+  find(call) {
+    const count = Number(call.text(2))
+    return Array.from({ length: count <= call.args.length - 3 ? count : 0 }, (_, at) => 3 + at)
+  },
+}
+
 export const SCRIPTS: CommandGroup = {
   name: 'scripting',
   commands: [
-    row(`eval script ${INPUT}`, 'Runs a Lua script.', '', (call) => evaluate(call, textOf)),
-    row(`eval_ro script ${INPUT}`, 'Read-only variant of EVAL.', 'readonly', (call) => evaluate(call, textOf, true)),
-    row(`evalsha sha1 ${INPUT}`, 'Runs a cached script by its SHA-1.', '', (call) => evaluate(call, shaOf)),
-    row(`evalsha_ro sha1 ${INPUT}`, 'Read-only variant of EVALSHA.', 'readonly', (call) => evaluate(call, shaOf, true)),
+    row(['eval', -3, 'any_user', SCRIPT_KEYS], [`script ${INPUT}`, 'Runs a Lua script.'], (call) =>
+      evaluate(call, textOf),
+    ),
+    row(['eval_ro', -3, 'readonly', SCRIPT_KEYS], [`script ${INPUT}`, 'Read-only variant of EVAL.'], (call) =>
+      evaluate(call, textOf, true),
+    ),
+    row(['evalsha', -3, 'any_user', SCRIPT_KEYS], [`sha1 ${INPUT}`, 'Runs a cached script by its SHA-1.'], (call) =>
+      evaluate(call, shaOf),
+    ),
+    row(['evalsha_ro', -3, 'readonly', SCRIPT_KEYS], [`sha1 ${INPUT}`, 'Read-only variant of EVALSHA.'], (call) =>
+      evaluate(call, shaOf, true),
+    ),
     container('script', 'Manages the script cache of this replica.', [
-      row('load script', 'Caches a script and returns its SHA-1.', '', load),
-      row('exists sha1 [sha1 …]', 'Checks which scripts are cached.', '', exists),
-      row('flush [ASYNC | SYNC]', 'Empties the script cache.', '', flush),
-      row('kill', 'Always fails with NOTBUSY: scripts have a step limit.', '', kill),
+      row(['load', 2, 'any_user'], ['script', 'Caches a script and returns its SHA-1.'], load),
+      row(['exists', -2, 'any_user'], ['sha1 [sha1 …]', 'Checks which scripts are cached.'], exists),
+      row(['flush', -1], ['[ASYNC | SYNC]', 'Empties the script cache.'], flush),
+      row(['kill', 1], ['', 'Always fails with NOTBUSY: scripts have a step limit.'], kill),
     ]),
   ],
 }

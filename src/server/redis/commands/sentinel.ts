@@ -11,18 +11,22 @@ export const SENTINEL: CommandGroup = {
   name: 'sentinel',
   commands: [
     container('sentinel', 'Finds a ready replica for Sentinel-aware clients.', [
-      row('get-master-addr-by-name name', 'Returns the address of a ready replica.', '', address),
-      row('master name', 'Describes a ready replica as a Sentinel master.', '', (call) =>
+      row(['get-master-addr-by-name', 2, 'any_user'], ['name', 'Returns the address of a ready replica.'], address),
+      row(['master', 2, 'any_user'], ['name', 'Describes a ready replica as a Sentinel master.'], (call) =>
         masters(call, call.name(1).toString()),
       ),
-      row('masters', 'Describes a ready replica under each known master name.', '', (call) => masters(call, null)),
-      row('sentinels name', 'Lists the other replicas as Sentinels.', '', sentinels),
-      row('replicas name', 'Returns no replicas: each one is a master.', '', () => replying((out) => out.array(0))),
-      row('slaves name', 'Alias of SENTINEL REPLICAS.', '', () => replying((out) => out.array(0))),
-      row('myid', 'Returns the ID of this replica.', '', ({ port }) =>
+      row(['masters', 1, 'any_user'], ['', 'Describes a ready replica under each known master name.'], (call) =>
+        masters(call, null),
+      ),
+      row(['sentinels', 2, 'any_user'], ['name', 'Lists the other replicas as Sentinels.'], sentinels),
+      row(['replicas', 2, 'any_user'], ['name', 'Returns no replicas: each one is a master.'], () =>
+        replying((out) => out.array(0)),
+      ),
+      row(['slaves', 2, 'any_user'], ['name', 'Alias of SENTINEL REPLICAS.'], () => replying((out) => out.array(0))),
+      row(['myid', 1, 'any_user'], ['', 'Returns the ID of this replica.'], ({ port }) =>
         replying((out) => out.text(idOf(port.replica.id ?? 0))),
       ),
-      row('ckquorum name', 'Checks whether the cluster is accepting commands.', '', quorum),
+      row(['ckquorum', 2, 'any_user'], ['name', 'Checks whether the cluster is accepting commands.'], quorum),
     ]),
   ],
 }

@@ -1,19 +1,18 @@
 import { encodeGroup } from '../../../consensus/execution/groups.ts'
 import { onlyResult } from '../../../consensus/execution/results.ts'
-import { collectionCommand } from '../../../store/collection-command.ts'
 import { timeOfStat } from '../../../store/command-results.ts'
 import { statCommand } from '../../../store/commands.ts'
 import { matches } from '../../../store/glob.ts'
 import { sizesCommand } from '../../../store/queries.ts'
+import { Arguments } from '../../../store/redis/arguments.ts'
+import { takes } from '../../../store/redis/row.ts'
 import { EVERYTHING, Role } from '../../../store/roles.ts'
-import { type CommandGroup, RedisCall, type RedisCommand } from '../call.ts'
+import { type CommandGroup, REPORTED_FLAGS, RedisCall, type RedisCommand } from '../call.ts'
 import { NO_TIME } from '../errors.ts'
 import { infoOf } from '../info.ts'
-import type { Args } from '../parser.ts'
 import { OK, type Plan, RedisError, reading, refused, replying } from '../plan.ts'
 import type { RespWriter } from '../reply.ts'
-import { container, row, takes } from '../table.ts'
-import { writeEncoded } from './collections.ts'
+import { container, row } from '../table.ts'
 import { sizesOf } from './scans.ts'
 import { changeSetting, settingsOf } from './settings.ts'
 
@@ -24,54 +23,59 @@ const NO_SHUTDOWN = 'ERR SHUTDOWN is not supported: stop the replica process wit
 export const SERVER: CommandGroup = {
   name: 'server',
   commands: [
-    row('info [section …]', 'Returns information about this replica.', '', info),
-    row('time', 'Returns the time that the replicas have agreed on.', 'fast', time),
-    row('role', 'Returns master on every replica.', 'fast', role),
-    row('wait numreplicas timeout', 'Returns at once: acknowledged writes are already on a majority.', '', wait),
-    row('save', 'No-op: acknowledged writes are already on a majority.', 'no_multi', () => OK),
-    row('bgsave [SCHEDULE]', 'No-op, like SAVE.', '', () => replying((out) => out.status('Background saving started'))),
-    row('lastsave', 'Returns the current time.', 'fast', lastSave),
-    row('monitor', 'Not supported.', '', () => refused(NO_MONITOR)),
-    row('shutdown [NOSAVE | SAVE]', 'Not supported.', 'no_multi', () => refused(NO_SHUTDOWN)),
+    row(['info', -1, 'any_user'], ['[section …]', 'Returns information about this replica.'], info),
+    row(['time', 1, 'fast any_user'], ['', 'Returns the time that the replicas have agreed on.'], time),
+    row(['role', 1, 'fast any_user'], ['', 'Returns master on every replica.'], role),
+    row(
+      ['wait', 3, 'any_user'],
+      ['numreplicas timeout', 'Returns at once: acknowledged writes are already on a majority.'],
+      wait,
+    ),
+    row(['save', 1, 'no_multi any_user'], ['', 'No-op: acknowledged writes are already on a majority.'], () => OK),
+    row(['bgsave', -1, 'any_user'], ['[SCHEDULE]', 'No-op, like SAVE.'], () =>
+      replying((out) => out.status('Background saving started')),
+    ),
+    row(['lastsave', 1, 'fast any_user'], ['', 'Returns the current time.'], lastSave),
+    row(['monitor', 1], ['', 'Not supported.'], () => refused(NO_MONITOR)),
+    row(['shutdown', -1, 'no_multi'], ['[NOSAVE | SAVE]', 'Not supported.'], () => refused(NO_SHUTDOWN)),
     container('config', 'Reads and changes Redis settings.', [
-      row('get pattern [pattern …]', 'Returns the settings that match.', '', configGet),
-      row('set name value [name value …]', 'Changes settings; only maxmemory has an effect.', '', configSet),
-      row('resetstat', 'No-op.', '', () => OK),
-      row('rewrite', 'No-op: there is no Redis configuration file.', '', () => OK),
+      row(['get', -2, 'any_user'], ['pattern [pattern …]', 'Returns the settings that match.'], configGet),
+      row(['set', -3], ['name value [name value …]', 'Changes settings; only maxmemory has an effect.'], configSet),
+      row(['resetstat', 1], ['', 'No-op.'], () => OK),
+      row(['rewrite', 1], ['', 'No-op: there is no Redis configuration file.'], () => OK),
     ]),
     container(
       'command',
       'Describes commands.',
       [
-        row('count', 'Counts the commands.', '', (call) =>
+        row(['count', 1, 'any_user'], ['', 'Counts the commands.'], (call) =>
           replying((out) => out.integer(call.port.table.commands.length)),
         ),
-        row('list', 'Lists the command names.', '', (call) =>
+        row(['list', 1, 'any_user'], ['', 'Lists the command names.'], (call) =>
           replying((out) => out.texts(call.port.table.commands.map(nameOf))),
         ),
-        row('info [command …]', 'Returns arity, flags and key positions.', '', (call) => details(call, 1)),
-        row('docs [command …]', 'Returns summaries and syntax.', '', docs),
-        row('getkeys command argument [argument …]', 'Extracts the keys from a command.', '', getKeys),
+        row(['info', -1, 'any_user'], ['[command …]', 'Returns arity, flags and key positions.'], (call) =>
+          details(call, 1),
+        ),
+        row(['docs', -1, 'any_user'], ['[command …]', 'Returns summaries and syntax.'], docs),
+        row(
+          ['getkeys', -3, 'any_user'],
+          ['command argument [argument …]', 'Extracts the keys from a command.'],
+          getKeys,
+        ),
       ],
       (call) => details(call, 1),
     ),
-    container('memory', 'Reports memory usage.', [
-      row('usage key [SAMPLES count]', 'Estimates the memory usage of a key in bytes.', 'readonly', memoryUsage),
-    ]),
     container('function', 'Redis functions are not supported.', [
-      row('flush [ASYNC | SYNC]', 'No-op.', '', () => OK),
-      row('list', 'Returns an empty list.', '', () => replying((out) => out.array(0))),
+      row(['flush', -1], ['[ASYNC | SYNC]', 'No-op.'], () => OK),
+      row(['list', 1, 'any_user'], ['', 'Returns an empty list.'], () => replying((out) => out.array(0))),
     ]),
     container('slowlog', 'The slow log is always empty.', [
-      row('get [count]', 'Returns an empty list.', '', () => replying((out) => out.array(0))),
-      row('len', 'Returns 0.', '', () => replying((out) => out.integer(0))),
-      row('reset', 'No-op.', '', () => OK),
+      row(['get', -1, 'any_user'], ['[count]', 'Returns an empty list.'], () => replying((out) => out.array(0))),
+      row(['len', 1, 'any_user'], ['', 'Returns 0.'], () => replying((out) => out.integer(0))),
+      row(['reset', 1], ['', 'No-op.'], () => OK),
     ]),
   ],
-}
-
-function memoryUsage(call: RedisCall): Plan {
-  return reading([collectionCommand('memory', [call.key(1)], [], call.session.version)], 0, writeEncoded)
 }
 
 function lastSave({ port }: RedisCall): Plan {
@@ -168,13 +172,17 @@ function details(call: RedisCall, first: number): Plan {
 
 function writeDetails(command: RedisCommand | null, out: RespWriter): void {
   if (command === null) return out.nothing()
-  const { name, arity, flags, keys, subcommands } = command
+  const { name, arity, isSubcommand, subcommands } = command
+  const flags = command.flags.filter((flag) => REPORTED_FLAGS.includes(flag))
+  const [first, last, step] = command.keys.range
+  // The reported positions count the container.
+  const keys = [first, last].map((at) => (isSubcommand && at > 0 ? at + 1 : at))
   out.array(10)
   out.text(name)
   out.integer(arity)
   out.set(flags.length)
   for (const flag of flags) out.status(flag)
-  for (const key of keys) out.integer(key)
+  for (const key of [...keys, step]) out.integer(key)
   // ACL categories, tips and key specifications are empty.
   for (let i = 0; i < 3; i++) out.set(0)
   out.array(subcommands.size)
@@ -208,26 +216,13 @@ function writeDocs({ name, summary, syntax, subcommands }: RedisCommand, group: 
   for (const subcommand of subcommands.values()) writeDocs(subcommand, group, out)
 }
 
-/** The keys of a command: by `numkeys` for a script, otherwise by fixed positions. */
-function keysIn({ syntax, keys: [first, end, step] }: RedisCommand, args: Args): Args {
-  const countAt = syntax.split(' ').indexOf('numkeys') + 1
-  const count = Number(args[countAt])
-  if (countAt > 0) return count < args.length - countAt ? args.slice(countAt + 1, countAt + 1 + Math.max(count, 0)) : []
-  if (first === 0) throw new RedisError('ERR The command has no key arguments')
-  const last = end < 0 ? args.length + end : end
-  return args.filter((_, at) => at >= first && at <= last && (at - first) % step === 0)
-}
-
 function getKeys(call: RedisCall): Plan {
   const args = call.args.slice(1)
   const command = call.port.table.find(args)
   if (!takes(command, args.length)) throw new RedisError('ERR Invalid number of arguments specified for command')
-  const own = new RedisCall(command.name.includes('|') ? args.slice(1) : args, {
-    ...call,
-    isFirst: true,
-    isQueued: true,
-  })
-  const found = command.keysAt?.(own).map((at) => own.bytes(at)) ?? keysIn(command, args)
+  if (command.keys.max === 0) throw new RedisError('ERR The command has no key arguments')
+  const own = command.isSubcommand ? args.slice(1) : args
+  const found = command.keys.find(new Arguments(command.name, own)).map((at) => own[at] as Buffer)
   return replying((out) => {
     out.array(found.length)
     for (const key of found) out.bytes(key)

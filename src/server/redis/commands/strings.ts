@@ -25,38 +25,117 @@ const GETEX_OPTIONS = '[EX seconds | PX milliseconds | EXAT seconds | PXAT milli
 export const STRINGS: CommandGroup = {
   name: 'string',
   commands: [
-    row('get key', 'Returns the value of a key.', 'readonly fast', get),
-    row(`set key value ${SET_OPTIONS}`, 'Sets a value.', 'write denyoom', set),
-    row('setnx key value', 'Sets a value if the key does not exist.', 'write denyoom fast', setNx),
-    row('setex key seconds value', 'Sets a value with a TTL in seconds.', 'write denyoom', (call) =>
-      setEx(call, 1000n),
-    ),
-    row('psetex key milliseconds value', 'Sets a value with a TTL in ms.', 'write denyoom', (call) => setEx(call, 1n)),
-    row('getset key value', 'Sets a value, and returns the old one.', 'write denyoom fast', getSet),
-    row('getdel key', 'Deletes a key, and returns its value.', 'write fast', getDel),
-    row(`getex key ${GETEX_OPTIONS}`, 'Returns a value and optionally changes its TTL.', 'write fast', getEx),
-    row('mget key [key …]', 'Atomically returns the values of several keys.', 'readonly fast', mGet),
-    row('mset key value [key value …]', 'Atomically sets several values.', 'write denyoom', mSet),
     row(
-      'msetnx key value [key value …]',
-      'Sets several values if none of the keys exists.',
-      'write denyoom no_multi',
+      ['get', 2, 'readonly fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key', 'Returns the value of a key.'],
+      get,
+    ),
+    row(
+      ['set', -3, 'write denyoom', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      [`key value ${SET_OPTIONS}`, 'Sets a value.'],
+      set,
+    ),
+    row(
+      ['setnx', 3, 'write denyoom fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key value', 'Sets a value if the key does not exist.'],
+      setNx,
+    ),
+    row(
+      ['setex', 4, 'write denyoom', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key seconds value', 'Sets a value with a TTL in seconds.'],
+      (call) => setEx(call, 1000n),
+    ),
+    row(
+      ['psetex', 4, 'write denyoom', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key milliseconds value', 'Sets a value with a TTL in ms.'],
+      (call) => setEx(call, 1n),
+    ),
+    row(
+      ['getset', 3, 'write denyoom fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key value', 'Sets a value, and returns the old one.'],
+      getSet,
+    ),
+    row(
+      ['getdel', 2, 'write fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key', 'Deletes a key, and returns its value.'],
+      getDel,
+    ),
+    row(
+      ['getex', -2, 'write fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      [`key ${GETEX_OPTIONS}`, 'Returns a value and optionally changes its TTL.'],
+      getEx,
+    ),
+    row(
+      ['mget', -2, 'readonly fast', { range: [1, -1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key [key …]', 'Atomically returns the values of several keys.'],
+      mGet,
+    ),
+    row(
+      ['mset', -3, 'write denyoom', { range: [1, -1, 2], min: 1, max: 1, find: () => [1] }],
+      ['key value [key value …]', 'Atomically sets several values.'],
+      mSet,
+    ),
+    row(
+      ['msetnx', -3, 'write denyoom no_multi', { range: [1, -1, 2], min: 1, max: 1, find: () => [1] }],
+      ['key value [key value …]', 'Sets several values if none of the keys exists.'],
       mSetNx,
     ),
-    row('append key value', 'Appends to a value.', 'write denyoom fast', append),
-    row('strlen key', 'Returns the length of a value.', 'readonly fast', strLen),
-    row('getrange key start end', 'Returns a substring of a value.', 'readonly', getRange),
-    row('substr key start end', 'Legacy name of GETRANGE.', 'readonly', getRange),
-    row('setrange key offset value', 'Overwrites a part of a value.', 'write denyoom', setRange),
-    row('incr key', 'Increments an integer by 1.', 'write denyoom fast', (call) => add(call, 1n)),
-    row('decr key', 'Decrements an integer by 1.', 'write denyoom fast', (call) => add(call, -1n)),
-    row('incrby key increment', 'Increments an integer.', 'write denyoom fast', (call) => add(call, call.integer(2))),
-    row('decrby key decrement', 'Decrements an integer.', 'write denyoom fast', decrBy),
-    row('incrbyfloat key increment', 'Increments a number by a float.', 'write denyoom fast', incrByFloat),
     row(
-      'lcs key key [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]',
-      'Finds the longest common subsequence of two values.',
-      'readonly',
+      ['append', 3, 'write denyoom fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key value', 'Appends to a value.'],
+      append,
+    ),
+    row(
+      ['strlen', 2, 'readonly fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key', 'Returns the length of a value.'],
+      strLen,
+    ),
+    row(
+      ['getrange', 4, 'readonly', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key start end', 'Returns a substring of a value.'],
+      getRange,
+    ),
+    row(
+      ['substr', 4, 'readonly', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key start end', 'Legacy name of GETRANGE.'],
+      getRange,
+    ),
+    row(
+      ['setrange', 4, 'write denyoom', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key offset value', 'Overwrites a part of a value.'],
+      setRange,
+    ),
+    row(
+      ['incr', 2, 'write denyoom fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key', 'Increments an integer by 1.'],
+      (call) => add(call, 1n),
+    ),
+    row(
+      ['decr', 2, 'write denyoom fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key', 'Decrements an integer by 1.'],
+      (call) => add(call, -1n),
+    ),
+    row(
+      ['incrby', 3, 'write denyoom fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key increment', 'Increments an integer.'],
+      (call) => add(call, BigInt(call.integer(2))),
+    ),
+    row(
+      ['decrby', 3, 'write denyoom fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key decrement', 'Decrements an integer.'],
+      decrBy,
+    ),
+    row(
+      ['incrbyfloat', 3, 'write denyoom fast', { range: [1, 1, 1], min: 1, max: 1, find: () => [1] }],
+      ['key increment', 'Increments a number by a float.'],
+      incrByFloat,
+    ),
+    row(
+      ['lcs', -3, 'readonly', { range: [1, 2, 1], min: 1, max: 1, find: () => [1] }],
+      [
+        'key key [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]',
+        'Finds the longest common subsequence of two values.',
+      ],
       lcs,
     ),
   ],
@@ -196,7 +275,7 @@ function add(call: RedisCall, step: bigint): Plan {
 }
 
 function decrBy(call: RedisCall): Plan {
-  const step = call.integer(2)
+  const step = BigInt(call.integer(2))
   if (step === -(2n ** 63n)) throw new RedisError('ERR decrement would overflow')
   return add(call, -step)
 }

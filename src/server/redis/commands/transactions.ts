@@ -1,5 +1,6 @@
 import { type CommandResult, NO_TAG, readStat } from '../../../store/command-results.ts'
 import { statCommand } from '../../../store/commands.ts'
+import { reads } from '../../../store/redis/key-specs.ts'
 
 import type { CommandGroup, Port, RedisCall } from '../call.ts'
 import { refusalOf, run } from '../execute.ts'
@@ -12,11 +13,15 @@ import { row } from '../table.ts'
 export const TRANSACTIONS: CommandGroup = {
   name: 'transactions',
   commands: [
-    row('multi', 'Starts a transaction: commands are queued until EXEC.', 'fast', multi),
-    row('exec', 'Executes the queued commands atomically.', '', exec),
-    row('discard', 'Discards the queued commands.', 'fast', discard),
-    row('watch key [key …]', 'Makes EXEC abort if one of the keys changes.', 'fast', watch),
-    row('unwatch', 'Stops watching all keys.', 'fast', unwatch),
+    row(['multi', 1, 'fast any_user not_queued'], ['', 'Starts a transaction: commands are queued until EXEC.'], multi),
+    row(['exec', 1, 'any_user not_queued'], ['', 'Executes the queued commands atomically.'], exec),
+    row(['discard', 1, 'fast any_user not_queued'], ['', 'Discards the queued commands.'], discard),
+    row(
+      ['watch', -2, 'fast any_user not_queued', reads(1, -1)],
+      ['key [key …]', 'Makes EXEC abort if one of the keys changes.'],
+      watch,
+    ),
+    row(['unwatch', 1, 'fast any_user'], ['', 'Stops watching all keys.'], unwatch),
   ],
 }
 
@@ -100,7 +105,7 @@ function exec(call: RedisCall): Plan | null {
   let applied: readonly CommandResult[] | null = null
   return {
     operations: plans.flatMap((plan) => plan.operations),
-    reads: plans.every(({ reads }) => reads),
+    reads: plans.every((plan) => plan.reads),
     budget: plans.reduce((sum, { budget }) => sum + budget, 0),
     isUnbounded: plans.some(({ isUnbounded }) => isUnbounded),
     textOf: (name) => plans.find((plan) => plan.textOf?.(name))?.textOf?.(name),

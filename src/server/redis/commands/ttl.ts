@@ -13,7 +13,7 @@ export function isTtlOption(option: string): option is keyof typeof UNITS {
 
 /** Parses the argument of such an option, which must be positive. */
 export function parseTtl(call: RedisCall, option: keyof typeof UNITS, at: number): Ttl {
-  const value = call.integer(at)
+  const value = BigInt(call.integer(at))
   if (value <= 0n) throw invalid(call)
   return checkedTtl(call, value * UNITS[option], option.endsWith('AT'))
 }

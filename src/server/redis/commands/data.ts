@@ -1,0 +1,52 @@
+import { collectionCommand } from '../../../store/collection-command.ts'
+import { type CommandResult, ResultOutcome } from '../../../store/command-results.ts'
+import { Code, deleteCommand, getCommand, putCommand } from '../../../store/commands.ts'
+import { Arguments } from '../../../store/redis/arguments.ts'
+import type { BoundArguments } from '../../../store/redis/key-specs.ts'
+import type { Row } from '../../../store/redis/row.ts'
+import type { RedisCall } from '../call.ts'
+import { failed } from '../errors.ts'
+import { type Plan, reading, writing } from '../plan.ts'
+import type { RespWriter } from '../reply.ts'
+
+/** Plans a command of the store's command table. The store runs its handler, and encodes its reply. */
+export function dataPlan(row: Row, call: RedisCall): Plan {
+  if (row.opcode !== undefined && call.count === Math.abs(row.arity)) return compactPlan(row.opcode, call)
+  return boundPlan(row, bind(row, call), call)
+}
+
+export function bind(row: Row, { args, session }: RedisCall): BoundArguments {
+  return row.keys.bind(new Arguments(row.name, args), session.database)
+}
+
+export function boundPlan(row: Row, bound: BoundArguments, { session }: RedisCall): Plan {
+  const { keys, args, isWide } = bound
+  return {
+    operations: [collectionCommand(row.name, keys, args, session.version, isWide, session.database)],
+    reads: !isWide && !row.changes(bound),
+    budget: 0,
+    isPop: row.pops !== null,
+    reply: writeEncoded,
+  }
+}
+
+/** Writes a result that the store has already encoded as RESP. */
+function writeEncoded(out: RespWriter, [result]: readonly CommandResult[]): void {
+  if (result?.outcome === ResultOutcome.done) out.written(result.value)
+  else out.error(failed(result?.outcome ?? ResultOutcome.invalid))
+}
+
+function compactPlan(opcode: Row['opcode'], call: RedisCall): Plan {
+  if (opcode === Code.get) return reading([getCommand(call.key(1))], 0, writeValue)
+  if (opcode === Code.put) return writing([putCommand(call.key(1), call.bytes(2))], writeOk)
+  return writing([deleteCommand(call.key(1))], writeDeleted)
+}
+
+const writeValue: Plan['reply'] = (out, [result]) => {
+  if (result?.outcome === ResultOutcome.done) out.bytes(result.value)
+  else out.nothing()
+}
+
+const writeOk: Plan['reply'] = (out) => out.ok()
+
+const writeDeleted: Plan['reply'] = (out, [result]) => out.integer(result?.outcome === ResultOutcome.done ? 1 : 0)
