@@ -30,6 +30,12 @@ export interface ConnectOptions extends ConnectionOptions {
   readonly requestTimeoutMs?: number
 }
 
+/**
+ * The default `silenceMs` without a session. Giving up on a replica then makes the outcome of its pending writes
+ * unknown, so the client waits for longer than a long command takes.
+ */
+const SILENCE_WITHOUT_SESSION_MS = 5000
+
 /** Implements `connect` (index.ts) with the clocks and sockets of `platform`. */
 export async function connectOn<Machine = unknown>(
   platform: Platform,
@@ -42,6 +48,7 @@ export async function connectOn<Machine = unknown>(
   // Undefined if, say, an environment variable is missing.
   const list = [urls ?? []].flat()
   const pipelineOptions = {
+    ...(session === false && { silenceMs: SILENCE_WITHOUT_SESSION_MS }),
     ...connection,
     learn,
     session: sessionName(session),

@@ -40,7 +40,10 @@ export interface ConnectionOptions {
   readonly clusterId?: string
   /** The timeout in ms for each step of connecting and of the handshake. Default 1000. */
   readonly openTimeoutMs?: number
-  /** With requests pending, disconnect after this many ms of silence plus one round trip. Default 800. */
+  /**
+   * With requests pending, disconnect after this many ms of silence plus one round trip. Default 800, and 5000 for a
+   * client without a session.
+   */
   readonly silenceMs?: number
 }
 

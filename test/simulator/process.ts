@@ -44,6 +44,8 @@ export class SimulatedProcess implements Clock {
   #lastMs = 0
   /** The virtual time until which the process is busy. */
   #worksUntilMs = 0
+  /** The virtual time at which the last long command ends. */
+  #blockedUntilMs = 0
   #ended = false
   #held = false
   #running = false
@@ -136,6 +138,21 @@ export class SimulatedProcess implements Clock {
     this.#worksUntilMs = Math.max(this.#time.now, this.#worksUntilMs) + ms
   }
 
+  /** Like {@link works}, for a long command: the wall clock advances too, and no event is handled until it ends. */
+  blocks(ms: number): void {
+    this.works(ms)
+    this.#blockedUntilMs = this.#worksUntilMs
+    this.pause()
+    this.#time.after(this.blockedMs, () => {
+      if (this.blockedMs < 1e-6) this.resume()
+    })
+  }
+
+  /** The time until the long command ends, in ms. What the process sends after that command must wait this long. */
+  get blockedMs(): number {
+    return Math.max(0, this.#blockedUntilMs - this.#time.now)
+  }
+
   now(): number {
     const { rate, readingMs = 0 } = this.#options
     const time = this.#asleepSinceMs ?? Math.max(this.#time.now, this.#worksUntilMs)
@@ -147,7 +164,8 @@ export class SimulatedProcess implements Clock {
   }
 
   wall(): number {
-    return WALL_MS + this.#time.now * this.#options.rate + this.wallOffMs + this.slew.gainedMs(this.#time.now)
+    const time = Math.max(this.#time.now, this.#blockedUntilMs)
+    return WALL_MS + time * this.#options.rate + this.wallOffMs + this.slew.gainedMs(time)
   }
 
   /** The current rate of the clocks. */

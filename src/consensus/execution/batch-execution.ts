@@ -11,6 +11,15 @@ export const COMMAND_WORK = 1024
 /** The work between two checks of the clock. */
 const CLOCK_CHECK_WORK = 32 * COMMAND_WORK
 
+/** A command is long from this much work: about 10 ms, which is more than the budget of a turn. */
+const LONG_WORK = 1e7
+
+/** Observes the commands that block the event loop for longer than a turn. */
+export interface LongCommandListener {
+  /** Called after a long command, with its work in ns and a time in ms shortly before it started. */
+  afterLongCommand(work: number, startMs: number): void
+}
+
 export interface BudgetLimits {
   /**
    * The work per turn, in bytes of commands and results. Each command, instance and response adds {@link COMMAND_WORK}.
@@ -20,6 +29,7 @@ export interface BudgetLimits {
   readonly ms: number
   /** Returns the current time in ms. */
   readonly now: () => number
+  readonly listener?: LongCommandListener | undefined
 }
 
 /**
@@ -32,6 +42,8 @@ export class Budget {
   #endMs = 0
   /** The work since the clock was last checked. */
   #unseen = 0
+  /** When the clock was last checked, in ms. */
+  #seenMs = 0
 
   constructor(limits: BudgetLimits) {
     this.#limits = limits
@@ -43,6 +55,12 @@ export class Budget {
     this.#left = this.#limits.work
     this.#endMs = nowMs + this.#limits.ms
     this.#unseen = 0
+    this.#seenMs = nowMs
+  }
+
+  /** Call this before a command that runs between turns, so that the idle time is not taken for its own. */
+  resume(): void {
+    this.#seenMs = this.#limits.now()
   }
 
   get spent(): boolean {
@@ -56,7 +74,9 @@ export class Budget {
     this.#unseen += work
     if (this.#unseen < CLOCK_CHECK_WORK) return
     this.#unseen = 0
-    if (this.#limits.now() >= this.#endMs) this.#left = 0
+    if (work >= LONG_WORK) this.#limits.listener?.afterLongCommand(work, this.#seenMs)
+    this.#seenMs = this.#limits.now()
+    if (this.#seenMs >= this.#endMs) this.#left = 0
   }
 }
 

@@ -30,6 +30,8 @@ export interface TurnPart {
   background?(): void
   /** Handles deadlines and other timer-driven work: every 25 ms while something is pending, otherwise when due. */
   poll?(nowMs: number): void
+  /** Postpones the timeouts of all pending requests, because long commands took this time (`LongCommands`). */
+  discount?(ms: number): void
   /** Fails all pending requests with outcome `unknown`, because the replica will not learn their results. */
   abandon?(code: ErrorCode, message: string): void
 }

@@ -376,6 +376,13 @@ export class Context {
     this.#writingMs = this.nowMs
   }
 
+  /** Takes `ms` out of the silence of the peers and the duration of the current write: long commands took that time. */
+  discount(ms: number, nowMs: number): void {
+    this.nowMs = Math.max(this.nowMs, nowMs)
+    this.#writingMs = Math.min(this.#writingMs + ms, this.nowMs)
+    for (const peer of this.peers.others) peer.lastReceivedMs = Math.min(peer.lastReceivedMs + ms, this.nowMs)
+  }
+
   /** Notes that the journal is durable up to value `number`. {@link take} returns the effects that this releases. */
   durable(number: number): void {
     const first = this.durableNumber + 1

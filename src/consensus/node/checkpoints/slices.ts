@@ -1,4 +1,4 @@
-import { Budget } from '../../execution/batch-execution.ts'
+import { Budget, type LongCommandListener } from '../../execution/batch-execution.ts'
 import type { Clock } from '../clock.ts'
 
 /** About 10 ms for a machine as fast as the key-value store. */
@@ -8,8 +8,8 @@ export const WORK_PER_TURN = 8 << 20
 const TURN_MS = 20
 
 /** The budget per turn for one kind of work. */
-export function turnBudget(clock: Clock, work = WORK_PER_TURN): Budget {
-  return new Budget({ work, ms: TURN_MS, now: () => clock.now() })
+export function turnBudget(clock: Clock, work = WORK_PER_TURN, listener?: LongCommandListener): Budget {
+  return new Budget({ work, ms: TURN_MS, now: () => clock.now(), listener })
 }
 
 /** The time spent per turn, in ms. */

@@ -144,7 +144,7 @@ export class ClientRequests {
     const mayHold = mode !== 'min' || this.#replica.notReady === null
     if (!mayHold || !to.timeHold.mustHold(group, mode === 'log'))
       return this.#dispatch(to, group, mode, respond, min, nowMs)
-    to.timeHold.hold(group, respond, (copy) => this.#dispatch(to, copy, mode, respond, min, nowMs))
+    to.timeHold.hold(group, respond, (copy, sinceMs) => this.#dispatch(to, copy, mode, respond, min, sinceMs))
   }
 
   /** @param nowMs when the request arrived: its timeout counts from then */

@@ -301,6 +301,15 @@ export class Proposals implements TurnPart {
     this.#reportUnknown((entry) => entry.deadlineMs <= nowMs, ErrorCode.timeout, 'request timed out')
   }
 
+  discount(ms: number): void {
+    for (const entry of this.#allEntries()) entry.deadlineMs += ms
+    if (this.#sinceMs !== null) this.#sinceMs += ms
+    for (const queued of [...this.#running.values(), ...this.#queue]) {
+      if (queued.sinceMs !== null) queued.sinceMs += ms
+      if (queued.proposedMs !== null) queued.proposedMs += ms
+    }
+  }
+
   /** Reports all open requests as unknown, because this replica will not learn their outcome. */
   abandon(code: ErrorCode, message: string): void {
     this.#reportUnknown(() => true, code, message)

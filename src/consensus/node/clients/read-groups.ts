@@ -28,7 +28,8 @@ export interface OwnedRead extends Read {
 /** A group of reads that is waiting for its response. */
 export interface ReadGroup {
   readonly bytes: Uint8Array
-  readonly sinceMs: number
+  /** The time from which the timeout of the group counts, in ms. */
+  sinceMs: number
   readonly respond: Respond
   readonly queue: ReadQueue
   /** How much the group counts towards the limit of its queue. */

@@ -310,6 +310,10 @@ export class Reads implements TurnPart {
     return true
   }
 
+  discount(ms: number): void {
+    for (const { groups } of [this.#keys, this.#queries]) for (const group of groups) group.sinceMs += ms
+  }
+
   poll(nowMs: number): void {
     const { requestTimeoutMs } = this.#options
     for (const group of this.#keys.groups) {

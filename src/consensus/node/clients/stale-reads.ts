@@ -63,14 +63,17 @@ export class StaleReads implements TurnPart {
   }
 
   #serve(bytes: Uint8Array, respond: Respond): void {
+    const { budget } = this.#options
     let response: GroupResponse
+    budget.resume()
+    this.#applied.work = 0
     try {
       response = { outcome: 'done', results: this.#results(bytes) }
     } catch (error) {
       response = refusalBy(error)
     }
+    budget.spend(bytes.length + this.#applied.work)
     respond(response)
-    this.#options.budget.spend(bytes.length + this.#applied.work)
   }
 
   #results(bytes: Uint8Array): Uint8Array {
@@ -106,7 +109,11 @@ export class StaleReads implements TurnPart {
     }
     const result = new ResultBuffer()
     result.begin()
-    this.#options.machine.apply(command, 0, command.length, result)
+    const { machine, budget } = this.#options
+    budget.resume()
+    machine.apply(command, 0, command.length, result)
+    this.hasWork = true
+    budget.spend(result.work)
     if (result.isHalted) throw new CommandError(ErrorCode.badCommand, 'refused', NO_HALT)
     return result.copy()
   }

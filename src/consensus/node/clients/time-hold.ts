@@ -20,16 +20,20 @@ interface TimeHoldOptions extends Pick<PartOptions, 'machine' | 'clock' | 'notRe
   readonly time: Pick<AgreedTime, 'now' | 'isBeingMeasured'>
 }
 
+/** Submits a request that was held. Its timeout counts from `sinceMs`. */
+type Submit = (group: Uint8Array, sinceMs: number) => void
+
 interface HeldRequest {
   readonly group: Uint8Array
   readonly respond: Respond
-  readonly submit: (group: Uint8Array) => void
+  readonly submit: Submit
+  sinceMs: number
 }
 
 /**
  * Holds the requests that ask for the agreed time while it is being measured. A replica can be ready before that: after
- * a start, a membership change or a reconnect, measuring takes up to three heartbeats. Writes that arrive after a held
- * request are held too, so that they keep their order.
+ * a start, a membership change, a reconnect or a long command, measuring takes up to three heartbeats. Writes that
+ * arrive after a held request are held too, so that they keep their order.
  *
  * After {@link MAX_HOLD_MS}, or if the time is unknown for another reason, these requests are refused with `clock`, and
  * clients retry on another replica: a command that finds out only while it executes that it needs the time would fail
@@ -73,12 +77,17 @@ export class TimeHold implements TurnPart {
    * Copies the group, and later either calls `submit` with the copy or refuses the request through `respond`. What
    * `submit` throws becomes a refusal. Throws an `EpaxosError` with code `busy` if too much is held.
    */
-  hold(group: Uint8Array, respond: Respond, submit: (group: Uint8Array) => void): void {
+  hold(group: Uint8Array, respond: Respond, submit: Submit): void {
     const bytes = this.heldBytes + group.length + REQUEST_BYTES
     if (bytes > MAX_WAITING_BYTES)
       throw new EpaxosError(ErrorCode.busy, 'too many commands are waiting for the agreed time')
     this.heldBytes = bytes
-    this.#held.push({ group: Uint8Array.from(group), respond, submit })
+    this.#held.push({ group: Uint8Array.from(group), respond, submit, sinceMs: this.#options.clock.now() })
+  }
+
+  discount(ms: number): void {
+    if (this.#sinceMs !== null) this.#sinceMs += ms
+    for (const held of this.#held) held.sinceMs += ms
   }
 
   get dueMs(): number {
@@ -105,14 +114,14 @@ export class TimeHold implements TurnPart {
   #release(): void {
     let fence: GroupResponse | null = null
     const refused: [Respond, GroupResponse][] = []
-    for (const { group, respond, submit } of this.#take()) {
+    for (const { group, respond, submit, sinceMs } of this.#take()) {
       if (fence !== null) {
         refused.push([respond, fence])
         continue
       }
       try {
         if (this.#options.time.now() === null && this.#asksForTime(group)) throw unknownTime()
-        submit(group)
+        submit(group, sinceMs)
       } catch (error) {
         const refusal = refusalBy(error)
         if (RETRY_ELSEWHERE.includes(refusal.code)) fence = refusal

@@ -1,5 +1,6 @@
 import { createHmac } from 'node:crypto'
 import { EVERYTHING } from '../../engine/footprint.ts'
+import type { LongCommandListener } from '../../execution/batch-execution.ts'
 import { Executor } from '../../execution/executor.ts'
 import { Core } from '../../protocol/core.ts'
 import { type MemberInfo, rowOf } from '../../protocol/membership.ts'
@@ -33,7 +34,7 @@ import { Recorder } from './recorder.ts'
 import { SpaceWatch } from './space.ts'
 
 /** Creates and wires the core, the executor and the other parts of a member, and declares what they need from it. */
-export abstract class MemberParts {
+export abstract class MemberParts implements LongCommandListener {
   readonly options: MemberOptions
   readonly recorder: Recorder
   readonly core: Core
@@ -76,6 +77,7 @@ export abstract class MemberParts {
 
   /** Schedules a turn. */
   abstract arm(): void
+  abstract afterLongCommand(work: number, startMs: number): void
   /** Stops the replica with a fatal error. */
   abstract fail(error: Error): void
   /** Null if the member is ready to serve clients; otherwise the reason. */
@@ -195,7 +197,7 @@ export abstract class MemberParts {
       },
     })
     this.reads = new Reads(parts)
-    this.staleReads = new StaleReads({ ...parts, budget: turnBudget(clock, options.workPerTurn) })
+    this.staleReads = new StaleReads({ ...parts, budget: turnBudget(clock, options.workPerTurn, this) })
     this.watches = new Watches({
       ...parts,
       random,

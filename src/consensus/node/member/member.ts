@@ -18,6 +18,7 @@ import type { TurnPart } from '../turn-part.ts'
 import { type Backlog, backlogBytes } from './backlog.ts'
 import { EpochEnd, type InFlight, superseded } from './epoch-end.ts'
 import { IdleWork } from './idle-work.ts'
+import { WAS_BUSY } from './long-commands.ts'
 import type { MemberOptions } from './member-options.ts'
 import { MemberParts } from './member-parts.ts'
 import { type MemberMetrics, metricsOf } from './metrics.ts'
@@ -117,6 +118,10 @@ export class Member extends MemberParts implements ServingParts {
 
   arm(): void {
     this.#turns.arm()
+  }
+
+  afterLongCommand(work: number, startMs: number): void {
+    this.#turns.afterLongCommand(work, startMs)
   }
 
   get epoch(): number {
@@ -377,6 +382,8 @@ export class Member extends MemberParts implements ServingParts {
     if (!this.isRunning || this.suspended || this.isFrozen) return true
     const nowMs = this.options.clock.now()
     if (this.#turns.noticeStall(nowMs)) return true
+    const { longCommands } = this.#turns
+    if (longCommands.waitsUntilMs > 0) longCommands.heard(from, nowMs)
     this.core.advance(nowMs)
     try {
       if (!frames.receive(from, bytes, (row, message) => this.#handleMessage(row, message))) return false
@@ -403,6 +410,9 @@ export class Member extends MemberParts implements ServingParts {
   #onNotice(row: number, { bytes }: Notice): void {
     const { identity, onBroadcast } = this.options
     if (equalBytes(bytes, 0, bytes.length, WATCHED, 0, WATCHED.length)) return this.watches.keep()
+    // The silence says nothing about the peer's usual turns, so it must not slow down the detection of its next one.
+    const wasBusy = equalBytes(bytes, 0, bytes.length, WAS_BUSY, 0, WAS_BUSY.length)
+    if (wasBusy) return this.core.peers.of(row).suspicionTimeout.reset()
     onBroadcast?.((identity.members.members[row] as MemberInfo).id, bytes)
   }
 }

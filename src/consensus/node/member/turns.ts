@@ -8,9 +8,10 @@ import type { OwnedRead } from '../clients/read-groups.ts'
 import type { Clock } from '../clock.ts'
 import type { TurnPart } from '../turn-part.ts'
 import type { EpochEnd } from './epoch-end.ts'
+import { LongCommands, WAS_BUSY } from './long-commands.ts'
 import type { MemberParts } from './member-parts.ts'
 
-/** A longer gap between two turns means that the process was paused, for example by SIGSTOP. */
+/** A longer gap between two turns, apart from long commands, means that the process was paused, as by SIGSTOP. */
 export const STALL_MS = 1000
 
 type WithMethod<Name extends keyof TurnPart> = TurnPart & Required<Pick<TurnPart, Name>>
@@ -24,6 +25,7 @@ type WithMethod<Name extends keyof TurnPart> = TurnPart & Required<Pick<TurnPart
 export class Turns {
   /** Schedules the turns that are not triggered by input. */
   readonly pace: Pace
+  readonly longCommands: LongCommands
   readonly #member: MemberParts
   readonly #clock: Clock
   readonly #epochEnd: EpochEnd
@@ -64,8 +66,25 @@ export class Turns {
     this.#turnParts = parts.filter((part) => part.turn !== undefined) as WithMethod<'turn'>[]
     this.#turnedParts = parts.filter((part) => part.turned !== undefined) as WithMethod<'turned'>[]
     this.#backgroundParts = parts.filter((part) => part.background !== undefined) as WithMethod<'background'>[]
-    this.#budget = turnBudget(clock, workPerTurn)
-    this.#readBudget = turnBudget(clock, workPerTurn)
+    this.#budget = turnBudget(clock, workPerTurn, member)
+    this.#readBudget = turnBudget(clock, workPerTurn, member)
+    this.longCommands = new LongCommands({
+      clock,
+      quorumPeers: core.quorums.slow - 1,
+      discount: (ms) => {
+        core.discount(ms, clock.now())
+        for (const part of parts) part.discount?.(ms)
+      },
+      arm: () => this.arm(),
+    })
+  }
+
+  /** See `LongCommandListener`. During journal replay, nothing has a timeout yet. */
+  afterLongCommand(work: number, startMs: number): void {
+    const { isRunning, incarnations, frames } = this.#member
+    if (!isRunning) return
+    this.#awakeMs += this.longCommands.ended(work, startMs)
+    if (incarnations.bootstrapped) frames.notify(WAS_BUSY)
   }
 
   /** See `Requests.onTurn`. */
@@ -143,6 +162,7 @@ export class Turns {
     if (this.#turning || !member.isRunning) return
     const nowMs = this.#clock.now()
     this.noticeStall(nowMs)
+    this.longCommands.discountSilence(nowMs)
     const { proposals, staleReads } = member
     this.#turning = true
     this.#budget.renew(nowMs)
@@ -150,7 +170,7 @@ export class Turns {
     try {
       // Deliver results even on a full disk, and before executing more: they occupy memory until they are delivered.
       if (proposals.pending) proposals.run(this.#budget)
-      if (staleReads.hasWork) staleReads.run()
+      if (staleReads.hasWork && !this.longCommands.isYielding) staleReads.run()
       if (!member.suspended && !member.isFrozen) this.#takePart(nowMs)
       if (proposals.pending) this.arm()
     } catch (error) {
@@ -193,7 +213,7 @@ export class Turns {
     // Reads that waited for the membership change must be repeated in the next epoch (protocol.md §11).
     if (!executor.closed) {
       for (const read of effects.reads) (read as OwnedRead).finished()
-      if (reads.hasWork) reads.run(this.#readBudget)
+      if (reads.hasWork && !this.longCommands.isYielding) reads.run(this.#readBudget)
     }
     return records.length + messages.length + commits.length + rejected.length + effects.reads.length + executed > 0
   }
@@ -206,7 +226,7 @@ export class Turns {
     }
     executor.recheck()
     let instances = 0
-    while (executor.pending && !this.#budget.spent) {
+    while (executor.pending && !this.#budget.spent && !this.longCommands.isYielding) {
       instances += executor.run(this.#budget)
       if (proposals.pending) proposals.run(this.#budget)
     }
@@ -224,6 +244,7 @@ export class Turns {
   poll(): void {
     const nowMs = this.#clock.now()
     const { core, drops, reads } = this.#member
+    this.longCommands.discountSilence(nowMs)
     for (const part of this.#parts) part.poll?.(nowMs)
     drops.outOfRange(core.counts.dropped)
     if (reads.pending) this.arm()

@@ -1,0 +1,94 @@
+import * as assert from 'uvu/assert'
+import { ReferenceEngine } from '../../../src/consensus/engine/index.ts'
+import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
+import { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
+import { SILENT } from '../../../src/consensus/node/logger.ts'
+import type { Transport } from '../../../src/consensus/transport/transport.ts'
+import { SimulatedProcess } from '../../simulator/process.ts'
+import { VirtualTime } from '../../simulator/time.ts'
+import { MemoryDisk } from '../../support/memory-disk.ts'
+import { MemoryNetwork, MemoryTransport } from '../../support/memory-links.ts'
+import { identityOf } from '../transport/observer.ts'
+
+const REPLICAS = 3
+const HOP_MS = 5
+
+/** Frames queue up for a paused process, as they do in its sockets. */
+function waiting(inner: Transport, process: SimulatedProcess, time: VirtualTime): Transport {
+  const drops = new Array<number>(REPLICAS).fill(0)
+  return {
+    start: (handlers) =>
+      inner.start({
+        ...handlers,
+        frame: (from, bytes) => {
+          const [kept, drop] = [bytes.slice(), drops[from]]
+          process.run(() => {
+            if (drops[from] === drop) handlers.frame(from, kept)
+          })
+          return true
+        },
+      }),
+    send: (peer, frame) => {
+      if (process.blockedMs === 0) return inner.send(peer, frame)
+      const kept = frame.slice()
+      time.after(process.blockedMs, () => inner.send(peer, kept))
+      return true
+    },
+    buffered: (peer) => inner.buffered(peer),
+    become: (identity, peers) => inner.become(identity, peers),
+    dial: (peer, address, as) => inner.dial(peer, address, as),
+    probe: (address, id) => inner.probe(address, id),
+    drop: (peer) => {
+      drops[peer] = (drops[peer] as number) + 1
+      inner.drop(peer)
+    },
+    close: () => inner.close(),
+  }
+}
+
+export interface PausableCluster {
+  readonly members: readonly EpochRunner[]
+  readonly processes: readonly SimulatedProcess[]
+  /** The warnings that the replicas have logged, each after the id of its replica. */
+  readonly warnings: readonly string[]
+  /** Advances the virtual time. */
+  wait(ms: number): Promise<void>
+}
+
+/** Runs `body` with three ready replicas in virtual time, whose processes can be paused or blocked. */
+export async function withPausableCluster(
+  machineOf: (id: number, process: SimulatedProcess) => StateMachine,
+  requestTimeoutMs: number,
+  body: (cluster: PausableCluster) => Promise<void>,
+): Promise<void> {
+  const time = new VirtualTime()
+  const network = new MemoryNetwork({ schedule: (ms, action) => time.after(ms + HOP_MS, action) })
+  const processes = Array.from({ length: REPLICAS }, () => new SimulatedProcess(time, { rate: 1, turnMs: 0.1 }))
+  const warnings: string[] = []
+  const members = processes.map((clock, id) => {
+    const identity = identityOf(id, REPLICAS)
+    const disk = new MemoryDisk({ schedule: (written) => time.after(0.1, () => clock.run(written)) })
+    return new EpochRunner({
+      identity,
+      startNonce: new Uint8Array(16).fill(id),
+      engine: new ReferenceEngine(REPLICAS),
+      machine: machineOf(id, clock),
+      journal: disk.open(),
+      transport: waiting(new MemoryTransport(network, { identity }), clock, time),
+      clock,
+      random: () => 0.5,
+      logger: { ...SILENT, warn: (_, message) => warnings.push(`${id}: ${message}`) },
+      requestTimeoutMs,
+      failed: assert.unreachable,
+    })
+  })
+  const wait = async (ms: number) => {
+    for (const end = time.now + ms; time.now < end; ) {
+      await new Promise((resolve) => setImmediate(resolve))
+      await time.run(Math.min(end, time.now + HOP_MS))
+    }
+  }
+  await Promise.all([...members.map((member) => member.start()), wait(2000)])
+  await body({ members, processes, warnings, wait })
+  await Promise.all([...members.map((member) => member.close()), wait(1000)])
+}

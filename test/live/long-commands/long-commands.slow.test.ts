@@ -1,0 +1,109 @@
+import { once } from 'node:events'
+import { connect as connectTcp } from 'node:net'
+import { setTimeout as pause } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { connect } from '../../../src/client/index.ts'
+import { Client } from '../../server/redis/conversation.ts'
+import { programLine } from '../../support/program.ts'
+import { SLOW_KEY } from '../../support/slow-store.ts'
+import { LiveCluster, type LiveOptions } from '../cluster.ts'
+
+const test = suite('live cluster, long commands')
+
+const REPLICA = await programLine(fileURLToPath(new URL('./replica.ts', import.meta.url)))
+
+/** Replicas whose long commands report `workMs` of work, and take the time given for each. */
+function slowReplicas(workMs: number, takesMs: readonly number[]): LiveOptions {
+  return { program: (id) => [process.execPath, ...REPLICA, `${workMs}`, `${takesMs[id]}`] }
+}
+
+/** Runs `body` while clients of every kind use every replica, and asserts that none of their requests fails. */
+async function whileServing(cluster: LiveCluster, body: () => Promise<void>): Promise<void> {
+  const failures: string[] = []
+  const closers: (() => unknown)[] = []
+  const steps: (() => Promise<unknown>)[] = []
+  for (const id of cluster.ids) {
+    for (const command of ['set k v px 60000', 'xadd s * f v', 'get k', 'incr n']) {
+      const redis = new Client(cluster.redisPort(id))
+      closers.push(() => redis.close())
+      steps.push(async () => assert.not.match(await redis.ask(command), /^-/))
+    }
+    for (const init of [{ method: 'PUT', body: 'v' }, { method: 'GET' }]) {
+      steps.push(async () => {
+        const response = await fetch(`${cluster.url(id)}/kv/k`, init)
+        const text = await response.text()
+        assert.ok(response.ok || response.status === 404, `HTTP at ${id}: ${text}`)
+      })
+    }
+    const db = await connect(cluster.urls(id))
+    const withoutSession = await connect(cluster.urls(id), { session: false })
+    closers.push(...[db, withoutSession].map((client) => () => client.close()))
+    steps.push(
+      () => db.put('k', 'v', { ttlMs: 60_000 }),
+      () => db.get('k'),
+      async () => await (await db.lock(`lock${id}`, { ttlMs: 60_000 })).release(),
+      () => withoutSession.increment('n'),
+    )
+  }
+  let isRunning = true
+  const loops = steps.map(async (step) => {
+    for (; isRunning; await pause(100)) await step().catch((error: Error) => failures.push(`${step}: ${error.message}`))
+  })
+  await pause(300)
+  try {
+    await body()
+    await pause(500)
+  } finally {
+    isRunning = false
+    await Promise.all(loops)
+    await Promise.all(closers.map((close) => close()))
+  }
+  assert.equal(failures, [])
+}
+
+async function ask(cluster: LiveCluster, id: number, command: string): Promise<string> {
+  const redis = new Client(cluster.redisPort(id))
+  return await redis.ask(command).finally(() => redis.close())
+}
+
+test('no client fails during long writes and a long read, and a restart replays them', () =>
+  LiveCluster.use(slowReplicas(1900, [2000, 2800, 3200]), async (cluster) => {
+    await whileServing(cluster, async () => {
+      const replies = await Promise.all([0, 1].map((id) => ask(cluster, id, `incr ${SLOW_KEY}`)))
+      assert.equal(replies.sort(), [':1', ':2'])
+    })
+    await whileServing(cluster, async () => assert.is(await ask(cluster, 0, `get ${SLOW_KEY}`), '$1 2'))
+    await cluster.stop(0)
+    cluster.start(0)
+    await cluster.allReady()
+    await cluster.converged()
+  }))
+
+test('a SIGSTOP during a command counts once it is longer than ten times the work', () =>
+  LiveCluster.use(slowReplicas(150, [1200, 0, 0]), async (cluster) => {
+    assert.is(await ask(cluster, 0, `incr ${SLOW_KEY}`), ':1')
+    const reply = ask(cluster, 0, `incr ${SLOW_KEY}`)
+    await pause(600)
+    cluster.signal(0, 'SIGSTOP')
+    await pause(2500)
+    cluster.signal(0, 'SIGCONT')
+    assert.match(await reply, /^-UNKNOWN .* was paused/)
+  }))
+
+test('the first long pipeline at a cold replica completes, as that of redis-cli --pipe', () =>
+  LiveCluster.use({}, async (cluster) => {
+    const count = 200_000
+    const socket = connectTcp(cluster.redisPort(0), '127.0.0.1').setEncoding('latin1')
+    let replies = ''
+    socket.on('data', (text) => {
+      replies += text
+    })
+    socket.end(Array.from({ length: count }, (_, i) => `set key${i} value\r\n`).join(''))
+    await once(socket, 'close')
+    assert.is(replies.replaceAll('+OK\r\n', '').slice(0, 200), '')
+    assert.is(replies.length, count * '+OK\r\n'.length)
+  }))
+
+test.run()
