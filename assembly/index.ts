@@ -24,6 +24,7 @@ import { findConflicts, findWriters, findWritersBeyond, found } from './queries'
 import { advanceExecuted, advanceKnown, clearUnexecuted, rowAt, startRow } from './rows'
 import { clearComponents, components, emitNoop, executedCount, searchAll } from './search'
 import { sort } from './sort'
+import { seedHash } from './table'
 import { enqueue, wakeByPayloads, wakeWaiters } from './waiting'
 
 const vector = memory.data(8 * 16, 8)
@@ -35,8 +36,9 @@ let committedCount: u32 = 0
 /** Committed since the last call of execute. */
 const fresh = changetype<Stack>(memory.data(12, 4))
 
-/** Call this once, before everything else. */
-export function open(rows: u32): void {
+/** Call this once, before everything else. The seed is 64 random bits for the hash tables. */
+export function open(rows: u32, seedLo: u32, seedHi: u32): void {
+  seedHash(seedLo, seedHi)
   openInstances(rows)
   openKeys()
 }

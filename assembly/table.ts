@@ -220,10 +220,24 @@ function emptyLine(): usize {
   return line
 }
 
+/** The random multipliers of {@link hash}. They are local to this engine, and affect no result. */
+let loFactor: u64 = 0
+let hiFactor: u64 = 0
+
+/** Expands 64 random bits into the multipliers. Call it before the first {@link hash}. */
+export function seedHash(lo: u32, hi: u32): void {
+  loFactor = (((<u64>hi << 32) | <u64>lo) + 1) * 0x9e3779b97f4a7c15
+  hiFactor = (loFactor ^ (loFactor >> 29)) * 0xbf58476d1ce4e5b9
+}
+
+/**
+ * Clients can choose the lanes of their keys. This is multiply-shift hashing, so they cannot choose lanes that share a
+ * bucket without knowing the multipliers.
+ */
 // @ts-ignore: decorator
 @inline
 export function hash(lo: u32, hi: u32): u32 {
-  let h = (lo ^ rotl<u32>(hi, 15)) * 0x9e3779b1
+  let h = <u32>((<u64>lo * loFactor + <u64>hi * hiFactor) >> 32)
   h = (h ^ (h >> 15)) * 0x85ebca77
   return h ^ (h >> 13)
 }

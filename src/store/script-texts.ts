@@ -4,8 +4,11 @@ import { type ChunkReader, ChunkWriter, type Lanes, lanesOf } from '../consensus
 import { MAX_VALUE_BYTES } from './commands.ts'
 import { meter } from './meter.ts'
 
-/** The limit for all sources together. The oldest one is evicted first. */
+/** The limit for all entries together. The oldest one is evicted first. */
 const MAX_BYTES = 16 << 20
+
+/** What each cached script counts besides its source: its name, its map entry and its objects. */
+export const SCRIPT_ENTRY_BYTES = 512
 
 /** The name of a script is its SHA-1. */
 export const NAME_BYTES = 20
@@ -42,8 +45,9 @@ export class ScriptTexts {
     const key = latin1(name)
     if (this.#texts.has(key)) return
     meter.write(text.length)
-    this.#texts.set(key, text.slice())
-    this.#bytes += text.length
+    // `slice` would not copy a Buffer, and so would retain the whole batch.
+    this.#texts.set(key, new Uint8Array(text))
+    this.#bytes += SCRIPT_ENTRY_BYTES + text.length
     this.#addHash(name, 1)
     this.#added.push(key)
   }
@@ -64,7 +68,7 @@ export class ScriptTexts {
   }
 
   #remove(key: string): void {
-    this.#bytes -= (this.#texts.get(key) as Uint8Array).length
+    this.#bytes -= SCRIPT_ENTRY_BYTES + (this.#texts.get(key) as Uint8Array).length
     this.#texts.delete(key)
     this.#addHash(fromLatin1(key), -1)
   }

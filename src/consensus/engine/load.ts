@@ -24,7 +24,7 @@ export async function loadEngine(options: EngineOptions): Promise<Engine> {
   checkReplicas(options.replicas)
   compiled ??= compile()
   const module = await compiled
-  return new WasmEngine(() => exportsOf(module), options.replicas)
+  return new WasmEngine(() => exportsOf(module), options.replicas, crypto.getRandomValues(new Uint32Array(2)))
 }
 
 async function compile(): Promise<WebAssembly.Module> {

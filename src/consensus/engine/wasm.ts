@@ -7,7 +7,7 @@ import { checkFootprint, checkInstance, checkKey, checkKeys, checkReplicas, chec
 export interface EngineExports {
   readonly memory: WebAssembly.Memory
   readonly liveBytes: WebAssembly.Global
-  open(replicas: number): void
+  open(replicas: number, seedLo: number, seedHi: number): void
   vectorArea(): number
   footprintArea(words: number): number
   outputAddress(): number
@@ -54,6 +54,7 @@ const FEW_WORDS = 32
 export class WasmEngine implements Engine {
   readonly replicas: number
   readonly #instantiate: () => EngineExports
+  readonly #seed: Uint32Array
   #wasm!: EngineExports
   #vectorAt = 0
   /** The input area for footprints: the index of its first word, and its guaranteed size in words. */
@@ -65,17 +66,21 @@ export class WasmEngine implements Engine {
   /** What the last call of {@link execute} returned. */
   #order = NOTHING
 
-  /** @param instantiate creates a new instance of the module, for this engine only */
-  constructor(instantiate: () => EngineExports, replicas: number) {
+  /**
+   * @param instantiate creates a new instance of the module, for this engine only
+   * @param seed two words that determine the layout of the hash tables; random if untrusted clients choose the keys
+   */
+  constructor(instantiate: () => EngineExports, replicas: number, seed: Uint32Array = new Uint32Array(2)) {
     checkReplicas(replicas)
     this.replicas = replicas
     this.#instantiate = instantiate
+    this.#seed = seed
     this.#open()
   }
 
   #open(): void {
     this.#wasm = this.#instantiate()
-    this.#wasm.open(this.replicas)
+    this.#wasm.open(this.replicas, this.#seed[0] as number, this.#seed[1] as number)
     this.#vectorAt = this.#wasm.vectorArea() >>> 3
     this.#inputWords = 0
     this.#numbers = NOTHING

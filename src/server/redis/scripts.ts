@@ -1,9 +1,10 @@
 import { createHash } from 'node:crypto'
 import { replyBudgetFor } from '../../store/script-command.ts'
+import { SCRIPT_ENTRY_BYTES } from '../../store/script-texts.ts'
 import { RedisError } from './plan.ts'
 
 /** The size limit of the script cache, in bytes. Clients send the text again after `NOSCRIPT`. */
-const KEPT_BYTES = 64 << 20
+const KEPT_BYTES = 32 << 20
 
 /** The reply budget for the first run of a script. */
 const FIRST_BUDGET = 64 << 10
@@ -78,11 +79,11 @@ export class ScriptCache {
     if (known !== undefined) return known
     const script = new CachedScript(sha, Uint8Array.from(source))
     this.#bySha.set(sha, script)
-    this.#bytes += source.length
+    this.#bytes += SCRIPT_ENTRY_BYTES + source.length
     for (const [oldest, { text }] of this.#bySha) {
       if (this.#bytes <= KEPT_BYTES) break
       this.#bySha.delete(oldest)
-      this.#bytes -= text.length
+      this.#bytes -= SCRIPT_ENTRY_BYTES + text.length
     }
     return script
   }
