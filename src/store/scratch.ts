@@ -1,3 +1,4 @@
+import { copyBytes } from '../consensus/execution/bytes.ts'
 import { meter } from './meter.ts'
 
 // Arrays and byte loops for command handlers. They charge the meter, so a handler that uses nothing else for work that
@@ -14,6 +15,20 @@ const LOOP_BYTE_WORK = 2
 export function allocateBytes(length: number): Uint8Array {
   meter.reserveScratch(length)
   return new Uint8Array(length)
+}
+
+/** Joins the parts into a short-lived array, such as a key to look up. Its memory is not counted. */
+export function concatenated(...parts: readonly Uint8Array[]): Uint8Array {
+  let length = 0
+  for (const part of parts) length += part.length
+  meter.visit(length)
+  const whole = new Uint8Array(length)
+  let at = 0
+  for (const part of parts) {
+    copyBytes(part, 0, part.length, whole, at)
+    at += part.length
+  }
+  return whole
 }
 
 /** Returns `count` zeroed integers, such as the ranks of elements. */

@@ -10,6 +10,11 @@ import type { Pages } from './pages.ts'
 import { ReplyWriter } from './reply-writer.ts'
 import { scratch } from './spans.ts'
 
+/** The cost of a data command that does nothing, in ns. */
+const CALL_WORK = 600
+/** The memory of the view of one key or argument. */
+const ARGUMENT_BYTES = 128
+
 const reply = new ReplyWriter()
 
 /** Applies an encoded data command. Its result is the reply that Redis would send. */
@@ -29,12 +34,22 @@ export function applyCollection(table: Table, item: ItemRange, result: ResultBuf
  */
 export function runCommand(table: Table, command: DataCommand): Uint8Array | null {
   scratch.clear()
+  charge(command)
   const context = new CommandContext(table, table.collections as Pages, command, reply)
   // The command may find an error, or read the time, after its first change.
   if (command.row.isWrite) table.attempt(() => run(command, context))
   else run(command, context)
   meter.releaseScratch()
   return context.lacksTime ? null : reply.written
+}
+
+/** Charges for the call itself, and for decoding and hashing each argument once. */
+function charge({ keys, args }: DataCommand): void {
+  let bytes = 0
+  for (const key of keys) bytes += key.length
+  for (const arg of args) bytes += arg.length
+  meter.spend(CALL_WORK)
+  meter.reserveScratch(ARGUMENT_BYTES * (keys.length + args.length) + bytes)
 }
 
 /** Returns whether the command succeeded; otherwise the reply is its error. */

@@ -1,87 +1,220 @@
-import { compareBytes, latin1 } from '../../consensus/execution/bytes.ts'
-import { type CommandContext, ELEMENT_BYTES, ReplyError, SYNTAX } from './command-context.ts'
-import { memberKey, memberOf } from './members.ts'
-import { scoreAt } from './scores.ts'
+import { inputs, reads, stores, withDestination } from '../redis/key-specs.ts'
+import type { Rows } from '../redis/row.ts'
+import type { Collection } from './collection.ts'
+import { type CommandContext, ReplyError, SYNTAX } from './command-context.ts'
+import type { Entry } from './entries.ts'
+import { EntryBuffer } from './entry-buffer.ts'
+import { compareKeys, intersection } from './member-walks.ts'
+import { HASH_BYTES } from './members.ts'
+import { SCORE_BYTES, scoreAt, scoreText } from './scores.ts'
+import { limitOf, writeCount } from './set.ts'
+import { storeRanked, writeRankedMember } from './sorted-members.ts'
 
-/** A member with its score. */
-export interface Scored {
-  readonly member: Uint8Array
-  readonly score: number
+/** The commands that combine sorted sets. They accept plain sets too, whose members have the score 1. */
+export const COMBINED_SETS: Rows = {
+  zunion: {
+    spec: [-3, reads(inputs(1)), 'readonly'],
+    help: [
+      'numkeys key [key …] [WEIGHTS weight [weight …]] [AGGREGATE SUM | MIN | MAX] [WITHSCORES]',
+      'Returns the union.',
+    ],
+    run: (context) => reply(context, union),
+  },
+  zinter: {
+    spec: [-3, reads(inputs(1)), 'readonly'],
+    help: [
+      'numkeys key [key …] [WEIGHTS weight [weight …]] [AGGREGATE SUM | MIN | MAX] [WITHSCORES]',
+      'Returns the intersection.',
+    ],
+    run: (context) => reply(context, common),
+  },
+  zdiff: {
+    spec: [-3, reads(inputs(1)), 'readonly'],
+    help: ['numkeys key [key …] [WITHSCORES]', 'Returns the difference.'],
+    run: (context) => reply(context, difference),
+  },
+  zunionstore: {
+    spec: [-4, stores(withDestination(inputs(2))), 'write denyoom'],
+    help: [
+      'new-key numkeys key [key …] [WEIGHTS weight [weight …]] [AGGREGATE SUM | MIN | MAX]',
+      'Stores the result of ZUNION.',
+    ],
+    run: (context) => store(context, union),
+  },
+  zinterstore: {
+    spec: [-4, stores(withDestination(inputs(2))), 'write denyoom'],
+    help: [
+      'new-key numkeys key [key …] [WEIGHTS weight [weight …]] [AGGREGATE SUM | MIN | MAX]',
+      'Stores the result of ZINTER.',
+    ],
+    run: (context) => store(context, common),
+  },
+  zdiffstore: {
+    spec: [-4, stores(withDestination(inputs(2))), 'write denyoom'],
+    help: ['new-key numkeys key [key …]', 'Stores the result of ZDIFF.'],
+    run: (context) => store(context, difference),
+  },
+  zintercard: {
+    spec: [-3, reads(inputs(1)), 'readonly'],
+    help: ['numkeys key [key …] [LIMIT limit]', 'Counts the members of an intersection.'],
+    run: (context) => {
+      const sets = context.keys.map((key) => context.findSet(key))
+      writeCount(context, limitOf(context, 1), intersection(sets))
+    },
+  },
 }
 
-type Combination = 'union' | 'intersection' | 'difference'
+type Aggregate = (a: number, b: number) => number
 
-const AGGREGATES: { readonly [name: string]: (a: number, b: number) => number } = {
-  // Of opposite infinities the sum is 0.
-  SUM: (a, b) => (Number.isNaN(a + b) ? 0 : a + b),
-  // What is no number changes nothing.
-  MIN: (a, b) => (b < a ? b : a),
-  MAX: (a, b) => (b > a ? b : a),
+const sum: Aggregate = (a, b) => (Number.isNaN(a + b) ? 0 : a + b)
+
+/** As in Redis, the sum of opposite infinities is 0, and `MIN` and `MAX` ignore NaN. */
+const AGGREGATES: ReadonlyMap<string, Aggregate> = new Map([
+  ['SUM', sum],
+  ['MIN', (a, b) => (b < a ? b : a)],
+  ['MAX', (a, b) => (b > a ? b : a)],
+])
+
+interface Source {
+  /** Null if the key does not exist. */
+  readonly set: Collection | null
+  readonly weight: number
 }
 
-export function hasScores(context: CommandContext): boolean {
-  return context.word(context.args.length - 1) === 'WITHSCORES'
+interface Operands {
+  readonly sources: readonly Source[]
+  readonly aggregate: Aggregate
+  readonly isStored: boolean
 }
 
-/** Combines sets and sorted sets; options stand from an argument on. Ascending by score, and then by member. */
-export function combined(
-  context: CommandContext,
-  keys: readonly Uint8Array[],
-  first: number,
-  how: Combination,
-): Scored[] {
-  // What is wrong with the options is said behind that.
-  const sets = keys.map((key) => context.findSet(key))
-  let weights = keys.map(() => 1)
-  let aggregate = AGGREGATES.SUM as (a: number, b: number) => number
-  const isStored = context.keys.length > keys.length
-  for (let at = first; at < context.args.length; at++) {
+/** Returns the result as unsorted entries of a rank tree. */
+type Combination = (operands: Operands) => EntryBuffer
+
+function reply(context: CommandContext, combine: Combination): void {
+  const { out } = context
+  const result = combine(operandsOf(context, combine, false))
+  const hasScores = context.word(context.args.length - 1) === 'WITHSCORES'
+  if (hasScores) out.pairs(result.count)
+  else out.array(result.count)
+  for (const index of result.order()) {
+    const entry = result.at(index)
+    if (hasScores) out.pair()
+    writeRankedMember(out, entry)
+    if (hasScores) out.double(scoreText(signedScore(entry)))
+  }
+}
+
+function store(context: CommandContext, combine: Combination): void {
+  const result = combine(operandsOf(context, combine, true))
+  storeRanked(context, result.sorted(), result.count)
+}
+
+function operandsOf(context: CommandContext, combine: Combination, isStored: boolean): Operands {
+  // A wrong type is reported before an error in the options.
+  const sets = context.keys.slice(isStored ? 1 : 0).map((key) => context.findSet(key))
+  const hasOptions = combine !== difference
+  let weights = sets.map(() => 1)
+  let aggregate = sum
+  for (let at = 1; at < context.args.length; at++) {
     const option = context.word(at)
-    if (option === 'WEIGHTS' && how !== 'difference' && at + keys.length < context.args.length) {
-      const from = at + 1
-      weights = keys.map((_, i) => context.score(from + i, 'ERR weight value is not a float'))
-      at += keys.length
-    } else if (option === 'AGGREGATE' && how !== 'difference' && AGGREGATES[context.word(at + 1)] !== undefined) {
-      aggregate = AGGREGATES[context.word(++at)] as typeof aggregate
+    if (option === 'WEIGHTS' && hasOptions && at + sets.length < context.args.length) {
+      weights = sets.map(() => context.score(++at, 'ERR weight value is not a float'))
+    } else if (option === 'AGGREGATE' && hasOptions && AGGREGATES.has(context.word(at + 1))) {
+      aggregate = AGGREGATES.get(context.word(++at)) as Aggregate
     } else if (option !== 'WITHSCORES' || isStored) throw new ReplyError(SYNTAX)
   }
   const sources = sets.map((set, at) => ({ set, weight: weights[at] as number }))
-  // Sums of infinities and of fractions depend on the order: the smallest one is first.
-  if (how !== 'difference') sources.sort((a, b) => (a.set?.count ?? 0) - (b.set?.count ?? 0))
-  const scored = new Map<string, Scored>()
-  for (const { set, weight } of how === 'union' ? sources : sources.slice(0, 1)) {
-    context.spend(ELEMENT_BYTES * (set?.count ?? 0))
-    for (const entry of set?.elements.entries() ?? []) {
-      const member = memberOf(entry)
-      const name = latin1(member)
-      const score = weighted(entry.value, weight)
-      const known = scored.get(name)
-      scored.set(name, known ? { ...known, score: aggregate(known.score, score) } : { member: member.slice(), score })
+  // A sum of infinities or of fractions depends on its order. Redis starts with the smallest set.
+  if (hasOptions) sources.sort((a, b) => countOf(a) - countOf(b))
+  return { sources, aggregate, isStored }
+}
+
+/** Sorts the members of all sources, which brings equal ones together in the order of their sources. */
+function union({ sources, aggregate, isStored }: Operands): EntryBuffer {
+  const all = new EntryBuffer(sources.reduce((total, source) => total + countOf(source), 0))
+  for (const [at, { set }] of sources.entries()) {
+    for (const { bytes, keyStart, keyEnd, valueStart, end } of set?.elements.entries() ?? []) {
+      all.append(bytes, keyStart, keyEnd).endKey().appendScore(at).append(bytes, valueStart, end).endEntry()
     }
   }
-  for (const [name, one] of how === 'union' ? [] : scored) {
-    context.spend((ELEMENT_BYTES + one.member.length) * (sources.length - 1))
-    const key = memberKey(one.member)
-    let { score } = one
-    const isIn = sources.slice(1).map(({ set, weight }) => {
+  const scoreOf = ({ bytes, valueStart, end }: Entry) => {
+    const { weight } = sources[scoreAt(bytes, valueStart)] as Source
+    return weighted(scoreIn(bytes, valueStart + SCORE_BYTES, end), weight)
+  }
+  const result = new EntryBuffer(all.count)
+  const sorted = all.sorted()
+  for (let next = sorted.next(); next !== null; ) {
+    const member = { bytes: next.bytes, keyStart: next.keyStart, keyEnd: next.keyEnd }
+    let score = scoreOf(next)
+    for (next = sorted.next(); next !== null && compareKeys(member, next) === 0; next = sorted.next()) {
+      score = aggregate(score, scoreOf(next))
+    }
+    add(result, member, score, isStored)
+  }
+  return result
+}
+
+function common({ sources, aggregate, isStored }: Operands): EntryBuffer {
+  const [smallest, ...others] = sources as [Source, ...Source[]]
+  const result = new EntryBuffer(countOf(smallest))
+  for (const { bytes, keyStart, keyEnd, valueStart, end } of smallest.set?.elements.entries() ?? []) {
+    const key = bytes.subarray(keyStart, keyEnd)
+    let score = weighted(scoreIn(bytes, valueStart, end), smallest.weight)
+    const isInAll = others.every(({ set, weight }) => {
       const value = set?.elements.get(key) ?? null
-      if (value !== null && how === 'intersection') score = aggregate(score, weight * scoreIn(value))
+      if (value !== null) score = aggregate(score, weight * scoreIn(value, 0, value.length))
       return value !== null
     })
-    if (how === 'intersection' ? isIn.every((one) => one) : !isIn.includes(true)) scored.set(name, { ...one, score })
-    else scored.delete(name)
+    if (isInAll) add(result, { bytes, keyStart, keyEnd }, score, isStored)
   }
-  return [...scored.values()].sort(
-    (a, b) => a.score - b.score || compareBytes(a.member, 0, a.member.length, b.member, 0, b.member.length),
-  )
+  return result
 }
 
-/** The score of an entry, by its value, times a weight; infinity times 0 is 0. In a set each member has 1. */
-function weighted(value: Uint8Array, weight: number): number {
-  const score = weight * scoreIn(value)
-  return Number.isNaN(score) ? 0 : score
+function difference({ sources, isStored }: Operands): EntryBuffer {
+  const first = sources[0] as Source
+  const others = sources.slice(1).flatMap(({ set }) => set ?? [])
+  const result = new EntryBuffer(countOf(first))
+  for (const { bytes, keyStart, keyEnd, valueStart, end } of first.set?.elements.entries() ?? []) {
+    const key = bytes.subarray(keyStart, keyEnd)
+    if (others.some(({ elements }) => elements.find(key) >= 0)) continue
+    add(result, { bytes, keyStart, keyEnd }, scoreIn(bytes, valueStart, end), isStored)
+  }
+  return result
 }
 
-function scoreIn(value: Uint8Array): number {
-  return value.length === 0 ? 1 : scoreAt(value, 0)
+/** The value of an entry whose score is -0. A weight can produce that score, and a reply shows its sign. */
+const NEGATIVE_ZERO = Uint8Array.of(1)
+
+/** Adds a rank entry for the member with this key. */
+function add(
+  result: EntryBuffer,
+  { bytes, keyStart, keyEnd }: Pick<Entry, 'bytes' | 'keyStart' | 'keyEnd'>,
+  score: number,
+  isStored: boolean,
+): void {
+  result
+    .appendScore(score)
+    .append(bytes, keyStart + HASH_BYTES, keyEnd)
+    .endKey()
+  if (!isStored && Object.is(score, -0)) result.append(NEGATIVE_ZERO)
+  result.endEntry()
+}
+
+/** The score that {@link add} was given. */
+function signedScore({ bytes, keyStart, valueStart, end }: Entry): number {
+  return valueStart < end ? -0 : scoreAt(bytes, keyStart)
+}
+
+function countOf({ set }: Source): number {
+  return set?.count ?? 0
+}
+
+/** As in Redis, infinity times 0 is 0. */
+function weighted(score: number, weight: number): number {
+  return Number.isNaN(score * weight) ? 0 : score * weight
+}
+
+/** The score in the value `bytes[start, end)` of a member, which is empty in a plain set. */
+function scoreIn(bytes: Uint8Array, start: number, end: number): number {
+  return start === end ? 1 : scoreAt(bytes, start)
 }

@@ -14,9 +14,6 @@ export { NO_INTEGER, ReplyError, SYNTAX }
 export const NO_FLOAT = 'ERR value is not a valid float'
 export const WRONG_TYPE = 'WRONGTYPE Operation against a key holding the wrong kind of value'
 
-/** To look an element up, or to keep it for later, takes as long as a walk over so many bytes. */
-export const ELEMENT_BYTES = 100
-
 /** The context of one command: its keys and its other arguments, in the order in which they were sent. */
 export class CommandContext extends Arguments {
   readonly keys: readonly Uint8Array[]
@@ -56,11 +53,6 @@ export class CommandContext extends Arguments {
     if (nowMs !== 0) return nowMs
     this.lacksTime = true
     throw new ReplyError('TRYAGAIN the time is not known')
-  }
-
-  /** The command is about to do what takes as long as a walk over so many bytes: see `Pages.walk`. */
-  spend(bytes: number): void {
-    this.#pages.walk(bytes)
   }
 
   /** Returns the next pseudo-random integer in `[0, below)`. */

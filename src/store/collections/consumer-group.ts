@@ -1,4 +1,6 @@
-import { latin1, readU32, readU64, writeU32, writeU64 } from '../../consensus/execution/bytes.ts'
+import { equalBytes, latin1, readU32, readU64, writeU32, writeU64 } from '../../consensus/execution/bytes.ts'
+import { meter } from '../meter.ts'
+import { concatenated } from '../scratch.ts'
 import type { Table } from '../table.ts'
 import { Collection, typeAt } from './collection.ts'
 import { type CommandContext, ReplyError } from './command-context.ts'
@@ -6,10 +8,9 @@ import { type Entry, entryOf } from './entries.ts'
 import type { Pages } from './pages.ts'
 import { scratch } from './spans.ts'
 import { Stream } from './stream.ts'
-import { compareIds, FIRST_ID, ID_BYTES, type Id, LAST_ID } from './stream-ids.ts'
+import { FIRST_ID, ID_BYTES, type Id, LAST_ID } from './stream-ids.ts'
 import type { Tree } from './tree.ts'
 
-const ALL = Number.POSITIVE_INFINITY
 const NOTHING = new Uint8Array(0)
 
 export const NO_KEY =
@@ -18,12 +19,12 @@ export const NO_KEY =
 
 export interface Consumer {
   readonly name: Uint8Array
-  /** When it asked last, and when it last got something; 0 for never. */
+  /** The times of its last attempt to read or claim, and of its last successful one; 0 for never. */
   readonly seenMs: number
   readonly activeMs: number
 }
 
-/** An entry that a consumer has got and not acknowledged. */
+/** An entry that was delivered to a consumer and is not yet acknowledged. */
 export interface Pending {
   readonly id: Id
   readonly consumer: Uint8Array
@@ -33,13 +34,13 @@ export interface Pending {
 
 export const UNKNOWN = -1
 
-/** Counting ends there. */
+/** The delivery count of a pending entry stops at this number. */
 export const MAX_DELIVERIES = 0xffff_ffff
 
-/** The names of its group and its consumer are kept with each entry that is pending. */
+/** Each pending entry stores the names of its group and its consumer, so they must be short. */
 const MAX_NAME_BYTES = 256
 
-/** Of a group or a consumer that may be new. Throws a {@link ReplyError} if it is too long. */
+/** Returns the name of a group or a consumer that may be new. Throws a {@link ReplyError} if it is too long. */
 export function newName({ args }: CommandContext, at: number): Uint8Array {
   const name = args[at] as Uint8Array
   if (name.length <= MAX_NAME_BYTES) return name
@@ -53,36 +54,34 @@ export function prefixOf(group: Uint8Array): Uint8Array {
   return prefix
 }
 
-function joined(a: Uint8Array, b: Uint8Array): Uint8Array {
-  const both = new Uint8Array(a.length + b.length)
-  both.set(a)
-  both.set(b, a.length)
-  return both
-}
-
-/** The places of the keys that begin with a prefix. */
+/** The ranks `[from, to)` of the keys that start with a prefix. */
 export function ranksWith(tree: Tree, prefix: Uint8Array): [from: number, to: number] {
-  const behind = prefix.slice()
-  for (let at = behind.length - 1; at >= 0; at--) {
-    behind[at] = (behind[at] as number) + 1
-    if (behind[at] !== 0) break
+  const after = prefix.slice()
+  for (let at = after.length - 1; at >= 0; at--) {
+    after[at] = (after[at] as number) + 1
+    if (after[at] !== 0) break
   }
-  const [from, to] = [tree.find(prefix), tree.find(behind)]
+  const [from, to] = [tree.find(prefix), tree.find(after)]
   return [from < 0 ? ~from : from, to < 0 ? ~to : to]
 }
 
-const isSame = (a: Uint8Array, b: Uint8Array) => latin1(a) === latin1(b)
+const isSame = (a: Uint8Array, b: Uint8Array) => equalBytes(a, 0, a.length, b, 0, b.length)
 
+/** The memory of a {@link ConsumerGroup} object without its name. */
+const GROUP_BYTES = 600
+
+/** A consumer group during one command. stream-groups.ts describes its trees. */
 export class ConsumerGroup {
   readonly name: Uint8Array
-  /** The last id that a consumer has got. */
+  /** The ID of the last entry that was delivered. */
   last: Id
-  /** How many entries they have got, of all that were ever added; {@link UNKNOWN} if that is not known. */
+  /** How many of the entries ever added were delivered, or {@link UNKNOWN}. */
   read: number
   readonly stream: Stream
   readonly #prefix: Uint8Array
 
   constructor(stream: Stream, name: Uint8Array, last: Id, read: number) {
+    meter.reserveScratch(GROUP_BYTES + 2 * name.length)
     this.stream = stream
     this.name = name
     this.last = last
@@ -107,12 +106,12 @@ export class ConsumerGroup {
   }
 
   /** Its keys are those of {@link #pending}, with the name of the consumer before the id. */
-  get #ofConsumers(): Tree {
+  get #byConsumer(): Tree {
     return this.stream.collection.tree(4)
   }
 
   #prefixOf(consumer: Uint8Array): Uint8Array {
-    return joined(this.#prefix, prefixOf(consumer))
+    return concatenated(this.#prefix, prefixOf(consumer))
   }
 
   save(): void {
@@ -123,78 +122,90 @@ export class ConsumerGroup {
   }
 
   consumer(name: Uint8Array): Consumer | null {
-    const value = this.#consumers.get(joined(this.#prefix, name))
+    const value = this.#consumers.get(concatenated(this.#prefix, name))
     return value === null ? null : consumerOf(name, value)
   }
 
-  consumers(): Consumer[] {
-    return Array.from(this.#consumers.entries(...ranksWith(this.#consumers, this.#prefix)), ({ key, value }) =>
-      consumerOf(key.slice(this.#prefix.length), value),
-    )
+  get consumerCount(): number {
+    const [from, to] = ranksWith(this.#consumers, this.#prefix)
+    return to - from
+  }
+
+  *consumers(): Iterable<Consumer> {
+    for (const { key, value } of this.#consumers.entries(...ranksWith(this.#consumers, this.#prefix))) {
+      yield consumerOf(key.slice(this.#prefix.length), value)
+    }
   }
 
   saveConsumer({ name, seenMs, activeMs }: Consumer): void {
     const value = new Uint8Array(16)
     writeU64(value, 0, seenMs)
     writeU64(value, 8, activeMs)
-    const key = joined(this.#prefix, name)
+    const key = concatenated(this.#prefix, name)
     this.#consumers.put(key, entryOf(key, value))
   }
 
-  deleteConsumer(name: Uint8Array): void {
-    this.#consumers.delete(joined(this.#prefix, name))
+  /** Removes a consumer with its pending entries, and returns their number. */
+  deleteConsumer(name: Uint8Array): number {
+    const [from, to] = ranksWith(this.#byConsumer, this.#prefixOf(name))
+    for (const { bytes, keyEnd } of this.#byConsumer.entries(from, to)) {
+      this.#pending.delete(concatenated(this.#prefix, bytes.subarray(keyEnd - ID_BYTES, keyEnd)))
+    }
+    this.#byConsumer.splice(from, to)
+    this.#consumers.delete(concatenated(this.#prefix, name))
+    return to - from
   }
 
-  /** Of one consumer, or of all. */
+  /** The number of pending entries of one consumer, or of all. */
   pendingCount(consumer?: Uint8Array): number {
     const [from, to] =
       consumer === undefined
         ? ranksWith(this.#pending, this.#prefix)
-        : ranksWith(this.#ofConsumers, this.#prefixOf(consumer))
+        : ranksWith(this.#byConsumer, this.#prefixOf(consumer))
     return to - from
   }
 
-  /** The last pending entry, if there is one. */
+  /** The ID of the last pending entry, which must exist. */
   get lastPending(): Id {
     const [, to] = ranksWith(this.#pending, this.#prefix)
     return this.#pending.at(to - 1).key.slice(this.#prefix.length)
   }
 
   pending(id: Id): Pending | null {
-    const value = this.#pending.get(joined(this.#prefix, id))
+    const value = this.#pending.get(concatenated(this.#prefix, id))
     return value === null ? null : pendingOf(id, value)
   }
 
-  /** From an id on; of one consumer, or of all (null). */
-  pendingOf(consumer: Uint8Array | null, from: Id, max: number, to: Id = LAST_ID, idleSinceMs = ALL): Pending[] {
-    const tree = consumer === null ? this.#pending : this.#ofConsumers
+  /**
+   * Yields the pending entries of one consumer, or of all (null), in an inclusive range of IDs. The caller may deliver
+   * or acknowledge the current entry.
+   */
+  *pendingOf(consumer: Uint8Array | null, from: Id = FIRST_ID, to: Id = LAST_ID): Iterable<Pending> {
+    const tree = consumer === null ? this.#pending : this.#byConsumer
     const prefix = consumer === null ? this.#prefix : this.#prefixOf(consumer)
-    const [, end] = ranksWith(tree, prefix)
-    const first = tree.find(joined(prefix, from))
-    const found: Pending[] = []
-    for (const { key, value } of tree.entries(first < 0 ? ~first : first, end)) {
-      if (found.length >= max) break
-      const id = key.slice(prefix.length)
-      if (compareIds(id, to) > 0) break
-      const one = consumer === null ? pendingOf(id, value) : (this.pending(id) as Pending)
-      if (one.deliveredMs <= idleSinceMs) found.push(one)
+    const [first, last] = [tree.find(concatenated(prefix, from)), tree.find(concatenated(prefix, to))]
+    // Counting from the end of the tree keeps the position valid when the current entry is removed.
+    const after = tree.count - (last < 0 ? ~last : last + 1)
+    for (let left = tree.count - (first < 0 ? ~first : first); left > after; left--) {
+      const entry = tree.at(tree.count - left)
+      const id = entry.bytes.slice(entry.keyEnd - ID_BYTES, entry.keyEnd)
+      yield consumer === null ? pendingOf(id, entry.value) : (this.pending(id) as Pending)
     }
-    return found
   }
 
-  /** From now on the consumer has it. */
+  /** Makes an entry pending for a consumer, instead of any other. */
   deliver({ id, consumer, deliveredMs, deliveries }: Pending): void {
     const present = this.pending(id)
     if (present === null || !isSame(present.consumer, consumer)) {
-      if (present !== null) this.#ofConsumers.delete(joined(this.#prefixOf(present.consumer), id))
-      const own = joined(this.#prefixOf(consumer), id)
-      this.#ofConsumers.put(own, entryOf(own, NOTHING))
+      if (present !== null) this.#byConsumer.delete(concatenated(this.#prefixOf(present.consumer), id))
+      const own = concatenated(this.#prefixOf(consumer), id)
+      this.#byConsumer.put(own, entryOf(own, NOTHING))
     }
     const value = new Uint8Array(12 + consumer.length)
     writeU64(value, 0, deliveredMs)
     writeU32(value, 8, Math.min(deliveries, MAX_DELIVERIES))
     value.set(consumer, 12)
-    const key = joined(this.#prefix, id)
+    const key = concatenated(this.#prefix, id)
     this.#pending.put(key, entryOf(key, value))
   }
 
@@ -202,8 +213,8 @@ export class ConsumerGroup {
   acknowledge(id: Id): boolean {
     const present = this.pending(id)
     if (present === null) return false
-    this.#pending.delete(joined(this.#prefix, id))
-    return this.#ofConsumers.delete(joined(this.#prefixOf(present.consumer), id))
+    this.#pending.delete(concatenated(this.#prefix, id))
+    return this.#byConsumer.delete(concatenated(this.#prefixOf(present.consumer), id))
   }
 }
 

@@ -1,8 +1,9 @@
 import { latin1 } from '../../consensus/execution/bytes.ts'
 import { reads, writes } from '../redis/key-specs.ts'
 import type { Rows } from '../redis/row.ts'
+import { allocateRanks } from '../scratch.ts'
 import type { Collection } from './collection.ts'
-import { type CommandContext, ELEMENT_BYTES, ReplyError } from './command-context.ts'
+import { type CommandContext, ReplyError } from './command-context.ts'
 import { type Entry, entryOf } from './entries.ts'
 import { memberKey } from './members.ts'
 import { expiredUntil, TIME_BYTES, timeAt, timeBytes } from './root.ts'
@@ -12,7 +13,7 @@ const NOTHING = new Uint8Array(0)
 /** What the commands reply for each field. */
 const Code = { noField: -2, noTtl: -1, unmet: 0, done: 1, deleted: 2 } as const
 
-/** One command removes at most so many expired fields, which takes some tens of ms. */
+/** One command removes at most this many expired fields, which takes some tens of ms. */
 export const MAX_REMOVED = 2000
 
 /** Stands for an expiry time that has passed when it is set: the field is deleted at once. */
@@ -25,7 +26,7 @@ export interface FieldTtl {
   readonly isTime: boolean
 }
 
-/** `HEXPIRE` and its family: fields of hashes that end by themselves. */
+/** `HEXPIRE` and its family: the commands on the TTLs of hash fields. */
 export const FIELD_TTLS: Rows = {
   hexpire: {
     spec: [-6, writes(1), 'write fast'],
@@ -78,7 +79,7 @@ export const FIELD_TTLS: Rows = {
     spec: [-5, writes(1), 'write fast'],
     help: ['key FIELDS numfields field [field …]', 'Removes field TTLs.'],
     run: (context) => {
-      // A wrong type is said first.
+      // A wrong type is reported before an error in the arguments.
       context.find(context.keys[0], 'hash')
       each(context, fieldsOf(context, 0), (hash, key) => {
         if (fieldExpiry(hash, key) === 0) return Code.noTtl
@@ -104,13 +105,13 @@ function deleteExpired(context: CommandContext): void {
   const due = hash?.fieldsDueAt(atMs) ?? 0
   context.out.integer(due)
   if (hash === null || due === 0) return
-  const inOrder = hash.tree(2)
-  const [beforeMs, untilMs] = [expiredUntil(hash), timeAt(inOrder.at(due - 1).key)]
+  const byTime = hash.tree(2)
+  const [beforeMs, untilMs] = [expiredUntil(hash), timeAt(byTime.at(due - 1).key)]
   setTimes(hash, Math.max(beforeMs, untilMs))
   // A hash without live fields is removed as a whole when it is saved.
   const removes = hash.count > 0 && (due <= MAX_REMOVED || context.word(1) === 'PURGE')
   for (let left = removes ? Math.min(due, MAX_REMOVED) : 0; left > 0; left--) {
-    removeField(hash, inOrder.at(0).key.slice(TIME_BYTES))
+    removeField(hash, byTime.at(0).key.slice(TIME_BYTES))
   }
   if (removes || untilMs > beforeMs) hash.save()
 }
@@ -141,45 +142,40 @@ export function liveValue(hash: Collection | null, key: Uint8Array): Uint8Array 
 }
 
 /** Whether the field of an entry of the first tree has not expired. */
-export function isLive(context: CommandContext, hash: Collection, entry: Entry): boolean {
-  if (expiredUntil(hash) === 0) return true
-  context.spend(ELEMENT_BYTES)
-  return !isExpired(hash, entry.key)
+export function isLive(hash: Collection, entry: Entry): boolean {
+  return expiredUntil(hash) === 0 || !isExpired(hash, entry.key)
 }
 
 /** A search for one live field takes about as long as checking so many fields in a walk. */
 const SEARCH_COST = 32
 
 /**
- * Maps numbers below `hash.count` to the places of fields in the first tree that have not expired. Different numbers
- * get different places, in no particular order. The work is small for few numbers, however many fields have expired.
+ * Maps numbers below `hash.count` to the ranks of fields in the first tree that have not expired. Different numbers
+ * get different ranks, in no particular order. The work is small for few numbers, however many fields have expired.
  */
-export function liveRanks(context: CommandContext, hash: Collection, numbers: number[]): number[] {
+export function liveRanks(hash: Collection, numbers: Uint32Array): Uint32Array {
   if (expiredUntil(hash) === 0) return numbers
-  if (numbers.length * SEARCH_COST < hash.elements.count) return numbers.map((n) => searchLive(context, hash, n))
-  const places: number[] = []
-  let place = 0
+  if (numbers.length * SEARCH_COST < hash.elements.count) return numbers.map((n) => searchLive(hash, n))
+  const live = allocateRanks(hash.count)
+  let [rank, count] = [0, 0]
   for (const entry of hash.elements.entries()) {
-    if (isLive(context, hash, entry)) places.push(place)
-    place++
+    if (isLive(hash, entry)) live[count++] = rank
+    rank++
   }
-  return numbers.map((n) => places[n] as number)
+  return numbers.map((n) => live[n] as number)
 }
 
-/** The place of the nth live field. Those without a TTL count first, then the others from the latest expiry down. */
-function searchLive(context: CommandContext, hash: Collection, n: number): number {
-  const [ofFields, inOrder] = [hash.tree(1), hash.tree(2)]
-  const rankOf = (key: Uint8Array) => {
-    context.spend(2 * ELEMENT_BYTES + key.length)
-    return hash.elements.find(key)
-  }
-  const withoutTtl = hash.elements.count - ofFields.count
-  if (n >= withoutTtl) return rankOf(inOrder.at(inOrder.count - 1 - (n - withoutTtl)).key.subarray(TIME_BYTES))
+/** The rank of the nth live field. Those without a TTL count first, then the others from the latest expiry down. */
+function searchLive(hash: Collection, n: number): number {
+  const [byField, byTime] = [hash.tree(1), hash.tree(2)]
+  const rankOf = (key: Uint8Array) => hash.elements.find(key)
+  const withoutTtl = hash.elements.count - byField.count
+  if (n >= withoutTtl) return rankOf(byTime.at(byTime.count - 1 - (n - withoutTtl)).key.subarray(TIME_BYTES))
   // The first two trees have the same order, so a binary search finds how many fields with a TTL precede this one.
-  let [low, high] = [0, ofFields.count]
+  let [low, high] = [0, byField.count]
   while (low < high) {
     const middle = (low + high) >>> 1
-    if (rankOf(ofFields.at(middle).key) - middle > n) high = middle
+    if (rankOf(byField.at(middle).key) - middle > n) high = middle
     else low = middle + 1
   }
   return n + low
@@ -211,34 +207,34 @@ function remainingMs(context: CommandContext, expiresAt: number, stampMs: number
  * @param sentMs the time of the command, if it sets a TTL
  */
 export function setFieldExpiry(hash: Collection, key: Uint8Array, expiresAt: number, sentMs = 0): void {
-  const [ofFields, inOrder] = [hash.tree(1), hash.tree(2)]
+  const [byField, byTime] = [hash.tree(1), hash.tree(2)]
   const presentMs = fieldExpiry(hash, key)
-  if (presentMs > 0) inOrder.delete(behindTime(presentMs, key))
+  if (presentMs > 0) byTime.delete(afterTime(presentMs, key))
   else if (expiresAt === 0) return
-  if (expiresAt === 0) ofFields.delete(key)
+  if (expiresAt === 0) byField.delete(key)
   else {
-    ofFields.put(key, entryOf(key, behindTime(expiresAt, timeBytes(Math.max(sentMs, stampOf(hash, key))))))
-    const placed = behindTime(expiresAt, key)
-    inOrder.put(placed, entryOf(placed, NOTHING))
+    byField.put(key, entryOf(key, afterTime(expiresAt, timeBytes(Math.max(sentMs, stampOf(hash, key))))))
+    const timed = afterTime(expiresAt, key)
+    byTime.put(timed, entryOf(timed, NOTHING))
   }
   setTimes(hash, expiredUntil(hash))
 }
 
 /** Updates the earliest expiry time of a hash, and sets {@link expiredUntil} if a stored field expires by `untilMs`. */
 function setTimes(hash: Collection, untilMs: number): void {
-  const inOrder = hash.tree(2)
-  const nextMs = inOrder.count === 0 ? 0 : timeAt(inOrder.at(0).key)
-  hash.extra = nextMs === 0 ? NOTHING : behindTime(nextMs, nextMs <= untilMs ? timeBytes(untilMs) : NOTHING)
+  const byTime = hash.tree(2)
+  const nextMs = byTime.count === 0 ? 0 : timeAt(byTime.at(0).key)
+  hash.extra = nextMs === 0 ? NOTHING : afterTime(nextMs, nextMs <= untilMs ? timeBytes(untilMs) : NOTHING)
 }
 
-function behindTime(timeMs: number, rest: Uint8Array): Uint8Array {
+function afterTime(timeMs: number, rest: Uint8Array): Uint8Array {
   const bytes = new Uint8Array(TIME_BYTES + rest.length)
   bytes.set(timeBytes(timeMs))
   bytes.set(rest, TIME_BYTES)
   return bytes
 }
 
-/** The fields behind `FIELDS numfields`, which stand at an argument. */
+/** Parses `FIELDS numfields field…`, which starts at an argument and ends the command. */
 export function fieldsOf(context: CommandContext, at: number): readonly Uint8Array[] {
   const { args } = context
   if (context.word(at) !== 'FIELDS') {
@@ -252,9 +248,9 @@ export function fieldsOf(context: CommandContext, at: number): readonly Uint8Arr
 }
 
 interface FieldOptions {
-  /** Each with its value, if the command sets them. */
+  /** The fields, each followed by its value if the command sets them. */
   readonly fields: readonly Uint8Array[]
-  /** Empty if there is none. */
+  /** The condition, such as `FNX`; empty if there is none. */
   readonly condition: string
   /** Null if the command sets none. */
   readonly ttl: FieldTtl | null
@@ -295,14 +291,14 @@ export function fieldOptions(
 }
 
 interface Grammar {
-  /** Arguments for each field. */
+  /** The number of arguments per field. */
   readonly parts: number
   readonly conditions: readonly string[]
-  /** What is wrong with a second condition, if anything is. */
+  /** The error for a second condition; null if it is allowed. */
   several(first: string, second: string): string | null
   readonly noFields: string
   readonly badCount: string
-  /** Reads another option; returns how many arguments it has, or 0 if it is none. */
+  /** Reads another option; returns how many arguments it has, or 0 if it is unknown. */
   other(word: string, at: number): number
 }
 
@@ -377,7 +373,7 @@ function ttlAt(context: CommandContext, at: number, unitMs: number, isTime: bool
 }
 
 function expire(context: CommandContext, unitMs: number, isTime: boolean): void {
-  // A wrong type is said first.
+  // A wrong type is reported before an error in the arguments.
   context.find(context.keys[0], 'hash')
   const ttl = ttlAt(context, 0, unitMs, isTime)
   const { fields, condition } = optionsOf(context, 1, {
@@ -394,7 +390,7 @@ function expire(context: CommandContext, unitMs: number, isTime: boolean): void 
       condition === '' ||
       (condition === 'NX' && presentMs === 0) ||
       (condition === 'XX' && presentMs > 0) ||
-      // None is later than any.
+      // A field without a TTL counts as expiring infinitely late.
       (condition === 'GT' && presentMs > 0 && expiresAt > presentMs) ||
       (condition === 'LT' && (presentMs === 0 || expiresAt < presentMs))
     if (!isMet) return Code.unmet

@@ -1,6 +1,7 @@
 import { fromLatin1, latin1 } from '../../consensus/execution/bytes.ts'
 import { reads, writes } from '../redis/key-specs.ts'
 import type { Rows } from '../redis/row.ts'
+import { allocateRanks, sortRanks } from '../scratch.ts'
 import { addDecimals, INFINITE, MAX_NUMBER_LENGTH } from '../strings.ts'
 import type { Collection } from './collection.ts'
 import { type CommandContext, NO_FLOAT, ReplyError, SYNTAX } from './command-context.ts'
@@ -18,12 +19,12 @@ import {
   removeField,
   setFieldExpiry,
 } from './field-ttls.ts'
-import { memberKey, randomRanks, scan, writeMember } from './members.ts'
+import { entriesAt, memberKey, randomRanks, scan, writeMember } from './members.ts'
 import { expiredUntil } from './root.ts'
 
 const INTEGER = /^(0|-?[1-9]\d{0,18})$/
 
-/** Hashes: fields with values. The key of an entry is that of its field as a member. */
+/** The commands on hashes. The first tree of a hash maps the member key of each field to its value. */
 export const HASHES: Rows = {
   hset: {
     spec: [-4, writes(1), 'write denyoom fast'],
@@ -101,9 +102,9 @@ export const HASHES: Rows = {
     run: (context) => {
       const hash = context.find(context.keys[0], 'hash')
       context.out.map(hash?.count ?? 0)
-      for (const entry of liveEntries(context, hash)) {
+      for (const entry of liveEntries(hash)) {
         writeMember(context, entry)
-        context.out.bytes(entry.value)
+        context.out.bytes(entry.bytes, entry.valueStart, entry.end)
       }
     },
   },
@@ -113,7 +114,7 @@ export const HASHES: Rows = {
     run: (context) => {
       const hash = context.find(context.keys[0], 'hash')
       context.out.array(hash?.count ?? 0)
-      for (const entry of liveEntries(context, hash)) writeMember(context, entry)
+      for (const entry of liveEntries(hash)) writeMember(context, entry)
     },
   },
   hvals: {
@@ -122,7 +123,7 @@ export const HASHES: Rows = {
     run: (context) => {
       const hash = context.find(context.keys[0], 'hash')
       context.out.array(hash?.count ?? 0)
-      for (const entry of liveEntries(context, hash)) context.out.bytes(entry.value)
+      for (const entry of liveEntries(hash)) context.out.bytes(entry.bytes, entry.valueStart, entry.end)
     },
   },
   hincrby: {
@@ -169,8 +170,8 @@ export const HASHES: Rows = {
         context,
         hash?.elements,
         2,
-        (entry) => context.out.bytes(entry.value),
-        (entry) => isLive(context, hash as Collection, entry),
+        (entry) => context.out.bytes(entry.bytes, entry.valueStart, entry.end),
+        (entry) => isLive(hash as Collection, entry),
       )
     },
   },
@@ -209,7 +210,7 @@ export const HASHES: Rows = {
   },
 }
 
-/** Reads fields, and changes when they end. */
+/** `HGETEX`: reads fields, and changes their TTLs. */
 function getEx(context: CommandContext): void {
   const hash = context.find(context.keys[0], 'hash')
   const { fields, ttl, stays: persists } = fieldOptions(context, [], 'PERSIST')
@@ -228,7 +229,7 @@ function getEx(context: CommandContext): void {
   if (hasChanged) hash?.save()
 }
 
-/** Sets fields together with when they end. */
+/** `HSETEX`: sets fields together with their TTLs. */
 function setEx(context: CommandContext): void {
   const { fields: given, condition, ttl, stays: keeps } = fieldOptions(context, ['FNX', 'FXX'], 'KEEPTTL')
   const hash = context.open(context.keys[0], 'hash')
@@ -248,20 +249,17 @@ function setEx(context: CommandContext): void {
   context.out.integer(1)
 }
 
-/** A view, valid until the hash changes; null if there is no such field. */
+/** The value of a field as a view, valid until the hash changes; null if there is no such field. */
 function fieldOf(hash: Collection | null, field: Uint8Array | undefined): Uint8Array | null {
   return liveValue(hash, memberKey(field as Uint8Array))
 }
 
 /** The entries of the fields that have not expired, in the order of the first tree. */
-function liveEntries(context: CommandContext, hash: Collection | null): Iterable<Entry> {
+function liveEntries(hash: Collection | null): Iterable<Entry> {
   if (hash === null) return []
-  return expiredUntil(hash) === 0 ? hash.elements.entries() : withoutExpired(context, hash)
-}
-
-function* withoutExpired(context: CommandContext, hash: Collection): Iterable<Entry> {
-  const all = Array.from({ length: hash.count }, (_, n) => n)
-  for (const place of liveRanks(context, hash, all).sort((a, b) => a - b)) yield hash.elements.at(place)
+  if (expiredUntil(hash) === 0) return hash.elements.entries()
+  const numbers = allocateRanks(hash.count).map((_, n) => n)
+  return entriesAt(hash.elements, sortRanks(liveRanks(hash, numbers)))
 }
 
 function writeValue({ out }: CommandContext, hash: Collection | null, field: Uint8Array | undefined): void {
@@ -270,7 +268,7 @@ function writeValue({ out }: CommandContext, hash: Collection | null, field: Uin
   else out.bytes(value)
 }
 
-/** Returns whether the field is new. Its TTL ends, unless it is kept. */
+/** Sets a field, and returns whether it is new. Its TTL is removed unless `keepsTtl` is true. */
 function put(hash: Collection, field: Uint8Array, value: Uint8Array, keepsTtl = false): boolean {
   const key = memberKey(field)
   if (isExpired(hash, key)) removeField(hash, key)
@@ -297,7 +295,7 @@ function setAll(context: CommandContext, name: string): number {
   return count
 }
 
-/** Replaces the value of the field that is the first argument; without one it is 0. */
+/** Replaces the value of the field in the first argument. A missing field counts as 0. */
 function change(context: CommandContext, next: (text: string) => string): void {
   const hash = context.open(context.keys[0], 'hash')
   const field = context.args[0] as Uint8Array
@@ -317,13 +315,13 @@ function random(context: CommandContext): void {
   if (count !== null && Math.abs(count) > 2 ** 31) throw new ReplyError(NO_RANGE)
   const hash = context.find(context.keys[0], 'hash')
   if (hash === null) return count === null ? out.nothing() : out.array(0)
-  const drawn = count === null ? [context.random(hash.count)] : randomRanks(context, count, hash.count)
-  const places = liveRanks(context, hash, drawn)
-  if (count === null) return writeMember(context, hash.elements.at(places[0] as number))
-  if (hasValues) out.pairs(places.length)
-  else out.array(places.length)
-  for (const place of places) {
-    const entry = hash.elements.at(place)
+  const drawn = randomRanks(context, count ?? -1, hash.count)
+  const ranks = liveRanks(hash, drawn)
+  if (count === null) return writeMember(context, hash.elements.at(ranks[0] as number))
+  if (hasValues) out.pairs(ranks.length)
+  else out.array(ranks.length)
+  for (const rank of ranks) {
+    const entry = hash.elements.at(rank)
     if (hasValues) out.pair()
     writeMember(context, entry)
     if (hasValues) out.bytes(entry.value)

@@ -3,13 +3,13 @@ import { counted, reads, writes } from '../redis/key-specs.ts'
 import type { Rows } from '../redis/row.ts'
 import type { Collection } from './collection.ts'
 import { type CommandContext, ReplyError, rangeOf, SYNTAX, shown } from './command-context.ts'
-import { entryOf } from './entries.ts'
+import { type Entry, entryOf } from './entries.ts'
 
 type End = 'LEFT' | 'RIGHT'
 
 const ALL = Number.POSITIVE_INFINITY
 
-/** Lists: elements without keys, each at its place. */
+/** The commands on lists. A list is a tree without keys, whose elements are found by rank. */
 export const LISTS: Rows = {
   lpush: {
     spec: [-3, writes(1), 'write denyoom fast'],
@@ -53,9 +53,9 @@ export const LISTS: Rows = {
     help: ['key index', 'Returns the element at an index.'],
     run: (context) => {
       const list = context.find(context.keys[0], 'list')
-      const place = list === null ? -1 : rankOf(context.number(0), list)
-      if (place < 0) context.out.nothing()
-      else context.out.bytes((list as Collection).elements.at(place).value)
+      const rank = list === null ? -1 : rankOf(context.number(0), list)
+      if (rank < 0) context.out.nothing()
+      else context.out.bytes((list as Collection).elements.at(rank).value)
     },
   },
   lset: {
@@ -64,9 +64,9 @@ export const LISTS: Rows = {
     run: (context) => {
       const list = context.find(context.keys[0], 'list')
       if (list === null) throw new ReplyError('ERR no such key')
-      const place = rankOf(context.number(0), list)
-      if (place < 0) throw new ReplyError('ERR index out of range')
-      list.elements.splice(place, place + 1, [entryOf(null, context.args[1] as Uint8Array)])
+      const rank = rankOf(context.number(0), list)
+      if (rank < 0) throw new ReplyError('ERR index out of range')
+      list.elements.splice(rank, rank + 1, [entryOf(null, context.args[1] as Uint8Array)])
       list.save()
       context.out.ok()
     },
@@ -79,10 +79,10 @@ export const LISTS: Rows = {
       if (where !== 'BEFORE' && where !== 'AFTER') throw new ReplyError(SYNTAX)
       const list = context.find(context.keys[0], 'list')
       if (list === null) return context.out.integer(0)
-      const [found] = ranksOf(list, context.args[1] as Uint8Array, 1, 1, ALL)
+      const [found] = ranksOf(list, context.args[1] as Uint8Array, 'LEFT')
       if (found === undefined) return context.out.integer(-1)
-      const place = where === 'BEFORE' ? found : found + 1
-      list.elements.splice(place, place, [entryOf(null, context.args[2] as Uint8Array)])
+      const rank = where === 'BEFORE' ? found : found + 1
+      list.elements.splice(rank, rank, [entryOf(null, context.args[2] as Uint8Array)])
       list.save()
       context.out.integer(list.count)
     },
@@ -121,11 +121,9 @@ export const LISTS: Rows = {
       const count = context.number(0)
       const list = context.find(context.keys[0], 'list')
       if (list === null) return context.out.integer(0)
-      const places = ranksOf(list, context.args[1] as Uint8Array, count < 0 ? -1 : 1, Math.abs(count) || ALL, ALL)
-      // From the last one on: the others keep their places.
-      for (const place of count < 0 ? places : places.reverse()) list.elements.splice(place, place + 1)
-      if (places.length > 0) list.save()
-      context.out.integer(places.length)
+      const removed = remove(list, context.args[1] as Uint8Array, count < 0 ? 'RIGHT' : 'LEFT', Math.abs(count) || ALL)
+      if (removed > 0) list.save()
+      context.out.integer(removed)
     },
   },
   lpos: {
@@ -152,7 +150,7 @@ export const LISTS: Rows = {
       popSome(context, end, countOf(context, 2))
     },
   },
-  // These wait at their port. Here they take what is there.
+  // The Redis port does the blocking. In the store, these commands pop what is there.
   blpop: {
     spec: [-3, writes(1, -2), 'write'],
     help: ['key [key …] timeout', 'Blocking variant of LPOP.'],
@@ -205,8 +203,8 @@ function pushToExisting(context: CommandContext, end: End): void {
 
 function add(list: Collection, end: End, elements: readonly Uint8Array[]): void {
   const entries = elements.map((element) => entryOf(null, element))
-  const place = end === 'LEFT' ? 0 : list.count
-  list.elements.splice(place, place, end === 'LEFT' ? entries.reverse() : entries)
+  const rank = end === 'LEFT' ? 0 : list.count
+  list.elements.splice(rank, rank, end === 'LEFT' ? entries.reverse() : entries)
   list.save()
 }
 
@@ -220,28 +218,28 @@ function pop(context: CommandContext, end: End): void {
   else take(context, list, end, count)
 }
 
-/** Takes one element, and writes it. */
+/** Pops one element, and writes it. */
 function writeElement(context: CommandContext, list: Collection, end: End): void {
-  const place = end === 'LEFT' ? 0 : list.count - 1
-  context.out.bytes(list.elements.at(place).value)
-  list.elements.splice(place, place + 1)
+  const rank = end === 'LEFT' ? 0 : list.count - 1
+  context.out.bytes(list.elements.at(rank).value)
+  list.elements.splice(rank, rank + 1)
   list.save()
 }
 
-/** Takes up to `count` elements, and writes them as a list. */
+/** Pops up to `count` elements, and writes them as an array. */
 function take(context: CommandContext, list: Collection, end: End, count: number): void {
   const { elements } = list
   const taken = Math.min(count, list.count)
   const from = end === 'LEFT' ? 0 : list.count - taken
   context.out.array(taken)
   const entries = end === 'LEFT' ? elements.entries(from, taken) : elements.reversed(from)
-  for (const { value } of entries) context.out.bytes(value)
+  for (const entry of entries) context.out.bytes(entry.bytes, entry.valueStart, entry.end)
   if (taken === 0) return
   elements.splice(from, from + taken)
   list.save()
 }
 
-/** The first of the lists that has something gives elements: the reply is its key, and these. */
+/** Pops from the first list that exists. The reply is its key, and an array of the elements. */
 function popSome(context: CommandContext, end: End, count: number): void {
   for (const key of context.keys) {
     const list = context.find(key, 'list')
@@ -268,11 +266,11 @@ function move(context: CommandContext, from: End, to: End): void {
   const [source, target] = context.keys as [Uint8Array, Uint8Array]
   const list = context.find(source, 'list')
   if (list === null) return context.out.nothing()
-  // What would be refused is refused before anything changes.
+  // A target of the wrong type is reported before anything changes.
   context.find(target, 'list')
-  const place = from === 'LEFT' ? 0 : list.count - 1
-  const element = list.elements.at(place).value.slice()
-  list.elements.splice(place, place + 1)
+  const rank = from === 'LEFT' ? 0 : list.count - 1
+  const element = list.elements.at(rank).value.slice()
+  list.elements.splice(rank, rank + 1)
   // A list that is rotated must not be saved in between: it would lose its TTL while it is empty.
   const isRotation = equalBytes(source, 0, source.length, target, 0, target.length)
   if (!isRotation) list.save()
@@ -286,41 +284,54 @@ function endOf(context: CommandContext, at: number): End {
   throw new ReplyError(SYNTAX)
 }
 
-/** What `COUNT count` says, which stands at an argument, or nothing does. */
+/** Parses an optional `COUNT count` at the end of the arguments. The default is 1. */
 export function countOf(context: CommandContext, at: number): number {
   if (context.args.length === at) return 1
   if (context.args.length !== at + 2 || context.word(at) !== 'COUNT') throw new ReplyError(SYNTAX)
   return context.count(at + 1, 1, 'ERR count should be greater than 0')
 }
 
-/** The place that an index means; -1 if there is none. */
+/** The rank for an index, which counts from the end if it is negative; -1 if it is out of range. */
 function rankOf(index: number, list: Collection | null): number {
   const count = list?.count ?? 0
-  const place = index < 0 ? count + index : index
-  return place < count ? Math.max(place, -1) : -1
+  const rank = index < 0 ? count + index : index
+  return rank < count ? Math.max(rank, -1) : -1
 }
 
-/** Where an element is: from the first or the last place on, after the first `skipped`, up to `most`. */
-function ranksOf(
-  { elements, count }: Collection,
-  element: Uint8Array,
-  direction: number,
-  max: number,
-  compared: number,
-  skipped = 0,
-): number[] {
-  const places: number[] = []
-  let place = direction > 0 ? 0 : count - 1
-  let [left, before] = [compared, skipped]
-  for (const { bytes, valueStart, end } of direction > 0 ? elements.entries() : elements.reversed()) {
-    if (left-- <= 0) break
-    if (equalBytes(bytes, valueStart, end, element, 0, element.length) && --before < 0) {
-      places.push(place)
-      if (places.length >= max) break
-    }
-    place += direction
+/** Yields the ranks at which the list has this element, from one end on. It compares up to `compared` elements. */
+function* ranksOf({ elements, count }: Collection, element: Uint8Array, from: End, compared = ALL): Iterable<number> {
+  const length = Math.min(count, compared)
+  let rank = from === 'LEFT' ? 0 : count - 1
+  for (const entry of from === 'LEFT' ? elements.entries(0, length) : elements.reversed(count - length)) {
+    if (isElement(entry, element)) yield rank
+    rank += from === 'LEFT' ? 1 : -1
   }
-  return places
+}
+
+/** Removes up to `max` occurrences of an element, from one end on, and returns their number. */
+function remove({ elements }: Collection, element: Uint8Array, from: End, max: number): number {
+  let removed = 0
+  // The number of elements at that end that stay.
+  let kept = 0
+  while (removed < max) {
+    // Adjacent occurrences are removed together.
+    let run = 0
+    for (const entry of from === 'LEFT' ? elements.entries(kept) : elements.reversed(0, elements.count - kept)) {
+      if (isElement(entry, element)) run++
+      else if (run === 0) kept++
+      else break
+      if (removed + run === max) break
+    }
+    if (run === 0) break
+    const first = from === 'LEFT' ? kept : elements.count - kept - run
+    elements.splice(first, first + run)
+    removed += run
+  }
+  return removed
+}
+
+function isElement({ bytes, valueStart, end }: Entry, element: Uint8Array): boolean {
+  return equalBytes(bytes, valueStart, end, element, 0, element.length)
 }
 
 function find(context: CommandContext): void {
@@ -343,13 +354,15 @@ function find(context: CommandContext): void {
   }
   const list = context.find(context.keys[0], 'list')
   if (list === null) return count === null ? out.nothing() : out.array(0)
-  const max = count === null ? 1 : count || ALL
-  const places = ranksOf(list, args[0] as Uint8Array, Math.sign(rank), max, compared || ALL, Math.abs(rank) - 1)
-  if (count === null) {
-    if (places[0] === undefined) out.nothing()
-    else out.integer(places[0])
-    return
+  const writeRanks = () => {
+    let [skipped, found] = [0, 0]
+    for (const match of ranksOf(list, args[0] as Uint8Array, rank > 0 ? 'LEFT' : 'RIGHT', compared || ALL)) {
+      if (++skipped < Math.abs(rank)) continue
+      out.integer(match)
+      if (++found === (count ?? 1)) break
+    }
+    return found
   }
-  out.array(places.length)
-  for (const place of places) out.integer(place)
+  if (count !== null) out.arrayOf(writeRanks)
+  else if (writeRanks() === 0) out.nothing()
 }

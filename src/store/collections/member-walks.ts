@@ -1,56 +1,56 @@
-import { compareBytes } from '../../consensus/execution/bytes.ts'
+import { compareMetered } from '../scratch.ts'
 import type { Collection } from './collection.ts'
-import { Entry, type Walk } from './entries.ts'
-import { EMPTY, type Span } from './spans.ts'
+import type { Entry, Walk } from './entries.ts'
 
-/**
- * Walks over the members of sets, which have the same order everywhere. Nothing is copied on the way: to get new memory
- * for a million members takes longer than to combine them.
- */
+// Set operations as walks. All sets keep their members in the same order, so they can be merged without copying them.
 
 export const EMPTY_WALK: Walk = { next: () => null }
 
-/** Where a set has so many times the members of another one, each of these is looked up. */
+/** In a set that is this many times as large as another, it is faster to look up the other's members than to merge. */
 const MUCH_LARGER = 32
 
-/** Over the members that the set has now, whatever the command does to it meanwhile. */
-class Members implements Walk {
-  readonly #leaves: Iterator<Span, undefined>
-  readonly #entry = new Entry()
-  #leaf = EMPTY
-  #at = 0
-
-  constructor({ elements }: Collection) {
-    this.#leaves = elements.leaves()
-  }
-
-  next(): Entry | null {
-    while (this.#at === this.#leaf.end) {
-      const { value } = this.#leaves.next()
-      if (value === undefined) return null
-      this.#leaf = value
-      this.#at = value.start
-    }
-    const entry = this.#entry
-    entry.read(this.#leaf.bytes, this.#at, true)
-    this.#at = entry.end
-    return entry
-  }
+export function walkOf(entries: Iterable<Entry>): Walk {
+  const iterator: Iterator<Entry, undefined> = entries[Symbol.iterator]()
+  return { next: () => iterator.next().value ?? null }
 }
 
-/** What is in any of the sets, each once. */
+/** The members that are in any of the sets. */
 export function union(sets: readonly Collection[]): Walk {
-  if (sets.length < 2) return sets[0] === undefined ? EMPTY_WALK : new Members(sets[0])
+  if (sets.length < 2) return sets[0] === undefined ? EMPTY_WALK : walkOf(sets[0].elements.entries())
   const half = sets.length >>> 1
   return new Merged(union(sets.slice(0, half)), union(sets.slice(half)))
 }
 
+/** The members that are in all of the sets. Null stands for an empty set. */
+export function intersection(sets: readonly (Collection | null)[]): Walk {
+  if (sets.includes(null)) return EMPTY_WALK
+  const [smallest, ...others] = (sets as Collection[]).slice().sort((a, b) => a.count - b.count)
+  if (smallest === undefined) return EMPTY_WALK
+  const tests = others.map((other) => (isMuchLarger(other, smallest) ? lookup(other) : follower(union([other]))))
+  return filtered(smallest, (entry) => tests.every((has) => has(entry)))
+}
+
+/** The members of a set that are in none of the others. */
+export function difference(set: Collection, others: readonly Collection[]): Walk {
+  const tests = others.filter((other) => isMuchLarger(other, set)).map(lookup)
+  // Merging the small sets costs less than asking each of them about every member.
+  tests.unshift(follower(union(others.filter((other) => !isMuchLarger(other, set)))))
+  return filtered(set, (entry) => !tests.some((has) => has(entry)))
+}
+
+type Key = Pick<Entry, 'bytes' | 'keyStart' | 'keyEnd'>
+
+export function compareKeys(a: Key, b: Key): number {
+  return compareMetered(a.bytes, a.keyStart, a.keyEnd, b.bytes, b.keyStart, b.keyEnd)
+}
+
+/** The entries of two ascending walks, in order. An entry that both have comes once. */
 class Merged implements Walk {
   readonly #a: Walk
   readonly #b: Walk
   #one: Entry | null = null
   #other: Entry | null = null
-  /** Of the two entries, when one was last taken: both walks go on if they were equal. */
+  /** How the two current entries compare. The walk with the smaller one advances next, or both if they are equal. */
   #order = 0
 
   constructor(a: Walk, b: Walk) {
@@ -64,24 +64,36 @@ class Merged implements Walk {
     const one = this.#one
     const other = this.#other
     if (one === null) this.#order = 1
-    else this.#order = other === null ? -1 : compareEntries(one, other)
+    else this.#order = other === null ? -1 : compareKeys(one, other)
     return this.#order > 0 ? other : one
   }
 }
 
-/** The members of a set that all the others have; or those that none of them has. */
-export function filtered(set: Collection, others: readonly Collection[], isIn: boolean): Walk {
-  const isLarge = ({ count }: Collection) => set.count * MUCH_LARGER < count
-  const small = others.filter((other) => !isLarge(other))
-  // Most members may be in none of many sets: these are walked over as one.
-  const finders = (isIn ? small.map((other) => new Members(other)) : [union(small)]).map(finder)
-  for (const { elements } of others.filter(isLarge)) finders.push(({ key }) => elements.find(key) >= 0)
-  return chosen(set, (entry) => finders.every((has) => has(entry) === isIn))
+/** Tests whether a set has the member of an entry. */
+type Test = (entry: Entry) => boolean
+
+function isMuchLarger(set: Collection, other: Collection): boolean {
+  return set.count > MUCH_LARGER * other.count
 }
 
-/** The members of a set that are wanted. */
-export function chosen(set: Collection, isWanted: (entry: Entry) => boolean): Walk {
-  const members = new Members(set)
+function lookup({ elements }: Collection): Test {
+  return ({ key }) => elements.find(key) >= 0
+}
+
+/** A test that advances a walk, so it must be called with ascending entries. */
+function follower(members: Walk): Test {
+  let next = members.next()
+  return (entry) => {
+    for (; next !== null; next = members.next()) {
+      const order = compareKeys(next, entry)
+      if (order >= 0) return order === 0
+    }
+    return false
+  }
+}
+
+function filtered(set: Collection, isWanted: Test): Walk {
+  const members = walkOf(set.elements.entries())
   return {
     next() {
       let entry = members.next()
@@ -89,20 +101,4 @@ export function chosen(set: Collection, isWanted: (entry: Entry) => boolean): Wa
       return entry
     },
   }
-}
-
-/** Tells of ascending entries whether they are among the members. */
-function finder(members: Walk): (entry: Entry) => boolean {
-  let next = members.next()
-  return (entry) => {
-    for (; next !== null; next = members.next()) {
-      const order = compareEntries(next, entry)
-      if (order >= 0) return order === 0
-    }
-    return false
-  }
-}
-
-function compareEntries(a: Entry, b: Entry): number {
-  return compareBytes(a.bytes, a.keyStart, a.keyEnd, b.bytes, b.keyStart, b.keyEnd)
 }

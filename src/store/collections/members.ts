@@ -1,11 +1,12 @@
 import { readU32 } from '../../consensus/execution/bytes.ts'
-import { effortOf, matches } from '../glob.ts'
+import { matches } from '../glob.ts'
 import { type HashKey, keyedHash, NO_HASH_KEY } from '../keyed-hash.ts'
-import { type CommandContext, ELEMENT_BYTES, ReplyError, SYNTAX } from './command-context.ts'
+import { allocateRanks } from '../scratch.ts'
+import { type CommandContext, ReplyError, SYNTAX } from './command-context.ts'
 import type { Entry } from './entries.ts'
 import type { Tree } from './tree.ts'
 
-/** Members and fields stand in the order of these bytes of their hash, and then of their own. */
+/** The key of a member or a field starts with this many bytes of its hash, which determine its order. */
 export const HASH_BYTES = 4
 /** Cursors are below this. */
 const END = 2 ** 32
@@ -19,13 +20,13 @@ export function useHashKey(key: HashKey): void {
 
 /** The key of a member, or of a field, in the tree of its collection. */
 export function memberKey(member: Uint8Array): Uint8Array {
-  const key = rankOf(keyedHash(hashKey, member, 0, member.length), HASH_BYTES + member.length)
+  const key = hashPrefix(keyedHash(hashKey, member, 0, member.length), HASH_BYTES + member.length)
   key.set(member, HASH_BYTES)
   return key
 }
 
-/** The hash with the highest byte first: so the bytes have the order of the numbers. */
-function rankOf(hash: number, length = HASH_BYTES): Uint8Array {
+/** Returns `length` bytes that start with the hash, big-endian, so that byte order is numeric order. */
+function hashPrefix(hash: number, length = HASH_BYTES): Uint8Array {
   const key = new Uint8Array(length)
   for (let i = 0; i < HASH_BYTES; i++) key[i] = hash >>> (24 - 8 * i)
   return key
@@ -40,17 +41,15 @@ export function writeMember({ out }: CommandContext, { bytes, keyStart, keyEnd }
   out.bytes(bytes, keyStart + HASH_BYTES, keyEnd)
 }
 
-/** What one step of a walk finds, at most; it looks at as many members. */
-const MAX = 1000
-const FEW = 10
-/** A pattern with a longer part between its stars would take too long. */
-const MAX_EFFORT = 128
+/** The maximum and the default number of members that one step of a scan visits. */
+const MAX_SCANNED = 1000
+const DEFAULT_SCANNED = 10
 
 /**
- * A step of a walk over the members, from the cursor on that is the first argument. It finds every member that stays,
- * also if the walk goes on at another replica: a cursor is the hash of the next member.
+ * Replies with one step of a scan, whose cursor is the first argument. A cursor is the hash of the next member, so a
+ * scan returns every member that exists throughout it, even if it continues on another replica.
  *
- * @param write the reply for one entry, which has so many parts
+ * @param parts the number of replies per member: 2 if `write` adds a value or a score
  * @param isLive false for an entry that is left out
  */
 export function scan(
@@ -64,7 +63,7 @@ export function scan(
   const problem = 'ERR invalid cursor'
   const cursor = Number(context.integer(0, problem))
   if (cursor < 0) throw new ReplyError(problem)
-  let [pattern, count, hasValues] = [null as Uint8Array | null, FEW, true]
+  let [pattern, count, hasValues] = [null as Uint8Array | null, DEFAULT_SCANNED, true]
   for (let at = 1; at < args.length; at++) {
     const option = context.word(at)
     if (option === 'MATCH' && at + 1 < args.length) pattern = args[++at] as Uint8Array
@@ -74,37 +73,30 @@ export function scan(
     } else if (option === 'NOVALUES' && parts === 2) hasValues = false
     else throw new ReplyError(SYNTAX)
   }
-  const effort = pattern === null ? 0 : effortOf(pattern)
-  if (effort > MAX_EFFORT) {
-    throw new ReplyError(`ERR pattern too complex: must have at most ${MAX_EFFORT} bytes from its first * to its last`)
-  }
-  const found: number[] = []
+  out.array(2)
   let next = 0
-  if (tree !== undefined && cursor < END) {
-    const from = tree.find(rankOf(cursor))
-    let place = from < 0 ? ~from : from
-    let [seen, last] = [0, -1]
-    for (const entry of tree.entries(place)) {
+  const writeMatches = () => {
+    if (tree === undefined || cursor >= END) return 0
+    const from = tree.find(hashPrefix(cursor))
+    let [seen, found, last] = [0, 0, -1]
+    for (const entry of tree.entries(from < 0 ? ~from : from)) {
       const hash = hashAt(entry)
-      if (seen >= Math.min(count, MAX) && hash !== last) {
+      if (seen++ >= Math.min(count, MAX_SCANNED) && hash !== last) {
         next = hash
         break
       }
-      context.spend((pattern?.length ?? 0) + effort * (entry.keyEnd - entry.keyStart))
-      if (isLive(entry) && (pattern === null || matches(pattern, memberOf(entry)))) found.push(place)
       last = hash
-      seen++
-      place++
+      if (!isLive(entry) || (pattern !== null && !matches(pattern, memberOf(entry)))) continue
+      writeMember(context, entry)
+      if (hasValues) write(entry)
+      found++
     }
+    return found
   }
-  out.array(2)
-  out.text(String(next))
-  out.array(found.length * (hasValues ? parts : 1))
-  for (const place of found) {
-    const entry = (tree as Tree).at(place)
-    writeMember(context, entry)
-    if (hasValues) write(entry)
-  }
+  out.headed(writeMatches, (found) => {
+    out.text(String(next))
+    out.array(found * (hasValues ? parts : 1))
+  })
 }
 
 function hashAt({ bytes, keyStart }: Entry): number {
@@ -112,23 +104,37 @@ function hashAt({ bytes, keyStart }: Entry): number {
   return ((word << 24) | ((word & 0xff00) << 8) | ((word >>> 8) & 0xff00) | (word >>> 24)) >>> 0
 }
 
-/** More than that many elements do not fit into a reply. */
-const MAX_REPEATED = 1 << 20
-
 /**
- * Random places for `count`: so many different ones, or as often as `-count` says, also repeated. In the order in which
- * they were drawn.
+ * Draws random ranks below `size`: up to `count` distinct ones, or `-count` that may repeat if `count` is negative.
+ * They are in the order in which they were drawn.
  */
-export function randomRanks(context: CommandContext, count: number, size: number): number[] {
-  if (-count > MAX_REPEATED) throw new ReplyError('ERR value is out of range')
-  context.spend(ELEMENT_BYTES * (count < 0 ? -count : Math.min(count, size)))
-  if (count < 0) return Array.from({ length: -count }, () => context.random(size))
-  if (count >= size) return Array.from({ length: size }, (_, place) => place)
-  const places = new Set<number>()
-  // Floyd's way: each set of places is as likely as any other.
-  for (let last = size - count; last < size; last++) {
-    const place = context.random(last + 1)
-    places.add(places.has(place) ? last : place)
+export function randomRanks(context: CommandContext, count: number, size: number): Uint32Array {
+  if (count < -(2 ** 31)) throw new ReplyError('ERR value is out of range')
+  const ranks = allocateRanks(count < 0 ? -count : Math.min(count, size))
+  if (count < 0 || count >= size) {
+    for (let at = 0; at < ranks.length; at++) ranks[at] = count < 0 ? context.random(size) : at
+    return ranks
   }
-  return [...places]
+  const drawn = allocateRanks(2 * count)
+  // This is Floyd's algorithm: every subset is equally likely.
+  for (let at = 0, last = size - count; at < count; at++, last++) {
+    const rank = context.random(last + 1)
+    const isNew = addRank(drawn, rank)
+    if (!isNew) addRank(drawn, last)
+    ranks[at] = isNew ? rank : last
+  }
+  return ranks
+}
+
+/** Adds a rank to a hash set with open addressing, whose slots hold a rank plus 1. Returns whether it was new. */
+function addRank(slots: Uint32Array, rank: number): boolean {
+  let slot = Math.floor(((Math.imul(rank, 0x9e3779b1) >>> 0) / 2 ** 32) * slots.length)
+  for (; slots[slot] !== 0; slot = (slot + 1) % slots.length) if (slots[slot] === rank + 1) return false
+  slots[slot] = rank + 1
+  return true
+}
+
+/** The entries at these ranks. Each is valid until the next step. */
+export function* entriesAt(tree: Tree, ranks: Uint32Array): Iterable<Entry> {
+  for (const rank of ranks) yield tree.at(rank)
 }

@@ -1,13 +1,13 @@
 import { writes } from '../redis/key-specs.ts'
 import type { Rows } from '../redis/row.ts'
-import { type CommandContext, ELEMENT_BYTES, ReplyError, SYNTAX } from './command-context.ts'
+import { type CommandContext, ReplyError, SYNTAX } from './command-context.ts'
 import { type ConsumerGroup, findGroup, groupsOf } from './consumer-group.ts'
 import { Stream } from './stream.ts'
 import { compareIds, type Id, readId } from './stream-ids.ts'
 
 const ALL = Number.POSITIVE_INFINITY
 
-/** How entries of streams go: one by one, or the oldest ones. */
+/** The commands that remove stream entries, by ID or by trimming. */
 export const REMOVED_ENTRIES: Rows = {
   xdel: {
     spec: [-3, writes(1), 'write fast'],
@@ -27,8 +27,8 @@ export const REMOVED_ENTRIES: Rows = {
     help: ['key [KEEPREF | DELREF | ACKED] IDS numids id [id …]', 'Deletes entries; can also clear group references.'],
     run: (context) => {
       const found = context.find(context.keys[0], 'stream')
-      const { ids, way } = idsOf(context, 0)
-      each(context, found === null ? null : new Stream(found), ids, way)
+      const { ids, mode } = idsOf(context, 0)
+      each(context, found === null ? null : new Stream(found), ids, mode)
     },
   },
   xackdel: {
@@ -36,8 +36,8 @@ export const REMOVED_ENTRIES: Rows = {
     help: ['key group [KEEPREF | DELREF | ACKED] IDS numids id [id …]', 'Acknowledges and deletes entries.'],
     run: (context) => {
       const { stream, group } = findGroup(context, context.keys[0], context.args[0])
-      const { ids, way } = idsOf(context, 1)
-      each(context, group === null ? null : stream, ids, way, group)
+      const { ids, mode } = idsOf(context, 1)
+      each(context, group === null ? null : stream, ids, mode, group)
     },
   },
   xtrim: {
@@ -52,7 +52,7 @@ export const REMOVED_ENTRIES: Rows = {
       const found = context.find(context.keys[0], 'stream')
       if (found === null) return context.out.integer(0)
       const stream = new Stream(found)
-      const count = trimmed(context, stream, trim)
+      const count = trimmed(stream, trim)
       if (count > 0) stream.save()
       context.out.integer(count)
     },
@@ -60,25 +60,21 @@ export const REMOVED_ENTRIES: Rows = {
 }
 
 /**
- * What becomes of groups that have not acknowledged an entry: they keep its id, or lose it, or the entry stays until
- * all of them have.
+ * How a removal treats groups that have not acknowledged an entry: they keep its ID pending, or they lose it, or the
+ * entry is not removed.
  */
-type Way = 'KEEPREF' | 'DELREF' | 'ACKED'
+type Mode = 'KEEPREF' | 'DELREF' | 'ACKED'
 
-function isWay(word: string): word is Way {
+function isMode(word: string): word is Mode {
   return word === 'KEEPREF' || word === 'DELREF' || word === 'ACKED'
 }
-
-/** To look for an entry among those that a group has pending takes as long as a walk over so many bytes. */
-const LOOK_BYTES = 4 * ELEMENT_BYTES
 
 const Code = { absent: -1, deleted: 1, needed: 2 } as const
 
 /** Prepares the groups of a stream for the removal of an entry. Returns false if the entry must stay. */
-function release(context: CommandContext, groups: readonly ConsumerGroup[], way: Way, id: Id): boolean {
-  if (way !== 'KEEPREF') context.spend(LOOK_BYTES * groups.length)
-  if (way === 'ACKED' && groups.some((group) => isAhead(group, id) || group.pending(id) !== null)) return false
-  if (way === 'DELREF') for (const group of groups) group.acknowledge(id)
+function release(groups: readonly ConsumerGroup[], mode: Mode, id: Id): boolean {
+  if (mode === 'ACKED' && groups.some((group) => isAhead(group, id) || group.pending(id) !== null)) return false
+  if (mode === 'DELREF') for (const group of groups) group.acknowledge(id)
   return true
 }
 
@@ -87,13 +83,13 @@ function isAhead(group: ConsumerGroup, id: Id): boolean {
   return compareIds(id, group.last) > 0
 }
 
-/** `[KEEPREF | DELREF | ACKED] IDS numids id [id …]`, in any order, from an argument on. */
-function idsOf(context: CommandContext, first: number): { readonly ids: readonly string[]; readonly way: Way } {
-  let way: Way | null = null
+/** Parses `[KEEPREF | DELREF | ACKED] IDS numids id [id …]`, in any order, from argument `first` on. */
+function idsOf(context: CommandContext, first: number): { readonly ids: readonly string[]; readonly mode: Mode } {
+  let mode: Mode | null = null
   let ids: readonly string[] | null = null
   for (let at = first; at < context.args.length; at++) {
     const option = context.word(at)
-    if (isWay(option) && way === null) way = option
+    if (isMode(option) && mode === null) mode = option
     else if (option === 'IDS' && ids === null) {
       const count = context.count(at + 1, 1, 'ERR Number of IDs must be a positive integer')
       if (at + 2 + count > context.args.length) {
@@ -104,24 +100,25 @@ function idsOf(context: CommandContext, first: number): { readonly ids: readonly
     } else throw new ReplyError(SYNTAX)
   }
   if (ids === null) throw new ReplyError(SYNTAX)
-  return { ids, way: way ?? 'KEEPREF' }
+  return { ids, mode: mode ?? 'KEEPREF' }
 }
 
 /**
- * Replies with a {@link Code} for each.
- * @param group has to acknowledge them first
+ * Removes the entries with these IDs, and replies with a {@link Code} for each.
+ *
+ * @param group the group that acknowledges each entry first, if any
  */
 function each(
   context: CommandContext,
   stream: Stream | null,
   texts: readonly string[],
-  way: Way,
+  mode: Mode,
   group: ConsumerGroup | null = null,
 ): void {
   const { out } = context
-  // Where there is no stream, they are not checked.
+  // Redis does not validate the IDs if the stream does not exist.
   const ids = stream === null ? [] : texts.map((text) => readId(text))
-  const groups = stream === null ? [] : groupsOf(stream)
+  const groups = stream === null || mode === 'KEEPREF' ? [] : groupsOf(stream)
   out.array(texts.length)
   let hasChanged = false
   for (const at of texts.keys()) {
@@ -129,10 +126,10 @@ function each(
     if (stream === null || id === undefined || group?.acknowledge(id) === false) out.integer(Code.absent)
     else {
       let code: number = Code.needed
-      if (release(context, groups, way, id)) code = stream.delete(id) ? Code.deleted : Code.absent
-      // What groups knew of it may have gone without an entry.
-      hasChanged ||= group !== null || code === Code.deleted || way === 'DELREF'
-      // It was there for the group.
+      if (release(groups, mode, id)) code = stream.delete(id) ? Code.deleted : Code.absent
+      // `DELREF` may remove pending IDs even if the entry no longer exists.
+      hasChanged ||= group !== null || code === Code.deleted || mode === 'DELREF'
+      // An entry that was pending for the group is never reported as absent.
       out.integer(group === null ? code : Math.abs(code))
     }
   }
@@ -142,30 +139,30 @@ function each(
 export interface Trim {
   readonly max: number
   readonly min: Id | null
-  readonly way: Way
-  /** It may leave more than it must. */
-  readonly isRough: boolean
-  /** So many entries go at most. */
+  readonly mode: Mode
+  /** The threshold is approximate (`~`), so more entries may remain. */
+  readonly isApproximate: boolean
+  /** The maximum number of entries to remove. */
   readonly limit: number
 }
 
 interface TrimOptions {
   readonly trim: Trim | null
-  /** Whether `XADD` makes a stream that is not there. */
+  /** Whether `XADD` creates a missing stream. */
   readonly makes: boolean
-  /** Where they end. */
+  /** The index of the first argument after the options. */
   readonly end: number
 }
 
-/** The options in front: `MAXLEN` or `MINID`, with what belongs to it. Those of `XADD` end where its id stands. */
+/** Parses the trimming options at the start of the arguments. Those of `XADD` end at the ID. */
 export function trimOf(context: CommandContext, isAdding: boolean): TrimOptions {
   let [at, makes, sign, limit] = [0, true, '', null as number | null]
   let kind: string | null = null
-  let [max, min, way] = [ALL, null as Id | null, null as Way | null]
+  let [max, min, mode] = [ALL, null as Id | null, null as Mode | null]
   for (; at < context.args.length; at++) {
     const option = context.word(at)
     const hasMore = at + 1 < context.args.length
-    if (isWay(option) && way === null) way = option
+    if (isMode(option) && mode === null) mode = option
     else if (isAdding && option === 'NOMKSTREAM') makes = false
     else if ((option === 'MAXLEN' || option === 'MINID') && hasMore) {
       if (kind !== null) {
@@ -185,27 +182,28 @@ export function trimOf(context: CommandContext, isAdding: boolean): TrimOptions 
   if (limit !== null && sign !== '~') {
     throw new ReplyError('ERR syntax error, LIMIT cannot be used without the special ~ option')
   }
-  const trim = kind === null ? null : { max, min, way: way ?? 'KEEPREF', isRough: sign === '~', limit: limit || ALL }
+  const trim =
+    kind === null ? null : { max, min, mode: mode ?? 'KEEPREF', isApproximate: sign === '~', limit: limit || ALL }
   return { trim, makes, end: at }
 }
 
-/** Removes the oldest entries; returns how many have gone. */
-export function trimmed(context: CommandContext, stream: Stream, { max, min, way, isRough, limit }: Trim): number {
+/** Removes the oldest entries; returns their number. */
+export function trimmed(stream: Stream, { max, min, mode, isApproximate, limit }: Trim): number {
   const { entries } = stream
   const { count } = entries
   const end = Math.min(limit, min === null ? Math.max(0, count - max) : stream.rankOf(min))
-  if (way === 'KEEPREF') {
+  if (mode === 'KEEPREF') {
     entries.splice(0, end)
     return end
   }
   const groups = groupsOf(stream)
-  for (let place = 0; place < entries.count; ) {
-    // What stays in front counts for a length, and not for an id.
-    if (entries.count - (min === null ? 0 : place) <= count - end) break
-    const id = stream.idAt(place)
-    if (release(context, groups, way, id)) entries.splice(place, place + 1)
-    else if (isRough || groups.some((group) => isAhead(group, id))) break
-    else place++
+  for (let rank = 0; rank < entries.count; ) {
+    // Entries that had to stay count towards `MAXLEN`, but not towards `MINID`.
+    if (entries.count - (min === null ? 0 : rank) <= count - end) break
+    const id = stream.idAt(rank)
+    if (release(groups, mode, id)) entries.splice(rank, rank + 1)
+    else if (isApproximate || groups.some((group) => isAhead(group, id))) break
+    else rank++
   }
   return count - entries.count
 }

@@ -1,16 +1,17 @@
 import { latin1 } from '../../consensus/execution/bytes.ts'
 import { counted, reads, stores, writes } from '../redis/key-specs.ts'
 import type { Rows } from '../redis/row.ts'
+import { sortRanks } from '../scratch.ts'
 import type { Collection } from './collection.ts'
 import { type CommandContext, ReplyError, SYNTAX } from './command-context.ts'
 import { entryOf, type Walk } from './entries.ts'
-import { EMPTY_WALK, filtered, union } from './member-walks.ts'
+import { difference, EMPTY_WALK, intersection, union } from './member-walks.ts'
 import { memberKey, randomRanks, scan, writeMember } from './members.ts'
 
 const NOTHING = new Uint8Array(0)
 const ALL = Number.POSITIVE_INFINITY
 
-/** Sets: members, which are the keys of their entries. */
+/** The commands on sets. A set is a tree whose keys are its members, with empty values. */
 export const SETS: Rows = {
   sadd: {
     spec: [-3, writes(1), 'write denyoom fast'],
@@ -90,12 +91,12 @@ export const SETS: Rows = {
       if (args.length > 1) throw new ReplyError(SYNTAX)
       const set = context.find(context.keys[0], 'set')
       if (set === null) return count === null ? out.nothing() : out.set(0)
-      const places = randomRanks(context, count ?? 1, set.count).sort((a, b) => b - a)
-      if (count !== null) out.set(places.length)
-      for (const place of places) writeMember(context, set.elements.at(place))
-      if (places.length === set.count) set.elements.splice(0, set.count)
-      else for (const place of places) set.elements.splice(place, place + 1)
-      if (places.length > 0) set.save()
+      const ranks = sortRanks(randomRanks(context, count ?? 1, set.count)).reverse()
+      if (count !== null) out.set(ranks.length)
+      for (const rank of ranks) writeMember(context, set.elements.at(rank))
+      if (ranks.length === set.count) set.elements.splice(0, set.count)
+      else for (const rank of ranks) set.elements.splice(rank, rank + 1)
+      if (ranks.length > 0) set.save()
     },
   },
   srandmember: {
@@ -107,9 +108,9 @@ export const SETS: Rows = {
       if (args.length > 1) throw new ReplyError(SYNTAX)
       const set = context.find(context.keys[0], 'set')
       if (set === null) return count === null ? out.nothing() : out.array(0)
-      const places = randomRanks(context, count ?? 1, set.count)
-      if (count !== null) out.array(places.length)
-      for (const place of places) writeMember(context, set.elements.at(place))
+      const ranks = randomRanks(context, count ?? 1, set.count)
+      if (count !== null) out.array(ranks.length)
+      for (const rank of ranks) writeMember(context, set.elements.at(rank))
     },
   },
   sscan: {
@@ -120,7 +121,7 @@ export const SETS: Rows = {
   sinter: {
     spec: [-2, reads(1, -1), 'readonly'],
     help: ['key [key …]', 'Returns the intersection of sets.'],
-    run: (context) => writeMembers(context, intersection(context, context.keys)),
+    run: (context) => writeMembers(context, intersectionOf(context, context.keys)),
   },
   sunion: {
     spec: [-2, reads(1, -1), 'readonly'],
@@ -130,12 +131,12 @@ export const SETS: Rows = {
   sdiff: {
     spec: [-2, reads(1, -1), 'readonly'],
     help: ['key [key …]', 'Returns the difference of sets.'],
-    run: (context) => writeMembers(context, difference(context, context.keys)),
+    run: (context) => writeMembers(context, differenceOf(context, context.keys)),
   },
   sinterstore: {
     spec: [-3, stores(1, -1), 'write denyoom'],
     help: ['new-key key [key …]', 'Stores the result of SINTER.'],
-    run: (context) => store(context, intersection(context, context.keys.slice(1))),
+    run: (context) => store(context, intersectionOf(context, context.keys.slice(1))),
   },
   sunionstore: {
     spec: [-3, stores(1, -1), 'write denyoom'],
@@ -145,59 +146,50 @@ export const SETS: Rows = {
   sdiffstore: {
     spec: [-3, stores(1, -1), 'write denyoom'],
     help: ['new-key key [key …]', 'Stores the result of SDIFF.'],
-    run: (context) => store(context, difference(context, context.keys.slice(1))),
+    run: (context) => store(context, differenceOf(context, context.keys.slice(1))),
   },
   sintercard: {
     spec: [-3, reads(counted(1, { tooMany: "ERR Number of keys can't be greater than number of args" })), 'readonly'],
     help: ['numkeys key [key …] [LIMIT limit]', 'Counts the members of an intersection.'],
-    run: (context) => {
-      const max = limitOf(context, 1)
-      const members = intersection(context, context.keys)
-      let count = 0
-      while (count < max && members.next() !== null) count++
-      context.out.integer(count)
-    },
+    run: (context) => writeCount(context, limitOf(context, 1), intersectionOf(context, context.keys)),
   },
 }
 
 function add({ elements }: Collection, member: Uint8Array): boolean {
   const key = memberKey(member)
-  const place = elements.find(key)
-  if (place < 0) elements.splice(~place, ~place, [entryOf(key, NOTHING)])
-  return place < 0
+  const rank = elements.find(key)
+  if (rank < 0) elements.splice(~rank, ~rank, [entryOf(key, NOTHING)])
+  return rank < 0
 }
 
 function has(set: Collection | null, member: Uint8Array | undefined): boolean {
   return set !== null && set.elements.find(memberKey(member as Uint8Array)) >= 0
 }
 
-/** What `LIMIT limit` says, which stands at an argument, or nothing does. */
+/** Parses an optional `LIMIT limit` at the end of the arguments. */
 export function limitOf(context: CommandContext, at: number): number {
   if (context.args.length === at) return ALL
   if (context.args.length !== at + 2 || context.word(at) !== 'LIMIT') throw new ReplyError(SYNTAX)
   return context.count(at + 1, 0, "ERR LIMIT can't be negative") || ALL
 }
 
-/** The sets of the keys, each once; null where there is none. */
+/** The sets at the distinct keys; null for a key that does not exist. */
 function setsOf(context: CommandContext, keys: readonly Uint8Array[]): (Collection | null)[] {
   return Array.from(new Map(keys.map((key) => [latin1(key), key])).values(), (key) => context.find(key, 'set'))
 }
 
-function intersection(context: CommandContext, keys: readonly Uint8Array[]): Walk {
-  const sets = setsOf(context, keys)
-  if (sets.includes(null)) return EMPTY_WALK
-  const [min, ...others] = (sets as Collection[]).sort((a, b) => a.count - b.count)
-  return min === undefined ? EMPTY_WALK : filtered(min, others, true)
+function intersectionOf(context: CommandContext, keys: readonly Uint8Array[]): Walk {
+  return intersection(setsOf(context, keys))
 }
 
 function unionOf(context: CommandContext, keys: readonly Uint8Array[]): Walk {
   return union(setsOf(context, keys).filter((set) => set !== null))
 }
 
-function difference(context: CommandContext, keys: readonly Uint8Array[]): Walk {
+function differenceOf(context: CommandContext, keys: readonly Uint8Array[]): Walk {
   const [first = null] = setsOf(context, keys.slice(0, 1))
   const others = setsOf(context, keys.slice(1)).filter((set) => set !== null)
-  return first === null ? EMPTY_WALK : filtered(first, others, false)
+  return first === null ? EMPTY_WALK : difference(first, others)
 }
 
 function writeMembers(context: CommandContext, members: Walk): void {
@@ -211,7 +203,14 @@ function writeMembers(context: CommandContext, members: Walk): void {
   )
 }
 
-/** They become the set of the first key, whatever it had. */
+/** Replies with the number of members, counting up to `max`. */
+export function writeCount(context: CommandContext, max: number, members: Walk): void {
+  let count = 0
+  while (count < max && members.next() !== null) count++
+  context.out.integer(count)
+}
+
+/** Replaces the first key of the command with a set of these members, and replies. */
 function store(context: CommandContext, members: Walk): void {
   const set = context.make(context.keys[0] as Uint8Array, 'set')
   set.elements.fill(members)

@@ -1,14 +1,19 @@
-import { compareBytes, fromLatin1, latin1 } from '../../consensus/execution/bytes.ts'
+import { fromLatin1, latin1 } from '../../consensus/execution/bytes.ts'
 import { databaseOf, storedKey } from '../databases.ts'
 import { SORT_KEYS, SORT_RO_KEYS } from '../redis/key-specs.ts'
 import type { Rows } from '../redis/row.ts'
-import { type CommandContext, ELEMENT_BYTES, ReplyError, SYNTAX, WRONG_TYPE } from './command-context.ts'
-import { entryOf } from './entries.ts'
+import { concatenated } from '../scratch.ts'
+import type { Collection } from './collection.ts'
+import { type CommandContext, ReplyError, SYNTAX, WRONG_TYPE } from './command-context.ts'
+import { type Entry, entryOf } from './entries.ts'
+import { EntryBuffer } from './entry-buffer.ts'
 import { liveValue } from './field-ttls.ts'
-import { memberKey, memberOf } from './members.ts'
+import { HASH_BYTES, memberKey } from './members.ts'
 import { readScore, SCORE_BYTES } from './scores.ts'
+import { rankTree } from './sorted-members.ts'
+import type { Tree } from './tree.ts'
 
-/** `SORT`, which looks up other keys, too, if its patterns have a star. */
+/** `SORT`, which also reads other keys if one of its patterns has a star. */
 export const SORTING: Rows = {
   sort: {
     spec: [-2, SORT_KEYS, 'write denyoom'],
@@ -53,103 +58,132 @@ function optionsOf(context: CommandContext): Options {
   return { by, gets, isDescending, isAlphabetic, offset, count }
 }
 
-function elementsOf(
-  context: CommandContext,
-  key: Uint8Array,
-): { readonly elements: Uint8Array[]; readonly type: string } {
-  const found = context.look(key)
-  if (found === null) return { elements: [], type: 'none' }
-  if (found instanceof Uint8Array || found.type === 'hash' || found.type === 'stream') throw new ReplyError(WRONG_TYPE)
-  const { type, elements } = found
-  if (type === 'list') return { type, elements: Array.from(elements.entries(), ({ value }) => value.slice()) }
-  if (type === 'set') return { type, elements: Array.from(elements.entries(), (entry) => memberOf(entry).slice()) }
-  const members = Array.from(found.tree(1).entries(), ({ key: rank }) => rank.slice(SCORE_BYTES))
-  return { type, elements: members }
-}
+const NOTHING = new Uint8Array(0)
+/** With `ALPHA BY`, this byte precedes each weight, so that a missing weight sorts before an empty one. */
+const HAS_WEIGHT = Uint8Array.of(1)
 
 function sort(context: CommandContext, isStored: boolean): void {
+  const { out } = context
   const options = optionsOf(context)
-  const { by, gets, isDescending, offset, count } = options
-  const source = context.keys[isStored ? 1 : 0] as Uint8Array
-  const { elements, type } = elementsOf(context, source)
+  const found = context.look(context.keys[isStored ? 1 : 0] as Uint8Array)
+  if (found instanceof Uint8Array || found?.type === 'hash' || found?.type === 'stream')
+    throw new ReplyError(WRONG_TYPE)
+  const values = found === null ? [] : valuesOf(context, options.gets, selected(context, found, options))
+  if (isStored) {
+    const list = context.make(context.keys[0] as Uint8Array, 'list')
+    for (const value of values) list.elements.splice(list.count, list.count, [entryOf(null, value ?? NOTHING)])
+    return context.store(list)
+  }
+  out.arrayOf(() => {
+    let count = 0
+    for (const value of values) {
+      if (value === null) out.nothing()
+      else out.bytes(value)
+      count++
+    }
+    return count
+  })
+}
+
+/** Yields views of the elements within the `LIMIT`, in the requested order. */
+function* selected(context: CommandContext, source: Collection, options: Options): Iterable<Uint8Array> {
+  const { by, isDescending, offset } = options
+  const { count } = source
+  const end = Math.min(count, offset + options.count)
   const isUnsorted = by !== null && !by.includes('*')
-  // The order of a set is that of hashes: a script, or a command that stores the result, gets one that means something.
-  const isForced = isUnsorted && type === 'set'
-  let sorted = elements
-  if (!isUnsorted || isForced) {
-    sorted = inOrder(context, source, elements, isForced ? { ...options, by: null, isAlphabetic: true } : options)
-  } else if (isDescending) sorted.reverse()
-  const shown = sorted.slice(offset, offset + count)
-  const found = shown.flatMap((element) =>
-    gets.length === 0 ? [element] : gets.map((pattern) => valueFor(context, source, pattern, element)),
-  )
-  if (!isStored) {
-    context.out.array(found.length)
-    for (const one of found) {
-      if (one === null) context.out.nothing()
-      else context.out.bytes(one)
+  if (isUnsorted && source.type !== 'set') {
+    if (offset >= end) return
+    const tree = treeOf(source)
+    for (const entry of isDescending ? tree.reversed(count - end, count - offset) : tree.entries(offset, end)) {
+      yield entry.bytes.subarray(startOf(source, entry), endOf(source, entry))
     }
     return
   }
-  const list = context.make(context.keys[0] as Uint8Array, 'list')
-  const entries = found.map((one) => entryOf(null, one ?? new Uint8Array(0)))
-  list.elements.splice(0, 0, entries)
-  context.store(list)
+  // The order of a set depends on the hash key, so a set is sorted even with a constant `BY`.
+  const rule = isUnsorted ? { by: null, isAlphabetic: true } : options
+  const weighted = weigh(context, source, rule)
+  const order = weighted.order()
+  for (let rank = offset; rank < end; rank++) {
+    const entry = weighted.at(order[isDescending ? count - 1 - rank : rank] as number)
+    yield rule.by === null && rule.isAlphabetic ? entry.key : entry.value
+  }
 }
 
-function inOrder(
+/**
+ * Collects the elements as entries whose keys are their weights and whose values are the elements. With plain `ALPHA`
+ * an element is its own weight, and the value is left empty.
+ */
+function weigh(
   context: CommandContext,
-  source: Uint8Array,
-  elements: readonly Uint8Array[],
-  options: Options,
-): Uint8Array[] {
-  const { by, isAlphabetic, isDescending } = options
-  const weighted = elements.map((element) => {
-    const weight = by === null ? element : valueFor(context, source, by, element)
-    if (isAlphabetic) return { element, weight, score: 0 }
-    const score = weight === null ? 0 : readScore(latin1(weight))
-    if (score === null) throw new ReplyError("ERR One or more scores can't be converted into double")
-    return { element, weight, score }
-  })
-  const compare = (a: Uint8Array, b: Uint8Array) => compareBytes(a, 0, a.length, b, 0, b.length)
-  weighted.sort((a, b) => {
-    let order = a.score < b.score ? -1 : a.score > b.score ? 1 : 0
-    if (isAlphabetic) {
-      order =
-        a.weight === null || b.weight === null
-          ? Number(a.weight !== null) - Number(b.weight !== null)
-          : compare(a.weight, b.weight)
+  source: Collection,
+  { by, isAlphabetic }: Pick<Options, 'by' | 'isAlphabetic'>,
+): EntryBuffer {
+  const weighted = new EntryBuffer(source.count)
+  const lookUp = by === null ? null : lookupFor(context, by)
+  for (const entry of treeOf(source).entries()) {
+    const [{ bytes }, start, end] = [entry, startOf(source, entry), endOf(source, entry)]
+    if (lookUp === null && isAlphabetic) {
+      weighted.append(bytes, start, end).endKey().endEntry()
+      continue
     }
-    order ||= by === null && isAlphabetic ? 0 : compare(a.element, b.element)
-    return isDescending ? -order : order
-  })
-  return weighted.map(({ element }) => element)
+    if (lookUp === null) weighted.appendScore(scoreOf(bytes, start, end))
+    else {
+      const weight = lookUp(bytes.subarray(start, end))
+      if (!isAlphabetic) weighted.appendScore(weight === null ? 0 : scoreOf(weight, 0, weight.length))
+      else if (weight !== null) weighted.append(HAS_WEIGHT).append(weight)
+    }
+    weighted.endKey().append(bytes, start, end).endEntry()
+  }
+  return weighted
 }
 
-/** What a pattern stands for: the value of the key, or of a field, in which the element is in the place of the star. */
-function valueFor(
+function scoreOf(bytes: Uint8Array, start: number, end: number): number {
+  const score = readScore(latin1(bytes, start, end))
+  if (score === null) throw new ReplyError("ERR One or more scores can't be converted into double")
+  return score
+}
+
+/** The tree that has the elements of a list, a set or a sorted set in their own order. */
+function treeOf(source: Collection): Tree {
+  return source.type === 'zset' ? rankTree(source) : source.elements
+}
+
+/** Where the element starts in an entry of {@link treeOf}. */
+function startOf({ type }: Collection, { keyStart, valueStart }: Entry): number {
+  if (type === 'list') return valueStart
+  return keyStart + (type === 'set' ? HASH_BYTES : SCORE_BYTES)
+}
+
+function endOf({ type }: Collection, { keyEnd, end }: Entry): number {
+  return type === 'list' ? end : keyEnd
+}
+
+/** Yields what the `GET` patterns find for each element, or the elements themselves if there are no patterns. */
+function* valuesOf(
   context: CommandContext,
-  source: Uint8Array,
-  pattern: string,
-  element: Uint8Array,
-): Uint8Array | null {
-  context.spend(ELEMENT_BYTES + pattern.length + element.length)
-  if (pattern === '#') return element
-  const star = pattern.indexOf('*')
-  if (star < 0) return null
-  const arrow = pattern.indexOf('->', star + 1)
-  const hasField = arrow >= 0 && arrow + 2 < pattern.length
-  const end = hasField ? arrow : pattern.length
-  const name = fromLatin1(pattern.slice(0, star) + latin1(element) + pattern.slice(star + 1, end))
-  const [database] = databaseOf(source)
-  const found = context.other(storedKey(database, name))
-  if (!hasField) return found instanceof Uint8Array ? copied(context, found) : null
-  if (found === null || found instanceof Uint8Array || found.type !== 'hash') return null
-  const value = liveValue(found, memberKey(fromLatin1(pattern.slice(arrow + 2))))
-  return value === null ? null : copied(context, value)
+  patterns: readonly string[],
+  elements: Iterable<Uint8Array>,
+): Iterable<Uint8Array | null> {
+  const lookups = (patterns.length === 0 ? ['#'] : patterns).map((pattern) => lookupFor(context, pattern))
+  for (const element of elements) for (const lookUp of lookups) yield lookUp(element)
 }
 
-function copied(context: CommandContext, value: Uint8Array): Uint8Array {
-  context.spend(value.length)
-  return value.slice()
+/**
+ * Compiles a pattern. The returned function substitutes an element for the star, and returns a view of the value of
+ * that key, or of the hash field after `->`; null if there is none.
+ */
+function lookupFor(context: CommandContext, pattern: string): (element: Uint8Array) => Uint8Array | null {
+  if (pattern === '#') return (element) => element
+  const star = pattern.indexOf('*')
+  if (star < 0) return () => null
+  const arrow = pattern.indexOf('->', star + 1)
+  const field = arrow >= 0 && arrow + 2 < pattern.length ? memberKey(fromLatin1(pattern.slice(arrow + 2))) : null
+  const prefix = fromLatin1(pattern.slice(0, star))
+  const suffix = fromLatin1(pattern.slice(star + 1, field === null ? pattern.length : arrow))
+  const [database] = databaseOf(context.keys[0] as Uint8Array)
+  return (element) => {
+    const found = context.other(storedKey(database, concatenated(prefix, element, suffix)))
+    if (found === null || found instanceof Uint8Array) return field === null ? found : null
+    return field !== null && found.type === 'hash' ? liveValue(found, field) : null
+  }
 }

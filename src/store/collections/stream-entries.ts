@@ -8,7 +8,7 @@ import { compareIds, endOf, FIRST_ID, type Id, idIn, idText, keyOf, newId, readI
 
 const ALL = Number.POSITIVE_INFINITY
 
-/** Streams: entries by id; the value of an entry has its fields and values, each behind its length. */
+/** The commands on stream entries. The value of an entry holds its fields and values, each after its length. */
 export const STREAMS: Rows = {
   xadd: {
     spec: [-5, writes(1), 'write denyoom fast'],
@@ -66,7 +66,7 @@ function add(context: CommandContext): void {
   const { args, out } = context
   const { trim, makes, end: at } = trimOf(context, true)
   const text = context.text(at)
-  // What is no id is refused also where there is no stream.
+  // An invalid ID is reported even if the stream does not exist.
   if (text !== '*') readId(text.replace(/-\*$/, ''))
   const fields = args.slice(at + 1)
   if (fields.length === 0 || fields.length % 2 === 1) {
@@ -77,11 +77,11 @@ function add(context: CommandContext): void {
   if (found === null && !makes) return out.nothing()
   const stream = new Stream(found ?? context.make(context.keys[0] as Uint8Array, 'stream'))
   const id = newId(context, text, stream.last)
-  const place = stream.entries.count
-  stream.entries.splice(place, place, [entryOf(keyOf(id), packed(fields))])
+  const rank = stream.entries.count
+  stream.entries.splice(rank, rank, [entryOf(keyOf(id), packed(fields))])
   stream.last = id
   stream.added++
-  if (trim !== null) trimmed(context, stream, trim)
+  if (trim !== null) trimmed(stream, trim)
   stream.save()
   out.text(idText(id))
 }
@@ -98,7 +98,7 @@ function packed(fields: readonly Uint8Array[]): Uint8Array {
   return bytes
 }
 
-/** An entry as a list of its id, and of its fields and values. */
+/** Writes an entry as an array of its ID and an array of its fields and values. */
 export function writeEntry({ out }: CommandContext, entry: Entry): void {
   const { bytes, valueStart, end } = entry
   let count = 0
@@ -130,7 +130,7 @@ function range(context: CommandContext, isReversed: boolean): void {
     writeEntry(context, entry)
 }
 
-/** The options of `XREAD` and `XREADGROUP`, with the ids behind the keys. */
+/** Parses the options of `XREAD` and `XREADGROUP`, and the IDs that follow the keys. */
 export function readOptions(
   context: CommandContext,
   first: number,
@@ -140,7 +140,7 @@ export function readOptions(
   for (; context.word(at) !== 'STREAMS'; at++) {
     const option = context.word(at)
     if (option === 'COUNT') count = Math.max(0, context.number(++at)) || ALL
-    // To wait is up to the port.
+    // The Redis port does the blocking.
     else if (option === 'BLOCK') context.count(++at, 0, context.number(at) < 0 ? 'ERR timeout is negative' : NO_INTEGER)
     else if (option === 'NOACK' && first > 0) isSilent = true
     else throw new ReplyError(SYNTAX)
@@ -148,19 +148,25 @@ export function readOptions(
   return { count, isSilent, ids: keys.map((_, i) => context.text(args.length - keys.length + i)) }
 }
 
-/** What `XREAD` replies for the streams that have something. */
-export function writeStreams(
-  { out }: CommandContext,
-  streams: readonly { key: Uint8Array; write: () => void }[],
-): void {
-  if (streams.length === 0) return out.noArray()
-  if (out.version === 3) out.map(streams.length)
-  else out.array(streams.length)
-  for (const { key, write } of streams) {
-    if (out.version === 2) out.array(2)
-    out.bytes(shown(key))
-    write()
-  }
+/**
+ * Writes the reply of `XREAD` or `XREADGROUP`.
+ *
+ * @param write writes the key with this index ({@link writeStreamKey}) and its entries, or returns false to omit it
+ */
+export function writeStreams({ out, keys }: CommandContext, write: (at: number) => boolean): void {
+  out.headed(
+    () => keys.filter((_, at) => write(at)).length,
+    (count) => {
+      if (count === 0) out.noArray()
+      else if (out.version === 3) out.map(count)
+      else out.array(count)
+    },
+  )
+}
+
+export function writeStreamKey({ out, keys }: CommandContext, at: number): void {
+  if (out.version === 2) out.array(2)
+  out.bytes(shown(keys[at] as Uint8Array))
 }
 
 const ONLY_FOR_GROUPS =
@@ -168,24 +174,22 @@ const ONLY_FOR_GROUPS =
 
 function read(context: CommandContext): void {
   const { count, ids } = readOptions(context, 0)
-  const found = context.keys.flatMap((key, at) => {
+  writeStreams(context, (at) => {
     const text = ids[at] as string
-    const collection = context.find(key, 'stream')
+    const collection = context.find(context.keys[at], 'stream')
     if (text === '>') throw new ReplyError(ONLY_FOR_GROUPS)
     const id = text === '$' || text === '+' ? null : readId(text)
-    if (collection === null) return []
+    if (collection === null) return false
     const stream = new Stream(collection)
     const { entries } = stream
-    const place = id === null ? entries.count - (text === '+' ? 1 : 0) : stream.ranksOf(FIRST_ID, id)[1]
-    const end = Math.min(entries.count, place + count)
-    if (place < 0 || place >= end) return []
-    const write = () => {
-      context.out.array(end - place)
-      for (const entry of entries.entries(place, end)) writeEntry(context, entry)
-    }
-    return [{ key, write }]
+    const rank = id === null ? entries.count - (text === '+' ? 1 : 0) : stream.ranksOf(FIRST_ID, id)[1]
+    const end = Math.min(entries.count, rank + count)
+    if (rank < 0 || rank >= end) return false
+    writeStreamKey(context, at)
+    context.out.array(end - rank)
+    for (const entry of entries.entries(rank, end)) writeEntry(context, entry)
+    return true
   })
-  writeStreams(context, found)
 }
 
 function setId(context: CommandContext): void {

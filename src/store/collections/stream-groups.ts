@@ -1,7 +1,7 @@
 import { latin1 } from '../../consensus/execution/bytes.ts'
 import { afterStreams, reads, writes } from '../redis/key-specs.ts'
 import type { Rows } from '../redis/row.ts'
-import { badOptions, type CommandContext, ELEMENT_BYTES, ReplyError, SYNTAX } from './command-context.ts'
+import { badOptions, type CommandContext, ReplyError, SYNTAX } from './command-context.ts'
 import {
   type Consumer,
   ConsumerGroup,
@@ -15,16 +15,18 @@ import {
   ranksWith,
   UNKNOWN,
 } from './consumer-group.ts'
+import type { Entry } from './entries.ts'
+import { EntryBuffer } from './entry-buffer.ts'
 import { Stream } from './stream.ts'
-import { readOptions, writeEntry, writeStreams } from './stream-entries.ts'
+import { readOptions, writeEntry, writeStreamKey, writeStreams } from './stream-entries.ts'
 import { compareIds, endOf, FIRST_ID, type Id, idIn, idText, LAST_ID, neighbour, readId } from './stream-ids.ts'
 
 const ALL = Number.POSITIVE_INFINITY
 
 /**
- * Groups of consumers. Beside its entries a stream has four trees: the groups by name, their consumers, and what these
- * got and have not acknowledged, by id and by consumer. The keys of the last three begin with the name of the group
- * behind its length.
+ * The commands on consumer groups. Besides its entries, a stream has four trees: the groups by name, their consumers,
+ * and the pending entries by ID and by consumer. The keys of the last three start with the length and the name of the
+ * group.
  */
 export const STREAM_GROUPS: Rows = {
   'xgroup|create': {
@@ -80,13 +82,8 @@ export const STREAM_GROUPS: Rows = {
     run: (context) => {
       const { stream, group } = groupOf(context)
       const consumer = group.consumer(context.args[1] as Uint8Array)
-      const pending = consumer === null ? [] : group.pendingOf(consumer.name, FIRST_ID, ALL)
-      if (consumer !== null) {
-        for (const { id } of pending) group.acknowledge(id)
-        group.deleteConsumer(consumer.name)
-        stream.save()
-      }
-      context.out.integer(pending.length)
+      context.out.integer(consumer === null ? 0 : group.deleteConsumer(consumer.name))
+      if (consumer !== null) stream.save()
     },
   },
   xreadgroup: {
@@ -139,7 +136,7 @@ function positionOf(text: string, stream: Stream): Id {
   return text === '-' || text === '+' ? endOf(text, true) : readId(text)
 }
 
-/** `ENTRIESREAD count`, among the options from an argument on. */
+/** Parses `ENTRIESREAD count` among the options that start at argument `first`. */
 function readCount(context: CommandContext, first: number): number {
   let read = UNKNOWN
   for (let at = first; at < context.args.length; at++) {
@@ -172,7 +169,7 @@ function read(context: CommandContext): void {
   if (context.word(0) !== 'GROUP') throw new ReplyError(SYNTAX)
   const { count, isSilent, ids } = readOptions(context, 3)
   const [name, consumerName] = [context.args[1] as Uint8Array, newName(context, 2)]
-  // A key may be named twice: each would write the stream as it has found it.
+  // A key may be named twice. Both must share one group, or the second would overwrite the changes of the first.
   const byKey = new Map<string, ConsumerGroup | null>()
   const starts: (Id | null)[] = []
   const groups = context.keys.map((key, at) => {
@@ -187,20 +184,20 @@ function read(context: CommandContext): void {
     starts.push(startOf(ids[at] as string))
     return group
   })
-  const streams = groups.flatMap((group, at) => {
-    const key = context.keys[at] as Uint8Array
+  writeStreams(context, (at) => {
+    const group = groups[at] as ConsumerGroup
     const start = starts[at] as Id | null
     const present = group.consumer(consumerName) ?? { name: consumerName, activeMs: 0 }
     group.saveConsumer({ ...present, seenMs: context.nowMs })
-    const found =
-      start === null
-        ? deliverNew(context, group, consumerName, count, isSilent)
-        : deliverAgain(context, group, consumerName, start, count)
-    context.spend(ELEMENT_BYTES * found.length)
+    let hasReply = true
+    if (start === null) hasReply = deliverNew(context, at, group, consumerName, count, isSilent)
+    else {
+      writeStreamKey(context, at)
+      context.out.arrayOf(() => deliverAgain(context, group, consumerName, start, count))
+    }
     group.stream.save()
-    return start === null && found.length === 0 ? [] : { key, write: () => writeEntries(context, group.stream, found) }
+    return hasReply
   })
-  writeStreams(context, streams)
 }
 
 /** The ID after which `XREADGROUP` reads the pending entries of a consumer; null for new entries. */
@@ -213,60 +210,67 @@ function startOf(text: string): Id | null {
   )
 }
 
-/** Gives the next entries to a consumer, and returns their ids. */
+/** Delivers the next entries of the stream at key `at`, and writes them. Returns whether there are any. */
 function deliverNew(
   context: CommandContext,
+  at: number,
   group: ConsumerGroup,
   consumer: Uint8Array,
   max: number,
   isSilent: boolean,
-): Id[] {
+): boolean {
   const { stream } = group
-  const place = stream.ranksOf(FIRST_ID, group.last)[1]
-  const end = Math.min(stream.entries.count, place + max)
-  if (place >= end) return []
-  const ids = Array.from(stream.entries.entries(place, end), idIn)
+  const from = stream.ranksOf(FIRST_ID, group.last)[1]
+  const to = Math.min(stream.entries.count, from + max)
+  if (from >= to) return false
+  writeStreamKey(context, at)
+  context.out.array(to - from)
   const { first } = stream
-  for (const id of ids) {
-    // The count goes on only if no entry between the group's position and this one was trimmed or deleted.
+  for (let rank = from; rank < to; rank++) {
+    const entry = stream.entries.at(rank)
+    const id = idIn(entry)
+    writeEntry(context, entry)
+    // The count continues only if no entry between the group's position and this one was trimmed or deleted.
     const counts = group.read !== UNKNOWN && compareIds(group.last, first) >= 0 && !stream.hasDeletionsFrom(group.last)
     group.read = counts ? group.read + 1 : (stream.countUpTo(id) ?? UNKNOWN)
     group.last = id
     if (!isSilent) group.deliver({ id, consumer, deliveredMs: context.nowMs, deliveries: 1 })
   }
   group.save()
-  if (!isSilent) group.saveConsumer({ ...(group.consumer(consumer) as Consumer), activeMs: context.nowMs })
-  return ids
+  if (!isSilent) markActive(context, group, consumer)
+  return true
 }
 
-/** Returns the IDs of a consumer's pending entries after an ID. Each entry that still exists counts as delivered. */
+/**
+ * Writes the pending entries of a consumer after an ID, and returns their number. Each entry that still exists counts
+ * as delivered again; for a deleted one, the reply has only the ID.
+ */
 function deliverAgain(
   context: CommandContext,
   group: ConsumerGroup,
   consumer: Uint8Array,
   after: Id,
   max: number,
-): Id[] {
+): number {
+  const { out } = context
   const from = neighbour(after)
-  const found = from === null ? [] : group.pendingOf(consumer, from, max)
-  for (const { id, deliveries } of found) {
-    context.spend(ELEMENT_BYTES)
-    if (group.stream.has(id)) group.deliver({ id, consumer, deliveredMs: context.nowMs, deliveries: deliveries + 1 })
+  let count = 0
+  for (const { id, deliveries } of from === null ? [] : group.pendingOf(consumer, from)) {
+    if (group.stream.has(id)) {
+      writeEntry(context, group.stream.entries.entry)
+      group.deliver({ id, consumer, deliveredMs: context.nowMs, deliveries: deliveries + 1 })
+    } else {
+      out.array(2)
+      out.text(idText(id))
+      out.noArray()
+    }
+    if (++count === max) break
   }
-  return found.map(({ id }) => id)
+  return count
 }
 
-/** Of one that was deleted only its id is left. */
-function writeEntries(context: CommandContext, stream: Stream, ids: readonly Id[]): void {
-  context.out.array(ids.length)
-  for (const id of ids) {
-    if (stream.has(id)) writeEntry(context, stream.entries.entry)
-    else {
-      context.out.array(2)
-      context.out.text(idText(id))
-      context.out.noArray()
-    }
-  }
+function markActive(context: CommandContext, group: ConsumerGroup, consumer: Uint8Array): void {
+  group.saveConsumer({ ...(group.consumer(consumer) as Consumer), activeMs: context.nowMs })
 }
 
 function pending(context: CommandContext): void {
@@ -284,19 +288,24 @@ function pending(context: CommandContext): void {
   }
   if (args.length === 1) return summarize(context, group)
   const since = hasIdle ? context.nowMs - idleMs : ALL
-  const found = group.pendingOf(args[at + 3] ?? null, from, max, to, since)
-  out.array(found.length)
-  for (const { id, consumer, deliveredMs, deliveries } of found) {
-    out.array(4)
-    out.text(idText(id))
-    out.bytes(consumer)
-    out.integer(Math.max(0, context.nowMs - deliveredMs))
-    out.integer(deliveries)
-  }
+  out.arrayOf(() => {
+    let count = 0
+    for (const { id, consumer, deliveredMs, deliveries } of group.pendingOf(args[at + 3] ?? null, from, to)) {
+      if (count === max) break
+      if (deliveredMs > since) continue
+      out.array(4)
+      out.text(idText(id))
+      out.bytes(consumer)
+      out.integer(Math.max(0, context.nowMs - deliveredMs))
+      out.integer(deliveries)
+      count++
+    }
+    return count
+  })
 }
 
 function summarize({ out }: CommandContext, group: ConsumerGroup): void {
-  const [first] = group.pendingOf(null, FIRST_ID, 1)
+  const [first] = group.pendingOf(null)
   out.array(4)
   out.integer(group.pendingCount())
   if (first === undefined) {
@@ -306,13 +315,18 @@ function summarize({ out }: CommandContext, group: ConsumerGroup): void {
   }
   out.text(idText(first.id))
   out.text(idText(group.lastPending))
-  const consumers = group.consumers().filter(({ name }) => group.pendingCount(name) > 0)
-  out.array(consumers.length)
-  for (const { name } of consumers) {
-    out.array(2)
-    out.bytes(name)
-    out.text(String(group.pendingCount(name)))
-  }
+  out.arrayOf(() => {
+    let count = 0
+    for (const { name } of group.consumers()) {
+      const own = group.pendingCount(name)
+      if (own === 0) continue
+      out.array(2)
+      out.bytes(name)
+      out.text(String(own))
+      count++
+    }
+    return count
+  })
 }
 
 function claimedGroup(context: CommandContext): { readonly stream: Stream; readonly group: ConsumerGroup } {
@@ -321,7 +335,7 @@ function claimedGroup(context: CommandContext): { readonly stream: Stream; reado
   throw new ReplyError(`NOGROUP No such key '${nameOf(context)}' or consumer group '${context.text(0)}'`)
 }
 
-/** The consumer that claims, who is there from now on. */
+/** Returns the name of the claiming consumer, which is created if necessary. */
 function claimer(context: CommandContext, group: ConsumerGroup): Uint8Array {
   const name = newName(context, 1)
   const present = group.consumer(name) ?? { name, activeMs: 0 }
@@ -356,33 +370,32 @@ function claim(context: CommandContext): void {
     group.last = last
     group.save()
   }
-  const claimed = ids.filter((id) => {
-    const present = group.pending(id)
-    const isThere = stream.has(id)
-    if (!isThere) {
-      group.acknowledge(id)
-      return false
+  context.out.arrayOf(() => {
+    let count = 0
+    for (const id of ids) {
+      const present = group.pending(id)
+      if (!stream.has(id)) group.acknowledge(id)
+      else if (present === null ? isForced : context.nowMs - present.deliveredMs >= idleMs) {
+        writeClaimed(context, stream.entries.entry, isBare)
+        // An entry that FORCE makes pending starts with one delivery.
+        const deliveries = retryCount >= 0 ? retryCount : (present?.deliveries ?? 1) + (isBare ? 0 : 1)
+        group.deliver({ id, consumer, deliveredMs, deliveries })
+        count++
+      }
     }
-    if (present === null ? !isForced : context.nowMs - present.deliveredMs < idleMs) return false
-    // An entry that FORCE makes pending starts with one delivery.
-    const before = present?.deliveries ?? 1
-    const deliveries = retryCount >= 0 ? retryCount : before + (isBare ? 0 : 1)
-    group.deliver({ id, consumer, deliveredMs, deliveries })
-    return true
+    if (count > 0) markActive(context, group, consumer)
+    return count
   })
-  if (claimed.length > 0) group.saveConsumer({ ...(group.consumer(consumer) as Consumer), activeMs: context.nowMs })
   stream.save()
-  writeClaimed(context, stream, claimed, isBare)
 }
 
-function writeClaimed(context: CommandContext, stream: Stream, ids: readonly Id[], isBare: boolean): void {
-  if (!isBare) return writeEntries(context, stream, ids)
-  context.out.array(ids.length)
-  for (const id of ids) context.out.text(idText(id))
+function writeClaimed(context: CommandContext, entry: Entry, isBare: boolean): void {
+  if (isBare) context.out.text(idText(idIn(entry)))
+  else writeEntry(context, entry)
 }
 
-/** So many entries are looked at for each one that may be claimed. */
-const LOOKED_AT = 10
+/** `XAUTOCLAIM` examines this many pending entries for each one that it may claim, as in Redis. */
+const ATTEMPTS_PER_CLAIM = 10
 
 function claimSome(context: CommandContext): void {
   const { args, out } = context
@@ -399,27 +412,33 @@ function claimSome(context: CommandContext): void {
   }
   const { stream, group } = claimedGroup(context)
   const consumer = claimer(context, group)
-  const looked = group.pendingOf(null, from, max * LOOKED_AT + 1)
-  const [claimed, gone]: [Id[], Id[]] = [[], []]
+  const deleted = new EntryBuffer(Math.min(max, group.pendingCount()))
   let next: Id = FIRST_ID
-  for (const [at, { id, deliveredMs, deliveries }] of looked.entries()) {
-    if (at === max * LOOKED_AT || claimed.length + gone.length === max) {
-      next = id
-      break
+  const claimIdle = () => {
+    let [attempts, claimed] = [0, 0]
+    for (const { id, deliveredMs, deliveries } of group.pendingOf(null, from)) {
+      if (attempts++ === max * ATTEMPTS_PER_CLAIM || claimed + deleted.count === max) {
+        next = id
+        break
+      }
+      if (!stream.has(id)) {
+        group.acknowledge(id)
+        deleted.append(id).endKey().endEntry()
+      } else if (context.nowMs - deliveredMs >= idleMs) {
+        writeClaimed(context, stream.entries.entry, isBare)
+        group.deliver({ id, consumer, deliveredMs: context.nowMs, deliveries: isBare ? deliveries : deliveries + 1 })
+        claimed++
+      }
     }
-    if (!stream.has(id)) {
-      group.acknowledge(id)
-      gone.push(id)
-    } else if (context.nowMs - deliveredMs >= idleMs) {
-      group.deliver({ id, consumer, deliveredMs: context.nowMs, deliveries: isBare ? deliveries : deliveries + 1 })
-      claimed.push(id)
-    }
+    if (claimed > 0) markActive(context, group, consumer)
+    return claimed
   }
-  if (claimed.length > 0) group.saveConsumer({ ...(group.consumer(consumer) as Consumer), activeMs: context.nowMs })
-  stream.save()
   out.array(3)
-  out.text(idText(next))
-  writeClaimed(context, stream, claimed, isBare)
-  out.array(gone.length)
-  for (const id of gone) out.text(idText(id))
+  out.headed(claimIdle, (claimed) => {
+    out.text(idText(next))
+    out.array(claimed)
+  })
+  stream.save()
+  out.array(deleted.count)
+  for (let at = 0; at < deleted.count; at++) out.text(idText(deleted.at(at).key))
 }

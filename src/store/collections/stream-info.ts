@@ -1,14 +1,14 @@
 import { reads } from '../redis/key-specs.ts'
 import type { Rows } from '../redis/row.ts'
 import { badOptions, type CommandContext, ReplyError } from './command-context.ts'
-import { type ConsumerGroup, groupOf, groupsOf, UNKNOWN } from './consumer-group.ts'
+import { type ConsumerGroup, groupOf, groupsOf, type Pending, UNKNOWN } from './consumer-group.ts'
 import { Stream } from './stream.ts'
 import { writeEntry } from './stream-entries.ts'
-import { FIRST_ID, idText } from './stream-ids.ts'
+import { idText } from './stream-ids.ts'
 
 const ALL = Number.POSITIVE_INFINITY
 
-/** `XINFO`: what a stream, its groups and their consumers have. */
+/** `XINFO`: describes a stream, its groups and their consumers. */
 export const STREAM_INFO: Rows = {
   'xinfo|stream': {
     spec: [-2, reads(1), 'readonly'],
@@ -29,7 +29,7 @@ export const STREAM_INFO: Rows = {
         context.out.text('name')
         context.out.bytes(group.name)
         context.out.text('consumers')
-        context.out.integer(group.consumers().length)
+        context.out.integer(group.consumerCount)
         context.out.text('pending')
         context.out.integer(group.pendingCount())
         context.out.text('last-delivered-id')
@@ -43,9 +43,8 @@ export const STREAM_INFO: Rows = {
     help: ['key group', 'Lists the consumers of a group.'],
     run: (context) => {
       const { group } = groupOf(context, 'ERR no such key')
-      const consumers = group.consumers()
-      context.out.array(consumers.length)
-      for (const { name, seenMs, activeMs } of consumers) {
+      context.out.array(group.consumerCount)
+      for (const { name, seenMs, activeMs } of group.consumers()) {
         context.out.map(4)
         context.out.text('name')
         context.out.bytes(name)
@@ -60,7 +59,7 @@ export const STREAM_INFO: Rows = {
   },
 }
 
-/** How many entries a group has got, and how many are still before it. */
+/** Writes how many entries a group has read, and how many it has yet to read. */
 function writeProgress({ out }: CommandContext, { stream, last, read }: ConsumerGroup): void {
   const isCounted = read !== UNKNOWN && !stream.hasDeletionsFrom(last)
   const passed = isCounted ? read : stream.countUpTo(last)
@@ -89,7 +88,7 @@ function describe(context: CommandContext): void {
   out.map(isFull ? 9 : 10)
   out.text('length')
   out.integer(entries.count)
-  // These tell how Redis keeps it.
+  // These two fields describe the data structure of Redis, so they are estimates.
   out.text('radix-tree-keys')
   out.integer(Math.ceil(entries.count / 100))
   out.text('radix-tree-nodes')
@@ -102,17 +101,16 @@ function describe(context: CommandContext): void {
   out.integer(added)
   out.text('recorded-first-entry-id')
   out.text(idText(first))
-  const groups = groupsOf(stream)
   if (!isFull) {
     out.text('groups')
-    out.integer(groups.length)
-    for (const [name, place] of [
+    out.integer(found.tree(1).count)
+    for (const [name, rank] of [
       ['first-entry', 0],
       ['last-entry', entries.count - 1],
     ] as const) {
       out.text(name)
       if (entries.count === 0) out.nothing()
-      else writeEntry(context, entries.at(place))
+      else writeEntry(context, entries.at(rank))
     }
     return
   }
@@ -120,9 +118,25 @@ function describe(context: CommandContext): void {
   const shownCount = Math.min(max, entries.count)
   out.array(shownCount)
   for (const entry of entries.entries(0, shownCount)) writeEntry(context, entry)
+  const groups = groupsOf(stream)
   out.text('groups')
   out.array(groups.length)
   for (const group of groups) describeGroup(context, group, max)
+}
+
+/** Starts an array of up to `max` pending entries of one consumer, or of all (null), and yields them. */
+function* listPending(
+  { out }: CommandContext,
+  group: ConsumerGroup,
+  consumer: Uint8Array | null,
+  max: number,
+): Iterable<Pending> {
+  let left = Math.min(max, group.pendingCount(consumer ?? undefined))
+  out.array(left)
+  for (const pending of group.pendingOf(consumer)) {
+    yield pending
+    if (--left === 0) return
+  }
 }
 
 function describeGroup(context: CommandContext, group: ConsumerGroup, max: number): void {
@@ -136,9 +150,7 @@ function describeGroup(context: CommandContext, group: ConsumerGroup, max: numbe
   out.text('pel-count')
   out.integer(group.pendingCount())
   out.text('pending')
-  const pending = group.pendingOf(null, FIRST_ID, max)
-  out.array(pending.length)
-  for (const { id, consumer, deliveredMs, deliveries } of pending) {
+  for (const { id, consumer, deliveredMs, deliveries } of listPending(context, group, null, max)) {
     out.array(4)
     out.text(idText(id))
     out.bytes(consumer)
@@ -146,9 +158,8 @@ function describeGroup(context: CommandContext, group: ConsumerGroup, max: numbe
     out.integer(deliveries)
   }
   out.text('consumers')
-  const consumers = group.consumers()
-  out.array(consumers.length)
-  for (const { name, seenMs, activeMs } of consumers) {
+  out.array(group.consumerCount)
+  for (const { name, seenMs, activeMs } of group.consumers()) {
     out.map(5)
     out.text('name')
     out.bytes(name)
@@ -159,9 +170,7 @@ function describeGroup(context: CommandContext, group: ConsumerGroup, max: numbe
     out.text('pel-count')
     out.integer(group.pendingCount(name))
     out.text('pending')
-    const own = group.pendingOf(name, FIRST_ID, max)
-    out.array(own.length)
-    for (const { id, deliveredMs, deliveries } of own) {
+    for (const { id, deliveredMs, deliveries } of listPending(context, group, name, max)) {
       out.array(3)
       out.text(idText(id))
       out.integer(deliveredMs)

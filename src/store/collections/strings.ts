@@ -1,36 +1,29 @@
 import { reads, stores, writes } from '../redis/key-specs.ts'
 import type { Rows } from '../redis/row.ts'
+import { allocateBytes, traversed } from '../scratch.ts'
 import { type CommandContext, ReplyError, SYNTAX } from './command-context.ts'
 
+const NOTHING = new Uint8Array(0)
 const MAX_BYTES = 1 << 20
 const NO_TYPE = 'ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.'
 const NO_OFFSET = 'ERR bit offset is not an integer or out of range'
 const TOO_LONG = `ERR string exceeds maximum allowed size (${MAX_BYTES} bytes)`
 
-/** What combines several bytes; the first one is that of the first string. */
-const COMBINED: { readonly [name: string]: (bytes: readonly number[]) => number } = {
-  AND: (bytes) => bytes.reduce((all, byte) => all & byte),
-  OR: (bytes) => bytes.reduce((all, byte) => all | byte),
-  XOR: (bytes) => bytes.reduce((all, byte) => all ^ byte),
-  NOT: ([byte = 0]) => ~byte,
-  /** In the first one, and in none of the others. */
-  DIFF: ([first = 0, ...others]) => first & ~others.reduce((all, byte) => all | byte, 0),
-  /** In the others, and not in the first one. */
-  DIFF1: ([first = 0, ...others]) => others.reduce((all, byte) => all | byte, 0) & ~first,
-  /** In the first one, and in any of the others. */
-  ANDOR: ([first = 0, ...others]) => first & others.reduce((all, byte) => all | byte, 0),
-  /** In exactly one. */
-  ONE: (bytes) => {
-    let [once, often] = [0, 0]
-    for (const byte of bytes) {
-      often |= once & byte
-      once |= byte
-    }
-    return once & ~often
-  },
-}
+/** Computes a byte of a `BITOP` from the bits that are set in the first source, in any other one, and so on. */
+type Combine = (first: number, anyOther: number, all: number, odd: number, several: number) => number
 
-/** Commands on the bits of strings that are more than one of the store. */
+const BIT_OPERATIONS: ReadonlyMap<string, Combine> = new Map<string, Combine>([
+  ['AND', (_first, _anyOther, all) => all],
+  ['OR', (first, anyOther) => first | anyOther],
+  ['XOR', (_first, _anyOther, _all, odd) => odd],
+  ['NOT', (first) => ~first],
+  ['DIFF', (first, anyOther) => first & ~anyOther],
+  ['DIFF1', (first, anyOther) => anyOther & ~first],
+  ['ANDOR', (first, anyOther) => first & anyOther],
+  ['ONE', (_first, _anyOther, _all, odd, several) => odd & ~several],
+])
+
+/** `BITOP` and `BITFIELD`. */
 export const STRINGS: Rows = {
   bitop: {
     spec: [-4, stores(2, -1), 'write denyoom'],
@@ -40,7 +33,7 @@ export const STRINGS: Rows = {
     ],
     run: (context) => {
       const name = context.word(0)
-      const combine = Object.hasOwn(COMBINED, name) ? COMBINED[name] : undefined
+      const combine = BIT_OPERATIONS.get(name)
       if (combine === undefined) throw new ReplyError(SYNTAX)
       const sources = context.keys.slice(1)
       if (name === 'NOT' && sources.length !== 1)
@@ -48,11 +41,12 @@ export const STRINGS: Rows = {
       if (/^(DIFF1?|ANDOR)$/.test(name) && sources.length < 2) {
         throw new ReplyError(`ERR BITOP ${name} must be called with at least two source keys.`)
       }
-      const values = sources.map((key) => context.string(key) ?? new Uint8Array(0))
-      const result = new Uint8Array(values.reduce((max, { length }) => Math.max(max, length), 0))
-      context.spend(result.length * values.length)
-      for (let at = 0; at < result.length; at++) result[at] = combine(values.map((value) => value[at] ?? 0))
-      context.store(result)
+      context.store(
+        combined(
+          sources.map((key) => context.string(key) ?? NOTHING),
+          combine,
+        ),
+      )
     },
   },
   bitfield: {
@@ -68,6 +62,33 @@ export const STRINGS: Rows = {
     help: ['key [GET type offset …]', 'Read-only variant of BITFIELD.'],
     run: (context) => bitfield(context, true),
   },
+}
+
+/** Shorter values count as padded with zeros. */
+function combined(values: readonly Uint8Array[], combine: Combine): Uint8Array {
+  const result = allocateBytes(values.reduce((max, { length }) => Math.max(max, length), 0))
+  for (const _ of values) traversed(result)
+  const [first = NOTHING, ...others] = values
+  for (let at = 0; at < result.length; at++) {
+    const own = byteAt(first, at)
+    let anyOther = 0
+    let all = own
+    let odd = own
+    let several = 0
+    for (let i = 0; i < others.length; i++) {
+      const byte = byteAt(others[i] as Uint8Array, at)
+      several |= (own | anyOther) & byte
+      anyOther |= byte
+      all &= byte
+      odd ^= byte
+    }
+    result[at] = combine(own, anyOther, all, odd, several)
+  }
+  return result
+}
+
+function byteAt(value: Uint8Array, at: number): number {
+  return at < value.length ? (value[at] as number) : 0
 }
 
 type Overflow = 'WRAP' | 'SAT' | 'FAIL'
@@ -122,9 +143,7 @@ function bitfield(context: CommandContext, isReadOnly: boolean): void {
   const end = fields.reduce((end, { kind, offset, bits }) => (kind === 'GET' ? end : Math.max(end, offset + bits)), 0)
   if (end > 8 * MAX_BYTES) throw new ReplyError(TOO_LONG)
   if (isWritten) {
-    const longer = new Uint8Array(Math.max(value.length, Math.ceil(end / 8)))
-    // The copy is work even if no field changes, and nothing is written.
-    context.spend(value.length)
+    const longer = allocateBytes(Math.max(value.length, Math.ceil(end / 8)))
     longer.set(value)
     value = longer
   }
@@ -136,7 +155,7 @@ function bitfield(context: CommandContext, isReadOnly: boolean): void {
       context.out.integer(old)
       continue
     }
-    // What is set counts as a number without a sign if the field has none, so a negative one is too large.
+    // For an unsigned field, Redis reads the new value as unsigned, so a negative one overflows.
     const given = field.isSigned ? field.given : BigInt.asUintN(64, field.given)
     const next = fitting(field.kind === 'SET' ? given : old + field.given, field)
     if (next === null) context.out.nothing()
@@ -149,25 +168,32 @@ function bitfield(context: CommandContext, isReadOnly: boolean): void {
   if (hasChanged || value.length > (present?.length ?? 0)) context.putString(key, value)
 }
 
-function readField(value: Uint8Array, { offset, bits, isSigned }: Field): bigint {
+function readField(value: Uint8Array, field: Field): bigint {
+  const number = readBytes(value, field) >> paddingOf(field)
+  return field.isSigned ? BigInt.asIntN(field.bits, number) : BigInt.asUintN(field.bits, number)
+}
+
+function writeField(value: Uint8Array, field: Field, number: bigint): void {
+  const { offset, bits } = field
+  let changed = BigInt.asUintN(bits, number ^ readField(value, field)) << paddingOf(field)
+  for (let at = (offset + bits - 1) >>> 3; changed !== 0n; at--, changed >>= 8n) {
+    value[at] = (value[at] as number) ^ Number(changed & 0xffn)
+  }
+}
+
+/** The bytes that overlap a field, as one big-endian number. */
+function readBytes(value: Uint8Array, { offset, bits }: Field): bigint {
   let number = 0n
-  for (let at = offset; at < offset + bits; at++) {
-    number = (number << 1n) | BigInt(((value[at >>> 3] ?? 0) >>> (7 - (at & 7))) & 1)
-  }
-  return isSigned ? BigInt.asIntN(bits, number) : number
+  for (let at = offset >>> 3; at <= (offset + bits - 1) >>> 3; at++) number = (number << 8n) | BigInt(byteAt(value, at))
+  return number
 }
 
-function writeField(value: Uint8Array, { offset, bits }: Field, number: bigint): void {
-  for (let i = 0; i < bits; i++) {
-    const at = offset + i
-    const mask = 0x80 >>> (at & 7)
-    const isSet = ((number >> BigInt(bits - 1 - i)) & 1n) === 1n
-    const byte = value[at >>> 3] as number
-    value[at >>> 3] = isSet ? byte | mask : byte & ~mask
-  }
+/** The number of bits between the end of a field and the end of its last byte. */
+function paddingOf({ offset, bits }: Field): bigint {
+  return BigInt(-(offset + bits) & 7)
 }
 
-/** The number in so many bits, as the field says what happens to one that is too large; null if nothing does. */
+/** Fits a number into a field according to its overflow mode; null if it overflows with `FAIL`. */
 function fitting(number: bigint, { isSigned, bits, overflow }: Field): bigint | null {
   const max = isSigned ? 2n ** BigInt(bits - 1) - 1n : 2n ** BigInt(bits) - 1n
   const min = isSigned ? -max - 1n : 0n

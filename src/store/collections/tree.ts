@@ -9,6 +9,7 @@ import {
   childrenOf,
   countOf,
   Entry,
+  entryOf,
   numberOf,
   readLength,
   sizeOfLength,
@@ -167,15 +168,16 @@ export class Tree implements Top {
     let end = 0
     this.#edge = 'last'
     for (let entry = walk.next(); entry !== null; entry = walk.next()) {
-      const start = entry.keyStart - sizeOfLength(entry.keyEnd - entry.keyStart)
-      const size = entry.end - start
+      const own = entryOf(entry.key, entry.value)
+      const { start } = own
+      const size = own.end - start
       if (end > 0 && end + size > bytes.length) {
         children.push(...this.#stored([{ separator, number: -1, content: { bytes, start: 0, end } }], 0))
-        separator = copyOf(separatorBetween(separatorAt(bytes, last), separatorAt(entry.bytes, start)))
+        separator = copyOf(separatorBetween(separatorAt(bytes, last), separatorAt(own.bytes, start)))
         end = 0
       }
       if (size > bytes.length) bytes = new Uint8Array(size)
-      copyBytes(entry.bytes, start, entry.end, bytes, end)
+      copyBytes(own.bytes, start, own.end, bytes, end)
       last = end
       end += size
       this.count++

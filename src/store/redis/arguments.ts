@@ -1,4 +1,5 @@
 import { latin1 } from '../../consensus/execution/bytes.ts'
+import { meter } from '../meter.ts'
 
 /** A command fails without changing anything. The message has the Redis format `CODE text`. */
 export class ReplyError extends Error {}
@@ -13,6 +14,9 @@ const ZERO = 0x30
 const SAFE_DIGITS = 15
 /** The number of digits of 2⁶³. */
 const MAX_DIGITS = 19
+
+/** The cost of turning one byte into a character and matching it, in ns. */
+const TEXT_BYTE_WORK = 4
 
 /** No option has a longer name. */
 const MAX_WORD_BYTES = 32
@@ -51,7 +55,9 @@ export class Arguments {
   /** The argument with one character per byte; empty if there is none. */
   text(at: number): string {
     const arg = this.args[at]
-    return arg === undefined ? '' : latin1(arg)
+    if (arg === undefined) return ''
+    meter.spend(TEXT_BYTE_WORK * arg.length)
+    return latin1(arg)
   }
 
   /** The start of the argument in upper case, for matching option names; empty if there is none. */

@@ -1,3 +1,4 @@
+import { COMBINED_SETS } from '../collections/combined-sets.ts'
 import { FIELD_TTLS } from '../collections/field-ttls.ts'
 import { HASHES } from '../collections/hash.ts'
 import { KEYS as INSPECTIONS } from '../collections/keys.ts'
@@ -5,6 +6,7 @@ import { LISTS } from '../collections/list.ts'
 import { REMOVED_ENTRIES } from '../collections/removed-entries.ts'
 import { SETS } from '../collections/set.ts'
 import { SORTING } from '../collections/sort.ts'
+import { SORTED_RANGES } from '../collections/sorted-ranges.ts'
 import { SORTED_SETS } from '../collections/sorted-set.ts'
 import { STREAMS } from '../collections/stream-entries.ts'
 import { STREAM_GROUPS } from '../collections/stream-groups.ts'
@@ -19,7 +21,7 @@ const GROUPS: { readonly [group: string]: readonly Rows[] } = {
   hash: [HASHES, FIELD_TTLS],
   list: [LISTS],
   set: [SETS],
-  'sorted-set': [SORTED_SETS],
+  'sorted-set': [SORTED_SETS, SORTED_RANGES, COMBINED_SETS],
   stream: [STREAMS, REMOVED_ENTRIES, STREAM_GROUPS, STREAM_INFO],
   generic: [INSPECTIONS, SORTING],
 }

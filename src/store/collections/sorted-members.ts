@@ -1,0 +1,104 @@
+import type { Collection } from './collection.ts'
+import type { CommandContext } from './command-context.ts'
+import { type Entry, entryOf, type Walk } from './entries.ts'
+import { EntryBuffer } from './entry-buffer.ts'
+import { memberKey } from './members.ts'
+import type { ReplyWriter } from './reply-writer.ts'
+import { SCORE_BYTES, scoreAt, scoreText, writeScore } from './scores.ts'
+import type { Tree } from './tree.ts'
+
+// A sorted set has two trees. The first maps each member to its score. The keys of the second, the rank tree, are a
+// score followed by its member, so its order is that of the set. The functions here keep the two in step.
+
+const NOTHING = new Uint8Array(0)
+
+export function rankTree(set: Collection): Tree {
+  return set.tree(1)
+}
+
+/** The key of a member in the rank tree. */
+export function rankKey(score: number, member: Uint8Array): Uint8Array {
+  const key = new Uint8Array(SCORE_BYTES + member.length)
+  writeScore(score, key, 0)
+  key.set(member, SCORE_BYTES)
+  return key
+}
+
+/** The score of a member; null if there is no such member or set. */
+export function scoreOf(set: Collection | null, member: Uint8Array): number | null {
+  const value = set?.elements.get(memberKey(member)) ?? null
+  return value === null ? null : scoreAt(value, 0)
+}
+
+/** @param present the current score of the member; null if it is new */
+export function putMember(set: Collection, member: Uint8Array, score: number, present: number | null): void {
+  if (present === score) return
+  if (present !== null) rankTree(set).delete(rankKey(present, member))
+  const [key, rank] = [memberKey(member), rankKey(score, member)]
+  set.elements.put(key, entryOf(key, rankKey(score, NOTHING)))
+  rankTree(set).put(rank, entryOf(rank, NOTHING))
+}
+
+/** Returns whether the set had the member. */
+export function removeMember(set: Collection, member: Uint8Array): boolean {
+  const score = scoreOf(set, member)
+  if (score === null) return false
+  rankTree(set).delete(rankKey(score, member))
+  return set.elements.delete(memberKey(member))
+}
+
+/** Removes the members with the ranks `[from, to)`, and saves the set if there are any. */
+export function removeRanks(set: Collection, from: number, to: number): void {
+  if (from === to) return
+  if (to - from === set.count) set.elements.splice(from, to)
+  else for (const entry of rankTree(set).entries(from, to)) set.elements.delete(memberKeyOf(entry))
+  rankTree(set).splice(from, to)
+  set.save()
+}
+
+/** Replaces the first key of the command with a sorted set of `count` ascending rank entries, and replies. */
+export function storeRanked(context: CommandContext, ranked: Walk, count: number): void {
+  const set = context.make(context.keys[0] as Uint8Array, 'zset')
+  const members = new EntryBuffer(count)
+  rankTree(set).fill({
+    next() {
+      const entry = ranked.next()
+      if (entry === null) return null
+      members.append(memberKeyOf(entry)).endKey()
+      members.append(entry.bytes, entry.keyStart, entry.keyStart + SCORE_BYTES).endEntry()
+      return entry
+    },
+  })
+  set.elements.fill(members.sorted())
+  context.store(set)
+}
+
+/** Writes the member of a rank entry. */
+export function writeRankedMember(out: ReplyWriter, { bytes, keyStart, keyEnd }: Entry): void {
+  out.bytes(bytes, keyStart + SCORE_BYTES, keyEnd)
+}
+
+/** Writes the member of a rank entry, and then its score. */
+export function writeRankedPair(out: ReplyWriter, entry: Entry): void {
+  writeRankedMember(out, entry)
+  out.double(scoreText(scoreAt(entry.bytes, entry.keyStart)))
+}
+
+/** Writes `count` rank entries as an array of members, or of pairs with their scores. */
+export function writeRanked(out: ReplyWriter, entries: Iterable<Entry>, count: number, hasScores: boolean): void {
+  if (!hasScores) {
+    out.array(count)
+    for (const entry of entries) writeRankedMember(out, entry)
+    return
+  }
+  out.pairs(count)
+  for (const entry of entries) {
+    out.pair()
+    writeRankedPair(out, entry)
+  }
+}
+
+/** The key in the first tree of the member of a rank entry. */
+function memberKeyOf({ bytes, keyStart, keyEnd }: Entry): Uint8Array {
+  return memberKey(bytes.subarray(keyStart + SCORE_BYTES, keyEnd))
+}
