@@ -8,6 +8,7 @@ import { DURABILITY } from './durability.ts'
 import { EPOCH_RULES } from './epochs.ts'
 import { EXECUTION } from './execution.ts'
 import { FAILURE_FREE } from './failure-free.ts'
+import { HASHING } from './hashing.ts'
 import { INSTALLS } from './installs.ts'
 import { MEMBERS } from './members.ts'
 import type { Mutant } from './mutant.ts'
@@ -42,6 +43,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...REPLICA,
   ...SCRIPTS,
   ...COLLECTIONS,
+  ...HASHING,
   ...READ_MUTANTS,
   ...WATCHING,
   ...TIME,

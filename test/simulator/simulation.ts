@@ -1,5 +1,6 @@
 import { SESSION_TTL_MS } from '../../src/consensus/node/requests.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
+import type { Table } from '../../src/store/table.ts'
 import type { EngineMaker } from '../support/engine-makers.ts'
 import { strayPages } from '../support/stray-pages.ts'
 import { Aftermath } from './aftermath.ts'
@@ -210,6 +211,11 @@ export class Simulation {
     for (const hash of hashes) {
       if (hash !== hashes[0]) throw new Violation('State', `replicas have executed the same, and differ: ${hashes}`)
     }
+    const machines = members.map(({ run }) => run?.machine)
+    const sizes = machines.map((machine) => machine?.liveBytes)
+    if (new Set(sizes).size > 1) throw new Violation('State', `equal states have different live bytes: ${sizes}`)
+    const keys = machines.map((machine) => JSON.stringify((machine?.hashing as Table | undefined)?.hashKey))
+    if (new Set(keys).size > 1) throw new Violation('State', `replicas have different hash keys: ${keys}`)
     for (const replica of replicas) replica.run?.checkAll()
     const [machine] = members.map(({ run }) => run?.machine)
     const strays = machine instanceof KeyValueMachine ? strayPages(machine) : 0

@@ -48,7 +48,7 @@ for (const survivors of [0, 0.02]) {
         change()
         if (at % 100 > 0) continue
         maintenance.step(false)
-        if (table.records.allocatedBytes > 1.5 * table.liveBytes + 4 * MIB) assertBounded(table)
+        assertBounded(table)
       }
       assertBounded(table)
       previous = names.filter(() => !random.chance(survivors))

@@ -1,6 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { EpaxosError } from '../../src/consensus/errors.ts'
+import { UNLIMITED } from '../../src/consensus/execution/batch-execution.ts'
+import { LearnerExecutor } from '../../src/consensus/execution/executor.ts'
+import { encodeHashKey } from '../../src/consensus/execution/groups.ts'
 import { collectionCommand } from '../../src/store/collection-command.ts'
 import { readResult } from '../../src/store/command-results.ts'
 import { getCommand, putCommand } from '../../src/store/commands.ts'
@@ -47,6 +50,17 @@ test('the order of members depends on the hash key, and both kinds of snapshot k
     assert.is(membersOf(restored), membersOf(store))
     assert.match(text(apply(restored, collectionCommand('sadd', ['set'], NAMES))), ':0')
   }
+})
+
+test('the first hash key that executes wins', () => {
+  const machine = new KeyValueMachine()
+  const executor = new LearnerExecutor({ machine, replicas: 3 })
+  for (const lo of [1, 2]) {
+    executor.begin(0, encodeHashKey(lo, 7))
+    executor.resume(UNLIMITED)
+  }
+  apply(machine, collectionCommand('sadd', ['set'], NAMES))
+  assert.is(membersOf(machine), membersOf(storeWithKey(1)))
 })
 
 test('a snapshot with a corrupt hash key is rejected', () => {
