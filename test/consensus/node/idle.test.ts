@@ -32,11 +32,14 @@ test('sleeps until something is due, suspects a silent peer as early as under lo
     }
     const identity = identityOf(id, REPLICAS)
     const disk = new MemoryDisk({ schedule: (written) => time.after(0.1, () => clock.run(written)) })
+    // With a hash key, the replicas start in step. The limit assumes that the heartbeats of both peers share a turn.
+    const machine = new KeyValueMachine()
+    machine.hashing.setKey(1, 2)
     return new EpochRunner({
       identity,
       startNonce: new Uint8Array(16).fill(id),
       engine: new ReferenceEngine(REPLICAS),
-      machine: new KeyValueMachine(),
+      machine,
       journal: disk.open(),
       clock,
       random: () => 0.5,
