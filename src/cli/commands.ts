@@ -1,3 +1,4 @@
+import { COMMAND_LIMIT_RANGES, COMMAND_LIMITS } from '../consensus/execution/allowance.ts'
 import { BACKLOG_LIMIT_BYTES, MIN_SESSION_TTL_MS, SESSION_TTL_MS } from '../consensus/node/requests.ts'
 import { MAX_REPLICAS } from '../consensus/protocol/quorums.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS } from '../consensus/storage/journal.ts'
@@ -34,6 +35,24 @@ export const commonFlags = {
     'request timeout, after which the outcome is reported as unknown',
     [1, 3_600_000],
     2000,
+  ),
+  maxCommandWorkMs: integer(
+    'MS',
+    'maximum estimated running time of one command, script or transaction; every replica spends it',
+    COMMAND_LIMIT_RANGES.maxCommandWorkMs,
+    COMMAND_LIMITS.maxCommandWorkMs,
+  ),
+  maxCommandMemoryBytes: integer(
+    'N',
+    'maximum transient memory of one command, script or transaction; every replica needs it',
+    COMMAND_LIMIT_RANGES.maxCommandMemoryBytes,
+    COMMAND_LIMITS.maxCommandMemoryBytes,
+  ),
+  maxReplyBytes: integer(
+    'N',
+    'maximum size of one reply; HTTP and the client library are also limited to 8 MiB',
+    COMMAND_LIMIT_RANGES.maxReplyBytes,
+    COMMAND_LIMITS.maxReplyBytes,
   ),
   sessionTtlMs: integer(
     'MS',

@@ -335,6 +335,12 @@ export class Pipeline {
     const undone: PendingCommand[] = []
     for (const [i, entry] of group.entries.entries()) {
       reader.next()
+      if (reader.status === Status.deferred) {
+        const rest = group.part(i, group.entries.length)
+        rest.mayBeApplied = mayHaveBeenApplied
+        this.#wait(rest)
+        break
+      }
       if (this.#retriesAlone(group, entry, reader.status)) {
         this.#wait(group.part(i, i + 1))
       } else {

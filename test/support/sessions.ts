@@ -1,4 +1,5 @@
-import { GONE_LENGTH } from '../../src/consensus/execution/session-snapshot.ts'
+import { MARKERS } from '../../src/consensus/execution/session.ts'
+import { MARKER_LENGTH } from '../../src/consensus/execution/session-snapshot.ts'
 import type { SessionTable } from '../../src/consensus/execution/sessions.ts'
 
 /** Returns a snapshot of the session table. */
@@ -30,7 +31,7 @@ function endOf(snapshot: Buffer, start: number): number {
   let at = kind + 21
   for (let left = snapshot.readUInt32LE(kind + 17); left > 0; left--) {
     const length = snapshot.readUInt32LE(at + 8)
-    at += 12 + (length === GONE_LENGTH ? 0 : length)
+    at += 12 + (length > MARKER_LENGTH - MARKERS.length ? 0 : length)
   }
   return at
 }

@@ -136,6 +136,7 @@ function optionsOf(
   const { settings } = given
   const { client, redis, data, durability, journal, engine, server, cluster, bootstrap, exitIfRefused } = settings
   const { requestTimeoutMs, sessionTtlMs, backlogLimitBytes } = settings
+  const { maxCommandWorkMs, maxCommandMemoryBytes, maxReplyBytes } = settings
   const identity = identityOf(given)
   if (client === undefined) throw configurationError('--client is missing: pass the HOST:PORT to listen on for clients')
   if (data === undefined && durability === 'fsync') throw configurationError('--data is missing')
@@ -168,6 +169,9 @@ function optionsOf(
     logger,
     onFailure,
     requestTimeoutMs,
+    maxCommandWorkMs,
+    maxCommandMemoryBytes,
+    maxReplyBytes,
     sessionTtlMs,
     backlogLimitBytes,
     upgradeAfterMs: settings.upgradeAfter === 'never' ? Number.POSITIVE_INFINITY : UPGRADE_AFTER_MS,

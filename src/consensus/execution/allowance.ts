@@ -27,3 +27,57 @@ export interface Excess {
   readonly resource: Resource
   readonly needed: number
 }
+
+/** The resources in the order of their codes in results and snapshots. */
+export const RESOURCES: readonly Resource[] = ['work', 'memory', 'reply', 'growth']
+
+/** The limits on one command. They are settings of the replica that accepts it. */
+export interface CommandLimits {
+  /** The work in ms. It is estimated from the elements and bytes that the command touches, never measured. */
+  readonly maxCommandWorkMs: number
+  /** The transient memory in bytes. */
+  readonly maxCommandMemoryBytes: number
+  /** The size of the reply in bytes. */
+  readonly maxReplyBytes: number
+}
+
+export const COMMAND_LIMITS: CommandLimits = {
+  maxCommandWorkMs: 2000,
+  maxCommandMemoryBytes: 128 << 20,
+  maxReplyBytes: 32 << 20,
+}
+
+/** The valid settings. A group stores each limit in 32 bits, and work in µs. */
+export const COMMAND_LIMIT_RANGES: Readonly<Record<keyof CommandLimits, readonly [min: number, max: number]>> = {
+  maxCommandWorkMs: [1, 3_600_000],
+  maxCommandMemoryBytes: [1 << 20, 2 ** 31],
+  maxReplyBytes: [1 << 10, 1 << 29],
+}
+
+/** What the replica that accepts a group allows its commands. It is stored in the group (groups.ts). */
+export interface GroupAllowance extends Allowance {
+  /** Whether no attempt would get a larger reply. A command that exceeds it then fails, and does not halt the group. */
+  readonly isReplyFinal: boolean
+  /** Like {@link isReplyFinal}, for growth: there is no more room. */
+  readonly isGrowthFinal: boolean
+  /** Whether the group runs although earlier writes of its session are halted: their client has abandoned them. */
+  readonly overtakes: boolean
+}
+
+/** Why a group stopped before its end. */
+export interface Halt {
+  /**
+   * `work`, `reply`, `growth`: too little of the resource was left for the next command. `order`: an earlier write of
+   * the session is halted. `machine`: a command called `ResultBuffer.halt`, so the rest is refused instead of resent.
+   */
+  readonly reason: Exclude<Resource, 'memory'> | 'order' | 'machine'
+  /** How much of the resource the next command needs at least. */
+  readonly needed: number
+}
+
+/** What the groups of an instance have used, by their index in the batch. Only its proposer learns this. */
+export interface GroupReports {
+  /** The net change of `StateMachine.liveBytes`. */
+  readonly growths: readonly number[]
+  readonly halts: ReadonlyMap<number, Halt>
+}

@@ -1,8 +1,10 @@
+import { type GroupReports, type Halt, RESOURCES, type Resource } from './allowance.ts'
+import { GroupAccount } from './group-account.ts'
 import { GroupKind, GroupReader } from './groups.ts'
 import type { StateMachine } from './machine.ts'
-import { NOTHING, ResultBuffer } from './result-buffer.ts'
+import { NOT_WANTED, NOTHING, ResultBuffer } from './result-buffer.ts'
 import { MAX_INSTANCE_RESULT_BYTES, type ResultWriter, Status } from './results.ts'
-import type { Session } from './session.ts'
+import { EXCEEDED, HALTED, type Session } from './session.ts'
 import type { SessionTable } from './sessions.ts'
 
 /** The fixed cost of a command or an instance, as the number of bytes that can be copied in about the same time. */
@@ -90,6 +92,10 @@ export const UNLIMITED = new Budget({
 /** The scratch buffer for results that sessions keep is shrunk again when it has grown beyond this size. */
 const MAX_SCRATCH_BYTES = 64 << 10
 
+const BY_MACHINE: Halt = { reason: 'machine', needed: 0 }
+const OUT_OF_ORDER: Halt = { reason: 'order', needed: 0 }
+const KEEPS_TOO_MUCH: Halt = { reason: 'reply', needed: 0 }
+
 /** Observes the calls into the state machine for the instance `Executor.unfinished`. It must not throw. */
 export interface ExecutionObserver {
   /** Called before the command `batch[start, end)` executes. `position` counts the commands of the batch from 1. */
@@ -125,8 +131,14 @@ export class BatchExecution {
   done = 0
   /** The cost of the current command, in bytes that could have been copied in the same time. */
   #work = 0
-  /** Whether the rest of the group is refused. */
-  #isHalted = false
+  readonly #account = new GroupAccount()
+  /** Why the rest of the group does not execute; null while it does. */
+  #halt: Halt | null = null
+  /** The resource of which the last write needed more than it can ever get; null if it did not. */
+  #exceeded: Resource | null = null
+  readonly #reports = { growths: [] as number[], halts: new Map<number, Halt>() }
+  /** The index of the current group in the batch. */
+  #groupIndex = 0
   /** Receives results that no client is waiting for. */
   readonly #discardedResult = new ResultBuffer()
   /** Receives results that sessions keep. */
@@ -149,6 +161,11 @@ export class BatchExecution {
     this.#prefetcher = new Prefetcher(machine)
   }
 
+  /** What the groups of the last batch have used, if it had results. Valid until the next batch begins. */
+  get reports(): GroupReports {
+    return this.#reports
+  }
+
   /**
    * @param bytes groups that have all been validated
    * @param row the row of the replica that proposed the batch
@@ -159,6 +176,9 @@ export class BatchExecution {
     this.#results = results
     this.#keptBytes = 0
     this.done = 0
+    this.#groupIndex = 0
+    this.#account.beginInstance()
+    if (this.#reports.halts.size > 0) this.#reports.halts.clear()
     if (bytes.length === 0) return
     this.#open(0)
     this.#isLone = this.#group.count < 2 && this.#group.end === bytes.length
@@ -177,7 +197,7 @@ export class BatchExecution {
         const resultBytes = this.#execute()
         budget.spend(this.#work + resultBytes)
       } else {
-        this.#results?.endGroup()
+        if (this.#results !== null) this.#endGroup(this.#results)
         if (this.#group.end < this.#bytes.length) this.#open(this.#group.end)
         else this.#bytes = NOTHING
       }
@@ -192,8 +212,9 @@ export class BatchExecution {
     group.reopen(this.#bytes, at)
     this.commands += group.count
     this.#session = undefined
-    this.#isHalted = false
-    this.#results?.beginGroup()
+    this.#account.beginGroup(group.readAllowance(), this.#liveBytes)
+    this.#halt = this.#isOutOfOrder() ? OUT_OF_ORDER : null
+    this.#results?.beginGroup(this.#account.maxResultBytes)
     if (group.kind === GroupKind.expire) this.#sessions.expire(group.session())
     else if (group.kind === GroupKind.sweep) this.#sessions.sweep(group.first)
     else if (group.kind === GroupKind.open) this.#openSession()
@@ -204,6 +225,24 @@ export class BatchExecution {
     }
   }
 
+  /** Whether the group would overtake a halted write of its session (protocol.md §8). */
+  #isOutOfOrder(): boolean {
+    const group = this.#group
+    if (!this.#sessions.hasHalted || group.kind !== GroupKind.commands || this.#account.total.overtakes) return false
+    return this.#sessions.hasHaltedBelow(group.session(), group.first, group.acknowledged)
+  }
+
+  #endGroup(results: ResultWriter): void {
+    results.endGroup()
+    const index = this.#groupIndex++
+    this.#reports.growths[index] = this.#account.growthAt(this.#liveBytes)
+    if (this.#halt !== null) this.#reports.halts.set(index, this.#halt)
+  }
+
+  get #liveBytes(): number {
+    return this.#machine.liveBytes ?? 0
+  }
+
   #openSession(): void {
     const { sessionStart, sessionEnd } = this.#group
     this.#sessions.openNew(this.#group.session())
@@ -212,7 +251,7 @@ export class BatchExecution {
 
   /** Executes the current command. Returns the bytes of results that were produced or copied. */
   #execute(): number {
-    if (this.#isHalted) return this.#refuse()
+    if (this.#halt !== null) return this.#halt === BY_MACHINE ? this.#refuse() : this.#defer()
     if (this.#group.kind === GroupKind.reconfigure) return this.#change()
     if (this.#group.onlyReads) return this.#read()
     return this.#group.hasSession ? this.#applyOnce() : this.#apply()
@@ -220,6 +259,15 @@ export class BatchExecution {
 
   #refuse(): number {
     this.#results?.add(Status.refused, NOTHING)
+    return 0
+  }
+
+  /** Leaves the current command to a later attempt. A session records a write, so that none overtakes it. */
+  #defer(): number {
+    this.#results?.add(Status.deferred, NOTHING)
+    const { onlyReads, hasSession, first, index, acknowledged } = this.#group
+    const session = hasSession && !onlyReads ? this.#useSession() : null
+    if (session?.classify(first + index, acknowledged) === Status.applied) this.#record(session, HALTED)
     return 0
   }
 
@@ -232,64 +280,108 @@ export class BatchExecution {
 
   /** A read is applied only on the replica that responds to it, because its result is its only effect. */
   #read(): number {
+    const results = this.#results
+    if (results === null) return 0
+    const account = this.#account
+    if (!account.mayRead) {
+      results.add(Status.crowded, NOTHING)
+      return 0
+    }
     const { commandStart, commandEnd } = this.#group
-    return this.#results?.read(this.#machine, this.#bytes, commandStart, commandEnd) ?? 0
+    const work = results.read(this.#machine, this.#bytes, commandStart, commandEnd, account.forRead())
+    account.drawRead(work)
+    return work
   }
 
   /** Applies a write without a session. Its result is produced only if a client is waiting for it. */
   #apply(): number {
     const results = this.#results
-    this.#applyTo(results === null ? this.#discardedResult : results.begin())
-    return results === null ? 0 : results.end(Status.applied)
+    const isApplied = this.#applyTo(results?.begin(this.#account.replyBytes) ?? this.#discarded())
+    if (isApplied) return results?.end(Status.applied) ?? 0
+    results?.cancel()
+    return this.#exceeded === null ? this.#defer() : this.#fail(this.#exceeded)
+  }
+
+  #discarded(): ResultBuffer {
+    this.#discardedResult.begin(NOT_WANTED)
+    return this.#discardedResult
   }
 
   /** Writes are checked against the session and recorded in it; reads are not (protocol.md §8). */
   #applyOnce(): number {
-    const group = this.#group
-    if (this.#session === undefined) this.#session = this.#sessions.open(group.session())
-    const session = this.#session
-    const status = session === null ? Status.expired : this.#classify(session)
-    if (session === null || status !== Status.applied) {
-      const kept = status === Status.kept && session !== null ? session.kept : NOTHING
-      this.#results?.add(status, kept)
-      return this.#results === null ? 0 : kept.length
+    const { first, index, acknowledged } = this.#group
+    const session = this.#useSession()
+    const status = session === null ? Status.expired : session.classify(first + index, acknowledged)
+    if (session === null || status !== Status.applied) return this.#repeat(status, session?.kept ?? NOTHING)
+    // Every replica must build the results that sessions keep, even those of a machine that ignores its allowance.
+    if (this.#keptBytes >= MAX_INSTANCE_RESULT_BYTES) {
+      this.#halt = KEEPS_TOO_MUCH
+      return this.#defer()
     }
-    const result = this.#make()
-    this.#results?.add(Status.applied, result)
+    const made = this.#made
+    const { replyBytes } = this.#account
+    made.clear(0, MAX_SCRATCH_BYTES)
+    made.begin()
+    if (!this.#applyTo(made)) {
+      if (this.#exceeded === null) return this.#defer()
+      // A duplicate with a larger allowance must not be applied after the client has been told of the failure.
+      this.#record(session, EXCEEDED[RESOURCES.indexOf(this.#exceeded)] as Uint8Array)
+      return this.#fail(this.#exceeded)
+    }
+    const result = made.copy()
+    this.#results?.add(Status.applied, result, replyBytes)
     // The command had no effect. If the group is retried, the command must run again, to halt the group again.
-    if (this.#isHalted) return result.length
-    session.trim(group.acknowledged)
-    session.enter(group.first + group.index, result)
+    if (this.#halt !== null) return result.length
+    this.#record(session, result)
     this.#keptBytes += result.length
     return result.length
   }
 
-  /**
-   * Every replica must build the results that sessions keep, so the amount per batch is limited: even a small batch can
-   * produce very large results.
-   */
-  #classify(session: Session): Status {
+  /** Returns the session of the current group, which must write; null if it has expired. */
+  #useSession(): Session | null {
+    if (this.#session !== undefined) return this.#session
+    this.#session = this.#sessions.open(this.#group.session())
+    if (this.#account.total.overtakes) this.#session?.forgetHaltedBelow(this.#group.first)
+    return this.#session
+  }
+
+  #record(session: Session, result: Uint8Array): void {
     const { first, index, acknowledged } = this.#group
-    const status = session.classify(first + index, acknowledged)
-    return status === Status.applied && this.#keptBytes >= MAX_INSTANCE_RESULT_BYTES ? Status.refused : status
+    session.trim(acknowledged)
+    session.enter(first + index, result)
   }
 
-  #make(): Uint8Array {
-    const made = this.#made
-    made.clear(0, MAX_SCRATCH_BYTES)
-    made.begin()
-    this.#applyTo(made)
-    return made.copy()
+  /** Responds to a write that its session does not let execute. `kept` is what the session has for it, if anything. */
+  #repeat(status: Status, kept: Uint8Array): number {
+    if (status === Status.exceeded) return this.#fail(RESOURCES[EXCEEDED.indexOf(kept)] as Resource)
+    const result = status === Status.kept ? kept : NOTHING
+    this.#results?.add(status, result)
+    return this.#results === null ? 0 : result.length
   }
 
-  #applyTo(result: ResultBuffer): void {
-    result.work = 0
-    result.isHalted = false
+  #fail(resource: Resource): number {
+    this.#results?.exceed(resource, this.#account.total)
+    return 0
+  }
+
+  /** Returns false if the write was rolled back. It has then either halted the group or set {@link #exceeded}. */
+  #applyTo(result: ResultBuffer): boolean {
+    const account = this.#account
+    result.allow(account.forWrite(this.#liveBytes))
     this.#machine.apply(this.#bytes, this.#group.commandStart, this.#group.commandEnd, result)
-    this.#work += result.work
-    if (!result.isHalted) return
-    this.#isHalted = true
+    const { work, excess } = result
+    this.#work += work
+    account.drawWrite(work, excess === null ? result.written : 0)
+    if (excess !== null) {
+      const { resource, needed } = excess
+      this.#exceeded = account.isFinal(excess) ? resource : null
+      if (this.#exceeded === null) this.#halt = { reason: resource as Halt['reason'], needed }
+      return false
+    }
+    if (!result.isHalted) return true
+    this.#halt = BY_MACHINE
     if (this.#results !== null && result.isCostly) this.halted++
+    return true
   }
 }
 

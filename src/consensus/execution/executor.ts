@@ -2,11 +2,12 @@ import type { Engine, Vector } from '../engine/engine.ts'
 import { assert } from '../protocol/assert.ts'
 import type { ExecutedSet } from '../protocol/executed.ts'
 import type { Batch } from '../protocol/messages.ts'
+import type { GroupReports } from './allowance.ts'
 import { BatchExecution, type Budget, type ExecutionObserver, UNLIMITED } from './batch-execution.ts'
 import { hashChunks } from './chunks.ts'
 import { areGroups, GroupReader } from './groups.ts'
 import type { IncrementalRestore, StateMachine } from './machine.ts'
-import { ResultWriter } from './results.ts'
+import { type ExceededCounts, ResultWriter } from './results.ts'
 import { SessionTable } from './sessions.ts'
 import {
   beginExecutionRestore,
@@ -26,6 +27,8 @@ interface ExecutorOptions {
   readonly ownRow: number
   /** The limits on what sessions keep. They must be the same on all replicas. */
   readonly sessionLimits?: SessionLimits
+  /** Counts the commands from clients of this replica that exceeded a limit. */
+  readonly exceeded?: ExceededCounts
   /** The sessions that belong to the machine's current state. Default: none. */
   readonly sessions?: SessionTable
   /** Returns the batch of a committed instance, or null for a no-op. Called once, when the instance executes. */
@@ -92,7 +95,7 @@ export class Executor {
   readonly #group = new GroupReader()
   readonly #batch: BatchExecution
   readonly #snapshotHash: SnapshotHash
-  readonly #results = new ResultWriter()
+  readonly #results: ResultWriter
   /** The number of the current or last executed component among those with several instances; 0 if it has only one. */
   cycle = 0
   /** A copy of the engine's execution order, which later commits overwrite. */
@@ -108,6 +111,7 @@ export class Executor {
 
   constructor(options: ExecutorOptions) {
     this.#options = options
+    this.#results = new ResultWriter(options.exceeded)
     this.sessions = options.sessions ?? new SessionTable(options.sessionLimits)
     this.#snapshotHash = new SnapshotHash(options.machine, (error) => options.onSnapshotError?.(error))
     const majority = Math.floor(options.engine.replicas / 2) + 1
@@ -122,6 +126,11 @@ export class Executor {
 
   get counts(): ExecutionCounts {
     return { ...this.#counts, commands: this.#batch.commands, halted: this.#batch.halted }
+  }
+
+  /** What the groups of an instance of this replica have used. Valid during the call of `onExecuted` for it. */
+  get reports(): GroupReports {
+    return this.#batch.reports
   }
 
   /** The partly executed instance, or null if there is none. */

@@ -83,9 +83,12 @@ export class ResultBuffer {
     this.#end = this.#start
   }
 
-  /** Reports extra work of the command, as the number of bytes that could be copied in the same time. */
-  addWork(bytes: number): void {
-    this.work += bytes
+  /**
+   * Reports the work of the command, in ns. If the machine observes `allowance.work`, the amount must be the same on
+   * all replicas, because the writes of a group share that allowance.
+   */
+  addWork(work: number): void {
+    this.work += work
   }
 
   /**
@@ -99,7 +102,10 @@ export class ResultBuffer {
     this.isCostly = isCostly
   }
 
-  /** What the command may use. A machine that ignores it is not limited. */
+  /**
+   * What the command may use. A machine that ignores it is not limited. One that observes `reply` must write the same
+   * bytes whatever the {@link budget}, because {@link written} is drawn from the allowance of the group.
+   */
   allowance: Allowance = NO_LIMITS
 
   /**
@@ -117,7 +123,15 @@ export class ResultBuffer {
     if (this.#reserve(size)) this.#end += size
   }
 
-  /** The total of {@link addWork}. The caller resets this field and `isHalted` before each command. */
+  /** Call this before each command. */
+  allow(allowance: Allowance): void {
+    this.allowance = allowance
+    this.work = 0
+    this.isHalted = false
+    this.excess = null
+  }
+
+  /** The total of {@link addWork}. */
   work = 0
   isHalted = false
   isCostly = false

@@ -1,5 +1,6 @@
 import { CommandError, EpaxosError, ErrorCode } from '../errors.ts'
 import { ProtocolError } from '../protocol/assert.ts'
+import { type Allowance, NO_LIMITS, RESOURCES, type Resource } from './allowance.ts'
 import { readU32, writeU32 } from './bytes.ts'
 import type { StateMachine } from './machine.ts'
 import { NOTHING, ResultBuffer } from './result-buffer.ts'
@@ -25,7 +26,7 @@ export const Status = {
    * execution had no effect, but a duplicate may still be applied. There is no result.
    */
   refused: 3,
-  /** Applied, but the results of the group exceed {@link MAX_GROUP_RESULT_BYTES}. Retry the request alone. */
+  /** Applied, but the results of the group exceed the limit on a reply. Retry the request alone. */
   omitted: 4,
   /**
    * Applied, but the results of the instance exceed {@link MAX_INSTANCE_RESULT_BYTES}. Retry the request. Also used for
@@ -36,20 +37,33 @@ export const Status = {
   gone: 6,
   /** A read failed in the state machine. The result is the reason, as text. */
   failed: 7,
+  /**
+   * Not applied, because the command alone needs more than its limit, or the cluster has no room for it. No duplicate
+   * of the request will be applied. The result is `u8 resource` (its index in `RESOURCES`) and `u32 limit`.
+   */
+  exceeded: 8,
+  /**
+   * Not executed, like all later commands of the group: its response is full, or the replica could not go on. Send
+   * them again, with the same request numbers. There is no result.
+   */
+  deferred: 9,
 } as const
 export type Status = (typeof Status)[keyof typeof Status]
 
-/** Reads of large values could add up to any size: results beyond this many bytes of their group are omitted. */
+/** The limit on a reply, and on the results of a group, unless the client accepts more (`Requester`). */
 export const MAX_GROUP_RESULT_BYTES = 8 << 20
 
-/** The corresponding limit for all groups of an instance. */
+/**
+ * The limit on the results of an instance, beyond which reads return only small ones. Its writes have a separate limit
+ * of the same size (group-account.ts), so that reads cannot crowd them out.
+ */
 export const MAX_INSTANCE_RESULT_BYTES = 64 << 20
 
 /**
  * Results up to this size are never omitted, so a client learns the result of a write however much the other commands
  * have read.
  */
-const SMALL_RESULT_BYTES = 64
+export const SMALL_RESULT_BYTES = 64
 
 /** Why a read fails for which the machine calls `ResultBuffer.halt`. */
 export const NO_HALT = 'only a command that writes may halt its group'
@@ -60,25 +74,39 @@ const MAX_REASON_LENGTH = 200
 const GROUP_HEADER_BYTES = 8
 const RESULT_HEADER_BYTES = 5
 
+/** The number of commands that failed with the status `exceeded`, by resource. */
+export type ExceededCounts = Record<Resource, number>
+
+export function noneExceeded(): ExceededCounts {
+  return { work: 0, memory: 0, reply: 0, growth: 0 }
+}
+
 /** Collects the results of one instance at a time, in a reused buffer. */
 export class ResultWriter {
   readonly #out = new ResultBuffer()
   #groupStart = 0
   #resultStart = 0
   #count = 0
+  #maxGroupBytes = MAX_GROUP_RESULT_BYTES
+  readonly #exceeded: ExceededCounts
 
-  beginGroup(): void {
+  constructor(exceeded = noneExceeded()) {
+    this.#exceeded = exceeded
+  }
+
+  /** @param maxBytes the limit on the results of the group; the results of writes may exceed it */
+  beginGroup(maxBytes = MAX_GROUP_RESULT_BYTES): void {
     const out = this.#out
+    this.#maxGroupBytes = maxBytes
     out.begin()
     this.#groupStart = out.end
     out.skip(GROUP_HEADER_BYTES)
     this.#count = 0
   }
 
-  /** Returns the buffer for the next result, limited to the remaining budget. Call {@link end} afterwards. */
-  begin(): ResultBuffer {
+  /** Returns the buffer for the next result, limited to `budget` bytes. Call {@link end} or {@link cancel} afterwards. */
+  begin(budget = this.budget): ResultBuffer {
     const out = this.#out
-    const { budget } = this
     this.#resultStart = out.end
     out.begin()
     out.skip(RESULT_HEADER_BYTES)
@@ -92,7 +120,7 @@ export class ResultWriter {
     const { length, fits } = out
     if (!fits) {
       out.clear(this.#resultStart)
-      this.#add(this.#groupBudget <= this.#instanceBudget ? Status.omitted : Status.crowded, NOTHING)
+      this.#addMissing()
       return 0
     }
     out.all[this.#resultStart] = status
@@ -101,31 +129,50 @@ export class ResultWriter {
     return length
   }
 
+  /** Discards the result that {@link begin} has started. */
+  cancel(): void {
+    this.#out.clear(this.#resultStart)
+  }
+
   /**
    * Applies the read-only command `bytes[start, end)`. Returns its cost, in bytes that could have been copied in the
    * same time. The other replicas skip reads, so a failure must affect only this command: it can neither halt its group
    * nor stop the replica, unless an invariant is violated.
    */
-  read(machine: Pick<StateMachine, 'apply'>, bytes: Uint8Array, start: number, end: number): number {
+  read(
+    machine: Pick<StateMachine, 'apply'>,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    allowance: Allowance = NO_LIMITS,
+  ): number {
     const out = this.begin()
     const { budget } = out
-    out.work = 0
-    out.isHalted = false
+    out.allow(allowance)
     let work = 0
     try {
       machine.apply(bytes, start, end, out)
       // The cost includes dropped bytes, up to the budget.
       work = Math.min(out.written, budget) + out.work
-      if (!out.isHalted) this.end(Status.applied)
+      if (out.excess === null && !out.isHalted) this.end(Status.applied)
       else {
-        out.clear(this.#resultStart)
-        this.fail(NO_HALT)
+        this.cancel()
+        if (out.excess === null) this.fail(NO_HALT)
+        else this.exceed(out.excess.resource, allowance)
       }
     } catch (error) {
-      out.clear(this.#resultStart)
+      this.cancel()
       this.fail(error)
     }
     return work
+  }
+
+  /** Adds the result of a command that needs more of a resource than the allowance has. */
+  exceed(resource: Resource, allowance: Allowance): void {
+    this.#exceeded[resource]++
+    const result = Uint8Array.of(RESOURCES.indexOf(resource), 0, 0, 0, 0)
+    writeU32(result, 1, resource === 'work' ? allowance.work / 1000 : allowance[resource])
+    this.#add(Status.exceeded, result)
   }
 
   /** Adds the result of a read that failed with `error`. Rethrows the error if it is an invariant violation. */
@@ -135,11 +182,10 @@ export class ResultWriter {
     this.add(Status.failed, new TextEncoder().encode(why.slice(0, MAX_REASON_LENGTH)))
   }
 
-  /** Adds an existing result. */
-  add(status: Status, result: Uint8Array): void {
-    const { length } = result
-    if (length <= this.budget) this.#add(status, result)
-    else this.#add(length > this.#groupBudget ? Status.omitted : Status.crowded, NOTHING)
+  /** Adds an existing result, if it has at most `budget` bytes. */
+  add(status: Status, result: Uint8Array, budget = this.budget): void {
+    if (result.length <= budget) this.#add(status, result)
+    else this.#addMissing()
   }
 
   endGroup(): void {
@@ -157,19 +203,22 @@ export class ResultWriter {
     return results
   }
 
-  /** The size of the largest result that still fits. */
+  /** The size of the largest result of a read that still fits. */
   get budget(): number {
-    const { end } = this.#out
-    const inGroup = MAX_GROUP_RESULT_BYTES - (end - this.#groupStart)
-    return Math.max(Math.min(inGroup, MAX_INSTANCE_RESULT_BYTES - end), SMALL_RESULT_BYTES)
+    return Math.max(Math.min(this.#groupBudget, this.#instanceBudget), SMALL_RESULT_BYTES)
   }
 
   get #groupBudget(): number {
-    return MAX_GROUP_RESULT_BYTES - (this.#out.end - this.#groupStart)
+    return this.#maxGroupBytes - (this.#out.end - this.#groupStart - GROUP_HEADER_BYTES)
   }
 
   get #instanceBudget(): number {
-    return MAX_INSTANCE_RESULT_BYTES - this.#out.end
+    return Math.max(MAX_INSTANCE_RESULT_BYTES, this.#maxGroupBytes + GROUP_HEADER_BYTES) - this.#out.end
+  }
+
+  /** Reports that a result did not fit. */
+  #addMissing(): void {
+    this.#add(this.#groupBudget <= this.#instanceBudget ? Status.omitted : Status.crowded, NOTHING)
   }
 
   #add(status: Status, result: Uint8Array): void {
@@ -187,6 +236,40 @@ export function groupEnd(results: Uint8Array, start: number): number {
   return start + readU32(results, start)
 }
 
+/** The results of one group, collected from several attempts to execute it. */
+export class MergedResults {
+  /** The number of results so far, and their size. */
+  count = 0
+  bytes = 0
+  readonly #parts: Uint8Array[] = []
+
+  /** Copies the results of an attempt, up to the first one that is `deferred`. Returns how many they are. */
+  append(results: Uint8Array): number {
+    let [at, count] = [GROUP_HEADER_BYTES, 0]
+    for (; at < results.length && results[at] !== Status.deferred; count++) {
+      at += RESULT_HEADER_BYTES + readU32(results, at + 1)
+    }
+    if (count > 0) this.#parts.push(results.slice(GROUP_HEADER_BYTES, at))
+    this.count += count
+    this.bytes += at - GROUP_HEADER_BYTES
+    return count
+  }
+
+  /** Returns the results of a group of `count` commands. Those without a result get the status `rest`. */
+  finish(count: number, rest: Status): Uint8Array {
+    const all = new Uint8Array(GROUP_HEADER_BYTES + this.bytes + RESULT_HEADER_BYTES * (count - this.count))
+    writeU32(all, 0, all.length)
+    writeU32(all, 4, count)
+    let at = GROUP_HEADER_BYTES
+    for (const part of this.#parts) {
+      all.set(part, at)
+      at += part.length
+    }
+    for (; at < all.length; at += RESULT_HEADER_BYTES) all[at] = rest
+    return all
+  }
+}
+
 /** Reads the results of one group, as a client gets them. */
 export class ResultReader {
   readonly count: number
@@ -201,7 +284,7 @@ export class ResultReader {
     const count = bytes.length < GROUP_HEADER_BYTES ? -1 : readU32(bytes, 4)
     let at = GROUP_HEADER_BYTES
     for (let i = 0; i < count && at <= bytes.length; i++) {
-      if ((bytes[at] as number) > Status.failed) throw malformed()
+      if ((bytes[at] as number) > Status.deferred) throw malformed()
       at +=
         at + RESULT_HEADER_BYTES <= bytes.length
           ? RESULT_HEADER_BYTES + readU32(bytes, at + 1)
@@ -261,6 +344,7 @@ export function errorOf(
   { onlyReads = false, once = false, result = NOTHING }: Execution = {},
 ): CommandError | null {
   if (status === Status.applied || status === Status.kept) return null
+  if (status === Status.exceeded) return exceededError(result)
   const elsewhere = once || onlyReads ? 'refused' : 'unknown'
   const here = onlyReads ? 'refused' : 'unknown'
   const gone = 'the request was already applied, and its result is no longer retained'
@@ -274,9 +358,31 @@ export function errorOf(
     [Status.failed]: [ErrorCode.badCommand, 'refused', failed],
     [Status.omitted]: [ErrorCode.tooLarge, here, 'the result is too large'],
     [Status.crowded]: [ErrorCode.busy, here, 'the results of the batch exceed the size limit'],
+    [Status.deferred]: [ErrorCode.busy, elsewhere, 'the command was not executed with those before it: retry'],
   }
   return new CommandError(...errors[status])
 }
+
+/** @param result the bytes that accompany the status `exceeded` */
+function exceededError(result: Uint8Array): CommandError {
+  const resource = RESOURCES[result[0] as number] ?? 'work'
+  const limit = readU32(result, 1)
+  return excessError(resource, resource === 'work' ? 1000 * limit : limit)
+}
+
+/** Returns the error for a command that needs more than `limit` of a resource, in the units of `Allowance`. */
+export function excessError(resource: Resource, limit: number): CommandError {
+  if (resource === 'growth') return new CommandError(ErrorCode.memoryFull, 'refused', NO_ROOM)
+  const atRedisPort = limit === MAX_GROUP_RESULT_BYTES ? ', which raises it only at the Redis port' : ''
+  const what = {
+    work: `it needs more than ${limit / 1e6} ms of work (see --max-command-work-ms)`,
+    memory: `it needs more than ${limit} bytes of memory (see --max-command-memory-bytes)`,
+    reply: `its reply exceeds ${limit} bytes (see --max-reply-bytes${atRedisPort})`,
+  }[resource]
+  return new CommandError(ErrorCode.tooLarge, 'refused', `command too large: ${what}; nothing was changed`)
+}
+
+const NO_ROOM = 'the write would exceed the memory limit of the cluster (see --memory-limit-bytes); nothing was changed'
 
 function malformed(): EpaxosError {
   return new EpaxosError(ErrorCode.malformed, 'malformed response: failed to decode the command results')

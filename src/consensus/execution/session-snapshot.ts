@@ -1,13 +1,13 @@
 import type { SessionClockState } from './age.ts'
 import { fromLatin1 } from './bytes.ts'
 import { ChunkWriter } from './chunks.ts'
-import { GONE, type Session } from './session.ts'
+import { markerOf, type Session } from './session.ts'
 
 /** The number of small sessions that are visited in one step. */
 const SESSIONS_PER_STEP = 256
 
-/** The length of a result that is not kept. */
-export const GONE_LENGTH = 0xffff_ffff
+/** The length that stands for the first of the `MARKERS`. The others have the lengths below it. */
+export const MARKER_LENGTH = 0xffff_ffff
 
 /** The totals of a session table at the start of a snapshot. */
 export interface SessionTableTotals {
@@ -151,7 +151,8 @@ function* writeSession({ id, session }: SessionCopy, out: ChunkWriter): Iterable
     out.u32(session.entries.length)
     for (const [number, result] of session.entries) {
       out.u64(number)
-      out.u32(result === GONE ? GONE_LENGTH : result.length)
+      const marker = markerOf(result)
+      out.u32(marker < 0 ? result.length : MARKER_LENGTH - marker)
       out.bytes(result)
       if (out.full) yield out.take()
     }

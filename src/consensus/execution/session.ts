@@ -1,3 +1,4 @@
+import { RESOURCES } from './allowance.ts'
 import type { Lanes } from './chunks.ts'
 import { NOTHING, Status } from './results.ts'
 
@@ -15,6 +16,20 @@ export const RESULT_COST_BYTES = 128
 /** Stands for the result of a request that was executed but whose result is not kept. */
 export const GONE: Uint8Array = new Uint8Array(0)
 
+/** Marks a write that is waiting to be resent, because its group halted. Later writes must wait for it. */
+export const HALTED: Uint8Array = new Uint8Array(0)
+
+/** Stand for the results of requests that failed with the status `exceeded`, in the order of `RESOURCES`. */
+export const EXCEEDED: readonly Uint8Array[] = RESOURCES.map(() => new Uint8Array(0))
+
+/** Everything that a session stores instead of a result. The order is part of the snapshot format. */
+export const MARKERS: readonly Uint8Array[] = [GONE, HALTED, ...EXCEEDED]
+
+/** Returns the index in {@link MARKERS}, or -1 for a result. */
+export function markerOf(result: Uint8Array): number {
+  return result.length > 0 ? -1 : MARKERS.indexOf(result)
+}
+
 const FIRST_CAPACITY = 4
 
 /** The combined usage and hash of a set of sessions. Each session keeps its own share up to date. */
@@ -24,6 +39,8 @@ export class SessionTotals {
   bytes = 0
   /** Remembered request numbers, with or without kept results. */
   numbers = 0
+  /** How many of those are halted. */
+  halted = 0
   lo = 0
   hi = 0
 
@@ -47,6 +64,9 @@ export class Session {
   /** The number of requests with kept results, and the bytes of those results. */
   #kept = 0
   #bytes = 0
+  /** The number of halted requests, and a lower bound on their request numbers. */
+  #halted = 0
+  #haltedFrom = 0
   /** The cached argument and result of {@link #bytesUpTo}. Adding or trimming a request resets it to 0. */
   #addedUpTo = 0
   #addedBytes = 0
@@ -99,15 +119,15 @@ export class Session {
 
   /**
    * Decides what to do with request `number`, sent by a client that had acknowledged everything up to `acknowledged`:
-   * `applied` (apply it, then call {@link enter}), `kept`, `gone`, `expired` or `refused`.
+   * `applied` (apply it, then call {@link enter}), `kept`, `exceeded`, `gone`, `expired` or `refused`.
    */
   classify(number: number, acknowledged: number): Status {
     if (number <= this.acknowledged) return Status.expired
     const found = this.#find(number)
     if (found === GONE) return Status.gone
-    if (found !== undefined) {
+    if (found !== undefined && found !== HALTED) {
       this.kept = found
-      return Status.kept
+      return markerOf(found) < 0 ? Status.kept : Status.exceeded
     }
     if (number - Math.max(acknowledged, this.acknowledged) > MAX_REQUEST_WINDOW) return Status.refused
     const full = this.#bytes >= MAX_KEPT_BYTES && this.#bytes - this.#bytesUpTo(acknowledged) >= MAX_KEPT_BYTES
@@ -116,7 +136,32 @@ export class Session {
 
   /** Whether request `number` will never be applied again, because it was applied or acknowledged. */
   isFinal(number: number): boolean {
-    return number <= this.acknowledged || this.#find(number) !== undefined
+    return number <= this.acknowledged || (this.#find(number) ?? HALTED) !== HALTED
+  }
+
+  /** Whether a request below `number` is halted that its client has not abandoned by acknowledging it. */
+  hasHaltedBelow(number: number, acknowledged: number): boolean {
+    if (this.#halted === 0) return false
+    this.#haltedFrom = this.#firstHalted(this.#haltedFrom, number)
+    return this.#firstHalted(Math.max(this.#haltedFrom, acknowledged + 1), number) < number
+  }
+
+  /** Lets request `number` overtake the halted ones below it. They may still be applied later. */
+  forgetHaltedBelow(number: number): void {
+    while (this.hasHaltedBelow(number, 0)) this.#remove(this.#haltedFrom, HALTED)
+  }
+
+  /** Returns the lowest halted number from `from` on, or a lower bound on it that is at least `to`. */
+  #firstHalted(from: number, to: number): number {
+    const end = Math.min(to, this.acknowledged + MAX_REQUEST_WINDOW + 1)
+    let number = Math.max(from, this.acknowledged + 1)
+    while (number < end && this.#find(number) !== HALTED) number++
+    return number < end ? number : Math.max(from, to)
+  }
+
+  #remove(number: number, result: Uint8Array): void {
+    if (this.#far?.delete(number) !== true) this.#ring[this.#ringIndex(number - this.acknowledged - 1)] = null
+    this.#tally(number, result, -1)
   }
 
   /** Like {@link enter}, for a request from a snapshot. Returns false if no valid snapshot can contain it. */
@@ -127,10 +172,12 @@ export class Session {
     return true
   }
 
-  /** Records that request `number` was applied. Pass {@link GONE} if its result is not kept. */
+  /** Records that request `number` was applied. Instead of a result, it takes one of the {@link MARKERS}. */
   enter(number: number, result: Uint8Array): void {
     const offset = number - this.acknowledged - 1
     if (offset < 0) return
+    if (this.#halted > 0 && this.#find(number) === HALTED) this.#remove(number, HALTED)
+    if (result === HALTED && (this.#halted === 0 || number < this.#haltedFrom)) this.#haltedFrom = number
     this.#addedUpTo = 0
     if (offset >= this.#ring.length && offset < 4 * (this.size + FIRST_CAPACITY)) this.#grow(offset + 1)
     if (offset < this.#ring.length) this.#ring[this.#ringIndex(offset)] = result
@@ -167,12 +214,12 @@ export class Session {
     this.#addedUpTo = 0
     for (let i = 0; i < this.#ring.length; i++) {
       const result = this.#ring[this.#ringIndex(i)] as Uint8Array | null
-      if (result === null || result === GONE) continue
+      if (result === null || markerOf(result) >= 0) continue
       this.#ring[this.#ringIndex(i)] = GONE
       this.#exchange(this.acknowledged + 1 + i, result)
     }
     for (const [number, result] of this.#far ?? []) {
-      if (result === GONE) continue
+      if (markerOf(result) >= 0) continue
       this.#far?.set(number, GONE)
       this.#exchange(number, result)
     }
@@ -190,6 +237,7 @@ export class Session {
     this.#totals.sessions--
     this.#totals.bytes -= this.cost
     this.#totals.numbers -= this.size
+    this.#totals.halted -= this.#halted
     this.#totals.addHash(-this.#lo, -this.#hi)
   }
 
@@ -246,12 +294,16 @@ export class Session {
     const totals = this.#totals
     this.size += sign
     totals.numbers += sign
-    if (result !== GONE) {
+    const marker = markerOf(result)
+    if (result === HALTED) {
+      this.#halted += sign
+      totals.halted += sign
+    } else if (marker < 0) {
       this.#kept += sign
       this.#bytes += sign * result.length
       totals.bytes += sign * (RESULT_COST_BYTES + result.length)
     }
-    const content = result === GONE ? -1 : contentOf(result)
+    const content = marker >= 0 ? ~marker : contentOf(result)
     this.#addHash(sign * mix(this.#salt.lo, number, content), sign * mix(this.#salt.hi, number, content))
   }
 

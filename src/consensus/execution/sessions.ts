@@ -5,8 +5,8 @@ import { fromLatin1, latin1 } from './bytes.ts'
 import { ChunkReader, hex, type Lanes, lanesOf } from './chunks.ts'
 import type { IncrementalRestore } from './machine.ts'
 import { shared } from './result-buffer.ts'
-import { GONE, mix, Session, SessionTotals } from './session.ts'
-import { GONE_LENGTH, SessionSnapshot, type SessionTableTotals } from './session-snapshot.ts'
+import { MARKERS, mix, Session, SessionTotals } from './session.ts'
+import { MARKER_LENGTH, SessionSnapshot, type SessionTableTotals } from './session-snapshot.ts'
 import {
   kindOf,
   SESSION_LIMITS,
@@ -99,6 +99,16 @@ export class SessionTable {
     if (session === undefined) return isOpenedName(id) || this.#tombstones.has(id)
     for (let number = first; number < first + count; number++) if (!session.isFinal(number)) return false
     return true
+  }
+
+  /** Whether any session has a halted write. */
+  get hasHalted(): boolean {
+    return this.#totals.opened.halted + this.#totals.chosen.halted > 0
+  }
+
+  /** See `Session.hasHaltedBelow`. It does not count as a use of the session. */
+  hasHaltedBelow(id: string, number: number, acknowledged: number): boolean {
+    return this.#sessions.get(id)?.hasHaltedBelow(number, acknowledged) === true
   }
 
   /**
@@ -299,7 +309,7 @@ function readSession(source: ChunkReader, session: Session): void {
   for (let left = source.u32(); left > 0; left--) {
     const number = source.u64()
     const length = source.u32()
-    if (!session.restore(number, length === GONE_LENGTH ? GONE : shared(source.bytes(length)))) {
+    if (!session.restore(number, MARKERS[MARKER_LENGTH - length] ?? shared(source.bytes(length)))) {
       throw new EpaxosError(ErrorCode.corrupt, 'corrupt session snapshot: duplicate or out-of-range request number')
     }
   }

@@ -19,6 +19,8 @@ interface StructuredMetrics {
   readonly unknown: LabeledValues
   readonly responseMs: DurationHistogram
   readonly reads: LabeledValues
+  readonly resends: LabeledValues
+  readonly exceeded: LabeledValues
   /** Null without a disk. */
   readonly freeBytes: number | null
   /** These three are null if the state machine does not report its size. */

@@ -93,6 +93,16 @@ export const METRICS = {
     'epaxos_undeclared_key_scripts_total',
     'Scripts from clients of this replica that accessed undeclared keys. They rerun and block all other commands.',
   ),
+  resends: counter(
+    'epaxos_halted_groups_total',
+    'Times that a command group halted, so that its rest had to be resent: for work, reply, growth or order.',
+    { by: 'reason' },
+  ),
+  exceeded: counter(
+    'epaxos_commands_over_limit_total',
+    'Commands from clients of this replica that were refused for their work, memory, reply or growth.',
+    { by: 'resource' },
+  ),
   sessions: gauge('epaxos_sessions', 'Open sessions.'),
   sessionRequests: gauge('epaxos_session_requests', 'Request numbers that sessions retain for deduplication.'),
   sessionBytes: gauge('epaxos_session_result_bytes', 'Accounted size of the results that sessions retain for retries.'),

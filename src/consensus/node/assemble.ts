@@ -108,6 +108,7 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
     random: Math.random,
     logger,
     requestTimeoutMs,
+    commandLimits: options,
     sessionTtlMs,
     backlogLimitBytes,
     memoryLimitBytes: options.memoryLimitBytes,

@@ -1,4 +1,5 @@
 import { EpaxosError, ErrorCode } from '../errors.ts'
+import { COMMAND_LIMIT_RANGES, COMMAND_LIMITS, type CommandLimits } from '../execution/allowance.ts'
 import { assertNames } from '../execution/arguments.ts'
 import type { StateMachine } from '../execution/machine.ts'
 import { snapshotChunks } from '../execution/snapshot.ts'
@@ -78,6 +79,18 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
   /** The time in ms after which a pending command fails with outcome `unknown`. Default 2000. */
   readonly requestTimeoutMs?: number
   /**
+   * The work in ms that one command, script or transaction of the key-value store may do, if this replica accepts it.
+   * Work is estimated, not measured. A command that needs more fails with `too_large`. Default 2000.
+   */
+  readonly maxCommandWorkMs?: number
+  /** Like {@link maxCommandWorkMs}, for the transient memory in bytes. Default 134,217,728 (128 MiB). */
+  readonly maxCommandMemoryBytes?: number
+  /**
+   * Like {@link maxCommandWorkMs}, for the size of the reply in bytes. Only the Redis port returns more than 8 MiB.
+   * Default 33,554,432 (32 MiB).
+   */
+  readonly maxReplyBytes?: number
+  /**
    * The minimum time in ms for which a session is kept after its last use. A value takes effect for the cluster once a
    * majority is configured with it. Default 86,400,000 (a day); at least 60,000.
    */
@@ -147,6 +160,9 @@ const NAMES: Record<keyof ReplicaOptions, true> = {
   secret: true,
   tls: true,
   requestTimeoutMs: true,
+  maxCommandWorkMs: true,
+  maxCommandMemoryBytes: true,
+  maxReplyBytes: true,
   sessionTtlMs: true,
   backlogLimitBytes: true,
   memoryLimitBytes: true,
@@ -234,6 +250,9 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     secret,
     tls,
     requestTimeoutMs,
+    maxCommandWorkMs: commandLimit(options, 'maxCommandWorkMs'),
+    maxCommandMemoryBytes: commandLimit(options, 'maxCommandMemoryBytes'),
+    maxReplyBytes: commandLimit(options, 'maxReplyBytes'),
     sessionTtlMs,
     backlogLimitBytes,
     memoryLimitBytes,
@@ -245,6 +264,14 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     logger: options.logger ?? SILENT,
     onFailure: options.onFailure ?? (options.logger === undefined ? warnOfFailure : () => {}),
   }
+}
+
+function commandLimit(options: ReplicaOptions, name: keyof CommandLimits): number {
+  const value = options[name] ?? COMMAND_LIMITS[name]
+  const [min, max] = COMMAND_LIMIT_RANGES[name]
+  const isValid = Number.isInteger(value) && value >= min && value <= max
+  check(isValid, `invalid ${name}: must be an integer from ${min} to ${max}, got ${value}`)
+  return value
 }
 
 function isVersion(version: number): boolean {

@@ -26,6 +26,7 @@ import type {
   Members,
   QuickStatus,
   ReadMode,
+  Requester,
   Requests,
   Respond,
   Status,
@@ -199,12 +200,12 @@ export class Replica extends LocalCalls implements Requests {
     return new EpaxosError(ErrorCode.closed, `the replica has failed: ${cause.message}`, { cause })
   }
 
-  submit(group: Uint8Array, respond: Respond): void {
-    this.#runner.requests.submit(group, respond)
+  submit(group: Uint8Array, respond: Respond, requester?: Requester): void {
+    this.#runner.requests.submit(group, respond, requester)
   }
 
-  read(group: Uint8Array, mode: ReadMode, respond: Respond, min = ''): void {
-    this.#runner.requests.read(group, mode, respond, min)
+  read(group: Uint8Array, mode: ReadMode, respond: Respond, min = '', requester?: Requester): void {
+    this.#runner.requests.read(group, mode, respond, min, requester)
   }
 
   get token(): string {

@@ -45,6 +45,14 @@ export type BroadcastListener = (from: number, notice: Uint8Array) => void
 
 export type Respond = (response: GroupResponse) => void
 
+/** What a front end tells the replica about the client that sent a group. */
+export interface Requester {
+  /** Whether replies may be as large as `maxReplyBytes`. Otherwise they are also limited to 8 MiB. */
+  readonly acceptsLargeReplies: boolean
+}
+
+export const ANY_REQUESTER: Requester = { acceptsLargeReplies: false }
+
 /** Converts an `EpaxosError` to a refusal for the client. Rethrows any other error. */
 export function refusalBy(error: unknown): Exclude<GroupResponse, { outcome: 'done' }> {
   if (!(error instanceof EpaxosError)) throw error
@@ -192,16 +200,17 @@ export interface Requests {
 
   /**
    * Submits a group of commands (groups.ts) and copies its bytes. `respond` is called exactly once, synchronously if
-   * the group is refused. The views that it receives are only valid until it returns.
+   * the group is refused. The views that it receives are only valid until it returns. The caller must submit
+   * the commands with the status `deferred` again, before any later ones.
    */
-  submit(group: Uint8Array, respond: Respond): void
+  submit(group: Uint8Array, respond: Respond, requester?: Requester): void
 
   /**
    * Runs a group of read-only commands. `respond` is called as for {@link submit}, and for a stale read usually
    * synchronously. An empty stale group succeeds if the replica is ready. `min` is the token of a `min` read, whose
    * commands must each read one key.
    */
-  read(group: Uint8Array, mode: ReadMode, respond: Respond, min?: string): void
+  read(group: Uint8Array, mode: ReadMode, respond: Respond, min?: string, requester?: Requester): void
 
   /**
    * A token for everything that has executed on this replica, including the commands whose responses are being sent. A

@@ -3,6 +3,7 @@ import type { Executor } from '../execution/executor.ts'
 import type { StateMachine } from '../execution/machine.ts'
 import type { Core } from '../protocol/core.ts'
 import type { MemberIdentity } from '../transport/transport.ts'
+import type { MaxAllowances } from './clients/allowances.ts'
 import type { Clock } from './clock.ts'
 import type { Logger } from './logger.ts'
 
@@ -46,6 +47,7 @@ export interface PartOptions {
   readonly logger: Logger
   /** The time after which a request gets a response, whether or not it has completed. */
   readonly requestTimeoutMs: number
+  readonly maxAllowances: MaxAllowances
   /** The agreed time (`StateMachine.stamp`); null while it is unknown. */
   readonly time: () => number | null
   /** Null if the member is ready to serve clients; otherwise the reason. */

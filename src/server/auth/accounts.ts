@@ -4,7 +4,7 @@ import { writeU32 } from '../../consensus/execution/bytes.ts'
 import { GROUP_HEADER_BYTES, GroupKind, GroupReader, OPENED_MARK } from '../../consensus/execution/groups.ts'
 import { decodeWatch, isWatch } from '../../consensus/execution/watch.ts'
 import { type Logger, SILENT } from '../../consensus/node/logger.ts'
-import { type ReadMode, type Respond, refusalBy } from '../../consensus/node/requests.ts'
+import { type ReadMode, type Requester, type Respond, refusalBy } from '../../consensus/node/requests.ts'
 import {
   type Credentials,
   type Exchange,
@@ -291,14 +291,14 @@ export class Principal {
     return mayDo(this.roles, command, 0, command.length, this.#replica.users)
   }
 
-  submit(group: Uint8Array, respond: Respond): void {
+  submit(group: Uint8Array, respond: Respond, requester?: Requester): void {
     const passed = this.#authorize(group, respond)
-    if (passed !== null) this.#replica.submit(passed, this.#recheckOnResponse(group, respond))
+    if (passed !== null) this.#replica.submit(passed, this.#recheckOnResponse(group, respond), requester)
   }
 
-  read(group: Uint8Array, mode: ReadMode, respond: Respond, min?: string): void {
+  read(group: Uint8Array, mode: ReadMode, respond: Respond, min?: string, requester?: Requester): void {
     const passed = this.#authorize(group, respond)
-    if (passed !== null) this.#replica.read(passed, mode, this.#recheckOnResponse(group, respond), min)
+    if (passed !== null) this.#replica.read(passed, mode, this.#recheckOnResponse(group, respond), min, requester)
   }
 
   /** Returns the group to send to the replica, or null after refusing it. */

@@ -33,8 +33,8 @@ export function notDone(response: Exclude<GroupResponse, { outcome: 'done' }>): 
 }
 
 /** The RESP error for a command that was executed without returning a result. */
-export function missing(status: Status, reads: boolean): string {
-  const error = errorOf(status, { onlyReads: reads, once: true })
+export function missing(status: Status, reads: boolean, result: Uint8Array): string {
+  const error = errorOf(status, { onlyReads: reads, once: true, result })
   if (error?.outcome === 'unknown') return unknown(error.message)
   return `${PREFIXES[error?.code ?? ErrorCode.busy] ?? 'ERR'} ${error?.message}`
 }

@@ -1,7 +1,7 @@
 import { latin1 } from '../../consensus/execution/bytes.ts'
 import { encodeGroup } from '../../consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../consensus/execution/results.ts'
-import type { GroupResponse } from '../../consensus/node/requests.ts'
+import type { GroupResponse, Requester } from '../../consensus/node/requests.ts'
 import { type CommandResult, ResultOutcome, readResult, readTransactionResult } from '../../store/command-results.ts'
 import { Code, MAX_VALUE_BYTES } from '../../store/commands.ts'
 import type { StoreRequests } from '../../store/requests.ts'
@@ -24,6 +24,8 @@ const MAX_SCRIPTS = 100
  * because a write cannot be repeated to fetch it.
  */
 const MAX_BUDGET = 7 * MAX_VALUE_BYTES
+
+const REDIS_CLIENT: Requester = { acceptsLargeReplies: true }
 
 const NONE: readonly CommandResult[] = []
 
@@ -110,8 +112,8 @@ export class PlanGroup {
     // A filtered plan bypasses authorization: its reply omits the keys that the client may not read.
     const isFiltered = this.#plans[0]?.isFiltered === true
     const asked = isFiltered ? replica : (this.#principal as Principal)
-    if (this.#reads) asked.read(group, this.#isSlow ? 'log' : 'ordered', respond)
-    else asked.submit(group, respond)
+    if (this.#reads) asked.read(group, this.#isSlow ? 'log' : 'ordered', respond, '', REDIS_CLIENT)
+    else asked.submit(group, respond, REDIS_CLIENT)
   }
 
   /** The client never gets these results of the group: puts back what its pops have removed. */
@@ -153,10 +155,11 @@ export class PlanGroup {
         const { status, result } = results
         if (status !== Status.applied && status !== Status.kept) {
           const rest = this.#plans.slice(at)
-          if (rest.every(({ reads }) => reads) && (at > 0 || !this.#isSlow)) {
+          if (status === Status.deferred) return new PlanGroup([...rest, ...this.#later], this.#principal)
+          if (status !== Status.exceeded && rest.every(({ reads }) => reads) && (at > 0 || !this.#isSlow)) {
             return new PlanGroup([...rest, ...this.#later], this.#principal, true)
           }
-          fail(plan, missing(status, plan.reads), out)
+          fail(plan, missing(status, plan.reads, result), out)
           continue
         }
         const next = write(plan, result, out)

@@ -103,7 +103,7 @@ export class PutBacks {
     for (const command of commands) {
       results.next()
       const { status, result } = results
-      if (status === Status.refused) return false
+      if (status === Status.refused || status === Status.deferred) return false
       if (status === Status.expired) expired.push(command)
       else if (result.length > 0 && (result[0] !== ResultOutcome.done || latin1(result, 1, 2) === '-')) failed++
     }

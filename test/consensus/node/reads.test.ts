@@ -5,6 +5,7 @@ import { ErrorCode } from '../../../src/consensus/errors.ts'
 import { Budget, UNLIMITED } from '../../../src/consensus/execution/batch-execution.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../../src/consensus/execution/results.ts'
+import { MaxAllowances } from '../../../src/consensus/node/clients/allowances.ts'
 import type { OwnedRead } from '../../../src/consensus/node/clients/read-groups.ts'
 import { Reads } from '../../../src/consensus/node/clients/reads.ts'
 import { realClock } from '../../../src/consensus/node/clock.ts'
@@ -25,6 +26,7 @@ function openReads() {
     submit: (keys: readonly string[], respond: Respond) =>
       opened.reads.submit(encodeGroup(keys.map((key) => getCommand(key))), 0, null, respond),
     reads: new Reads({
+      maxAllowances: new MaxAllowances(),
       core: {
         read(reads: readonly OwnedRead[]) {
           opened.asked = reads

@@ -1,6 +1,9 @@
 import { EVERYTHING, type Footprint, FootprintBuilder, MAX_FOOTPRINT_KEYS } from '../../engine/footprint.ts'
+import type { GroupAllowance } from '../../execution/allowance.ts'
 import { COMMAND_WORK } from '../../execution/batch-execution.ts'
 import {
+  ALLOWANCE_BYTES,
+  appendAllowance,
   assignSessionName,
   GROUP_KIND_AT,
   GroupKind,
@@ -53,8 +56,8 @@ export class BatchBuilder {
    */
   prepare(group: Uint8Array, isStamped = false): PreparedGroup {
     const end = this.length + group.length
-    if (end > this.#commands.length) {
-      const larger = new Uint8Array(Math.max(end, 2 * this.#commands.length))
+    if (end + ALLOWANCE_BYTES > this.#commands.length) {
+      const larger = new Uint8Array(Math.max(end + ALLOWANCE_BYTES, 2 * this.#commands.length))
       larger.set(this.#commands.subarray(0, this.length))
       this.#commands = larger
     }
@@ -66,12 +69,23 @@ export class BatchBuilder {
     return prepareGroup(copy, machine, this.#keys, isStamped ? null : time)
   }
 
-  /** Adds the group that was prepared last. If it `leads`, it stays in the same batch as the next group. */
-  add({ count }: PreparedGroup, bytes: number, leads = false): void {
-    this.length += bytes
+  /**
+   * Adds the group that was prepared last, which has this size.
+   *
+   * @param allowance null for a group that is not limited
+   * @param leads the group stays in the same batch as the next one
+   */
+  add({ count }: PreparedGroup, bytes: number, allowance: GroupAllowance | null, leads = false): void {
+    if (allowance !== null) appendAllowance(this.#commands, this.length, this.length + bytes, allowance)
+    this.length += allowance === null ? bytes : bytes + ALLOWANCE_BYTES
     this.work += bytes + count * COMMAND_WORK
     const [writes, reads] = this.#keys.mark()
     this.#ends.push({ bytes: this.length, writes, reads, work: this.work, leads })
+  }
+
+  /** Returns a copy of the group that was prepared last, which has this size. */
+  copy(bytes: number): Uint8Array {
+    return this.#commands.slice(this.length, this.length + bytes)
   }
 
   /** Discards the group that was prepared last. */

@@ -7,7 +7,7 @@ import { DurationHistogram } from '../../metrics/durations.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { Core } from '../../protocol/core.ts'
 import { type Clock, realClock } from '../clock.ts'
-import { type Consistency, type ReadMode, type Respond, refusalBy } from '../requests.ts'
+import { ANY_REQUESTER, type Consistency, type ReadMode, type Requester, type Respond, refusalBy } from '../requests.ts'
 import type { AgreedTime } from './agreed-time.ts'
 import type { Expiries } from './expiries.ts'
 import type { Proposals } from './proposals.ts'
@@ -72,11 +72,11 @@ export class ClientRequests {
     this.#serving = serving
   }
 
-  submit(group: Uint8Array, respond: Respond): void {
-    this.read(group, 'log', respond)
+  submit(group: Uint8Array, respond: Respond, requester?: Requester): void {
+    this.read(group, 'log', respond, '', requester)
   }
 
-  read(group: Uint8Array, mode: ReadMode, respond: Respond, min = ''): void {
+  read(group: Uint8Array, mode: ReadMode, respond: Respond, min = '', requester = ANY_REQUESTER): void {
     const consistency = mode === 'ordered' ? 'linearizable' : mode
     const counted = this.responses.counted(respond)
     const isWatching = isWatch(group)
@@ -85,14 +85,14 @@ export class ClientRequests {
     const serving = this.#serving as ServingParts
     const isQuery = !isWatching && serving.reads.isQuery(group)
     // A stale read usually responds before this call returns.
-    if (consistency === 'stale' && !isWatching && !isQuery) return serving.staleReads.submit(group, counted)
+    if (consistency === 'stale' && !isWatching && !isQuery) return serving.staleReads.submit(group, counted, requester)
     const nowMs = this.#clock.now()
     const isSteady = nowMs <= serving.time.knownUntilMs && serving.timeHold.heldBytes === 0
     try {
       if (isWatching) serving.watches.submit(group, counted)
-      else if (isQuery) dispatchQuery(serving, group, consistency, counted, min)
-      else if (isSteady) this.#dispatch(serving, group, mode, counted, min, nowMs)
-      else this.#dispatchOrHold(serving, group, mode, counted, min, nowMs)
+      else if (isQuery) dispatchQuery(serving, group, consistency, counted, min, requester)
+      else if (isSteady) this.#dispatch(serving, group, mode, counted, min, nowMs, requester)
+      else this.#dispatchOrHold(serving, group, mode, counted, min, nowMs, requester)
     } catch (error) {
       return counted(refusalBy(error))
     }
@@ -139,25 +139,36 @@ export class ClientRequests {
     respond: Respond,
     min: string,
     nowMs: number,
+    requester: Requester,
   ): void {
     // A `min` read needs no quorum, and a replica without one would wait for the time in vain.
     const mayHold = mode !== 'min' || this.#replica.notReady === null
     if (!mayHold || !to.timeHold.mustHold(group, mode === 'log'))
-      return this.#dispatch(to, group, mode, respond, min, nowMs)
-    to.timeHold.hold(group, respond, (copy, sinceMs) => this.#dispatch(to, copy, mode, respond, min, sinceMs))
+      return this.#dispatch(to, group, mode, respond, min, nowMs, requester)
+    to.timeHold.hold(group, respond, (copy, sinceMs) =>
+      this.#dispatch(to, copy, mode, respond, min, sinceMs, requester),
+    )
   }
 
   /** @param nowMs when the request arrived: its timeout counts from then */
-  #dispatch(to: ServingParts, group: Uint8Array, mode: ReadMode, respond: Respond, min: string, nowMs: number): void {
+  #dispatch(
+    to: ServingParts,
+    group: Uint8Array,
+    mode: ReadMode,
+    respond: Respond,
+    min: string,
+    nowMs: number,
+    requester: Requester,
+  ): void {
     if (mode === 'min') {
-      if (to.reads.submit(group, nowMs, upTo(to, min), respond)) return
+      if (to.reads.submit(group, nowMs, upTo(to, min), respond, false, requester)) return
       throw new EpaxosError(ErrorCode.badCommand, 'invalid min read: each command must read exactly one key')
     }
     // Only the log can order a read of several keys, or a command that names no key. A read of an expired key also goes
     // through the log, where the key is deleted first.
     const isQuorumRead = mode !== 'log' && to.expiries.before(group) === null
-    if (isQuorumRead && to.reads.submit(group, nowMs, null, respond, mode === 'ordered')) return
-    to.proposals.submit(group, nowMs, respond)
+    if (isQuorumRead && to.reads.submit(group, nowMs, null, respond, mode === 'ordered', requester)) return
+    to.proposals.submit(group, nowMs, respond, requester)
   }
 }
 
@@ -168,11 +179,12 @@ function dispatchQuery(
   consistency: Consistency,
   respond: Respond,
   min: string,
+  requester: Requester,
 ): void {
   if (consistency === 'log')
     throw new EpaxosError(ErrorCode.badCommand, 'invalid consistency for a query: queries cannot go through the log')
   if (to.suspended) throw new EpaxosError(ErrorCode.notReady, 'the disk is full')
-  to.reads.query(group, consistency === 'min' ? upTo(to, min) : consistency, respond)
+  to.reads.query(group, consistency === 'min' ? upTo(to, min) : consistency, respond, requester)
 }
 
 /** Decodes a read token. Instances that are missing here arrive without being requested, or the read times out. */

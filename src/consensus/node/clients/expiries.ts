@@ -120,7 +120,7 @@ export class Expiries implements TurnPart {
       this.#nextCheckMs = endedMs + REST * Math.min(endedMs - nowMs, FAR_MS)
     }
     try {
-      proposals.submit(encodeGroup(commands), clock.now(), onResponse, undefined, 'due')
+      proposals.submit(encodeGroup(commands), clock.now(), onResponse, undefined, undefined, 'due')
       arm()
       this.#isRunning = true
     } catch (error) {

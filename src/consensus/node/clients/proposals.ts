@@ -1,14 +1,26 @@
 import { EVERYTHING } from '../../engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
+import type { GroupAllowance, GroupReports } from '../../execution/allowance.ts'
 import { type Budget, UNLIMITED } from '../../execution/batch-execution.ts'
-import { GROUP_HEADER_BYTES, GroupKind, GroupReader, groupSize, type PreparedGroup } from '../../execution/groups.ts'
-import { groupEnd } from '../../execution/results.ts'
+import {
+  GROUP_HEADER_BYTES,
+  GroupKind,
+  GroupReader,
+  groupSize,
+  type PreparedGroup,
+  withoutAllowance,
+} from '../../execution/groups.ts'
+import { groupEnd, NOTHING, Status } from '../../execution/results.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { Core } from '../../protocol/core.ts'
 import type { Batch } from '../../protocol/messages.ts'
-import type { GroupResponse, LateListener, Respond } from '../requests.ts'
+import { ANY_REQUESTER, type GroupResponse, type LateListener, type Requester, type Respond } from '../requests.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
+import { AttemptAllowances, type GrowthGrants, MaxAllowances } from './allowances.ts'
 import { Admission, BatchBuilder, type BatchBuilderOptions, blockedKeys, splitBatch } from './batching.ts'
+import { Entry } from './entry.ts'
+import { Resends } from './resends.ts'
+import { Responses } from './responses.ts'
 import type { WriteLimits } from './write-limits.ts'
 
 /** The maximum bytes queued for proposal. Further commands are refused. */
@@ -18,24 +30,6 @@ export const MAX_WAITING_BYTES = 32 << 20
  * A queued batch holds the arrivals of at most this fraction of the queue timeout, because it is refused as a whole.
  */
 const BATCH_SPAN = 1 / 8
-
-/**
- * One group in flight, with the clients that wait for it. A retried request joins the first copy, even if that one was
- * reported as unknown in the meantime: a proposed group still executes.
- */
-interface Entry {
-  waiters: Respond[]
-  /** The key by which a retry finds this entry; null without a session. */
-  readonly key: string | null
-  deadlineMs: number
-  /** Listeners of clients that received the outcome unknown. They do not keep the group alive. */
-  late?: LateListener[]
-}
-
-interface Executed {
-  readonly entry: Entry
-  readonly results: Uint8Array
-}
 
 interface QueuedBatch {
   /** The sequence number of the batch. A batch that is proposed again keeps it. */
@@ -62,15 +56,22 @@ export interface UnexecutedGroup {
   readonly group: Uint8Array
   readonly deadlineMs: number
   readonly waiters: readonly Respond[]
+  readonly requester: Requester
 }
 
-export type Load = Pick<Metrics, 'running' | 'runningWork' | 'runningLimit' | 'flightMs' | 'waiting' | 'waitingBytes'>
+export type Load = Pick<
+  Metrics,
+  'running' | 'runningWork' | 'runningLimit' | 'flightMs' | 'waiting' | 'waitingBytes' | 'resends'
+>
 
 export interface ProposalsOptions extends BatchBuilderOptions, Pick<PartOptions, 'clock' | 'arm' | 'requestTimeoutMs'> {
   readonly core: Pick<Core, 'id' | 'bootstrapped' | 'propose' | 'unexecutedWriters'>
   /** The maximum number of own unexecuted instances. */
   readonly window: number
   readonly limits: WriteLimits
+  /** By default the standard limits apply, and growth is not limited. */
+  readonly maxAllowances?: MaxAllowances
+  readonly grants?: GrowthGrants
   /** A group that must execute before the group of a client, in the same batch; null for none. */
   readonly before?: (group: Uint8Array) => Uint8Array | null
 }
@@ -96,16 +97,27 @@ export class Proposals implements TurnPart {
   /** The batches in flight, by own slot. */
   readonly #running = new Map<number, QueuedBatch>()
   readonly #bySession = new Map<string, Entry>()
-  /** The executed groups, and the index of the first one without a response. */
-  readonly #executed: Executed[] = []
-  #next = 0
-  /** Whether executed groups are waiting for their response, so that {@link run} has work to do. */
-  pending = false
+  readonly #allowances: AttemptAllowances
+  readonly #resends: Resends
+  readonly #responses = new Responses()
 
   constructor(options: ProposalsOptions) {
     this.#options = options
     this.#admission = new Admission(options.requestTimeoutMs)
     this.#builder = new BatchBuilder(options)
+    const { requestTimeoutMs, maxAllowances = new MaxAllowances(), grants } = options
+    this.#allowances = new AttemptAllowances(maxAllowances, grants)
+    this.#resends = new Resends({
+      requestTimeoutMs,
+      maxAllowances,
+      attempt: (entry, group, overtakes) => this.#attempt(entry, group, overtakes),
+      settle: (entry, response) => this.#settle(entry, response),
+    })
+  }
+
+  /** Whether executed groups are waiting for their response, so that {@link run} has work to do. */
+  get pending(): boolean {
+    return this.#responses.pending
   }
 
   /**
@@ -120,19 +132,15 @@ export class Proposals implements TurnPart {
     group: Uint8Array,
     nowMs: number,
     respond: Respond,
+    requester = ANY_REQUESTER,
     deadlineMs = nowMs + this.#options.requestTimeoutMs,
     origin: 'client' | 'due' | 'carried' = 'client',
   ): void {
     const isDue = origin === 'due'
     if (this.#isOverloaded(group, nowMs) && !this.#isRetry(group)) throw new EpaxosError(ErrorCode.busy, BUSY)
     // A round of expiries may be large, so it gets its own batch and does not delay clients.
-    if (isDue || (this.#builder.length > 0 && this.#isFull(group, nowMs))) this.#close()
-    const first = this.#options.before?.(group) ?? null
-    if (first !== null) {
-      this.#builder.add(this.#prepareSomewhere(first), first.length, true)
-      this.#entries.push({ waiters: [], key: null, deadlineMs: Number.POSITIVE_INFINITY })
-    }
-    const prepared = this.#prepareSomewhere(group, origin === 'carried')
+    if (isDue) this.#close()
+    const prepared = this.#prepare(group, nowMs, origin === 'carried')
     const key = keyOf(prepared)
     const running = key === null ? undefined : this.#bySession.get(key)
     if (running !== undefined) {
@@ -141,17 +149,53 @@ export class Proposals implements TurnPart {
       running.waiters.push(respond)
       return
     }
+    this.#check(prepared, group.length, isDue)
+    const entry = new Entry([respond], key, deadlineMs, requester)
+    if (key !== null) this.#bySession.set(key, entry)
+    if (isDue || prepared.kind !== GroupKind.commands) this.#add(entry, prepared, group.length, null)
+    else if (this.#resends.isEmpty || !this.#resends.mustHold(prepared.session)) {
+      this.#add(entry, prepared, group.length, this.#allowances.first(entry, prepared, group.length))
+    } else {
+      this.#resends.hold(entry, this.#builder.copy(group.length))
+      this.#builder.drop()
+    }
+    if (isDue) this.#close()
+  }
+
+  /** See `ResendsOptions.attempt`. The group was admitted before, so it is not refused for overload. */
+  #attempt(entry: Entry, group: Uint8Array, overtakes: boolean): boolean {
+    const prepared = this.#prepare(group, this.#options.clock.now(), true)
+    this.#check(prepared, group.length, false)
+    const allowance = this.#allowances.next(entry, prepared, group.length, overtakes)
+    if (allowance === null) this.#builder.drop()
+    else this.#add(entry, prepared, group.length, allowance)
+    return allowance !== null
+  }
+
+  /** Adds the expiries that must precede the group, and prepares it. The caller must then add or drop it. */
+  #prepare(group: Uint8Array, nowMs: number, isStamped: boolean): PreparedGroup {
+    if (this.#builder.length > 0 && this.#isFull(group, nowMs)) this.#close()
+    const first = this.#options.before?.(group) ?? null
+    if (first !== null) {
+      this.#builder.add(this.#prepareSomewhere(first), first.length, null, true)
+      this.#entries.push(new Entry([], null, Number.POSITIVE_INFINITY, ANY_REQUESTER))
+    }
+    return this.#prepareSomewhere(group, isStamped)
+  }
+
+  /** Drops the prepared group and throws an `EpaxosError` if it is refused. */
+  #check(prepared: PreparedGroup, bytes: number, isDue: boolean): void {
     try {
-      this.#options.limits.check(prepared, group.length, isDue)
+      this.#options.limits.check(prepared, bytes, isDue)
     } catch (error) {
       this.#builder.drop()
       throw error
     }
-    this.#builder.add(prepared, group.length)
-    const entry: Entry = { waiters: [respond], key, deadlineMs }
+  }
+
+  #add(entry: Entry, prepared: PreparedGroup, bytes: number, allowance: GroupAllowance | null): void {
+    this.#builder.add(prepared, bytes, allowance)
     this.#entries.push(entry)
-    if (key !== null) this.#bySession.set(key, entry)
-    if (isDue) this.#close()
   }
 
   /**
@@ -172,14 +216,15 @@ export class Proposals implements TurnPart {
     this.#queuedBytes += commands.length
   }
 
-  /** Whether anything is waiting to be proposed. */
+  /** Whether anything is waiting to be proposed or resent. */
   get hasWork(): boolean {
-    return this.#builder.length > 0 || this.#queue.length > 0
+    return this.#hasBatch || !this.#resends.isEmpty
   }
 
   turn(nowMs: number): void {
     const { core } = this.#options
     if (!core.bootstrapped) return
+    if (!this.#resends.isEmpty) this.#resends.turn(nowMs)
     this.#shed(nowMs)
     for (; this.#mayPropose; this.#shed(nowMs)) {
       if (this.#queue.length === 0) this.#close()
@@ -199,41 +244,30 @@ export class Proposals implements TurnPart {
    * Called when an own instance has executed, with the results of its groups in order. Clients get their responses from
    * {@link run}; internal commands get theirs immediately.
    */
-  executed(slot: number, results: Uint8Array, nowMs: number): void {
+  executed(slot: number, results: Uint8Array, nowMs: number, { growths, halts } = NO_REPORTS): void {
     const queued = this.#running.get(slot)
     if (queued === undefined) return
     this.#running.delete(slot)
     this.#admission.executed(queued.work, queued.proposedMs as number, nowMs)
-    let at = 0
-    for (const entry of queued.entries) {
-      // A barrier has no group, and so no results.
-      const end = at < results.length ? groupEnd(results, at) : at
-      if (entry.key !== null) this.#bySession.delete(entry.key)
-      const own = results.subarray(at, end)
-      if (queued.ofClients) {
-        entry.deadlineMs = Number.POSITIVE_INFINITY
-        this.#executed.push({ entry, results: own })
-        this.pending = true
-      } else this.#respondAll(entry, { outcome: 'done', results: own })
-      at = end
+    const { entries, batch, ofClients } = queued
+    if (!ofClients) return entries[0]?.respondAll({ outcome: 'done', results })
+    for (let i = 0, at = 0, groupAt = 0; i < entries.length; i++) {
+      const entry = entries[i] as Entry
+      const own = results.subarray(at, groupEnd(results, at))
+      const size = groupSize(batch.commands, groupAt)
+      const growth = growths[i] ?? 0
+      const halt = halts.size === 0 ? undefined : halts.get(i)
+      this.#allowances.release(entry, growth)
+      if (entry.remainder === null && (halt === undefined || halt.reason === 'machine')) this.#done(entry, own)
+      else this.#resends.executed(entry, batch.commands.subarray(groupAt, groupAt + size), own, { growth, halt }, nowMs)
+      at += own.length
+      groupAt += size
     }
   }
 
-  /** Responds to executed groups until the budget is spent: a large result takes long to encode. */
+  /** Responds to executed groups until the budget is spent. */
   run(budget: Budget): void {
-    while (this.#next < this.#executed.length && !budget.spent) {
-      const { entry, results } = this.#executed[this.#next] as Executed
-      if (entry.late !== undefined) for (const listener of entry.late.splice(0)) listener(results)
-      const respond = entry.waiters.shift()
-      if (entry.waiters.length === 0) this.#next++
-      if (respond === undefined) continue
-      respond({ outcome: 'done', results })
-      budget.spend(results.length)
-    }
-    this.pending = this.#next < this.#executed.length
-    if (this.pending) return
-    this.#executed.length = 0
-    this.#next = 0
+    this.#responses.run(budget)
   }
 
   /** Called when an own instance became a no-op. Its batch did not execute, and is proposed again before newer ones. */
@@ -254,11 +288,8 @@ export class Proposals implements TurnPart {
     if (queued === undefined) return
     this.#running.delete(slot)
     this.#admission.rejected(queued.work)
-    for (const entry of queued.entries) {
-      if (entry.key !== null) this.#bySession.delete(entry.key)
-      const message = 'the request was applied while this replica was lagging, so its result is not available here'
-      this.#respondAll(entry, { outcome: 'unknown', code: ErrorCode.timeout, message })
-    }
+    const message = 'the request was applied while this replica was lagging, so its result is not available here'
+    for (const entry of queued.entries) this.#lose(entry, { outcome: 'unknown', code: ErrorCode.timeout, message })
   }
 
   /**
@@ -274,21 +305,28 @@ export class Proposals implements TurnPart {
     if (!here) for (const slot of [...this.#running.keys()]) this.executedElsewhere(slot)
     this.#close()
     const groups: UnexecutedGroup[] = []
+    const carry = (entry: Entry, group: Uint8Array) => {
+      const { waiters, deadlineMs, requester, remainder } = entry
+      if (remainder !== null && remainder.results.count > 0) return this.#done(entry, remainder.finish(Status.deferred))
+      entry.waiters = []
+      if (waiters.length > 0) groups.push({ group: remainder?.whole() ?? group, deadlineMs, waiters, requester })
+    }
     const inOrder = [...this.#running.values(), ...this.#queue].sort((a, b) => a.order - b.order)
     for (const { batch, entries, ofClients } of inOrder) {
       let at = 0
       for (const entry of entries) {
         const end = ofClients ? at + groupSize(batch.commands, at) : at
-        const { waiters, deadlineMs } = entry
-        entry.waiters = []
-        if (!ofClients) for (const respond of waiters) respond(CLOSED)
-        else if (waiters.length > 0) groups.push({ group: batch.commands.subarray(at, end), deadlineMs, waiters })
+        this.#allowances.release(entry, 0)
+        if (ofClients) carry(entry, withoutAllowance(batch.commands.subarray(at, end)))
+        else entry.respondAll(CLOSED)
         at = end
       }
     }
+    for (const entry of this.#resends.takeParked()) carry(entry, NOTHING)
     this.#running.clear()
     this.#queue = []
     this.#bySession.clear()
+    this.run(UNLIMITED)
     return groups
   }
 
@@ -298,11 +336,16 @@ export class Proposals implements TurnPart {
    */
   poll(nowMs: number): void {
     this.#shed(nowMs)
+    if (!this.#resends.isEmpty) {
+      this.#resends.poll(nowMs)
+      this.#options.arm()
+    }
     this.#reportUnknown((entry) => entry.deadlineMs <= nowMs, ErrorCode.timeout, 'request timed out')
   }
 
   discount(ms: number): void {
     for (const entry of this.#allEntries()) entry.deadlineMs += ms
+    this.#resends.discount(ms)
     if (this.#sinceMs !== null) this.#sinceMs += ms
     for (const queued of [...this.#running.values(), ...this.#queue]) {
       if (queued.sinceMs !== null) queued.sinceMs += ms
@@ -325,12 +368,13 @@ export class Proposals implements TurnPart {
       runningLimit: limit,
       flightMs,
       waiting: this.waiting,
-      waitingBytes: this.#queuedBytes + this.#builder.length,
+      waitingBytes: this.#waitingBytes,
+      resends: { ...this.#resends.counts },
     }
   }
 
   get dueMs(): number {
-    return this.#running.size + this.#builder.length + this.#queue.length > 0 ? 0 : Number.POSITIVE_INFINITY
+    return this.#running.size > 0 || this.hasWork ? 0 : Number.POSITIVE_INFINITY
   }
 
   /** The number of entries for which a client is still waiting. */
@@ -340,16 +384,25 @@ export class Proposals implements TurnPart {
     return count
   }
 
+  get #hasBatch(): boolean {
+    return this.#builder.length > 0 || this.#queue.length > 0
+  }
+
+  get #waitingBytes(): number {
+    return this.#queuedBytes + this.#builder.length + this.#resends.parkedBytes
+  }
+
   get #mayPropose(): boolean {
     const { window } = this.#options
-    return this.#running.size < window && this.#admission.open && this.hasWork
+    return this.#running.size < window && this.#admission.open && this.#hasBatch
   }
 
   *#allEntries(): Generator<Entry> {
-    for (let at = this.#next; at < this.#executed.length; at++) yield (this.#executed[at] as Executed).entry
+    yield* this.#responses.entries()
     for (const { entries } of this.#running.values()) yield* entries
     for (const { entries } of this.#queue) yield* entries
     yield* this.#entries
+    yield* this.#resends.parked
   }
 
   #reportUnknown(which: (entry: Entry) => boolean, code: ErrorCode, message: string): void {
@@ -361,14 +414,29 @@ export class Proposals implements TurnPart {
         entry.late ??= []
         entry.late.push(listener)
       }
-      this.#respondAll(entry, { outcome: 'unknown', code, message, onLateResults })
+      entry.respondAll({ outcome: 'unknown', code, message, onLateResults })
     }
   }
 
-  #respondAll(entry: Entry, response: GroupResponse): void {
-    const { waiters } = entry
-    entry.waiters = []
-    for (const respond of waiters) respond(response)
+  #done(entry: Entry, results: Uint8Array): void {
+    if (entry.key !== null) this.#bySession.delete(entry.key)
+    this.#responses.add(entry, results)
+  }
+
+  #settle(entry: Entry, response: GroupResponse): void {
+    if (response.outcome === 'done') {
+      this.#done(entry, response.results)
+      return this.#options.arm()
+    }
+    if (entry.key !== null) this.#bySession.delete(entry.key)
+    entry.respondAll(response)
+  }
+
+  /** Ends an attempt that will not execute here. */
+  #lose(entry: Entry, response: GroupResponse): void {
+    this.#allowances.release(entry, 0)
+    if (entry.remainder === null) this.#settle(entry, response)
+    else this.#resends.lost(entry, response)
   }
 
   /** Prepares the group in the current batch, or in a new one if its keys do not fit. */
@@ -388,7 +456,7 @@ export class Proposals implements TurnPart {
     const { clock, requestTimeoutMs, arm } = this.#options
     arm()
     const batch = { footprint: Uint32Array.of(footprint), commands }
-    const entries = [{ waiters: [respond], key: null, deadlineMs: clock.now() + requestTimeoutMs }]
+    const entries = [new Entry([respond], null, clock.now() + requestTimeoutMs, ANY_REQUESTER)]
     return { order, batch, entries, ofClients: false, isBlocked: false, work: 0, sinceMs: null, proposedMs: null }
   }
 
@@ -435,14 +503,11 @@ export class Proposals implements TurnPart {
   }
 
   #refuse({ entries }: QueuedBatch): void {
-    for (const entry of entries) {
-      if (entry.key !== null) this.#bySession.delete(entry.key)
-      this.#respondAll(entry, { outcome: 'refused', code: ErrorCode.busy, message: BUSY })
-    }
+    for (const entry of entries) this.#lose(entry, { outcome: 'refused', code: ErrorCode.busy, message: BUSY })
   }
 
   #isOverloaded(group: Uint8Array, nowMs: number): boolean {
-    const bytes = this.#queuedBytes + this.#builder.length
+    const bytes = this.#waitingBytes
     const oldest = this.#queue.find(({ proposedMs, work }) => proposedMs === null && work > 0)
     const oldestMs = (oldest ?? { sinceMs: this.#sinceMs }).sinceMs ?? nowMs
     if (bytes > 0 && bytes + group.length > MAX_WAITING_BYTES) return true
@@ -463,6 +528,8 @@ export class Proposals implements TurnPart {
     return this.#bySession.has(`${group.session()}:${group.first}:${group.count}`)
   }
 }
+
+const NO_REPORTS: GroupReports = { growths: [], halts: new Map() }
 
 const BUSY = 'too many commands are waiting'
 

@@ -5,7 +5,8 @@ import { GroupKind, GroupReader } from '../../execution/groups.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { NOTHING, ResultWriter, Status } from '../../execution/results.ts'
 import type { Read } from '../../protocol/open-reads.ts'
-import type { Respond } from '../requests.ts'
+import type { Requester, Respond } from '../requests.ts'
+import type { MaxAllowances } from './allowances.ts'
 
 /** The maximum number of waiting reads; more are refused. A busy replica serves this many in a fraction of a second. */
 export const MAX_OPEN_READS = 1 << 16
@@ -31,6 +32,7 @@ export interface ReadGroup {
   /** The time from which the timeout of the group counts, in ms. */
   sinceMs: number
   readonly respond: Respond
+  readonly requester: Requester
   readonly queue: ReadQueue
   /** How much the group counts towards the limit of its queue. */
   readonly count: number
@@ -100,7 +102,7 @@ export class ReadQueue {
   }
 
   /** Adds a group that counts as `count` reads, and copies its bytes. Throws an `EpaxosError` with code `busy`. */
-  add(bytes: Uint8Array, sinceMs: number, respond: Respond, count = 1): ReadGroup {
+  add(bytes: Uint8Array, sinceMs: number, respond: Respond, requester: Requester, count = 1): ReadGroup {
     if (this.#count + count > this.#max || this.#bytes + bytes.length > MAX_OPEN_BYTES) {
       throw new EpaxosError(ErrorCode.busy, `too many ${this.#name} are waiting`)
     }
@@ -108,6 +110,7 @@ export class ReadQueue {
       bytes: bytes.slice(),
       sinceMs,
       respond,
+      requester,
       queue: this,
       count,
       reads: [],
@@ -137,9 +140,12 @@ export class AppliedReads {
   readonly #machine: StateMachine
   readonly #reader = new GroupReader()
   readonly #prefetcher: Prefetcher
-  readonly #results = new ResultWriter()
+  readonly #maxAllowances: MaxAllowances
+  readonly #results: ResultWriter
 
-  constructor(machine: StateMachine) {
+  constructor(machine: StateMachine, maxAllowances: MaxAllowances) {
+    this.#maxAllowances = maxAllowances
+    this.#results = new ResultWriter(maxAllowances.exceeded)
     this.#machine = machine
     this.#prefetcher = new Prefetcher(machine)
   }
@@ -148,18 +154,24 @@ export class AppliedReads {
    * Applies the first `count` commands of a validated group. The rest get the status `crowded`, as do those whose entry
    * in `reads` is not done.
    */
-  apply(bytes: Uint8Array, reads: readonly StateRead[] | null, count = Number.POSITIVE_INFINITY): Uint8Array {
+  apply(
+    bytes: Uint8Array,
+    requester: Requester,
+    reads: readonly StateRead[] | null,
+    count = Number.POSITIVE_INFINITY,
+  ): Uint8Array {
     const [reader, results] = [this.#reader, this.#results]
     reader.reopen(bytes, 0)
     this.#prefetcher.begin(bytes)
-    results.beginGroup()
+    const allowance = this.#maxAllowances.of(requester)
+    results.beginGroup(allowance.reply)
     this.work = 0
     while (reader.next()) {
       this.#prefetcher.step()
       const { commandStart, commandEnd } = reader
       const isDone = reads === null || (reads[reader.index] as StateRead).done
       if (isDone && reader.index < count && this.work < MAX_GROUP_WORK) {
-        this.work += results.read(this.#machine, bytes, commandStart, commandEnd)
+        this.work += results.read(this.#machine, bytes, commandStart, commandEnd, allowance)
       } else results.add(Status.crowded, NOTHING)
     }
     results.endGroup()
@@ -169,6 +181,6 @@ export class AppliedReads {
 
 /** Opens the group, and returns whether the bytes are exactly one group of commands. */
 export function isOneGroup(reader: GroupReader, bytes: Uint8Array): boolean {
-  reader.open(bytes, 0)
+  reader.openFromClient(bytes)
   return reader.kind === GroupKind.commands && reader.end === bytes.length
 }

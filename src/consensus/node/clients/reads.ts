@@ -7,7 +7,7 @@ import { addFootprint, addTime, type Queries, refusalOf, type StateMachine } fro
 import { ResultWriter } from '../../execution/results.ts'
 import type { Core } from '../../protocol/core.ts'
 import type { ExecutedSet } from '../../protocol/executed.ts'
-import type { Respond } from '../requests.ts'
+import { ANY_REQUESTER, type Requester, type Respond } from '../requests.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
 import type { UnexecutedGroup } from './proposals.ts'
 import { AppliedReads, isOneGroup, MAX_OPEN_READS, type ReadGroup, ReadQueue, StateRead } from './read-groups.ts'
@@ -30,7 +30,8 @@ const QUERIES_MS = 5
 /** How recent the state must be for a query: current, at least as recent as a token, or arbitrary. */
 type Needed = 'linearizable' | Vector | 'stale'
 
-interface ReadsOptions extends Pick<PartOptions, 'machine' | 'time' | 'clock' | 'arm' | 'requestTimeoutMs'> {
+interface ReadsOptions
+  extends Pick<PartOptions, 'machine' | 'maxAllowances' | 'time' | 'clock' | 'arm' | 'requestTimeoutMs'> {
   readonly core: Pick<Core, 'read' | 'readUpTo' | 'countUnwritten'> & { readonly executed: Pick<ExecutedSet, 'vector'> }
 }
 
@@ -74,7 +75,7 @@ export class Reads implements TurnPart {
   /** The group of queries that is partly executed; null if there is none. */
   #currentQueries: ReadGroup | null = null
   readonly #queryReader = new GroupReader()
-  readonly #queryResults = new ResultWriter()
+  readonly #queryResults: ResultWriter
   readonly #queryMachine: Pick<StateMachine, 'apply'> = {
     apply: (bytes, start, end, result) => this.#machineQueries.evaluate(bytes, start, end, result),
   }
@@ -83,7 +84,8 @@ export class Reads implements TurnPart {
 
   constructor(options: ReadsOptions) {
     this.#options = options
-    this.#applied = new AppliedReads(options.machine)
+    this.#applied = new AppliedReads(options.machine, options.maxAllowances)
+    this.#queryResults = new ResultWriter(options.maxAllowances.exceeded)
   }
 
   /** The number of waiting groups of key reads. */
@@ -107,24 +109,38 @@ export class Reads implements TurnPart {
    * @param upTo the state must contain every instance up to this vector, and no peer is asked; null for a quorum read
    * @param isOrdered the reads take effect in their order: see `ReadMode`
    */
-  submit(bytes: Uint8Array, nowMs: number, upTo: Vector | null, respond: Respond, isOrdered = false): boolean {
+  submit(
+    bytes: Uint8Array,
+    nowMs: number,
+    upTo: Vector | null,
+    respond: Respond,
+    isOrdered = false,
+    requester = ANY_REQUESTER,
+  ): boolean {
     if (!this.#readsSingleKeys(bytes, this.#options.time)) return false
-    this.#add(bytes, nowMs, upTo, respond, isOrdered)
+    this.#add(bytes, nowMs, upTo, respond, isOrdered, requester)
     return true
   }
 
   /** Like {@link submit}, for a group of the previous epoch. It keeps its stamp: the time may not be known yet. */
-  takeOver({ group, deadlineMs, isOrdered }: CarriedReads, respond: Respond): void {
+  takeOver({ group, deadlineMs, isOrdered, requester }: CarriedReads, respond: Respond): void {
     this.#readsSingleKeys(group, null)
-    this.#add(group, deadlineMs - this.#options.requestTimeoutMs, null, respond, isOrdered)
+    this.#add(group, deadlineMs - this.#options.requestTimeoutMs, null, respond, isOrdered, requester)
   }
 
   /** Adds the group that {@link #readsSingleKeys} has opened. */
-  #add(bytes: Uint8Array, nowMs: number, upTo: Vector | null, respond: Respond, isOrdered: boolean): void {
+  #add(
+    bytes: Uint8Array,
+    nowMs: number,
+    upTo: Vector | null,
+    respond: Respond,
+    isOrdered: boolean,
+    requester: Requester,
+  ): void {
     const { count } = this.#reader
     let group: ReadGroup
     try {
-      group = this.#keys.add(bytes, nowMs, respond, count)
+      group = this.#keys.add(bytes, nowMs, respond, requester, count)
     } catch (error) {
       this.counts.refused++
       throw error
@@ -187,9 +203,9 @@ export class Reads implements TurnPart {
    * Accepts a group of queries, and copies its bytes; `respond` is then called exactly once, later. Throws an
    * `EpaxosError` if the group is refused.
    */
-  query(bytes: Uint8Array, needed: Needed, respond: Respond): void {
+  query(bytes: Uint8Array, needed: Needed, respond: Respond, requester = ANY_REQUESTER): void {
     this.#checkQueries(bytes)
-    const group = this.#queries.add(bytes, this.#options.clock.now(), respond)
+    const group = this.#queries.add(bytes, this.#options.clock.now(), respond, requester)
     this.hasWork = true
     if (needed === 'stale') {
       group.left = 0
@@ -247,9 +263,9 @@ export class Reads implements TurnPart {
       if (!group.open) continue
       if (group.left === 0) this.counts.complete++
       else this.counts.partial++
-      const { bytes, reads, respond } = group
+      const { bytes, reads, respond, requester } = group
       this.#close(group)
-      const results = this.#applied.apply(bytes, reads, this.#countInOrder(group))
+      const results = this.#applied.apply(bytes, requester, reads, this.#countInOrder(group))
       budget.spend((reads.length - 1) * COMMAND_WORK + bytes.length + this.#applied.work)
       respond({ outcome: 'done', results })
     }
@@ -281,14 +297,15 @@ export class Reads implements TurnPart {
 
   /** Continues to execute a group of queries, and returns whether it has responded. */
   #continueQueries(group: ReadGroup, endMs: number): boolean {
-    const { bytes, respond } = group
-    const { clock } = this.#options
+    const { bytes, respond, requester } = group
+    const { clock, maxAllowances } = this.#options
+    const allowance = maxAllowances.of(requester)
     const [reader, results] = [this.#queryReader, this.#queryResults]
     if (this.#currentQueries !== group) {
       this.#currentQueries = group
       reader.reopen(bytes, 0)
       results.take()
-      results.beginGroup()
+      results.beginGroup(allowance.reply)
       reader.next()
     }
     while (reader.index < reader.count) {
@@ -297,7 +314,7 @@ export class Reads implements TurnPart {
       try {
         const steps = this.#machineQueries.prepare(bytes, commandStart, commandEnd)
         if (steps !== null) for (const _ of steps) if (clock.now() >= endMs) return false
-        results.read(this.#queryMachine, bytes, commandStart, commandEnd)
+        results.read(this.#queryMachine, bytes, commandStart, commandEnd, allowance)
       } catch (error) {
         results.fail(error)
       }
@@ -347,7 +364,8 @@ export class Reads implements TurnPart {
     return [...this.#keys.groups].map((group) => {
       this.#close(group)
       const deadlineMs = group.sinceMs + requestTimeoutMs
-      return { group: group.bytes, deadlineMs, waiters: [group.respond], isOrdered: group.orderedSince !== null }
+      const { bytes, respond, requester, orderedSince } = group
+      return { group: bytes, deadlineMs, waiters: [respond], requester, isOrdered: orderedSince !== null }
     })
   }
 

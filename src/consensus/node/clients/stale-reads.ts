@@ -4,8 +4,8 @@ import type { Budget } from '../../execution/batch-execution.ts'
 import { GroupReader } from '../../execution/groups.ts'
 import { addFootprint, addTime } from '../../execution/machine.ts'
 import { ResultBuffer } from '../../execution/result-buffer.ts'
-import { NO_HALT } from '../../execution/results.ts'
-import { type GroupResponse, type Respond, refusalBy } from '../requests.ts'
+import { excessError, NO_HALT } from '../../execution/results.ts'
+import { ANY_REQUESTER, type GroupResponse, type Requester, type Respond, refusalBy } from '../requests.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
 import { AppliedReads, isOneGroup, MAX_OPEN_READS, ReadQueue } from './read-groups.ts'
 
@@ -30,19 +30,19 @@ export class StaleReads implements TurnPart {
 
   constructor(options: StaleReadsOptions) {
     this.#options = options
-    this.#applied = new AppliedReads(options.machine)
+    this.#applied = new AppliedReads(options.machine, options.maxAllowances)
   }
 
   /**
    * Serves a group of commands from the current state, immediately if the budget of the turn allows. An empty group is
    * a health check: it asks whether the replica is ready.
    */
-  submit(bytes: Uint8Array, respond: Respond): void {
+  submit(bytes: Uint8Array, respond: Respond, requester = ANY_REQUESTER): void {
     const { budget, arm } = this.#options
     this.hasWork = true
-    if (this.#waiting.groups.size === 0 && !budget.spent) return this.#serve(bytes, respond)
+    if (this.#waiting.groups.size === 0 && !budget.spent) return this.#serve(bytes, respond, requester)
     try {
-      this.#waiting.add(bytes, 0, respond)
+      this.#waiting.add(bytes, 0, respond, requester)
       arm()
     } catch (error) {
       respond(refusalBy(error))
@@ -56,19 +56,19 @@ export class StaleReads implements TurnPart {
     for (const group of this.#waiting.groups) {
       if (budget.spent) break
       this.#waiting.close(group)
-      this.#serve(group.bytes, group.respond)
+      this.#serve(group.bytes, group.respond, group.requester)
     }
     this.hasWork = this.#waiting.groups.size > 0
     if (this.hasWork) arm()
   }
 
-  #serve(bytes: Uint8Array, respond: Respond): void {
+  #serve(bytes: Uint8Array, respond: Respond, requester: Requester): void {
     const { budget } = this.#options
     let response: GroupResponse
     budget.resume()
     this.#applied.work = 0
     try {
-      response = { outcome: 'done', results: this.#results(bytes) }
+      response = { outcome: 'done', results: this.#results(bytes, requester) }
     } catch (error) {
       response = refusalBy(error)
     }
@@ -76,14 +76,14 @@ export class StaleReads implements TurnPart {
     respond(response)
   }
 
-  #results(bytes: Uint8Array): Uint8Array {
+  #results(bytes: Uint8Array, requester: Requester): Uint8Array {
     const reader = this.#reader
     if (!isOneGroup(reader, bytes))
       throw new EpaxosError(ErrorCode.malformed, 'malformed request: expected a list of commands, and nothing after it')
     const notReady = reader.count === 0 ? this.#options.notReady() : null
     if (notReady !== null) throw new EpaxosError(ErrorCode.notReady, notReady)
     while (reader.next()) this.#check(bytes, reader.commandStart, reader.commandEnd)
-    return this.#applied.apply(bytes, null)
+    return this.#applied.apply(bytes, requester, null)
   }
 
   /** Stamps the command. Throws an `EpaxosError` if it is not valid as a stale read. */
@@ -98,7 +98,7 @@ export class StaleReads implements TurnPart {
 
   /**
    * Applies one read-only command to the current state, and returns its result. Throws a `CommandError` (`refused`) if
-   * the command is invalid or writes, and propagates errors of the state machine.
+   * the command is invalid, writes or exceeds a limit, and propagates errors of the state machine.
    */
   read(command: Uint8Array): Uint8Array {
     try {
@@ -108,12 +108,15 @@ export class StaleReads implements TurnPart {
       throw new CommandError(code, 'refused', message)
     }
     const result = new ResultBuffer()
+    const allowance = this.#options.maxAllowances.of(ANY_REQUESTER)
     result.begin()
+    result.allow(allowance)
     const { machine, budget } = this.#options
     budget.resume()
     machine.apply(command, 0, command.length, result)
     this.hasWork = true
     budget.spend(result.work)
+    if (result.excess !== null) throw excessError(result.excess.resource, allowance[result.excess.resource])
     if (result.isHalted) throw new CommandError(ErrorCode.badCommand, 'refused', NO_HALT)
     return result.copy()
   }

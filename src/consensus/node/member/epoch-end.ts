@@ -237,9 +237,9 @@ export class EpochEnd {
   takeOver(carried: InFlight): void {
     const { proposals, reads, options } = this.#member
     const nowMs = options.clock.now()
-    for (const { group, deadlineMs, waiters } of carried.proposals) {
+    for (const { group, deadlineMs, waiters, requester } of carried.proposals) {
       for (const respond of waiters)
-        retake(respond, () => proposals.submit(group, nowMs, respond, deadlineMs, 'carried'))
+        retake(respond, () => proposals.submit(group, nowMs, respond, requester, deadlineMs, 'carried'))
     }
     for (const read of carried.reads) {
       for (const respond of read.waiters) retake(respond, () => reads.takeOver(read, respond))

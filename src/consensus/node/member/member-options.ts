@@ -1,4 +1,5 @@
 import type { Engine } from '../../engine/engine.ts'
+import type { CommandLimits } from '../../execution/allowance.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import type { SessionTable } from '../../execution/sessions.ts'
 import type { SessionLimits } from '../../execution/sweep.ts'
@@ -61,6 +62,8 @@ export interface MemberOptions {
   readonly logger: Logger
   /** The time after which a pending command fails with outcome `unknown`. */
   readonly requestTimeoutMs: number
+  /** The limits on each command that this member accepts; `COMMAND_LIMITS` by default. */
+  readonly commandLimits?: CommandLimits
   readonly timing?: Timing
   /** The maximum number of own unexecuted instances; {@link WINDOW} by default. */
   readonly window?: number

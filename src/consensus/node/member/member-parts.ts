@@ -13,6 +13,7 @@ import { batchReader } from '../checkpoints/restore.ts'
 import { turnBudget } from '../checkpoints/slices.ts'
 import { CHECKPOINT_LIMITS } from '../checkpoints/write-checkpoint.ts'
 import { AgreedTime } from '../clients/agreed-time.ts'
+import { MaxAllowances } from '../clients/allowances.ts'
 import { Expiries, NO_EXPIRIES } from '../clients/expiries.ts'
 import { MemoryLimit } from '../clients/memory-limit.ts'
 import { Proposals } from '../clients/proposals.ts'
@@ -47,6 +48,7 @@ export abstract class MemberParts implements LongCommandListener {
   readonly handshakes: Handshakes
   readonly limits: WriteLimits
   readonly memoryLimit: MemoryLimit
+  readonly maxAllowances: MaxAllowances
   readonly proposals: Proposals
   readonly reads: Reads
   readonly staleReads: StaleReads
@@ -122,11 +124,13 @@ export abstract class MemberParts implements LongCommandListener {
       slotsAhead: options.slotsAhead,
       isThrifty: options.isThrifty,
     })
+    this.maxAllowances = new MaxAllowances(options.commandLimits)
     this.executor = new Executor({
       engine,
       machine,
       executed: this.core.executed,
       ownRow: row,
+      exceeded: this.maxAllowances.exceeded,
       ...(options.sessionLimits === undefined ? {} : { sessionLimits: options.sessionLimits }),
       ...(sessions === null ? {} : { sessions }),
       batchOf: (row, slot) => {
@@ -141,7 +145,7 @@ export abstract class MemberParts implements LongCommandListener {
       onExecuted: (row, slot, results, change) => {
         this.core.markExecuted(row, slot, change)
         this.watches.executed(row, slot)
-        if (results !== null) this.proposals.executed(slot, results, clock.now())
+        if (results !== null) this.proposals.executed(slot, results, clock.now(), this.executor.reports)
       },
       reconfigure: (membership) => this.closesEpoch(membership),
       onSnapshotError: ({ message }) => {
@@ -159,6 +163,7 @@ export abstract class MemberParts implements LongCommandListener {
       clock,
       logger,
       requestTimeoutMs: options.requestTimeoutMs,
+      maxAllowances: this.maxAllowances,
       time: () => this.time.now(),
       notReady: () => this.notReady,
       arm: () => this.arm(),

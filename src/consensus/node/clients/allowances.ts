@@ -1,0 +1,112 @@
+import { type Allowance, COMMAND_LIMITS, type GroupAllowance, NO_LIMITS } from '../../execution/allowance.ts'
+import type { PreparedGroup } from '../../execution/groups.ts'
+import { type ExceededCounts, MAX_GROUP_RESULT_BYTES, noneExceeded } from '../../execution/results.ts'
+import type { Requester } from '../requests.ts'
+import type { Entry } from './entry.ts'
+import type { Remainder } from './remainder.ts'
+
+/** The growth that one attempt to execute a group may cause. */
+export interface Grant {
+  readonly bytes: number
+  /** Whether there is no more room. A write that needs more then fails with `memory_full`, and is not resent. */
+  readonly isFinal: boolean
+}
+
+/** Decides how much the groups that this replica accepts may grow the state. */
+export interface GrowthGrants {
+  /**
+   * Reserves growth for an attempt to execute a group that writes. Returns null if the attempt should wait until
+   * another one has ended. A first attempt does not wait: it gets no growth, and is resent if it needs some.
+   *
+   * @param wanted the bytes with which the attempt will probably not halt
+   * @param needed the bytes without which it will halt at once; 0 if that is unknown
+   */
+  grant(wanted: number, needed: number, requester: Requester): Grant | null
+  /**
+   * Called once for each grant, when its attempt has executed or never will here.
+   *
+   * @param growth the net growth that the attempt caused, which is negative if it freed memory
+   */
+  release(grant: Grant, growth: number, requester: Requester): void
+}
+
+const EVERYTHING: Grant = { bytes: Number.POSITIVE_INFINITY, isFinal: true }
+
+/** The grants of a replica without a memory limit. */
+const UNLIMITED_GROWTH: GrowthGrants = { grant: () => EVERYTHING, release: () => {} }
+
+/** The growth that a group of this size asks for at first. Ordinary commands and the scripts of queues need less. */
+function usualGrowth(bytes: number, commands: number): number {
+  return (16 << 10) + 4 * bytes + 512 * commands
+}
+
+/** The most that a command may use at this replica, and how often commands have needed more. */
+export class MaxAllowances {
+  readonly exceeded: ExceededCounts = noneExceeded()
+  readonly #large: Allowance
+  readonly #standard: Allowance
+
+  constructor({ maxCommandWorkMs, maxCommandMemoryBytes, maxReplyBytes } = COMMAND_LIMITS) {
+    this.#large = { ...NO_LIMITS, work: 1e6 * maxCommandWorkMs, memory: maxCommandMemoryBytes, reply: maxReplyBytes }
+    this.#standard = { ...this.#large, reply: Math.min(maxReplyBytes, MAX_GROUP_RESULT_BYTES) }
+  }
+
+  /** Returns the maximum for the commands of a client. It does not limit growth. */
+  of({ acceptsLargeReplies }: Requester): Allowance {
+    return acceptsLargeReplies ? this.#large : this.#standard
+  }
+}
+
+/** Chooses the allowance of each attempt to execute a group. A result is valid until the next call. */
+export class AttemptAllowances {
+  readonly #max: MaxAllowances
+  readonly #grants: GrowthGrants
+  readonly #allowance = { ...NO_LIMITS, isReplyFinal: true, isGrowthFinal: true, overtakes: false }
+
+  constructor(max: MaxAllowances, grants = UNLIMITED_GROWTH) {
+    this.#max = max
+    this.#grants = grants
+  }
+
+  /** Returns the allowance for a new group of this size. */
+  first(entry: Entry, { count, writeCommands }: PreparedGroup, bytes: number): GroupAllowance {
+    if (writeCommands > 0) entry.grant = this.#grants.grant(usualGrowth(bytes, count), 0, entry.requester)
+    return this.#of(entry, 0, false)
+  }
+
+  /** Returns the allowance for a resent group of this size, or null if the attempt must wait for room. */
+  next(
+    entry: Entry,
+    { count, writeCommands }: PreparedGroup,
+    bytes: number,
+    overtakes: boolean,
+  ): GroupAllowance | null {
+    const { extraGrowth, neededGrowth, results } = entry.remainder as Remainder
+    if (writeCommands > 0) {
+      entry.grant = this.#grants.grant(usualGrowth(bytes, count) + extraGrowth, neededGrowth, entry.requester)
+      if (entry.grant === null) return null
+    }
+    return this.#of(entry, results.bytes, overtakes)
+  }
+
+  /** Ends the current attempt of an entry, which has caused this net growth. */
+  release(entry: Entry, growth: number): void {
+    const { grant, requester } = entry
+    entry.grant = null
+    if (grant !== null) this.#grants.release(grant, growth, requester)
+  }
+
+  /** @param resultBytes what earlier attempts have put into the response */
+  #of({ requester, grant }: Entry, resultBytes: number, overtakes: boolean): GroupAllowance {
+    const { work, memory, reply } = this.#max.of(requester)
+    const allowance = this.#allowance
+    allowance.work = work
+    allowance.memory = memory
+    allowance.reply = reply - resultBytes
+    allowance.isReplyFinal = resultBytes === 0
+    allowance.growth = grant?.bytes ?? 0
+    allowance.isGrowthFinal = grant?.isFinal ?? false
+    allowance.overtakes = overtakes
+    return allowance
+  }
+}
