@@ -1,5 +1,5 @@
 // Builds the Lua interpreter that runs scripts: Lua 5.1.5 from the package lua-wasm-bindings, patched so that a script
-// is deterministic and stops after a number of steps that all replicas agree on. docs/internals/store/scripts.md
+// is deterministic, and all replicas count the same steps and memory for it. docs/internals/store/scripts.md
 // explains each patch. Writes src/store/lua/generated/lua-wasm.ts. With `--check` it only compares, and exits with 1 if
 // the committed file differs. Needs `npm ci --prefix scripts/lua`.
 import { createHash } from 'node:crypto'
@@ -8,6 +8,7 @@ import { createRequire } from 'node:module'
 import { fileURLToPath } from 'node:url'
 import binaryen from 'binaryen'
 import { countLikeRedis } from './count.mjs'
+import { patchLikeRedis } from './patches.mjs'
 
 const { i32, f64, none } = binaryen
 
@@ -45,31 +46,41 @@ const EXPORTS = {
   luaL_newstate: 478,
   luaL_openlibs: 324,
   luaL_loadbuffer: 195,
+  luaL_error: 3,
+  luaL_argerror: 25,
+  luaL_checknumber: 17,
+  luaL_checklstring: 18,
+  luaL_checkinteger: 42,
   lua_pcall: 167,
-  lua_gettop: 490,
+  lua_error: 165,
   lua_settop: 7,
-  lua_type: 4,
+  lua_insert: 62,
   lua_tolstring: 22,
-  lua_tonumber: 145,
   lua_checkstack: 170,
   lua_pushlstring: 15,
   lua_createtable: 61,
+  lua_isnumber: 68,
+  lua_rawget: 88,
+  lua_rawgeti: 27,
   lua_rawset: 168,
   lua_rawseti: 40,
+  malloc: 76,
+  free: 104,
 }
 const PARSE_TEXT = '494'
 const PARSE_BYTECODE = '496'
 const RUN_PROTECTED = '172'
-const RAISE = '165'
-/** os.execute, os.remove and os.rename become the functions by which scripts reach the host, with these numbers. */
-const HOST_FUNCTIONS = { 392: 0, 389: 1, 388: 2 }
+const NEXT = '143'
+const PUSH_CLOSURE = '33'
+/** os.execute becomes the C function behind every host function. The upvalue of its closure selects which one. */
+const HOST_FUNCTION = '392'
 const SBRK = '317'
 const STACK_POINTER = 'global$0'
 /** Where `sbrk` keeps the end of the heap. */
 const HEAP_END = 16_344
 
-/** The last 17 pages of the 16 MiB memory are not heap: the host passes strings there. */
-const HEAP_LIMIT = (256 - 17) << 16
+/** The offsets of the stack pointers in a Lua state, the size of a value, and the offset of a C closure's upvalue. */
+const [TOP, BASE, VALUE_BYTES, UPVALUE] = [8, 12, 16, 24]
 /** The C stack lies between the static data and the heap. */
 const STACK_BOTTOM = 20_512
 /**
@@ -83,7 +94,7 @@ const FRAME_BYTES = 256
 /** An error unwinds the stack, which takes microseconds. */
 const JUMP_STEPS = 1000
 /** The cost of a call to the host. */
-const HOST_STEPS = 40
+const HOST_STEPS = 15
 /** A step pays for 2⁶ copied bytes. */
 const COPY_SHIFT = 6
 
@@ -123,14 +134,17 @@ const int = (value) => module.i32.const(value)
 
 module.addGlobal('steps', i32, true, int(0))
 module.addGlobal('lowest', i32, true, int(0))
+module.addGlobal('granted', i32, true, int(0))
 module.addTag('jump', none, none)
 countLikeRedis(module, walk)
+addNext()
 
 const functions = Array.from({ length: module.getNumFunctions() }, (_, i) =>
   binaryen.getFunctionInfo(module.getFunctionByIndex(i)),
 )
 const own = functions.filter(({ base }) => base === '')
 replaceImports(functions.filter(({ base }) => base !== ''))
+const prepaidLoops = patchLikeRedis(module, walk, pay)
 replaceFunctions()
 const calls = new Map(own.map(({ name }) => [name, instrument(name)]))
 boundDepth()
@@ -149,7 +163,7 @@ function instrument(name) {
   walk(body, (expression, info) => {
     switch (info.id) {
       case binaryen.LoopId:
-        binaryen.Loop.setBody(expression, paid(info.body))
+        if (!prepaidLoops.has(expression)) binaryen.Loop.setBody(expression, paid(info.body))
         break
       case binaryen.StoreId:
         if (binaryen.getExpressionType(info.value) === f64) {
@@ -204,11 +218,12 @@ function paid(body) {
   return module.block(null, [pay(int(1)), body], binaryen.getExpressionType(body))
 }
 
+/** Takes steps from the counter. When it runs out, the host charges them and refills it, or throws. */
 function pay(steps) {
-  const left = global.get('steps', i32)
+  const left = () => global.get('steps', i32)
   return module.block(null, [
-    global.set('steps', module.i32.sub(left, steps)),
-    module.if(module.i32.lt_s(global.get('steps', i32), int(0)), module.unreachable()),
+    global.set('steps', module.i32.sub(left(), steps)),
+    module.if(module.i32.lt_s(left(), int(0)), global.set('steps', module.call('refill', [left()], i32))),
   ])
 }
 
@@ -271,7 +286,7 @@ function signature(params, results) {
   return `(${params}) ${results}`
 }
 
-/** No script reaches a file, a clock or the environment. Two imports stay, as functions of the module. */
+/** Replaces the original imports with functions of the module, so that no script reaches a file or a clock. */
 function replaceImports(imports) {
   for (const { name, base, params, results } of imports) {
     module.removeFunction(name)
@@ -298,26 +313,28 @@ function bodyOf(base) {
 }
 
 function replaceFunctions() {
-  const { load, store, add, and, or, sub, lt_u, gt_u } = module.i32
+  const { load, store, add, and, sub, lt_u, gt_u } = module.i32
   const replace = (name, body) => binaryen.Function.setBody(module.getFunction(name), body)
   // Bytecode is unsafe, so it is parsed as text.
   replace(PARSE_BYTECODE, module.call(PARSE_TEXT, [0, 1, 2, 3].map(arg), i32))
 
-  // The host returns the number of its results, or a negative number to raise the last one as an error.
-  module.addFunctionImport('host', 'host', 'call', binaryen.createType([i32, i32]), i32)
-  for (const [name, number] of Object.entries(HOST_FUNCTIONS)) {
-    const asked = local.tee(1, module.call('host', [arg(0), int(number)], i32), i32)
-    const isError = module.i32.lt_s(asked, int(0))
-    const result = module.if(isError, module.call(RAISE, [arg(0)], i32), arg(1))
-    replace(name, module.block(null, [pay(int(HOST_STEPS)), result], i32))
-  }
+  module.addFunctionImport('refill', 'host', 'refill', i32, i32)
 
-  // The heap never grows the memory, because that could fail on only one replica. It never shrinks, so its end is the
-  // high-water mark.
+  // The running closure is the value below the base of the Lua stack. The host returns the number of its results.
+  module.addFunctionImport('call', 'host', 'call', binaryen.createType([i32, i32]), i32)
+  const closure = load(0, 4, sub(load(BASE, 4, arg(0)), int(VALUE_BYTES)))
+  const selected = module.i32.trunc_s.f64(module.f64.load(UPVALUE, 4, closure))
+  replace(HOST_FUNCTION, module.block(null, [pay(int(HOST_STEPS)), module.call('call', [arg(0), selected], i32)], i32))
+
+  // The heap grows as far as the host has granted, whatever the size of the memory is. Beyond that, the host grants more
+  // or throws, so Lua never sees an allocation fail. The heap never shrinks, so its end is the high-water mark.
+  module.addFunctionImport('grant', 'host', 'grant', i32, i32)
+  const granted = global.get('granted', i32)
   const sbrk = [
     local.set(1, load(0, 4, int(HEAP_END))),
     local.set(2, add(arg(1), and(add(arg(0), int(3)), int(-4)))),
-    module.if(or(lt_u(arg(2), arg(1)), gt_u(arg(2), int(HEAP_LIMIT))), module.return(int(-1))),
+    module.if(lt_u(arg(2), arg(1)), local.set(2, int(-1))),
+    module.if(gt_u(arg(2), granted), global.set('granted', module.call('grant', [arg(2)], i32))),
     store(0, 4, int(HEAP_END), arg(2)),
     arg(1),
   ]
@@ -345,14 +362,27 @@ function replaceFunctions() {
   replace(RUN_PROTECTED, module.block(null, run, i32))
 }
 
+/** The C compiler specialized `lua_next` for a table at index 1. This copy of it takes the table at index -2. */
+function addNext() {
+  const { params, results, vars, body } = binaryen.getFunctionInfo(module.getFunction(NEXT))
+  const copy = module.copyExpression(body)
+  walk(copy, (expression, { id, value }) => {
+    if (id !== binaryen.LocalSetId) return
+    const { offset, ptr } = binaryen.getExpressionInfo(value)
+    if (offset !== BASE || binaryen.getExpressionInfo(ptr).index !== 4) return
+    binaryen.LocalSet.setValue(expression, module.i32.sub(module.i32.load(TOP, 4, ptr), int(2 * VALUE_BYTES)))
+  })
+  module.addFunction('next', params, results, vars, copy)
+}
+
 function setExports() {
   const names = Array.from({ length: module.getNumExports() }, (_, i) =>
     binaryen.getExportInfo(module.getExportByIndex(i)),
   )
   for (const { name } of names) module.removeExport(name)
   for (const [name, number] of Object.entries(EXPORTS)) module.addFunctionExport(String(number), name)
-  for (const name of ['lua_pushnumber', 'lua_pushboolean']) module.addFunctionExport(name, name)
-  for (const name of ['steps', 'lowest']) module.addGlobalExport(name, name)
+  for (const name of ['next', 'pushHostFunction']) module.addFunctionExport(name, name)
+  for (const name of ['steps', 'lowest', 'granted']) module.addGlobalExport(name, name)
   module.addGlobalExport(STACK_POINTER, 'stack')
   module.addMemoryExport('0', 'memory')
 }
@@ -371,18 +401,9 @@ function addHelpers() {
   const mark = module.block(null, [global.set('lowest', arg(0)), module.if(isOut, module.unreachable())])
   module.addFunction('grown', i32, i32, [], module.block(null, [module.if(isLowest, mark), arg(0)], i32))
 
-  // The C compiler inlined these two functions. A value is followed by its type tag.
-  const [TOP, TYPE, VALUE_BYTES, BOOLEAN, NUMBER] = [8, 8, 16, 1, 3]
-  const top = () => module.i32.load(TOP, 4, arg(0))
-  const addPush = (name, type, store, number) => {
-    const params = binaryen.createType([i32, type])
-    const raised = module.i32.store(TOP, 4, arg(0), module.i32.add(top(), int(VALUE_BYTES)))
-    const body = [store, module.i32.store(TYPE, 4, top(), int(number)), raised]
-    module.addFunction(name, params, none, [], module.block(null, body))
-  }
-  const given = canonical(local.get(1, f64))
-  addPush('lua_pushnumber', f64, module.f64.store(0, 8, top(), given), NUMBER)
-  addPush('lua_pushboolean', i32, module.i32.store(0, 4, top(), arg(1)), BOOLEAN)
+  // Replaces the number on top of the Lua stack with the host function that has this number.
+  const pointer = int(inTable().indexOf(HOST_FUNCTION) + 1)
+  module.addFunction('pushHostFunction', i32, none, [], module.call(PUSH_CLOSURE, [arg(0), pointer, int(1)], none))
 }
 
 function write(binary) {

@@ -12,9 +12,6 @@ import type { ScriptTexts } from './script-texts.ts'
 import type { Table } from './table.ts'
 import { applyTransaction } from './transaction.ts'
 
-/** How long a script ran before it accessed an undeclared key is unknown, so it is charged the maximum. */
-const UNDECLARED_WORK = 6_000_000
-
 export interface ScriptResult {
   /** The reply is valid until the next run. */
   readonly reply: Uint8Array
@@ -22,8 +19,6 @@ export interface ScriptResult {
   readonly isAborted: boolean
   /** The script was aborted because one of its commands needs the agreed time, and it was stamped without it. */
   readonly lacksTime?: boolean
-  /** The estimated running time in ns, which is the same on every replica. */
-  readonly work: number
 }
 
 /** A script whose source and SHA-1 are both known. */
@@ -100,10 +95,8 @@ function writeScriptResult(ran: ScriptResult | null, replyBudget: number, result
   if (ran === null) {
     // The client resends the script, and the commands pipelined after it must not overtake it.
     result.halt()
-    result.addWork(UNDECLARED_WORK)
     return writeOutcome(ResultOutcome.undeclared, result)
   }
-  result.addWork(ran.work)
   if (ran.lacksTime === true) return writeOutcome(ResultOutcome.noTime, result)
   if (ran.reply.length > replyBudget) {
     if (replyBudget === MAX_SCRIPT_REPLY_BYTES) return writeOutcome(ResultOutcome.tooLarge, result)

@@ -1,5 +1,7 @@
 import type { Mutant } from './mutant.ts'
 
+const RESTORE = '    this.#memory.restore(snapshot, account)\n'
+
 /** Defects by which a script would do different things at different replicas, or more than it may. */
 export const SCRIPTS: readonly Mutant[] = [
   {
@@ -7,15 +9,36 @@ export const SCRIPTS: readonly Mutant[] = [
     patches: [
       {
         file: 'store/lua/interpreter.ts',
-        from: '    this.#memory.restore(compiled.snapshot)\n',
-        to: '    if (this.#compiled.size === 1) this.#memory.restore(compiled.snapshot)\n',
+        from: RESTORE,
+        to: `    if (account === meter && this.#compiled.size > 1) snapshot = this.#memory.capture()\n${RESTORE}`,
       },
     ],
     hunter: { by: 'test', file: 'store/lua/bound.test.ts' },
   },
   {
     name: 'a script is compiled in the memory that the one before it left',
-    patches: [{ file: 'store/lua/interpreter.ts', from: '    memory.restore(this.#ready)\n', to: '' }],
+    patches: [{ file: 'store/lua/interpreter.ts', from: '#within(this.#ready,', to: '#within(this.#memory.capture(),' }],
+    hunter: { by: 'test', file: 'store/lua/bound.test.ts' },
+  },
+  {
+    name: 'only a replica that has not cached a script is charged for compiling it',
+    patches: [{ file: 'store/lua/interpreter.ts', from: '#within(this.#ready, budget,', to: '#within(this.#ready, meter,' }],
+    hunter: { by: 'test', file: 'store/lua/bound.test.ts' },
+  },
+  {
+    name: 'the heap of a script is charged only where its memory must grow',
+    patches: [{ file: 'store/lua/memory.ts', from: 'this.reserve(more)', to: 'if (end > this.bytes.length) this.reserve(more)' }],
+    hunter: { by: 'test', file: 'store/lua/bound.test.ts' },
+  },
+  {
+    name: 'a memory that cannot grow aborts the script at one replica',
+    patches: [
+      {
+        file: 'store/lua/interpreter.ts',
+        from: '(error instanceof WebAssembly.RuntimeError)',
+        to: '(error instanceof WebAssembly.RuntimeError || error instanceof RangeError)',
+      },
+    ],
     hunter: { by: 'test', file: 'store/lua/bound.test.ts' },
   },
   {

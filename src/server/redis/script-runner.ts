@@ -2,15 +2,14 @@ import { createHash } from 'node:crypto'
 import { EpaxosError, isOutOfMemory } from '../../consensus/errors.ts'
 import { MAX_VALUE_BYTES } from '../../store/commands.ts'
 import { shownKey } from '../../store/databases.ts'
-import type { CallResult } from '../../store/lua/host.ts'
-import { MAX_VALUES_BYTES } from '../../store/lua/interpreter.ts'
 import { ScriptAbort } from '../../store/lua/memory.ts'
 import { MAY_RUN } from '../../store/lua/prelude.ts'
+import { AllowanceExceeded, meter } from '../../store/meter.ts'
 import { mayDo } from '../../store/permission.ts'
 import { takes } from '../../store/redis/row.ts'
 import { ALL_ROLES } from '../../store/roles.ts'
 import type { AppliedCommand, FoundScript, ScriptResult, ScriptRunner } from '../../store/script.ts'
-import { type SentScript, TextForm } from '../../store/script-command.ts'
+import { type SentScript } from '../../store/script-command.ts'
 import type { Principal } from '../auth/accounts.ts'
 import { type Port, RedisCall, type RedisCommand } from './call.ts'
 import { BITS } from './commands/bits.ts'
@@ -27,8 +26,6 @@ import { type RespVersion, RespWriter } from './reply.ts'
 import { type ScriptMessage, withMessages } from './script-messages.ts'
 import { RedisSession } from './session.ts'
 
-/** The estimated cost of one Lua step, in ns. */
-const STEP_WORK = 4
 /** The estimated cost of a command called by a script, in ns, in addition to its steps. */
 const CALL_WORK = 8000
 
@@ -70,15 +67,13 @@ export class RedisScripts implements ScriptRunner {
 
   run(script: FoundScript, apply: (command: Uint8Array) => AppliedCommand): ScriptResult {
     const commands = new ScriptCommands(script, apply, this.#out)
-    const { reply, isAborted, steps } = lua().run({
+    const { reply, isAborted } = lua().run({
       ...script,
-      isPaid: script.form === TextForm.name,
       keys: script.keys.map((key) => shownKey(script.database, key) ?? key),
-      call: (args, version) => commands.call(args, version as RespVersion),
+      call: (args, version) => commands.call(args.map((arg) => Buffer.from(arg.buffer, arg.byteOffset, arg.length)), version as RespVersion),
     })
-    const work = STEP_WORK * steps + CALL_WORK * commands.count
     const { messages, lacksTime } = commands
-    return { reply: isAborted ? reply : withMessages(messages, reply), isAborted, lacksTime, work }
+    return { reply: isAborted ? reply : withMessages(messages, reply), isAborted, lacksTime }
   }
 }
 
@@ -86,8 +81,6 @@ export class RedisScripts implements ScriptRunner {
 class ScriptCommands {
   /** The published messages. Every replica runs the script, but only the client's replica sends them. */
   readonly messages: ScriptMessage[] = []
-  /** The number of commands called. */
-  count = 0
   /** See {@link ScriptResult.lacksTime}. */
   lacksTime = false
   readonly #script: SentScript
@@ -110,19 +103,18 @@ class ScriptCommands {
   }
 
   /** @param args valid during the call */
-  call(args: Buffer[], version: RespVersion): CallResult {
-    this.count++
+  call(args: Buffer[], version: RespVersion): Uint8Array {
+    meter.spend(CALL_WORK)
     const out = this.#out
     out.version = this.#session.version = version
-    let bytes = 0
     try {
       if (args[0]?.length === MAY_RUN.length && args[0].toString() === MAY_RUN)
         out.integer(this.#mayRun(args.slice(1)) ? 1 : 0)
-      else bytes = this.#do(asOne(this.#planOf(args)))
+      else this.#do(asOne(this.#planOf(args)))
     } catch (error) {
       if (error instanceof Failure) throw error.cause
       // Turning this into a script error would make the replies differ between replicas.
-      if (isOutOfMemory(error)) throw error
+      if (isOutOfMemory(error) || error instanceof AllowanceExceeded) throw error
       replyOf(refusalOf(error), [], out)
     }
     const reply = out.take()
@@ -131,14 +123,12 @@ class ScriptCommands {
       this.lacksTime = true
       throw new ScriptAbort(reply)
     }
-    return { reply, bytes }
+    return reply
   }
 
-  /** Writes the reply; returns how many bytes the store has read and written. */
-  #do(first: Plan): number {
-    let bytes = 0
-    // A script that processes more bytes than this has run out of steps.
-    for (let plan: Plan | null = first; plan !== null && bytes < MAX_VALUES_BYTES; ) {
+  /** Runs a plan, and writes its reply. */
+  #do(first: Plan): void {
+    for (let plan: Plan | null = first; plan !== null; ) {
       const command = commandOf(plan)
       if (command === undefined) {
         replyOf(plan, [], this.#out)
@@ -146,10 +136,8 @@ class ScriptCommands {
       }
       if (!this.#mayDo(plan, command)) throw new RedisError(NO_ACCESS)
       const applied = this.#applied(command)
-      bytes += applied.bytes * (plan.effort ?? 1)
       plan = write(plan, applied.result, this.#out)
     }
-    return bytes
   }
 
   /**

@@ -1,34 +1,28 @@
 import { createHash } from 'node:crypto'
-import { bits, neededNumbers } from './bits.ts'
+import { BIT } from './bits.ts'
+import { CMSGPACK } from './cmsgpack.ts'
+import { decodeJson } from './json-decoder.ts'
+import { encodeJson } from './json-encoder.ts'
+import { JSON_DEFAULTS, settingFunctions } from './json-settings.ts'
 import { LuaMemory } from './memory.ts'
 import { ReplyReader } from './replies.ts'
+import { type HostFunction, LuaStack, Type } from './stack.ts'
+import { STRUCT } from './struct.ts'
 
-/** The host functions that scripts call. */
-const Callee = { ask: 0, call: 1, pcall: 2 } as const
-/** The requests that the first argument selects, numbered as in prelude.ts. */
-const HostRequest = { input: 1, text: 2, name: 3, sha1: 4, speak: 5, bit: 16 } as const
-
-/** The Lua type codes of arguments. */
-const Type = { none: -1, number: 3, string: 4 } as const
-
-/** The steps charged per command and per argument. Argument and reply bytes are charged by `BYTES_PER_STEP`. */
-const COMMAND_STEPS = 50
-const ARGUMENT_STEPS = 10
-/** The extra steps for an error reply, which usually involves a thrown exception. */
-const ERROR_STEPS = 2000
-/** Extra steps for a numeric argument that is not a safe integer: formatting its 17 digits takes 1 to 2 µs. */
-const FLOAT_ARGUMENT_STEPS = 300
-const BYTES_PER_STEP = 8
-/** The value bytes read or written per step: some commands inspect each byte, others copy and hash it. */
-export const VALUE_BYTES_PER_STEP = 8
+/** The cost of passing a command and each of its arguments to the store, in ns. The store charges for the rest. */
+const COMMAND_WORK = 200
+const ARGUMENT_WORK = 100
+/** The extra cost of an error reply, in ns: it usually involves a thrown exception. */
+const ERROR_WORK = 8000
+/** The cost of a SHA-1, and of each of its bytes, in ns. */
+const SHA1_WORK = 2000
+const SHA1_BYTE_WORK = 2
 
 /** The input of a script. */
 export interface ScriptInput {
   readonly text: Uint8Array
   /** The SHA-1 of the text. */
   readonly name: Uint8Array
-  /** True if the compilation steps have already been charged. */
-  readonly isPaid: boolean
   readonly keys: readonly Uint8Array[]
   readonly args: readonly Uint8Array[]
   /** The seed of `math.random`. */
@@ -36,165 +30,107 @@ export interface ScriptInput {
   /** The RESP version of the script's reply: 2 or 3. */
   readonly version: number
   /**
-   * Runs a Redis command. The arguments are valid only during the call. Throws to abort the script: see `ScriptAbort`.
+   * Runs a Redis command, which charges the meter itself. The arguments are valid only during the call. Throws to abort
+   * the script: see `ScriptAbort`.
    *
    * @param version the RESP version of the reply
+   * @returns the RESP reply, which must stay valid until the next call
    */
-  call(args: Buffer[], version: number): CallResult
+  call(args: Uint8Array[], version: number): Uint8Array
 }
 
-/** The reply and the cost of a command that a script called. */
-export interface CallResult {
-  readonly reply: Uint8Array
-  /** The value bytes read or written, which are charged as steps. */
-  readonly bytes: number
-}
+const NO_COMMAND = Buffer.from('-ERR Please specify at least one argument for this redis lib call\r\n')
+const WRONG_ARGUMENT = Buffer.from('-ERR Lua redis lib command arguments must be strings or integers\r\n')
 
-const NO_COMMAND = refused('Please specify at least one argument for this redis lib call')
-const WRONG_ARGUMENT = refused('Lua redis lib command arguments must be strings or integers')
-
-function refused(why: string): CallResult {
-  return { reply: Buffer.from(`-ERR ${why}\r\n`), bytes: 0 }
-}
-
-/** Implements the host functions that scripts call. Arguments and results are passed on the Lua stack. */
+/** The functions that scripts call outside of Lua: commands, and the libraries that Redis implements in C. */
 export class ScriptHost {
-  readonly memory = new LuaMemory((L, called) => this.#dispatch(L, called))
-  readonly #replies = new ReplyReader(this.memory)
-  #run: ScriptInput | null = null
+  readonly memory: LuaMemory = new LuaMemory((L, number) => {
+    this.stack.L = L
+    return (this.#functions[number] as HostFunction)(this.stack)
+  })
+  readonly stack: LuaStack = new LuaStack(this.memory)
   /** The RESP version in which the script receives replies. */
-  #version = 2
+  version = 2
+  readonly #functions: HostFunction[] = []
+  readonly #replies = new ReplyReader(this.stack)
+  readonly #json = { ...JSON_DEFAULTS }
+  #input: ScriptInput | null = null
 
-  begin(run: ScriptInput): void {
-    this.#run = run
-    this.#version = 2
+  /** Begins a run, or ends it with null. What a script has configured ends with it. */
+  use(input: ScriptInput | null): void {
+    this.#input = input
+    this.version = 2
+    Object.assign(this.#json, JSON_DEFAULTS)
+    this.stack.output.reset()
   }
 
-  /** @returns the number of results, negative if the last one is an error to raise */
-  #dispatch(L: number, called: number): number {
-    if (called === Callee.ask) return this.#serveRequest(L, this.#run as ScriptInput)
-    return this.#call(L, this.#run as ScriptInput) && called === Callee.call ? -1 : 1
-  }
-
-  #serveRequest(L: number, run: ScriptInput): number {
-    const { memory } = this
-    const request = memory.lua.lua_tonumber(L, 1)
-    switch (request) {
-      case HostRequest.input:
-        this.#push(L, run.keys)
-        this.#push(L, run.args)
-        memory.lua.lua_pushnumber(L, run.seed)
-        memory.lua.lua_pushnumber(L, run.version)
-        return 4
-      case HostRequest.text:
-        memory.push(L, run.text)
-        return 1
-      case HostRequest.name:
-        return this.#sha1(L, run.text)
-      case HostRequest.sha1:
-        return this.#sha1(L, memory.text(L, 2) ?? new Uint8Array(0))
-      case HostRequest.speak:
-        this.#version = memory.lua.lua_tonumber(L, 2)
-        return 0
-      default:
-        return this.#bits(L, request - HostRequest.bit - 1)
+  /** Pushes a table of all libraries by name. Only prelude.ts sees the library `host`. */
+  pushLibraries(): void {
+    const { stack } = this
+    const json = this.#json
+    const libraries: Record<string, Readonly<Record<string, HostFunction>>> = {
+      bit: BIT,
+      cmsgpack: CMSGPACK,
+      struct: STRUCT,
+      cjson: { ...settingFunctions(json), encode: () => encodeJson(stack, json), decode: () => decodeJson(stack, json) },
+      host: {
+        call: () => (this.#call() ? stack.raise() : 1),
+        pcall: () => {
+          this.#call()
+          return 1
+        },
+        sha1: () => this.#sha1(stack.coerce(1) ? stack.bytes(1) : ''),
+        name: () => this.#sha1((this.#input as ScriptInput).text),
+        null: () => {
+          stack.pushNull()
+          return 1
+        },
+        setresp: () => {
+          this.version = stack.number(1)
+          return 0
+        },
+      },
     }
-  }
-
-  /** Charges steps, and aborts the script like a trap if none are left. */
-  #charge(count: number): void {
-    const { steps } = this.memory.lua
-    steps.value -= Math.ceil(count)
-    if (steps.value < 0) throw new WebAssembly.RuntimeError('no steps are left')
+    stack.pushTable()
+    for (const [library, functions] of Object.entries(libraries)) {
+      stack.pushText(library)
+      stack.pushTable()
+      for (const [name, run] of Object.entries(functions)) {
+        stack.pushText(name)
+        stack.pushNumber(this.#functions.push(run) - 1)
+        this.memory.lua.pushHostFunction(stack.L)
+        stack.setField()
+      }
+      stack.setField()
+    }
   }
 
   /** Runs the command on the stack, and pushes its reply. Returns whether the reply is an error. */
-  #call(L: number, run: ScriptInput): boolean {
-    const { memory } = this
-    const count = memory.lua.lua_gettop(L)
-    const args: Buffer[] = []
-    let size = 0
-    for (let at = 1; at <= count; at++) {
-      const arg = this.#argument(L, at)
-      if (arg === null) break
-      args.push(arg)
-      size += arg.length
-    }
-    this.#charge(COMMAND_STEPS + ARGUMENT_STEPS * count + size / BYTES_PER_STEP)
-    const areValid = args.length === count
-    const refusal = areValid ? NO_COMMAND : WRONG_ARGUMENT
-    const { reply, bytes } = areValid && count > 0 ? run.call(args, this.#version) : refusal
-    this.#charge(bytes / VALUE_BYTES_PER_STEP + reply.length / BYTES_PER_STEP)
-    const isError = this.#replies.push(L, reply)
-    if (isError) this.#charge(ERROR_STEPS)
+  #call(): boolean {
+    const isError = this.#replies.push(this.#reply())
+    if (isError) this.memory.spend(ERROR_WORK)
     return isError
   }
 
-  /** Converts a command argument; a number keeps all its digits. Returns null unless it is a string or a number. */
-  #argument(L: number, index: number): Buffer | null {
-    const { memory } = this
-    const type = memory.lua.lua_type(L, index)
-    if (type !== Type.number) return type === Type.string ? memory.text(L, index) : null
-    const number = memory.lua.lua_tonumber(L, index)
-    if (!Number.isSafeInteger(number)) this.#charge(FLOAT_ARGUMENT_STEPS)
-    return Buffer.from(numberText(number))
-  }
-
-  #push(L: number, texts: readonly Uint8Array[]): void {
-    const { memory } = this
-    memory.lua.lua_createtable(L, texts.length, 0)
-    for (const [at, text] of texts.entries()) {
-      memory.push(L, text)
-      memory.lua.lua_rawseti(L, -2, at + 1)
+  #reply(): Uint8Array {
+    const { stack, memory } = this
+    const count = stack.size
+    memory.spend(COMMAND_WORK + ARGUMENT_WORK * count)
+    const args: Uint8Array[] = []
+    for (let index = 1; index <= count; index++) {
+      const type = stack.type(index)
+      if (type === Type.string) args.push(stack.bytes(index))
+      // A number keeps all its digits, which `tostring` would not.
+      else if (type === Type.number) args.push(Buffer.from(memory.numberText(stack.number(index), 17), 'latin1'))
+      else return WRONG_ARGUMENT
+      memory.spend((args[index - 1] as Uint8Array).length)
     }
+    return count === 0 ? NO_COMMAND : (this.#input as ScriptInput).call(args, this.version)
   }
 
-  #sha1(L: number, text: Uint8Array): number {
-    this.#charge(COMMAND_STEPS + text.length)
-    this.memory.push(L, Buffer.from(createHash('sha1').update(text).digest('hex')))
+  #sha1(text: Uint8Array | string): number {
+    this.memory.spend(SHA1_WORK + SHA1_BYTE_WORK * text.length)
+    this.stack.pushText(createHash('sha1').update(text).digest('hex'))
     return 1
   }
-
-  /** Pushes the result of a bit operation, or nil and the index of the first argument that is not a number. */
-  #bits(L: number, operation: number): number {
-    const { memory } = this
-    const { lua } = memory
-    const numbers: number[] = []
-    const count = Math.max(lua.lua_gettop(L) - 1, neededNumbers(operation))
-    for (let at = 1; at <= count; at++) {
-      const number = lua.lua_tonumber(L, at + 1)
-      if (number === 0 && !this.#isZero(L, at + 1)) {
-        lua.lua_settop(L, lua.lua_gettop(L) + 1)
-        lua.lua_pushnumber(L, at)
-        return 2
-      }
-      numbers.push(number)
-    }
-    const result = bits(operation, numbers)
-    if (typeof result === 'number') lua.lua_pushnumber(L, result)
-    else memory.push(L, Buffer.from(result))
-    return 1
-  }
-
-  /** Distinguishes a real zero from the 0 that `lua_tonumber` returns for non-numbers. */
-  #isZero(L: number, index: number): boolean {
-    const type = this.memory.lua.lua_type(L, index)
-    if (type !== Type.string) return type === Type.number
-    const text = this.memory.text(L, index)?.toString('latin1') ?? ''
-    return text.trim() !== '' && Number(text) === 0
-  }
-}
-
-/** Formats a number like `%.17g`. */
-export function numberText(number: number): string {
-  if (Number.isSafeInteger(number)) return Object.is(number, -0) ? '-0' : String(number)
-  if (!Number.isFinite(number)) return Number.isNaN(number) ? '-nan' : number > 0 ? 'inf' : '-inf'
-  const [digits = '', exponent] = number.toExponential(16).split('e')
-  const power = Number(exponent)
-  if (power >= -4 && power < 17) return trimmed(number.toPrecision(17))
-  return `${trimmed(digits)}e${power < 0 ? '-' : '+'}${String(Math.abs(power)).padStart(2, '0')}`
-}
-
-function trimmed(digits: string): string {
-  return digits.includes('.') ? digits.replace(/\.?0+$/, '') : digits
 }

@@ -1,43 +1,70 @@
-import { ScriptHost, type ScriptInput, VALUE_BYTES_PER_STEP } from './host.ts'
-import { type MemorySnapshot, ScriptAbort } from './memory.ts'
+import { meter } from '../meter.ts'
+import { ScriptHost, type ScriptInput } from './host.ts'
+import { type Account, type MemorySnapshot, ScriptAbort, UNSETTLED_WORK } from './memory.ts'
 import { PRELUDE } from './prelude.ts'
-
-/**
- * The step limit of a script. A step is a function call or a loop iteration inside Lua, its library or its garbage
- * collector. Steps take 1 to 7 ns each, so pure Lua blocks a turn for less than 40 ms even on a machine that is three
- * times slower. BullMQ moves 1,000 jobs in one script, and its queue would stall if that exceeded the limit.
- */
-export const SCRIPT_STEPS = 1_500_000
-/** A command that reads and writes more bytes than this aborts its script. */
-export const MAX_VALUES_BYTES: number = VALUE_BYTES_PER_STEP * SCRIPT_STEPS
-/** An upper bound on the steps that initializing Lua takes. */
-const READY_STEPS = 100_000_000
+import { ResultWriter } from './result.ts'
+import { Type, VALUE_WORK } from './stack.ts'
 
 /** The size of the cache of compiled scripts in bytes, enough for several hundred memory snapshots. */
 const KEPT_BYTES = 32 << 20
+
+/** The limits of one compilation, in ns and in bytes. Ordinary code of 1 MiB takes less than half of each. */
+const MAX_COMPILE_WORK = 400_000_000
+const MAX_COMPILE_BYTES = 32 << 20
+/** Each run is charged this fraction of the work of compiling its script, which is usually cached. */
+const COMPILE_SHARE = 1 / 4
+/** The cost of starting a run, in ns. */
+const RUN_WORK = 3000
+/** The bytes of a memory snapshot that are restored per ns. */
+const RESTORED_BYTES = 16
+
+/** A compile error quotes a token, which can be as long as the script. */
+const MAX_MESSAGE_LENGTH = 4096
 
 /** The result of running a script. */
 export interface LuaResult {
   /** The RESP reply for the client; valid until the next run. */
   readonly reply: Uint8Array
-  readonly steps: number
-  /** The script hit the step or depth limit, or a command aborted it. Its changes must be rolled back. */
+  /** The script hit the depth limit, or a command aborted it. Its changes must be rolled back. */
   readonly isAborted: boolean
 }
 
+/** A compiled script: a snapshot of the Lua memory that contains it, or the compile error. `work` is in ns. */
+type Compiled = { readonly work: number } & ({ readonly snapshot: MemorySnapshot } | { readonly problem: Uint8Array })
+
 /**
- * A compiled script: a snapshot of the Lua memory that contains it, or the compile error. Each run is charged the
- * compilation steps, because some replicas have the script cached and others do not.
+ * Pays for a compilation. Only replicas that have not cached a script compile it, so a compilation must not touch the
+ * meter, and its outcome must not depend on the allowance.
  */
-type Compiled = { readonly steps: number } & ({ readonly snapshot: MemorySnapshot } | { readonly problem: Uint8Array })
+class CompileBudget implements Account {
+  work = 0
+  #bytes = 0
+
+  spend(work: number): void {
+    this.work += work
+    if (this.work > MAX_COMPILE_WORK || this.#bytes > MAX_COMPILE_BYTES) {
+      throw new ScriptAbort(compileError('the script is too complex'))
+    }
+  }
+
+  reserve(bytes: number): void {
+    this.#bytes += bytes
+    this.spend(bytes)
+  }
+
+  release(): void {}
+}
 
 /**
  * Runs scripts deterministically. Each run starts from the same memory, so the same script and input give the same
- * reply in the same number of steps on every replica, whatever ran before.
+ * reply and the same charges on every replica, whatever ran before.
  */
 export class Interpreter {
   readonly #host = new ScriptHost()
   readonly #memory = this.#host.memory
+  readonly #stack = this.#host.stack
+  readonly #result = new ResultWriter(this.#stack)
+  /** The main coroutine. */
   readonly #L: number
   /** The initialized memory, with `run` and `compile` of prelude.ts on the Lua stack. */
   readonly #ready: MemorySnapshot
@@ -47,18 +74,23 @@ export class Interpreter {
 
   constructor() {
     const { lua } = this.#memory
-    lua.steps.value = READY_STEPS
+    const stack = this.#stack
     lua.construct()
-    this.#L = lua.luaL_newstate()
+    this.#L = stack.L = lua.luaL_newstate()
     lua.luaL_openlibs(this.#L)
-    const isLoaded = this.#memory.load(this.#L, Buffer.from(PRELUDE)) && lua.lua_pcall(this.#L, 0, 2, 0) === 0
-    if (!isLoaded) throw new Error(`failed to load the Lua prelude: ${this.#top()}`)
+    stack.pushBytes(Buffer.from(PRELUDE))
+    const [source, length] = [stack.start(1), stack.length(1)]
+    const isParsed = lua.luaL_loadbuffer(this.#L, source, length, source + length) === 0
+    stack.insert(1)
+    stack.pop()
+    if (isParsed) this.#host.pushLibraries()
+    if (!isParsed || !this.#call(1, 2)) throw new Error(`failed to load the Lua prelude: ${this.#message()}`)
     this.#ready = this.#memory.capture()
   }
 
   /** Returns the compiled script from the cache, and compiles it if necessary. */
   #find({ text, name }: Pick<ScriptInput, 'text' | 'name'>): Compiled {
-    const key = textOf(name)
+    const key = Buffer.from(name.buffer, name.byteOffset, name.length).toString('latin1')
     let compiled = this.#compiled.get(key)
     if (compiled === undefined) {
       compiled = this.#compile(text)
@@ -66,6 +98,7 @@ export class Interpreter {
     }
     this.#compiled.delete(key)
     this.#compiled.set(key, compiled)
+    if (this.#keptBytes <= KEPT_BYTES) return compiled
     for (const [oldest, kept] of this.#compiled) {
       if (this.#keptBytes <= KEPT_BYTES || oldest === key) break
       this.#compiled.delete(oldest)
@@ -75,79 +108,106 @@ export class Interpreter {
   }
 
   #compile(text: Uint8Array): Compiled {
-    const memory = this.#memory
-    memory.restore(this.#ready)
-    const { isAborted, reply, steps } = this.#call({ ...NO_INPUT, text }, 0)
-    if (isAborted) return { problem: reply, steps }
-    if (reply.length > 0) return { problem: errorOf(`Error compiling script (new function): ${textOf(reply)}`), steps }
-    memory.lua.lua_settop(this.#L, 1)
-    return { snapshot: memory.capture(), steps }
+    const stack = this.#stack
+    const budget = new CompileBudget()
+    try {
+      const outcome = this.#within(this.#ready, budget, () => {
+        stack.pushBytes(text)
+        if (!this.#call(1, 1) || stack.type(-1) !== Type.nil) return { problem: compileError(this.#message()) }
+        stack.pop()
+        return { snapshot: this.#memory.capture() }
+      })
+      return { ...outcome, work: budget.work }
+    } catch (error) {
+      return { problem: abortReply(error), work: budget.work }
+    }
   }
 
-  /** Returns the compile error of a script as a reply; null if it compiles. */
+  /** Returns the compile error of a script as a reply; null if it compiles. It does not charge the meter. */
   check(text: Uint8Array, name: Uint8Array): Uint8Array | null {
     const compiled = this.#find({ text, name })
     return 'problem' in compiled ? compiled.problem : null
   }
 
-  /** Runs a script. Errors that `call` throws abort the script, and are propagated. */
-  run(run: ScriptInput): LuaResult {
-    const compiled = this.#find(run)
-    const steps = run.isPaid ? 0 : compiled.steps
-    if ('problem' in compiled) return { reply: compiled.problem, steps, isAborted: false }
-    this.#memory.restore(compiled.snapshot)
-    return this.#call(run, steps)
-  }
-
   /**
-   * Calls the function on top of the Lua stack.
-   *
-   * @param spent the steps already charged to the script
+   * Runs a script, and charges the meter for its steps and its memory. Errors that `input.call` or the meter throw end
+   * the script, which cannot catch them, and are propagated.
    */
-  #call(run: ScriptInput, spent: number): LuaResult {
-    const { lua } = this.#memory
-    this.#host.begin(run)
-    lua.steps.value = SCRIPT_STEPS - spent
+  run(input: ScriptInput): LuaResult {
+    const compiled = this.#find(input)
+    meter.spend(RUN_WORK + Math.ceil(COMPILE_SHARE * compiled.work + sizeOf(compiled) / RESTORED_BYTES))
+    if ('problem' in compiled) return { reply: compiled.problem, isAborted: false }
     try {
-      const isDone = lua.lua_pcall(this.#L, 0, 1, 0) === 0
-      const reply = isDone ? this.#top() : errorOf(textOf(this.#top()))
-      return { reply, steps: SCRIPT_STEPS - lua.steps.value, isAborted: false }
+      return { reply: this.#within(compiled.snapshot, meter, () => this.#execute(input)), isAborted: false }
     } catch (error) {
-      const steps = SCRIPT_STEPS - lua.steps.value
-      if (error instanceof ScriptAbort) return { reply: error.reply, steps, isAborted: true }
-      // A trap is deterministic. An overflow of the native stack (a RangeError) is not, so it is propagated.
-      if (!(error instanceof WebAssembly.RuntimeError)) throw error
-      const why = steps > SCRIPT_STEPS ? `took more than ${SCRIPT_STEPS} steps` : 'called functions too deeply'
-      return { reply: errorOf(`script ended and undone: it ${why}`), steps, isAborted: true }
+      const reply = abortReply(error)
+      meter.spend(UNSETTLED_WORK)
+      return { reply, isAborted: true }
     }
   }
 
-  /** The string on top of the Lua stack; empty if there is none. */
-  #top(): Buffer {
-    return this.#memory.text(this.#L, -1) ?? Buffer.alloc(0)
+  /** Calls `use` with the memory reset to a snapshot. */
+  #within<T>(snapshot: MemorySnapshot, account: Account, use: () => T): T {
+    this.#memory.restore(snapshot, account)
+    this.#stack.L = this.#L
+    try {
+      const result = use()
+      this.#memory.settle()
+      return result
+    } finally {
+      this.#host.use(null)
+      this.#memory.finish()
+    }
+  }
+
+  #execute(input: ScriptInput): Uint8Array {
+    const stack = this.#stack
+    this.#host.use(input)
+    this.#pushStrings(input.keys)
+    this.#pushStrings(input.args)
+    stack.pushNumber(input.seed)
+    const isDone = this.#call(3, 2) && stack.boolean(-2)
+    return isDone ? this.#result.reply(input.version, this.#host.version) : this.#result.error()
+  }
+
+  #pushStrings(strings: readonly Uint8Array[]): void {
+    const stack = this.#stack
+    this.#memory.spend(VALUE_WORK * strings.length)
+    stack.pushTable(strings.length)
+    for (let at = 0; at < strings.length; at++) {
+      stack.pushBytes(strings[at] as Uint8Array)
+      stack.setElement(at + 1)
+    }
+  }
+
+  /** Calls the function below its arguments on the stack. Returns false if it raised an error, which is then on top. */
+  #call(args: number, results: number): boolean {
+    const status = this.#memory.lua.lua_pcall(this.#L, args, results, 0)
+    // The last host function may have been called by another coroutine.
+    this.#stack.L = this.#L
+    return status === 0
+  }
+
+  /** The error message on top of the Lua stack. */
+  #message(): string {
+    return this.#stack.coerce(-1) ? this.#stack.text(-1, MAX_MESSAGE_LENGTH) : ''
   }
 }
 
-/** The placeholder input while a script is being compiled. */
-const NO_INPUT: Omit<ScriptInput, 'text'> = {
-  name: new Uint8Array(0),
-  isPaid: false,
-  keys: [],
-  args: [],
-  seed: 0,
-  version: 2,
-  call: () => {
-    throw new Error('a script called a command before it ran')
-  },
-}
-
-function textOf(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1')
+/**
+ * The reply to a script that an error has aborted. Only deterministic errors have one. All others are thrown again: an
+ * exceeded allowance, and the `RangeError` of an overflowing native stack or of a memory that cannot grow.
+ */
+function abortReply(error: unknown): Uint8Array {
+  if (error instanceof ScriptAbort) return error.reply
+  if (!(error instanceof WebAssembly.RuntimeError)) throw error
+  return Buffer.from('-ERR script ended and undone: it called functions too deeply\r\n')
 }
 
 /** Builds an error reply. It must be a single line, even if the message quotes the script. */
-function errorOf(message: string): Buffer {
-  return Buffer.from(`-ERR ${message.trim().replaceAll(/[\r\n]+/g, ' ')}\r\n`, 'latin1')
+function compileError(message: string): Buffer {
+  const line = message.trim().replaceAll(/[\r\n]+/g, ' ')
+  return Buffer.from(`-ERR Error compiling script (new function): ${line}\r\n`, 'latin1')
 }
 
 function sizeOf(compiled: Compiled): number {

@@ -1,43 +1,80 @@
 import { luaWasm } from './generated/lua-wasm.ts'
+import { parseDecimal, significant } from './numbers.ts'
 
 /** Addresses from scripts/lua/build.mjs: the bottom of the C stack, and where `sbrk` stores the end of the heap. */
 const STACK_BOTTOM = 20_512
 const HEAP_END = 16_344
-/** A buffer after the heap, through which strings are passed to Lua. */
-const TRANSFER_AT = 239 << 16
-const TRANSFER_BYTES = 17 << 16
-
-/** The top of the C stack, and the start of the heap. A script that overflows this stack is aborted. */
+/** The top of the C stack, which grows downwards. A script that overflows this stack is aborted. */
 const STACK_TOP = STACK_BOTTOM + (384 << 10)
+/** A buffer between the C stack and the heap, through which short strings are passed to Lua. */
+export const TRANSFER_AT: number = STACK_TOP
+export const TRANSFER_BYTES = 4096
+
+const PAGE_BYTES = 64 << 10
+/** The heap cannot grow beyond this whatever the allowance is, so that no size overflows 32 bits. */
+const MAX_HEAP_BYTES = 1 << 30
+/** The heap is reserved in portions of this size. The first portion of a run is free. */
+const HEAP_PORTION = 64 << 10
+
+/** The cost of a step in ns. A step is a function call or a loop iteration in Lua, its library or its collector. */
+const STEP_WORK = 4
+/** Steps are charged in portions of this size, so the 32-bit counter cannot overflow however long a script runs. */
+const STEP_PORTION = 1 << 14
+/** The most work that a run can have done without being charged for it yet, in ns. */
+export const UNSETTLED_WORK: number = STEP_WORK * STEP_PORTION
+/** The cost of converting a safe integer to or from text, and of converting any other number, in ns. */
+const INTEGER_WORK = 60
+const FLOAT_WORK = 1000
 
 /** A pointer to Lua's state, or to bytes. */
-type Pointer = number
+export type Pointer = number
 
 /** The functions of the Lua C API that the host uses. The Lua 5.1 manual describes them. */
 export interface LuaExports {
   readonly memory: WebAssembly.Memory
-  /** The remaining step budget. It is negative if the budget ran out and the script trapped. */
+  /** The steps that are left of the current portion. */
   readonly steps: WebAssembly.Global<'i32'>
-  /** The C stack pointer, which grows downwards, and the lowest value that it has had. */
+  /** The address up to which the heap may grow without asking the host. */
+  readonly granted: WebAssembly.Global<'i32'>
+  /** The C stack pointer, and the lowest value that it has had. */
   readonly stack: WebAssembly.Global<'i32'>
   readonly lowest: WebAssembly.Global<'i32'>
   construct(): void
+  malloc(size: number): Pointer
+  free(bytes: Pointer): void
+  /** Replaces the number on top of the Lua stack with the host function that has this number. */
+  pushHostFunction(L: Pointer): void
+  /** `lua_next(L, -2)`. */
+  next(L: Pointer): number
   luaL_newstate(): Pointer
   luaL_openlibs(L: Pointer): void
   luaL_loadbuffer(L: Pointer, text: Pointer, size: number, name: Pointer): number
+  luaL_error(L: Pointer, format: Pointer, args: Pointer): never
+  luaL_argerror(L: Pointer, index: number, problem: Pointer): never
+  luaL_checknumber(L: Pointer, index: number): number
+  luaL_checkinteger(L: Pointer, index: number): number
+  luaL_checklstring(L: Pointer, index: number, size: Pointer): Pointer
   lua_pcall(L: Pointer, args: number, results: number, handler: number): number
-  lua_gettop(L: Pointer): number
+  lua_error(L: Pointer): never
   lua_settop(L: Pointer, top: number): void
-  lua_type(L: Pointer, index: number): number
+  lua_insert(L: Pointer, index: number): void
+  lua_isnumber(L: Pointer, index: number): number
   lua_tolstring(L: Pointer, index: number, size: Pointer): Pointer
-  lua_tonumber(L: Pointer, index: number): number
   lua_checkstack(L: Pointer, size: number): number
   lua_pushlstring(L: Pointer, text: Pointer, size: number): void
-  lua_pushnumber(L: Pointer, value: number): void
-  lua_pushboolean(L: Pointer, value: number): void
   lua_createtable(L: Pointer, elements: number, fields: number): void
+  lua_rawget(L: Pointer, index: number): void
+  lua_rawgeti(L: Pointer, index: number, at: number): void
   lua_rawset(L: Pointer, index: number): void
   lua_rawseti(L: Pointer, index: number, at: number): void
+}
+
+/** What pays for a run: the meter, or the budget of a compilation. It throws to end the run. */
+export interface Account {
+  /** @param work in ns */
+  spend(work: number): void
+  reserve(bytes: number): void
+  release(bytes: number): void
 }
 
 /** A point-in-time copy of the Lua memory. */
@@ -58,6 +95,8 @@ export class ScriptAbort extends Error {
   }
 }
 
+const FREE: Account = { spend() {}, reserve() {}, release() {} }
+
 let module: WebAssembly.Module | null = null
 const code = () => Buffer.from(luaWasm, 'base64')
 
@@ -67,76 +106,160 @@ export async function compileLua(): Promise<void> {
 }
 
 /**
- * A Lua instance with its memory. {@link restore} resets the memory whatever ran before, so a script sees the same
- * addresses and takes the same steps on every replica.
+ * A Lua instance with its memory, which charges its steps and its heap to an account. {@link restore} resets the memory
+ * whatever ran before, so a script sees the same addresses and is charged the same on every replica.
  */
 export class LuaMemory {
-  readonly lua: LuaExports
-  readonly #bytes: Buffer
-  readonly #words: Uint32Array
+  lua!: LuaExports
+  /** Views of the memory. Any call of Lua that allocates may replace them. */
+  bytes!: Buffer
+  view!: DataView
+  buffer!: ArrayBuffer
+  readonly #call: (L: Pointer, number: number) => number
+  #account = FREE
+  /** The bytes that this run has reserved. */
+  #reserved = 0
+  #granted = 0
+  #hasGrown = false
 
   /**
    * @param call invoked when a script calls the host function with this number, with the arguments on the stack. It
-   * returns the number of results that it pushed, or a negative number to raise the last one as an error.
+   * returns the number of results that it pushed.
    */
   constructor(call: (L: Pointer, number: number) => number) {
+    this.#call = call
+    this.#instantiate()
+  }
+
+  #instantiate(): void {
     module ??= new WebAssembly.Module(code())
-    this.lua = new WebAssembly.Instance(module, { host: { call } }).exports as unknown as LuaExports
-    this.#bytes = Buffer.from(this.lua.memory.buffer)
-    this.#words = new Uint32Array(this.lua.memory.buffer)
-    this.#words[HEAP_END >> 2] = STACK_TOP
-    this.#emptyStack()
+    const host = {
+      call: this.#call,
+      refill: (left: number) => this.#refill(left),
+      grant: (end: number) => this.#grant(end >>> 0),
+      format: (to: Pointer, number: number) => this.#format(to, number),
+      parse: (text: Pointer, to: Pointer) => this.#parse(text, to),
+    }
+    this.lua = new WebAssembly.Instance(module, { host }).exports as unknown as LuaExports
+    this.#hasGrown = false
+    this.#renewViews()
+    this.view.setUint32(HEAP_END, TRANSFER_AT + TRANSFER_BYTES, true)
+    this.#resetCounters()
   }
 
-  capture(): MemorySnapshot {
-    const copy = (start: number, end: number) => Uint8Array.from(this.#bytes.subarray(start, end))
-    return { data: copy(0, STACK_BOTTOM), heap: copy(STACK_TOP, this.#heapEnd) }
-  }
-
-  /** Resets the memory to the snapshot. Only the regions that were used are written. */
-  restore({ data, heap }: MemorySnapshot): void {
-    const bytes = this.#bytes
-    const end = this.#heapEnd
-    bytes.fill(0, this.lua.lowest.value, STACK_TOP)
-    bytes.set(data)
-    bytes.set(heap, STACK_TOP)
-    if (end > STACK_TOP + heap.length) bytes.fill(0, STACK_TOP + heap.length, end)
-    this.#emptyStack()
-  }
-
-  #emptyStack(): void {
-    this.lua.stack.value = STACK_TOP
-    this.lua.lowest.value = STACK_TOP
+  #renewViews(): void {
+    this.buffer = this.lua.memory.buffer
+    this.bytes = Buffer.from(this.buffer)
+    this.view = new DataView(this.buffer)
   }
 
   get #heapEnd(): number {
-    return this.#words[HEAP_END >> 2] as number
+    return this.view.getUint32(HEAP_END, true)
   }
 
-  /** A view of a string or number on the Lua stack as text, valid until Lua runs again; null for other types. */
-  text(L: Pointer, index: number): Buffer | null {
-    const start = this.lua.lua_tolstring(L, index, TRANSFER_AT)
-    return start === 0 ? null : this.#bytes.subarray(start, start + (this.#words[TRANSFER_AT >> 2] as number))
+  capture(): MemorySnapshot {
+    const copy = (start: number, end: number) => new Uint8Array(this.bytes.subarray(start, end))
+    return { data: copy(0, STACK_BOTTOM), heap: copy(STACK_TOP, this.#heapEnd) }
   }
 
-  /** Pushes a string onto the Lua stack. */
-  push(L: Pointer, bytes: Uint8Array): void {
-    this.lua.lua_pushlstring(L, this.#pass(bytes), bytes.length)
+  /** Begins a run: resets the memory to the snapshot. Only the regions that were used are written. */
+  restore({ data, heap }: MemorySnapshot, account: Account): void {
+    const [usedEnd, end] = [this.#heapEnd, STACK_TOP + heap.length]
+    this.#growTo(end + HEAP_PORTION)
+    const { bytes } = this
+    bytes.fill(0, this.lua.lowest.value, STACK_TOP)
+    bytes.set(data)
+    bytes.set(heap, STACK_TOP)
+    if (usedEnd > end) bytes.fill(0, end, usedEnd)
+    this.#account = account
+    this.#resetCounters()
   }
 
-  /** Compiles Lua source and pushes the resulting function. Returns whether it compiled. */
-  load(L: Pointer, text: Uint8Array): boolean {
-    const start = this.#pass(text)
-    this.#bytes[start + text.length] = 0
-    return this.lua.luaL_loadbuffer(L, start, text.length, start + text.length) === 0
+  #resetCounters(): void {
+    const { lua } = this
+    lua.stack.value = STACK_TOP
+    lua.lowest.value = STACK_TOP
+    lua.steps.value = STEP_PORTION
+    this.#granted = this.#heapEnd + HEAP_PORTION
+    lua.granted.value = this.#granted
   }
 
-  #pass(bytes: Uint8Array): Pointer {
-    // No value is this long, but an error message that quotes one may be.
-    if (bytes.length >= TRANSFER_BYTES) {
-      throw new ScriptAbort(Buffer.from(`-ERR script ended and undone: it got a string of ${bytes.length} bytes\r\n`))
+  /** Charges the steps of the current portion. */
+  settle(): void {
+    this.#refill(this.lua.steps.value)
+  }
+
+  /**
+   * Ends a run, however it went, and releases its memory. A WebAssembly memory cannot shrink, so an instance whose
+   * memory has grown is replaced.
+   */
+  finish(): void {
+    this.#account.release(this.#reserved)
+    this.#reserved = 0
+    if (this.#hasGrown) this.#instantiate()
+  }
+
+  /** Charges work, in ns. */
+  spend(work: number): void {
+    this.#account.spend(work)
+  }
+
+  /** Charges memory, which stays reserved until the run ends. */
+  reserve(bytes: number): void {
+    if (this.#reserved + bytes > MAX_HEAP_BYTES) {
+      throw new ScriptAbort(Buffer.from(`-ERR script ended and undone: it needs more than ${MAX_HEAP_BYTES} bytes\r\n`))
     }
-    this.#bytes.set(bytes, TRANSFER_AT)
-    return TRANSFER_AT
+    this.#reserved += bytes
+    this.#account.reserve(bytes)
+  }
+
+  /** Formats a number like `%.{digits}g`, and charges for it. */
+  numberText(number: number, digits: number): string {
+    const isShort = Number.isSafeInteger(number) && Math.abs(number) < 10 ** digits
+    this.spend(isShort ? INTEGER_WORK : FLOAT_WORK)
+    return significant(number, digits)
+  }
+
+  /** Writes a string of one-byte characters and a terminating zero. */
+  writeText(to: Pointer, text: string): void {
+    const { bytes } = this
+    for (let at = 0; at < text.length; at++) bytes[to + at] = text.charCodeAt(at)
+    bytes[to + text.length] = 0
+  }
+
+  #refill(left: number): number {
+    this.spend(STEP_WORK * (STEP_PORTION - left))
+    return STEP_PORTION
+  }
+
+  /** Lets the heap grow to at least this address, and returns how far it may grow. */
+  #grant(end: number): number {
+    const more = Math.ceil((end - this.#granted) / HEAP_PORTION) * HEAP_PORTION
+    this.reserve(more)
+    this.#granted += more
+    this.#growTo(this.#granted)
+    return this.#granted
+  }
+
+  /** Throws a `RangeError` if the machine has no memory. That must stop the replica, because others may succeed. */
+  #growTo(end: number): void {
+    const size = this.bytes.length
+    if (end <= size) return
+    this.#hasGrown = true
+    this.lua.memory.grow(Math.ceil(Math.max(end - size, size / 4) / PAGE_BYTES))
+    this.#renewViews()
+  }
+
+  #format(to: Pointer, number: number): void {
+    this.writeText(to, this.numberText(number, 14))
+  }
+
+  /** Converts a zero-terminated string if it is a short decimal number. Returns 0 to leave it to `strtod`. */
+  #parse(text: Pointer, to: Pointer): number {
+    this.spend(INTEGER_WORK)
+    const number = parseDecimal(this.bytes, text)
+    if (Number.isNaN(number)) return 0
+    this.view.setFloat64(to, number, true)
+    return 1
   }
 }

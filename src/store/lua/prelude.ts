@@ -1,26 +1,21 @@
-import { CJSON } from './cjson.ts'
-import { PACKING } from './packing.ts'
-
 /** `redis.acl_check_cmd` calls a command with this name: its other arguments are the command, and it returns 1 or 0. */
 export const MAY_RUN = 'acl_check_cmd'
 
 /**
- * The Lua code that runs before every script, and returns the functions `run` and `compile`. Scripts see the same
- * globals as in Redis, except for `collectgarbage` and `gcinfo`. The error messages are those of Redis 7.0.
- *
- * The `os` functions are not Lua's own: they call the host (host.ts).
+ * The Lua code that prepares the environment of scripts. It takes the libraries of host.ts, and returns the functions
+ * `run` and `compile`. Scripts see the same globals as in Redis, except for `collectgarbage` and `gcinfo`. The error
+ * messages are those of Redis 7.0.
  */
 export const PRELUDE = String.raw`
-local host, getinfo = os.execute, debug.getinfo
+local libraries = ...
+local host, getinfo, collectgarbage = libraries.host, debug.getinfo, collectgarbage
 local error, type, tostring, tonumber, select, next = error, type, tostring, tonumber, select, next
-local pcall, xpcall, rawset, rawget, setmetatable, loadstring = pcall, xpcall, rawset, rawget, setmetatable, loadstring
-local format, gsub, find, concat = string.format, string.gsub, string.find, table.concat
-local floor, ceil = math.floor, math.ceil
+local pcall, xpcall, rawset, setmetatable, loadstring = pcall, xpcall, rawset, setmetatable, loadstring
+local gsub, find, concat, floor, randomseed = string.gsub, string.find, table.concat, math.floor, math.randomseed
 
-local INPUT, TEXT, NAME, SHA1, SPEAK, BIT = 1, 2, 3, 4, 5, 16
 local READONLY = 'Attempt to modify a readonly table'
 
--- Libraries and globals cannot be changed: scripts see empty tables that look them up.
+-- Libraries and globals are read-only: scripts see empty proxy tables, whose metatables look up the contents.
 local isReadonly = {}
 local locked = {}
 local function refuse() error(READONLY, 2) end
@@ -32,30 +27,14 @@ end
 setmetatable(locked, { __newindex = refuse })
 isReadonly[locked] = true
 
-local cjson = (function()
-${CJSON}
-end)()
+local cjson, cmsgpack = libraries.cjson, libraries.cmsgpack
+cjson._NAME, cjson._VERSION, cjson.null = 'cjson', '2.1.0', host.null()
+cmsgpack._NAME, cmsgpack._VERSION = 'cmsgpack', 'lua-cmsgpack 0.4.0'
+cmsgpack._COPYRIGHT = 'Copyright (C) 2012, Salvatore Sanfilippo'
+cmsgpack._DESCRIPTION = 'MessagePack C implementation for Lua'
 
-local cmsgpack, struct = (function()
-${PACKING}
-end)()
-
-local bit = {}
-local bitNames =
-  { 'tobit', 'bnot', 'band', 'bor', 'bxor', 'lshift', 'rshift', 'arshift', 'rol', 'ror', 'bswap', 'tohex' }
-for number, name in ipairs(bitNames) do
-  local operation = BIT + number
-  bit[name] = function(...)
-    local result, wrong = host(operation, ...)
-    if result then return result end
-    local given = wrong > select('#', ...) and 'no value' or type((select(wrong, ...)))
-    error(format("bad argument #%d to '%s' (number expected, got %s)", wrong, name, given), 2)
-  end
-end
-
-local version = 2
 local redis = {
-  call = os.remove, pcall = os.rename,
+  call = host.call, pcall = host.pcall,
   LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
   REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
   REDIS_VERSION = '7.0.15', REDIS_VERSION_NUM = 458767,
@@ -76,10 +55,10 @@ end
 
 function redis.sha1hex(...)
   if select('#', ...) ~= 1 then fail('wrong number of arguments') end
-  return host(SHA1, ...)
+  return host.sha1(...)
 end
 
--- Every replica runs the script, and none of them logs for it.
+-- Every replica runs the script, so it is not allowed to write to their logs. Only the arguments are checked.
 function redis.log(level, ...)
   if select('#', ...) == 0 then fail('redis.log() requires two arguments or more.') end
   if not tonumber(level) then fail('First argument must be a number (log level).') end
@@ -90,8 +69,7 @@ function redis.setresp(...)
   if select('#', ...) ~= 1 then fail('redis.setresp() requires one argument.') end
   local wanted = tonumber((...))
   if not (wanted and wanted >= 2 and wanted < 4) then fail('RESP version must be 2 or 3.') end
-  version = floor(wanted)
-  host(SPEAK, version)
+  host.setresp(floor(wanted))
 end
 
 function redis.acl_check_cmd(...)
@@ -110,19 +88,16 @@ local globals = {}
 local function copy(names)
   for name in string.gmatch(names, '%S+') do globals[name] = _G[name] end
 end
-copy('_VERSION assert coroutine error getmetatable ipairs load loadstring next pairs rawequal rawget select tonumber')
+copy('_VERSION assert coroutine error getmetatable ipairs loadstring next pairs rawequal rawget select tonumber')
 copy('tostring type unpack xpcall')
-local libraries = {
-  math = math, string = string, table = table, redis = redis, cjson = cjson, cmsgpack = cmsgpack, struct = struct,
-  bit = bit,
-}
+libraries.math, libraries.string, libraries.table, libraries.redis, libraries.host = math, string, table, redis, nil
 for name, library in next, libraries do
   globals[name] = readonly(library)
 end
 globals._G = readonly(globals)
 getmetatable('').__metatable = locked
 
--- An error of a command is a table, but a script that catches it sees its text.
+-- A failed command raises a table, but a script that catches it with pcall gets only the message.
 local function caught(isDone, ...)
   if isDone then return true, ... end
   local problem = ...
@@ -137,83 +112,27 @@ function globals.setmetatable(of, ...)
   if isReadonly[of] then error(READONLY, 0) end
   return setmetatable(of, ...)
 end
+-- The parser of Lua 5.1.5 is not safe against a reader that triggers garbage collection, so all text is read first.
+function globals.load(read, name)
+  if type(read) ~= 'function' then
+    error("bad argument #1 to 'load' (function expected, got " .. type(read) .. ')', 2)
+  end
+  local pieces = {}
+  while true do
+    local isDone, piece = pcall(read)
+    if not isDone then return nil, piece end
+    if piece == nil or piece == '' then return loadstring(concat(pieces), name or '=(load)') end
+    if type(piece) ~= 'string' and type(piece) ~= 'number' then return nil, 'reader function must return a string' end
+    pieces[#pieces + 1] = piece
+  end
+end
 setmetatable(globals, {
   __index = function(_, name)
     error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
   end,
 })
 
--- Replies, in the version of the protocol that the client speaks.
-local clientVersion = 2
-local MAX_REPLY_DEPTH = 1000
-
-local function integer(number)
-  if number ~= number or number >= 2 ^ 63 or number < -2 ^ 63 then return '-9223372036854775808' end
-  return format('%.0f', (number < 0 and ceil(number) or floor(number)) + 0)
-end
-
-local function line(text) return (gsub(text, '[\r\n]', ' ')) .. '\r\n' end
-local function bulk(text) return '$' .. #text .. '\r\n' .. text .. '\r\n' end
-local function nothing() return clientVersion == 2 and '$-1\r\n' or '_\r\n' end
-
-local encode
-
-local function pairsOf(fields, out, withValues, depth)
-  local at, count = #out + 1, 0
-  out[at] = ''
-  for name, value in next, fields do
-    count = count + 1
-    encode(name, out, depth)
-    if withValues then encode(value, out, depth) end
-  end
-  if clientVersion == 3 then out[at] = (withValues and '%' or '~') .. count .. '\r\n'
-  else out[at] = '*' .. (withValues and 2 * count or count) .. '\r\n' end
-end
-
-local function special(value, out, depth)
-  local double, map, set = rawget(value, 'double'), rawget(value, 'map'), rawget(value, 'set')
-  local big, verbatim = rawget(value, 'big_number'), rawget(value, 'verbatim_string')
-  if type(double) == 'number' then
-    local text = format('%.17g', double)
-    out[#out + 1] = clientVersion == 2 and bulk(text) or ',' .. text .. '\r\n'
-  elseif type(map) == 'table' then pairsOf(map, out, true, depth)
-  elseif type(set) == 'table' then pairsOf(set, out, false, depth)
-  elseif type(big) == 'string' then
-    out[#out + 1] = clientVersion == 2 and bulk(line(big):sub(1, -3)) or '(' .. line(big)
-  elseif type(verbatim) == 'table' and type(verbatim.string) == 'string' and type(verbatim.format) == 'string' then
-    local text, kind = verbatim.string, (verbatim.format .. '   '):sub(1, 3)
-    out[#out + 1] = clientVersion == 2 and bulk(text) or '=' .. #text + 4 .. '\r\n' .. kind .. ':' .. text .. '\r\n'
-  else return false end
-  return true
-end
-
--- Metatables are not asked.
-function encode(value, out, depth)
-  local kind = type(value)
-  if depth > MAX_REPLY_DEPTH then out[#out + 1] = '-ERR reached lua stack limit\r\n'
-  elseif kind == 'string' then out[#out + 1] = bulk(value)
-  elseif kind == 'number' then out[#out + 1] = ':' .. integer(value) .. '\r\n'
-  elseif kind == 'boolean' and version == 3 then
-    if clientVersion == 3 then out[#out + 1] = value and '#t\r\n' or '#f\r\n'
-    else out[#out + 1] = value and ':1\r\n' or ':0\r\n' end
-  elseif kind == 'boolean' and value then out[#out + 1] = ':1\r\n'
-  elseif kind ~= 'table' then out[#out + 1] = nothing()
-  elseif type(rawget(value, 'err')) == 'string' then out[#out + 1] = '-' .. line(rawget(value, 'err'))
-  elseif type(rawget(value, 'ok')) == 'string' then out[#out + 1] = '+' .. line(rawget(value, 'ok'))
-  elseif not special(value, out, depth + 1) then
-    local at, count = #out + 1, 0
-    out[at] = ''
-    local element = rawget(value, 1)
-    while element ~= nil do
-      count = count + 1
-      encode(element, out, depth + 1)
-      element = rawget(value, count + 1)
-    end
-    out[at] = '*' .. count .. '\r\n'
-  end
-end
-
--- What a script ends with that raises an error: the error, and where it was raised.
+-- Builds the reply of a script that has raised an error: the message, and the line of the script that raised it.
 local function handler(problem)
   local level, info = 2, getinfo(2, 'Sl')
   while info and info.source ~= '@user_script' do
@@ -224,28 +143,29 @@ local function handler(problem)
   if type(problem) == 'table' then
     text = type(problem.err) == 'string' and problem.err or 'ERR unknown error'
   end
-  if info then text = text .. ' script: ' .. host(NAME) .. ', on @user_script:' .. info.currentline .. '.' end
+  if info then text = text .. ' script: ' .. host.name() .. ', on @user_script:' .. info.currentline .. '.' end
   return text
 end
 
 local script
 
-local function run()
-  local keys, arguments, seed, spoken = host(INPUT)
-  globals.KEYS, globals.ARGV, clientVersion = keys, arguments, spoken
-  math.randomseed(seed)
+-- Returns true and the result of the script, or false and an error message.
+local function run(keys, arguments, seed)
+  globals.KEYS, globals.ARGV = keys, arguments
+  randomseed(seed)
   local isDone, result = xpcall(script, handler)
-  if not isDone then return '-' .. line(tostring(result)) end
-  local out = {}
-  encode(result, out, 1)
-  return concat(out)
+  return isDone, result
 end
 
-local function compile()
-  local text, problem = host(TEXT), nil
-  -- The first line may name the language and flags, which concern the host.
+-- Returns the compile error, or nil.
+local function compile(text)
+  local problem
+  -- A first line that starts with #! names the language and flags. The host has read it.
   if find(text, '^#!') then text = gsub(text, '^[^\n]*', '') end
   script, problem = loadstring(text, '@user_script')
+  -- After a full collection, a short script ends before the collector starts again.
+  text = nil
+  collectgarbage()
   return problem
 end
 

@@ -7,7 +7,6 @@ import type { ClusterVersion } from '../../../src/consensus/protocol/cluster-ver
 import { TABLE } from '../../../src/server/redis/commands/index.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
 import { luaWasm } from '../../../src/store/lua/generated/lua-wasm.ts'
-import { SCRIPT_STEPS } from '../../../src/store/lua/interpreter.ts'
 import { PRELUDE } from '../../../src/store/lua/prelude.ts'
 import { scriptCommand, wideScript } from '../../../src/store/script-command.ts'
 import { Programs } from '../../store/lua/programs.ts'
@@ -52,7 +51,7 @@ test('is the same in all binaries with this format version', () => assertSameInF
 function digestAt(clusterVersion: ClusterVersion): string {
   const store: StateMachine & KeyValueStore = new KeyValueStore()
   store.useVersion?.(clusterVersion)
-  const digest = createHash('sha256').update(luaWasm).update(PRELUDE).update(String(SCRIPT_STEPS))
+  const digest = createHash('sha256').update(luaWasm).update(PRELUDE)
   const result = new ResultBuffer()
   let nowMs = 1_700_000_000_000
   for (const [text, args] of scripts(new Random(1))) {

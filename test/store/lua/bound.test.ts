@@ -1,20 +1,23 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Interpreter, SCRIPT_STEPS } from '../../../src/store/lua/interpreter.ts'
-import { run } from './runs.ts'
+import { Interpreter } from '../../../src/store/lua/interpreter.ts'
+import { meter } from '../../../src/store/meter.ts'
+import { ALLOWANCE, type Input, run } from './runs.ts'
 
 const test = suite('the limits of a script')
 
-/** Runs it at two instances with different histories, which must agree. */
-function end(program: string) {
-  const ending = run(first, program)
+/** Runs a program on two instances with different histories, which must agree. */
+function end(program: string, input?: Input) {
+  const ending = run(first, program, input)
   run(second, `local t = {} for i = 1, 1e4 do t[i] = {} end ${program}`)
-  assert.equal(run(second, program), ending, program)
-  assert.equal(run(first, program), ending, program)
+  assert.equal(run(second, program, input), ending, program)
+  assert.equal(run(first, program, input), ending, program)
   return ending
 }
 
 const [first, second] = [new Interpreter(), new Interpreter()]
+
+const WORK = 5_000_000
 
 const ENDLESS = {
   'a loop': 'while true do end',
@@ -36,15 +39,20 @@ const ENDLESS = {
   'redis.call': "while true do redis.call('GET', 'k') end",
   'redis.sha1hex': "while true do redis.sha1hex('') end",
   'the library bit': 'while true do bit.band(1, 2) end',
+  'cjson.encode of a shared table': 'local t = {} for i = 1, 50 do t = {t, t} end pcall(cjson.encode, t)',
+  'cjson.decode': "while true do cjson.decode('[1, 2.5, {}]') end",
+  'cmsgpack.pack of a cycle': 'local t = {} for i = 1, 9 do t[i] = t end pcall(cmsgpack.pack, t)',
+  'cmsgpack.unpack': "while true do cmsgpack.unpack('\\146\\1\\2') end",
+  struct: "while true do struct.size(('i'):rep(999)) end",
+  'a reply with a shared table': 'local t = {} for i = 1, 50 do t = {t, t} end return t',
   'a compiler': "while true do loadstring('local a, b = 1, 2 return a + b') end",
 }
 
 for (const [name, program] of Object.entries(ENDLESS)) {
   test(`without end: ${name}`, () => {
-    const { reply, steps, isCutOff } = end(program)
-    assert.is(isCutOff, true)
-    assert.ok(steps > SCRIPT_STEPS && steps < 1.2 * SCRIPT_STEPS)
-    assert.is(reply, '-ERR script ended and undone: it took more than 1500000 steps\r\n')
+    const { reply, work } = end(program, { allowance: { work: WORK, memory: 64 << 20 } })
+    assert.is(reply, 'exceeded work')
+    assert.ok(work > WORK && work < 1.5 * WORK, `${work} ns`)
   })
 }
 
@@ -64,12 +72,76 @@ test('deep recursion is an error of Lua, at the same depth everywhere', () => {
   assert.match(depth('return coroutine.wrap(f)()'), calls)
 })
 
-test('memory runs out at the same point everywhere, and a script may continue afterwards', () => {
-  const program = `
-    local text = 'x'
-    local isDone, problem = pcall(function() while true do text = text .. text end end)
-    return {tostring(isDone), problem, #text}`
-  assert.is(end(program).reply, '*3\r\n$5\r\nfalse\r\n$17\r\nnot enough memory\r\n:2097152\r\n')
+const ROOMY = { allowance: { work: 1e9, memory: 256 << 20 } }
+/** Needs more than the 16 MiB that the memory starts with. */
+const GROWING = "local s, t = ('x'):rep(1e4), {} for i = 1, 2000 do t[i] = s .. i end return tostring({})"
+
+test('neither pcall nor a coroutine can catch an exceeded allowance of memory', () => {
+  const doubling = "function() local text = 'x' while true do text = text .. text end end"
+  for (const program of [`pcall(${doubling})`, `coroutine.resume(coroutine.create(${doubling}))`]) {
+    assert.is(end(`${program} return 1`, { allowance: { work: 1e9, memory: 1 << 20 } }).reply, 'exceeded memory')
+    assert.is(meter.memory, 0)
+  }
+})
+
+test('strings that the host builds count as memory', () => {
+  const shared = "local s, t = ('x'):rep(1e4), {} for i = 1, 999 do t[i] = s end"
+  for (const use of ['return t', 'cjson.encode(t)', 'cmsgpack.pack(t)']) {
+    assert.is(end(`${shared} ${use}`, { allowance: { work: 1e9, memory: 1 << 20 } }).reply, 'exceeded memory')
+  }
+})
+
+test('addresses and charges depend neither on the allowance nor on earlier growth of the memory', () => {
+  const ending = run(new Interpreter(), GROWING, ROOMY)
+  assert.match(ending.reply, 'table: 0x')
+  assert.equal(run(first, GROWING, { allowance: { work: ending.work, memory: 24 << 20 } }), ending)
+  assert.equal(run(first, GROWING, ROOMY), ending)
+  assert.is(run(first, GROWING, { allowance: { ...ROOMY.allowance, memory: ALLOWANCE.memory } }).reply, 'exceeded memory')
+})
+
+/** Calls `use` while `memory.grow` is replaced. */
+function withGrow(grow: (memory: WebAssembly.Memory) => void, use: () => void): void {
+  const original = WebAssembly.Memory.prototype.grow
+  WebAssembly.Memory.prototype.grow = function (pages) {
+    grow(this)
+    return original.call(this, pages)
+  }
+  try {
+    use()
+  } finally {
+    WebAssembly.Memory.prototype.grow = original
+  }
+}
+
+test('a grown memory is released after the run', () => {
+  const grown = new Set<WebAssembly.Memory>()
+  withGrow(
+    (memory) => grown.add(memory),
+    () => [1, 2].map(() => run(first, GROWING, ROOMY)),
+  )
+  assert.is(grown.size, 2)
+})
+
+test('a memory that cannot grow is not an error of the script, because other replicas may succeed', () => {
+  const fail = () => {
+    throw new RangeError('out of memory')
+  }
+  withGrow(fail, () => assert.throws(() => run(first, `pcall(function() ${GROWING} end)`, ROOMY), /out of memory/))
+})
+
+test('a script is charged the same whether or not it is cached, even if compiling exceeds the allowance', () => {
+  const program = `local a = 0 ${'a = a + 1 '.repeat(2000)} return a`
+  for (const work of [1e9, 50_000]) {
+    const lua = new Interpreter()
+    assert.equal(run(lua, program, { allowance: { work } }), run(lua, program, { allowance: { work } }))
+  }
+})
+
+test('long strings that differ in one byte cost no more than others', () => {
+  const work = (text: string) =>
+    end(`local t, s = {}, ('x'):rep(500) for i = 1000, 1999 do t[${text}] = true end`, ROOMY).work
+  assert.ok(work("s .. i .. 'xxx' .. s") < 1.2 * work("s .. 'xxx' .. s .. i"))
+  assert.ok(work("s .. 'xxx' .. s .. i") < 1000 * 5000)
 })
 
 test('addresses, the order of pairs, garbage collection and NaN are the same everywhere', () => {
@@ -83,17 +155,17 @@ test('addresses, the order of pairs, garbage collection and NaN are the same eve
   assert.is(end('return tostring(0/0) .. tostring(-(0/0))').reply, '$8\r\n-nan-nan\r\n')
 })
 
-test('steps and addresses are those that replicas agree on (docs/internals/store/scripts.md)', () => {
-  const known = { 'return 1': [891, ':1'], 'return tostring({})': [1250, '$14 table: 0x6d478'] }
+test('charges and addresses are those that replicas agree on (docs/internals/store/scripts.md)', () => {
+  const known = { 'return 1': [0, ':1'], 'return tostring({})': [0, '$14 table: 0x69e40'] }
   for (const [program, expected] of Object.entries(known)) {
-    const { steps, reply } = end(program)
-    assert.equal([steps, reply.replace('\r\n', ' ').trim()], expected)
+    const { work, reply } = end(program)
+    assert.equal([work, reply.replace('\r\n', ' ').trim()], expected)
   }
 })
 
 test('a numeric argument that is not a safe integer pays for its conversion to text', () => {
-  const steps = (number: string) => end(`for i = 1, 100 do redis.call('GET', ${number}) end`).steps
-  for (const number of ['0.1', '1e300']) assert.ok(steps(number) - steps('7') >= 100 * 250, number)
+  const work = (number: string) => end(`for i = 1, 100 do redis.call('GET', ${number}) end`).work
+  for (const number of ['0.1', '1e300']) assert.ok(work(number) - work('7') >= 100 * 900, number)
 })
 
 test('random numbers depend on the seed of the run only', () => {

@@ -1,29 +1,27 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Interpreter, SCRIPT_STEPS } from '../../../src/store/lua/interpreter.ts'
+import { Interpreter } from '../../../src/store/lua/interpreter.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { rounds } from '../../support/volumes.ts'
 import { Programs } from './programs.ts'
-import { run } from './runs.ts'
+import { ALLOWANCE, cpuTime, run } from './runs.ts'
 
 const test = suite('random scripts')
 
 const PROGRAMS = rounds(400)
-const LIMIT_MS = 40
+/** Shorter times cannot be measured reliably. */
+const MIN_NS = 2_000_000
 
 /** The CPU time of the shortest of several runs, so that load from other processes does not count. */
-function shortestMs(lua: Interpreter, program: string): number {
+function shortestTime(lua: Interpreter, program: string, limit: number): number {
   let shortest = Number.POSITIVE_INFINITY
-  for (let tries = 0; tries < 20 && shortest > LIMIT_MS; tries++) {
-    const start = process.cpuUsage()
-    run(lua, program)
-    const { user, system } = process.cpuUsage(start)
-    shortest = Math.min(shortest, (user + system) / 1000)
+  for (let tries = 0; tries < 20 && shortest > limit; tries++) {
+    shortest = Math.min(shortest, cpuTime(() => run(lua, program)))
   }
   return shortest
 }
 
-test('any script ends in time, in the same step and with the same reply, whatever ran before', () => {
+test('any script has the same charges and reply whatever ran before, and takes at most ten times its work', () => {
   const seed = freshSeed()
   const programs = new Programs(new Random(seed))
   const [first, second] = [new Interpreter(), new Interpreter()]
@@ -36,11 +34,12 @@ test('any script ends in time, in the same step and with the same reply, whateve
     const context = `program ${at} of seed ${seed}:\n${program}`
     assert.equal(run(second, program), ending, context)
     assert.equal(run(first, program), ending, context)
-    assert.ok(ending.steps <= SCRIPT_STEPS + 200_000, `${ending.steps} steps: ${context}`)
+    assert.ok(ending.work <= 2 * ALLOWANCE.work, `${ending.work} ns were charged: ${context}`)
     if (ending.isCutOff) cutOff++
     else if (!ending.reply.startsWith('-')) done++
-    const ms = shortestMs(first, program)
-    assert.ok(ms <= LIMIT_MS, `${ms} ms: ${context}`)
+    const limit = Math.max(10 * ending.work, MIN_NS)
+    const time = shortestTime(first, program, limit)
+    assert.ok(time <= limit, `${time} ns of CPU for ${ending.work} ns of work: ${context}`)
   }
   assert.ok(cutOff > PROGRAMS / 20 && done > PROGRAMS / 5, `${cutOff} cut off, ${done} done`)
 })
