@@ -1,4 +1,5 @@
 import { meter } from '../meter.ts'
+import { SCRIPT_ENTRY_BYTES } from '../script-texts.ts'
 import { ScriptHost, type ScriptInput } from './host.ts'
 import { type Account, type MemorySnapshot, ScriptAbort, UNSETTLED_WORK } from './memory.ts'
 import { PRELUDE } from './prelude.ts'
@@ -205,11 +206,13 @@ function abortReply(error: unknown): Uint8Array {
 }
 
 /** Builds an error reply. It must be a single line, even if the message quotes the script. */
-function compileError(message: string): Buffer {
+function compileError(message: string): Uint8Array {
   const line = message.trim().replaceAll(/[\r\n]+/g, ' ')
-  return Buffer.from(`-ERR Error compiling script (new function): ${line}\r\n`, 'latin1')
+  // The reply is cached, so it must not keep the pool of a small Buffer alive.
+  return new Uint8Array(Buffer.from(`-ERR Error compiling script (new function): ${line}\r\n`, 'latin1'))
 }
 
 function sizeOf(compiled: Compiled): number {
-  return 'problem' in compiled ? compiled.problem.length : compiled.snapshot.data.length + compiled.snapshot.heap.length
+  if ('problem' in compiled) return SCRIPT_ENTRY_BYTES + compiled.problem.length
+  return SCRIPT_ENTRY_BYTES + compiled.snapshot.data.length + compiled.snapshot.heap.length
 }

@@ -1,6 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
+import { NO_LIMITS } from '../../../src/consensus/execution/allowance.ts'
+import { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
 import { RedisScripts } from '../../../src/server/redis/script-runner.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
 import { ResultOutcome } from '../../../src/store/command-results.ts'
@@ -19,6 +21,8 @@ import { throws } from '../../support/throws.ts'
 const test = suite('scripts of Redis at the store')
 
 const NOW = 1_700_000_000_123
+/** The allowance of each script, in ns. */
+const WORK = 100_000_000
 
 interface Given extends Partial<Omit<Script, 'keys'>> {
   readonly keys?: string
@@ -26,7 +30,7 @@ interface Given extends Partial<Omit<Script, 'keys'>> {
   readonly nowMs?: number | null
 }
 
-/** Runs a script; returns its reply without ends of lines, `undeclared`, or `no time`. */
+/** Runs a script; returns its reply without ends of lines, `undeclared`, `no time` or `exceeded work`. */
 function run(store: KeyValueStore, text: string, given: Given = {}): string {
   const { keys = 'k', isWide = false, nowMs = NOW, ...others } = given
   const names = keys === '' ? [] : keys.split(' ').map((key) => Buffer.from(key, 'latin1'))
@@ -42,7 +46,12 @@ function run(store: KeyValueStore, text: string, given: Given = {}): string {
   })
   const sent = isWide ? wideScript(command) : command
   store.stamp(sent, 0, sent.length, () => nowMs)
-  const result = Buffer.from(apply(store, sent))
+  const buffer = new ResultBuffer()
+  buffer.begin()
+  buffer.allowance = { ...NO_LIMITS, work: WORK }
+  store.apply(sent, 0, sent.length, buffer)
+  if (buffer.excess !== null) return `exceeded ${buffer.excess.resource}`
+  const result = Buffer.from(buffer.copy())
   if (result[0] === ResultOutcome.undeclared) return 'undeclared'
   if (result[0] === ResultOutcome.noTime) return 'no time'
   const reply = result.toString('latin1', 1).replaceAll('\r\n', ' ').trim()
@@ -118,7 +127,7 @@ test('a script may touch the keys that it names, in its database', () => {
 test('the writes of a script stay if it raises an error, and are rolled back if it is aborted', () => {
   const store = new KeyValueStore()
   assert.match(run(store, "redis.call('set', KEYS[1], 1) error('x')"), '-ERR user_script:1: x')
-  assert.match(run(store, "redis.call('set', KEYS[1], 2) while true do end"), '-ERR script ended and undone')
+  assert.is(run(store, "redis.call('set', KEYS[1], 2) while true do end"), 'exceeded work')
   assert.is(run(store, "return redis.call('get', KEYS[1])"), '$1 1')
 })
 
@@ -138,7 +147,7 @@ const WORST = [
   "'bitfield', 'a', 'incrby', 'u8', 0, 0",
 ]
 
-test('whatever the commands of a script cost, it ends soon', () => {
+test('whatever the commands of a script cost, it takes at most ten times its allowance', () => {
   const store = new KeyValueStore()
   for (const key of ['a', 'b']) apply(store, putCommand(key, LARGE))
   for (let i = 0; i < 100_000; i++) apply(store, putCommand(`key${i}`.repeat(20), LARGE.subarray(0, 1)))
@@ -146,9 +155,9 @@ test('whatever the commands of a script cost, it ends soon', () => {
   for (const worst of WORST) {
     const text = `local keys = {} for i = 1, 1000 do keys[i] = 'k' .. i end while true do redis.pcall(${worst}) end`
     const start = process.cpuUsage()
-    assert.match(run(store, text, { isWide: true }), /^-ERR script ended and undone: it took more than/, worst)
+    assert.is(run(store, text, { isWide: true }), 'exceeded work', worst)
     const { user, system } = process.cpuUsage(start)
-    assert.ok(user + system < 400_000, `${worst}: ${user + system} µs`)
+    assert.ok(1000 * (user + system) < 10 * WORK, `${worst}: ${user + system} µs`)
     assert.is(store.stateHash(), before)
   }
 })

@@ -21,6 +21,9 @@ WebAssembly.Instance = class extends Instance {
   }
 }
 
+const ENDLESS = 'while true do end'
+const TOO_LONG = /^-ERR .*--max-command-work-ms/
+
 let replicas: Replicas
 const servers: RedisServer[] = []
 const clients: Client[] = []
@@ -106,7 +109,7 @@ test('messages that a script publishes are sent once, unless it is rolled back',
   const publish = "redis.call('publish', 'news', ARGV[1])"
   assert.is(await first().ask(`eval "return ${publish}" 0 plain`), ':0')
   assert.match(await first().ask(`eval "${publish} error('x')" 0 failed`), /^-ERR user_script:1: x/)
-  assert.match(await first().ask(`eval "${publish} while true do end" 0 undone`), /^-ERR script ended and undone/)
+  assert.match(await first().ask(`eval "${publish} ${ENDLESS}" 0 undone`), TOO_LONG)
   // Runs twice, because it has not declared its key.
   assert.is(await first().ask(`eval "${publish} return redis.call('incr', 'unnamed')" 0 again`), ':1')
   const lines = ['multi', `eval "${publish} return {1, 2}" 0 queued`, 'ping', 'exec', 'publish news end']
@@ -151,8 +154,8 @@ test('scripts on the same key run one after the other at all replicas', async ()
 })
 
 test('an endless script is aborted, and its client gets the reason', async () => {
-  const text = "redis.call('set', KEYS[1], 1) while true do end"
-  assert.match(await first().ask(`eval "${text}" 1 endless`), /^-ERR script ended and undone: it took more than/)
+  const text = `redis.call('set', KEYS[1], 1) ${ENDLESS}`
+  assert.match(await first().ask(`eval "${text}" 1 endless`), TOO_LONG)
   assert.is(await second().ask('exists endless'), ':0')
 })
 
