@@ -44,7 +44,8 @@ export function patchLikeRedis(module, walk, pay) {
     const loops = []
     walk(bodyOf(NEW_STRING), (expression, { id, op, right }) => {
       if (id === binaryen.LoopId) loops.push(expression)
-      const isSkip = op === binaryen.ShrUInt32 && id === binaryen.BinaryId && binaryen.getExpressionInfo(right).value === 5
+      const isSkip =
+        op === binaryen.ShrUInt32 && id === binaryen.BinaryId && binaryen.getExpressionInfo(right).value === 5
       if (!isSkip) return
       binaryen.Binary.setOp(expression, binaryen.AndInt32)
       binaryen.Binary.setRight(expression, int(0))
@@ -82,7 +83,10 @@ export function patchLikeRedis(module, walk, pay) {
   function convertNumbersInHost() {
     module.addFunctionImport('format', 'host', 'format', binaryen.createType([i32, f64]), none)
     const format = module.call('format', [arg(0), module.f64.load(0, 8, arg(2))], none)
-    prepend(SPRINTF, module.if(module.i32.eq(arg(1), int(NUMBER_FORMAT)), module.block(null, [format, module.return()])))
+    prepend(
+      SPRINTF,
+      module.if(module.i32.eq(arg(1), int(NUMBER_FORMAT)), module.block(null, [format, module.return()])),
+    )
     module.addFunctionImport('parse', 'host', 'parse', binaryen.createType([i32, i32]), i32)
     prepend(PARSE_NUMBER, module.if(module.call('parse', [arg(0), arg(1)], i32), module.return(int(1))))
   }

@@ -17,17 +17,27 @@ export const SCRIPTS: readonly Mutant[] = [
   },
   {
     name: 'a script is compiled in the memory that the one before it left',
-    patches: [{ file: 'store/lua/interpreter.ts', from: '#within(this.#ready,', to: '#within(this.#memory.capture(),' }],
+    patches: [
+      { file: 'store/lua/interpreter.ts', from: '#within(this.#ready,', to: '#within(this.#memory.capture(),' },
+    ],
     hunter: { by: 'test', file: 'store/lua/bound.test.ts' },
   },
   {
     name: 'only a replica that has not cached a script is charged for compiling it',
-    patches: [{ file: 'store/lua/interpreter.ts', from: '#within(this.#ready, budget,', to: '#within(this.#ready, meter,' }],
+    patches: [
+      { file: 'store/lua/interpreter.ts', from: '#within(this.#ready, budget,', to: '#within(this.#ready, meter,' },
+    ],
     hunter: { by: 'test', file: 'store/lua/bound.test.ts' },
   },
   {
     name: 'the heap of a script is charged only where its memory must grow',
-    patches: [{ file: 'store/lua/memory.ts', from: 'this.reserve(more)', to: 'if (end > this.bytes.length) this.reserve(more)' }],
+    patches: [
+      {
+        file: 'store/lua/memory.ts',
+        from: 'this.reserve(more)',
+        to: 'if (end > this.bytes.length) this.reserve(more)',
+      },
+    ],
     hunter: { by: 'test', file: 'store/lua/bound.test.ts' },
   },
   {

@@ -1,9 +1,12 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { EVERYTHING, FootprintBuilder, hashed, hashKey } from '../../src/consensus/engine/footprint.ts'
+import { NO_LIMITS } from '../../src/consensus/execution/allowance.ts'
+import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
 import { readResult, readTransactionResult } from '../../src/store/command-results.ts'
 import { getCommand, incrementCommand, putCommand, sequenceCommand } from '../../src/store/commands.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
+import { meter } from '../../src/store/meter.ts'
 import type { ScriptRunner } from '../../src/store/script.ts'
 import { readScript, type Script, scriptCommand, wideScript } from '../../src/store/script-command.ts'
 import { deleteExpiredCommand, setCommand } from '../../src/store/string-commands.ts'
@@ -25,7 +28,8 @@ const runner: ScriptRunner = {
     const keys = names.replace('!', '').split(' ')
     const reply = readResult(apply(getCommand(keys[0] as string)).result).value.slice()
     for (const key of keys) apply(putCommand(key, args))
-    return { reply, isAborted: names.endsWith('!'), work: names.includes('slow') ? 6e7 : 1000 }
+    meter.spend(names.includes('slow') ? 6e7 : 1000)
+    return { reply, isAborted: names.endsWith('!') }
   },
 }
 
@@ -91,14 +95,20 @@ test('in a session, too, and again when the group is repeated', () => {
   assert.is((other.machine as KeyValueMachine).stateHash(), (session.machine as KeyValueMachine).stateHash())
 })
 
-test('the scripts of a transaction take a limited time together', () => {
+test('the scripts of a transaction draw on one allowance', () => {
   const machine = store()
   const before = machine.stateHash()
   const of = (count: number) => Array.from({ length: count }, () => script('a slow', 'a slow', '1'))
-  const outcome = (count: number) => readTransactionResult(apply(machine, sequenceCommand(of(count)))).outcome
-  assert.is(outcome(5), 4)
+  const exceeded = (count: number) => {
+    const [command, result] = [sequenceCommand(of(count)), new ResultBuffer()]
+    result.begin()
+    result.allowance = { ...NO_LIMITS, work: 25e7 }
+    machine.apply(command, 0, command.length, result)
+    return result.excess?.resource
+  }
+  assert.is(exceeded(5), 'work')
   assert.is(machine.stateHash(), before)
-  assert.is(outcome(4), 0)
+  assert.is(exceeded(4), undefined)
 })
 
 test('a script interferes on its keys: all of them count as written', () => {

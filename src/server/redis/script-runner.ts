@@ -70,7 +70,11 @@ export class RedisScripts implements ScriptRunner {
     const { reply, isAborted } = lua().run({
       ...script,
       keys: script.keys.map((key) => shownKey(script.database, key) ?? key),
-      call: (args, version) => commands.call(args.map((arg) => Buffer.from(arg.buffer, arg.byteOffset, arg.length)), version as RespVersion),
+      call: (args, version) =>
+        commands.call(
+          args.map((arg) => Buffer.from(arg.buffer, arg.byteOffset, arg.length)),
+          version as RespVersion,
+        ),
     })
     const { messages, lacksTime } = commands
     return { reply: isAborted ? reply : withMessages(messages, reply), isAborted, lacksTime }

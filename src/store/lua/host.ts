@@ -72,7 +72,11 @@ export class ScriptHost {
       bit: BIT,
       cmsgpack: CMSGPACK,
       struct: STRUCT,
-      cjson: { ...settingFunctions(json), encode: () => encodeJson(stack, json), decode: () => decodeJson(stack, json) },
+      cjson: {
+        ...settingFunctions(json),
+        encode: () => encodeJson(stack, json),
+        decode: () => decodeJson(stack, json),
+      },
       host: {
         call: () => (this.#call() ? stack.raise() : 1),
         pcall: () => {

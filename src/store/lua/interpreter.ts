@@ -135,8 +135,10 @@ export class Interpreter {
    * the script, which cannot catch them, and are propagated.
    */
   run(input: ScriptInput): LuaResult {
+    // Without any work left, the script is not even compiled.
+    meter.spend(RUN_WORK)
     const compiled = this.#find(input)
-    meter.spend(RUN_WORK + Math.ceil(COMPILE_SHARE * compiled.work + sizeOf(compiled) / RESTORED_BYTES))
+    meter.spend(Math.ceil(COMPILE_SHARE * compiled.work + sizeOf(compiled) / RESTORED_BYTES))
     if ('problem' in compiled) return { reply: compiled.problem, isAborted: false }
     try {
       return { reply: this.#within(compiled.snapshot, meter, () => this.#execute(input)), isAborted: false }

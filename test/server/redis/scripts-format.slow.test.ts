@@ -10,6 +10,7 @@ import { luaWasm } from '../../../src/store/lua/generated/lua-wasm.ts'
 import { PRELUDE } from '../../../src/store/lua/prelude.ts'
 import { scriptCommand, wideScript } from '../../../src/store/script-command.ts'
 import { Programs } from '../../store/lua/programs.ts'
+import { ALLOWANCE } from '../../store/lua/runs.ts'
 import { assertSameInFormat } from '../../support/format-digest.ts'
 import { Random } from '../../support/random.ts'
 import { randomCommand } from './random-commands.ts'
@@ -69,6 +70,7 @@ function digestAt(clusterVersion: ClusterVersion): string {
     store.stamp(command, 0, command.length, () => nowMs++)
     result.clear()
     result.begin()
+    result.allowance = ALLOWANCE
     store.apply(command, 0, command.length, result)
     const reply = Buffer.from(result.copy())
     assert.not.match(reply.toString('latin1'), 'internal:', `${text} ${args}`)

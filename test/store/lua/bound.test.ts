@@ -96,7 +96,10 @@ test('addresses and charges depend neither on the allowance nor on earlier growt
   assert.match(ending.reply, 'table: 0x')
   assert.equal(run(first, GROWING, { allowance: { work: ending.work, memory: 24 << 20 } }), ending)
   assert.equal(run(first, GROWING, ROOMY), ending)
-  assert.is(run(first, GROWING, { allowance: { ...ROOMY.allowance, memory: ALLOWANCE.memory } }).reply, 'exceeded memory')
+  assert.is(
+    run(first, GROWING, { allowance: { ...ROOMY.allowance, memory: ALLOWANCE.memory } }).reply,
+    'exceeded memory',
+  )
 })
 
 /** Calls `use` while `memory.grow` is replaced. */

@@ -16,7 +16,10 @@ const MIN_NS = 2_000_000
 function shortestTime(lua: Interpreter, program: string, limit: number): number {
   let shortest = Number.POSITIVE_INFINITY
   for (let tries = 0; tries < 20 && shortest > limit; tries++) {
-    shortest = Math.min(shortest, cpuTime(() => run(lua, program)))
+    shortest = Math.min(
+      shortest,
+      cpuTime(() => run(lua, program)),
+    )
   }
   return shortest
 }

@@ -67,7 +67,9 @@ test('arguments reach commands with all their digits and bytes', () => {
 })
 
 test('numbers are written like %.17g', () => {
-  const written = [5, -0, 0.1, 1e-5, 1.5e-7, 123456.789, 1e16, 1e17, 1e300, 1 / 3, Number.NaN, -1 / 0].map((number) => significant(number, 17))
+  const written = [5, -0, 0.1, 1e-5, 1.5e-7, 123456.789, 1e16, 1e17, 1e300, 1 / 3, Number.NaN, -1 / 0].map((number) =>
+    significant(number, 17),
+  )
   const same = run(lua, "local t = {} for i = 1, #ARGV do t[i] = ('%.17g'):format(tonumber(ARGV[i])) end return t", {
     args: [
       '5',
