@@ -104,7 +104,7 @@ const messages: readonly [AnyMessage, string, object][] = [
       wall_us: { lo: 2500, hi: 0 },
       sums: [...wholes(0, 1), { lo: 0, hi: 1 }],
       refuses: 1,
-      memoryLimit: 1,
+      memory_limit: { lo: 1, hi: 0 },
     },
   ],
   [
