@@ -79,7 +79,7 @@ let pool = new ArrayBuffer(0)
 let pooledBytes = 0
 
 /** Returns zeroed bytes. Short commands share a pool, because an allocation takes longer than most commands do. */
-function allocate(size: number): Uint8Array {
+export function allocate(size: number): Uint8Array {
   if (size > POOL_BYTES / 2) return new Uint8Array(size)
   if (pooledBytes + size > pool.byteLength) {
     pool = new ArrayBuffer(POOL_BYTES)

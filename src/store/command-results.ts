@@ -8,7 +8,8 @@ import type { Table } from './table.ts'
 /**
  * The encoding of the results of the key-value store: `u8 outcome`, followed for `done` by a payload.
  * - get: the value
- * - numbers (increments, new lengths, old bits, counts): ASCII digits
+ * - increment and add: the sum in ASCII digits
+ * - script and collection: the RESP reply
  * - set with `returnOld`: see {@link oldValue}
  * - stat: see {@link readStat}
  * - transaction or sequence: `u8 succeeded`, and `u32 size, result` per operation
@@ -34,8 +35,6 @@ export const ResultOutcome = {
   overflow: 6,
   /** A script accessed an undeclared key. Nothing was changed, and the rest of its group was refused. */
   undeclared: 7,
-  /** The reply of a script exceeds its reply budget. The effects are those of `undeclared`. */
-  replyTooLarge: 8,
   /** A string command was applied to a key that holds a collection. Nothing was changed. */
   wrongType: 9,
   /** A script was sent by its SHA-1, and the store does not have its source. The effects are those of `undeclared`. */
@@ -170,11 +169,7 @@ export function remainingMs(result: CommandResult): number | null {
 
 /** Whether a script was rolled back and must be resent in another form. */
 export function isHalted(outcome: ResultOutcome): boolean {
-  return (
-    outcome === ResultOutcome.undeclared ||
-    outcome === ResultOutcome.replyTooLarge ||
-    outcome === ResultOutcome.unknownScript
-  )
+  return outcome === ResultOutcome.undeclared || outcome === ResultOutcome.unknownScript
 }
 
 /** Whether a command failed for a reason other than an unmet condition. */
@@ -199,7 +194,6 @@ const FAILURES: { readonly [outcome in ResultOutcome]?: readonly [code: ErrorCod
     ErrorCode.tooLarge,
     'the value is too large, or the transaction exceeds its size or work limit',
   ],
-  [ResultOutcome.replyTooLarge]: [ErrorCode.tooLarge, 'the reply of the script is too large'],
   [ResultOutcome.undeclared]: [ErrorCode.badCommand, 'the script accessed an undeclared key'],
   [ResultOutcome.invalid]: [ErrorCode.badCommand, 'the command cannot be applied'],
   [ResultOutcome.unknownScript]: [ErrorCode.badCommand, 'script not found in the script cache'],
@@ -228,10 +222,16 @@ export interface ItemRange {
   readonly end: number
 }
 
-/** An operation with the table entry of its key; `entry` is -1 if the key does not exist. */
-export interface Item extends ItemRange {
+/** The key `bytes[keyStart, keyEnd)` with its table entry, which is -1 if the key does not exist. */
+export interface FoundKey {
+  readonly bytes: Uint8Array
+  readonly keyStart: number
+  readonly keyEnd: number
   readonly entry: number
 }
+
+/** An operation with the table entry of its key. */
+export interface Item extends ItemRange, FoundKey {}
 
 /** Writes a result without a payload. Like the other result writers, this returns the outcome. */
 export function writeOutcome(outcome: ResultOutcome, result: ResultBuffer): ResultOutcome {

@@ -9,19 +9,13 @@ import { writeU16, writeU32, writeU64 } from '../consensus/execution/bytes.ts'
  * | code | payload |
  * |---|---|
  * | put | value |
- * | get, delete, exists, getAndDelete | – |
+ * | get, delete | – |
  * | increment | float64 step, a safe integer |
  * | compareAndSet | u32 length of the expected value or {@link ABSENT}, expected value, new value |
  * | equals (condition) | value |
  * | absent, present (conditions) | – |
  * | unchanged (condition) | the tag of the key, empty if it must be absent |
  * | add | int64 step |
- * | addFloat | the step as text |
- * | append | bytes |
- * | setRange | u32 offset, bytes |
- * | setBit | u32 offset in bits, u8 bit |
- * | rename | u8 flag, the target key: see {@link renameCommand} |
- * | clear (the key is a prefix, and may be empty) | the prefix of the keys to keep; empty for none |
  * | deleteExpired | u64 expiry time |
  * | putUser, deleteUser (the key is the user name) | see users.ts |
  *
@@ -33,11 +27,9 @@ import { writeU16, writeU32, writeU64 } from '../consensus/execution/bytes.ts'
  * |---|---|
  * | set | TTL, u8 {@link OnlyIf}, u8 whether the old value is returned, value |
  * | expire | TTL, u8 {@link OnlyIfExpiry} |
- * | getAndExpire | TTL |
  * | stat | u8 {@link StatFlag} |
  * | script (without a key) | see script-command.ts |
- * | copy | a seed, u8 flag, the target key: see {@link copyCommand} |
- * | collection | a seed; for the rest see collection-command.ts |
+ * | collection (any Redis data command) | a seed; for the rest see collection-command.ts |
  *
  * A seed is 8 random bytes, which the replica also fills in.
  *
@@ -58,24 +50,14 @@ export const Code = {
   unchanged: 10,
   sequence: 11,
   add: 12,
-  addFloat: 13,
-  append: 14,
-  setRange: 15,
-  setBit: 16,
-  getAndDelete: 17,
-  exists: 18,
-  rename: 19,
-  clear: 21,
   deleteExpired: 22,
   putUser: 23,
   deleteUser: 24,
   // The remaining codes are timed.
   set: 32,
   expire: 33,
-  getAndExpire: 34,
   stat: 35,
   script: 36,
-  copy: 37,
   collection: 38,
 } as const
 export type Code = (typeof Code)[keyof typeof Code]
@@ -90,14 +72,14 @@ export function isTimed(code: number): boolean {
   return code >>> 5 === 1
 }
 
-/** Whether an item must have a key. A script has a list of keys instead, and clear has a prefix. */
+/** Whether an item must have a key. A script has a list of keys instead, and a data command may have none. */
 export function hasKey(code: number): boolean {
-  return code !== Code.clear && code !== Code.script && code !== Code.collection
+  return code !== Code.script && code !== Code.collection
 }
 
 /** Whether a seed follows the time. */
 export function isSeeded(code: number): boolean {
-  return code === Code.copy || code === Code.collection || code === Code.script
+  return code === Code.collection || code === Code.script
 }
 
 /** Whether the command contains other items. */
@@ -357,7 +339,7 @@ export const EMPTY: Uint8Array = new Uint8Array(0)
 const encoder = new TextEncoder()
 
 export function item(code: Code, key: Bytes, payload: Uint8Array): Uint8Array {
-  const keyBytes = hasKey(code) ? keyBytesOf(key) : bytesOf('prefix', key)
+  const keyBytes = keyBytesOf(key)
   const { length } = keyBytes
   const bytes = new Uint8Array(ITEM_HEADER_BYTES + length + payload.length)
   bytes[0] = code

@@ -39,3 +39,17 @@ export function shownKey(database: number, stored: Uint8Array): Uint8Array | nul
   if (stored[0] !== MARK) return database === 0 ? stored : null
   return stored[1] === database ? stored.subarray(2) : null
 }
+
+/**
+ * The number of keys in each database.
+ * @param marked the counts of `Table.marked`
+ */
+export function databaseSizes(all: number, marked: ArrayLike<number>): number[] {
+  const sizes = [all]
+  // Keys that belong to no other database are in database 0.
+  for (let mark = 1; mark < marked.length; mark++) {
+    sizes[0] = (sizes[0] as number) - (marked[mark] as number)
+    if (mark < DATABASES) sizes.push(marked[mark] as number)
+  }
+  return sizes
+}

@@ -6,6 +6,7 @@ import { ResultOutcome } from './command-results.ts'
 import { MAX_KEY_BYTES } from './commands.ts'
 import { POSITIONS, reversed } from './hash-index.ts'
 import { KeyOrder } from './key-order.ts'
+import { meter } from './meter.ts'
 import {
   MAX_PAGE_KEYS,
   PAGE_HEADER_BYTES,
@@ -73,7 +74,7 @@ export class KeyQueries implements Queries {
       const end = records.isCollection(record) ? keyEnd : records.valueEnd(record)
       if (isAfter && equalBytes(bytes, keyStart, keyEnd, after, 0, after.length)) continue
       if (!hasPrefix(bytes, keyStart, keyEnd, prefix)) return true
-      if (!visit(bytes, keyStart, keyEnd, bytes, keyEnd, end, typeOf(records, record))) return false
+      if (!visit(bytes, keyStart, keyEnd, bytes, keyEnd, end, scanTypeOf(records, record))) return false
     }
     return true
   }
@@ -107,37 +108,35 @@ function writeSizes(table: Table, result: ResultBuffer): void {
   for (const count of table.marked) result.u32(count)
 }
 
+/** The cost of starting a scan step, which may pass all buckets of an almost empty index, in ns. */
+const STEP_WORK = 2000
+/** The cost of finding the next key and ordering it within its bucket, in ns. */
+const KEY_WORK = 400
+
 /**
- * Executes a sizes query or a scan step for a script, with the same result on every replica that has the same keys. A
- * step visits as many keys as it may return, whatever their prefix. Returns the number of keys visited.
+ * Performs a metered scan step within a command. It visits about `count` records from `cursor` on, in the same order on
+ * every replica that has the same keys. Returns the next cursor, or 0 at the end. The table must not change meanwhile.
  */
-export function evaluateForScript(table: Table, query: Uint8Array, result: ResultBuffer): number {
-  result.u8(ResultOutcome.done)
-  if (query[0] === Query.sizes) {
-    writeSizes(table, result)
-    return 0
-  }
-  const { records } = table
-  const prefix = query.subarray(SCAN_HEADER_BYTES)
-  const cursorAt = result.length
-  result.u32(0)
-  const count = readU16(query, 8)
+export function visitKeys(table: Table, cursor: number, count: number, visit: (record: number) => void): number {
+  meter.spend(STEP_WORK)
   let visited = 0
-  for (let from = readU32(query, 4); from < POSITIONS && visited < count; ) {
+  for (let from = cursor; from < POSITIONS; ) {
     const found: number[] = []
     from = table.index.collect(from, found)
     // Home buckets are visited in cursor order, but how many hashes share one differs between replicas.
     const isLast = visited + found.length >= count
     if (found.length > 1) found.sort((a, b) => positionOf(table, a) - positionOf(table, b) || table.compareKeys(a, b))
     const last = isLast ? positionOf(table, found[count - visited - 1] as number) : POSITIONS
-    if (isLast) result.patchU32(cursorAt, (last + 1) % POSITIONS)
     for (const record of found) {
       if (isLast && positionOf(table, record) > last) break
       visited++
-      writeFound(records, record, query[1] as number, prefix, result)
+      meter.spend(KEY_WORK)
+      meter.visit(table.records.keyLength(record))
+      visit(record)
     }
+    if (isLast) return (last + 1) % POSITIONS
   }
-  return visited
+  return 0
 }
 
 /** The cursor position of an entry, as defined by {@link GrowingHashIndex.collect}. */
@@ -163,7 +162,7 @@ function scan(table: Table, bytes: Uint8Array, start: number, end: number, resul
 }
 
 /** Returns the {@link ScanType} of a record. */
-function typeOf(records: Table['records'], record: number): number {
+export function scanTypeOf(records: Table['records'], record: number): number {
   if (!records.isCollection(record)) return ScanType.string
   return ScanType.collection + (records.bytes(record)[records.valueStart(record)] as number)
 }
@@ -178,7 +177,7 @@ function writeFound(
 ): boolean {
   const bytes = records.bytes(record)
   const [keyStart, keyEnd] = [records.keyStart(record), records.valueStart(record)]
-  if ((type !== ScanType.any && type !== typeOf(records, record)) || !hasPrefix(bytes, keyStart, keyEnd, prefix))
+  if ((type !== ScanType.any && type !== scanTypeOf(records, record)) || !hasPrefix(bytes, keyStart, keyEnd, prefix))
     return false
   result.u32(keyEnd - keyStart)
   result.bytes(bytes, keyStart, keyEnd)

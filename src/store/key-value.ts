@@ -36,7 +36,7 @@ import {
 } from './operations.ts'
 import { rowAt } from './redis/data-command.ts'
 import { applyScript, type ScriptRunner } from './script.ts'
-import { readScript } from './script-command.ts'
+import { declaredKeys, readScript, type SentScript } from './script-command.ts'
 import { ScriptTexts } from './script-texts.ts'
 import { deleteExpiredCommand } from './string-commands.ts'
 import { ENTRY_BYTES, Table } from './table.ts'
@@ -327,7 +327,7 @@ export class KeyValueMachine implements StateMachine {
  */
 function isDeletion(bytes: Uint8Array, start: number): boolean {
   const code = bytes[start]
-  if (code !== Code.collection) return code === Code.delete || code === Code.deleteExpired || code === Code.clear
+  if (code !== Code.collection) return code === Code.delete || code === Code.deleteExpired
   return rowAt(bytes, start)?.onlyDeletes === true
 }
 
@@ -459,10 +459,10 @@ class KeyExpiries implements MachineExpiries {
   }
 }
 
-/** The keys that an item accesses; none for deleteExpired and clear, which only delete. */
+/** The keys that an item accesses; none for deleteExpired, which only deletes. */
 function touchedKeys(item: CheckedItem): readonly Uint8Array[] {
   const { code, bytes, keyEnd, end } = item
-  if (code === Code.deleteExpired || code === Code.clear) return []
-  if (code === Code.script) return readScript(bytes, keyEnd, end)?.keys ?? []
+  if (code === Code.deleteExpired) return []
+  if (code === Code.script) return declaredKeys(readScript(bytes, keyEnd, end) as SentScript)
   return keysOf(item).map(({ key }) => key)
 }

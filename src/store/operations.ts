@@ -18,7 +18,6 @@ import {
   MAX_KEY_BYTES,
   MAX_VALUE_BYTES,
   maxItems,
-  SEED_BYTES,
   STEP_BYTES,
   StatFlag,
   TAG_BYTES,
@@ -30,10 +29,10 @@ import {
 import { readDataCommand } from './redis/data-command.ts'
 import type { DataCommand } from './redis/row.ts'
 import { isReserved, RESERVED_PREFIXES, reservedPrefixOf } from './reserved-keys.ts'
-import { readScript, type SentScript, TextForm } from './script-command.ts'
-import { add, addFloat, append, clear, increment, moveTo, readStep, setBit, setRange } from './strings.ts'
+import { declaredKeys, readScript, type SentScript, TextForm } from './script-command.ts'
+import { add, increment, readStep } from './strings.ts'
 import type { Table } from './table.ts'
-import { deleteExpired, expire, getAndExpire, set, stat } from './ttl.ts'
+import { deleteExpired, expire, set, stat } from './ttl.ts'
 import { isUserName, readGivenUser } from './users.ts'
 
 /** Describes an operation or a condition: its valid payloads, how it accesses its key, and how it is applied. */
@@ -43,8 +42,6 @@ interface Kind {
   readonly extraBytes: number
   /** Whether the operation only reads its key. */
   readonly reads: boolean
-  /** The payload offset of a second key, which is written and extends to the end of the payload; 0 for none. */
-  readonly otherAt: number
   /** Validates the payload `bytes[start, end)` after the size check; null if every payload is valid. */
   readonly isValid: ((bytes: Uint8Array, start: number, end: number) => boolean) | null
   /** Writes the result, and returns the outcome. */
@@ -55,12 +52,11 @@ const invalid: Kind['apply'] = (_table, _item, result) => writeOutcome(ResultOut
 /** Most timed payloads have a TTL after the time. */
 const hasValidTtl: Kind['isValid'] = (bytes, start) => (bytes[start + TIME_BYTES] as number) <= TtlKind.at
 
-function kind({ minBytes = 0, extraBytes = 0, reads = false, otherAt = 0, ...rest }: Partial<Kind>): Kind {
-  return { minBytes, extraBytes, reads, otherAt, isValid: rest.isValid ?? null, apply: rest.apply ?? invalid }
+function kind({ minBytes = 0, extraBytes = 0, reads = false, ...rest }: Partial<Kind>): Kind {
+  return { minBytes, extraBytes, reads, isValid: rest.isValid ?? null, apply: rest.apply ?? invalid }
 }
 
 const ANY = Number.POSITIVE_INFINITY
-const SEEDED_BYTES = TIME_BYTES + SEED_BYTES
 
 /** Kinds without `apply` are applied elsewhere. */
 const KINDS: { readonly [code: number]: Kind } = {
@@ -82,35 +78,6 @@ const KINDS: { readonly [code: number]: Kind } = {
     isValid: (_, start, end) => start === end || end - start === TAG_BYTES,
   }),
   [Code.add]: kind({ minBytes: STEP_BYTES, apply: add }),
-  [Code.addFloat]: kind({ extraBytes: MAX_VALUE_BYTES, apply: addFloat }),
-  [Code.append]: kind({ extraBytes: MAX_VALUE_BYTES, apply: append }),
-  [Code.setRange]: kind({ minBytes: 4, extraBytes: MAX_VALUE_BYTES, apply: setRange }),
-  [Code.setBit]: kind({ minBytes: 5, isValid: (bytes, start) => (bytes[start + 4] as number) <= 1, apply: setBit }),
-  [Code.getAndDelete]: kind({
-    apply: (table, { bytes, keyStart, keyEnd, entry }, result) => {
-      const outcome = writeValueResult(table, entry, result)
-      table.remove(bytes, keyStart, keyEnd)
-      return outcome
-    },
-  }),
-  [Code.exists]: kind({
-    reads: true,
-    apply: (_, { entry }, result) => writeOutcome(entry < 0 ? ResultOutcome.absent : ResultOutcome.done, result),
-  }),
-  [Code.rename]: kind({
-    minBytes: 2,
-    extraBytes: MAX_KEY_BYTES - 1,
-    otherAt: 1,
-    apply: (table, item, result) => moveTo(table, item, item.keyEnd + 1, false, result),
-  }),
-  [Code.copy]: kind({
-    minBytes: SEEDED_BYTES + 2,
-    extraBytes: MAX_KEY_BYTES - 1,
-    reads: true,
-    otherAt: SEEDED_BYTES + 1,
-    apply: (table, item, result) => moveTo(table, item, item.keyEnd + SEEDED_BYTES + 1, true, result),
-  }),
-  [Code.clear]: kind({ extraBytes: MAX_KEY_BYTES, apply: clear }),
   [Code.deleteExpired]: kind({ minBytes: TIME_BYTES, apply: deleteExpired }),
   [Code.putUser]: kind({
     extraBytes: ANY,
@@ -119,9 +86,8 @@ const KINDS: { readonly [code: number]: Kind } = {
   [Code.deleteUser]: kind({ minBytes: EXPECTED_BYTES }),
   [Code.set]: kind({ minBytes: TTL_BYTES + 2, extraBytes: MAX_VALUE_BYTES, isValid: hasValidTtl, apply: set }),
   [Code.expire]: kind({ minBytes: TTL_BYTES + 1, isValid: hasValidTtl, apply: expire }),
-  [Code.getAndExpire]: kind({ minBytes: TTL_BYTES, isValid: hasValidTtl, apply: getAndExpire }),
   [Code.stat]: kind({ minBytes: TIME_BYTES + 1, reads: true, apply: stat }),
-  [Code.script]: kind({ extraBytes: ANY, isValid: (bytes, start, end) => readScript(bytes, start, end) !== null }),
+  [Code.script]: kind({ extraBytes: ANY }),
   [Code.collection]: kind({ extraBytes: ANY }),
 }
 
@@ -177,16 +143,13 @@ interface NamedKey {
   readonly isWritten: boolean
 }
 
-/** The keys that an item names. A script lists its keys separately, and the key of clear is a prefix. */
+/** The keys that an item names. Not for scripts, which list their keys separately. */
 export function keysOf({ code, bytes, keyStart, keyEnd, end }: CheckedItem): readonly NamedKey[] {
   if (code === Code.collection) {
     const { row, keys } = readDataCommand(bytes, keyStart, keyEnd, end) as DataCommand
     return keys.map((key, at) => ({ key, isWritten: row.keys.isWritten(at, keys.length) }))
   }
-  const key = bytes.subarray(keyStart, keyEnd)
-  const { reads, otherAt } = KINDS[code] as Kind
-  const own = { key, isWritten: !reads }
-  return otherAt === 0 ? [own] : [own, { key: bytes.subarray(keyEnd + otherAt, end), isWritten: true }]
+  return [{ key: bytes.subarray(keyStart, keyEnd), isWritten: !(KINDS[code] as Kind).reads }]
 }
 
 /**
@@ -206,8 +169,8 @@ export function applyOperation(
   const keyEnd = keyStart + keyLength
   if (code === Code.collection) return applyCollection(keys, { bytes, keyStart, keyEnd, end }, result)
   const isKey = keyLength > 0 && keyLength <= MAX_KEY_BYTES
-  if (keyEnd > end || (!isKey && code !== Code.clear)) return writeOutcome(ResultOutcome.invalid, result)
-  const table = isForOneString(code) ? keys.tableFor(bytes, keyStart, keyEnd) : keys
+  if (keyEnd > end || !isKey) return writeOutcome(ResultOutcome.invalid, result)
+  const table = keys.tableFor(bytes, keyStart, keyEnd)
   // Fast path for the most frequent operations.
   if (code === Code.put) {
     table.put(bytes, keyStart, keyEnd, bytes, keyEnd, end)
@@ -224,34 +187,14 @@ export function applyOperation(
   return known.apply(table, { bytes, keyStart, keyEnd, end, entry }, result)
 }
 
-/** Whether an operation works on a single string key. Only those can name a reserved key. */
-function isForOneString(code: number): boolean {
-  return code !== Code.collection && code !== Code.rename && code !== Code.copy && code !== Code.clear
-}
-
 /** The operations that also accept a key that holds a collection. */
-const OF_ANY_TYPE: ReadonlySet<number> = new Set([
-  ...[
-    Code.exists,
-    Code.rename,
-    Code.copy,
-    Code.clear,
-    Code.deleteExpired,
-    Code.set,
-    Code.expire,
-    Code.stat,
-    Code.collection,
-  ],
-])
+const OF_ANY_TYPE: ReadonlySet<number> = new Set([Code.deleteExpired, Code.set, Code.expire, Code.stat])
 
 /** All changes of users write this key, so that they are totally ordered: the number of users is limited. */
 const USERS_KEY = new TextEncoder().encode('users')
 
 /** Commands that store a script source write this key, and commands that name one by its SHA-1 read it. */
 const SCRIPTS_KEY = new TextEncoder().encode('scripts')
-
-/** Each clear may have to visit every key. */
-const MAX_CLEARS = 4
 
 /**
  * Validates the command `bytes[start, end)`, so that applying it cannot fail, and adds its keys to `keys` unless that
@@ -285,7 +228,6 @@ function checkTransaction(bytes: Uint8Array, start: number, end: number, keys: F
     throw tooLarge(`a transaction of ${items} conditions and operations is too large`)
   }
   let at = start + TRANSACTION_HEADER_BYTES
-  let clears = 0
   for (let i = 0; i < items; i++) {
     const itemStart = at + 4
     const itemEnd = itemStart <= end ? itemStart + readU32(bytes, at) : ANY
@@ -293,9 +235,6 @@ function checkTransaction(bytes: Uint8Array, start: number, end: number, keys: F
     const code = bytes[itemStart] as number
     const isOperation = !isCondition(code) && !isList(code) && code !== Code.compareAndSet && !isUserCommand(code)
     if (i < conditions ? !isCondition(code) : !isOperation) throw bad('item not allowed at this position')
-    if (code === Code.clear && ++clears > MAX_CLEARS) {
-      throw tooLarge(`a transaction has at most ${MAX_CLEARS} operations that clear`)
-    }
     checkItem(bytes, itemStart, itemEnd, keys)
     at = itemEnd
   }
@@ -315,20 +254,15 @@ function checkItem(bytes: Uint8Array, start: number, end: number, keys: Footprin
   if (known === undefined) throw bad('unknown code')
   const rest = end - keyEnd - known.minBytes
   if (rest < 0 || (rest > 0 && known.extraBytes === 0)) throw bad('wrong payload length')
-  if (rest > known.extraBytes) throw tooLarge(`a value or another key of ${rest} bytes is too large`)
+  if (rest > known.extraBytes) throw tooLarge(`a value of ${rest} bytes is too large`)
   if (known.isValid?.(bytes, keyEnd, end) === false) throw bad('malformed payload')
-  if (known.otherAt > 0 && (isReserved(bytes, keyStart, keyEnd) || isReserved(bytes, keyEnd + known.otherAt, end))) {
-    throw reserved('be renamed or copied')
-  }
   if (isUserCommand(code)) {
     if (!isUserName(latin1(bytes, keyStart, keyEnd))) throw bad('malformed user name')
     keys?.write(USERS_KEY)
-  } else if (code === Code.clear) keys?.everything()
-  else if (code === Code.script) addScriptKeys(bytes, keyEnd, end, keys)
+  } else if (code === Code.script) checkScript(readScript(bytes, keyEnd, end), keys)
   else if (code === Code.collection) checkDataCommand(readDataCommand(bytes, keyStart, keyEnd, end), keys)
   else if (known.reads) keys?.read(bytes, keyStart, keyEnd)
   else keys?.write(bytes, keyStart, keyEnd)
-  if (known.otherAt > 0) keys?.write(bytes, keyEnd + known.otherAt, end)
   const floorKey = code === Code.increment ? reservedPrefixOf(bytes, keyStart, keyEnd) : null
   if (floorKey !== null) keys?.read(floorKey)
 }
@@ -342,7 +276,7 @@ function checkDataCommand(command: DataCommand | null, footprint: FootprintBuild
   }
   for (let at = 0; at < keys.length; at++) {
     const key = keys[at] as Uint8Array
-    if (isReserved(key)) throw reserved('be used by Redis commands')
+    if (isReserved(key)) throw reserved()
     if (row.keys.isWritten(at, keys.length)) footprint?.write(key)
     else footprint?.read(key)
   }
@@ -352,15 +286,16 @@ function checkDataCommand(command: DataCommand | null, footprint: FootprintBuild
  * A script counts as writing all its keys; a script without keys writes a key derived from its seed. This includes
  * read-only scripts: they may have to be resent, and then the commands pipelined after them must wait.
  */
-function addScriptKeys(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder | null): void {
+function checkScript(script: SentScript | null, keys: FootprintBuilder | null): void {
+  if (script === null) throw bad('malformed payload')
   if (keys === null) return
-  const script = readScript(bytes, start, end) as SentScript
+  const declared = declaredKeys(script)
   const { writes } = keys
   if (script.form === TextForm.kept) keys.write(SCRIPTS_KEY)
   else if (script.form === TextForm.name) keys.read(SCRIPTS_KEY)
   if (script.isWide) keys.everything()
-  else if (script.keys.length === 0) keys.write(Buffer.from(String(script.seed)))
-  else for (const key of script.keys) keys.write(key)
+  else if (declared.length === 0) keys.write(Buffer.from(String(script.seed)))
+  else for (const key of declared) keys.write(key)
   if (script.isReadOnly) keys.unchanging += keys.writes - writes
 }
 
@@ -368,8 +303,8 @@ function bad(what: string): EpaxosError {
   return new EpaxosError(ErrorCode.badCommand, `invalid key-value command: ${what}`)
 }
 
-function reserved(action: string): EpaxosError {
-  const message = `keys under ${RESERVED_PREFIXES.join(' and ')} are reserved for locks, and cannot ${action}`
+function reserved(): EpaxosError {
+  const message = `keys under ${RESERVED_PREFIXES.join(' and ')} are reserved for locks, and cannot be used by Redis commands`
   return new EpaxosError(ErrorCode.badCommand, message)
 }
 

@@ -17,6 +17,15 @@ export function allocateBytes(length: number): Uint8Array {
   return new Uint8Array(length)
 }
 
+/** The approximate memory of an array object, without its bytes. */
+const ARRAY_BYTES = 200
+
+/** Returns a copy that the command keeps, as one of possibly many. */
+export function retainedCopy(bytes: Uint8Array): Uint8Array {
+  meter.reserveScratch(ARRAY_BYTES + bytes.length)
+  return new Uint8Array(bytes)
+}
+
 /** Joins the parts into a short-lived array, such as a key to look up. Its memory is not counted. */
 export function concatenated(...parts: readonly Uint8Array[]): Uint8Array {
   let length = 0

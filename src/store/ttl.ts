@@ -2,13 +2,13 @@ import { equalBytes, readU64, writeU32, writeU64 } from '../consensus/execution/
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
 import { contentHash } from './collections/collection.ts'
 import {
+  type FoundKey,
   type Item,
   type ItemRange,
   NO_STRING,
   ResultOutcome,
   writeOutcome,
   writeValue,
-  writeValueResult,
 } from './command-results.ts'
 import { OnlyIf, OnlyIfExpiry, StatFlag, TAG_BYTES, TIME_BYTES, TTL_BYTES, TtlKind } from './commands.ts'
 import type { Table } from './table.ts'
@@ -18,27 +18,70 @@ import type { Table } from './table.ts'
 /** Represents an expiry time that has already passed when it is set: the key is deleted immediately. */
 const PASSED = -1
 
+/** How a command sets the expiry time of a key. */
+export interface TtlChange {
+  /** A {@link TtlKind}. */
+  readonly kind: number
+  /** The duration, or the time since 1970. */
+  readonly ms: number
+  /** The time of the command; only the kinds `after` and `at` need it. */
+  readonly sentMs: number
+}
+
+export const NO_TTL: TtlChange = { kind: TtlKind.none, ms: 0, sentMs: 0 }
+export const KEEP_TTL: TtlChange = { kind: TtlKind.keep, ms: 0, sentMs: 0 }
+
+function ttlOf({ bytes, keyEnd: at }: ItemRange): TtlChange {
+  return { kind: bytes[at + TIME_BYTES] as number, ms: readU64(bytes, at + TIME_BYTES + 1), sentMs: readU64(bytes, at) }
+}
+
 /**
- * The expiry time that the TTL of an item gives to its key; 0 for none.
+ * The expiry time that a command gives to a key; 0 for none.
  *
  * A command may be applied long after it was stamped: its replica was partitioned, and later commands arrived through
  * other replicas. The delayed command must not undo their renewals. So time never goes backwards for a key with a TTL:
  * a relative TTL counts from the latest command that set one.
  */
-function expiryFrom(table: Table, { bytes, keyEnd: at, entry }: Item): number {
-  const kind = bytes[at + TIME_BYTES]
+function expiryFrom(table: Table, entry: number, { kind, ms, sentMs }: TtlChange): number {
   if (kind === TtlKind.none) return 0
   if (kind === TtlKind.keep) return table.records.expiresAt(entry)
-  const sentMs = readU64(bytes, at)
-  const ms = readU64(bytes, at + TIME_BYTES + 1)
   const isAfter = kind === TtlKind.after
   const nowMs = isAfter ? Math.max(sentMs, table.records.stamp(entry)) : sentMs
   const expiresAt = Math.min(isAfter ? nowMs + ms : ms, Number.MAX_SAFE_INTEGER)
   return expiresAt > nowMs ? expiresAt : PASSED
 }
 
+/** Sets a key to `value[start, end)`. An expiry time in the past deletes it instead. */
+export function putWithTtl(
+  table: Table,
+  { bytes, keyStart, keyEnd, entry }: FoundKey,
+  ttl: TtlChange,
+  value: Uint8Array,
+  start = 0,
+  end: number = value.length,
+): void {
+  const expiresAt = expiryFrom(table, entry, ttl)
+  if (expiresAt === PASSED) table.remove(bytes, keyStart, keyEnd)
+  else table.put(bytes, keyStart, keyEnd, value, start, end, expiresAt, ttl.kind === TtlKind.keep ? 0 : ttl.sentMs)
+}
+
+/**
+ * Changes the TTL of a key. An expiry time in the past deletes it. Returns false if the key does not exist, the {@link
+ * OnlyIfExpiry} does not hold, or there is no TTL to remove.
+ */
+export function changeTtl(table: Table, key: FoundKey, ttl: TtlChange, onlyIf: number = OnlyIfExpiry.always): boolean {
+  const { bytes, keyStart, keyEnd, entry } = key
+  if (entry < 0) return false
+  const presentMs = table.records.expiresAt(entry)
+  const expiresAt = expiryFrom(table, entry, ttl)
+  if ((expiresAt === 0 && presentMs === 0) || !allows(onlyIf, presentMs, expiresAt)) return false
+  if (expiresAt === PASSED) table.remove(bytes, keyStart, keyEnd)
+  else table.expire(bytes, keyStart, keyEnd, expiresAt, ttl.sentMs)
+  return true
+}
+
 export function set(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
-  const { bytes, keyStart, keyEnd, end, entry } = item
+  const { bytes, keyEnd, end, entry } = item
   const onlyIf = bytes[keyEnd + TTL_BYTES]
   const isMet = onlyIf === OnlyIf.always || entry < 0 === (onlyIf === OnlyIf.absent)
   const outcome = isMet ? ResultOutcome.done : ResultOutcome.unmet
@@ -49,30 +92,17 @@ export function set(table: Table, item: Item, result: ResultBuffer): ResultOutco
     result.u8(1)
     writeValue(table, entry, result)
   }
-  if (!isMet) return outcome
-  const expiresAt = expiryFrom(table, item)
-  if (expiresAt === PASSED) table.remove(bytes, keyStart, keyEnd)
-  else {
-    const stampMs = readU64(bytes, keyEnd)
-    table.put(bytes, keyStart, keyEnd, bytes, keyEnd + TTL_BYTES + 2, end, expiresAt, stampMs)
-  }
+  if (isMet) putWithTtl(table, item, ttlOf(item), bytes, keyEnd + TTL_BYTES + 2, end)
   return outcome
 }
 
 export function expire(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
-  const { bytes, keyEnd, entry } = item
-  if (entry < 0) return writeOutcome(ResultOutcome.absent, result)
-  const presentMs = table.records.expiresAt(entry)
-  const isPersist = bytes[keyEnd + TIME_BYTES] === TtlKind.none
-  const expiresAt = expiryFrom(table, item)
-  if ((isPersist && presentMs === 0) || !allows(bytes[keyEnd + TTL_BYTES], presentMs, expiresAt)) {
-    return writeOutcome(ResultOutcome.unmet, result)
-  }
-  changeExpiry(table, item, expiresAt)
-  return writeOutcome(ResultOutcome.done, result)
+  if (item.entry < 0) return writeOutcome(ResultOutcome.absent, result)
+  const isChanged = changeTtl(table, item, ttlOf(item), item.bytes[item.keyEnd + TTL_BYTES] as number)
+  return writeOutcome(isChanged ? ResultOutcome.done : ResultOutcome.unmet, result)
 }
 
-function allows(onlyIf: number | undefined, presentMs: number, expiresAt: number): boolean {
+function allows(onlyIf: number, presentMs: number, expiresAt: number): boolean {
   if (onlyIf === OnlyIfExpiry.none) return presentMs === 0
   if (onlyIf === OnlyIfExpiry.some) return presentMs !== 0
   // A key without a TTL counts as expiring infinitely late.
@@ -80,21 +110,6 @@ function allows(onlyIf: number | undefined, presentMs: number, expiresAt: number
   const present = presentMs || Number.POSITIVE_INFINITY
   if (onlyIf === OnlyIfExpiry.later) return expiresAt > present
   return onlyIf !== OnlyIfExpiry.earlier || expiresAt < present
-}
-
-export function getAndExpire(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
-  const { entry } = item
-  const outcome = writeValueResult(table, entry, result)
-  if (entry < 0) return outcome
-  changeExpiry(table, item, expiryFrom(table, item))
-  return outcome
-}
-
-function changeExpiry(table: Table, { bytes, keyStart, keyEnd, entry }: Item, expiresAt: number): void {
-  if (expiresAt === PASSED) table.remove(bytes, keyStart, keyEnd)
-  else if (expiresAt > 0 || table.records.expiresAt(entry) > 0) {
-    table.expire(bytes, keyStart, keyEnd, expiresAt, readU64(bytes, keyEnd))
-  }
 }
 
 /** Deletes the key if its expiry time is still the one in the command. */

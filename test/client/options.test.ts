@@ -3,7 +3,6 @@ import * as assert from 'uvu/assert'
 import { Connection, connect } from '../../src/client/index.ts'
 import { KeyValueStore, Replica, restoreBackup, setCommand } from '../../src/index.ts'
 import { serveClients } from '../../src/server/http/server.ts'
-import { clearCommand } from '../../src/store/string-commands.ts'
 import { Replicas } from '../support/replicas.ts'
 import { rejects, throws } from '../support/throws.ts'
 
@@ -36,9 +35,6 @@ test('a prefix that is undefined does not stand for all keys', async () => {
     await rejects(call, ['bad_command', /prefix|undefined/])
   }
   throws(() => db.watch({ prefix: 'a' } as Untyped), ['bad_command', /prefix/])
-  for (const given of [{ prefix: missing }, 'tmp/', { prefx: 'tmp/' }] as Untyped[]) {
-    throws(() => clearCommand(given), 'bad_command')
-  }
   await db.close()
 })
 

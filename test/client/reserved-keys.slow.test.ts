@@ -1,4 +1,5 @@
 // biome-ignore-all lint/suspicious/noThenProperty: the branch of a transaction is named so
+
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -8,9 +9,9 @@ import { serveClients } from '../../src/server/http/server.ts'
 import { serveRedis } from '../../src/server/redis/index.ts'
 import { KeyValueStore } from '../../src/server/redis/store.ts'
 import { Replica } from '../../src/store/replica.ts'
-import { clearCommand } from '../../src/store/string-commands.ts'
 import { Client as RedisClient } from '../server/redis/conversation.ts'
 import { runCli, withFolder } from '../support/cli.ts'
+import { flushAllCommand } from '../support/data-commands.ts'
 import { freePorts } from '../support/ports.ts'
 import { rejects } from '../support/throws.ts'
 import { addUser } from '../support/users.ts'
@@ -68,9 +69,7 @@ const BULK_DELETIONS: Readonly<Record<string, (cluster: Cluster) => Promise<unkn
   },
   'a script that deletes what KEYS finds': ({ redis }) =>
     redis.ask(`eval "for _, key in ipairs(redis.call('keys', '*')) do redis.call('del', key) end" 0`),
-  'the clear command': async ({ db }) => {
-    for (const prefix of ['locks/', 'l', '']) await db.execute(clearCommand({ prefix }))
-  },
+  'a flush through the client library': ({ db }) => db.execute(flushAllCommand()),
   'deleting every listed key': async ({ db }) => {
     for (const key of (await db.keys()).keys) await db.delete(key)
   },

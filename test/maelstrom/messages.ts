@@ -6,7 +6,7 @@ import {
   readTransactionResult,
 } from '../../src/store/command-results.ts'
 import { deleteCommand, getCommand, putCommand, sequenceCommand, transactionCommand } from '../../src/store/commands.ts'
-import { appendCommand } from '../../src/store/string-commands.ts'
+import { appendCommand } from '../support/data-commands.ts'
 
 export type Json = null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json }
 
@@ -147,6 +147,7 @@ function transaction({ txn }: Body): Request {
     if (kind === 'w') return [putCommand(name, JSON.stringify(value)), deleteCommand(list)]
     return [deleteCommand(name), appendCommand(list, `${JSON.stringify(value)},`)]
   })
+  const isAppend = (operation: number) => operation % 2 === 1 && steps[operation >> 1]?.[0] === 'append'
   const appended = steps.filter(([kind]) => kind === 'append')
   return {
     command: sequenceCommand(
@@ -162,7 +163,7 @@ function transaction({ txn }: Body): Request {
             : 'transaction reads or writes too much'
         throw new MaelstromError(MaelstromCode.abort, why)
       }
-      if (results.some(({ outcome }) => isFailure(outcome))) {
+      if (results.some(({ outcome, value }, at) => isFailure(outcome) || (isAppend(at) && value[0] === ERROR_REPLY))) {
         throw new MaelstromError(MaelstromCode.timeout, 'a list is too long: some steps were applied')
       }
       const read = ([kind, key, value]: Step, i: number): Step => {
@@ -201,3 +202,6 @@ function noKey(key: string): MaelstromError {
 export function malformed(text: string): MaelstromError {
   return new MaelstromError(MaelstromCode.malformedRequest, text)
 }
+
+/** The first byte of a RESP error. */
+const ERROR_REPLY = 0x2d

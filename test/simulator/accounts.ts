@@ -1,7 +1,7 @@
 import { NO_TAG, ResultOutcome, readResult, readStat, readTransactionResult } from '../../src/store/command-results.ts'
 import { getCommand, incrementCommand, putCommand, sequenceCommand, statCommand } from '../../src/store/commands.ts'
 import { wideScript } from '../../src/store/script-command.ts'
-import { clearCommand } from '../../src/store/string-commands.ts'
+import { wideDeleteCommand } from '../support/data-commands.ts'
 import type { Random } from '../support/random.ts'
 import { replyOf, script } from './scripts.ts'
 import type { KeyWorkload, Step } from './string-clients.ts'
@@ -42,7 +42,7 @@ export class Accounts implements KeyWorkload {
       const command = random.pick([null, ...ofScripts])
       return command === null ? this.#total() : this.#totalOfScript(command)
     }
-    if (choice < 0.6) return { command: clearCommand({ prefix: PREFIX }), onResult: () => null }
+    if (choice < 0.6) return { command: wideDeleteCommand(ACCOUNTS), onResult: () => null }
     const from = random.pick(ACCOUNTS)
     const to = random.pick(ACCOUNTS)
     const by = 1 + random.below(9)

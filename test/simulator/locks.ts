@@ -1,6 +1,6 @@
 import { ResultOutcome, readResult, readTransactionResult } from '../../src/store/command-results.ts'
-import { sequenceCommand } from '../../src/store/commands.ts'
-import { existsCommand, setCommand } from '../../src/store/string-commands.ts'
+import { getCommand, sequenceCommand } from '../../src/store/commands.ts'
+import { setCommand } from '../../src/store/string-commands.ts'
 import type { Random } from '../support/random.ts'
 import { replyOf, script } from './scripts.ts'
 import type { KeyWorkload, Step } from './string-clients.ts'
@@ -133,7 +133,7 @@ export class Locks implements KeyWorkload {
 
   last(): Step {
     return {
-      command: sequenceCommand(LOCKS.map(existsCommand)),
+      command: sequenceCommand(LOCKS.map((key) => getCommand(key))),
       onResult: (result) => {
         const { results } = readTransactionResult(result)
         const late = LOCKS.filter((_, i) => results[i]?.outcome !== ResultOutcome.absent)

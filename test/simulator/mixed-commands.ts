@@ -1,19 +1,18 @@
 import { collectionCommand } from '../../src/store/collection-command.ts'
 import { readStat, readTransactionResult } from '../../src/store/command-results.ts'
 import { incrementCommand, putCommand, sequenceCommand, statCommand } from '../../src/store/commands.ts'
+import { expireCommand, setCommand } from '../../src/store/string-commands.ts'
 import {
   appendCommand,
-  clearCommand,
   copyCommand,
-  expireCommand,
   getAndDeleteCommand,
   getAndExpireCommand,
   incrementFloatCommand,
   renameCommand,
   setBitCommand,
-  setCommand,
   setRangeCommand,
-} from '../../src/store/string-commands.ts'
+  wideDeleteCommand,
+} from '../support/data-commands.ts'
 import type { Random } from '../support/random.ts'
 import { drawTtl } from './locks.ts'
 import type { KeyWorkload, Step } from './string-clients.ts'
@@ -90,7 +89,7 @@ function drawCommand(random: Random, unique: string): Uint8Array {
     () => incrementFloatCommand(key, `${random.below(100)}.${random.below(100)}`),
     () => renameCommand(key, other, random.chance(0.5)),
     () => copyCommand(key, other, random.chance(0.5)),
-    () => clearCommand({ prefix: PREFIX, except: random.chance(0.5) ? key : '' }),
+    () => wideDeleteCommand(random.chance(0.5) ? KEYS : [other]),
   ])
   return make()
 }

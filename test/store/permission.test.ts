@@ -1,4 +1,5 @@
 // biome-ignore-all lint/suspicious/noThenProperty: the branch of a transaction is named so
+
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Lanes } from '../../src/consensus/execution/chunks.ts'
@@ -14,6 +15,18 @@ import { scriptCommand } from '../../src/store/script-command.ts'
 import * as strings from '../../src/store/string-commands.ts'
 import { deleteUserCommand, putUserCommand, Users } from '../../src/store/users.ts'
 import { WatchedTable } from '../support/checked-machine.ts'
+import {
+  appendCommand,
+  copyCommand,
+  existsCommand,
+  flushAllCommand,
+  getAndDeleteCommand,
+  getAndExpireCommand,
+  incrementFloatCommand,
+  renameCommand,
+  setBitCommand,
+  setRangeCommand,
+} from '../support/data-commands.ts'
 import { freshSeed, Random } from '../support/random.ts'
 import { volume } from '../support/volumes.ts'
 import { randomAction } from './string-model.ts'
@@ -26,7 +39,7 @@ const may = (roles: Roles, command: Uint8Array, users = new Users()) => mayDo(ro
 
 const READS: readonly ((key: string) => Uint8Array)[] = [
   commands.getCommand,
-  strings.existsCommand,
+  existsCommand,
   (key) => collectionCommand('llen', [key], []),
   (key) => commands.statCommand(key),
   (prefix) => pageCommand({ prefix }),
@@ -36,7 +49,7 @@ const READS: readonly ((key: string) => Uint8Array)[] = [
   (key) => commands.transactionCommand({ if: [{ key, equals: '1' }], then: [{ get: 'r/1' }] }),
   (key) => commands.transactionCommand({ if: [{ key, unchanged: new Uint8Array(0) }] }),
   (key) => commands.transactionCommand({ else: [{ get: key }] }),
-  (key) => strings.copyCommand(key, 'w/copy'),
+  (key) => copyCommand(key, 'w/copy'),
 ]
 
 const WRITES: readonly ((key: string) => Uint8Array)[] = [
@@ -48,19 +61,19 @@ const WRITES: readonly ((key: string) => Uint8Array)[] = [
   (key) => commands.compareAndSetCommand(key, null, 'v'),
   (key) => commands.transactionCommand({ then: [{ get: 'r/1' }], else: [{ put: key, value: 'v' }] }),
   (key) => commands.sequenceCommand([commands.getCommand('r/1'), commands.deleteCommand(key)]),
-  (key) => strings.appendCommand(key, 'v'),
-  (key) => strings.setRangeCommand(key, 0, 'v'),
-  (key) => strings.setBitCommand(key, 0, 1),
-  (key) => strings.incrementFloatCommand(key, '1'),
-  strings.getAndDeleteCommand,
+  (key) => appendCommand(key, 'v'),
+  (key) => setRangeCommand(key, 0, 'v'),
+  (key) => setBitCommand(key, 0, 1),
+  (key) => incrementFloatCommand(key, '1'),
+  getAndDeleteCommand,
   (key) => collectionCommand('rpush', [key], ['v']),
-  (key) => strings.getAndExpireCommand(key, 'persist'),
+  (key) => getAndExpireCommand(key, 'persist'),
   (key) => strings.expireCommand(key, 'persist'),
   (key) => strings.deleteExpiredCommand(key, 1),
-  (key) => strings.renameCommand(key, 'w/new'),
-  (key) => strings.renameCommand('w/old', key),
-  (key) => strings.copyCommand('r/1', key),
-  (prefix) => strings.clearCommand({ prefix }),
+  (key) => renameCommand(key, 'w/new'),
+  (key) => renameCommand('w/old', key),
+  (key) => copyCommand('r/1', key),
+  (key) => collectionCommand('mset', ['w/1', key], ['1', '2']),
 ]
 
 test('a role is for the keys with its prefix, and includes the roles below it', () => {
@@ -80,8 +93,8 @@ test('operations on all keys need an unrestricted role', () => {
     assert.not.ok(may(rolesOf('admin:a/'), command))
     assert.ok(may(rolesOf('read'), command))
   }
-  assert.not.ok(may(rolesOf('admin:a/', 'read'), strings.clearCommand()))
-  assert.ok(may(rolesOf('write'), strings.clearCommand()))
+  assert.not.ok(may(rolesOf('admin:a/', 'read'), flushAllCommand()))
+  assert.ok(may(rolesOf('write'), flushAllCommand()))
 })
 
 test('every command is covered, and unlisted ones are for administrators', () => {

@@ -1,4 +1,5 @@
 // biome-ignore-all lint/suspicious/noThenProperty: the branch of a transaction is named so
+
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { fromLatin1, latin1 } from '../../src/consensus/execution/bytes.ts'
@@ -16,10 +17,10 @@ import {
 import { storedKey } from '../../src/store/databases.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
 import { parseGrant, Role, Roles } from '../../src/store/roles.ts'
-import { appendCommand, clearCommand, copyCommand, renameCommand } from '../../src/store/string-commands.ts'
 import { Alone } from '../server/redis/alone.ts'
 import { apply, footprint } from '../support/apply.ts'
 import { checkedKeyValueStore } from '../support/checked-machine.ts'
+import { appendCommand, copyCommand, flushAllCommand, renameCommand } from '../support/data-commands.ts'
 import { throws } from '../support/throws.ts'
 
 const test = suite('reserved keys')
@@ -88,7 +89,7 @@ test('reserved keys are in the state hash and in snapshots, and a restore replac
     const restored = new KeyValueMachine()
     restored.restore(chunks)
     assert.is(restored.stateHash(), hash)
-    apply(restored, clearCommand())
+    apply(restored, flushAllCommand())
     assert.is(run(restored, getCommand(TOKEN)), '7')
   }
   store.restore(older)
@@ -100,7 +101,7 @@ test('reserved keys expire, also after a clear', () => {
   const put = putCommand('locks/job/holder', 'me', 500)
   store.stamp(put, 0, put.length, () => 1000)
   apply(store, put)
-  apply(store, clearCommand())
+  apply(store, flushAllCommand())
   assert.is(store.expiries.nextMs, 1500)
   const due = [...store.expiries.due(1500, () => true)] as Uint8Array[]
   assert.equal(store.expiries.before(put, 0, put.length, 1500), due)

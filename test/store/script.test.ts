@@ -7,6 +7,9 @@ import { readResult, readTransactionResult } from '../../src/store/command-resul
 import { getCommand, incrementCommand, putCommand, sequenceCommand } from '../../src/store/commands.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
 import { meter } from '../../src/store/meter.ts'
+import { Arguments } from '../../src/store/redis/arguments.ts'
+import type { Row } from '../../src/store/redis/row.ts'
+import { ROWS_BY_NAME } from '../../src/store/redis/table.ts'
 import type { ScriptRunner } from '../../src/store/script.ts'
 import { readScript, type Script, scriptCommand, wideScript } from '../../src/store/script-command.ts'
 import { deleteExpiredCommand, setCommand } from '../../src/store/string-commands.ts'
@@ -23,11 +26,13 @@ const test = suite('scripts in the key-value store')
  */
 const runner: ScriptRunner = {
   nameOf: (text) => text.slice(0, 20),
-  run(script, apply) {
-    const [args, names] = [script.args[0] as Uint8Array, text(script.text)]
-    const keys = names.replace('!', '').split(' ')
-    const reply = readResult(apply(getCommand(keys[0] as string)).result).value.slice()
-    for (const key of keys) apply(putCommand(key, args))
+  run(script, calls) {
+    const call = (name: string, ...args: Uint8Array[]) =>
+      calls.run(ROWS_BY_NAME.find(utf8(name)) as Row, new Arguments(name, [utf8(name), ...args]), 3)
+    const names = text(script.text)
+    const keys = names.replace('!', '').split(' ').map(utf8)
+    const reply = utf8(text(call('get', keys[0] as Uint8Array)).split('\r\n')[1] as string)
+    for (const key of keys) call('set', key, script.args[0] as Uint8Array)
     meter.spend(names.includes('slow') ? 6e7 : 1000)
     return { reply, isAborted: names.endsWith('!') }
   },

@@ -1,20 +1,17 @@
+import { collectionCommand } from '../../src/store/collection-command.ts'
 import { type CommandResult, ResultOutcome, readStat } from '../../src/store/command-results.ts'
 import { getCommand, incrementCommand, MAX_VALUE_BYTES, putCommand, statCommand } from '../../src/store/commands.ts'
+import { deleteExpiredCommand, expireCommand, setCommand, type Ttl } from '../../src/store/string-commands.ts'
 import {
   appendCommand,
-  clearCommand,
   copyCommand,
-  deleteExpiredCommand,
   existsCommand,
-  expireCommand,
   getAndDeleteCommand,
   getAndExpireCommand,
   renameCommand,
   setBitCommand,
-  setCommand,
   setRangeCommand,
-  type Ttl,
-} from '../../src/store/string-commands.ts'
+} from '../support/data-commands.ts'
 import type { Random } from '../support/random.ts'
 
 /** A value of the model: one character per byte. */
@@ -37,7 +34,7 @@ export interface Action {
 }
 
 const KEYS = ['a', 'b', 'abc', 'x'.repeat(300)]
-const { done, absent, unmet, notCounter, overflow, tooLarge } = ResultOutcome
+const { done, absent, unmet, notCounter, overflow } = ResultOutcome
 
 const latin1 = (value: string) => Buffer.from(value, 'latin1')
 export const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString('latin1')
@@ -56,6 +53,9 @@ function put(entries: Entries, key: string, value: string, expiresAt: number, no
   else entries.set(key, { value, expiresAt, stampMs })
 }
 
+/** The result of a Redis command. */
+const reply = (resp: string): readonly [ResultOutcome, string] => [done, `${resp}\r\n`]
+
 function anyValue(random: Random): string {
   if (random.chance(0.4)) return random.pick(['0', '-5', '9223372036854775800', '9007199254740991', '17'])
   return 'v\xff'.repeat(random.below(random.chance(0.1) ? 4000 : 12))
@@ -72,9 +72,11 @@ export function randomAction(random: Random, nowMs: number): Action {
     const entry = entries.get(key)
     return entry === undefined ? [absent, ''] : [done, entry.value]
   }
+  const bulk = ([outcome, value]: readonly [ResultOutcome, string]) =>
+    reply(outcome === done ? `$${value.length}\r\n${value}` : '_')
   const kinds: (() => Action)[] = [
     () => ({ command: getCommand(key), act: get }),
-    () => ({ command: existsCommand(key), act: (entries) => [entries.has(key) ? done : absent, ''] }),
+    () => ({ command: existsCommand(key), act: (entries) => reply(entries.has(key) ? ':1' : ':0') }),
     () => ({
       command: putCommand(key, latin1(value)),
       act: (entries) => {
@@ -94,7 +96,7 @@ export function randomAction(random: Random, nowMs: number): Action {
           const isMet = onlyIf === undefined || (old === undefined) === (onlyIf === 'absent')
           const kept = old?.expiresAt ?? 0
           const expiresAt = randomTtl === 'keep' ? kept : expiryOf(randomTtl ?? 'persist', now, old)
-          if (isMet) put(entries, key, value, expiresAt, now)
+          if (isMet) put(entries, key, value, expiresAt, randomTtl === 'keep' ? 0 : now)
           return [isMet ? done : unmet, returnOld && old !== undefined ? `\x01${old.value}` : '']
         },
       }
@@ -126,9 +128,11 @@ export function randomAction(random: Random, nowMs: number): Action {
     () => ({
       command: getAndExpireCommand(key, ttl),
       act: (entries, now) => {
+        if (ttl !== 'persist' && 'inMs' in ttl && ttl.inMs === 0)
+          return reply("-ERR invalid expire time in 'getex' command")
         const result = get(entries)
         if (result[0] === done) put(entries, key, result[1], expiryOf(ttl, now, entries.get(key)), now)
-        return result
+        return bulk(result)
       },
     }),
     () => ({
@@ -136,7 +140,7 @@ export function randomAction(random: Random, nowMs: number): Action {
       act: (entries) => {
         const result = get(entries)
         entries.delete(key)
-        return result
+        return bulk(result)
       },
     }),
     () => ({
@@ -173,12 +177,13 @@ export function randomAction(random: Random, nowMs: number): Action {
         act: (entries) => {
           const entry = entries.get(key)
           const old = entry?.value ?? ''
-          if (!isAppend && value === '') return [done, String(old.length)]
+          if (!isAppend && value === '') return reply(`:${old.length}`)
           const at = isAppend ? old.length : offset
-          if (at + value.length > MAX_VALUE_BYTES) return [tooLarge, '']
+          if (at + value.length > MAX_VALUE_BYTES)
+            return reply(`-ERR string exceeds maximum allowed size (${MAX_VALUE_BYTES} bytes)`)
           const changed = old.slice(0, at).padEnd(at, '\0') + value + old.slice(at + value.length)
           put(entries, key, changed, entry?.expiresAt ?? 0)
-          return [done, String(changed.length)]
+          return reply(`:${changed.length}`)
         },
       }
     },
@@ -194,7 +199,7 @@ export function randomAction(random: Random, nowMs: number): Action {
           const old = (bytes[at] as number) & mask
           bytes[at] = bit === 1 ? (bytes[at] as number) | mask : (bytes[at] as number) & ~mask
           put(entries, key, bytes.toString('latin1'), entry?.expiresAt ?? 0)
-          return [done, old === 0 ? '0' : '1']
+          return reply(old === 0 ? ':0' : ':1')
         },
       }
     },
@@ -204,26 +209,19 @@ export function randomAction(random: Random, nowMs: number): Action {
         command: isCopy ? copyCommand(key, other, !onlyIfAbsent) : renameCommand(key, other, onlyIfAbsent),
         act: (entries) => {
           const entry = entries.get(key)
-          if (entry === undefined) return [absent, '']
-          if (onlyIfAbsent && entries.has(other)) return [unmet, '']
-          if (key === other) return [done, '']
+          if (isCopy && key === other) return reply('-ERR source and destination objects are the same')
+          if (entry === undefined) return reply(isCopy ? ':0' : '-ERR no such key')
+          if (onlyIfAbsent && entries.has(other)) return reply(':0')
           put(entries, other, entry.value, entry.expiresAt, entry.stampMs)
-          if (!isCopy) entries.delete(key)
-          return [done, '']
+          if (!isCopy && key !== other) entries.delete(key)
+          return reply(isCopy || onlyIfAbsent ? ':1' : '+OK')
         },
       }
     },
-    () => {
-      const except = random.pick(['', 'ab'])
-      return {
-        command: clearCommand({ prefix: 'a', except }),
-        act: (entries) => {
-          const gone = [...entries.keys()].filter((k) => k.startsWith('a') && (except === '' || !k.startsWith(except)))
-          for (const one of gone) entries.delete(one)
-          return [done, String(gone.length)]
-        },
-      }
-    },
+    () => ({
+      command: collectionCommand('del', [key, other]),
+      act: (entries) => reply(`:${[key, other].filter((one) => entries.delete(one)).length}`),
+    }),
     () => ({
       command: statCommand(key, { value: true }),
       read: (result) => {

@@ -1,8 +1,10 @@
 // biome-ignore-all lint/suspicious/noThenProperty: the branch of a transaction is named so
+
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { latin1 } from '../../src/consensus/execution/bytes.ts'
 import type { StateMachine } from '../../src/consensus/execution/machine.ts'
+import { collectionCommand } from '../../src/store/collection-command.ts'
 import {
   isFailure,
   NO_TAG,
@@ -23,21 +25,20 @@ import {
   transactionCommand,
 } from '../../src/store/commands.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
+import { expireCommand, setCommand } from '../../src/store/string-commands.ts'
+import { addDecimals, INFINITE } from '../../src/store/strings.ts'
+import { Table } from '../../src/store/table.ts'
+import { apply, applyPart } from '../support/apply.ts'
+import { checkedKeyValueStore } from '../support/checked-machine.ts'
 import {
   appendCommand,
-  clearCommand,
   copyCommand,
-  expireCommand,
+  flushAllCommand,
   getAndExpireCommand,
   incrementFloatCommand,
   renameCommand,
   setBitCommand,
-  setCommand,
-} from '../../src/store/string-commands.ts'
-import { addDecimals, INFINITE } from '../../src/store/strings.ts'
-import { Table } from '../../src/store/table.ts'
-import { apply, applyPart, footprint } from '../support/apply.ts'
-import { checkedKeyValueStore } from '../support/checked-machine.ts'
+} from '../support/data-commands.ts'
 import { freshSeed, Random } from '../support/random.ts'
 import { throws } from '../support/throws.ts'
 import { volume } from '../support/volumes.ts'
@@ -276,7 +277,7 @@ test('a clear is atomic beside a snapshot, a watch and the sorted index; a failu
   const failing = [deleteCommand('k1'), putCommand('text', 'x'), incrementCommand('text')]
   // Only sequences may clear, and they fail as a whole only when their results are too large.
   const large = [...new Array(5)].map(() => getCommand('large'))
-  const clearAll = [clearCommand({ except: Uint8Array.of(0xff) }), clearCommand({ prefix: Uint8Array.of(0xff, 0) })]
+  const clearAll = [flushAllCommand(), collectionCommand('flushdb', [])]
   const put = putCommand('large', 'x'.repeat(MAX_VALUE_BYTES))
   assert.is(
     readResult(apply(store, sequenceCommand([...clearAll, ...failing, put, ...large]))).outcome,
@@ -293,9 +294,8 @@ test('a clear is atomic beside a snapshot, a watch and the sorted index; a failu
   restored.restore(chunks)
   assert.is(restored.stateHash(), before)
   fill()
-  assert.is(apply(store, clearCommand()).length > 0 && store.size, 0)
+  assert.is(apply(store, flushAllCommand()).length > 0 && store.size, 0)
   assert.is(store.stateHash(), new KeyValueMachine().stateHash())
-  throws(() => footprint(store, sequenceCommand([...clearAll, ...clearAll, clearCommand()])), /at most 4/)
 })
 
 test('a clear after other changes in a sequence is rolled back together with them', () => {
@@ -306,8 +306,8 @@ test('a clear after other changes in a sequence is rolled back together with the
   for (const key of ['a', 'b', 'c']) applyAt(store, setCommand(key, 'old', { ttl }), 1)
   const before = store.stateHash()
   const steps = [
-    ...[putCommand('a', 'new'), deleteCommand('b'), putCommand('d', '1'), clearCommand()],
-    ...[putCommand('c', 'again'), clearCommand(), putCommand('e', '1'), putCommand('e', '2')],
+    ...[putCommand('a', 'new'), deleteCommand('b'), putCommand('d', '1'), flushAllCommand()],
+    ...[putCommand('c', 'again'), flushAllCommand(), putCommand('e', '1'), putCommand('e', '2')],
   ]
   const large = [putCommand('large', 'x'.repeat(MAX_VALUE_BYTES)), ...new Array(5).fill(getCommand('large'))]
   assert.is(readResult(apply(store, sequenceCommand([...steps, ...large]))).outcome, ResultOutcome.tooLarge)
@@ -330,14 +330,16 @@ test('a clear after other changes in a sequence is rolled back together with the
   assert.is(store.stateHash(), same.stateHash())
 })
 
-test('a partial clear of very many keys is refused', () => {
+test('the flush that the Redis port tries first declines if it would have to visit very many keys', () => {
   const store = new KeyValueMachine()
-  for (let i = 0; i < 20_001; i++) apply(store, putCommand(`k${i}`, ''))
+  for (let i = 0; i < 20_000; i++) apply(store, putCommand(`k${i}`, ''))
+  apply(store, putCommand(Uint8Array.of(0xff, 1, 2), ''))
   const before = store.stateHash()
-  assert.is(readResult(apply(store, clearCommand({ prefix: 'k1' }))).outcome, ResultOutcome.tooLarge)
+  assert.is(run(store, collectionCommand('tryflushdb', [])), '0 :0\r\n')
   assert.is(store.stateHash(), before)
   apply(store, deleteCommand('k0'))
-  assert.is(text(readResult(apply(store, clearCommand({ prefix: 'k1' }))).value), '11111')
+  assert.is(run(store, collectionCommand('tryflushdb', [])), '0 :1\r\n')
+  assert.is(store.size, 1)
 })
 
 test('keys that were prefetched before a clear are looked up again', () => {
@@ -345,7 +347,7 @@ test('keys that were prefetched before a clear are looked up again', () => {
   const value = 'v'.repeat(3000)
   for (let i = 0; i < 1000; i++) apply(store, putCommand(`k${i}`, value))
   const commands = [
-    clearCommand(),
+    flushAllCommand(),
     putCommand('other', value),
     getCommand('k999'),
     putCommand('k999', 'new'),
@@ -386,8 +388,8 @@ test('decimals are added exactly, and written without an exponent', () => {
     assert.is(addDecimals(one, other), sum, `${one} + ${other}`)
   }
   const machine = new KeyValueMachine()
-  assert.is(run(machine, incrementFloatCommand('f', '1.25')), '0 1.25')
-  assert.is(run(machine, incrementFloatCommand('f', '-1.25')), '0 0')
+  assert.is(run(machine, incrementFloatCommand('f', '1.25')), '0 $4\r\n1.25\r\n')
+  assert.is(run(machine, incrementFloatCommand('f', '-1.25')), '0 $1\r\n0\r\n')
 })
 
 test('a set returns the old value, and distinguishes empty from absent; a TTL needs the agreed time', () => {

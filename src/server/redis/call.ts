@@ -1,14 +1,14 @@
 import type { Subscribers } from '../../consensus/node/subscribers.ts'
 import type { Runtime } from '../../consensus/runtime.ts'
 import { storedKey } from '../../store/databases.ts'
-import { effortOf } from '../../store/glob.ts'
 import { parseInteger } from '../../store/redis/arguments.ts'
 import type { KeyPositions } from '../../store/redis/key-specs.ts'
+import { checkedName, checkedPattern } from '../../store/redis/keyspace.ts'
 import type { Row } from '../../store/redis/row.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import type { Accounts, Principal } from '../auth/accounts.ts'
 import type { Channels, SubscriptionKind } from './channels.ts'
-import { type Args, MAX_NAME_BYTES } from './parser.ts'
+import { type Args } from './parser.ts'
 import { NO_INTEGER, type Plan, RedisError } from './plan.ts'
 import type { PutBacks } from './put-backs.ts'
 import type { RespWriter } from './reply.ts'
@@ -67,6 +67,8 @@ export interface CommandTable {
   readonly commands: readonly RedisCommand[]
   /** Finds the command or subcommand for the arguments. Throws a `RedisError` with Redis's text. */
   find(args: Args): RedisCommand
+  /** Like {@link find}, but returns undefined for an unknown command or subcommand. */
+  lookUp(args: readonly Uint8Array[]): RedisCommand | undefined
   /** Finds a command by the name that `COMMAND` reports, such as `container|name`; undefined if there is none. */
   named(name: string): RedisCommand | undefined
   /** The name of the group that a command belongs to. */
@@ -122,9 +124,6 @@ export interface Counts {
   readonly sinceMs: number
 }
 
-/** The limit on pattern complexity: matching a name takes at most about 100,000 steps. */
-const MAX_EFFORT = 128
-
 /** The context in which a command is planned. */
 export interface CallContext {
   readonly session: RedisSession
@@ -133,8 +132,6 @@ export interface CallContext {
   readonly isFirst: boolean
   /** The command was queued between `MULTI` and `EXEC`. */
   readonly isQueued: boolean
-  /** In a script, which runs on every replica, the script's time in Unix ms; otherwise absent. */
-  readonly nowMs?: number
 }
 
 /** One command of a client. */
@@ -145,21 +142,13 @@ export class RedisCall {
   readonly port: Port
   readonly isFirst: boolean
   readonly isQueued: boolean
-  #nowMs: number | undefined
 
-  constructor(args: Args, { session, port, isFirst, isQueued, nowMs }: CallContext) {
+  constructor(args: Args, { session, port, isFirst, isQueued }: CallContext) {
     this.args = args
     this.session = session
     this.port = port
     this.isFirst = isFirst
     this.isQueued = isQueued
-    this.#nowMs = nowMs
-  }
-
-  /** The current time in Unix ms. */
-  get nowMs(): number {
-    this.#nowMs ??= this.port.runtime.wall()
-    return this.#nowMs
   }
 
   get count(): number {
@@ -177,15 +166,11 @@ export class RedisCall {
 
   /** The argument as a channel name, or as another name that patterns are matched against. */
   name(at: number): Buffer {
-    const bytes = this.bytes(at)
-    if (bytes.length <= MAX_NAME_BYTES) return bytes
-    throw new RedisError(`ERR pattern or name too long: must be at most ${MAX_NAME_BYTES} bytes`)
+    return checkedName(this.bytes(at))
   }
 
   pattern(at: number): Buffer {
-    const bytes = this.name(at)
-    if (effortOf(bytes) <= MAX_EFFORT) return bytes
-    throw new RedisError(`ERR pattern too complex: must have at most ${MAX_EFFORT} bytes from its first * to its last`)
+    return checkedPattern(this.bytes(at))
   }
 
   text(at: number): string {

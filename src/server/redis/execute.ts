@@ -75,7 +75,7 @@ function check(command: RedisCommand, args: Args, { session }: CallContext): voi
   const { name, flags } = command
   if (!takes(command, args.length)) throw new RedisError(`ERR wrong number of arguments for '${name}' command`)
   if (!session.isAdmitted && !flags.includes('no_auth')) throw new RedisError('NOAUTH Authentication required.')
-  checkRun(command, session)
+  checkRun(command, session.principal.roles)
   if (session.isSubscriberOnly && !flags.includes('pubsub') && !flags.includes('while_subscribed')) {
     throw new RedisError(
       `ERR Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this ` +

@@ -3,9 +3,8 @@ import { encodeGroup } from '../../consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../consensus/execution/results.ts'
 import type { GroupResponse, Requester } from '../../consensus/node/requests.ts'
 import { type CommandResult, ResultOutcome, readResult, readTransactionResult } from '../../store/command-results.ts'
-import { Code, MAX_VALUE_BYTES } from '../../store/commands.ts'
 import type { StoreRequests } from '../../store/requests.ts'
-import { MAX_SCRIPT_REPLY_BYTES, wideScript, withMaxReplyBudget, withText } from '../../store/script-command.ts'
+import { wideScript, withText } from '../../store/script-command.ts'
 import type { Principal } from '../auth/accounts.ts'
 import { failed, missing, NO_TIME, notDone } from './errors.ts'
 import { asOne, type Plan, replyOf } from './plan.ts'
@@ -16,15 +15,6 @@ import type { RespWriter } from './reply.ts'
 const MAX_COMMANDS = 4096
 const MAX_BYTES = 1 << 20
 
-/** A whole group must complete within one request timeout, and a script can take several ms. */
-const MAX_SCRIPTS = 100
-
-/**
- * The result bytes that one group is guaranteed to hold (see MAX_GROUP_RESULT_BYTES). The result of a write must fit,
- * because a write cannot be repeated to fetch it.
- */
-const MAX_BUDGET = 7 * MAX_VALUE_BYTES
-
 const REDIS_CLIENT: Requester = { acceptsLargeReplies: true }
 
 const NONE: readonly CommandResult[] = []
@@ -34,9 +24,6 @@ export class PlanGroup {
   readonly #plans: Plan[] = []
   readonly #commands: Uint8Array[] = []
   #bytes = 0
-  #scripts = 0
-  #budget = 0
-  #isUnbounded = false
   #reads = true
   #isLong = false
   readonly #isSlow: boolean
@@ -58,7 +45,7 @@ export class PlanGroup {
 
   get isFull(): boolean {
     const { length } = this.#plans
-    if (length >= MAX_COMMANDS || this.#bytes >= MAX_BYTES || this.#scripts >= MAX_SCRIPTS) return true
+    if (length >= MAX_COMMANDS || this.#bytes >= MAX_BYTES) return true
     return this.#plans[length - 1]?.isAlone === true
   }
 
@@ -87,15 +74,10 @@ export class PlanGroup {
     if (plan.next !== undefined) this.#principal = principal
     if (command !== undefined) {
       if (this.#principal !== null && this.#principal !== principal) return false
-      const exceedsBudget = this.#budget + plan.budget > MAX_BUDGET || (this.#isUnbounded && plan.budget > 0)
-      const isTooMuch = this.#bytes + command.length > 2 * MAX_BYTES || (!plan.reads && exceedsBudget)
-      if (isTooMuch && this.#commands.length > 0) return false
+      if (this.#bytes + command.length > 2 * MAX_BYTES && this.#commands.length > 0) return false
       this.#principal = principal
       this.#commands.push(command)
       this.#bytes += command.length
-      if (command[0] === Code.script) this.#scripts++
-      this.#budget += plan.budget
-      this.#isUnbounded ||= plan.isUnbounded === true
       this.#reads &&= plan.reads
     }
     this.#plans.push(plan)
@@ -208,9 +190,6 @@ export function write(plan: Plan, result: Uint8Array, out: RespWriter): Plan | n
   if (result[0] === ResultOutcome.noTime) {
     fail(plan, NO_TIME, out)
     return null
-  }
-  if (result[0] === ResultOutcome.replyTooLarge) {
-    return { ...plan, operations: plan.operations.map(withMaxReplyBudget), budget: MAX_SCRIPT_REPLY_BYTES }
   }
   const { outcome, results } = isOne
     ? { outcome: ResultOutcome.done, results: [readResult(result)] }

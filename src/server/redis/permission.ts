@@ -1,4 +1,4 @@
-import { ALL_ROLES, Role } from '../../store/roles.ts'
+import { ALL_ROLES, Role, type Roles } from '../../store/roles.ts'
 import type { RedisCommand } from './call.ts'
 import { KEYSPACE_PREFIX, SWITCHED } from './channels.ts'
 import { commandOf } from './group.ts'
@@ -14,8 +14,7 @@ export class Forbidden extends RedisError {}
  * Throws a {@link Forbidden} if the client may not run the command at all. Reads and writes are authorized later, by
  * their keys. Any other command requires the admin role, unless it has the flag `any_user`.
  */
-export function checkRun({ name, flags }: RedisCommand, { principal }: RedisSession): void {
-  const { roles } = principal
+export function checkRun({ name, flags }: RedisCommand, roles: Roles): void {
   if (roles === ALL_ROLES || flags.includes('any_user') || flags.includes('no_auth')) return
   if (flags.includes('readonly') || flags.includes('write') || flags.includes('denyoom')) return
   if (!roles.has(Role.admin)) throw new Forbidden(`${REFUSED} run the '${name}' command`)
@@ -31,8 +30,8 @@ export function checkKeys(plan: Plan, { principal }: RedisSession): void {
 }
 
 /** Throws a {@link Forbidden} if the client may not subscribe or publish to a channel. Channels count as keys. */
-export function checkChannel(role: Role, channel: Uint8Array, { principal }: RedisSession): void {
-  if (principal.roles.has(role, channel)) return
+export function checkChannel(role: Role, channel: Uint8Array, roles: Roles): void {
+  if (roles.has(role, channel)) return
   const name = Buffer.from(channel).toString('latin1')
   if (role === Role.read && (name.startsWith(KEYSPACE_PREFIX) || name === SWITCHED)) return
   throw new Forbidden(`${REFUSED} access one of the channels used as arguments`)

@@ -1,4 +1,3 @@
-import { isOutOfMemory } from '../../consensus/errors.ts'
 import { GROUP_HEADER_BYTES, MAX_GROUP_BYTES } from '../../consensus/execution/groups.ts'
 import { type CommandResult, ResultOutcome } from '../../store/command-results.ts'
 import { type Condition, sequenceCommand } from '../../store/commands.ts'
@@ -20,20 +19,12 @@ export interface Plan {
   readonly command?: Uint8Array
   /** The plan only reads, so it is safe to retry. */
   readonly reads: boolean
-  /** The reply budget: the maximum size of the results in bytes, not counting those that are always short. */
-  readonly budget: number
-  /** The plan is a read whose results may use the whole reply budget of its group. */
-  readonly isUnbounded?: boolean
   /** The plan must be the only one in its group. */
   readonly isAlone?: boolean
   /** The results cover all keys, and the reply includes only those that the client may read. */
   readonly isFiltered?: boolean
-  /** The relative cost of matching each byte that the plan finds; 1 by default. */
-  readonly effort?: number
   /** Earlier steps of the same command have already written. */
   readonly isBegun?: boolean
-  /** The plan writes its own reply, instead of WRONGTYPE, if a key holds a collection. */
-  readonly ofAnyType?: boolean
   /** Writing the reply may take a millisecond or more, so the connection may yield to the replica after it. */
   readonly isLong?: boolean
   /** For plans without operations: calls `done` when the reply can be written, or {@link next} is known. */
@@ -42,7 +33,7 @@ export interface Plan {
   next?(): Plan | null
   /** Called when the reply is an error from the replica; neither {@link more} nor {@link reply} follows. */
   failed?(): void
-  /** The only operation is a pop (pops.ts): the elements are put back if the reply is never sent. */
+  /** The only operation is a pop (`Row.pops`): the elements are put back if the reply is never sent. */
   readonly isPop?: boolean
   /** Returns the follow-up plan to run before replying, or null. Only for plans with {@link isAlone}. */
   more?(result: Uint8Array, results: readonly CommandResult[]): Plan | null
@@ -71,7 +62,7 @@ const NOTHING: Uint8Array = new Uint8Array(0)
 
 /** A plan that replies without the store. */
 export function replying(reply: (out: RespWriter) => void): Plan {
-  return { operations: NONE, reads: true, budget: 0, reply }
+  return { operations: NONE, reads: true, reply }
 }
 
 /**
@@ -88,12 +79,9 @@ export function refused(message: string): Plan {
   return replying((out) => out.error(message))
 }
 
-/**
- * A plan that reads from the store atomically.
- * @param budget see {@link Plan.budget}
- */
-export function reading(operations: readonly Uint8Array[], budget: number, reply: Plan['reply']): Plan {
-  return { operations, reads: true, budget, reply }
+/** A plan that reads from the store atomically. */
+export function reading(operations: readonly Uint8Array[], reply: Plan['reply']): Plan {
+  return { operations, reads: true, reply }
 }
 
 /** The size limit for a store command that is alone in its group. */
@@ -111,14 +99,13 @@ export function asOne(plan: Plan): Plan {
 }
 
 /** A plan that writes to the store atomically. */
-export function writing(operations: readonly Uint8Array[], reply: Plan['reply'], budget = 0): Plan {
-  return { operations, reads: false, budget, reply }
+export function writing(operations: readonly Uint8Array[], reply: Plan['reply']): Plan {
+  return { operations, reads: false, reply }
 }
 
 /**
  * Writes the plan's reply, or an error in its place: nothing may throw within the turn of a replica. An undecodable
- * result comes from a different state machine. The one exception is running out of memory in a script, which is
- * rethrown and stops the replica.
+ * result comes from a different state machine.
  */
 export function replyOf(
   plan: Plan,
@@ -128,11 +115,10 @@ export function replyOf(
 ): void {
   const { length } = out
   try {
-    const isWrong = results.length === 1 && results[0]?.outcome === ResultOutcome.wrongType && plan.ofAnyType !== true
+    const isWrong = results.length === 1 && results[0]?.outcome === ResultOutcome.wrongType
     if (isWrong) out.error(failed(ResultOutcome.wrongType))
     else plan.reply(out, results, result)
   } catch (error) {
-    if (out.isReplicated && isOutOfMemory(error)) throw error
     out.rewind(length)
     out.error(error instanceof ReplyError ? error.message : `ERR ${(error as Error).message}`)
   }

@@ -14,12 +14,6 @@ export class RespWriter {
   version: RespVersion = 2
   #bytes = Buffer.allocUnsafeSlow(64 << 10)
   #end = 0
-  /** Whether every replica writes these replies, as for the commands of a script, and must write the same bytes. */
-  readonly isReplicated: boolean
-
-  constructor({ isReplicated = false } = {}) {
-    this.isReplicated = isReplicated
-  }
 
   get length(): number {
     return this.#end

@@ -1,17 +1,15 @@
 import { createHash } from 'node:crypto'
-import { replyBudgetFor } from '../../store/script-command.ts'
 import { SCRIPT_ENTRY_BYTES } from '../../store/script-texts.ts'
 import { RedisError } from './plan.ts'
 
 /** The size limit of the script cache, in bytes. Clients send the text again after `NOSCRIPT`. */
 const KEPT_BYTES = 32 << 20
 
-/** The reply budget for the first run of a script. */
-const FIRST_BUDGET = 64 << 10
-
 /** A script in the port's cache. */
 export class CachedScript {
   readonly sha: string
+  /** The SHA-1 in binary. */
+  readonly name: Buffer
   readonly text: Uint8Array
   /** The script has the `no-writes` flag. */
   readonly isReadOnly: boolean
@@ -21,23 +19,13 @@ export class CachedScript {
   isWide = false
   /** A command has carried the text to the store; later commands send only the SHA-1. */
   isKept = false
-  #longest: number | null = null
 
   constructor(sha: string, text: Uint8Array) {
     this.sha = sha
+    this.name = Buffer.from(sha, 'hex')
     this.text = text
     this.isReadOnly = flagsOf(text)?.includes('no-writes') === true
     this.mayPublish = /publish/i.test(Buffer.from(text).toString('latin1'))
-  }
-
-  /** The reply budget for the next run: see `Plan.budget`. If the reply exceeds it, the script runs again. */
-  get budget(): number {
-    return replyBudgetFor(this.#longest === null ? FIRST_BUDGET : 2 * this.#longest)
-  }
-
-  /** Records the size of a reply. */
-  learn(bytes: number): void {
-    this.#longest = Math.max(this.#longest ?? 0, bytes)
   }
 }
 

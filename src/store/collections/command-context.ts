@@ -47,6 +47,11 @@ export class CommandContext extends Arguments {
     return this.#table
   }
 
+  /** The time and the seed of the command, from which the names of new pages are derived. */
+  get stamp(): CommandStamp {
+    return this.#moment
+  }
+
   /** The agreed time of the command, in ms since 1970. Throws a {@link ReplyError} if it has none. */
   get nowMs(): number {
     const { nowMs } = this.#moment

@@ -90,6 +90,13 @@ export class Arguments {
     return Number(this.exact(at, problem))
   }
 
+  /** An integer from `min` to `max`. `problem` is the error for anything else. */
+  between(at: number, min: number, max: number, problem: string): number {
+    const number = this.number(at, problem)
+    if (number < min || number > max) throw new ReplyError(problem)
+    return number
+  }
+
   /** An integer from `min` to `max`. `problem` is the error for anything else, except for a larger integer. */
   count(at: number, min: number, problem: string, max = Number.POSITIVE_INFINITY): number {
     const number = this.number(at, problem)

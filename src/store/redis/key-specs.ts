@@ -53,8 +53,12 @@ export function stores(first: number | KeyPositions, last?: number): KeySpec {
 }
 
 export const NO_KEYS: KeySpec = reads({ range: MOVABLE, min: 0, max: 0, find: () => [] })
-export const READS_ALL: KeySpec = { ...NO_KEYS, all: 'reads' }
-export const WRITES_ALL: KeySpec = { ...NO_KEYS, all: 'writes' }
+export const READS_ALL: KeySpec = {
+  ...NO_KEYS,
+  all: 'reads',
+  bind: ({ args }) => ({ keys: [], args: args.slice(1), isWide: true }),
+}
+export const WRITES_ALL: KeySpec = { ...READS_ALL, all: 'writes' }
 
 function positionsOf(first: number | KeyPositions, last = first as number, step = 1): KeyPositions {
   if (typeof first !== 'number') return first

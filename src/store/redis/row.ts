@@ -1,7 +1,7 @@
 import type { CommandContext } from '../collections/command-context.ts'
 import type { Code } from '../commands.ts'
 import type { Roles } from '../roles.ts'
-import { type Arguments, ReplyError } from './arguments.ts'
+import { type Arguments, ReplyError, SYNTAX } from './arguments.ts'
 import type { BoundArguments, KeySpec } from './key-specs.ts'
 
 /** How a command blocks at the Redis port. Its handler never blocks: it replies with what is there. */
@@ -64,6 +64,7 @@ export class Row {
   readonly opcode: RowDeclaration['opcode']
   readonly run: RowDeclaration['run']
   readonly isWrite: boolean
+  readonly isFiltered: boolean
   readonly onlyDeletes: boolean
 
   constructor(name: string, group: string, { spec, help, blocks, pops, opcode, run }: RowDeclaration) {
@@ -80,7 +81,19 @@ export class Row {
     this.opcode = opcode
     this.run = run
     this.isWrite = this.flags.includes('write')
+    this.isFiltered = this.flags.includes('filtered')
     this.onlyDeletes = this.flags.includes('deletes')
+  }
+
+  /**
+   * Separates the keys of a call from its other arguments. Throws a {@link ReplyError} if the keys cannot be located.
+   * @param call as many arguments as the row takes, starting with the name of the command or subcommand
+   */
+  bind(call: Arguments, database: number): BoundArguments {
+    const bound = this.keys.bind(call, database)
+    // A number of keys may claim required arguments as keys.
+    if (!this.accepts(bound.keys.length, bound.args.length)) throw new ReplyError(SYNTAX)
+    return bound
   }
 
   /** Whether a call with these bound arguments may change anything. */

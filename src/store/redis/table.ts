@@ -12,18 +12,25 @@ import { STREAMS } from '../collections/stream-entries.ts'
 import { STREAM_GROUPS } from '../collections/stream-groups.ts'
 import { STREAM_INFO } from '../collections/stream-info.ts'
 import { STRINGS as BIT_FIELDS } from '../collections/strings.ts'
+import { BITS } from './bits.ts'
+import { KEYS } from './keys.ts'
+import { KEYSPACE } from './keyspace.ts'
+import { LCS } from './lcs.ts'
 import { NameIndex } from './name-index.ts'
 import { Row, type Rows } from './row.ts'
+import { STRINGS } from './strings.ts'
+import { TTLS } from './ttls.ts'
 
 /** The declarations of each section of the help. */
 const GROUPS: { readonly [group: string]: readonly Rows[] } = {
-  bitmap: [BIT_FIELDS],
+  string: [STRINGS, LCS],
+  bitmap: [BITS, BIT_FIELDS],
   hash: [HASHES, FIELD_TTLS],
   list: [LISTS],
   set: [SETS],
   'sorted-set': [SORTED_SETS, SORTED_RANGES, COMBINED_SETS],
   stream: [STREAMS, REMOVED_ENTRIES, STREAM_GROUPS, STREAM_INFO],
-  generic: [INSPECTIONS, SORTING],
+  generic: [KEYS, TTLS, KEYSPACE, INSPECTIONS, SORTING],
 }
 
 /** The summaries of the commands that consist of subcommands. */

@@ -1,4 +1,5 @@
 // biome-ignore-all lint/suspicious/noThenProperty: the branch of a transaction is named so
+
 import { createHash } from 'node:crypto'
 import { suite } from 'uvu'
 import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
@@ -17,6 +18,18 @@ import { KeyValueMachine } from '../../../src/store/key-value.ts'
 import { parseGrant, Roles } from '../../../src/store/roles.ts'
 import * as strings from '../../../src/store/string-commands.ts'
 import { deleteUserCommand, putUserCommand } from '../../../src/store/users.ts'
+import {
+  appendCommand,
+  copyCommand,
+  existsCommand,
+  getAndDeleteCommand,
+  getAndExpireCommand,
+  incrementFloatCommand,
+  renameCommand,
+  setBitCommand,
+  setRangeCommand,
+  wideDeleteCommand,
+} from '../../support/data-commands.ts'
 import { assertSameInFormat } from '../../support/format-digest.ts'
 import { Random } from '../../support/random.ts'
 import { Replica } from './support.ts'
@@ -112,16 +125,16 @@ class Commands {
       () => strings.setCommand(key, value, { ttl, returnOld: random.chance(0.5) }),
       () => strings.setCommand(key, value, { ttl: random.pick([ttl, 'keep' as const]), onlyIf }),
       () => strings.expireCommand(key, random.pick([ttl, 'persist' as const]), random.pick(EXPIRE_CONDITIONS)),
-      () => strings.getAndExpireCommand(key, random.pick([ttl, 'persist' as const])),
-      () => strings.getAndDeleteCommand(key),
-      () => strings.existsCommand(key),
-      () => strings.incrementFloatCommand(key, random.pick(['0.1', '-2.5e3', '1e300'])),
-      () => strings.appendCommand(key, value),
-      () => strings.setRangeCommand(key, random.below(20), value),
-      () => strings.setBitCommand(key, random.below(99), random.chance(0.5) ? 1 : 0),
-      () => strings.renameCommand(key, this.#key(), random.chance(0.5)),
-      () => strings.copyCommand(key, this.#key(), random.chance(0.5)),
-      () => strings.clearCommand({ prefix: random.pick(['lease/', 'a', 'none']), except: random.pick(['', 'ab']) }),
+      () => getAndExpireCommand(key, random.pick([ttl, 'persist' as const])),
+      () => getAndDeleteCommand(key),
+      () => existsCommand(key),
+      () => incrementFloatCommand(key, random.pick(['0.1', '-2.5e3', '1e300'])),
+      () => appendCommand(key, value),
+      () => setRangeCommand(key, random.below(20), value),
+      () => setBitCommand(key, random.below(99), random.chance(0.5) ? 1 : 0),
+      () => renameCommand(key, this.#key(), random.chance(0.5)),
+      () => copyCommand(key, this.#key(), random.chance(0.5)),
+      () => wideDeleteCommand([key, this.#key()]),
     ]
     return random.pick(makers)()
   }

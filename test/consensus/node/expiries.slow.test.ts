@@ -7,7 +7,7 @@ import { Expiries, NO_EXPIRIES } from '../../../src/consensus/node/clients/expir
 import type { Consistency, Respond } from '../../../src/consensus/node/requests.ts'
 import { ResultOutcome, readResult } from '../../../src/store/command-results.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../src/store/commands.ts'
-import { existsCommand, setCommand } from '../../../src/store/string-commands.ts'
+import { setCommand } from '../../../src/store/string-commands.ts'
 import { WALL_MS } from '../../simulator/process.ts'
 import { volume } from '../../support/volumes.ts'
 
@@ -234,8 +234,8 @@ test('a put without a TTL removes the TTL; keys that are overdue at startup expi
   await cluster.time.run(cluster.time.now + 1000)
   await cluster.start()
   await cluster.time.run(cluster.time.now + 1000)
-  assert.is(await ask(cluster, 1, existsCommand('goes'), 'linearizable'), 'absent')
-  assert.is(await ask(cluster, 1, existsCommand('stays'), 'linearizable'), 'done')
+  assert.is(await ask(cluster, 1, getCommand('goes'), 'linearizable'), 'absent')
+  assert.match(await ask(cluster, 1, getCommand('stays'), 'linearizable'), /^done/)
 })
 
 test.run()

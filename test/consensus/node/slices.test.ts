@@ -17,7 +17,7 @@ import {
   transactionCommand,
 } from '../../../src/store/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value.ts'
-import { copyCommand, setRangeCommand } from '../../../src/store/string-commands.ts'
+import { copyCommand, setRangeCommand } from '../../support/data-commands.ts'
 import { wasmEngine } from '../../support/engine-makers.ts'
 import { memberAddress, members } from '../../support/members.ts'
 import { MemoryDisk } from '../../support/memory-disk.ts'

@@ -225,16 +225,7 @@ test('other commands are refused as Redis does', () => {
   const store = new KeyValueStore()
   assert.is(run(store, "return redis.call('geoadd', KEYS[1], 1)"), '-ERR Unknown Redis command called from script')
   assert.is(run(store, "return redis.call('get')"), '-ERR Wrong number of args calling Redis command from script')
-  for (const command of [
-    "'flushall'",
-    "'flushdb'",
-    "'lcs', 'a', 'b'",
-    "'multi'",
-    "'eval', 'return 1', 0",
-    "'randomkey'",
-    "'info'",
-    "'client', 'id'",
-  ]) {
+  for (const command of ["'multi'", "'eval', 'return 1', 0", "'info'", "'client', 'id'"]) {
     assert.is(run(store, `return redis.call(${command})`), '-ERR This Redis command is not allowed from script')
   }
   const readOnly = '-ERR Write commands are not allowed from read-only scripts.'
@@ -268,7 +259,7 @@ test('running out of memory stops the replica, and is not a script error', () =>
   const failing = () => {
     throw new RangeError('Array buffer allocation failed')
   }
-  throws(() => new RedisScripts().run({ ...script, name: script.text }, failing), /allocation failed/)
+  throws(() => new RedisScripts().run({ ...script, name: script.text }, { run: failing } as never), /allocation failed/)
 })
 
 test('a script receives an error that quotes a long argument', () => {

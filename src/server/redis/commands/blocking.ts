@@ -160,7 +160,6 @@ class Wait implements BlockedClient {
     return {
       operations: [],
       reads: true,
-      budget: 0,
       reply: (out) => this.#reply(out),
       isAlone: true,
       wait: (done) => {

@@ -1,5 +1,6 @@
 import { EpaxosError, ErrorCode } from '../../../consensus/errors.ts'
-import { DATABASES } from '../../../store/databases.ts'
+import { Arguments } from '../../../store/redis/arguments.ts'
+import { databaseAt } from '../../../store/redis/keys.ts'
 import { DEFAULT_USER } from '../../../store/users.ts'
 import type { CommandGroup, RedisCall } from '../call.ts'
 import { alone, OK, type Plan, RedisError, refused, replying, SYNTAX } from '../plan.ts'
@@ -57,7 +58,7 @@ export const CONNECTION: CommandGroup = {
 function ping(call: RedisCall): Plan {
   if (call.count > 2) throw new RedisError("ERR wrong number of arguments for 'ping' command")
   const { session, port, isQueued } = call
-  // Health checks use PING. In a script, all replicas must give the same reply.
+  // Health checks use PING.
   const notReady = isQueued ? null : port.replica.notReady
   if (notReady !== null) throw new RedisError(`LOADING ${notReady}`)
   return replying((out) => {
@@ -172,9 +173,7 @@ function authenticating(call: RedisCall, user: string, password: Buffer, plan: P
 }
 
 function select(call: RedisCall): Plan {
-  const index = call.integer(1)
-  if (index < 0n || index >= DATABASES) throw new RedisError('ERR DB index is out of range')
-  call.session.database = Number(index)
+  call.session.database = databaseAt(new Arguments('select', call.args), 1)
   return OK
 }
 

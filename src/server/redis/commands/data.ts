@@ -16,7 +16,7 @@ export function dataPlan(row: Row, call: RedisCall): Plan {
 }
 
 export function bind(row: Row, { args, session }: RedisCall): BoundArguments {
-  return row.keys.bind(new Arguments(row.name, args), session.database)
+  return row.bind(new Arguments(row.name, args), session.database)
 }
 
 export function boundPlan(row: Row, bound: BoundArguments, { session }: RedisCall): Plan {
@@ -24,7 +24,6 @@ export function boundPlan(row: Row, bound: BoundArguments, { session }: RedisCal
   return {
     operations: [collectionCommand(row.name, keys, args, session.version, isWide, session.database)],
     reads: !isWide && !row.changes(bound),
-    budget: 0,
     isPop: row.pops !== null,
     reply: writeEncoded,
   }
@@ -37,7 +36,7 @@ function writeEncoded(out: RespWriter, [result]: readonly CommandResult[]): void
 }
 
 function compactPlan(opcode: Row['opcode'], call: RedisCall): Plan {
-  if (opcode === Code.get) return reading([getCommand(call.key(1))], 0, writeValue)
+  if (opcode === Code.get) return reading([getCommand(call.key(1))], writeValue)
   if (opcode === Code.put) return writing([putCommand(call.key(1), call.bytes(2))], writeOk)
   return writing([deleteCommand(call.key(1))], writeDeleted)
 }

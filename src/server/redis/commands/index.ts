@@ -1,28 +1,42 @@
+import { Arguments } from '../../../store/redis/arguments.ts'
 import { NameIndex } from '../../../store/redis/name-index.ts'
 import type { Row } from '../../../store/redis/row.ts'
 import { CONTAINERS, ROWS } from '../../../store/redis/table.ts'
-import type { CommandGroup, CommandHandler, CommandTable, RedisCommand } from '../call.ts'
+import type { CommandGroup, CommandHandler, CommandTable, RedisCall, RedisCommand } from '../call.ts'
 import type { Args } from '../parser.ts'
+import type { Plan } from '../plan.ts'
 import { RedisError } from '../plan.ts'
 import { container, dataRow } from '../table.ts'
 import { ACL } from './acl.ts'
-import { BITS } from './bits.ts'
 import { blockingPlan } from './blocking.ts'
 import { CONNECTION } from './connection.ts'
 import { dataPlan } from './data.ts'
-import { KEYS } from './keys.ts'
+import { flushDb } from './flush.ts'
 import { PUBSUB } from './pubsub.ts'
-import { SCANS } from './scans.ts'
+import { dbSize, keys, randomKey, scan } from './scans.ts'
 import { SCRIPTS } from './scripts.ts'
 import { SENTINEL } from './sentinel.ts'
 import { SERVER } from './server.ts'
-import { STRINGS } from './strings.ts'
 import { TRANSACTIONS } from './transactions.ts'
 
 /** How much of the arguments the error for an unknown command repeats. */
 const SHOWN = 128
 
+/**
+ * The data commands that the port carries out in steps or by queries, because they may cover millions of keys. In
+ * scripts and transactions, their handlers in the store run instead.
+ */
+const STEPWISE: { readonly [name: string]: (call: RedisCall) => Plan } = {
+  scan,
+  keys,
+  randomkey: randomKey,
+  dbsize: dbSize,
+  flushdb: flushDb,
+}
+
 function plannerOf(row: Row): CommandHandler {
+  const stepwise = STEPWISE[row.name]
+  if (stepwise !== undefined) return (call) => (call.isQueued ? dataPlan(row, call) : stepwise(call))
   const { blocks } = row
   return blocks === null ? (call) => dataPlan(row, call) : (call) => blockingPlan(row, blocks, call)
 }
@@ -40,10 +54,6 @@ function dataGroup(name: string): CommandGroup {
 
 const GROUPS: readonly CommandGroup[] = [
   ...[...new Set(ROWS.map(({ group }) => group))].map(dataGroup),
-  STRINGS,
-  BITS,
-  KEYS,
-  SCANS,
   TRANSACTIONS,
   SCRIPTS,
   PUBSUB,
@@ -62,14 +72,18 @@ class AllCommands implements CommandTable {
     return GROUPS.find(({ commands }) => commands.includes(command))?.name ?? ''
   }
 
+  lookUp(args: readonly Uint8Array[]): RedisCommand | undefined {
+    const command = args.length === 0 ? undefined : this.#byBytes.find(args[0] as Uint8Array)
+    if (command === undefined || command.subcommands.size === 0 || args.length === 1) return command
+    return command.subcommands.get(new Arguments('', args).word(1).toLowerCase())
+  }
+
   find(args: Args): RedisCommand {
+    const found = this.lookUp(args)
+    if (found !== undefined) return found
     const command = this.#byBytes.find(args[0] as Buffer)
     if (command === undefined) throw unknownCommand(wordOf(args, 0), args)
-    if (command.subcommands.size === 0 || args.length === 1) return command
-    const word = wordOf(args, 1)
-    const subcommand = command.subcommands.get(word.toLowerCase())
-    if (subcommand !== undefined) return subcommand
-    throw new RedisError(`ERR unknown subcommand '${word.slice(0, SHOWN)}'. Try ${command.name.toUpperCase()} HELP.`)
+    throw new RedisError(`ERR unknown subcommand '${wordOf(args, 1)}'. Try ${command.name.toUpperCase()} HELP.`)
   }
 
   named(name: string): RedisCommand | undefined {

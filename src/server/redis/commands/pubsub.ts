@@ -1,5 +1,6 @@
 import { effortOf, matches } from '../../../store/glob.ts'
-import { Role } from '../../../store/roles.ts'
+import { checkedName } from '../../../store/redis/keyspace.ts'
+import { Role, type Roles } from '../../../store/roles.ts'
 import type { CommandGroup, RedisCall } from '../call.ts'
 import { costOf, type SubscriptionKind } from '../channels.ts'
 import { MAX_NOTICE_PAYLOAD_BYTES } from '../notices.ts'
@@ -80,7 +81,7 @@ function subscribe(call: RedisCall, kind: SubscriptionKind): Plan {
     .slice(1)
     .map((_, at) => (kind === 'patterns' ? call.pattern(at + 1) : call.name(at + 1)).toString('latin1'))
   const { session, port } = call
-  if (kind !== 'patterns') for (const name of call.args.slice(1)) checkChannel(Role.read, name, session)
+  if (kind !== 'patterns') for (const name of call.args.slice(1)) checkChannel(Role.read, name, session.principal.roles)
   const cost = names.reduce((sum, name) => sum + costOf(kind, name), session.subscriptionCost)
   if (cost > MAX_SUBSCRIPTION_COST) throw new RedisError(TOO_MANY)
   return alone((out) => {
@@ -116,14 +117,19 @@ function confirm(out: RespWriter, word: string, name: string | null, count: numb
 
 /** The message is sent after all earlier commands have completed, so a subscriber notified of a write can read it. */
 function publish(call: RedisCall, kind: 'channels' | 'shardChannels'): Plan {
-  const [channel, message] = [call.name(1), call.bytes(2)]
-  checkChannel(Role.write, channel, call.session)
+  const [channel, message] = [call.bytes(1), call.bytes(2)]
+  checkMessage(channel, message, call.session.principal.roles)
+  return { ...replying((out) => out.integer(call.port.publish(kind, channel, message))), isLong: true }
+}
+
+/** Throws a `ReplyError` if a user with these roles cannot publish the message. */
+export function checkMessage(channel: Uint8Array, message: Uint8Array, roles: Roles): void {
+  checkChannel(Role.write, checkedName(channel), roles)
   if (channel.length + message.length > MAX_NOTICE_PAYLOAD_BYTES) {
     throw new RedisError(
       `ERR message too large: channel and message must total at most ${MAX_NOTICE_PAYLOAD_BYTES} bytes`,
     )
   }
-  return { ...replying((out) => out.integer(call.port.publish(kind, channel, message))), isLong: true }
 }
 
 /** The limit on the steps for matching all channels against a pattern. */

@@ -42,7 +42,7 @@ export const SCRIPTS: CommandGroup = {
       row(['load', 2, 'any_user'], ['script', 'Caches a script and returns its SHA-1.'], load),
       row(['exists', -2, 'any_user'], ['sha1 [sha1 …]', 'Checks which scripts are cached.'], exists),
       row(['flush', -1], ['[ASYNC | SYNC]', 'Empties the script cache.'], flush),
-      row(['kill', 1], ['', 'Always fails with NOTBUSY: scripts have a step limit.'], kill),
+      row(['kill', 1], ['', 'Always fails with NOTBUSY: scripts have a work limit.'], kill),
     ]),
   ],
 }
@@ -67,29 +67,24 @@ function evaluate(call: RedisCall, find: (call: RedisCall) => CachedScript, isRe
   const { session } = call
   const { roles } = session.principal
   const script = find(call)
-  const { budget } = script
-  const { isWide } = script
-  const { isKept } = script
+  const { name, isWide, isKept } = script
   // Later commands will find the text in the store.
   script.isKept = true
-  const name = Buffer.from(script.sha, 'hex')
   const operation = scriptCommand({
     text: isKept ? name : script.text,
     form: isKept ? TextForm.name : TextForm.kept,
-    keys: Array.from({ length: count }, (_, at) => call.key(at + 3)),
+    keys: call.args.slice(3, 3 + count).map((_, at) => call.key(at + 3)),
     args: call.args.slice(3 + count),
     database: session.database,
     seed: Math.floor(call.port.runtime.random() * 2 ** 32),
     version: session.version,
     isReadOnly: isReadOnly || script.isReadOnly,
     roles: roles.has(Role.write) ? null : roles,
-    replyBudget: budget,
   })
   return {
     operations: [isWide ? wideScript(operation) : operation],
     isWide: () => script.isWide !== isWide,
     reads: false,
-    budget,
     isLong: script.mayPublish,
     // The port's cache may evict the script in the meantime.
     textOf: (other) => (name.equals(other) ? script.text : undefined),
@@ -98,7 +93,6 @@ function evaluate(call: RedisCall, find: (call: RedisCall) => CachedScript, isRe
     },
     reply(out, [result]) {
       if (result?.outcome !== ResultOutcome.done) return out.error(failed(result?.outcome ?? ResultOutcome.invalid))
-      script.learn(result.value.length)
       const send = ({ kind, channel, message }: ScriptMessage) => void call.port.publish(kind, channel, message)
       out.written(takeMessages(result.value, send))
     },
@@ -106,8 +100,8 @@ function evaluate(call: RedisCall, find: (call: RedisCall) => CachedScript, isRe
 }
 
 function load(call: RedisCall): Plan {
-  const { sha, text } = call.port.scripts.add(call.bytes(1))
-  const problem = lua().check(text, Buffer.from(sha, 'hex'))
+  const { sha, name, text } = call.port.scripts.add(call.bytes(1))
+  const problem = lua().check(text, name)
   if (problem !== null) return replying((out) => out.written(problem))
   return replying((out) => out.text(sha))
 }

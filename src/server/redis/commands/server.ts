@@ -104,7 +104,7 @@ function info(call: RedisCall): Plan {
 function time({ session }: RedisCall): Plan {
   // Use a key that the client may read; it need not exist.
   const key = session.principal.roles.grants[0]?.prefix ?? EVERYTHING
-  return reading([statCommand(key.length === 0 ? 'time' : key)], 0, (out, [result]) => {
+  return reading([statCommand(key.length === 0 ? 'time' : key)], (out, [result]) => {
     const ms = result === undefined ? null : timeOfStat(result)
     if (ms === null) return out.error(NO_TIME)
     out.texts([String(Math.floor(ms / 1000)), String((ms % 1000) * 1000)])

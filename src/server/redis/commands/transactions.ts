@@ -60,7 +60,7 @@ function watch(call: RedisCall): Plan {
   if (watched.conditions.length + keys.length > MAX_WATCHED)
     throw new RedisError(`ERR too many watched keys: must be at most ${MAX_WATCHED}`)
   const stats = keys.map((key) => statCommand(key, { time: false }))
-  const plan = reading(stats, 0, (out, results) => {
+  const plan = reading(stats, (out, results) => {
     const conditions = keys.map((key, at) => {
       const stat = readStat(results[at] as CommandResult)
       return { key, unchanged: stat?.tag ?? NO_TAG }
@@ -106,8 +106,6 @@ function exec(call: RedisCall): Plan | null {
   return {
     operations: plans.flatMap((plan) => plan.operations),
     reads: plans.every((plan) => plan.reads),
-    budget: plans.reduce((sum, { budget }) => sum + budget, 0),
-    isUnbounded: plans.some(({ isUnbounded }) => isUnbounded),
     textOf: (name) => plans.find((plan) => plan.textOf?.(name))?.textOf?.(name),
     // A queued SELECT affects later commands, but only if the transaction is applied.
     isAlone: selected !== database || plans.some(({ isAlone }) => isAlone),

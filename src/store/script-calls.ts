@@ -1,0 +1,116 @@
+import { hashed, hashOrder } from '../consensus/engine/footprint.ts'
+import { runCommand } from './collections/apply.ts'
+import { ResultOutcome } from './command-results.ts'
+import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from './commands.ts'
+import { mayAccess } from './permission.ts'
+import { type Arguments, ReplyError } from './redis/arguments.ts'
+import type { BoundArguments } from './redis/key-specs.ts'
+import { type Row, timeoutOf } from './redis/row.ts'
+import { declaredKeys, type SentScript } from './script-command.ts'
+import type { Table } from './table.ts'
+
+export const READ_ONLY = 'ERR Write commands are not allowed from read-only scripts.'
+const NO_ACCESS =
+  "ERR The user executing the script can't access at least one of the keys mentioned in the command arguments"
+
+/** Unwinds a script that cannot run as it was sent. It is rolled back, and its client sends it again. */
+export class ScriptRefused extends Error {
+  readonly outcome: typeof ResultOutcome.undeclared | typeof ResultOutcome.noTime
+
+  constructor(outcome: ScriptRefused['outcome']) {
+    super('the script needs an undeclared key, or the agreed time')
+    this.outcome = outcome
+  }
+}
+
+/** Runs the data commands of one script, by calling their handlers within the script's keys and roles. */
+export class ScriptCalls {
+  /** The selected database. */
+  database: number
+  readonly #table: Table
+  readonly #script: SentScript
+  /** The two words of the hashes by which the replicas order the declared keys; null if the script may access any. */
+  readonly #declared: Map<number, number> | null
+  #count = 0
+
+  constructor(table: Table, script: SentScript) {
+    this.database = script.database
+    this.#table = table
+    this.#script = script
+    this.#declared = script.isWide ? null : hashesOf(declaredKeys(script))
+  }
+
+  /** The time of the script in ms since 1970. Throws a {@link ScriptRefused} if it has none. */
+  get nowMs(): number {
+    const { nowMs } = this.#script
+    if (nowMs === null) throw new ScriptRefused(ResultOutcome.noTime)
+    return nowMs
+  }
+
+  /**
+   * Runs a command, and returns its RESP reply, which is valid until the next one.
+   *
+   * @param call as many arguments as the row takes, starting with the name of the command or subcommand
+   * @throws ReplyError if the command is refused before its handler runs. Any other error must end the script.
+   */
+  run(row: Row, call: Arguments, version: 2 | 3): Uint8Array {
+    const { isReadOnly, roles, nowMs, ownSeed } = this.#script
+    if (isReadOnly && row.isWrite) throw new ReplyError(READ_ONLY)
+    const { database } = this
+    const bound = row.bind(call, database)
+    checkSizes(bound)
+    if (row.blocks !== null && row.blocks.type !== 'stream') timeoutOf(call, row.blocks.timeoutAt)
+    if (!this.#isAuthorized(row, bound)) throw new ReplyError(NO_ACCESS)
+    if (!this.#isDeclared(bound)) throw new ScriptRefused(ResultOutcome.undeclared)
+    // The replica increments the first word for its next commands, so the script increments the other one.
+    const seed = [(ownSeed[1] + ++this.#count) >>> 0, ownSeed[0]] as const
+    const { keys, args, isWide } = bound
+    const command = { row, keys, args, isWide, database, version, roles, nowMs: nowMs ?? 0, seed }
+    const reply = runCommand(this.#table, command)
+    // Scripts do not expect the agreed time to be unavailable, so they do not see this error.
+    if (reply === null) throw new ScriptRefused(ResultOutcome.noTime)
+    return reply
+  }
+
+  /** Whether the roles of the script allow a command. Throws a `ReplyError` if its keys cannot be located. */
+  mayRun(row: Row, call: Arguments): boolean {
+    return this.#isAuthorized(row, row.bind(call, this.database))
+  }
+
+  #isAuthorized(row: Row, bound: BoundArguments): boolean {
+    const { roles } = this.#script
+    return roles === null || row.isFiltered || mayAccess(roles, row, bound)
+  }
+
+  #isDeclared({ keys, isWide }: BoundArguments): boolean {
+    const declared = this.#declared
+    if (declared === null) return true
+    if (isWide) return false
+    for (const key of keys) {
+      hashOrder(key)
+      if (declared.get(hashed.lo | 0) !== (hashed.hi | 0)) return false
+    }
+    return true
+  }
+}
+
+/** If two keys share the low word, one counts as undeclared. That is safe: the script runs again with all keys. */
+function hashesOf(keys: readonly Uint8Array[]): Map<number, number> {
+  const hashes = new Map<number, number>()
+  for (const key of keys) {
+    hashOrder(key)
+    hashes.set(hashed.lo | 0, hashed.hi | 0)
+  }
+  return hashes
+}
+
+/** Enforces the limits that the encoding of a command enforces outside scripts. */
+function checkSizes({ keys, args }: BoundArguments): void {
+  for (const { length } of keys) {
+    if (length > MAX_KEY_BYTES) throw new ReplyError(`ERR a key has at most ${MAX_KEY_BYTES} bytes`)
+  }
+  for (const { length } of args) {
+    if (length > MAX_VALUE_BYTES)
+      throw new ReplyError(`ERR argument too large: must be at most ${MAX_VALUE_BYTES} bytes`)
+  }
+}
