@@ -18,12 +18,15 @@ class FormatReader {
   size = 0
   isBigEndian = false
   readonly #stack: LuaStack
+  readonly #isLenient: boolean
   #at: number
   #alignment = 1
 
-  constructor(stack: LuaStack) {
+  /** @param isLenient unknown letters and digits have size 0, as they do for `struct.size` in Redis */
+  constructor(stack: LuaStack, isLenient = false) {
     stack.checkString(1)
     this.#stack = stack
+    this.#isLenient = isLenient
     this.#at = stack.start(1)
   }
 
@@ -61,7 +64,8 @@ class FormatReader {
     if (option === 'c') return this.#number(1)
     if (option === 's') return 0
     if (option !== 'i' && option !== 'I') {
-      return SIZES[option] ?? this.#stack.failArgument(1, `invalid format option '${option}'`)
+      const unknown = this.#isLenient && /[a-z\d]/i.test(option) ? 0 : undefined
+      return SIZES[option] ?? unknown ?? this.#stack.failArgument(1, `invalid format option '${option}'`)
     }
     const size = this.#number(4)
     if (size > MAX_INTEGER_BYTES) this.#stack.fail(`integral size ${size} is larger than limit of ${MAX_INTEGER_BYTES}`)
@@ -173,7 +177,7 @@ function readNumber(bytes: Uint8Array, start: number, { option, size, isBigEndia
 }
 
 function size(stack: LuaStack): number {
-  const format = new FormatReader(stack)
+  const format = new FormatReader(stack, true)
   let length = 0
   while (format.next()) {
     if (format.option === 's') stack.failArgument(1, "option 's' has no fixed size")

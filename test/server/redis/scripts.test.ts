@@ -29,7 +29,7 @@ const servers: RedisServer[] = []
 const clients: Client[] = []
 
 test.before(async () => {
-  replicas = await Replicas.open({ count: 3, machine: () => new KeyValueStore() })
+  replicas = await Replicas.open({ count: 3, maxCommandWorkMs: 100, machine: () => new KeyValueStore() })
   for (const id of [0, 1, 2]) {
     servers.push(await serveRedis(replicas.replica(id), { host: '127.0.0.1', port: 0 }))
     clients.push(new Client((servers[id] as RedisServer).port))
