@@ -10,6 +10,7 @@ const PREPARE_CALL = '171'
 /** The offsets of `maxstacksize` and `numparams` in a function prototype. */
 const [MAX_STACK_SIZE, PARAMETERS] = [75, 73]
 const MEMCMP = '122'
+const STRCMP = '84'
 const SPRINTF = '132'
 /** The address of `%.14g`, the format in which Lua converts numbers to strings. */
 const NUMBER_FORMAT = 2480
@@ -70,13 +71,19 @@ export function patchLikeRedis(module, walk, pay) {
     })
   }
 
-  /** musl's `memcmp` compares byte by byte. This skips the common prefix eight bytes at a time. */
+  /** musl's `memcmp` and `strcmp` compare byte by byte. This skips the common prefix eight bytes at a time. */
   function compareWords() {
-    const word = (index) => module.i64.load(0, 1, arg(index))
+    const { and, xor, sub, eq, eqz, load, const: long } = module.i64
+    const word = (index) => load(0, 1, arg(index))
     const advance = (index, bytes) => local.set(index, module.i32.add(arg(index), int(bytes)))
-    const skip = module.block(null, [advance(0, 8), advance(1, 8), advance(2, -8), module.br('words')])
-    const skipIfEqual = module.if(module.i64.eq(word(0), word(1)), skip)
-    prepend(MEMCMP, module.loop('words', module.if(module.i32.ge_u(arg(2), int(8)), skipIfEqual)))
+    const skipWhile = (condition, ...more) => {
+      const skip = module.block(null, [advance(0, 8), advance(1, 8), ...more, module.br('words')])
+      return module.loop('words', module.if(condition, module.if(eq(word(0), word(1)), skip)))
+    }
+    prepend(MEMCMP, skipWhile(module.i32.ge_u(arg(2), int(8)), advance(2, -8)))
+    const borrows = and(sub(word(0), long(0x0101010101010101n)), xor(word(0), long(-1n)))
+    const hasNoZeroByte = eqz(and(borrows, long(BigInt.asIntN(64, 0x8080808080808080n))))
+    prepend(STRCMP, skipWhile(hasNoZeroByte))
   }
 
   /** musl converts numbers with 128-bit floats, which WebAssembly emulates: that takes microseconds. */

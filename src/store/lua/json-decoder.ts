@@ -1,10 +1,11 @@
 import { ESCAPE_LETTERS, ESCAPED } from './json-encoder.ts'
 import { type JsonSettings, Switch } from './json-settings.ts'
 import type { Pointer } from './memory.ts'
+import { parseShortDecimal } from './numbers.ts'
 import { type LuaStack, VALUE_WORK } from './stack.ts'
 
 const [QUOTE, BACKSLASH, MINUS, ZERO, U] = [0x22, 0x5c, 0x2d, 0x30, 0x75]
-/** The cost of scanning one byte, and of converting a number that is not a short integer, in ns. */
+/** The cost of scanning one byte, and of converting a number that is not short, in ns. */
 const BYTE_WORK = 2
 const NUMBER_WORK = 400
 
@@ -155,22 +156,20 @@ class JsonParser {
     const stack = this.#stack
     const { bytes } = stack.memory
     const start = this.#at
-    let whole = 0
     let end = start
-    for (; IS_IN_NUMBER[bytes[end] as number]; end++) {
-      const digit = (bytes[end] as number) - ZERO
-      whole = digit >= 0 && digit <= 9 ? 10 * whole + digit : Number.NaN
-    }
-    if (end > start && Number.isSafeInteger(whole) && (bytes[start] !== ZERO || end === start + 1)) {
+    while (IS_IN_NUMBER[bytes[end] as number]) end++
+    const short = parseShortDecimal(bytes, start, end)
+    const first = bytes[start] === MINUS ? start + 1 : start
+    if (!Number.isNaN(short) && !(bytes[first] === ZERO && isDigit(bytes[first + 1]))) {
       this.#at = end
-      stack.pushNumber(whole)
+      stack.pushNumber(short)
       return 'T_NUMBER'
     }
     stack.memory.spend(NUMBER_WORK + 10 * (end - start))
     const text = bytes.toString('latin1', start, end)
     const isInvalid = INVALID_NUMBER.test(text)
     const isAllowed = this.#settings.decodesInvalidNumbers === Switch.on
-    const isNumeric = bytes[start] === MINUS || (HEX_DIGITS[bytes[start] as number] as number) < 10
+    const isNumeric = bytes[start] === MINUS || isDigit(bytes[start])
     if (!isNumeric && !(isInvalid && isAllowed)) return 'invalid token'
     const match = isInvalid && !isAllowed ? null : NUMBER.exec(text)
     if (match === null) return 'invalid number'
@@ -235,6 +234,10 @@ class JsonParser {
     output.length = to
     return null
   }
+}
+
+function isDigit(byte = 0): boolean {
+  return byte >= ZERO && byte <= ZERO + 9
 }
 
 function isScalar(token: string): boolean {

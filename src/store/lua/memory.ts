@@ -1,5 +1,5 @@
 import { luaWasm } from './generated/lua-wasm.ts'
-import { parseDecimal, significant } from './numbers.ts'
+import { parseDecimal, parseShortDecimal, significant } from './numbers.ts'
 
 /** Addresses from scripts/lua/build.mjs: the bottom of the C stack, and where `sbrk` stores the end of the heap. */
 const STACK_BOTTOM = 20_512
@@ -17,14 +17,16 @@ const MAX_HEAP_BYTES = 1 << 30
 const HEAP_PORTION = 64 << 10
 
 /** The cost of a step in ns. A step is a function call or a loop iteration in Lua, its library or its collector. */
-const STEP_WORK = 4
+const STEP_WORK = 5
 /** Steps are charged in portions of this size, so the 32-bit counter cannot overflow however long a script runs. */
 const STEP_PORTION = 1 << 14
 /** The most work that a run can have done without being charged for it yet, in ns. */
 export const UNSETTLED_WORK: number = STEP_WORK * STEP_PORTION
 /** The cost of converting a safe integer to or from text, and of converting any other number, in ns. */
-const INTEGER_WORK = 60
-const FLOAT_WORK = 1000
+const INTEGER_WORK = 80
+const FLOAT_WORK = 1200
+/** Longer strings are converted to numbers by Lua itself. */
+const MAX_NUMBER_LENGTH = 32
 
 /** A pointer to Lua's state, or to bytes. */
 export type Pointer = number
@@ -254,10 +256,17 @@ export class LuaMemory {
     this.writeText(to, this.numberText(number, 14))
   }
 
-  /** Converts a zero-terminated string if it is a short decimal number. Returns 0 to leave it to `strtod`. */
+  /** Converts a zero-terminated string if it is a decimal number. Returns 0 to leave it to `strtod`. */
   #parse(text: Pointer, to: Pointer): number {
     this.spend(INTEGER_WORK)
-    const number = parseDecimal(this.bytes, text)
+    const { bytes } = this
+    let end = text
+    while (bytes[end] !== 0) if (++end - text > MAX_NUMBER_LENGTH) return 0
+    let number = parseShortDecimal(bytes, text, end)
+    if (Number.isNaN(number)) {
+      this.spend(FLOAT_WORK / 4)
+      number = parseDecimal(bytes.toString('latin1', text, end))
+    }
     if (Number.isNaN(number)) return 0
     this.view.setFloat64(to, number, true)
     return 1

@@ -33,23 +33,24 @@ function rounded(number: number, digits: number): string {
   return number.toExponential(digits - 1)
 }
 
-/**
- * Parses a zero-terminated decimal number, such as `-12.5`, whose digits form a safe integer. Returns NaN for any other
- * string. It reads at most 20 bytes.
- */
-export function parseDecimal(bytes: Uint8Array, start: number): number {
+/** Parses a decimal number such as `-12.5`, whose digits form a safe integer. Returns NaN for any other text. */
+export function parseShortDecimal(bytes: Uint8Array, start: number, end: number): number {
   const first = bytes[start] === MINUS ? start + 1 : start
+  if (end === first || end - first > POWERS.length) return Number.NaN
   let whole = 0
   let point = -1
-  let at = first
-  for (; bytes[at] !== 0; at++) {
+  for (let at = first; at < end; at++) {
     const digit = (bytes[at] as number) - ZERO
-    if (at - first === POWERS.length) return Number.NaN
     if (digit >= 0 && digit <= 9) whole = whole * 10 + digit
     else if (bytes[at] === POINT && point < 0 && at > first) point = at
     else return Number.NaN
   }
-  if (at === first || !Number.isSafeInteger(whole)) return Number.NaN
-  const number = point < 0 ? whole : whole / (POWERS[at - point - 1] as number)
+  if (!Number.isSafeInteger(whole)) return Number.NaN
+  const number = point < 0 ? whole : whole / (POWERS[end - point - 1] as number)
   return first > start ? -number : number
+}
+
+/** Parses a decimal number with any digits and an optional exponent. Returns NaN for any other text. */
+export function parseDecimal(text: string): number {
+  return /^-?\d+(?:\.\d+)?(?:e[+-]?\d+)?$/.test(text) ? Number(text) : Number.NaN
 }

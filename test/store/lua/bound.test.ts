@@ -159,7 +159,7 @@ test('addresses, the order of pairs, garbage collection and NaN are the same eve
 })
 
 test('charges and addresses are those that replicas agree on (docs/internals/store/scripts.md)', () => {
-  const known = { 'return 1': [0, ':1'], 'return tostring({})': [0, '$14 table: 0x69e40'] }
+  const known = { 'return 1': [20572, ':1'], 'return tostring({})': [21689, '$14 table: 0x69e40'] }
   for (const [program, expected] of Object.entries(known)) {
     const { work, reply } = end(program)
     assert.equal([work, reply.replace('\r\n', ' ').trim()], expected)
