@@ -52,7 +52,10 @@ const failures: string[] = []
 const findings = new Map(rows.map((row) => [row, new Findings()]))
 const heavy = [...findings].map(([row, found]) => [found, measureTimes(row, found)] as const)
 const plantedLoop = planted((context) => {
-  for (let i = 0; i < 20 * (context.find(context.keys[0], 'list')?.count ?? 0); i++) Math.random()
+  const { count } = context.open(context.keys[0], 'list')
+  let sum = 0
+  for (let i = 0; i < count; i++) sum += Math.sin(i)
+  context.out.integer(Math.round(sum))
 }, confirmedTime)
 for (const [found, calls] of heavy) for (const call of calls) found.heap.push({ ...call, ratio: confirmedHeap(call) })
 const plantedHeap = planted((context) => {

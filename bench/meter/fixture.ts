@@ -6,7 +6,7 @@ import { collectionCommand } from '../../src/store/collection-command.ts'
 import { MAX_VALUE_BYTES } from '../../src/store/commands.ts'
 import { Arguments, ReplyError } from '../../src/store/redis/arguments.ts'
 import { type Row, takes } from '../../src/store/redis/row.ts'
-import { scriptCommand } from '../../src/store/script-command.ts'
+import { scriptCommand, wideScript } from '../../src/store/script-command.ts'
 import { element, NOW_MS, type Shape } from './cases.ts'
 
 const LOOP = 'local n = tonumber(table.remove(ARGV)) for i = 1, n do redis.pcall(unpack(ARGV)) end'
@@ -97,7 +97,7 @@ export class Fixture {
   encodeLoop(row: Row, args: readonly string[], times: number): Uint8Array {
     const words = [...row.name.split('|'), ...args, String(times)].map(fromLatin1)
     const script = { text: fromLatin1(LOOP), keys: [], args: words, database: 0, seed: 1, version: 2 } as const
-    return this.#stamped(scriptCommand({ ...script, isReadOnly: false, isWide: true }))
+    return this.#stamped(wideScript(scriptCommand({ ...script, isReadOnly: false })))
   }
 
   #stamped(command: Uint8Array): Uint8Array {

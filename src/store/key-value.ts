@@ -34,7 +34,8 @@ import {
   Seeds,
   stampCommand,
 } from './operations.ts'
-import { rowAt } from './redis/data-command.ts'
+import { Arguments } from './redis/arguments.ts'
+import { readDataCommand, rowAt } from './redis/data-command.ts'
 import { applyScript, type ScriptRunner } from './script.ts'
 import { declaredKeys, readScript, type SentScript } from './script-command.ts'
 import { ScriptTexts } from './script-texts.ts'
@@ -188,7 +189,7 @@ export class KeyValueMachine implements StateMachine {
 
   /** Applies a command within `result.allowance`. A command that would exceed it changes nothing. */
   apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
-    const onlyDeletes = isDeletion(bytes, start)
+    const onlyDeletes = isDeletion(bytes, start, end)
     const allowance = onlyDeletes ? NO_LIMITS : result.allowance
     useHashKey(this.#table.hashKey)
     meter.begin(allowance)
@@ -325,10 +326,14 @@ export class KeyValueMachine implements StateMachine {
  * Whether a command only deletes. Its work is counted but not limited, because data must be removable whatever its
  * size, and deleting it costs less than writing it did. In a script or a transaction it is limited like any command.
  */
-function isDeletion(bytes: Uint8Array, start: number): boolean {
+function isDeletion(bytes: Uint8Array, start: number, end: number): boolean {
   const code = bytes[start]
   if (code !== Code.collection) return code === Code.delete || code === Code.deleteExpired
-  return rowAt(bytes, start)?.onlyDeletes === true
+  const row = rowAt(bytes, start)
+  if (row?.deletesIf === undefined) return row?.onlyDeletes === true
+  const keyStart = start + ITEM_HEADER_BYTES
+  const command = readDataCommand(bytes, keyStart, keyStart + readU16(bytes, start + 2), end)
+  return command !== null && row.deletesIf(new Arguments(row.name, command.args))
 }
 
 /** Whether a command of `size` bytes is a get, or a put that cannot exceed its allowance once it has been charged. */

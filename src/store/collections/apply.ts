@@ -12,6 +12,8 @@ import { scratch } from './spans.ts'
 
 /** The cost of a data command that does nothing, in ns. */
 const CALL_WORK = 600
+/** The cost of throwing and catching a {@link ReplyError}, in ns. */
+const ERROR_WORK = 3000
 /** The memory of the view of one key or argument. */
 const ARGUMENT_BYTES = 128
 
@@ -60,6 +62,7 @@ function run({ row, version }: DataCommand, context: CommandContext): boolean {
     return true
   } catch (error) {
     if (!(error instanceof ReplyError)) throw error
+    meter.spend(ERROR_WORK)
     reply.begin(version)
     reply.error(error.message)
     return false

@@ -46,6 +46,7 @@ export const REMOVED_ENTRIES: Rows = {
       'key MAXLEN|MINID threshold [LIMIT count] [KEEPREF | DELREF | ACKED]',
       'Deletes the oldest entries; = or ~ may precede the threshold.',
     ],
+    deletesIf: (call) => !call.args.some((_, at) => call.word(at) === 'ACKED' || call.word(at) === 'DELREF'),
     run: (context) => {
       const { trim } = trimOf(context, false)
       if (trim === null) throw new ReplyError('ERR syntax error, XTRIM must be called with a trimming strategy')

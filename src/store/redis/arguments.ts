@@ -2,7 +2,15 @@ import { latin1 } from '../../consensus/execution/bytes.ts'
 import { meter } from '../meter.ts'
 
 /** A command fails without changing anything. The message has the Redis format `CODE text`. */
-export class ReplyError extends Error {}
+export class ReplyError extends Error {
+  constructor(message: string) {
+    // Capturing a stack trace would take ten times as long as a typical command.
+    const { stackTraceLimit } = Error
+    Error.stackTraceLimit = 0
+    super(message)
+    Error.stackTraceLimit = stackTraceLimit
+  }
+}
 
 export const SYNTAX = 'ERR syntax error'
 export const NO_INTEGER = 'ERR value is not an integer or out of range'

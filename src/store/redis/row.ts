@@ -38,6 +38,8 @@ export interface RowDeclaration {
   readonly help: readonly [syntax: string, summary: string]
   readonly blocks?: Blocking
   readonly pops?: Pop
+  /** Restricts the flag `deletes` to some calls, because the others can cost more than writing their data did. */
+  readonly deletesIf?: (call: Arguments) => boolean
   /** Without optional arguments, the Redis port sends this compact opcode instead, which is faster. */
   readonly opcode?: typeof Code.get | typeof Code.put | typeof Code.delete
   /** Runs the command and writes its reply. A {@link ReplyError} rolls its changes back, and becomes the reply. */
@@ -66,8 +68,9 @@ export class Row {
   readonly isWrite: boolean
   readonly isFiltered: boolean
   readonly onlyDeletes: boolean
+  readonly deletesIf: RowDeclaration['deletesIf']
 
-  constructor(name: string, group: string, { spec, help, blocks, pops, opcode, run }: RowDeclaration) {
+  constructor(name: string, group: string, { spec, help, blocks, pops, deletesIf, opcode, run }: RowDeclaration) {
     this.name = name
     this.container = name.includes('|') ? name.slice(0, name.indexOf('|')) : null
     this.group = group
@@ -78,6 +81,7 @@ export class Row {
     this.summary = help[1]
     this.blocks = blocks ?? null
     this.pops = pops ?? null
+    this.deletesIf = deletesIf
     this.opcode = opcode
     this.run = run
     this.isWrite = this.flags.includes('write')
