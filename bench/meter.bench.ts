@@ -8,7 +8,7 @@
 import type { CommandContext } from '../src/store/collections/command-context.ts'
 import type { Row } from '../src/store/redis/row.ts'
 import { ROWS } from '../src/store/redis/table.ts'
-import { callsOf, type Shape } from './meter/cases.ts'
+import { ALWAYS_FAIL, callsOf, type Shape } from './meter/cases.ts'
 import { Fixture, typesFor } from './meter/fixture.ts'
 import { heapRatio, time } from './meter/measure.ts'
 import { median, round } from './result.ts'
@@ -134,7 +134,7 @@ function report(): void {
   console.log(`${'row'.padEnd(22)}   CPU alone  script    heap  worst call alone`)
   for (const [{ name }, found] of findings) {
     const { alone, script, heap, hasSucceeded } = found
-    if (!hasSucceeded) failures.push(`${name}: no call succeeds; add one to bench/meter/cases.ts`)
+    if (!hasSucceeded && !ALWAYS_FAIL.includes(name)) failures.push(`${name}: no call succeeds; add one to bench/meter/cases.ts`)
     for (const kind of ['alone', 'script', 'heap'] as const) {
       for (const { ratio, label } of found[kind].sort((a, b) => b.ratio - a.ratio)) {
         if (!(ratio < MAX_RATIO)) failures.push(`${name} ${label}, ${kind}: ${round(ratio)} times what was counted`)

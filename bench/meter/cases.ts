@@ -67,6 +67,9 @@ const EXTRA: readonly (readonly [names: RegExp, syntax: string])[] = [
   [/^set(range|bit)$/, 'new-key 1000000 1'],
 ]
 
+/** The rows whose only reply is an error. */
+export const ALWAYS_FAIL: readonly string[] = ['object|freq']
+
 /** A word with its alternatives, or a group in brackets with its alternatives. */
 type Part = { readonly words: readonly string[] } | { readonly options: readonly Part[][]; readonly repeats: boolean }
 

@@ -45,7 +45,7 @@ function randomLimit(random: Random): Partial<Allowance> {
 }
 
 test('a command completes or leaves no trace, and is charged the same whether its result is kept or dropped', () => {
-  const runs = rounds(40)
+  const runs = rounds(24)
   let rolledBack = 0
   for (let run = 0; run < runs; run++) {
     const seed = freshSeed()

@@ -19,6 +19,7 @@ import { KeyValueMachine } from '../../src/store/key-value.ts'
 import { apply, applyPart, applyWithin, footprint } from '../support/apply.ts'
 import { checkedKeyValueStore } from '../support/checked-machine.ts'
 import { freshSeed, Random } from '../support/random.ts'
+import { applyMetered } from '../support/metered.ts'
 import { rounds, volume } from '../support/volumes.ts'
 import { encodeStep, Model, randomStep, type Step, text } from './support.ts'
 
@@ -172,8 +173,8 @@ test('a transaction whose results are too large changes nothing', () => {
   const machine = checkedKeyValueStore()
   run(machine, putCommand('large', new Uint8Array(MAX_VALUE_BYTES)))
   const gets = Array.from({ length: 5 }, () => ({ get: 'large' }))
-  const result = readTransactionResult(apply(machine, transactionCommand({ then: [{ put: 'a', value: '' }, ...gets] })))
-  assert.is(result.outcome, ResultOutcome.tooLarge)
+  const command = transactionCommand({ then: [{ put: 'a', value: '' }, ...gets] })
+  assert.is(applyMetered(machine, command, { reply: 4 << 20 }).excess?.resource, 'reply')
   assert.is(run(machine, getCommand('a')), 'absent')
 })
 

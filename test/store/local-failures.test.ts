@@ -176,6 +176,7 @@ test('the state hash covers script texts, across evictions and restores', () => 
   const text = new Uint8Array(1 << 20)
   const name = (number: number) => new Uint8Array(20).fill(number)
   for (let i = 0; i < 20; i++) evicting.texts.keep(name(i), text)
+  evicting.texts.commit()
   assert.is.not(evicting.stateHash(), empty)
   for (let i = 4; i < 20; i++) direct.texts.keep(name(i), text)
   restored.restore(evicting.snapshot())

@@ -93,9 +93,9 @@ test('a transaction that fails gets 409, and nothing is applied', async () => {
   assert.is((await ask(replicas.url(1), 'GET', '/kv/half')).status, 404)
 })
 
-test('results beyond 4 MiB are 413, and nothing is changed', async () => {
+test('results beyond 32 MiB are 413, and nothing is changed', async () => {
   await ask(replicas.url(0), 'PUT', '/kv/large', Buffer.alloc(1 << 20, 97))
-  const gets = Array.from({ length: 5 }, () => ({ get: 'large' }))
+  const gets = Array.from({ length: 33 }, () => ({ get: 'large' }))
   const response = await transact({ then: [{ put: 'half', value: 'x' }, ...gets] })
   assert.is(response.status, 413)
   assert.is((await ask(replicas.url(1), 'GET', '/kv/half')).status, 404)

@@ -1,12 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
 import { collectionCommand } from '../../../src/store/collection-command.ts'
-import { ResultOutcome, readTransactionResult } from '../../../src/store/command-results.ts'
 import { sequenceCommand } from '../../../src/store/commands.ts'
 import { apply } from '../../support/apply.ts'
 import { Random } from '../../support/random.ts'
 import { strayPages } from '../../support/stray-pages.ts'
+import { applyMetered } from '../../support/metered.ts'
 import { Alone } from './alone.ts'
 
 /** Sets with many pages are combined another way than those whose members are looked up. */
@@ -117,13 +116,11 @@ test('a scan of a collection counts as work: a turn ends after it, and a transac
   const alone = new Alone()
   alone.ask(['rpush', 'list', ...Array.from({ length: 1000 }, () => 'x'.repeat(1000))])
   const search = collectionCommand('lpos', ['list'], ['absent'])
-  const result = new ResultBuffer()
-  result.begin()
-  alone.store.apply(search, 0, search.length, result)
-  assert.ok(result.work >= 1_000_000, `${result.work}`)
-  const outcomeOf = (count: number) =>
-    readTransactionResult(apply(alone.store, sequenceCommand(Array(count).fill(search)))).outcome
-  assert.equal([outcomeOf(50), outcomeOf(100)], [ResultOutcome.done, ResultOutcome.tooLarge])
+  const { work } = applyMetered(alone.store, search)
+  assert.ok(work >= 1_000_000, `${work}`)
+  const excessOf = (count: number) =>
+    applyMetered(alone.store, sequenceCommand(Array(count).fill(search)), { work: 75 * work }).excess?.resource
+  assert.equal([excessOf(50), excessOf(100)], [undefined, 'work'])
 })
 
 test.run()
