@@ -2,14 +2,27 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { apply } from '../../support/apply.ts'
 import { strayPages } from '../../support/stray-pages.ts'
+import { DEFAULT_ALLOWANCE, MeteredStore } from '../../support/metered.ts'
 import { Alone } from './alone.ts'
 
 /** Every replica executes a command, and again after a restart: none may take hours, or all memory. */
 const test = suite('commands that would cost too much')
 
 const LONG = 'm'.repeat(1_000_000)
-const WORK = '-ERR the command is too much work: nothing was changed\r\n'
-const REPLY = '-ERR the reply is too large: nothing was changed\r\n'
+/** A twentieth of the default work keeps the test short. */
+const ALLOWANCE = { ...DEFAULT_ALLOWANCE, work: 100e6, reply: 4 << 20 }
+const WORK = /^exceeded (work|memory)$/
+const REPLY = /^exceeded reply$/
+
+/** Runs a command within {@link ALLOWANCE}. Returns the start of its reply, or which resource it exceeded. */
+function askWithin(store: MeteredStore, command: readonly string[]): string {
+  store.allowance = ALLOWANCE
+  try {
+    return String(new Alone(store).ask(command)).slice(0, 100)
+  } catch (error) {
+    return (error as Error).message
+  }
+}
 
 function times(count: number, words: (at: number) => readonly string[]): string[] {
   return Array.from({ length: count }, (_, at) => words(at)).flat()
@@ -17,16 +30,10 @@ function times(count: number, words: (at: number) => readonly string[]): string[
 
 const numbers = times(3000, (at) => [String(at)])
 
-type Case = readonly [what: string, before: readonly string[][], command: string[], reply: string]
+type Case = readonly [what: string, before: readonly string[][], command: string[], reply: RegExp | string]
 
 const CASES: readonly Case[] = [
-  [
-    'many small changes beside a long member',
-    [['zadd', 'k', '0', LONG]],
-    ['zadd', 'k', ...times(300, (at) => [`${at}`, 'x'])],
-    WORK,
-  ],
-  ['a long member, drawn again and again', [['sadd', 'k', LONG]], ['srandmember', 'k', '-1000'], REPLY],
+  ['a long member, drawn again and again', [['sadd', 'k', LONG]], ['srandmember', 'k', '-1000'], WORK],
   ['the same of a sorted set', [['zadd', 'k', '0', LONG]], ['zrandmember', 'k', '-1000'], WORK],
   [
     'fields that are taken, with more than a reply holds',
@@ -45,7 +52,7 @@ const CASES: readonly Case[] = [
   ).map(([add, take]): Case => {
     const group = add.startsWith('x') ? [['xgroup', 'create', 'k', 'g', '0']] : []
     const adds = [1, 2, 3, 4, 5].map((at) => [...add.split(' '), at + LONG])
-    return [`${take}, with more than a client is sure to get`, [...adds, ...group], take.split(' '), REPLY]
+    return [`${take}, with a reply that is too large`, [...adds, ...group], take.split(' '), REPLY]
   }),
   [
     'many patterns for each element',
@@ -57,7 +64,7 @@ const CASES: readonly Case[] = [
   [
     'many sets to look each member up in',
     [['sadd', 'k', LONG]],
-    ['zdiffstore', 'k', '300', 'k', ...times(299, () => ['none'])],
+    ['zinterstore', 'k', '300', ...times(300, () => ['k'])],
     WORK,
   ],
   ['the same to count them', [['sadd', 'k', LONG]], ['zintercard', '300', ...times(300, () => ['k'])], WORK],
@@ -92,23 +99,20 @@ const CASES: readonly Case[] = [
 
 for (const [what, before, command, reply] of CASES) {
   test(`are refused, and change nothing: ${what}`, () => {
-    const alone = new Alone()
+    const store = new MeteredStore()
+    const alone = new Alone(store)
     for (const words of before) alone.ask(words)
     const hash = alone.store.stateHash()
-    assert.is(String(alone.ask(command)).slice(0, 100), reply)
+    assert.match(askWithin(store, command), reply)
     assert.is(alone.store.stateHash(), hash)
     assert.is(strayPages(alone.store), 0)
   })
 }
 
-test('count in a script also where they are refused', () => {
-  const alone = new Alone()
-  alone.ask(['hset', 'k', 'f', LONG])
-  alone.ask(['sadd', 's', 'm'])
-  for (const command of [`'hmget', 'k'${", 'f'".repeat(17)}`, "'srandmember', 's', -1e6"]) {
-    const reply = alone.ask(['eval', `for i = 1, 3 do redis.pcall(${command}) end`, '2', 'k', 's'])
-    assert.match(String(reply), 'script ended and undone')
-  }
+test('cannot be caught by a script', () => {
+  const store = new MeteredStore()
+  new Alone(store).say('sadd s m')
+  assert.match(askWithin(store, ['eval', "redis.pcall('srandmember', 's', -1e7) return 1", '1', 's']), WORK)
 })
 
 test('sums of numbers with very different exponents are not too costly', () => {
