@@ -134,13 +134,16 @@ function report(): void {
   console.log(`${'row'.padEnd(22)}   CPU alone  script    heap  worst call alone`)
   for (const [{ name }, found] of findings) {
     const { alone, script, heap, hasSucceeded } = found
-    if (!hasSucceeded && !ALWAYS_FAIL.includes(name)) failures.push(`${name}: no call succeeds; add one to bench/meter/cases.ts`)
+    if (!hasSucceeded && !ALWAYS_FAIL.includes(name))
+      failures.push(`${name}: no call succeeds; add one to bench/meter/cases.ts`)
     for (const kind of ['alone', 'script', 'heap'] as const) {
       for (const { ratio, label } of found[kind].sort((a, b) => b.ratio - a.ratio)) {
         if (!(ratio < MAX_RATIO)) failures.push(`${name} ${label}, ${kind}: ${round(ratio)} times what was counted`)
       }
     }
-    const figures = [alone.at(-1), alone[0], script[0], heap[0]].map((one) => (one?.ratio.toFixed(1) ?? '-').padStart(6))
+    const figures = [alone.at(-1), alone[0], script[0], heap[0]].map((one) =>
+      (one?.ratio.toFixed(1) ?? '-').padStart(6),
+    )
     console.log(`${name.padEnd(22)}${figures.slice(0, 2).join('')}  ${figures.slice(2).join('  ')}  ${alone[0]?.label}`)
   }
   const all = [...findings.values()].flatMap(({ alone }) => alone.map(({ ratio }) => ratio))

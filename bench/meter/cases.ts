@@ -33,7 +33,7 @@ const FILLERS: readonly (readonly [placeholders: string, filler: string | Filler
   ['stop end', '-1'],
   ['min', '-inf'],
   ['max', '+inf'],
-  ['score increment decrement weight rank index threshold bit db', '1'],
+  ['score increment decrement weight rank index threshold bit length', '1'],
   ['seconds milliseconds time', String(2 * NOW_MS)],
   ['pattern', '*00*2'],
   ['group', 'group'],
@@ -64,6 +64,10 @@ const EXTRA: readonly (readonly [names: RegExp, syntax: string])[] = [
   [/^xgroup\|create$/, 'key NEW 0'],
   [/^xinfo\|stream$/, 'key FULL COUNT 0'],
   [/^sort(_ro)?$/, 'key [ALPHA] [LIMIT 0 1] [BY *] [GET # …]'],
+  [/^(setnx|msetnx)$/, 'new-key value'],
+  [/^copy$/, 'key new-key REPLACE'],
+  [/^incrbyfloat$/, 'new-key 1e-600'],
+  [/^hincrbyfloat$/, 'key NEW 1e-600'],
   [/^set(range|bit)$/, 'new-key 1000000 1'],
 ]
 

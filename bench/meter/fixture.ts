@@ -18,7 +18,7 @@ const FILLS: { readonly [type: string]: (run: Run, key: string, shape: Shape, in
   // Every other element is the same, which is the worst case for LREM.
   list: (run, key, shape, at) => run('rpush', key, element(shape, at % 2 === 0 ? 0 : (at * 7919) % shape.count)),
   set: (run, key, shape, at) => run('sadd', key, element(shape, at)),
-  'sorted-set': (run, key, shape, at) => run('zadd', key, String((at * 7919) % shape.count / 3), element(shape, at)),
+  'sorted-set': (run, key, shape, at) => run('zadd', key, String(((at * 7919) % shape.count) / 3), element(shape, at)),
   hash: (run, key, shape, at) => {
     const ttl = at % 2 === 0 ? ['PX', String(1000 + at)] : []
     run('hsetex', key, ...ttl, 'FIELDS', '1', element(shape, at), element(shape, at))

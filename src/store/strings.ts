@@ -3,6 +3,7 @@ import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
 import type { FoundKey } from './command-results.ts'
 import { type Item, type ItemRange, ResultOutcome, writeOutcome, writeTextResult } from './command-results.ts'
 import { STEP_BYTES } from './commands.ts'
+import { meter } from './meter.ts'
 import { parseInteger } from './redis/arguments.ts'
 import { reservedPrefixOf } from './reserved-keys.ts'
 import { type Table } from './table.ts'
@@ -23,6 +24,9 @@ const MAX_WHOLE_DIGITS = 309
 /** Beyond this exponent a number counts as infinite or as 0, because exact arithmetic would be slow. */
 const MAX_SCALE = 600
 
+/** The cost of one sum, in ns. The limits above keep the slowest one within a few times this. */
+const DECIMAL_WORK = 4000
+
 /** A decimal number, exactly: `digits / 10^scale`. */
 interface Decimal {
   readonly digits: bigint
@@ -34,6 +38,7 @@ interface Decimal {
  * 0.2 is 0.3. Returns null if an operand is not a number, and {@link INFINITE} if the sum is out of range.
  */
 export function addDecimals(one: string, other: string): string | null {
+  meter.spend(DECIMAL_WORK)
   const [a, b] = [parse(one), parse(other)]
   if (a === null || b === null) return null
   if (a === INFINITE || b === INFINITE) return INFINITE

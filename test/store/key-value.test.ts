@@ -18,8 +18,8 @@ import {
 import { KeyValueMachine } from '../../src/store/key-value.ts'
 import { apply, applyPart, applyWithin, footprint } from '../support/apply.ts'
 import { checkedKeyValueStore } from '../support/checked-machine.ts'
-import { freshSeed, Random } from '../support/random.ts'
 import { applyMetered } from '../support/metered.ts'
+import { freshSeed, Random } from '../support/random.ts'
 import { rounds, volume } from '../support/volumes.ts'
 import { encodeStep, Model, randomStep, type Step, text } from './support.ts'
 

@@ -37,7 +37,8 @@ test('growth is net: overwrites and moves pass without any, and the excess is wh
   assert.is(applyMetered(store, putCommand('a', 'value'), { growth: needed }).excess, null)
   assert.is(store.liveBytes, needed)
   const move = sequenceCommand([putCommand('b', 'other'), deleteCommand('a')])
-  for (const command of [putCommand('a', 'equal'), move]) assert.is(applyMetered(store, command, { growth: 0 }).excess, null)
+  for (const command of [putCommand('a', 'equal'), move])
+    assert.is(applyMetered(store, command, { growth: 0 }).excess, null)
   assert.is(store.liveBytes, needed)
 })
 
@@ -122,8 +123,14 @@ test('an entry buffer sorts by key and then by value, like a comparison of bytes
     const entries = Array.from({ length: count }, () => [bytes(), bytes()] as const)
     const buffer = new EntryBuffer(count)
     for (const [key, value] of entries) buffer.append(key).endKey().append(value).endEntry()
-    const sorted = Array.from(buffer.order(), (at) => [buffer.at(at).key, buffer.at(at).value].map((one) => Buffer.from(one)))
-    assert.equal(sorted, entries.sort((a, b) => a[0].compare(b[0]) || a[1].compare(b[1])), `seed ${seed}`)
+    const sorted = Array.from(buffer.order(), (at) =>
+      [buffer.at(at).key, buffer.at(at).value].map((one) => Buffer.from(one)),
+    )
+    assert.equal(
+      sorted,
+      entries.sort((a, b) => a[0].compare(b[0]) || a[1].compare(b[1])),
+      `seed ${seed}`,
+    )
   }
 })
 
@@ -142,7 +149,10 @@ test('the benchmark of the meter has a call that succeeds for every row of the c
     })
   }
   const without = ROWS.filter((row) => !typesFor(row).some((type) => succeeds(row, type)))
-  assert.equal(without.map(({ name }) => name), ALWAYS_FAIL)
+  assert.equal(
+    without.map(({ name }) => name),
+    ALWAYS_FAIL,
+  )
 })
 
 test.run()

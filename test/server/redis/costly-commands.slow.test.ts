@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { apply } from '../../support/apply.ts'
-import { strayPages } from '../../support/stray-pages.ts'
 import { DEFAULT_ALLOWANCE, MeteredStore } from '../../support/metered.ts'
+import { strayPages } from '../../support/stray-pages.ts'
 import { Alone } from './alone.ts'
 
 /** Every replica executes a command, and again after a restart: none may take hours, or all memory. */

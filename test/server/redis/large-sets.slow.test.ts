@@ -3,9 +3,9 @@ import * as assert from 'uvu/assert'
 import { collectionCommand } from '../../../src/store/collection-command.ts'
 import { sequenceCommand } from '../../../src/store/commands.ts'
 import { apply } from '../../support/apply.ts'
+import { applyMetered } from '../../support/metered.ts'
 import { Random } from '../../support/random.ts'
 import { strayPages } from '../../support/stray-pages.ts'
-import { applyMetered } from '../../support/metered.ts'
 import { Alone } from './alone.ts'
 
 /** Sets with many pages are combined another way than those whose members are looked up. */
