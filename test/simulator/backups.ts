@@ -83,14 +83,14 @@ export class Backups {
   judge(): void {
     const updates = this.#world.record.updates()
     for (const { calledAt, header } of this.#taken) {
-      const inside = updates.filter((update) => isIn(header, update.instances))
+      const inside = updates.filter((update) => isIn(header, update.instance))
       const last = inside.reduce<Recorded | null>(
         (latest, { operation }) => (latest === null || operation.calledAt > latest.calledAt ? operation : latest),
         null,
       )
       const since = Math.max(calledAt, last?.calledAt ?? 0)
-      for (const { operation, instances } of updates) {
-        if (operation.output === null || operation.returnedAt >= since || isIn(header, instances)) continue
+      for (const { operation, instance } of updates) {
+        if (operation.output === null || operation.returnedAt >= since || isIn(header, instance)) continue
         const what = `lacks ${operation.input.text}, and has ${last?.input.text ?? 'nothing'}`
         throw new Violation(
           'Backups',
@@ -101,10 +101,7 @@ export class Backups {
   }
 }
 
-/** One instance suffices: the copies of a request interfere, so a backup with any copy also has the first one. */
-function isIn({ epoch, executed, beyond }: CheckpointHeader, instances: readonly Slot[]): boolean {
-  return instances.some((one) => {
-    if (one.epoch !== epoch) return one.epoch < epoch
-    return one.slot <= (executed[one.row] as number) || beyond[one.row]?.includes(one.slot) === true
-  })
+function isIn({ epoch, executed, beyond }: CheckpointHeader, instance: Slot): boolean {
+  if (instance.epoch !== epoch) return instance.epoch < epoch
+  return instance.slot <= (executed[instance.row] as number) || beyond[instance.row]?.includes(instance.slot) === true
 }

@@ -7,7 +7,7 @@ import { ResultReader, Status } from '../../src/consensus/execution/results.ts'
 import type { Consistency, GroupResponse } from '../../src/consensus/node/requests.ts'
 import type { Random } from '../support/random.ts'
 import { stream } from './options.ts'
-import { type Recorded, sessionGroup } from './record.ts'
+import { markedName, type Recorded, sessionName } from './record.ts'
 import type { SimulatedReplica } from './simulated-replica.ts'
 import { Violation } from './violation.ts'
 import { WeakReads } from './weak-reads.ts'
@@ -30,8 +30,8 @@ function openSession(name: string): ClientSession {
 interface Request {
   readonly operations: readonly Recorded[]
   readonly group: Uint8Array
-  /** The first command is not one of `operations`. */
-  readonly marked: boolean
+  /** The operation of each command in the group; null for a marker. Absent if there are no markers. */
+  readonly layout?: readonly (Recorded | null)[]
   readonly session: ClientSession
   /** The number of the first command in its session; 0 without one. */
   readonly first: number
@@ -163,7 +163,9 @@ export class SimulatedClient {
   #ask(): void {
     const { expire, hedge } = this.#world.options.clients
     if (this.#session.name !== '' && this.#open.size === 0 && this.#random.chance(expire)) return this.#expire()
-    const count = this.#random.chance(0.9) ? 1 : 2 + this.#random.below(MAX_GROUP - 1)
+    // Groups halt only if they have several commands.
+    const [alone, max] = this.#world.options.limits === undefined ? [0.9, MAX_GROUP] : [0.5, 2 * MAX_GROUP]
+    const count = this.#random.chance(alone) ? 1 : 2 + this.#random.below(max - 1)
     this.#left = Math.max(0, this.#left - count)
     const request = this.#request(Array.from({ length: count }, () => this.#draw()))
     this.#send(request)
@@ -182,24 +184,38 @@ export class SimulatedClient {
       const operations = inputs.map((input) => this.#world.record.read(this.id, input))
       return this.#quorumRead(operations)
     }
-    if (this.#session.name === '') {
-      // The marker identifies its group, because it is unique.
-      const marker = workload.marker?.(`${this.id}m${++this.#draws}`)
-      const sent = marker === undefined ? commands : [marker, ...commands]
-      const name = sent[0] as Uint8Array
-      const operations = inputs.map((input) => this.#call(input, latin1(name, 0, name.length), null))
-      const marked = marker !== undefined
-      const group = encodeGroup(sent)
-      return { ...FRESH, session: this.#session, operations, marked, group, first: 0, repeatable: false }
-    }
+    if (this.#session.name === '') return this.#markedRequest(inputs)
     const session = this.#session
     const { name, next: first, outstanding } = session
     session.next += commands.length
     for (let number = first; number < session.next; number++) outstanding.add(number)
-    const acknowledged = Math.min(...outstanding) - 1
-    const group = encodeGroup(commands, { session: fromLatin1(name), first, acknowledged })
-    const operations = inputs.map((input, i) => this.#call(input, sessionGroup(name, first), `${name}#${first + i}`))
+    const operations = inputs.map((input, i) => this.#call(input, sessionName(name, first + i), true))
+    return this.#sessionRequest(session, first, operations)
+  }
+
+  #sessionRequest(session: ClientSession, first: number, operations: readonly Recorded[]): Request {
+    const commands = operations.map(({ input }) => this.#world.workload.command(input))
+    const acknowledged = Math.min(...session.outstanding) - 1
+    const group = encodeGroup(commands, { session: fromLatin1(session.name), first, acknowledged })
     return { ...FRESH, session, operations, group, first, repeatable: true }
+  }
+
+  /** Without a session, a unique marker identifies the commands before it. Where groups halt, each command has one. */
+  #markedRequest(inputs: readonly ClientInput[]): Request {
+    const { workload, record, options } = this.#world
+    const commands: Uint8Array[] = []
+    const layout: (Recorded | null)[] = []
+    for (const part of options.limits === undefined ? [inputs] : inputs.map((input) => [input])) {
+      const marker = workload.marker?.(`${this.id}m${++this.#draws}`)
+      const sent = [...part.map(workload.command), ...(marker === undefined ? [] : [marker])]
+      const last = record.marker(sent.at(-1) as Uint8Array)
+      commands.push(...sent)
+      layout.push(...part.map((input, i) => this.#call(input, markedName(last, sent.length - 1 - i), false)))
+      if (marker !== undefined) layout.push(null)
+    }
+    const operations = layout.filter((operation) => operation !== null)
+    const group = encodeGroup(commands)
+    return { ...FRESH, session: this.#session, operations, layout, group, first: 0, repeatable: false }
   }
 
   #readsOneKey(command: Uint8Array): boolean {
@@ -258,7 +274,7 @@ export class SimulatedClient {
     this.#send({ ...FRESH, session, operations: [], group, first: 0, repeatable: true, whenDone })
   }
 
-  #call(input: ClientInput, group: string, request: string | null): Recorded {
+  #call(input: ClientInput, name: string, hasSession: boolean): Recorded {
     const keys = new FootprintBuilder()
     const command = this.#world.workload.command(input)
     this.#machine.footprint(command, 0, command.length, keys)
@@ -267,9 +283,9 @@ export class SimulatedClient {
     return this.#world.record.call({
       process: this.id,
       input,
-      group,
+      name,
       onlyReads,
-      request: onlyReads ? null : request,
+      isOnce: hasSession && !onlyReads,
       writes,
     })
   }
@@ -355,19 +371,37 @@ export class SimulatedClient {
 
   #done(request: Request, results: Uint8Array): void {
     const reader = new ResultReader(results)
-    if (request.marked) reader.next()
-    for (let index = 0; reader.next(); index++) {
+    let deferredFrom = -1
+    for (let index = 0; deferredFrom < 0 && reader.next(); index++) {
+      const operation = (request.layout ?? request.operations)[index]
       if (reader.status === Status.kept) this.#world.counters.add('results replayed from a session')
       if (reader.status === Status.expired) this.#world.counters.add('refused by a closed session')
       if (request.isOpening) this.#opened(request.session, reader)
       else if (request.repeats !== null) this.#repeated(request.repeats[index] as Recorded, request.session, reader)
-      else this.#result(request.operations[index] as Recorded, request.session, reader)
+      else if (reader.status === Status.deferred && this.#world.options.limits !== undefined) deferredFrom = index
+      else if (operation != null) this.#result(operation, request.session, reader)
     }
     if (request.repeats === null && request.first > 0) this.#last = request
     this.#close(request)
+    if (deferredFrom >= 0) this.#deferred(request, deferredFrom)
     request.whenDone()
     const { session } = request
     if (session === this.#session && this.#world.sweeps.has('expired', session.name)) this.#newSession()
+  }
+
+  /** Handles the commands that the replica has not executed. A session sends them again, with the same numbers. */
+  #deferred({ layout, operations, session, first }: Request, from: number): void {
+    const { counters, record } = this.#world
+    counters.add('responses with deferred commands')
+    const rest = (layout ?? operations).slice(from).filter((operation) => operation !== null)
+    if (first === 0) {
+      for (const operation of rest) record.refused(operation)
+      return
+    }
+    for (let i = 0; i < rest.length; i++) session.outstanding.add(first + from + i)
+    const request = this.#sessionRequest(session, first + from, rest)
+    this.#open.add(request)
+    this.#again(request, 0)
   }
 
   /**
@@ -378,13 +412,19 @@ export class SimulatedClient {
     const isAsEver = status === (onlyReads ? Status.applied : Status.expired)
     const isGone = !onlyReads && status === Status.gone && this.#world.sweeps.has('resultsDropped', session.name)
     const isJoined = !onlyReads && status === Status.kept && this.#world.workload.output(input, result) === output
-    if (!isAsEver && !isGone && !isJoined) throw new Violation('Sessions', `status ${status} after its end`)
+    if (isAsEver || isGone || isJoined || this.#isOverLimit(status)) return
+    throw new Violation('Sessions', `status ${status} after its end`)
   }
 
   #result(operation: Recorded, session: ClientSession, { status, result }: ResultReader): void {
-    const { input, request } = operation
+    const { input, isOnce } = operation
     if (operation.unlogged && status === Status.crowded) return this.#send(this.#quorumRead([operation]))
-    if (request !== null && this.#isSwept(operation, session, status)) return
+    if (isOnce && this.#isSwept(operation, session, status)) return
+    if (this.#isOverLimit(status)) {
+      // The history has no use for a read without a result.
+      const { record } = this.#world
+      return status === Status.exceeded || operation.onlyReads ? record.refused(operation) : record.gone(operation)
+    }
     if (status !== Status.applied && status !== Status.kept) {
       throw new Violation('Exactly once', `client ${this.id} gets status ${status} for ${input.text}`)
     }
@@ -394,6 +434,11 @@ export class SimulatedClient {
     if (operation.onlyReads || this.#stopped) return
     this.#written.push(operation)
     if (this.#readRandom.chance(this.#chases)) this.#chase(operation)
+  }
+
+  /** Whether a command has no result because of the small limits of this run. */
+  #isOverLimit(status: Status): boolean {
+    return this.#world.options.limits !== undefined && OVER_LIMIT.has(status)
   }
 
   /** Immediately reads at another replica what was just written. The read must see the write. */
@@ -441,12 +486,13 @@ export class SimulatedClient {
 const FRESH = {
   tries: 0,
   open: true,
-  marked: false,
   repeats: null,
   isOpening: false,
   whenDone: () => {},
   how: 'log' as Consistency,
 }
+
+const OVER_LIMIT: ReadonlySet<Status> = new Set([Status.exceeded, Status.omitted, Status.crowded, Status.deferred])
 
 /** Refusals that may succeed later, or at another replica. `TimeWatch` checks `clock`. */
 const RETRIED: ReadonlySet<string> = new Set(['not_ready', 'busy', 'disk_full', 'clock'])

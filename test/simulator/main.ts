@@ -2,21 +2,23 @@
  * Simulates whole clusters of the shipped code on virtual time; a seed determines everything:
  *
  *     npm run simulate -- --seed N [--minutes M] [--seeds COUNT] [--engine wasm|reference|both] [--absences] [--shrink]
- *     npm run simulate -- --seeds COUNT --only upgrades|collections|applications|redis|json
+ *     npm run simulate -- --seeds COUNT --only upgrades|collections|applications|redis|json|limits
  *     npm run simulate -- --options '{…}'
  *
  * `--minutes` is the virtual length of the safety phase. `--seeds` runs a campaign over COUNT seeds from N on, which
  * also fails if a rare path was never reached. With `--absences` members are down for long, and must fetch checkpoints.
  * `--shrink` minimizes the first failure. `--options` runs exactly these options. Without them, some runs also have
  * clients that use TTLs and scripts (`withStrings`), or applications on the Redis port and the client library
- * (`withApplications`), and half of them have membership changes (`withChanges`). `--only` keeps the seeds that draw
- * two binaries, clients of collections, any applications, those on the key-value store (`redis`), or those on a
- * `jsonMachine`; such a campaign need not reach every rare path.
+ * (`withApplications`), and half of them have membership changes (`withChanges`). Some have small allowances and a small
+ * memory limit (`withLimits`). `--only` keeps the seeds that draw two binaries, clients of collections, any
+ * applications, those on the key-value store (`redis`), those on a `jsonMachine`, or small limits; such a campaign need
+ * not reach every rare path.
  */
 import { parseArgs } from 'node:util'
 import { type EngineMaker, engineMakers, referenceEngine, wasmEngine } from '../support/engine-makers.ts'
 import { freshSeed } from '../support/random.ts'
 import { Campaign, runWith } from './campaign.ts'
+import { withLimits } from './limits.ts'
 import { drawOptions, type Options } from './options.ts'
 import { countersText, failureText, outcomeLine } from './report.ts'
 import { Shrinker } from './shrink.ts'
@@ -47,6 +49,7 @@ const ONLY: Readonly<Record<string, (options: Options) => boolean>> = {
   collections: ({ strings }) => strings !== undefined,
   applications: ({ applications }) => applications !== undefined,
   redis: ({ applications, machine }) => applications !== undefined && machine === 'kv',
+  limits: ({ limits }) => limits !== undefined,
   json: ({ machine }) => machine === 'json',
 }
 
@@ -55,7 +58,7 @@ const isWanted = values.only === undefined ? () => true : ONLY[values.only]
 const seed = values.seed === undefined ? freshSeed() : Number(values.seed)
 const seeds = Number(values.seeds)
 const altered = (options: Options) =>
-  withUpgrades(withChanges(withApplications(withStrings(values.absences ? withAbsences(options) : options))))
+  withLimits(withUpgrades(withChanges(withApplications(withStrings(values.absences ? withAbsences(options) : options)))))
 const minutes = values.minutes === undefined ? undefined : Number(values.minutes)
 if (
   engines === undefined ||

@@ -25,7 +25,7 @@ const KEYS = [0, 1, 2, 3].map((i) => `${PREFIX}${i}`)
 export class MixedCommands implements KeyWorkload {
   draw(random: Random, unique: string): Step {
     const count = random.chance(0.7) ? 1 : 2 + random.below(3)
-    const commands = Array.from({ length: count }, () => drawCommand(random, unique))
+    const commands = Array.from({ length: count }, () => drawMixedCommand(random, unique))
     return { command: count === 1 ? (commands[0] as Uint8Array) : sequenceCommand(commands), onResult: () => null }
   }
 
@@ -52,6 +52,8 @@ function drawCollection(random: Random, key: string, other: string, unique: stri
     () => [random.pick(['lpush', 'rpush']), some(80)],
     () => [random.pick(['lpop', 'rpop']), [String(random.below(40))]],
     () => ['ltrim', [place(), place()]],
+    () => ['lrange', [place(), place()]],
+    () => [random.pick(['smembers', 'hgetall']), []],
     () => ['lmove', ['LEFT', 'RIGHT'], [key, other]],
     () => [random.pick(['sadd', 'srem']), members()],
     () => ['spop', [String(random.below(40))]],
@@ -69,7 +71,8 @@ function drawCollection(random: Random, key: string, other: string, unique: stri
   return collectionCommand(name, keys, args)
 }
 
-function drawCommand(random: Random, unique: string): Uint8Array {
+/** Draws a command on the keys of {@link MixedCommands}. Its result has no invariant. */
+export function drawMixedCommand(random: Random, unique: string): Uint8Array {
   const key = random.pick(KEYS)
   const other = random.pick(KEYS)
   const ttl = random.chance(0.8) ? { inMs: drawTtl(random) } : 'persist'

@@ -17,6 +17,7 @@ import {
   drawShortDisks,
   type Fault,
 } from './fault-plan.ts'
+import type { ReplicaLimits } from './limits.ts'
 import type { SpaceLimits } from './simulated-space.ts'
 import type { UpgradeOptions } from './upgrades.ts'
 
@@ -135,6 +136,8 @@ export interface Options {
   readonly strings?: StringOptions
   /** Clients of the Redis port and of the client library, if there are any. */
   readonly applications?: ApplicationOptions
+  /** The small limits of the replicas, by id modulo its length. If absent, all have the defaults. */
+  readonly limits?: readonly ReplicaLimits[]
   /** If absent, the membership never changes. */
   readonly changes?: ChangeOptions
   /** If absent, all replicas run the same binary. */

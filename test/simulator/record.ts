@@ -1,6 +1,6 @@
 import { latin1 } from '../../src/consensus/execution/bytes.ts'
 import { GroupKind, GroupReader } from '../../src/consensus/execution/groups.ts'
-import { Code } from '../../src/store/commands.ts'
+import { checkSessionOrder, type SessionWrite } from './session-order.ts'
 import { Violation } from './violation.ts'
 import type { WeakRead } from './weak-reads.ts'
 import type { ClientInput } from './workload.ts'
@@ -9,10 +9,10 @@ import type { ClientInput } from './workload.ts'
 export interface Recorded {
   readonly process: number
   readonly input: ClientInput
-  /** The name of the group in which the operation was sent; the same for every retry. */
-  readonly group: string
-  /** The session and request number of a write in a session; otherwise null. */
-  readonly request: string | null
+  /** Identifies the command in every group that carries it: see {@link sessionName} and {@link markedName}. */
+  readonly name: string
+  /** Whether the operation is a write in a session. */
+  readonly isOnce: boolean
   /** A read neither checks nor changes its session, so a retry is executed again. */
   readonly onlyReads: boolean
   /** Whether the read is served without the log, so that no execution gives its time. */
@@ -45,33 +45,53 @@ export interface Slot {
 }
 
 /** What is known of an operation when it is called. */
-export type Called = Pick<Recorded, 'process' | 'input' | 'group' | 'request' | 'onlyReads' | 'writes'>
+export type Called = Pick<Recorded, 'process' | 'input' | 'name' | 'isOnce' | 'onlyReads' | 'writes'>
 
-/** The name of a group that is sent as part of a session, by the number of its first command. */
-export function sessionGroup(session: string, first: number): string {
-  return `${session}:${first}`
+/** The name of a command in a session. */
+export function sessionName(session: string, number: number): string {
+  return `${session}#${number}`
 }
 
-/** All that clients saw, and when their groups were first executed anywhere. */
+/** The name of a command without a session: the next marker in its group, and the distance to that marker. */
+export function markedName(marker: string, distance: number): string {
+  return `${marker}-${distance}`
+}
+
+/** Identifies the command that starts at an offset in the batch of an instance. */
+export function positionOf({ epoch, row, slot }: Slot, start: number): string {
+  return `${epoch}:${row}.${slot}@${start}`
+}
+
+/** One occurrence of a command in the log. A halted group and a retried request have several. */
+interface Attempt {
+  readonly name: string
+  readonly instance: Slot
+  /** When its instance was first executed anywhere. */
+  readonly moment: number
+  /** Whether the command may take effect in several attempts: it is a read in a session. */
+  readonly isRepeatable: boolean
+  /** Whether a state machine has applied the command here, without rolling it back. */
+  isApplied: boolean
+}
+
+/** All that clients saw, and when their commands were first executed anywhere. */
 export class Record {
   readonly operations: Recorded[] = []
   readonly weakReads: WeakRead[] = []
   /** The number of operations that got a response. */
   responses = 0
-  /** By group: each instance that it was part of, by when that was first executed anywhere. */
-  readonly #executedAt = new Map<string, number[]>()
-  /** By group: the ids of those instances. */
-  readonly #instances = new Map<string, Slot[]>()
-  /** Requests of sessions that were applied anywhere. */
-  readonly #applied = new Set<string>()
+  /** The attempts of each command by its name, in order, and each attempt by its position. */
+  readonly #attempts = new Map<string, Attempt[]>()
+  readonly #byPosition = new Map<string, Attempt>()
+  readonly #markers = new Set<string>()
+  readonly #refused: Recorded[] = []
+  /** By session: the attempts of its writes, in order. */
+  readonly #sessionWrites = new Map<string, SessionWrite[]>()
   readonly #reader = new GroupReader()
   readonly #unstamped: (command: string) => string
   #moment = 0
-  /**
-   * Called with each group, one character per byte, when it is first executed. Returns true for a group of other
-   * clients, which is not recorded.
-   */
-  isForeign: ((group: string) => boolean) | null = null
+  /** Called with each group of commands, one character per byte, when it is first executed. */
+  onExecuted: ((group: string) => void) | null = null
 
   /** @param unstamped see `Workload.unstamped` */
   constructor(unstamped = (command: string) => command) {
@@ -99,7 +119,7 @@ export class Record {
 
   /** Records the call of a read without the log. */
   read(process: number, input: ClientInput): Recorded {
-    const operation = this.call({ process, input, group: '', onlyReads: true, request: null, writes: [] })
+    const operation = this.call({ process, input, name: '', onlyReads: true, isOnce: false, writes: [] })
     return this.#replaceLast({ ...operation, unlogged: true })
   }
 
@@ -115,7 +135,7 @@ export class Record {
 
   /** Returns when a write was first executed anywhere; null if that is not known. */
   firstExecuted(operation: Recorded): number | null {
-    return this.#momentsOf(operation)[0] ?? null
+    return this.#appliedAttempts(operation)[0]?.moment ?? null
   }
 
   /** Returns the latest first execution of a write to the key that was acknowledged before `ms`; 0 if there is none. */
@@ -146,16 +166,17 @@ export class Record {
     operation.returnedAt = ++this.#moment
   }
 
-  /** A request of a session is applied, at some replica. */
-  applied(request: string): void {
-    this.#applied.add(request)
-  }
-
-  /** Records that the operation was refused, and so must never be applied. */
+  /** Records that the operation was refused, and so must never be applied. A retry of a read may be. */
   refused(operation: Recorded): void {
     this.operations.splice(this.operations.lastIndexOf(operation), 1)
-    if (this.#executedAt.has(operation.group))
-      throw new Violation('Responses', `${operation.group} was refused, but was executed`)
+    if (!operation.onlyReads) this.#refused.push(operation)
+  }
+
+  /** Registers a command that occurs only once, and returns it, one character per byte. */
+  marker(command: Uint8Array): string {
+    const marker = latin1(command)
+    this.#markers.add(marker)
+    return marker
   }
 
   /** A batch is executed, for the first time at any replica. */
@@ -163,51 +184,86 @@ export class Record {
     const reader = this.#reader
     for (let at = 0; at < commands.length; at = reader.end) {
       reader.open(commands, at)
-      // Members that notice the same condition at the same time propose the same change.
-      if (reader.count === 0 || reader.kind === GroupKind.reconfigure) continue
-      if (this.isForeign?.(latin1(commands, at, reader.end))) continue
-      const { hasSession, first } = reader
-      reader.next()
-      // Several replicas may propose the same expiry of a key. No command of another state machine starts with this
-      // byte.
-      if (!hasSession && commands[reader.commandStart] === Code.deleteExpired) continue
-      const name = hasSession
-        ? sessionGroup(reader.session(), first)
-        : this.#unstamped(latin1(commands, reader.commandStart, reader.commandEnd))
-      const moments = this.#executedAt.get(name) ?? []
-      if (moments.length > 0 && !hasSession) throw new Violation('Exactly once', `${name} is executed twice`)
-      moments.push(++this.#moment)
-      this.#executedAt.set(name, moments)
-      this.#instances.set(name, [...(this.#instances.get(name) ?? []), instance])
+      if (reader.kind !== GroupKind.commands) continue
+      this.onExecuted?.(latin1(commands, at, reader.end))
+      if (reader.hasSession) this.#addSessionGroup(instance)
+      else this.#addMarkedGroup(commands, instance)
     }
   }
 
-  /** Returns all executed writes, with the instances that they were part of. */
-  updates(): { readonly operation: Recorded; readonly instances: readonly Slot[] }[] {
+  #addSessionGroup(instance: Slot): void {
+    const reader = this.#reader
+    const { first, acknowledged } = reader
+    const session = reader.session()
+    const overtakes = reader.readAllowance()?.overtakes === true
+    const writes = this.#sessionWrites.get(session) ?? []
+    this.#sessionWrites.set(session, writes)
+    while (reader.next()) {
+      const number = first + reader.index
+      const attempt = this.#add(sessionName(session, number), instance, reader.commandStart, reader.onlyReads)
+      if (!reader.onlyReads) writes.push({ number, acknowledged, overtakes, attempt })
+    }
+  }
+
+  /** Groups without a marker come from the replicas and from the applications, and are not recorded. */
+  #addMarkedGroup(commands: Uint8Array, instance: Slot): void {
+    const reader = this.#reader
+    let starts: number[] = []
+    while (reader.next()) {
+      starts.push(reader.commandStart)
+      const command = this.#unstamped(latin1(commands, reader.commandStart, reader.commandEnd))
+      if (!this.#markers.has(command)) continue
+      for (const [i, start] of starts.entries()) this.#add(markedName(command, starts.length - 1 - i), instance, start)
+      starts = []
+    }
+  }
+
+  #add(name: string, instance: Slot, start: number, isRepeatable = false): Attempt {
+    const attempt = { name, instance, moment: ++this.#moment, isRepeatable, isApplied: false }
+    this.#attempts.set(name, [...(this.#attempts.get(name) ?? []), attempt])
+    this.#byPosition.set(positionOf(instance, start), attempt)
+    return attempt
+  }
+
+  /** The command at a position of the log has taken effect, at some replica. */
+  applied(position: string): void {
+    const attempt = this.#byPosition.get(position)
+    if (attempt === undefined || attempt.isApplied) return
+    if (!attempt.isRepeatable && this.#appliedAttempts(attempt).length > 0) {
+      throw new Violation('Exactly once', `${attempt.name} is applied twice`)
+    }
+    attempt.isApplied = true
+  }
+
+  /** Returns all applied writes, with the instances that applied them. */
+  updates(): { readonly operation: Recorded; readonly instance: Slot }[] {
     return this.operations
-      .filter((operation) => operation.writes.length > 0 && this.#momentsOf(operation).length > 0)
-      .map((operation) => ({ operation, instances: this.#instances.get(operation.group) ?? [] }))
+      .filter(({ writes }) => writes.length > 0)
+      .flatMap((operation) => this.#appliedAttempts(operation).map(({ instance }) => ({ operation, instance })))
   }
 
-  /** A group may be executed and its request not applied, where its session had lost it before. */
-  #momentsOf({ group, request }: Recorded): number[] {
-    if (request !== null && !this.#applied.has(request)) return []
-    return this.#executedAt.get(group) ?? []
+  #appliedAttempts({ name }: { readonly name: string }): Attempt[] {
+    return (this.#attempts.get(name) ?? []).filter(({ isApplied }) => isApplied)
   }
 
-  /** Returns all executed operations in execution order. An operation that was not executed must not have a result. */
+  /**
+   * Returns all applied operations in execution order. Checks that every operation with a result is among them, that no
+   * refused one is, and that no write has overtaken a halted one of its session.
+   */
   executedOperations(): Executed[] {
+    for (const operation of this.#refused) {
+      if (this.#appliedAttempts(operation).length === 0) continue
+      throw new Violation('Responses', `${operation.input.text} was refused, but was applied`)
+    }
+    for (const [session, writes] of this.#sessionWrites) checkSessionOrder(session, writes)
     const executed: Executed[] = []
     for (const operation of this.operations.filter(({ unlogged }) => !unlogged)) {
-      const moments = this.#momentsOf(operation)
-      if ((operation.output !== null || operation.isGone) && moments.length === 0) {
+      const attempts = this.#appliedAttempts(operation)
+      if ((operation.output !== null || operation.isGone) && attempts.length === 0) {
         throw new Violation('Responses', `${operation.input.text} has a result, but was not executed`)
       }
-      for (const executedAt of operation.onlyReads ? moments : moments.slice(0, 1)) {
-        executed.push({ operation, executedAt })
-      }
+      for (const { moment } of attempts) executed.push({ operation, executedAt: moment })
     }
-    // Operations of one group keep their order.
     return executed.sort((a, b) => a.executedAt - b.executedAt)
   }
 }

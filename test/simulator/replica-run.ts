@@ -15,6 +15,7 @@ import { MemoryTransport } from '../support/memory-links.ts'
 import type { Random } from '../support/random.ts'
 import { type Corruption, CorruptJournal } from './corrupt-journal.ts'
 import type { Directory } from './directory.ts'
+import { limitsOf } from './limits.ts'
 import { stream } from './options.ts'
 import { SimulatedProcess } from './process.ts'
 import { RunWatch } from './run-watch.ts'
@@ -136,6 +137,7 @@ export class ReplicaRun {
       space === null ? null : new SimulatedSpace(directory.space, space, (response) => this.#respondLater(response))
     const { sabotage } = world
     this.machine = world.workload.machine()
+    world.applies.watch(this.machine)
     this.runner = new EpochRunner({
       identity,
       epochStart: newest?.start ?? null,
@@ -166,6 +168,7 @@ export class ReplicaRun {
       slotsAhead: options.slotsAhead,
       ...(options.thrifty !== null && { isThrifty: this.#isThrifty(options.thrifty) }),
       behindBytes: options.network.behindBytes,
+      ...limitsOf(world, id),
       sessionLimits: options.sessions,
       sessionTtlMs: options.sessionTtlMs,
       ...(options.changes !== undefined && { backlogLimitBytes: options.changes.backlogLimitBytes }),

@@ -9,7 +9,7 @@ import { Accounts } from './accounts.ts'
 import { Administrators } from './administrators.ts'
 import { Jobs } from './jobs.ts'
 import { LONGEST_MS, Locks } from './locks.ts'
-import { MixedCommands } from './mixed-commands.ts'
+import { drawMixedCommand, MixedCommands } from './mixed-commands.ts'
 import { stream } from './options.ts'
 import type { SimulatedReplica } from './simulated-replica.ts'
 import { Violation } from './violation.ts'
@@ -161,24 +161,38 @@ export class StringClients {
     const { time } = this.#world
     const replica = this.#random.pick(replicas.filter(({ mayComeBack }) => mayComeBack))
     const isAlone = step.isRead === true && this.#random.chance(0.5)
-    // The first command identifies its group, because it occurs once.
-    const group = encodeGroup(isAlone ? [step.command] : [getCommand(this.#name()), step.command])
+    const commands = [...(isAlone ? [] : this.#drawPipeline()), step.command]
+    const group = encodeGroup(isAlone ? commands : commands.flatMap((command) => [command, this.#marker()]))
     this.#world.happened('requests', replica.id, shown(step.command))
     const respond = (response: GroupResponse): void => {
       const copy = response.outcome === 'done' ? { ...response, results: response.results.slice() } : response
-      time.after(HOP_MS, () => onResult(this.#resultOf(copy, step, isAlone)))
+      time.after(HOP_MS, () => onResult(this.#resultOf(copy, step, 2 * (commands.length - 1))))
     }
     time.after(HOP_MS, () =>
       replica.submit(group, { consistency: isAlone ? 'linearizable' : 'log', min: '' }, respond, () => onResult(null)),
     )
   }
 
-  /** Returns null if the command is refused, or if its outcome is unknown. */
-  #resultOf(response: GroupResponse, { refused }: Step, isAlone: boolean): Uint8Array | null {
+  /** With small limits, other commands often precede that of a step, so that its group halts. */
+  #drawPipeline(): Uint8Array[] {
+    const { options, healed } = this.#world
+    if (options.limits === undefined || healed) return []
+    return Array.from({ length: this.#random.below(4) }, () => drawMixedCommand(this.#random, this.#name()))
+  }
+
+  /** Returns a read that occurs only once, and so identifies the command before it. */
+  #marker(): Uint8Array {
+    const marker = getCommand(this.#name())
+    this.#world.record.marker(marker)
+    return marker
+  }
+
+  /** Returns the result at an index of the group; null if the command is refused, or if its outcome is unknown. */
+  #resultOf(response: GroupResponse, { refused }: Step, index: number): Uint8Array | null {
     if (response.outcome === 'done') {
       const reader = new ResultReader(response.results)
-      if (!isAlone) reader.next()
-      reader.next()
+      for (let i = 0; i <= index; i++) reader.next()
+      if (reader.status === Status.exceeded || reader.status === Status.deferred) refused?.()
       if (reader.status !== Status.applied) return null
       this.#world.happened('result', shown(reader.result))
       this.#world.counters.add('results without a model')

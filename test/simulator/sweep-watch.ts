@@ -1,10 +1,9 @@
 import { Status } from '../../src/consensus/execution/results.ts'
-import type { Session } from '../../src/consensus/execution/session.ts'
+import { HALTED, type Session } from '../../src/consensus/execution/session.ts'
 import type { SessionTable } from '../../src/consensus/execution/sessions.ts'
 import type { SweepResult } from '../../src/consensus/execution/sweep.ts'
 import type { AgeWatch } from './age-watch.ts'
 import type { Counters } from './counters.ts'
-import type { Record } from './record.ts'
 import { Violation } from './violation.ts'
 
 /** The counter for each effect of a sweep. */
@@ -20,17 +19,15 @@ const SWEPT = {
  */
 export class SweepWatch {
   readonly #counters: Counters
-  readonly #record: Record
   readonly #ages: AgeWatch
   /** What the sweep of each generation did where it was first executed. */
   readonly #swept: SweepResult[] = []
   /** Sessions that ever lost something, by what they lost. */
   readonly #lost = { resultsDropped: new Set<string>(), cut: new Set<string>(), expired: new Set<string>() }
 
-  constructor(counters: Counters, record: Record, ages: AgeWatch) {
+  constructor(counters: Counters, ages: AgeWatch) {
     this.#ages = ages
     this.#counters = counters
-    this.#record = record
   }
 
   /** Whether a sweep did this to the session. */
@@ -84,8 +81,13 @@ export class SweepWatch {
       const judge = session.classify.bind(session)
       session.classify = (number, acknowledged) => {
         const status = judge(number, acknowledged)
-        if (status === Status.applied && isTrusted()) this.#onApplied(`${id}#${number}`, applied)
+        if (status === Status.applied && isTrusted()) this.#ages.used(`${id}#${number}`)
         return status
+      }
+      const enter = session.enter.bind(session)
+      session.enter = (number, result) => {
+        if (result !== HALTED && isTrusted()) this.#onApplied(`${id}#${number}`, applied)
+        enter(number, result)
       }
       return session
     }
@@ -94,7 +96,5 @@ export class SweepWatch {
   #onApplied(request: string, applied: Set<string>): void {
     if (applied.has(request)) throw new Violation('Exactly once', `${request} is applied twice`)
     applied.add(request)
-    this.#ages.used(request)
-    this.#record.applied(request)
   }
 }

@@ -2,12 +2,14 @@ import type { Engine, Vector } from '../../src/consensus/engine/engine.ts'
 import type { Footprint } from '../../src/consensus/engine/footprint.ts'
 import type { Executor } from '../../src/consensus/execution/executor.ts'
 import type { ServingParts } from '../../src/consensus/node/clients/client-requests.ts'
+import type { Member } from '../../src/consensus/node/member/member.ts'
 import type { Core } from '../../src/consensus/protocol/core.ts'
 import type { Membership } from '../../src/consensus/protocol/membership.ts'
 import { type AnyMessage, isCoreMessage, type Message, MessageType } from '../../src/consensus/protocol/messages.ts'
 import { MAX_SLOTS_AHEAD } from '../../src/consensus/protocol/ranges.ts'
 import type { CheckpointHeader } from '../../src/consensus/storage/checkpoints.ts'
 import type { Sent } from '../support/cluster.ts'
+import { liftWhenHealed } from './limits.ts'
 import { Violation } from './violation.ts'
 import { WatchedEngine } from './watched-engine.ts'
 import type { WatchedRun, Watcher } from './watcher.ts'
@@ -40,7 +42,7 @@ export class WatchedMember {
   readonly #proposed = new Map<number, Footprint>()
   #said: Sent[] = []
   /** The parts of the member, and their watcher; null until the member is created. */
-  #parts: { readonly core: Core; readonly executor: Executor; readonly reads: ServingParts['reads'] } | null = null
+  #parts: Member | null = null
   #watched: WatchedRun | null = null
 
   constructor(world: World, members: Membership, of: MemberOf) {
@@ -54,14 +56,14 @@ export class WatchedMember {
 
   /** Called when the member is created, before anything has executed. */
   begin(serving: ServingParts): void {
-    // The member passes its whole core and executor.
-    const core = serving.core as Core
-    const executor = serving.executor as Executor
-    this.#parts = { core, executor, reads: serving.reads }
+    // The member passes itself.
+    this.#parts = serving as Member
+    const { core, executor } = this.#parts
     this.#world.sabotage.member?.({ executor })
     this.#world.sweeps.watch(executor.sessions, () => !this.#of.isOvertaken())
     this.#watched = this.#watcher.startRun(this.#of.row, core, this.#of.isOwn)
     this.#watchState(core, this.#watched)
+    liftWhenHealed(this.#world, this.#parts)
     const batchToExecute = core.batchToExecute.bind(core)
     // An instance executes when its batch is asked for.
     core.batchToExecute = (row, slot) => {
@@ -115,7 +117,7 @@ export class WatchedMember {
   count(): void {
     if (this.#parts === null) return
     const { counters, options } = this.#world
-    const { core, executor, reads } = this.#parts
+    const { core, executor, reads, proposals, maxAllowances } = this.#parts
     const { fast, slow, recovered, recoveries, falseSuspicions } = core.counts
     counters.addAll(Object.entries({ fast, slow, recovered, recoveries }))
     counters.add('false suspicions', falseSuspicions)
@@ -123,6 +125,8 @@ export class WatchedMember {
     counters.add('reads that waited', core.counts.readsWaited)
     counters.add('reads that waited for an unknown payload', core.counts.readsBlocked)
     for (const [what, count] of Object.entries(reads.counts)) counters.add(`reads: ${what}`, count)
+    for (const [why, count] of Object.entries(proposals.load.resends)) counters.add(`groups halted: ${why}`, count)
+    for (const [what, count] of Object.entries(maxAllowances.exceeded)) counters.add(`commands refused: ${what}`, count)
     counters.add('instances truncated', core.counts.truncatedInstances)
     const { dropped: outOfRange } = core.counts
     if (outOfRange > 0 && options.slotsAhead === MAX_SLOTS_AHEAD) {
@@ -177,7 +181,9 @@ export class WatchedMember {
     this.#world.happened('executes', this.#of.id, row, slot)
     const isFirst = (this.#watched as WatchedRun).execution.executed(row, slot)
     const commands = core.instance(row, slot)?.batch?.commands
-    if (isFirst && commands !== undefined) this.#world.record.executed(commands, { epoch, row, slot })
+    if (commands === undefined) return
+    if (isFirst) this.#world.record.executed(commands, { epoch, row, slot })
+    this.#world.applies.executes(commands, { epoch, row, slot })
   }
 
   /** Called when a checkpoint of this epoch takes its snapshot. */

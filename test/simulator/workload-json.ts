@@ -50,6 +50,7 @@ export function jsonWorkload(keys: KeyOptions): Workload<ListInput> {
   return {
     ...listWorkload(keys),
     machine: () => STORE.fresh(),
+    isMetered: true,
     command: (input) => callOf(input).command,
     marker: (unique) => callOf({ key: unique, value: null }).command,
     output: (input, result) => String(callOf(input).parse(result)),

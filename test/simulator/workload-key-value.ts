@@ -39,6 +39,7 @@ export function keyValueWorkload({ reads, transactions }: KeyOptions): Workload<
   const seeds = new Random(1)
   return {
     machine: () => new KeyValueStore(() => seeds.next()),
+    isMetered: true,
     draw: (random, pool, unique) => {
       const input = drawInput(random, pool, unique, { reads, transactions, lastValues })
       return { ...input, pool: pool.name, text: JSON.stringify(input) }

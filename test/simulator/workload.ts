@@ -17,6 +17,8 @@ export interface ClientInput {
 /** What clients do with one state machine. */
 export interface Workload<Input extends ClientInput = ClientInput> {
   readonly machine: () => StateMachine
+  /** Whether the machine observes the allowance of a command. */
+  readonly isMetered?: boolean
   /** The next operation of a client; `unique` occurs in no other operation. */
   readonly draw: (random: Random, pool: Pool, unique: string) => Input
   readonly command: (input: Input) => Uint8Array

@@ -9,6 +9,7 @@ import { members } from '../support/members.ts'
 import type { MemoryNetwork, MemoryNetworkOptions } from '../support/memory-links.ts'
 import type { Random } from '../support/random.ts'
 import { AgeWatch } from './age-watch.ts'
+import { ApplyWatch } from './apply-watch.ts'
 import { Counters } from './counters.ts'
 import { Epochs } from './epochs.ts'
 import { InstallWatch } from './install-watch.ts'
@@ -45,6 +46,7 @@ export class World {
   readonly operator: Operator
   /** What clients saw. */
   readonly record: Record
+  readonly applies: ApplyWatch = new ApplyWatch(this)
   /** What sweeps of sessions did. */
   readonly sweeps: SweepWatch
   readonly installs = new InstallWatch(this.counters)
@@ -78,7 +80,7 @@ export class World {
     this.options = options
     this.workload = workloadOf(options)
     this.record = new Record(this.workload.unstamped)
-    this.sweeps = new SweepWatch(this.counters, this.record, new AgeWatch(this.counters, this.time, options))
+    this.sweeps = new SweepWatch(this.counters, new AgeWatch(this.counters, this.time, options))
     this.makeEngine = engine.make
     this.initialMembers = members(options.replicas, options.fastCrashes)
     this.epochs = new Epochs((what) => this.fail(new Violation('Epochs', what)), this.counters)

@@ -64,10 +64,8 @@ export class Applications {
     world.time.unsettled++
     world.onRun = (run) => this.#serve(run)
     world.onMember = (run, { proposals }) => this.#queues.watch(run, proposals)
-    world.record.isForeign = (group) => {
-      if (!group.includes(APP)) return false
-      this.#queues.executed(group)
-      return true
+    world.record.onExecuted = (group) => {
+      if (group.includes(APP)) this.#queues.executed(group)
     }
   }
 

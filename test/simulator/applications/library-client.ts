@@ -30,6 +30,12 @@ const EXPECTED: readonly ErrorCode[] = [
   ErrorCode.held,
 ]
 
+/** The codes with which it may also fail in a run with small limits. */
+const OVER_LIMIT: readonly ErrorCode[] = [ErrorCode.tooLarge, ErrorCode.memoryFull]
+
+/** The statuses after which later writes still keep their order. */
+const ORDERLY: readonly Status[] = [Status.applied, Status.exceeded, Status.deferred]
+
 /** No write may overtake one that was refused with these codes. */
 const KEEP_ORDER: readonly string[] = [ErrorCode.notReady, ErrorCode.clock, ErrorCode.diskFull, ErrorCode.closed]
 
@@ -81,7 +87,8 @@ export class LibraryClient {
       world.counters.add('library calls done')
       return result
     } catch (error) {
-      if (!(error instanceof CommandError && EXPECTED.includes(error.code))) {
+      const expected = world.options.limits === undefined ? EXPECTED : [...EXPECTED, ...OVER_LIMIT]
+      if (!(error instanceof CommandError && expected.includes(error.code))) {
         throw new Violation('Replies', `${what} of ${name} fails: ${(error as Error).stack}`)
       }
       world.happened('fails', name, what, error.code, error.outcome)
@@ -141,7 +148,7 @@ export class LibraryClient {
         const reader = new ResultReader(results)
         while (reader.next()) {
           if (reader.status === Status.kept) world.counters.add('library results replayed from a session')
-          else if (reader.status !== Status.applied) this.#disturb('library requests rejected by their session')
+          else if (!ORDERLY.includes(reader.status)) this.#disturb('library requests rejected by their session')
         }
       } else if (outcome === ResponseOutcome.refused && KEEP_ORDER.includes(code)) {
         world.counters.add(`library requests refused: ${code}`)

@@ -37,6 +37,9 @@ const EXPECTED: readonly string[] = [
   'ERR timed out waiting for the replica to catch up',
 ]
 
+/** The errors that a valid command may also get in a run with small limits. */
+const OVER_LIMIT = /^(OOM |ERR command too large|ERR the result is too large)/
+
 /** One RESP2 connection. It never sends a command again. */
 export class RedisClient {
   readonly host: Host
@@ -118,7 +121,8 @@ export class RedisClient {
     if (resolve === undefined) throw new Violation('Replies', `${name} gets a reply to no command: ${show(reply)}`)
     this.isLoading = reply instanceof Failure && reply.text.startsWith('LOADING')
     if (reply instanceof Failure) {
-      if (!EXPECTED.some((start) => reply.text.startsWith(start)))
+      const isOverLimit = world.options.limits !== undefined && OVER_LIMIT.test(reply.text)
+      if (!isOverLimit && !EXPECTED.some((start) => reply.text.startsWith(start)))
         throw new Violation('Replies', `${name} gets ${reply.text}`)
       world.counters.add(`Redis error ${reply.text.split(' ')[0]}`)
     }
