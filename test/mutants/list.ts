@@ -17,6 +17,7 @@ import { READ_MUTANTS } from './reads.ts'
 import { RECOVERY } from './recovery.ts'
 import { REPLICA } from './replica.ts'
 import { SCRIPTS } from './scripts.ts'
+import { SIMULATED_LIMITS } from './simulated-limits.ts'
 import { STATE_TRANSFER } from './state-transfer.ts'
 import { THRIFTY } from './thrifty.ts'
 import { TIME } from './time.ts'
@@ -44,6 +45,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...SCRIPTS,
   ...COLLECTIONS,
   ...HASHING,
+  ...SIMULATED_LIMITS,
   ...READ_MUTANTS,
   ...WATCHING,
   ...TIME,

@@ -7,7 +7,7 @@ import type { ScenarioName } from '../simulator/applications/applications.ts'
  * membership changes. `two binaries`: members run two binaries, and the cluster is upgraded. A scenario: applications
  * do only that, on the Redis port and the client library. `json`: they use a `jsonMachine`. `one wrong clock`: they
  * write and use transactions while one of three replicas lacks the agreed time. `no time`: they use transactions while
- * all replicas lack it for long.
+ * all replicas lack it for long. `limits`: the key-value store has small allowances and a small memory limit.
  */
 export type Variant =
   | 'absences'
@@ -22,6 +22,7 @@ export type Variant =
   | 'json'
   | 'one wrong clock'
   | 'no time'
+  | 'limits'
 
 /**
  * What hunts a mutant: the simulator, over seeds; the model checker, within bounds; a story of changing members; or a

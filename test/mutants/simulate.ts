@@ -5,6 +5,7 @@
 import { parseArgs } from 'node:util'
 import { REFUSAL_MS } from '../../src/consensus/node/clients/time-hold.ts'
 import type { ScenarioName } from '../simulator/applications/applications.ts'
+import { withSmallLimits } from '../simulator/limits.ts'
 import { drawOptions, type Options, withRelay } from '../simulator/options.ts'
 import { Simulation, type SimulationOutcome } from '../simulator/simulation.ts'
 import {
@@ -48,6 +49,7 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   leases: withScenario('leases'),
   'one wrong clock': withOneWrongClock,
   'no time': withoutTime,
+  limits: (options) => withSmallLimits(withStrings({ ...options, machine: 'kv' })),
   json: (drawn) => {
     const options = withApplications({ ...drawn, machine: 'list' })
     return options.machine === 'json' ? withChanges(options) : null

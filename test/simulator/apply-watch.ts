@@ -1,6 +1,6 @@
-import type { StateMachine } from '../../src/consensus/execution/machine.ts'
-import { ONLY_READS } from '../../src/consensus/execution/groups.ts'
 import { readU32 } from '../../src/consensus/execution/bytes.ts'
+import { ONLY_READS } from '../../src/consensus/execution/groups.ts'
+import type { StateMachine } from '../../src/consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
 import { positionOf, type Slot } from './record.ts'
 import { Violation } from './violation.ts'

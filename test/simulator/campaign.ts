@@ -62,6 +62,13 @@ export const APPLICATION_PATHS: readonly string[] = [
   'calls of a jsonMachine',
 ]
 
+/** The rare paths that are only reached with small limits. */
+export const LIMIT_PATHS: readonly string[] = [
+  ...['work', 'reply', 'growth', 'order'].map((reason) => `groups halted: ${reason}`),
+  ...['work', 'memory', 'reply', 'growth'].map((resource) => `commands refused: ${resource}`),
+  'responses with deferred commands',
+]
+
 /** The rare paths that are only reached with membership changes. */
 export const CHANGE_PATHS: readonly string[] = [
   'epochs closed by the own checkpoint',
@@ -160,6 +167,7 @@ export const RARE_PATHS: readonly string[] = [
   ...STRING_PATHS,
   ...CHANGE_PATHS,
   ...APPLICATION_PATHS,
+  ...LIMIT_PATHS,
 ]
 
 /** Runs the options with each engine, which must give the same trace. */

@@ -32,7 +32,10 @@ function drawLimits(random: Random, hasScripts: boolean): ReplicaLimits {
     maxCommandMemoryBytes: random.pick(hasScripts ? [4 << 10, 256 << 10, 8 << 20, 8 << 20] : [400, 1 << 20]),
     maxReplyBytes: random.pick(hasScripts ? [200, 2000, 1 << 20] : [64, 200, 1 << 20]),
   }
-  return { commandLimits, memoryLimitBytes: random.pick(hasScripts ? [2000, 10_000, 40_000, 1e6] : [300, 800, 2000, 1e6]) }
+  return {
+    commandLimits,
+    memoryLimitBytes: random.pick(hasScripts ? [2000, 10_000, 40_000, 1e6] : [300, 800, 2000, 1e6]),
+  }
 }
 
 /** The options of the `EpochRunner` of a replica that starts now. */

@@ -58,7 +58,9 @@ const isWanted = values.only === undefined ? () => true : ONLY[values.only]
 const seed = values.seed === undefined ? freshSeed() : Number(values.seed)
 const seeds = Number(values.seeds)
 const altered = (options: Options) =>
-  withLimits(withUpgrades(withChanges(withApplications(withStrings(values.absences ? withAbsences(options) : options)))))
+  withLimits(
+    withUpgrades(withChanges(withApplications(withStrings(values.absences ? withAbsences(options) : options)))),
+  )
 const minutes = values.minutes === undefined ? undefined : Number(values.minutes)
 if (
   engines === undefined ||

@@ -28,7 +28,8 @@ export function checkSessionOrder(session: string, writes: readonly SessionWrite
       continue
     }
     const overtaker = waiting.get(number) ?? 0
-    if (overtaker > 0) throw new Violation('Order', `in session ${session}, ${overtaker} overtakes the halted ${number}`)
+    if (overtaker > 0)
+      throw new Violation('Order', `in session ${session}, ${overtaker} overtakes the halted ${number}`)
     waiting.delete(number)
     applied.add(number)
     for (const earlier of waiting.keys()) if (earlier < number) waiting.set(earlier, number)

@@ -44,12 +44,12 @@ export class TimeWatch {
     const { options, time } = this.#world
     if (boot.number > 1 || (options.firstStarts[replica.id] ?? 0) > 0) this.#returnedMs.set(replica, time.now)
     const read = requests.read.bind(requests)
-    requests.read = (group, mode, respond, min) => {
+    requests.read = (group, mode, respond, ...rest) => {
       const watched: Respond = (response) => {
         if (response.outcome === 'refused' && response.code === ErrorCode.clock) this.#lacksTime(replica)
         respond(response)
       }
-      read(group, mode, watched, min)
+      read(group, mode, watched, ...rest)
     }
     const stamp = machine.stamp?.bind(machine)
     if (stamp === undefined) return

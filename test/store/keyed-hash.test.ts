@@ -68,7 +68,7 @@ test('a snapshot with a corrupt hash key is rejected', () => {
   snapshot[5] = 0x40
   assert.throws(
     () => new KeyValueMachine().restore([snapshot]),
-    (error) => error instanceof EpaxosError && error.code === 'corrupt',
+    (error: unknown) => error instanceof EpaxosError && error.code === 'corrupt',
   )
 })
 

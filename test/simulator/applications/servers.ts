@@ -151,7 +151,7 @@ function requestsOf({ runner, process, machine, boot }: ReplicaRun): StoreReques
       return runner.forWrites
     },
     // Microtasks call these, too. They run outside of any event of the process, which may have ended just before.
-    submit: (group, respond) => process.run(() => runner.requests.submit(group, respond)),
+    submit: (...request) => process.run(() => runner.requests.submit(...request)),
     read: (...request) => process.run(() => runner.requests.read(...request)),
     members() {
       const {
