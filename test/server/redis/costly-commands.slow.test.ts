@@ -71,7 +71,7 @@ const CASES: readonly Case[] = [
   [
     'a pattern that is tried at each place of long members',
     [['sadd', 'k', ...times(3, (at) => [at + LONG])]],
-    ['sscan', 'k', '0', 'match', `*${'x'.repeat(125)}*`],
+    ['sscan', 'k', '0', 'match', `*${'m'.repeat(125)}x*`],
     WORK,
   ],
   [
