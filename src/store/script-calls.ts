@@ -1,7 +1,7 @@
 import { hashed, hashOrder } from '../consensus/engine/footprint.ts'
 import { runCommand } from './collections/apply.ts'
 import { ResultOutcome } from './command-results.ts'
-import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from './commands.ts'
+import { MAX_KEY_BYTES } from './commands.ts'
 import { mayAccess } from './permission.ts'
 import { type Arguments, ReplyError } from './redis/arguments.ts'
 import type { BoundArguments } from './redis/key-specs.ts'
@@ -50,7 +50,7 @@ export class ScriptCalls {
   /**
    * Runs a command, and returns its RESP reply, which is valid until the next one.
    *
-   * @param call as many arguments as the row takes, starting with the name of the command or subcommand
+   * @param call as for `Row.bind`; no argument may be longer than a value
    * @throws ReplyError if the command is refused before its handler runs. Any other error must end the script.
    */
   run(row: Row, call: Arguments, version: 2 | 3): Uint8Array {
@@ -58,7 +58,7 @@ export class ScriptCalls {
     if (isReadOnly && row.isWrite) throw new ReplyError(READ_ONLY)
     const { database } = this
     const bound = row.bind(call, database)
-    checkSizes(bound)
+    checkKeys(bound)
     if (row.blocks !== null && row.blocks.type !== 'stream') timeoutOf(call, row.blocks.timeoutAt)
     if (!this.#isAuthorized(row, bound)) throw new ReplyError(NO_ACCESS)
     if (!this.#isDeclared(bound)) throw new ScriptRefused(ResultOutcome.undeclared)
@@ -104,13 +104,9 @@ function hashesOf(keys: readonly Uint8Array[]): Map<number, number> {
   return hashes
 }
 
-/** Enforces the limits that the encoding of a command enforces outside scripts. */
-function checkSizes({ keys, args }: BoundArguments): void {
+/** Enforces the limit that the encoding of a command enforces outside scripts. */
+function checkKeys({ keys }: BoundArguments): void {
   for (const { length } of keys) {
     if (length > MAX_KEY_BYTES) throw new ReplyError(`ERR a key has at most ${MAX_KEY_BYTES} bytes`)
-  }
-  for (const { length } of args) {
-    if (length > MAX_VALUE_BYTES)
-      throw new ReplyError(`ERR argument too large: must be at most ${MAX_VALUE_BYTES} bytes`)
   }
 }

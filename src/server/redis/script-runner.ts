@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto'
 import { ReplyWriter } from '../../store/collections/reply-writer.ts'
+import { MAX_VALUE_BYTES } from '../../store/commands.ts'
 import { shownKey } from '../../store/databases.ts'
 import { MAY_RUN } from '../../store/lua/prelude.ts'
 import { meter } from '../../store/meter.ts'
@@ -16,6 +17,11 @@ import { lua } from './lua.ts'
 import { checkRun, Forbidden } from './permission.ts'
 import type { RespVersion } from './reply.ts'
 import { type ScriptMessage, withMessages } from './script-messages.ts'
+
+const TOO_LARGE = `ERR argument too large: must be at most ${MAX_VALUE_BYTES} bytes`
+
+/** The cost of a call that no handler of the store runs, which is usually an error, in ns. */
+const OTHER_CALL_WORK = 3000
 
 /** The memory of a published message, without its bytes. */
 const MESSAGE_BYTES = 600
@@ -54,6 +60,7 @@ const out = new ReplyWriter()
 /** Runs a command for a script, and returns its reply. Anything that it throws ends the script. */
 function call(run: Run, args: readonly Uint8Array[], version: RespVersion): Uint8Array {
   try {
+    for (const { length } of args) if (length > MAX_VALUE_BYTES) throw new ReplyError(TOO_LARGE)
     const command = TABLE.lookUp(args)
     if (command !== undefined && command.data !== null && takes(command, args.length)) {
       return run.calls.run(command.data, ownArguments(command, args), version)
@@ -66,6 +73,7 @@ function call(run: Run, args: readonly Uint8Array[], version: RespVersion): Uint
     out.begin(version)
     out.error(error.message)
   }
+  meter.spend(OTHER_CALL_WORK)
   meter.releaseScratch()
   return out.written
 }

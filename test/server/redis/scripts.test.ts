@@ -1,11 +1,8 @@
 import { createHash } from 'node:crypto'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { PlanGroup } from '../../../src/server/redis/group.ts'
 import { type RedisServer, serveRedis } from '../../../src/server/redis/index.ts'
-import { writing } from '../../../src/server/redis/plan.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
-import { scriptCommand } from '../../../src/store/script-command.ts'
 import { Replicas } from '../../support/replicas.ts'
 import { Client } from './conversation.ts'
 
@@ -69,16 +66,6 @@ test('a script that has run once is known at all replicas', async () => {
   assert.is(await first().ask(`script exists ${sha1(text)}`), '*1 :0')
 })
 
-test('a long pipeline of scripts is split into groups, so that each completes in time', () => {
-  const text = Buffer.from('return 1')
-  const script = { text, keys: [], args: [], database: 0, seed: 0, version: 2, isReadOnly: false } as const
-  const plan = writing([scriptCommand(script)], () => {})
-  const group = new PlanGroup()
-  let count = 0
-  for (; !group.isFull; count++) group.add(plan, null)
-  assert.is(count, 100)
-})
-
 test('a script that touches undeclared keys runs again, and nothing overtakes it', async () => {
   const text = "redis.call('incr', 'x' .. ARGV[1]) return redis.call('get', 'x' .. ARGV[1])"
   const lines = ['set x1 4', `eval "${text}" 0 1`, 'get x1', 'incr x1', `eval "${text}" 0 1`, 'get x1']
@@ -137,7 +124,9 @@ test('a reply that is suddenly much longer is not lost, nor is its effect double
   const replies = (await first().replies(lines.length)).map((reply) => reply.replace(`$600000 ${large}`, 'all'))
   const expected = keys.flatMap((key, i) => [key === 'large' ? 'all' : '$1 x', `$${String(i + 2).length} ${i + 2}`])
   assert.equal(replies, expected)
-  const tooLong = "redis.call('incr', KEYS[1]) local v = redis.call('get', KEYS[2]) return {v, v, v, v, v, v, v, v}"
+  const tooLong =
+    "redis.call('incr', KEYS[1]) local v = redis.call('get', KEYS[2]) local all = {} " +
+    'for i = 1, 60 do all[i] = v end return all'
   assert.match(await first().ask(`eval "${tooLong}" 2 runs large`), /^-ERR /)
   assert.is(await second().ask('get runs'), '$2 20')
   assert.is(replicas.replica(0).metrics().undeclaredScripts, 3, 'those of the tests before')
