@@ -84,11 +84,11 @@ export class RequestGroup {
   }
 
   /** A sub-group with the same request numbers and retry state. */
-  part(from: number, to: number): RequestGroup {
+  part(from: number, to: number, mayBeApplied = this.mayBeApplied): RequestGroup {
     const { numbering } = this
     const first = numbering === null ? null : { ...numbering, first: numbering.first + from }
     const part = new RequestGroup(this.entries.slice(from, to), first)
-    part.mayBeApplied = this.mayBeApplied
+    part.mayBeApplied = mayBeApplied
     part.refusal = this.refusal
     return part
   }

@@ -184,13 +184,21 @@ export class Pipeline {
 
   #flush(): void {
     this.#flushing = false
-    const [logged, reads] = [this.#logged, this.#reads]
-    this.#logged = []
+    const reads = this.#reads
     this.#reads = []
-    this.#batchedBytes = 0
-    this.#number(logged)
+    for (const { command } of reads) this.#batchedBytes -= command.length
+    this.#flushLogged()
     for (const alike of byConsistency(reads)) for (const some of inGroups(alike)) this.#wait(new RequestGroup(some))
     this.#pump()
+  }
+
+  /** Without a session, commands accumulate while a write is open, and then form the next group together. */
+  #flushLogged(): void {
+    if (this.#options.session === null && [...this.#open].some(({ writes }) => writes)) return
+    const logged = this.#logged
+    this.#logged = []
+    for (const { command } of logged) this.#batchedBytes -= command.length
+    this.#number(logged)
   }
 
   /** Assigns request numbers as soon as there is a session; reads need none. */
@@ -264,7 +272,7 @@ export class Pipeline {
       if (this.#waiting.length > 0) this.links.want()
       return
     }
-    const mayWrite = !this.#awaitsOtherLink(connection)
+    let mayWrite = !this.#awaitsWrite(connection)
     while (this.#waiting.length > 0 && !connection.closed) {
       if (this.#pauses() || costAt(connection) > this.#congestion.limitBytes) return
       if (this.#isMixed) this.#waiting.sort(byOrder)
@@ -272,6 +280,7 @@ export class Pipeline {
       const group = mayWrite ? this.#waiting.shift() : this.#takeRead()
       if (group === undefined) return
       this.#waitingBytes -= group.bytes.length
+      if (this.#options.session === null && group.writes) mayWrite = false
       group.connection = connection
       group.sentMs = this.#platform.now()
       this.#congestion.sent(group.sentMs)
@@ -281,13 +290,14 @@ export class Pipeline {
   }
 
   /**
-   * Whether a link that the client has left still owes the response to a write. That write may yet be applied there, or
-   * be refused and retried: in both cases a write that is sent now could overtake it.
+   * Whether a write that is sent now could overtake one in flight. That one may be on a link that the client has left,
+   * where it may yet be applied or refused. Or it has no session, so that nothing keeps its place if it halts.
    */
-  #awaitsOtherLink(current: Connection): boolean {
-    if (!this.links.hasRetired) return false
-    for (const group of this.#open) {
-      if (group.connection !== null && group.connection !== current && group.writes) return true
+  #awaitsWrite(current: Connection): boolean {
+    const hasSession = this.#options.session !== null
+    if (hasSession && !this.links.hasRetired) return false
+    for (const { connection, writes } of this.#open) {
+      if (connection !== null && (connection !== current || !hasSession) && writes) return true
     }
     return false
   }
@@ -336,9 +346,7 @@ export class Pipeline {
     for (const [i, entry] of group.entries.entries()) {
       reader.next()
       if (reader.status === Status.deferred) {
-        const rest = group.part(i, group.entries.length)
-        rest.mayBeApplied = mayHaveBeenApplied
-        this.#wait(rest)
+        this.#wait(group.part(i, group.entries.length, mayHaveBeenApplied))
         break
       }
       if (this.#retriesAlone(group, entry, reader.status)) {
@@ -441,6 +449,7 @@ export class Pipeline {
   }
 
   #advance(): void {
+    if (this.#logged.length > 0 && !this.#flushing) this.#flushLogged()
     this.#pump()
     if (this.#open.size === 0 && !this.#flushing) this.#drained()
   }

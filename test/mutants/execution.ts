@@ -123,7 +123,7 @@ export const EXECUTION: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/execution/session.ts',
-        from: '    if (found !== undefined) {\n',
+        from: '    if (found !== undefined && found !== HALTED) {\n',
         to: '    if (found !== undefined && number < 0) {\n',
       },
     ],
@@ -134,8 +134,8 @@ export const EXECUTION: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/execution/batch-execution.ts',
-        from: '    session.trim(group.acknowledged)\n    session.enter(',
-        to: '    session.trim(group.first + group.index - 1)\n    session.enter(',
+        from: '    session.trim(acknowledged)\n    session.enter(',
+        to: '    session.trim(first + index - 1)\n    session.enter(',
       },
     ],
     hunter: { by: 'simulator' },
@@ -283,8 +283,8 @@ export const EXECUTION: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/execution/batch-execution.ts',
-        from: 'group.index, result)\n',
-        to: 'group.index, this.#results === null ? NOTHING : result)\n',
+        from: '    this.#record(session, result)\n',
+        to: '    this.#record(session, this.#results === null ? NOTHING : result)\n',
       },
     ],
     hunter: { by: 'simulator' },

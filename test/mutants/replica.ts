@@ -32,8 +32,8 @@ export const REPLICA: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/clients/proposals.ts',
-        from: "this.#respondAll(entry, { outcome: 'unknown', code, message, onLateResults })",
-        to: "this.#respondAll(entry, { outcome: 'refused', code, message, onLateResults })",
+        from: "entry.respondAll({ outcome: 'unknown', code, message, onLateResults })",
+        to: "entry.respondAll({ outcome: 'refused', code, message, onLateResults })",
       },
     ],
     hunter: { by: 'simulator' },
@@ -73,10 +73,10 @@ export const REPLICA: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/clients/proposals.ts',
-        from: '      const end = at < results.length ? groupEnd(results, at) : at\n',
+        from: '      const own = results.subarray(at, groupEnd(results, at))\n',
         to:
-          '      const end = at < results.length ? groupEnd(results, at) : at\n' +
-          '      at = end < results.length ? end : at\n',
+          '      const next = groupEnd(results, at) < results.length ? groupEnd(results, at) : at\n' +
+          '      const own = results.subarray(next, groupEnd(results, next))\n',
       },
     ],
     hunter: { by: 'simulator' },
@@ -85,7 +85,7 @@ export const REPLICA: readonly Mutant[] = [
     name: 'all responses for executed instances are sent in one turn',
     patches: [
       {
-        file: 'consensus/node/clients/proposals.ts',
+        file: 'consensus/node/clients/responses.ts',
         from: '    while (this.#next < this.#executed.length && !budget.spent) {\n',
         to: '    while (this.#next < this.#executed.length) {\n',
       },
@@ -96,7 +96,7 @@ export const REPLICA: readonly Mutant[] = [
     name: 'what had executed before the process was paused is acknowledged after the pause',
     patches: [
       {
-        file: 'consensus/node/clients/proposals.ts',
+        file: 'consensus/node/clients/responses.ts',
         from: 'yield (this.#executed[at] as Executed).entry',
         to: 'yield* []',
       },

@@ -77,7 +77,7 @@ export const SCRIPTS: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/execution/batch-execution.ts',
-        from: '    this.#isHalted = true\n',
+        from: '    this.#halt = BY_MACHINE\n',
         to: '',
       },
     ],

@@ -34,6 +34,9 @@ export const OLDEST_CLIENT_VERSION = 6
 /** The first version of the client protocol whose requests may be `ordered`. */
 export const ORDERED_SINCE_VERSION = 7
 
+/** The first version of the client protocol whose results may have the status `exceeded` or `deferred`. */
+export const RESENDS_SINCE_VERSION = 7
+
 /**
  * The largest frame on any link: a maximal batch plus the other messages of a turn. A receiver must be able to buffer
  * this much.

@@ -23,6 +23,7 @@ import type { Exchange } from '../../store/credentials.ts'
 import { proofOf } from '../../store/credentials.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import type { Accounts, Principal } from '../auth/accounts.ts'
+import { resultsForLink } from './link-results.ts'
 
 /** A link is closed if its client does not send its part of the handshake in this time. */
 const HANDSHAKE_TIMEOUT_MS = 3000
@@ -62,6 +63,8 @@ class ClientLink {
   readonly nonce = randomBytes(NONCE_BYTES)
   socket: LinkSocket | null
   stage: 'challenged' | 'proving' | 'admitted' = 'challenged'
+  /** The protocol version from the client's hello. */
+  version = CLIENT_VERSION
   /** The client's identity, once it is admitted. */
   principal: Principal
   /** The SCRAM exchange with a client that has sent a username. */
@@ -193,6 +196,7 @@ export class ClientLinks {
         `unsupported client protocol version: must be at least ${OLDEST_CLIENT_VERSION}, got ${version}`,
       )
     }
+    link.version = version
     if (user !== '') return this.#onUser(link, hello)
     if (this.#accounts.isOpen) return this.#admit(link, clusterId, this.#accounts.anonymous)
     link.stage = 'proving'
@@ -297,7 +301,7 @@ export class ClientLinks {
     }
     const token = tokens ? union(this.#replica.token, min) : ''
     const ageMs = consistency === 'stale' ? this.#replica.ageMs : null
-    this.#enqueue(link, encodeDone(id, response.results, token, ageMs))
+    this.#enqueue(link, encodeDone(id, resultsForLink(response.results, link.version), token, ageMs))
   }
 
   #enqueue(link: ClientLink, message: Uint8Array): void {

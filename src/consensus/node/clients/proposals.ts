@@ -18,6 +18,7 @@ import { ANY_REQUESTER, type GroupResponse, type LateListener, type Requester, t
 import type { PartOptions, TurnPart } from '../turn-part.ts'
 import { AttemptAllowances, type GrowthGrants, MaxAllowances } from './allowances.ts'
 import { Admission, BatchBuilder, type BatchBuilderOptions, blockedKeys, splitBatch } from './batching.ts'
+import { BatchQueue, type QueuedBatch } from './batch-queue.ts'
 import { Entry } from './entry.ts'
 import { Resends } from './resends.ts'
 import { Responses } from './responses.ts'
@@ -30,26 +31,6 @@ export const MAX_WAITING_BYTES = 32 << 20
  * A queued batch holds the arrivals of at most this fraction of the queue timeout, because it is refused as a whole.
  */
 const BATCH_SPAN = 1 / 8
-
-interface QueuedBatch {
-  /** The sequence number of the batch. A batch that is proposed again keeps it. */
-  readonly order: number
-  readonly batch: Batch
-  readonly entries: Entry[]
-  /** True for the commands of clients, false for the internal commands of replicas. */
-  readonly ofClients: boolean
-  /** The batch waits for writes of other replicas, and batches with the same keys wait for it. */
-  readonly isBlocked: boolean
-  /** The execution cost of the batch, as `Budget` counts it. */
-  readonly work: number
-  /**
-   * The time in ms of the first turn that could have proposed the batch; null before that turn. So a long turn of this
-   * replica does not count as queueing time.
-   */
-  sinceMs: number | null
-  /** When the batch was last proposed, in ms; null if never. */
-  proposedMs: number | null
-}
 
 /** A client group that has certainly not executed, with the clients that wait for it. */
 export interface UnexecutedGroup {
@@ -89,11 +70,8 @@ export class Proposals implements TurnPart {
   /** The entries of the batch that is being filled, and its {@link QueuedBatch.sinceMs}. */
   #entries: Entry[] = []
   #sinceMs: number | null = null
-  /** The closed batches in order: first those that were proposed before, then the others. */
-  #queue: QueuedBatch[] = []
+  #queue = new BatchQueue()
   #closed = 0
-  #queuedBytes = 0
-  #queuedWork = 0
   /** The batches in flight, by own slot. */
   readonly #running = new Map<number, QueuedBatch>()
   readonly #bySession = new Map<string, Entry>()
@@ -137,7 +115,7 @@ export class Proposals implements TurnPart {
     origin: 'client' | 'due' | 'carried' = 'client',
   ): void {
     const isDue = origin === 'due'
-    if (this.#isOverloaded(group, nowMs) && !this.#isRetry(group)) throw new EpaxosError(ErrorCode.busy, BUSY)
+    if (this.#isOverloaded(group, nowMs) && !this.#isRetry(group)) throw new EpaxosError(BUSY.code, BUSY.message)
     // A round of expiries may be large, so it gets its own batch and does not delay clients.
     if (isDue) this.#close()
     const prepared = this.#prepare(group, nowMs, origin === 'carried')
@@ -204,7 +182,7 @@ export class Proposals implements TurnPart {
    */
   submitEmpty(interferes: typeof EVERYTHING | 0, respond: Respond): void {
     this.#close()
-    this.#queue.push(this.#alone(interferes, new Uint8Array(0), respond, this.#closed++))
+    this.#queue.add(this.#alone(interferes, new Uint8Array(0), respond, this.#closed++))
   }
 
   /**
@@ -212,8 +190,7 @@ export class Proposals implements TurnPart {
    * executed the same commands before it.
    */
   submitAlone(commands: Uint8Array, respond: Respond): void {
-    this.#queue.unshift(this.#alone(EVERYTHING, commands, respond, -1))
-    this.#queuedBytes += commands.length
+    this.#queue.add(this.#alone(EVERYTHING, commands, respond, -1), 0)
   }
 
   /** Whether anything is waiting to be proposed or resent. */
@@ -227,8 +204,8 @@ export class Proposals implements TurnPart {
     if (!this.#resends.isEmpty) this.#resends.turn(nowMs)
     this.#shed(nowMs)
     for (; this.#mayPropose; this.#shed(nowMs)) {
-      if (this.#queue.length === 0) this.#close()
-      const queued = this.#unqueue()
+      if (this.#queue.batches.length === 0) this.#close()
+      const queued = this.#queue.take()
       queued.proposedMs = nowMs
       this.#admission.proposed(queued.work)
       this.#running.set(core.propose(queued.batch).slot, queued)
@@ -276,10 +253,7 @@ export class Proposals implements TurnPart {
     if (queued === undefined) return
     this.#running.delete(slot)
     this.#admission.rejected(queued.work)
-    const younger = this.#queue.findIndex(({ order }) => order > queued.order)
-    this.#queue.splice(younger < 0 ? this.#queue.length : younger, 0, queued)
-    this.#queuedBytes += queued.batch.commands.length
-    this.#queuedWork += queued.work
+    this.#queue.addAgain(queued)
   }
 
   /** Called when an own instance has executed only on other replicas, so that its results are unknown here. */
@@ -294,25 +268,27 @@ export class Proposals implements TurnPart {
 
   /**
    * Called when the epoch is closed. Returns the client groups that have not executed and never will (protocol.md §11),
-   * to be proposed in the next epoch. Internal commands are refused.
+   * to be proposed in the next epoch. Internal commands are refused, and partly executed groups get their response.
    *
    * @param here whether local execution closed the epoch, after which nothing else executes. Otherwise the groups in
    * flight may have executed elsewhere, and their outcome is reported as unknown.
    */
   handOver(here: boolean): UnexecutedGroup[] {
-    // No later turn will send these responses.
-    this.run(UNLIMITED)
     if (!here) for (const slot of [...this.#running.keys()]) this.executedElsewhere(slot)
+    for (const entry of [...this.#unexecutedEntries()]) {
+      const { remainder } = entry
+      if (remainder !== null && remainder.results.count > 0) this.#done(entry, remainder.finish(Status.deferred))
+    }
+    // No later turn will send these responses. What the clients submit in return is handed over too.
+    this.run(UNLIMITED)
     this.#close()
     const groups: UnexecutedGroup[] = []
     const carry = (entry: Entry, group: Uint8Array) => {
       const { waiters, deadlineMs, requester, remainder } = entry
-      if (remainder !== null && remainder.results.count > 0) return this.#done(entry, remainder.finish(Status.deferred))
       entry.waiters = []
       if (waiters.length > 0) groups.push({ group: remainder?.whole() ?? group, deadlineMs, waiters, requester })
     }
-    const inOrder = [...this.#running.values(), ...this.#queue].sort((a, b) => a.order - b.order)
-    for (const { batch, entries, ofClients } of inOrder) {
+    for (const { batch, entries, ofClients } of this.#batches.sort((a, b) => a.order - b.order)) {
       let at = 0
       for (const entry of entries) {
         const end = ofClients ? at + groupSize(batch.commands, at) : at
@@ -324,9 +300,8 @@ export class Proposals implements TurnPart {
     }
     for (const entry of this.#resends.takeParked()) carry(entry, NOTHING)
     this.#running.clear()
-    this.#queue = []
+    this.#queue = new BatchQueue()
     this.#bySession.clear()
-    this.run(UNLIMITED)
     return groups
   }
 
@@ -347,7 +322,7 @@ export class Proposals implements TurnPart {
     for (const entry of this.#allEntries()) entry.deadlineMs += ms
     this.#resends.discount(ms)
     if (this.#sinceMs !== null) this.#sinceMs += ms
-    for (const queued of [...this.#running.values(), ...this.#queue]) {
+    for (const queued of this.#batches) {
       if (queued.sinceMs !== null) queued.sinceMs += ms
       if (queued.proposedMs !== null) queued.proposedMs += ms
     }
@@ -384,12 +359,17 @@ export class Proposals implements TurnPart {
     return count
   }
 
+  /** The batches in flight, and those in the queue. */
+  get #batches(): QueuedBatch[] {
+    return [...this.#running.values(), ...this.#queue.batches]
+  }
+
   get #hasBatch(): boolean {
-    return this.#builder.length > 0 || this.#queue.length > 0
+    return this.#builder.length > 0 || this.#queue.batches.length > 0
   }
 
   get #waitingBytes(): number {
-    return this.#queuedBytes + this.#builder.length + this.#resends.parkedBytes
+    return this.#queue.bytes + this.#builder.length + this.#resends.parkedBytes
   }
 
   get #mayPropose(): boolean {
@@ -399,8 +379,11 @@ export class Proposals implements TurnPart {
 
   *#allEntries(): Generator<Entry> {
     yield* this.#responses.entries()
-    for (const { entries } of this.#running.values()) yield* entries
-    for (const { entries } of this.#queue) yield* entries
+    yield* this.#unexecutedEntries()
+  }
+
+  *#unexecutedEntries(): Generator<Entry> {
+    for (const { entries } of this.#batches) yield* entries
     yield* this.#entries
     yield* this.#resends.parked
   }
@@ -473,45 +456,28 @@ export class Proposals implements TurnPart {
     for (const { batch, groups, isBlocked, work } of splitBatch(fullBatch, blocked)) {
       const own = groups.map((i) => entries[i] as Entry)
       const order = this.#closed++
-      this.#queue.push({ order, batch, entries: own, ofClients: true, isBlocked, work, sinceMs, proposedMs: null })
-      this.#queuedBytes += batch.commands.length
-      this.#queuedWork += work
+      this.#queue.add({ order, batch, entries: own, ofClients: true, isBlocked, work, sinceMs, proposedMs: null })
     }
   }
 
-  #unqueue(at = 0): QueuedBatch {
-    const [queued] = this.#queue.splice(at, 1) as [QueuedBatch]
-    this.#queuedBytes -= queued.batch.commands.length
-    this.#queuedWork -= queued.work
-    return queued
-  }
-
-  /**
-   * Refuses batches that have been queued for too long. A batch that was proposed before stays: a copy of its requests
-   * may have been applied, and protocol.md §4 requires that it is proposed again.
-   */
+  /** Refuses the batches that have been queued for too long. */
   #shed(nowMs: number): void {
     const { queueTimeoutMs } = this.#admission
     if (this.#builder.length > 0) this.#sinceMs ??= nowMs
-    for (const queued of this.#queue) queued.sinceMs ??= nowMs
+    this.#queue.stamp(nowMs)
     if (this.#sinceMs !== null && nowMs - this.#sinceMs > queueTimeoutMs) this.#close()
-    for (let at = 0; at < this.#queue.length; ) {
-      const { proposedMs, sinceMs } = this.#queue[at] as QueuedBatch
-      if (proposedMs !== null || nowMs - (sinceMs ?? nowMs) <= queueTimeoutMs) at++
-      else this.#refuse(this.#unqueue(at))
+    for (;;) {
+      const overdue = this.#queue.takeOverdue(nowMs, queueTimeoutMs)
+      if (overdue === null) return
+      for (const entry of overdue.entries) this.#lose(entry, BUSY)
     }
-  }
-
-  #refuse({ entries }: QueuedBatch): void {
-    for (const entry of entries) this.#lose(entry, { outcome: 'refused', code: ErrorCode.busy, message: BUSY })
   }
 
   #isOverloaded(group: Uint8Array, nowMs: number): boolean {
     const bytes = this.#waitingBytes
-    const oldest = this.#queue.find(({ proposedMs, work }) => proposedMs === null && work > 0)
-    const oldestMs = (oldest ?? { sinceMs: this.#sinceMs }).sinceMs ?? nowMs
+    const oldestMs = (this.#queue.oldest ?? { sinceMs: this.#sinceMs }).sinceMs ?? nowMs
     if (bytes > 0 && bytes + group.length > MAX_WAITING_BYTES) return true
-    return this.#admission.refuses(this.#queuedWork + this.#builder.work, oldestMs, nowMs)
+    return this.#admission.refuses(this.#queue.work + this.#builder.work, oldestMs, nowMs)
   }
 
   /** Whether the current batch must be closed before the group is added. */
@@ -531,7 +497,7 @@ export class Proposals implements TurnPart {
 
 const NO_REPORTS: GroupReports = { growths: [], halts: new Map() }
 
-const BUSY = 'too many commands are waiting'
+const BUSY = { outcome: 'refused', code: ErrorCode.busy, message: 'too many commands are waiting' } as const
 
 const CLOSED = { outcome: 'refused', code: ErrorCode.notReady, message: 'the cluster membership has changed' } as const
 

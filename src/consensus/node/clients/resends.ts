@@ -8,9 +8,9 @@ import type { Entry } from './entry.ts'
 import { Remainder } from './remainder.ts'
 
 /** The pause between the attempts of a group that waits for a halted write which this replica does not have. */
-export const BLOCKED_RETRY_MS = 50
+const BLOCKED_RETRY_MS = 50
 
-const TIMED_OUT = { outcome: 'refused', code: ErrorCode.busy, message: 'timed out waiting for earlier writes' } as const
+const TIMED_OUT = { outcome: 'refused', code: ErrorCode.busy, message: 'timed out waiting to be resent' } as const
 
 /** The halted groups of one session, or one halted group without a session. */
 class Lane {
@@ -28,6 +28,8 @@ class Lane {
   /** Since when the first group has waited for a write that is not in this lane, in ms; null if it has not. */
   blockedSinceMs: number | null = null
   retryMs = 0
+  /** No group of the lane times out before this time, in ms, because the first one has made progress. */
+  deadlineMs = 0
 }
 
 export interface ResendsOptions {
@@ -43,8 +45,8 @@ export interface ResendsOptions {
 }
 
 /**
- * Resends what is left of halted groups, and merges the results of all attempts (docs/internals/consensus/
- * execution.md). Replicated state keeps the order of a session; the lanes here only avoid attempts that would halt.
+ * Resends what is left of halted groups, and merges the results of all attempts. Replicated state keeps the order of a
+ * session (protocol.md §8); the lanes here only avoid attempts that would halt.
  *
  * A group of which some commands have executed is never refused. If it cannot go on, its clients get the results so
  * far, and the status `deferred` for the rest.
@@ -107,11 +109,8 @@ export class Resends {
       lane.width = 1
     }
     if (halt?.reason !== 'order') lane.blockedSinceMs = null
+    if (hasAdvanced || (isFirst && halt?.reason !== 'order')) lane.deadlineMs = nowMs + this.#options.requestTimeoutMs
     if (remainder.isDone || this.#isResponseFull(entry, halt)) return this.#finish(entry, Status.deferred)
-    // A group that makes progress does not time out, however long it is.
-    if (hasAdvanced || (isFirst && halt?.reason !== 'order')) {
-      entry.deadlineMs = Math.max(entry.deadlineMs, nowMs + this.#options.requestTimeoutMs)
-    }
     this.#park(entry)
     if (halt?.reason !== 'order' || lane.running > 0 || lane.parked[0] !== entry) return
     lane.blockedSinceMs ??= nowMs
@@ -135,15 +134,20 @@ export class Resends {
   /** Ends the waiting groups that are past their deadline. No attempt of theirs is in flight, so none is unknown. */
   poll(nowMs: number): void {
     for (const entry of this.parked) {
+      const lane = this.#laneOf(entry)
+      entry.deadlineMs = Math.max(entry.deadlineMs, lane.deadlineMs)
       if (entry.deadlineMs > nowMs) continue
-      this.#unpark(this.#laneOf(entry), entry)
+      this.#unpark(lane, entry)
       this.#giveUp(entry, TIMED_OUT)
     }
   }
 
   /** See `TurnPart.discount`. */
   discount(ms: number): void {
-    for (const lane of this.#lanes.values()) if (lane.blockedSinceMs !== null) lane.blockedSinceMs += ms
+    for (const lane of this.#lanes.values()) {
+      lane.deadlineMs += ms
+      if (lane.blockedSinceMs !== null) lane.blockedSinceMs += ms
+    }
   }
 
   /** Removes and returns the entries that wait for an attempt, because the epoch has ended. */
@@ -168,6 +172,7 @@ export class Resends {
         continue
       }
       this.#unpark(lane, entry)
+      entry.deadlineMs = Math.max(entry.deadlineMs, lane.deadlineMs)
       lane.running++
       if (!remainder.isLastAttempt) break
     }
