@@ -194,8 +194,9 @@ export class Pipeline {
 
   /** Without a session, commands accumulate while a write is open, and then form the next group together. */
   #flushLogged(): void {
-    if (this.#options.session === null && [...this.#open].some(({ writes }) => writes)) return
     const logged = this.#logged
+    const mustWait = this.#options.session === null && logged.some(({ reads }) => !reads)
+    if (mustWait) for (const { writes } of this.#open) if (writes) return
     this.#logged = []
     for (const { command } of logged) this.#batchedBytes -= command.length
     this.#number(logged)

@@ -81,23 +81,40 @@ for (const session of ['named', false] as const) {
       })
     }
   })
-
-  test(`writes wait at the next replica until the previous one has responded to earlier writes, ${how}`, async () => {
-    await withTwoReplicas(session, async ({ client, applied, plan, failedOver }) => {
-      const slow: Arrived[] = []
-      plan.push(
-        (write) => slow.push(write),
-        (write) => write.refuse('not_ready'),
-      )
-      const writes = [1, 2].map((i) => client.put(`write-${i}`, LARGE))
-      await until(() => plan.length === 0, 'both writes at the first replica')
-      await failedOver()
-      slow[0]?.refuse('not_ready')
-      await Promise.all(writes)
-      assert.equal(applied, ['write-1', 'write-2'])
-    })
-  })
 }
+
+test('writes wait at the next replica until the previous one has responded to earlier writes', async () => {
+  await withTwoReplicas('named', async ({ client, applied, plan, failedOver }) => {
+    const slow: Arrived[] = []
+    plan.push(
+      (write) => slow.push(write),
+      (write) => write.refuse('not_ready'),
+    )
+    const writes = [1, 2].map((i) => client.put(`write-${i}`, LARGE))
+    await until(() => plan.length === 0, 'both writes at the first replica')
+    await failedOver()
+    slow[0]?.refuse('not_ready')
+    await Promise.all(writes)
+    assert.equal(applied, ['write-1', 'write-2'])
+  })
+})
+
+test('without a session, writes wait for the response to the one in flight, and reads do not', async () => {
+  await withTwoReplicas(false, async ({ client, applied, plan }) => {
+    const slow: Arrived[] = []
+    plan.push((write) => slow.push(write))
+    const writes = [client.put('write-1', LARGE), client.put('write-2', LARGE)]
+    await until(() => slow.length === 1, 'the first write')
+    for (const i of [3, 4]) {
+      writes.push(client.put(`write-${i}`, 'v'))
+      await client.get('k')
+    }
+    assert.equal(applied, [])
+    slow[0]?.apply()
+    await Promise.all(writes)
+    assert.equal(applied, ['write-1', 'write-2', 'write-3', 'write-4'])
+  })
+})
 
 test('a read through the log does not wait for a write that every replica refuses', async () => {
   const fake = new FakeRequests(0)

@@ -60,8 +60,8 @@ export const APPLICATIONS: readonly Mutant[] = [
   }),
   mutant('application: the library writes on a new link while the old one owes a response', 'one wrong clock', {
     file: 'client/pipeline.ts',
-    from: 'const mayWrite = !this.#awaitsOtherLink(connection)',
-    to: 'const mayWrite = true',
+    from: 'let mayWrite = !this.#awaitsWrite(connection)',
+    to: 'let mayWrite = true',
   }),
   mutant('application: the library sends a write again without a session', 'writes', {
     file: 'client/pipeline.ts',

@@ -1,3 +1,4 @@
+import { ALLOWANCES } from './allowances.ts'
 import { APPLICATIONS } from './applications.ts'
 import { CHANGES } from './changes.ts'
 import { CHECKPOINTS } from './checkpoints.ts'
@@ -40,6 +41,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...CHANGES,
   ...CLUSTER_VERSIONS,
   ...EXECUTION,
+  ...ALLOWANCES,
   ...DIVERGENCE,
   ...REPLICA,
   ...SCRIPTS,

@@ -7,8 +7,8 @@ export const REPLICA: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/clients/proposals.ts',
-        from: '    this.#queue.splice(younger < 0 ? this.#queue.length : younger, 0, queued)\n',
-        to: '    if (younger < -1) this.#queue.unshift(queued)\n',
+        from: '    this.#queue.addAgain(queued)\n',
+        to: '',
       },
     ],
     hunter: { by: 'simulator' },
@@ -18,11 +18,11 @@ export const REPLICA: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/clients/proposals.ts',
-        from: '    const younger = this.#queue.findIndex(({ order }) => order > queued.order)\n',
+        from: '    this.#queue.addAgain(queued)\n',
         to:
           "    const refused = { outcome: 'refused', code: ErrorCode.busy, message: '' } as const\n" +
-          '    for (const entry of queued.entries) this.#respondAll(entry, refused)\n' +
-          '    const younger = this.#queue.findIndex(({ order }) => order > queued.order)\n',
+          '    for (const entry of queued.entries) entry.respondAll(refused)\n' +
+          '    this.#queue.addAgain(queued)\n',
       },
     ],
     hunter: { by: 'test', file: 'consensus/node/proposals.test.ts' },
@@ -60,10 +60,8 @@ export const REPLICA: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/clients/proposals.ts',
-        from: '      else this.#refuse(this.#unqueue(at))\n',
-        to:
-          '      else {\n        this.#refuse(this.#queue[at] as QueuedBatch)\n' +
-          '        ;(this.#queue[at] as QueuedBatch).proposedMs = nowMs\n      }\n',
+        from: 'this.#lose(entry, BUSY)\n',
+        to: 'this.#lose(entry, BUSY)\n      overdue.proposedMs = nowMs\n      this.#queue.addAgain(overdue)\n',
       },
     ],
     hunter: { by: 'test', file: 'consensus/node/proposals.test.ts' },

@@ -40,7 +40,7 @@ export const TTLS: readonly Mutant[] = [
     name: 'a command that meets an overdue key does not wait for its expiry',
     patches: [
       {
-        file: 'consensus/node/clients/proposals.ts',
+        file: 'consensus/node/clients/batch-queue.ts',
         from: '    const first = this.#options.before?.(group) ?? null\n',
         to: '    const first = null as Uint8Array | null\n',
       },

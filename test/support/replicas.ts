@@ -1,6 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import type { CommandLimits } from '../../src/consensus/execution/allowance.ts'
 import type { StateMachine } from '../../src/consensus/execution/machine.ts'
 import type { EngineKind } from '../../src/consensus/node/requests.ts'
 import { type ClientServer, serveClients } from '../../src/server/http/server.ts'
@@ -21,6 +22,7 @@ export interface ReplicasOptions {
   /** The default is long enough that no request times out, however busy the machine is. */
   readonly requestTimeoutMs?: number
   readonly maxCommandWorkMs?: number
+  readonly commandLimits?: Partial<CommandLimits>
   /** The client ports, by id; free ports by default. */
   readonly clientPorts?: readonly number[]
   /** The advertised URLs, by id; by default the address at which each replica serves clients. */
@@ -97,6 +99,7 @@ export class Replicas {
       durability,
       requestTimeoutMs,
       maxCommandWorkMs,
+      ...this.#options.commandLimits,
       server: runningServer().kind,
       engine: (process.env.EPAXOS_TEST_ENGINE ?? 'wasm') as EngineKind,
       advertise: advertise?.[id] || this.url(id),

@@ -1,4 +1,5 @@
 import { type Allowance, type Excess, type GroupAllowance, NO_LIMITS } from './allowance.ts'
+import { ReusedAllowance } from './group-allowance.ts'
 import { MAX_GROUP_RESULT_BYTES, MAX_INSTANCE_RESULT_BYTES, SMALL_RESULT_BYTES } from './results.ts'
 
 /**
@@ -8,7 +9,7 @@ import { MAX_GROUP_RESULT_BYTES, MAX_INSTANCE_RESULT_BYTES, SMALL_RESULT_BYTES }
 const WORK_SHARE = 1 / 8
 
 /** The allowance of a group that has none: expiries, which must always pass. */
-const UNLIMITED_GROUP: GroupAllowance = { ...NO_LIMITS, isReplyFinal: false, isGrowthFinal: false, overtakes: false }
+const UNLIMITED_GROUP: GroupAllowance = new ReusedAllowance()
 
 /**
  * Tracks what the current group has used of its allowance. Only writes draw on it, and only by amounts that are equal

@@ -3,6 +3,7 @@ import { MAX_FOOTPRINT_KEYS } from '../engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import type { GroupAllowance } from './allowance.ts'
 import { latin1, readU16, readU32, readU64, writeU16, writeU32, writeU64 } from './bytes.ts'
+import { ALLOWANCE_BYTES, areAllowanceFlags, GROUP_FLAGS_AT, ReusedAllowance } from './group-allowance.ts'
 import type { StateMachine } from './machine.ts'
 import { refusalOf } from './machine.ts'
 
@@ -15,15 +16,13 @@ import { refusalOf } from './machine.ts'
  * | 0 | u32 size of the whole group |
  * | 4 | u8 kind: {@link GroupKind} |
  * | 5 | u8 length of the session id, 0 for no session |
- * | 6 | u16 flags: {@link Flag}; 0 in the group of a client |
+ * | 6 | u16 flags of the allowance; 0 in the group of a client |
  * | 8 | u32 count of commands |
  * | 12 | u64 request number of the first command, 0 without a session; of a sweep: the generation that it ends; of a
  *        tick: its number |
  * | 20 | u64 acknowledged: the client has the results of its requests up to here; of a tick: the epoch |
  * | 28 | session id, then per command u32 length with bit 31 = {@link ONLY_READS}, and its bytes |
- * | size − 16 | the allowance, if flagged: u32 each of work in µs, memory, reply and growth; 2³² − 1 for no limit |
- *
- * The replica that accepts a group of commands appends the allowance, so clients need not know of it.
+ * | size − 16 | the allowance (group-allowance.ts), unless the flags are 0 |
  */
 export const GroupKind = { commands: 1, expire: 2, sweep: 3, open: 4, tick: 5, reconfigure: 6, hashKey: 7 } as const
 export type GroupKind = (typeof GroupKind)[keyof typeof GroupKind]
@@ -31,14 +30,6 @@ export type GroupKind = (typeof GroupKind)[keyof typeof GroupKind]
 export const GROUP_HEADER_BYTES = 28
 
 export const GROUP_KIND_AT = 4
-
-export const ALLOWANCE_BYTES = 16
-
-/** Apart from `allowance`, each flag stands for a field of `GroupAllowance`. */
-const Flag = { allowance: 1, replyIsFinal: 2, growthIsFinal: 4, overtakes: 8 } as const
-const ALL_FLAGS = 15
-
-const NO_LIMIT = 0xffff_ffff
 
 /**
  * The largest group that a client may send: half the largest batch (codec/limits.ts), so that any group fits into a
@@ -82,35 +73,6 @@ export function encodeGroup(commands: readonly Uint8Array[], options?: GroupOpti
     at += 4 + command.length
   }
   return group
-}
-
-/**
- * Appends an allowance to the client's group `bytes[start, end)`, in place. There must be room for
- * {@link ALLOWANCE_BYTES} after it.
- */
-export function appendAllowance(bytes: Uint8Array, start: number, end: number, allowance: GroupAllowance): void {
-  const { work, memory, reply, growth, isReplyFinal, isGrowthFinal, overtakes } = allowance
-  const finals = (isReplyFinal ? Flag.replyIsFinal : 0) | (isGrowthFinal ? Flag.growthIsFinal : 0)
-  writeU32(bytes, start, end - start + ALLOWANCE_BYTES)
-  writeU16(bytes, start + 6, Flag.allowance | finals | (overtakes ? Flag.overtakes : 0))
-  writeU32(bytes, end, Math.min(Math.ceil(work / 1000), NO_LIMIT))
-  writeU32(bytes, end + 4, Math.min(memory, NO_LIMIT))
-  writeU32(bytes, end + 8, Math.min(reply, NO_LIMIT))
-  writeU32(bytes, end + 12, Math.min(growth, NO_LIMIT))
-}
-
-function readLimit(bytes: Uint8Array, at: number): number {
-  const limit = readU32(bytes, at)
-  return limit === NO_LIMIT ? Number.POSITIVE_INFINITY : limit
-}
-
-/** Returns a validated group as its client sent it, apart from stamps: a copy without its allowance, if it has one. */
-export function withoutAllowance(group: Uint8Array): Uint8Array {
-  if (readU16(group, 6) === 0) return group
-  const copy = new Uint8Array(group.subarray(0, group.length - ALLOWANCE_BYTES))
-  writeU32(copy, 0, copy.length)
-  writeU16(copy, 6, 0)
-  return copy
 }
 
 /** Encodes the expiry of a session: none of its requests is applied afterwards. */
@@ -250,18 +212,9 @@ export class GroupReader {
   /** The index of that command in the group, from 0. */
   index = -1
 
-  /** The bits of {@link Flag}. */
-  flags = 0
+  #flags = 0
   #bytes: Uint8Array = new Uint8Array(0)
-  readonly #allowance = {
-    work: 0,
-    memory: 0,
-    reply: 0,
-    growth: 0,
-    isReplyFinal: false,
-    isGrowthFinal: false,
-    overtakes: false,
-  }
+  readonly #allowance = new ReusedAllowance()
 
   /**
    * Opens the group at `at`. Throws an {@link EpaxosError} with code `malformed` or `too_large` unless its whole layout
@@ -272,8 +225,8 @@ export class GroupReader {
     if (size < GROUP_HEADER_BYTES || at + size > bytes.length) throw malformed('invalid size')
     this.reopen(bytes, at)
     if (this.#commandsEnd - at > MAX_GROUP_BYTES) throw tooLarge(size)
-    const hasAllowance = (this.flags & Flag.allowance) !== 0 && this.kind === GroupKind.commands
-    if (this.flags > (hasAllowance ? ALL_FLAGS : 0)) throw malformed('invalid flags')
+    const hasAllowance = areAllowanceFlags(this.#flags) && this.kind === GroupKind.commands
+    if (this.#flags !== 0 && !hasAllowance) throw malformed('invalid flags')
     if (this.sessionEnd - this.sessionStart > MAX_SESSION_ID_BYTES || this.sessionEnd > this.#commandsEnd) {
       throw malformed('invalid session id')
     }
@@ -285,7 +238,7 @@ export class GroupReader {
   /** Like {@link open}, for the group of a client, which must not choose its own allowance. */
   openFromClient(bytes: Uint8Array): void {
     this.open(bytes, 0)
-    if (this.flags !== 0) throw malformed('invalid flags')
+    if (this.#flags !== 0) throw malformed('invalid flags')
   }
 
   /** Opens a group that {@link open} has accepted before, without checking it again. */
@@ -293,7 +246,7 @@ export class GroupReader {
     this.#bytes = bytes
     this.end = at + readU32(bytes, at)
     this.kind = bytes[at + 4] as GroupKind
-    this.flags = readU16(bytes, at + 6)
+    this.#flags = readU16(bytes, at + GROUP_FLAGS_AT)
     this.count = readU32(bytes, at + 8)
     this.first = readU64(bytes, at + 12)
     this.acknowledged = readU64(bytes, at + 20)
@@ -334,23 +287,11 @@ export class GroupReader {
 
   /** Returns the allowance of the group, which is valid until the next call; null if it has none. */
   readAllowance(): GroupAllowance | null {
-    const { flags } = this
-    if (flags === 0) return null
-    const bytes = this.#bytes
-    const at = this.#commandsEnd
-    const allowance = this.#allowance
-    allowance.work = 1000 * readLimit(bytes, at)
-    allowance.memory = readLimit(bytes, at + 4)
-    allowance.reply = readLimit(bytes, at + 8)
-    allowance.growth = readLimit(bytes, at + 12)
-    allowance.isReplyFinal = (flags & Flag.replyIsFinal) !== 0
-    allowance.isGrowthFinal = (flags & Flag.growthIsFinal) !== 0
-    allowance.overtakes = (flags & Flag.overtakes) !== 0
-    return allowance
+    return this.#flags === 0 ? null : this.#allowance.read(this.#bytes, this.end, this.#flags)
   }
 
   get #commandsEnd(): number {
-    return this.flags === 0 ? this.end : this.end - ALLOWANCE_BYTES
+    return this.#flags === 0 ? this.end : this.end - ALLOWANCE_BYTES
   }
 
   get hasSession(): boolean {

@@ -107,12 +107,18 @@ export class Replica {
    * there are none.
    */
   execute(batch: Batch | null, row = 0): string[][] | null {
+    const results = this.resultsOf(batch, row)
+    return results === null ? null : inWords(results)
+  }
+
+  /** Like {@link execute}, and returns the encoded results. */
+  resultsOf(batch: Batch | null, row = 0): Uint8Array | null {
     const slot = this.#next[row] as number
     this.#next[row] = slot + 1
     this.#batches.set(`${row}.${slot}`, batch)
     this.executor.commit(row, slot, [0, 0])
     this.executor.run()
-    return this.#results === null ? null : inWords(this.#results)
+    return this.#results
   }
 
   /** Executes groups in one instance. */

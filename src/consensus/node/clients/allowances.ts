@@ -1,4 +1,5 @@
 import { type Allowance, COMMAND_LIMITS, type GroupAllowance, NO_LIMITS } from '../../execution/allowance.ts'
+import { ReusedAllowance } from '../../execution/group-allowance.ts'
 import type { PreparedGroup } from '../../execution/groups.ts'
 import { type ExceededCounts, MAX_GROUP_RESULT_BYTES, noneExceeded } from '../../execution/results.ts'
 import type { Requester } from '../requests.ts'
@@ -61,7 +62,7 @@ export class MaxAllowances {
 export class AttemptAllowances {
   readonly #max: MaxAllowances
   readonly #grants: GrowthGrants
-  readonly #allowance = { ...NO_LIMITS, isReplyFinal: true, isGrowthFinal: true, overtakes: false }
+  readonly #allowance = new ReusedAllowance()
 
   constructor(max: MaxAllowances, grants = UNLIMITED_GROWTH) {
     this.#max = max

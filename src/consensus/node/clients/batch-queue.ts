@@ -1,5 +1,16 @@
+import { EpaxosError, ErrorCode } from '../../errors.ts'
+import type { GroupAllowance } from '../../execution/allowance.ts'
+import type { PreparedGroup } from '../../execution/groups.ts'
+import type { Core } from '../../protocol/core.ts'
 import type { Batch } from '../../protocol/messages.ts'
-import type { Entry } from './entry.ts'
+import { ANY_REQUESTER } from '../requests.ts'
+import { type Admission, BatchBuilder, type BatchBuilderOptions, blockedKeys, splitBatch } from './batching.ts'
+import { Entry } from './entry.ts'
+
+/**
+ * A queued batch holds the arrivals of at most this fraction of the queue timeout, because it is refused as a whole.
+ */
+const BATCH_SPAN = 1 / 8
 
 export interface QueuedBatch {
   /** The sequence number of the batch. A batch that is proposed again keeps it. */
@@ -21,59 +32,185 @@ export interface QueuedBatch {
   proposedMs: number | null
 }
 
-/** The closed batches that wait to be proposed: first those that were proposed before, then the others in order. */
-export class BatchQueue {
-  /** The totals of the queued batches. */
-  bytes = 0
-  work = 0
-  readonly #batches: QueuedBatch[] = []
+export interface BatchQueueOptions extends BatchBuilderOptions {
+  readonly core: Pick<Core, 'id' | 'unexecutedWriters'>
+  /** A group that must execute before the group of a client, in the same batch; null for none. */
+  readonly before?: (group: Uint8Array) => Uint8Array | null
+}
 
-  get batches(): readonly QueuedBatch[] {
-    return this.#batches
+/** The groups that wait to be proposed: the closed batches, and the one that is being filled. */
+export class BatchQueue {
+  readonly #options: BatchQueueOptions
+  readonly #admission: Admission
+  readonly #isBlocked: (ownSlot: number) => boolean
+  readonly #builder: BatchBuilder
+  /** The entries of the batch that is being filled, and its {@link QueuedBatch.sinceMs}. */
+  #entries: Entry[] = []
+  #sinceMs: number | null = null
+  /** The closed batches in order: first those that were proposed before, then the others. */
+  readonly #closed: QueuedBatch[] = []
+  #closedBytes = 0
+  #closedWork = 0
+  #nextOrder = 0
+
+  /** @param isBlocked see {@link QueuedBatch.isBlocked}, for a batch in flight */
+  constructor(options: BatchQueueOptions, admission: Admission, isBlocked: (ownSlot: number) => boolean) {
+    this.#options = options
+    this.#admission = admission
+    this.#isBlocked = isBlocked
+    this.#builder = new BatchBuilder(options)
   }
 
-  /** Adds a batch, by default at the end. */
-  add(queued: QueuedBatch, at = this.#batches.length): void {
-    if (at === this.#batches.length) this.#batches.push(queued)
-    else this.#batches.splice(at, 0, queued)
-    this.bytes += queued.batch.commands.length
-    this.work += queued.work
+  get isEmpty(): boolean {
+    return this.#builder.length === 0 && this.#closed.length === 0
+  }
+
+  get bytes(): number {
+    return this.#closedBytes + this.#builder.length
+  }
+
+  /** Whether a new group would wait here for too long. */
+  isOverloaded(nowMs: number): boolean {
+    const oldest = this.#closed.find(({ proposedMs, work }) => proposedMs === null && work > 0)
+    const oldestMs = (oldest ?? { sinceMs: this.#sinceMs }).sinceMs ?? nowMs
+    return this.#admission.refuses(this.#closedWork + this.#builder.work, oldestMs, nowMs)
+  }
+
+  /**
+   * Adds the expiries that must precede a group, and copies and validates the group. The caller must then {@link add}
+   * or {@link drop} it. Throws like `BatchBuilder.prepare`.
+   */
+  prepare(group: Uint8Array, nowMs: number, isStamped: boolean): PreparedGroup {
+    if (this.#builder.length > 0 && this.#isFull(group, nowMs)) this.close()
+    const first = this.#options.before?.(group) ?? null
+    if (first !== null) {
+      this.#builder.add(this.#prepareSomewhere(first), first.length, null, true)
+      this.#entries.push(new Entry([], null, Number.POSITIVE_INFINITY, ANY_REQUESTER))
+    }
+    return this.#prepareSomewhere(group, isStamped)
+  }
+
+  /** See `BatchBuilder.add`. */
+  add(entry: Entry, prepared: PreparedGroup, bytes: number, allowance: GroupAllowance | null): void {
+    this.#builder.add(prepared, bytes, allowance)
+    this.#entries.push(entry)
+  }
+
+  /** Discards the group that was prepared last. */
+  drop(): void {
+    this.#builder.drop()
+  }
+
+  /** Like {@link drop}, and returns a stamped copy of the group, which has this size. */
+  withdraw(bytes: number): Uint8Array {
+    this.#builder.drop()
+    return this.#builder.copy(bytes)
+  }
+
+  /** Adds the batch of an internal command, after all others or ahead of them. */
+  addAlone(batch: Batch, entry: Entry, isFirst: boolean): void {
+    if (!isFirst) this.close()
+    const order = isFirst ? -1 : this.#nextOrder++
+    const entries = [entry]
+    const queued = {
+      order,
+      batch,
+      entries,
+      ofClients: false,
+      isBlocked: false,
+      work: 0,
+      sinceMs: null,
+      proposedMs: null,
+    }
+    this.#insert(queued, isFirst ? 0 : this.#closed.length)
   }
 
   /** Adds a batch that became a no-op, before all newer ones. */
   addAgain(queued: QueuedBatch): void {
-    const younger = this.#batches.findIndex(({ order }) => order > queued.order)
-    this.add(queued, younger < 0 ? this.#batches.length : younger)
-  }
-
-  /** Removes and returns a batch, by default the first one. */
-  take(at = 0): QueuedBatch {
-    const [queued] = this.#batches.splice(at, 1) as [QueuedBatch]
-    this.bytes -= queued.batch.commands.length
-    this.work -= queued.work
-    return queued
-  }
-
-  /** The oldest batch of clients that was never proposed. */
-  get oldest(): QueuedBatch | undefined {
-    return this.#batches.find(({ proposedMs, work }) => proposedMs === null && work > 0)
-  }
-
-  /** Starts the queueing time of the batches that were added since the last call. */
-  stamp(nowMs: number): void {
-    for (const queued of this.#batches) queued.sinceMs ??= nowMs
+    const younger = this.#closed.findIndex(({ order }) => order > queued.order)
+    this.#insert(queued, younger < 0 ? this.#closed.length : younger)
   }
 
   /**
-   * Removes and returns a batch that has been queued for longer than `timeoutMs`; null if there is none. A batch that
-   * was proposed before stays: a copy of its requests may have been applied, and protocol.md §4 requires that it is
-   * proposed again.
+   * Closes the current batch. Groups that wait for other replicas get a separate batch: otherwise they would delay all
+   * other groups, and in turn everything that interferes with those.
    */
-  takeOverdue(nowMs: number, timeoutMs: number): QueuedBatch | null {
-    for (let at = 0; at < this.#batches.length; at++) {
-      const { proposedMs, sinceMs } = this.#batches[at] as QueuedBatch
-      if (proposedMs === null && nowMs - (sinceMs ?? nowMs) > timeoutMs) return this.take(at)
+  close(): void {
+    if (this.#builder.length === 0) return
+    const [fullBatch, entries, sinceMs] = [this.#builder.take(), this.#entries, this.#sinceMs]
+    this.#entries = []
+    this.#sinceMs = null
+    const blocked = blockedKeys(fullBatch, this.#options.core, this.#isBlocked)
+    for (const { batch, groups, isBlocked, work } of splitBatch(fullBatch, blocked)) {
+      const own = groups.map((i) => entries[i] as Entry)
+      const order = this.#nextOrder++
+      const queued = { order, batch, entries: own, ofClients: true, isBlocked, work, sinceMs, proposedMs: null }
+      this.#insert(queued, this.#closed.length)
+    }
+  }
+
+  /** Removes and returns the first batch. The queue must not be empty. */
+  take(): QueuedBatch {
+    if (this.#closed.length === 0) this.close()
+    return this.#remove(0)
+  }
+
+  /**
+   * Removes and returns a batch that has been queued for too long; null if there is none. A batch that was proposed
+   * before stays: a copy of its requests may have been applied, and protocol.md §4 requires that it is proposed again.
+   */
+  takeOverdue(nowMs: number): QueuedBatch | null {
+    const { queueTimeoutMs } = this.#admission
+    if (this.#builder.length > 0) this.#sinceMs ??= nowMs
+    if (this.#sinceMs !== null && nowMs - this.#sinceMs > queueTimeoutMs) this.close()
+    for (let at = 0; at < this.#closed.length; at++) {
+      const queued = this.#closed[at] as QueuedBatch
+      queued.sinceMs ??= nowMs
+      if (queued.proposedMs === null && nowMs - queued.sinceMs > queueTimeoutMs) return this.#remove(at)
     }
     return null
+  }
+
+  /** See `TurnPart.discount`. */
+  discount(ms: number): void {
+    if (this.#sinceMs !== null) this.#sinceMs += ms
+    for (const queued of this.#closed) if (queued.sinceMs !== null) queued.sinceMs += ms
+  }
+
+  *entries(): Generator<Entry> {
+    for (const { entries } of this.#closed) yield* entries
+    yield* this.#entries
+  }
+
+  #insert(queued: QueuedBatch, at: number): void {
+    if (at === this.#closed.length) this.#closed.push(queued)
+    else this.#closed.splice(at, 0, queued)
+    this.#closedBytes += queued.batch.commands.length
+    this.#closedWork += queued.work
+  }
+
+  #remove(at: number): QueuedBatch {
+    const [queued] = this.#closed.splice(at, 1) as [QueuedBatch]
+    this.#closedBytes -= queued.batch.commands.length
+    this.#closedWork -= queued.work
+    return queued
+  }
+
+  /** Prepares the group in the current batch, or in a new one if its keys do not fit. */
+  #prepareSomewhere(group: Uint8Array, isStamped = false): PreparedGroup {
+    try {
+      return this.#builder.prepare(group, isStamped)
+    } catch (error) {
+      const full = error instanceof EpaxosError && error.code === ErrorCode.tooLarge && this.#builder.length > 0
+      if (!full) throw error
+      this.close()
+      return this.#builder.prepare(group, isStamped)
+    }
+  }
+
+  /** Whether the current batch must be closed before the group is added. */
+  #isFull(group: Uint8Array, nowMs: number): boolean {
+    if (this.#builder.isFull(group.length)) return true
+    return nowMs - (this.#sinceMs ?? nowMs) > this.#admission.queueTimeoutMs * BATCH_SPAN
   }
 }

@@ -1,9 +1,8 @@
 import { EVERYTHING, type Footprint, FootprintBuilder, MAX_FOOTPRINT_KEYS } from '../../engine/footprint.ts'
 import type { GroupAllowance } from '../../execution/allowance.ts'
 import { COMMAND_WORK } from '../../execution/batch-execution.ts'
+import { ALLOWANCE_BYTES, appendAllowance } from '../../execution/group-allowance.ts'
 import {
-  ALLOWANCE_BYTES,
-  appendAllowance,
   assignSessionName,
   GROUP_KIND_AT,
   GroupKind,

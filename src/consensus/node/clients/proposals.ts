@@ -1,15 +1,9 @@
 import { EVERYTHING } from '../../engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
-import type { GroupAllowance, GroupReports } from '../../execution/allowance.ts'
+import type { GroupReports } from '../../execution/allowance.ts'
 import { type Budget, UNLIMITED } from '../../execution/batch-execution.ts'
-import {
-  GROUP_HEADER_BYTES,
-  GroupKind,
-  GroupReader,
-  groupSize,
-  type PreparedGroup,
-  withoutAllowance,
-} from '../../execution/groups.ts'
+import { withoutAllowance } from '../../execution/group-allowance.ts'
+import { GROUP_HEADER_BYTES, GroupKind, GroupReader, groupSize, type PreparedGroup } from '../../execution/groups.ts'
 import { groupEnd, NOTHING, Status } from '../../execution/results.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { Core } from '../../protocol/core.ts'
@@ -17,8 +11,8 @@ import type { Batch } from '../../protocol/messages.ts'
 import { ANY_REQUESTER, type GroupResponse, type LateListener, type Requester, type Respond } from '../requests.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
 import { AttemptAllowances, type GrowthGrants, MaxAllowances } from './allowances.ts'
-import { Admission, BatchBuilder, type BatchBuilderOptions, blockedKeys, splitBatch } from './batching.ts'
-import { BatchQueue, type QueuedBatch } from './batch-queue.ts'
+import { BatchQueue, type BatchQueueOptions, type QueuedBatch } from './batch-queue.ts'
+import { Admission } from './batching.ts'
 import { Entry } from './entry.ts'
 import { Resends } from './resends.ts'
 import { Responses } from './responses.ts'
@@ -26,11 +20,6 @@ import type { WriteLimits } from './write-limits.ts'
 
 /** The maximum bytes queued for proposal. Further commands are refused. */
 export const MAX_WAITING_BYTES = 32 << 20
-
-/**
- * A queued batch holds the arrivals of at most this fraction of the queue timeout, because it is refused as a whole.
- */
-const BATCH_SPAN = 1 / 8
 
 /** A client group that has certainly not executed, with the clients that wait for it. */
 export interface UnexecutedGroup {
@@ -45,7 +34,7 @@ export type Load = Pick<
   'running' | 'runningWork' | 'runningLimit' | 'flightMs' | 'waiting' | 'waitingBytes' | 'resends'
 >
 
-export interface ProposalsOptions extends BatchBuilderOptions, Pick<PartOptions, 'clock' | 'arm' | 'requestTimeoutMs'> {
+export interface ProposalsOptions extends BatchQueueOptions, Pick<PartOptions, 'clock' | 'arm' | 'requestTimeoutMs'> {
   readonly core: Pick<Core, 'id' | 'bootstrapped' | 'propose' | 'unexecutedWriters'>
   /** The maximum number of own unexecuted instances. */
   readonly window: number
@@ -53,8 +42,6 @@ export interface ProposalsOptions extends BatchBuilderOptions, Pick<PartOptions,
   /** By default the standard limits apply, and growth is not limited. */
   readonly maxAllowances?: MaxAllowances
   readonly grants?: GrowthGrants
-  /** A group that must execute before the group of a client, in the same batch; null for none. */
-  readonly before?: (group: Uint8Array) => Uint8Array | null
 }
 
 /**
@@ -66,12 +53,7 @@ export class Proposals implements TurnPart {
   readonly #options: ProposalsOptions
   readonly #admission: Admission
   readonly #group = new GroupReader()
-  readonly #builder: BatchBuilder
-  /** The entries of the batch that is being filled, and its {@link QueuedBatch.sinceMs}. */
-  #entries: Entry[] = []
-  #sinceMs: number | null = null
-  #queue = new BatchQueue()
-  #closed = 0
+  readonly #queue: BatchQueue
   /** The batches in flight, by own slot. */
   readonly #running = new Map<number, QueuedBatch>()
   readonly #bySession = new Map<string, Entry>()
@@ -82,7 +64,7 @@ export class Proposals implements TurnPart {
   constructor(options: ProposalsOptions) {
     this.#options = options
     this.#admission = new Admission(options.requestTimeoutMs)
-    this.#builder = new BatchBuilder(options)
+    this.#queue = new BatchQueue(options, this.#admission, (slot) => this.#running.get(slot)?.isBlocked === true)
     const { requestTimeoutMs, maxAllowances = new MaxAllowances(), grants } = options
     this.#allowances = new AttemptAllowances(maxAllowances, grants)
     this.#resends = new Resends({
@@ -117,12 +99,12 @@ export class Proposals implements TurnPart {
     const isDue = origin === 'due'
     if (this.#isOverloaded(group, nowMs) && !this.#isRetry(group)) throw new EpaxosError(BUSY.code, BUSY.message)
     // A round of expiries may be large, so it gets its own batch and does not delay clients.
-    if (isDue) this.#close()
-    const prepared = this.#prepare(group, nowMs, origin === 'carried')
+    if (isDue) this.#queue.close()
+    const prepared = this.#queue.prepare(group, nowMs, origin === 'carried')
     const key = keyOf(prepared)
     const running = key === null ? undefined : this.#bySession.get(key)
     if (running !== undefined) {
-      this.#builder.drop()
+      this.#queue.drop()
       if (running.waiters.length === 0) running.deadlineMs = deadlineMs
       running.waiters.push(respond)
       return
@@ -130,35 +112,23 @@ export class Proposals implements TurnPart {
     this.#check(prepared, group.length, isDue)
     const entry = new Entry([respond], key, deadlineMs, requester)
     if (key !== null) this.#bySession.set(key, entry)
-    if (isDue || prepared.kind !== GroupKind.commands) this.#add(entry, prepared, group.length, null)
+    if (isDue || prepared.kind !== GroupKind.commands) this.#queue.add(entry, prepared, group.length, null)
     else if (this.#resends.isEmpty || !this.#resends.mustHold(prepared.session)) {
-      this.#add(entry, prepared, group.length, this.#allowances.first(entry, prepared, group.length))
+      this.#queue.add(entry, prepared, group.length, this.#allowances.first(entry, prepared, group.length))
     } else {
-      this.#resends.hold(entry, this.#builder.copy(group.length))
-      this.#builder.drop()
+      this.#resends.hold(entry, this.#queue.withdraw(group.length))
     }
-    if (isDue) this.#close()
+    if (isDue) this.#queue.close()
   }
 
   /** See `ResendsOptions.attempt`. The group was admitted before, so it is not refused for overload. */
   #attempt(entry: Entry, group: Uint8Array, overtakes: boolean): boolean {
-    const prepared = this.#prepare(group, this.#options.clock.now(), true)
+    const prepared = this.#queue.prepare(group, this.#options.clock.now(), true)
     this.#check(prepared, group.length, false)
     const allowance = this.#allowances.next(entry, prepared, group.length, overtakes)
-    if (allowance === null) this.#builder.drop()
-    else this.#add(entry, prepared, group.length, allowance)
+    if (allowance === null) this.#queue.drop()
+    else this.#queue.add(entry, prepared, group.length, allowance)
     return allowance !== null
-  }
-
-  /** Adds the expiries that must precede the group, and prepares it. The caller must then add or drop it. */
-  #prepare(group: Uint8Array, nowMs: number, isStamped: boolean): PreparedGroup {
-    if (this.#builder.length > 0 && this.#isFull(group, nowMs)) this.#close()
-    const first = this.#options.before?.(group) ?? null
-    if (first !== null) {
-      this.#builder.add(this.#prepareSomewhere(first), first.length, null, true)
-      this.#entries.push(new Entry([], null, Number.POSITIVE_INFINITY, ANY_REQUESTER))
-    }
-    return this.#prepareSomewhere(group, isStamped)
   }
 
   /** Drops the prepared group and throws an `EpaxosError` if it is refused. */
@@ -166,14 +136,9 @@ export class Proposals implements TurnPart {
     try {
       this.#options.limits.check(prepared, bytes, isDue)
     } catch (error) {
-      this.#builder.drop()
+      this.#queue.drop()
       throw error
     }
-  }
-
-  #add(entry: Entry, prepared: PreparedGroup, bytes: number, allowance: GroupAllowance | null): void {
-    this.#builder.add(prepared, bytes, allowance)
-    this.#entries.push(entry)
   }
 
   /**
@@ -181,8 +146,7 @@ export class Proposals implements TurnPart {
    * executed here, so has everything before it. The other kind only shows that this replica can write.
    */
   submitEmpty(interferes: typeof EVERYTHING | 0, respond: Respond): void {
-    this.#close()
-    this.#queue.add(this.#alone(interferes, new Uint8Array(0), respond, this.#closed++))
+    this.#alone(interferes, new Uint8Array(0), respond, false)
   }
 
   /**
@@ -190,12 +154,12 @@ export class Proposals implements TurnPart {
    * executed the same commands before it.
    */
   submitAlone(commands: Uint8Array, respond: Respond): void {
-    this.#queue.add(this.#alone(EVERYTHING, commands, respond, -1), 0)
+    this.#alone(EVERYTHING, commands, respond, true)
   }
 
   /** Whether anything is waiting to be proposed or resent. */
   get hasWork(): boolean {
-    return this.#hasBatch || !this.#resends.isEmpty
+    return !this.#queue.isEmpty || !this.#resends.isEmpty
   }
 
   turn(nowMs: number): void {
@@ -204,7 +168,6 @@ export class Proposals implements TurnPart {
     if (!this.#resends.isEmpty) this.#resends.turn(nowMs)
     this.#shed(nowMs)
     for (; this.#mayPropose; this.#shed(nowMs)) {
-      if (this.#queue.batches.length === 0) this.#close()
       const queued = this.#queue.take()
       queued.proposedMs = nowMs
       this.#admission.proposed(queued.work)
@@ -281,14 +244,15 @@ export class Proposals implements TurnPart {
     }
     // No later turn will send these responses. What the clients submit in return is handed over too.
     this.run(UNLIMITED)
-    this.#close()
+    const batches = [...this.#running.values()]
+    while (!this.#queue.isEmpty) batches.push(this.#queue.take())
     const groups: UnexecutedGroup[] = []
     const carry = (entry: Entry, group: Uint8Array) => {
       const { waiters, deadlineMs, requester, remainder } = entry
       entry.waiters = []
       if (waiters.length > 0) groups.push({ group: remainder?.whole() ?? group, deadlineMs, waiters, requester })
     }
-    for (const { batch, entries, ofClients } of this.#batches.sort((a, b) => a.order - b.order)) {
+    for (const { batch, entries, ofClients } of batches.sort((a, b) => a.order - b.order)) {
       let at = 0
       for (const entry of entries) {
         const end = ofClients ? at + groupSize(batch.commands, at) : at
@@ -300,7 +264,6 @@ export class Proposals implements TurnPart {
     }
     for (const entry of this.#resends.takeParked()) carry(entry, NOTHING)
     this.#running.clear()
-    this.#queue = new BatchQueue()
     this.#bySession.clear()
     return groups
   }
@@ -321,11 +284,8 @@ export class Proposals implements TurnPart {
   discount(ms: number): void {
     for (const entry of this.#allEntries()) entry.deadlineMs += ms
     this.#resends.discount(ms)
-    if (this.#sinceMs !== null) this.#sinceMs += ms
-    for (const queued of this.#batches) {
-      if (queued.sinceMs !== null) queued.sinceMs += ms
-      if (queued.proposedMs !== null) queued.proposedMs += ms
-    }
+    this.#queue.discount(ms)
+    for (const queued of this.#running.values()) (queued.proposedMs as number) += ms
   }
 
   /** Reports all open requests as unknown, because this replica will not learn their outcome. */
@@ -359,22 +319,13 @@ export class Proposals implements TurnPart {
     return count
   }
 
-  /** The batches in flight, and those in the queue. */
-  get #batches(): QueuedBatch[] {
-    return [...this.#running.values(), ...this.#queue.batches]
-  }
-
-  get #hasBatch(): boolean {
-    return this.#builder.length > 0 || this.#queue.batches.length > 0
-  }
-
   get #waitingBytes(): number {
-    return this.#queue.bytes + this.#builder.length + this.#resends.parkedBytes
+    return this.#queue.bytes + this.#resends.parkedBytes
   }
 
   get #mayPropose(): boolean {
     const { window } = this.#options
-    return this.#running.size < window && this.#admission.open && this.#hasBatch
+    return this.#running.size < window && this.#admission.open && !this.#queue.isEmpty
   }
 
   *#allEntries(): Generator<Entry> {
@@ -383,8 +334,8 @@ export class Proposals implements TurnPart {
   }
 
   *#unexecutedEntries(): Generator<Entry> {
-    for (const { entries } of this.#batches) yield* entries
-    yield* this.#entries
+    for (const { entries } of this.#running.values()) yield* entries
+    yield* this.#queue.entries()
     yield* this.#resends.parked
   }
 
@@ -422,68 +373,24 @@ export class Proposals implements TurnPart {
     else this.#resends.lost(entry, response)
   }
 
-  /** Prepares the group in the current batch, or in a new one if its keys do not fit. */
-  #prepareSomewhere(group: Uint8Array, isStamped = false): PreparedGroup {
-    try {
-      return this.#builder.prepare(group, isStamped)
-    } catch (error) {
-      const full = error instanceof EpaxosError && error.code === ErrorCode.tooLarge && this.#builder.length > 0
-      if (!full) throw error
-      this.#close()
-      return this.#builder.prepare(group, isStamped)
-    }
-  }
-
-  /** Builds a batch for an internal command, and schedules a turn. */
-  #alone(footprint: number, commands: Uint8Array, respond: Respond, order: number): QueuedBatch {
+  /** Queues an internal command, and schedules a turn. */
+  #alone(footprint: number, commands: Uint8Array, respond: Respond, isFirst: boolean): void {
     const { clock, requestTimeoutMs, arm } = this.#options
     arm()
-    const batch = { footprint: Uint32Array.of(footprint), commands }
-    const entries = [new Entry([respond], null, clock.now() + requestTimeoutMs, ANY_REQUESTER)]
-    return { order, batch, entries, ofClients: false, isBlocked: false, work: 0, sinceMs: null, proposedMs: null }
-  }
-
-  /**
-   * Closes the current batch. Groups that wait for other replicas get a separate batch: otherwise they would delay all
-   * other groups, and in turn everything that interferes with those.
-   */
-  #close(): void {
-    if (this.#builder.length === 0) return
-    const [fullBatch, entries, sinceMs] = [this.#builder.take(), this.#entries, this.#sinceMs]
-    this.#entries = []
-    this.#sinceMs = null
-    const blocked = blockedKeys(fullBatch, this.#options.core, (slot) => this.#running.get(slot)?.isBlocked === true)
-    for (const { batch, groups, isBlocked, work } of splitBatch(fullBatch, blocked)) {
-      const own = groups.map((i) => entries[i] as Entry)
-      const order = this.#closed++
-      this.#queue.add({ order, batch, entries: own, ofClients: true, isBlocked, work, sinceMs, proposedMs: null })
-    }
+    const entry = new Entry([respond], null, clock.now() + requestTimeoutMs, ANY_REQUESTER)
+    this.#queue.addAlone({ footprint: Uint32Array.of(footprint), commands }, entry, isFirst)
   }
 
   /** Refuses the batches that have been queued for too long. */
   #shed(nowMs: number): void {
-    const { queueTimeoutMs } = this.#admission
-    if (this.#builder.length > 0) this.#sinceMs ??= nowMs
-    this.#queue.stamp(nowMs)
-    if (this.#sinceMs !== null && nowMs - this.#sinceMs > queueTimeoutMs) this.#close()
-    for (;;) {
-      const overdue = this.#queue.takeOverdue(nowMs, queueTimeoutMs)
-      if (overdue === null) return
+    for (let overdue = this.#queue.takeOverdue(nowMs); overdue !== null; overdue = this.#queue.takeOverdue(nowMs)) {
       for (const entry of overdue.entries) this.#lose(entry, BUSY)
     }
   }
 
   #isOverloaded(group: Uint8Array, nowMs: number): boolean {
     const bytes = this.#waitingBytes
-    const oldestMs = (this.#queue.oldest ?? { sinceMs: this.#sinceMs }).sinceMs ?? nowMs
-    if (bytes > 0 && bytes + group.length > MAX_WAITING_BYTES) return true
-    return this.#admission.refuses(this.#queue.work + this.#builder.work, oldestMs, nowMs)
-  }
-
-  /** Whether the current batch must be closed before the group is added. */
-  #isFull(group: Uint8Array, nowMs: number): boolean {
-    if (this.#builder.isFull(group.length)) return true
-    return nowMs - (this.#sinceMs ?? nowMs) > this.#admission.queueTimeoutMs * BATCH_SPAN
+    return (bytes > 0 && bytes + group.length > MAX_WAITING_BYTES) || this.#queue.isOverloaded(nowMs)
   }
 
   /** Whether the group is a retry of one in flight. Joining that one costs nothing. */
