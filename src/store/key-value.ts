@@ -1,4 +1,4 @@
-import type { FootprintBuilder } from '../consensus/engine/footprint.ts'
+import { type FootprintBuilder, hashed, hashKey } from '../consensus/engine/footprint.ts'
 import { type Allowance, NO_LIMITS } from '../consensus/execution/allowance.ts'
 import { readU16 } from '../consensus/execution/bytes.ts'
 import { ChunkReader, hex } from '../consensus/execution/chunks.ts'
@@ -13,13 +13,12 @@ import type {
 } from '../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
 import { COMMAND_KEYS, COMMAND_NAME, IS_KEY_VALUE_STORE } from '../consensus/execution/traits.ts'
-import { ProtocolError } from '../consensus/protocol/assert.ts'
 import { collectionCommand } from './collection-command.ts'
 import { fieldsDue, progressOf, sizeOf, type TypeName, typeAt } from './collections/collection.ts'
 import { undeliveredOf } from './collections/consumer-group.ts'
 import { MAX_REMOVED } from './collections/field-ttls.ts'
 import { useHashKey } from './collections/members.ts'
-import { Pages, TIMER_BYTES } from './collections/pages.ts'
+import { nextFieldExpiry } from './collections/storage.ts'
 import { Code, ITEM_HEADER_BYTES, isList, isUserCommand } from './commands.ts'
 import { KeyQueries } from './key-queries.ts'
 import { KeyWatch, type WatchedKey } from './key-watches.ts'
@@ -60,7 +59,6 @@ export class KeyValueMachine implements StateMachine {
   readonly #table: Table
   /** The keys of locks and elections: see reserved-keys.ts. */
   readonly #reserved: Table
-  readonly #pages: Pages
   readonly #seeds: Seeds
 
   /**
@@ -74,13 +72,11 @@ export class KeyValueMachine implements StateMachine {
     this.#table = makeTable()
     this.#reserved = makeTable()
     this.#table.reserved = this.#reserved
-    this.#pages = new Pages(new Table())
-    this.#table.collections = this.#pages
     this.#seeds = new Seeds(random() * 2 ** 32, random() * 2 ** 32)
     this.hashing = this.#table
     this.maintenance = new TableMaintenance([this.#table, this.#reserved])
     this.queries = new KeyQueries(this.#table)
-    this.expiries = new KeyExpiries(this.#table, this.#reserved, this.#pages)
+    this.expiries = new KeyExpiries(this.#table, this.#reserved)
   }
 
   get [IS_KEY_VALUE_STORE](): boolean {
@@ -113,9 +109,9 @@ export class KeyValueMachine implements StateMachine {
     return this.#table.size + this.#reserved.size
   }
 
-  /** The number of pages of all collections, including pages that are not freed yet. */
-  get pages(): number {
-    return this.#pages.size
+  /** The number of collections that are too large to be stored in their records. */
+  get largeCollections(): number {
+    return this.#table.collections.size
   }
 
   /** The memory of the keys and their indexes, in bytes. It differs between replicas. */
@@ -210,45 +206,34 @@ export class KeyValueMachine implements StateMachine {
     }
     // Work is charged before it is done, so what exceeded the allowance was not done.
     result.addWork(Math.min(meter.work, allowance.work))
-    if (this.#pages.ended.length > 0) this.#freePages()
   }
 
   #applyAtomically(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
     const table = this.#table
     const { liveBytes } = this
-    table.attempt(() => {
+    let isDone = false
+    table.undo.begin()
+    try {
       if (isList(bytes[start] as number)) applyTransaction(table, bytes, start, end, result, this.#applyItem)
       else this.#applyItem(table, bytes, start, end, result)
       meter.check('reply', result.written)
       meter.check('growth', this.liveBytes - liveBytes)
-      // Nothing may stop the commit.
-      meter.end()
-      return true
-    })
+      isDone = true
+    } finally {
+      table.undo.end(isDone)
+    }
     this.texts.commit()
   }
 
-  /**
-   * A read that throws normally fails alone. But reads free pages too, and a failure in the middle of that would leak
-   * pages, or corrupt the checkpoint that is being written. So it stops the replica.
-   */
-  #freePages(): void {
-    try {
-      this.#pages.free()
-    } catch (cause) {
-      throw new ProtocolError(`failed to free the pages of a deleted collection: ${cause}`, { cause })
-    }
-  }
-
   prefetch(bytes: Uint8Array, ranges: Int32Array, count: number): void {
-    const { prefetched, hashKey } = this.#table
+    const { prefetched } = this.#table
     prefetched.begin(bytes, count)
     for (let i = 0; i < count; i++) {
       const start = ranges[2 * i] as number
       const keyStart = start + ITEM_HEADER_BYTES
       const keyEnd = keyStart + readU16(bytes, start + 2)
       if (!isList(bytes[start] as number) && keyEnd <= (ranges[2 * i + 1] as number))
-        prefetched.add(hashKey, keyStart, keyEnd)
+        prefetched.add(this.#table.hashKey, keyStart, keyEnd)
     }
     this.#table.prefetch()
   }
@@ -257,32 +242,29 @@ export class KeyValueMachine implements StateMachine {
     yield* writeTable(this.#table)
     if (this.#reserved.size > 0) yield* joined([RESERVED], writeTable(this.#reserved))
     yield* this.users.snapshot()
-    yield* this.#parts(this.#pages.snapshot())
+    yield* this.#scriptTexts()
   }
 
   capture(): IncrementalSnapshot {
     const keys = this.#table.capture()
     const reserved = this.#reserved.size === 0 ? null : this.#reserved.capture()
-    const pages = this.#pages.capture()
-    if (reserved === null && this.users.size === 0 && pages === null && this.texts.size === 0) return keys
+    if (reserved === null && this.users.size === 0 && this.texts.size === 0) return keys
     const reservedChunks = reserved === null ? [] : joined([RESERVED], reserved.chunks)
     return {
-      chunks: joined(keys.chunks, reservedChunks, this.users.snapshot(), this.#parts(pages?.chunks ?? null)),
+      chunks: joined(keys.chunks, reservedChunks, this.users.snapshot(), this.#scriptTexts()),
       get waitingBytes() {
-        return keys.waitingBytes + (reserved?.waitingBytes ?? 0) + (pages?.waitingBytes ?? 0)
+        return keys.waitingBytes + (reserved?.waitingBytes ?? 0)
       },
       release: () => {
         keys.release()
         reserved?.release()
-        pages?.release()
       },
     }
   }
 
-  /** The snapshot sections after the users; empty if there are no scripts and no pages. */
-  #parts(pages: Iterable<Uint8Array> | null): Iterable<Uint8Array> {
-    if (pages === null && this.texts.size === 0) return []
-    return joined([MORE], this.texts.snapshot(), pages ?? [])
+  /** The snapshot section after the users; empty if there are no scripts. */
+  #scriptTexts(): Iterable<Uint8Array> {
+    return this.texts.size === 0 ? [] : joined([MORE], this.texts.snapshot())
   }
 
   /** Throws an `EpaxosError` with code `corrupt` for an invalid snapshot, and leaves the state unchanged. */
@@ -296,15 +278,13 @@ export class KeyValueMachine implements StateMachine {
     const table = this.#makeTable()
     const reserved = this.#makeTable()
     table.reserved = reserved
-    const pages = new Pages(new Table())
     const users = new Users()
     const texts = new ScriptTexts()
     return {
-      steps: read({ table, reserved, pages, users, texts }, chunks),
+      steps: read({ table, reserved, users, texts }, chunks),
       finish: () => {
         this.#table.replaceWith(table)
         this.#reserved.replaceWith(reserved)
-        this.#pages.replaceWith(pages)
         this.users.replace(users)
         this.texts.replaceWith(texts)
       },
@@ -345,8 +325,8 @@ function* joined(...parts: readonly Iterable<Uint8Array>[]): Iterable<Uint8Array
   for (const part of parts) yield* part
 }
 
-/** Snapshots of older versions end after the keys. The sections for users and collections are omitted if empty. */
-function* read({ table, reserved, pages, users, texts }: Parts, chunks: Iterable<Uint8Array>): Iterable<void> {
+/** Snapshots of older versions end after the keys. The sections for users and scripts are omitted if empty. */
+function* read({ table, reserved, users, texts }: Parts, chunks: Iterable<Uint8Array>): Iterable<void> {
   const source = new ChunkReader(chunks)
   yield* readTable(table, source)
   let count = source.hasEnded ? 0 : source.u32()
@@ -358,25 +338,18 @@ function* read({ table, reserved, pages, users, texts }: Parts, chunks: Iterable
     users.read(source, count)
     count = source.hasEnded ? 0 : source.u32()
   }
-  if (count === HAS_MORE) {
-    texts.read(source)
-    if (!source.hasEnded) {
-      yield* readTable(pages.table, source)
-      pages.readEnded(source)
-    }
-  }
+  if (count === HAS_MORE) texts.read(source)
   source.end()
 }
 
 interface Parts {
   readonly table: Table
   readonly reserved: Table
-  readonly pages: Pages
   readonly users: Users
   readonly texts: ScriptTexts
 }
 
-/** This marker precedes the scripts and pages in a snapshot, at the position of the user count. */
+/** This marker precedes the scripts in a snapshot, at the position of the user count. */
 const HAS_MORE = 0xffff_ffff
 const MORE = new Uint8Array(4).fill(0xff)
 
@@ -395,40 +368,38 @@ function expireFieldsCommand(key: Uint8Array, timeMs: number, ...options: readon
 class KeyExpiries implements MachineExpiries {
   readonly #table: Table
   readonly #reserved: Table
-  readonly #pages: Pages
 
-  constructor(table: Table, reserved: Table, pages: Pages) {
+  constructor(table: Table, reserved: Table) {
     this.#table = table
     this.#reserved = reserved
-    this.#pages = pages
   }
 
   get nextMs(): number {
     const keysMs = Math.min(this.#table.records.expiries.nextMs, this.#reserved.records.expiries.nextMs)
-    return Math.min(keysMs, this.#pages.table.records.expiries.nextMs)
+    return Math.min(keysMs, this.#table.collections.nextExpiryMs)
   }
 
   *due(timeMs: number, isWanted: (hash: number, expiresAt: number) => boolean): Iterable<Uint8Array | null> {
-    const deleteExpired = (key: Uint8Array, expiresAt: number) => [deleteExpiredCommand(key, expiresAt)]
-    yield* this.#dueIn(this.#reserved, timeMs, isWanted, 0, deleteExpired)
-    yield* this.#dueIn(this.#table, timeMs, isWanted, 0, deleteExpired)
-    yield* this.#dueIn(this.#pages.table, timeMs, isWanted, TIMER_BYTES, (key) => this.#purge(key, timeMs))
+    yield* this.#dueIn(this.#reserved, timeMs, isWanted)
+    yield* this.#dueIn(this.#table, timeMs, isWanted)
+    for (const { key, expiresAt } of this.#table.collections.due(timeMs)) {
+      hashKey(key)
+      if (isWanted(hashed.lo, expiresAt)) yield* this.#purge(key, timeMs)
+      else yield null
+    }
   }
 
   /** Each field takes a step, as each key does: so a round of expiries stays short, however many fields are due. */
   *#purge(key: Uint8Array, timeMs: number): Iterable<Uint8Array | null> {
-    const count = Math.min(fieldsDue(this.#table, this.#pages, key, Math.floor(timeMs)), MAX_REMOVED)
+    const count = Math.min(fieldsDue(this.#table, key, Math.floor(timeMs)), MAX_REMOVED)
     yield expireFieldsCommand(key, timeMs, 'PURGE')
     for (let step = 1; step < count; step++) yield null
   }
 
-  /** @param skipped the number of bytes to skip at the start of each key */
   *#dueIn(
     table: Table,
     timeMs: number,
     isWanted: (hash: number, expiresAt: number) => boolean,
-    skipped: number,
-    end: (key: Uint8Array, expiresAt: number) => Iterable<Uint8Array | null>,
   ): Iterable<Uint8Array | null> {
     const open = [0]
     for (;;) {
@@ -438,8 +409,8 @@ class KeyExpiries implements MachineExpiries {
       if (position < 0) return
       const [record, expiresAt] = [records.expiries.recordAt(position), records.expiries.at(position)]
       if (isWanted(records.shareLo(record) >>> 0, expiresAt)) {
-        const key = records.bytes(record).subarray(records.keyStart(record) + skipped, records.valueStart(record))
-        yield* end(key, expiresAt)
+        const key = records.bytes(record).subarray(records.keyStart(record), records.valueStart(record))
+        yield deleteExpiredCommand(key, expiresAt)
       } else yield null
     }
   }
@@ -454,9 +425,10 @@ class KeyExpiries implements MachineExpiries {
     for (const item of isCommand(bytes, start, end) ? itemsOf(bytes, start, end) : []) {
       for (const key of touchedKeys(item)) {
         const table = this.#table.tableFor(key)
-        const expiresAt = table.records.expiresAt(table.find(key, 0, key.length))
+        const record = table.find(key, 0, key.length)
+        const expiresAt = table.records.expiresAt(record)
         if (expiresAt > 0 && expiresAt <= timeMs) commands.push(deleteExpiredCommand(key, expiresAt))
-        const fieldsMs = this.#pages.timer(key)
+        const fieldsMs = nextFieldExpiry(table.records, record)
         if (fieldsMs > 0 && fieldsMs <= timeMs) commands.push(expireFieldsCommand(key, timeMs))
       }
     }

@@ -6,7 +6,7 @@ import { type BlockOwner, Slab, UNIT_BITS, unitsOf } from './slab.ts'
 /** The length of the key, whether the record is free, and its generation. */
 const HEAD = 0
 /**
- * The length of the value. The sign bit is set if the record has a TTL, and the next bit if it is part of a collection.
+ * The length of the value. The sign bit is set if the record has a TTL, and the next bit if it is a collection.
  */
 const VALUE = 1
 /** The record's share of the table hash, in two lanes. */
@@ -26,20 +26,6 @@ const COLLECTION = 0x4000_0000
 /** A record with a TTL ends with three words: its stamp (two words), and its position in the expiry heap. */
 const TIMED_BYTES = 12
 const NOT_IN_HEAP = -1
-
-/** The size of the header and key of a page, in units. The rest of a full page is a power of two of bytes. */
-const PAGE_HEAD_UNITS = 3
-
-/**
- * Rounds the size of a part of a collection up to a size class. Many parts grow gradually at the same time: with few
- * size classes, the block that one part frees is soon reused by another.
- */
-function sizeClassOf(size: number): number {
-  const units = Math.max(1, unitsOf(size) - PAGE_HEAD_UNITS)
-  const power = 1 << (31 - Math.clz32(units))
-  const between = power + (power >>> 1)
-  return (PAGE_HEAD_UNITS + (units === power ? power : units <= between ? between : 2 * power)) << UNIT_BITS
-}
 
 /**
  * The records of a table: each holds a key, its value, and their metadata. A record is identified by its slab handle,
@@ -64,7 +50,7 @@ export class Records implements BlockOwner {
     isCollection: boolean,
   ): number {
     const size = HEADER_BYTES + end - start + valueLength + (isTimed ? TIMED_BYTES : 0)
-    const record = this.#slab.allocate(isCollection ? sizeClassOf(size) : size)
+    const record = this.#slab.allocate(size)
     const words = this.#slab.words(record)
     const at = this.#slab.offset(record)
     words[(at >> 2) + HEAD] = (end - start) | (generation << GENERATION_SHIFT)
@@ -132,39 +118,33 @@ export class Records implements BlockOwner {
     this.#slab.words(record)[this.#positionAt(record)] = position
   }
 
-  /** Whether the value is a collection, or a page of one, and not a string. */
+  /** Whether the value is a collection, and not a string. */
   isCollection(record: number): boolean {
     return (this.#word(record, VALUE) & COLLECTION) !== 0
   }
 
+  /** Writes the value, which has the length that the record was created for, and the share of the table hash. */
+  fill(record: number, value: Uint8Array, start: number, end: number, shareLo: number, shareHi: number): void {
+    const words = this.#slab.words(record)
+    const at = this.#slab.offset(record)
+    const head = at >> 2
+    words[head + SHARE_LO] = shareLo
+    words[head + SHARE_HI] = shareHi
+    const keyEnd = HEADER_BYTES + ((words[head + HEAD] as number) & KEY_LENGTH_MASK)
+    copyBytes(value, start, end, this.#slab.bytes(record), at + keyEnd)
+  }
+
   /**
-   * Overwrites the value and the share of the table hash if the value fits in the record, and returns whether it does.
-   * This always fails for a record with a TTL, and between strings and parts of collections.
+   * Like {@link fill} for a string of any length that fits in the record; returns whether it does. This always fails
+   * for a record with a TTL or with a collection, because their flags count as a part of the length.
    */
-  setValue(
-    record: number,
-    value: Uint8Array,
-    start: number,
-    end: number,
-    shareLo: number,
-    shareHi: number,
-    isCollection: boolean,
-  ): boolean {
+  setString(record: number, value: Uint8Array, start: number, end: number, shareLo: number, shareHi: number): boolean {
     const words = this.#slab.words(record)
     const at = this.#slab.offset(record)
     const head = at >> 2
     const keyEnd = HEADER_BYTES + ((words[head + HEAD] as number) & KEY_LENGTH_MASK)
-    const length = end - start
-    const present = words[head + VALUE] as number
-    if (isCollection) {
-      if (present < COLLECTION) return false
-      const size = keyEnd + (present & VALUE_LENGTH_MASK)
-      if (sizeClassOf(keyEnd + length) !== sizeClassOf(size)) return false
-      words[head + VALUE] = length | COLLECTION
-    } else {
-      if (unitsOf(keyEnd + length) !== unitsOf(keyEnd + present)) return false
-      words[head + VALUE] = length
-    }
+    if (unitsOf(keyEnd + end - start) !== unitsOf(keyEnd + (words[head + VALUE] as number))) return false
+    words[head + VALUE] = end - start
     words[head + SHARE_LO] = shareLo
     words[head + SHARE_HI] = shareHi
     copyBytes(value, start, end, this.#slab.bytes(record), at + keyEnd)
@@ -281,8 +261,7 @@ export class Records implements BlockOwner {
   sizeOf(record: number): number {
     const value = this.#word(record, VALUE)
     const length = HEADER_BYTES + this.keyLength(record) + (value & VALUE_LENGTH_MASK)
-    const size = value < 0 ? length + TIMED_BYTES : length
-    return (value & COLLECTION) === 0 ? size : sizeClassOf(size)
+    return value < 0 ? length + TIMED_BYTES : length
   }
 
   /** The position of the record in the expiry heap; {@link NOT_IN_HEAP} if it has no expiry time. */

@@ -1,22 +1,34 @@
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
-import { type ChunkReader, ChunkWriter, inChunks } from '../consensus/execution/chunks.ts'
+import { type ChunkReader, ChunkWriter } from '../consensus/execution/chunks.ts'
+import { CollectionReader, PIECE, writeTrees } from './collections/snapshot.ts'
 import { MAX_KEY_BYTES } from './commands.ts'
-import { HAS_EXPIRY, HAS_HASH_KEY, HAS_STAMP, IS_COLLECTION, writeEntry, writeHeader } from './incremental-snapshot.ts'
+import {
+  HAS_EXPIRY,
+  HAS_HASH_KEY,
+  HAS_STAMP,
+  IS_COLLECTION,
+  treesOf,
+  writeEntry,
+  writeHeader,
+} from './incremental-snapshot.ts'
 import type { Table } from './table.ts'
 
 /** Entries that are read in one step: a fraction of a millisecond, unless they are large. */
 const ENTRIES_PER_STEP = 256
 
-/** The keys of collection pages can be slightly longer than the keys of clients. */
-const LONGEST_KEY_BYTES = 2 * MAX_KEY_BYTES
-
 /**
  * Writes all entries in the format of incremental-snapshot.ts, sorted by key, so that equal tables give equal bytes.
  */
-export function writeTable(table: Table): Iterable<Uint8Array> {
-  const start = new ChunkWriter()
-  writeHeader(table, start)
-  return inChunks(table.sorted(), (entry, out) => writeEntry(table.records, entry, out), start)
+export function* writeTable(table: Table): Iterable<Uint8Array> {
+  const out = new ChunkWriter()
+  writeHeader(table, out)
+  for (const entry of table.sorted()) {
+    const trees = treesOf(table, entry)
+    if (trees !== null) for (const _ of writeTrees(trees, out)) if (out.full) yield out.take()
+    writeEntry(table.records, entry, out)
+    if (out.full) yield out.take()
+  }
+  if (out.length > 0) yield out.take()
 }
 
 /**
@@ -33,20 +45,29 @@ export function* readTable(table: Table, source: ChunkReader): Iterable<void> {
   }
   const lo = source.u32() | 0
   const hi = source.u32() | 0
+  const collections = new CollectionReader()
   for (let left = count; left > 0; left--) {
-    const word = source.u32()
+    let word = source.u32()
+    for (; word === PIECE; word = source.u32()) {
+      if (!collections.readPiece(source)) throw corrupt('invalid entries of a collection')
+      yield
+    }
     const hasExpiry = word >= HAS_EXPIRY
     const hasStamp = hasExpiry && word % HAS_EXPIRY >= HAS_STAMP
     const isCollection = (word & IS_COLLECTION) !== 0
     const keyLength = word & (IS_COLLECTION - 1)
-    if (keyLength === 0 || keyLength > LONGEST_KEY_BYTES) throw corrupt('invalid key length')
+    if (keyLength === 0 || keyLength > MAX_KEY_BYTES) throw corrupt('invalid key length')
     const valueLength = source.u32()
     const expiresAt = hasExpiry ? source.u64() : 0
     const stampMs = hasStamp ? source.u64() : 0
     const entry = source.view(keyLength + valueLength)
     // Snapshots of 0.1.0 have the reserved keys among the others.
     const owner = table.tableFor(entry, 0, keyLength)
-    owner.put(entry, 0, keyLength, entry, keyLength, entry.length, expiresAt, stampMs, isCollection)
+    if (isCollection) {
+      const value = collections.recordOf(owner.collections, entry, keyLength, entry.length)
+      if (value === null) throw corrupt('invalid collection')
+      owner.put(entry, 0, keyLength, value.bytes, value.start, value.end, expiresAt, stampMs, true)
+    } else owner.put(entry, 0, keyLength, entry, keyLength, entry.length, expiresAt, stampMs)
     if (left % ENTRIES_PER_STEP === 0) yield
   }
   const { totals } = table

@@ -3,6 +3,8 @@ import { latin1 } from '../consensus/execution/bytes.ts'
 import { hex } from '../consensus/execution/chunks.ts'
 import type { ChangeListener, KeyedHashing } from '../consensus/execution/machine.ts'
 import { assert } from '../consensus/protocol/assert.ts'
+import { logicalSize, sumHi, sumLo } from './collections/root.ts'
+import { CollectionStorage } from './collections/storage.ts'
 import { GrowingHashIndex, PrefetchedKeys } from './hash-index.ts'
 import { IncrementalTableSnapshot, type TableTotals } from './incremental-snapshot.ts'
 import { KeyOrder } from './key-order.ts'
@@ -11,6 +13,8 @@ import { type HashKey, keyedHash, NO_HASH_KEY } from './keyed-hash.ts'
 import { meter } from './meter.ts'
 import { GENERATIONS, Records } from './records.ts'
 import { isReserved, RESERVED_FIRST_BYTE } from './reserved-keys.ts'
+import { freeRecord, NONE, type RecordChange, RecordChanges } from './table-changes.ts'
+import { UndoLog } from './undo-log.ts'
 
 const FIRST_HOMES = 128
 
@@ -26,42 +30,13 @@ export const ENTRY_BYTES = 80
 /** Allocating the structures of an empty table costs as much as reserving this many bytes. */
 const EMPTY_TABLE_BYTES = 64 << 10
 
-/** Represents an absent record. */
-const NONE = -1
-
 const EMPTY: TableTotals = { count: 0, lo: 0, hi: 0 }
-
-/** An undo log entry: the records of a key before and after a change, or {@link NONE}. */
-interface Change {
-  readonly hash: number
-  readonly before: number
-  /** The expiry time of `before`; 0 for none. */
-  readonly expiresAt: number
-  readonly after: number
-  /** False for a silent removal, and for a quiet {@link Table.put}. */
-  readonly isNotified: boolean
-}
-
-/** Data that belongs to some keys but is stored outside the table: the pages of collections. */
-export interface CollectionStorage {
-  /** The total number of collection bytes that commands have traversed. */
-  readonly walkedBytes: number
-  /** Reports that the key `bytes[start, end)` now holds a collection, or a new state of its collection. */
-  begin(bytes: Uint8Array, start: number, end: number, value: Uint8Array, valueStart: number): void
-  /** Reports that the key `bytes[start, end)` no longer holds its collection, which may have moved to another key. */
-  leave(bytes: Uint8Array, start: number, end: number): void
-  /** Reports that no key holds the collection `bytes[start, end)` any more. */
-  end(bytes: Uint8Array, start: number, end: number): void
-  /** Reports that all keys are deleted. */
-  clear(): void
-  /** Behaves like {@link Table.attempt}. */
-  attempt(work: () => boolean): boolean
-}
 
 /** The whole contents of a table, which {@link Table.clear} replaces. */
 interface Contents {
   readonly hashKey: HashKey
   readonly records: Records
+  readonly collections: CollectionStorage
   readonly index: GrowingHashIndex
   readonly marked: Uint32Array
   readonly order: KeyOrder | null
@@ -82,11 +57,11 @@ interface Contents {
 export class Table implements KeyedHashing {
   /** Called after each change of a key. Changes within an {@link attempt} are reported when it commits. */
   changed: ChangeListener | null = null
-  collections: CollectionStorage | null = null
+  collections: CollectionStorage = new CollectionStorage()
   /** Watches are notified of the same changes as {@link changed}. */
   readonly watches = new KeyWatches()
-  /** The table of the reserved keys (reserved-keys.ts), if there is one. It takes part in each {@link attempt}. */
-  reserved: Table | null = null
+  /** The log of the current attempts, which the table shares with {@link reserved} and with its collections. */
+  undo: UndoLog = new UndoLog()
   /** The sorted index; null until keys are first requested in order. */
   order: KeyOrder | null = null
   records = new Records()
@@ -104,13 +79,11 @@ export class Table implements KeyedHashing {
   #sumHi = 0
   /** The logical size of all entries, in bytes. Only the table changes it. */
   liveBytes = 0
-  /** The undo log of the current attempt: single changes, and the previous contents for each clear. */
-  #changes: (Change | Contents)[] | null = null
-  /** The collection records that the current attempt created. It may overwrite them in place. */
-  #made: Set<number> = new Set()
-  /** The total value bytes written, and that total at the start of the outermost attempt. */
-  writtenBytes = 0
-  #triedFrom = 0
+  #reserved: Table | null = null
+  readonly #changes = new RecordChanges({
+    rollBack: (change) => this.#rollBack(change),
+    report: (change) => this.#report(change),
+  })
   /** The snapshot that is being written. */
   #snapshot: IncrementalTableSnapshot | null = null
   /** The generation of the latest snapshot. */
@@ -131,6 +104,16 @@ export class Table implements KeyedHashing {
 
   get totals(): TableTotals {
     return { count: this.size, lo: this.sumLo, hi: this.#sumHi }
+  }
+
+  /** The table of the reserved keys (reserved-keys.ts), if there is one. It takes part in each {@link attempt}. */
+  get reserved(): Table | null {
+    return this.#reserved
+  }
+
+  set reserved(table: Table) {
+    this.#reserved = table
+    table.undo = this.undo
   }
 
   /** The table that holds the key `bytes[start, end)`, or the keys with this prefix: this one or {@link reserved}. */
@@ -176,11 +159,11 @@ export class Table implements KeyedHashing {
   }
 
   /**
-   * Sets a key. Leaves the hash of the value in `hashed`.
+   * Sets a key.
    *
    * @param expiresAt when the key expires, in ms since 1970; 0 for never
    * @param stampMs see {@link Records.stamp}; the key keeps its current stamp if that is later
-   * @param isCollection the value is a collection, or a page of one, and not a string
+   * @param isCollection the value is the record of a collection (collections/root.ts), and not a string
    * @param isQuiet the change of a collection is reported, but does not abort a `WATCH`
    */
   put(
@@ -195,21 +178,19 @@ export class Table implements KeyedHashing {
     isCollection = false,
     isQuiet = false,
   ): void {
-    // The record of a collection is not its logical contents, which its trees charge for.
-    meter.write(end - start + (isCollection ? 0 : valueEnd - valueStart))
     const { records } = this
+    const length = valueEnd - valueStart
+    const isLogged = this.undo.isOpen
     const present = this.find(bytes, start, end)
     const hash = this.#foundHash[0] as number
+    // The undo log does not retain all the records that a collection goes through.
+    if (isCollection && this.#changes.creatorOf(present) !== null) meter.visit(length)
+    else meter.write(end - start + length)
     hashKey(bytes, start, end)
     const { lo, hi } = hashed
-    this.writtenBytes += valueEnd - valueStart
-    hashKey(value, valueStart, valueEnd)
-    let shareLo = scramble(lo, hashed.lo)
-    let shareHi = scramble(hi, hashed.hi)
-    if (isCollection) {
-      shareLo = scramble(shareLo, 1)
-      shareHi = scramble(shareHi, 1)
-    }
+    if (!isCollection) hashKey(value, valueStart, valueEnd)
+    let shareLo = isCollection ? scramble(scramble(lo, sumLo(value, valueStart)), 1) : scramble(lo, hashed.lo)
+    let shareHi = isCollection ? scramble(scramble(hi, sumHi(value, valueStart)), 1) : scramble(hi, hashed.hi)
     let latestMs = stampMs
     if (expiresAt > 0) {
       latestMs = Math.max(stampMs, records.stamp(present))
@@ -217,29 +198,45 @@ export class Table implements KeyedHashing {
       shareHi = (shareHi + ttlShare(hi, expiresAt, latestMs)) | 0
     }
     if (present >= 0) this.#beforeChange(present)
-    const isOwn = this.#changes === null || (isCollection && this.#made.has(present))
-    const mayStay = present >= 0 && expiresAt === 0 && isOwn
-    if (!mayStay || !records.setValue(present, value, valueStart, valueEnd, shareLo, shareHi, isCollection)) {
-      if (present >= 0 && !isCollection && records.isCollection(present)) this.#endCollection(present, false)
-      const length = valueEnd - valueStart
+    const mayStay = present >= 0 && expiresAt === 0 && !isLogged && !isCollection
+    if (!mayStay || !records.setString(present, value, valueStart, valueEnd, shareLo, shareHi)) {
       const record = records.make(bytes, start, end, length, this.#generation, expiresAt > 0, isCollection)
-      records.setValue(record, value, valueStart, valueEnd, shareLo, shareHi, isCollection)
-      this.#replace(hash, present, record, !isQuiet)
-      // A later change must not overwrite the record of a quiet one in place, or it would be quiet too.
-      if (isCollection && this.#changes !== null && !isQuiet) this.#made.add(record)
+      records.fill(record, value, valueStart, valueEnd, shareLo, shareHi)
       if (expiresAt > 0) {
         records.setExpiry(record, expiresAt)
         records.setStamp(record, latestMs)
       }
-    }
+      if (isCollection) this.collections.retain(value, valueStart)
+      this.liveBytes += this.sizeOf(record)
+      this.#replace(hash, present, record, !isQuiet)
+    } else this.liveBytes += ENTRY_BYTES + end - start + length
     this.sumLo = (this.sumLo + shareLo) | 0
     this.#sumHi = (this.#sumHi + shareHi) | 0
-    this.liveBytes += ENTRY_BYTES + end - start + valueEnd - valueStart
-    if (isCollection) this.collections?.begin(bytes, start, end, value, valueStart)
-    if (this.#hasListeners && this.#changes === null) {
+    if (this.#hasListeners && !isLogged) {
       if (isCollection) this.#notifyCollection(bytes, start, end, isQuiet)
       else this.#notify(bytes, start, end, value, valueStart, valueEnd)
     }
+  }
+
+  /** Stores the record `value[start, end)` of a collection that has changed. The key keeps its TTL. */
+  putCollection(key: Uint8Array, value: Uint8Array, start: number, end: number, isQuiet: boolean): void {
+    const expiresAt = this.records.expiresAt(this.find(key, 0, key.length))
+    this.put(key, 0, key.length, value, start, end, expiresAt, 0, true, isQuiet)
+  }
+
+  /** Must be called before the trees of a collection change, which they do before its record. */
+  preserve(entry: number): void {
+    this.#snapshot?.save(entry)
+  }
+
+  /** The logical size of a key with its value, in bytes: what it adds to {@link liveBytes}. */
+  sizeOf(entry: number): number {
+    const { records } = this
+    const start = records.valueStart(entry)
+    const size = records.isCollection(entry)
+      ? logicalSize(records.bytes(entry), start)
+      : records.valueEnd(entry) - start
+    return ENTRY_BYTES + records.keyLength(entry) + size
   }
 
   /** Changes only the expiry time of an existing key. Replacing one outside an attempt does not copy the value. */
@@ -253,7 +250,7 @@ export class Table implements KeyedHashing {
     ]
     const beforeMs = records.expiresAt(present)
     const isCollection = records.isCollection(present)
-    if (beforeMs === 0 || expiresAt === 0 || this.#changes !== null) {
+    if (beforeMs === 0 || expiresAt === 0 || this.undo.isOpen) {
       this.put(bytes, start, end, value, valueStart, valueEnd, expiresAt, stampMs, isCollection)
       return
     }
@@ -265,7 +262,7 @@ export class Table implements KeyedHashing {
     const shareLo = records.shareLo(present) + change(lo)
     const shareHi = records.shareHi(present) + change(hi)
     this.#beforeChange(present)
-    this.liveBytes += this.#sizeOf(present)
+    this.liveBytes += this.sizeOf(present)
     records.setShare(present, shareLo | 0, shareHi | 0)
     records.clearExpiry(present)
     records.setExpiry(present, expiresAt)
@@ -277,30 +274,25 @@ export class Table implements KeyedHashing {
     else this.#notify(bytes, start, end, value, valueStart, valueEnd)
   }
 
-  /**
-   * Returns whether the key existed.
-   *
-   * @param hasMoved the collection of the key has moved to another key
-   */
-  remove(bytes: Uint8Array, start: number, end: number, hasExpired = false, hasMoved = false): boolean {
-    if (!this.#take(bytes, start, end, hasMoved, true)) return false
-    if (this.#hasListeners && this.#changes === null) this.#notify(bytes, start, end, null, 0, 0, hasExpired)
+  /** Returns whether the key existed. */
+  remove(bytes: Uint8Array, start: number, end: number, hasExpired = false): boolean {
+    if (!this.#take(bytes, start, end, true)) return false
+    if (this.#hasListeners && !this.undo.isOpen) this.#notify(bytes, start, end, null, 0, 0, hasExpired)
     return true
   }
 
   /** Removes a key without notifying listeners, because the same command is about to put it again. */
   removeSilently(bytes: Uint8Array, start: number, end: number): void {
-    this.#take(bytes, start, end, false, false)
+    this.#take(bytes, start, end, false)
   }
 
-  #take(bytes: Uint8Array, start: number, end: number, hasMoved: boolean, isNotified: boolean): boolean {
+  #take(bytes: Uint8Array, start: number, end: number, isNotified: boolean): boolean {
     meter.write(end - start)
     const hash = keyedHash(this.hashKey, bytes, start, end)
     const bucket = this.#bucketOf(hash, bytes, start, end)
     if (bucket < 0) return false
     const record = this.index.of(hash).handle(bucket)
     this.#beforeChange(record)
-    if (this.records.isCollection(record)) this.#endCollection(record, hasMoved)
     this.#replace(hash, record, NONE, isNotified)
     return true
   }
@@ -308,7 +300,7 @@ export class Table implements KeyedHashing {
   /** Removes all keys in constant time, by replacing the data structures. */
   clear(): void {
     meter.reserve(EMPTY_TABLE_BYTES)
-    this.collections?.clear()
+    this.#changes.forget()
     const before = this.#contents
     const records = new Records()
     const order = before.order === null ? null : new KeyOrder(records)
@@ -318,6 +310,7 @@ export class Table implements KeyedHashing {
     this.#contents = {
       hashKey: this.hashKey,
       records,
+      collections: new CollectionStorage(),
       index,
       marked: new Uint32Array(256),
       order,
@@ -325,8 +318,12 @@ export class Table implements KeyedHashing {
       liveBytes: 0,
       snapshot: null,
     }
-    if (this.#changes !== null) this.#changes.push(before)
-    else this.#notifyCleared(before)
+    const commit = () => this.#notifyCleared(before)
+    const rollBack = () => {
+      this.#contents = before
+    }
+    if (this.undo.isOpen) this.undo.add({ rollBack, commit })
+    else commit()
   }
 
   /**
@@ -334,34 +331,14 @@ export class Table implements KeyedHashing {
    * may be nested. No value is copied: the old records are retained until the outermost attempt ends.
    */
   attempt(work: () => boolean): boolean {
-    const outer = this.#changes
-    if (outer === null) this.#triedFrom = this.writtenBytes
-    const changes = outer ?? []
-    const first = changes.length
-    const made = this.#made
-    if (made.size > 0) this.#made = new Set()
-    this.#changes = changes
     let isDone = false
+    this.undo.begin()
     try {
-      const { collections, reserved } = this
-      const withReserved = reserved === null ? work : () => reserved.attempt(work)
-      isDone = collections === null ? withReserved() : collections.attempt(withReserved)
+      isDone = work()
       return isDone
     } finally {
-      // Records that were rolled back are free again.
-      if (outer === null || !isDone) this.#made.clear()
-      if (this.#made !== made) {
-        for (const record of this.#made) made.add(record)
-        this.#made = made
-      }
-      if (!isDone) while (changes.length > first) this.#rollBack(changes.pop() as Change | Contents)
-      if (outer === null) this.#commit(changes)
+      this.undo.end(isDone)
     }
-  }
-
-  /** How many bytes of values the outermost attempt has written so far. */
-  get attemptBytes(): number {
-    return this.writtenBytes - this.#triedFrom + (this.reserved?.attemptBytes ?? 0)
   }
 
   /**
@@ -387,7 +364,7 @@ export class Table implements KeyedHashing {
 
   /** Moves records out of sparse pages, which changes their entries; see `Slab.compact`. Call it between commands. */
   compact(work: number, isIdle: boolean): void {
-    assert(this.#changes === null, 'records do not move during an attempt')
+    assert(!this.undo.isOpen, 'records do not move during an attempt')
     const { records } = this
     records.compact(work, isIdle, (from, to) => {
       // The snapshot may have passed the new block already.
@@ -417,7 +394,7 @@ export class Table implements KeyedHashing {
   capture(): IncrementalTableSnapshot {
     assert(this.#snapshot === null, 'one snapshot of a table is written at a time')
     this.#generation = (this.#generation + 1) % GENERATIONS
-    const snapshot = new IncrementalTableSnapshot(this.records, this.#generation, this, () => {
+    const snapshot = new IncrementalTableSnapshot(this, this.#generation, () => {
       if (this.#snapshot === snapshot) this.#snapshot = null
     })
     this.#snapshot = snapshot
@@ -436,10 +413,20 @@ export class Table implements KeyedHashing {
   /** Replaces the record `before` of a key with `after`. Either may be {@link NONE}. */
   #replace(hash: number, before: number, after: number, isNotified = true): void {
     this.#move(hash, before, after)
-    if (this.#changes !== null) {
-      this.#changes.push({ hash, before, expiresAt: this.records.expiresAt(before), after, isNotified })
-      if (before !== NONE) this.records.detach(before)
-    } else if (before !== NONE) this.records.free(before)
+    const { records, undo } = this
+    this.collections.replaced(records, before, after)
+    if (!undo.isOpen) {
+      if (before !== NONE) freeRecord(this, before)
+      return
+    }
+    const change = this.#changes.add(undo, this)
+    change.hash = hash
+    change.before = before
+    change.after = after
+    change.expiresAt = records.expiresAt(before)
+    change.isNotified = isNotified
+    if (before !== NONE) records.detach(before)
+    if (after !== NONE && records.isCollection(after)) this.#changes.chain(undo, change)
   }
 
   #move(hash: number, before: number, after: number): void {
@@ -467,54 +454,33 @@ export class Table implements KeyedHashing {
     this.marked[second] = (this.marked[second] as number) + change
   }
 
-  #rollBack(change: Change | Contents): void {
-    if ('records' in change) {
-      this.#contents = change
-      return
-    }
-    const { hash, before, expiresAt, after } = change
+  #rollBack({ hash, before, expiresAt, after }: RecordChange): void {
     const { records } = this
     this.#move(hash, after, before)
+    this.collections.replaced(records, after, before)
     if (after !== NONE) {
       this.sumLo = (this.sumLo - records.shareLo(after)) | 0
       this.#sumHi = (this.#sumHi - records.shareHi(after)) | 0
-      this.liveBytes -= this.#sizeOf(after)
-      records.free(after)
+      this.liveBytes -= this.sizeOf(after)
+      freeRecord(this, after)
     }
     if (before === NONE) return
     records.reattach(before)
-    this.liveBytes += this.#sizeOf(before)
+    this.liveBytes += this.sizeOf(before)
     if (expiresAt > 0) records.setExpiry(before, expiresAt)
     this.sumLo = (this.sumLo + records.shareLo(before)) | 0
     this.#sumHi = (this.#sumHi + records.shareHi(before)) | 0
   }
 
-  /** Commits the changes of the outermost attempt. */
-  #commit(changes: readonly (Change | Contents)[]): void {
-    this.#changes = null
-    let some: Change[] = []
-    for (const change of changes) {
-      if (!('records' in change)) some.push(change)
-      else {
-        this.#commitIn(change.records, some)
-        this.#notifyCleared(change)
-        some = []
-      }
-    }
-    this.#commitIn(this.records, some)
-  }
-
-  #commitIn(records: Records, changes: readonly Change[]): void {
-    for (const { before, after, isNotified } of changes) {
-      const record = after === NONE ? before : after
-      const [bytes, start, end] = [records.bytes(record), records.keyStart(record), records.valueStart(record)]
-      const valueEnd = after === NONE ? end : records.valueEnd(record)
-      if (this.#hasListeners && after !== NONE && records.isCollection(after))
-        this.#notifyCollection(bytes, start, end, !isNotified)
-      else if (this.#hasListeners && isNotified)
-        this.#notify(bytes, start, end, after === NONE ? null : bytes, end, valueEnd)
-      if (before !== NONE) records.free(before)
-    }
+  #report({ records, before, after, isNotified }: RecordChange): void {
+    if (!this.#hasListeners) return
+    const record = after === NONE ? before : after
+    const bytes = records.bytes(record)
+    const start = records.keyStart(record)
+    const end = records.valueStart(record)
+    if (after !== NONE && records.isCollection(after)) this.#notifyCollection(bytes, start, end, !isNotified)
+    else if (after !== NONE) this.#notify(bytes, start, end, bytes, end, records.valueEnd(record))
+    else if (isNotified) this.#notify(bytes, start, end, null, end, end)
   }
 
   get #hasListeners(): boolean {
@@ -563,14 +529,15 @@ export class Table implements KeyedHashing {
   }
 
   get #contents(): Contents {
-    const { hashKey, records, marked, order, totals, liveBytes } = this
-    return { hashKey, records, index: this.index, marked, order, totals, liveBytes, snapshot: this.#snapshot }
+    const { hashKey, records, collections, index, marked, order, totals, liveBytes } = this
+    return { hashKey, records, collections, index, marked, order, totals, liveBytes, snapshot: this.#snapshot }
   }
 
-  set #contents({ hashKey, records, index, marked, order, totals, liveBytes, snapshot }: Contents) {
+  set #contents({ hashKey, records, collections, index, marked, order, totals, liveBytes, snapshot }: Contents) {
     this.hashKey = hashKey
     this.liveBytes = liveBytes
     this.records = records
+    this.collections = collections
     this.index = index
     this.marked = marked
     this.order = order
@@ -581,21 +548,8 @@ export class Table implements KeyedHashing {
     this.prefetched.records.fill(NONE)
   }
 
-  #endCollection(record: number, hasMoved: boolean): void {
-    const { collections, records } = this
-    if (collections === null) return
-    const [bytes, start, valueStart] = [records.bytes(record), records.keyStart(record), records.valueStart(record)]
-    collections.leave(bytes, start, valueStart)
-    if (!hasMoved) collections.end(bytes, valueStart, records.valueEnd(record))
-  }
-
-  /** What a record adds to {@link liveBytes}. */
-  #sizeOf(record: number): number {
-    return ENTRY_BYTES + this.records.valueEnd(record) - this.records.keyStart(record)
-  }
-
   #beforeChange(record: number): void {
-    this.liveBytes -= this.#sizeOf(record)
+    this.liveBytes -= this.sizeOf(record)
     if (this.#snapshot !== null) this.#snapshot.save(record)
     this.sumLo = (this.sumLo - this.records.shareLo(record)) | 0
     this.#sumHi = (this.#sumHi - this.records.shareHi(record)) | 0

@@ -2,7 +2,7 @@ import { SESSION_TTL_MS } from '../../src/consensus/node/requests.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
 import type { Table } from '../../src/store/table.ts'
 import type { EngineMaker } from '../support/engine-makers.ts'
-import { strayPages } from '../support/stray-pages.ts'
+import { strayTrees } from '../support/stray-trees.ts'
 import { Aftermath } from './aftermath.ts'
 import { Applications } from './applications/applications.ts'
 import { Backups } from './backups.ts'
@@ -219,8 +219,8 @@ export class Simulation {
     if (new Set(keys).size > 1) throw new Violation('State', `replicas have different hash keys: ${keys}`)
     for (const replica of replicas) replica.run?.checkAll()
     const [machine] = members.map(({ run }) => run?.machine)
-    const strays = machine instanceof KeyValueMachine ? strayPages(machine) : 0
-    if (strays > 0) throw new Violation('State', `${strays} pages belong to no key`)
+    const strays = machine instanceof KeyValueMachine ? strayTrees(machine) : 0
+    if (strays > 0) throw new Violation('State', `${strays} large collections belong to no key`)
   }
 
   #checkHistory(): void {

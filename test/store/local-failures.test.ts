@@ -3,8 +3,6 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ChunkWriter } from '../../src/consensus/execution/chunks.ts'
 import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
-import { ResultWriter } from '../../src/consensus/execution/results.ts'
-import { ProtocolError } from '../../src/consensus/protocol/assert.ts'
 import { TABLE } from '../../src/server/redis/commands/index.ts'
 import { KeyValueStore } from '../../src/server/redis/store.ts'
 import { collectionCommand } from '../../src/store/collection-command.ts'
@@ -14,7 +12,7 @@ import { jsonMachine } from '../../src/store/json/machine.ts'
 import { scriptCommand } from '../../src/store/script-command.ts'
 import { Table } from '../../src/store/table.ts'
 import { apply } from '../support/apply.ts'
-import { strayPages } from '../support/stray-pages.ts'
+import { strayTrees } from '../support/stray-trees.ts'
 import { throws } from '../support/throws.ts'
 import { utf8 } from './support.ts'
 
@@ -125,34 +123,26 @@ test('a failed allocation in a read-only transaction leaves no undo log open', (
   assert.is(changes, 1)
 })
 
-test('a collection whose deletion is rolled back by an exception keeps its pages', () => {
+test('a collection whose deletion is rolled back by an exception keeps its trees', () => {
   const store = new KeyValueStore()
   const elements = Array.from({ length: 500 }, (_, i) => `element ${i}`)
   apply(store, collectionCommand('rpush', [utf8('list')], elements))
   apply(store, putCommand('k', '1'))
-  const { pages } = store
   const command = sequenceCommand([deleteCommand('list'), getCommand('k')])
   const result = new ResultBuffer()
   result.begin()
   result.bytes = failAllocation
   throws(() => store.apply(command, 0, command.length, result), RangeError)
   apply(store, putCommand('k', '2'))
-  assert.equal([store.sizeOf(utf8('list'), 'list'), store.pages, strayPages(store)], [500, pages, 0])
+  assert.equal([store.sizeOf(utf8('list'), 'list'), store.largeCollections, strayTrees(store)], [500, 1, 0])
 })
 
-test('a failed allocation while a read frees pages stops the replica', () => {
+test('a read of a large collection does not write to the open checkpoint, so its failure cannot corrupt that', () => {
   const store = new KeyValueStore()
-  const elements = Array.from({ length: 5000 }, (_, i) => `element ${i}`.padEnd(100))
+  const elements = Array.from({ length: 500 }, (_, i) => `element ${i}`)
   apply(store, collectionCommand('rpush', [utf8('list')], elements))
-  apply(store, deleteCommand('list'))
-  // While a checkpoint is written, each page is copied before it is freed.
   const incremental = store.capture()
-  const read = getCommand('k')
-  const results = new ResultWriter()
-  results.beginGroup()
-  withMethod(ChunkWriter.prototype, 'bytes', failAllocation, () => {
-    throws(() => results.read(store, read, 0, read.length), [ProtocolError, /allocation failed/])
-  })
+  withMethod(ChunkWriter.prototype, 'bytes', failAllocation, () => apply(store, collectionCommand('llen', ['list'])))
   incremental.release()
 })
 

@@ -1,204 +1,197 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { hashed, hashKey } from '../../src/consensus/engine/footprint.ts'
-import { readU32 } from '../../src/consensus/execution/bytes.ts'
-import { afterChild, afterEntry, countOf, type Entry, entryOf, numberOf } from '../../src/store/collections/entries.ts'
-import { Pages } from '../../src/store/collections/pages.ts'
-import { readRoot, type Top, writeRoot } from '../../src/store/collections/root.ts'
-import { EMPTY, type Span, scratch, viewOf } from '../../src/store/collections/spans.ts'
+import { BTree } from '../../src/store/collections/btree.ts'
+import { Entry, entryOf } from '../../src/store/collections/entries.ts'
+import { Branch, type Leaf, Leaves, type Node } from '../../src/store/collections/nodes.ts'
 import { Tree } from '../../src/store/collections/tree.ts'
-import { Table } from '../../src/store/table.ts'
+import { UndoLog } from '../../src/store/undo-log.ts'
 import { freshSeed, Random } from '../support/random.ts'
 import { volume } from '../support/volumes.ts'
 import { text, utf8 } from './support.ts'
 
-/** The trees of collections, against sorted arrays. */
+/** The trees of collections, against arrays. */
 const test = suite('tree')
 
-const NAME = new Uint8Array(16).fill(7)
+/** The key, which is empty in a list, and the value. */
+type Item = readonly [key: string, value: string]
 
-/** A tree that is written into its root and read again after each change, as commands do it. */
-class Kept {
-  readonly pages = new Pages(new Table())
-  readonly #isKeyed: boolean
-  #root = viewOf(
-    writeRoot({ type: 1, run: { name: null, next: 0 }, extra: new Uint8Array(0), tops: [NO_ENTRIES] }),
-  ).slice()
+/** A common key prefix that is a large part of a leaf. */
+const ALIKE = 'k'.repeat(1100)
 
-  constructor(isKeyed: boolean) {
-    this.#isKeyed = isKeyed
-  }
+const encoded = ([key, value]: Item, isKeyed: boolean) => entryOf(isKeyed ? utf8(key) : null, utf8(value))
+const shown = ({ key, value }: Entry) => `${text(key)}=${text(value)}`
+const totalsOf = ({ count, size, lo, hi }: Node) => [count, size, lo, hi]
+const heightOf = (node: Node): number => (node instanceof Branch ? 1 + heightOf(node.children[0] as Node) : 1)
 
-  get tree(): Tree {
-    const { run, tops } = readRoot(this.#root, 0, this.#root.length)
-    return new Tree(this.pages, run, () => NAME, tops[0]!, this.#isKeyed)
-  }
-
-  change(change: (tree: Tree) => void): void {
-    scratch.clear()
-    const { type, run, extra, tops } = readRoot(this.#root, 0, this.#root.length)
-    const tree = new Tree(this.pages, run, () => NAME, tops[0]!, this.#isKeyed)
-    change(tree)
-    this.#root = viewOf(writeRoot({ type, run, extra, tops: [tree] })).slice()
-    this.pages.free()
-  }
-
-  /** So the hash of the root covers all pages. */
-  assertHashed(): void {
-    const { run, tops } = readRoot(this.#root)
-    const { records } = this.pages.table
-    const counted = ({ bytes, start, end }: Span, level: number): number => {
-      let count = 0
-      for (let at = start; at < end; ) {
-        at = level === 0 ? afterEntry(bytes, at, this.#isKeyed) : afterChild(bytes, at)
-        if (level === 0) count++
-        else {
-          const record = this.pages.find(run.name as Uint8Array, numberOf(bytes, at))
-          const page = {
-            bytes: records.bytes(record),
-            start: records.valueStart(record),
-            end: records.valueEnd(record),
-          }
-          const inPage = counted(page, level - 1)
-          hashKey(page.bytes, page.start, page.end)
-          const named = [countOf(bytes, at), readU32(bytes, at - 8), readU32(bytes, at - 4)]
-          assert.equal(named, [inPage, hashed.lo, hashed.hi], 'a node names the count and the hash of its child')
-          count += inPage
-        }
-      }
-      return count
-    }
-    const [{ content, level, count }] = tops as [Top]
-    assert.is(counted(content, level), count)
-  }
+function treeOf(items: readonly Item[], isKeyed: boolean): BTree {
+  const nodes = new BTree(isKeyed, false)
+  const tree = new Tree(nodes, null)
+  for (const item of items) tree.insert(tree.count, encoded(item, isKeyed))
+  return nodes
 }
 
-/** An entry is valid until the next one. */
-const valuesOf = (entries: Iterable<Entry>) => Array.from(entries, ({ value }) => text(value))
+function leavesOf({ root }: BTree): Leaf[] {
+  const all: Leaf[] = []
+  const leaves = new Leaves(root)
+  for (let leaf = leaves.next(); leaf !== null; leaf = leaves.next()) all.push(leaf)
+  return all
+}
 
 /** Reports the first difference instead of printing both lists. */
-function assertSame(found: readonly string[], expected: readonly string[], where: string): void {
-  const at = expected.findIndex((one, at) => one !== found[at])
-  assert.ok(at < 0 && found.length === expected.length, `${where}: ${found.length} of ${expected.length}, at ${at}`)
+function assertSame(found: readonly string[], items: readonly Item[], where: string): void {
+  const at = items.findIndex(([key, value], at) => `${key}=${value}` !== found[at])
+  assert.ok(at < 0 && found.length === items.length, `${where}: ${found.length} of ${items.length}, at ${at}`)
 }
 
-const NO_ENTRIES = { level: 0, count: 0, content: EMPTY }
+function assertHolds(nodes: BTree, items: readonly Item[], where: string): void {
+  const tree = new Tree(nodes, null)
+  assertSame(Array.from(tree.entries(), shown), items, where)
+  assertSame(Array.from(tree.reversed(), shown).reverse(), items, where)
+  assert.equal(totalsOf(nodes.root), totalsOf(treeOf(items, nodes.isKeyed).root), `${where}: totals in another layout`)
+  if (nodes.isKeyed)
+    assert.ok(
+      items.every(([key], rank) => tree.find(utf8(key)) === rank),
+      `${where}: a key is lost`,
+    )
+}
 
-const randomValue = (random: Random) => 'v'.repeat(random.chance(0.02) ? random.below(3000) : random.below(30))
+/** Makes the same random change to a tree and to its model. */
+function change(random: Random, tree: Tree, items: Item[], isKeyed: boolean, growth: number): void {
+  const newValue = () => `${random.below(10)}`.repeat(random.chance(0.03) ? random.below(6000) : 8 * random.below(3))
+  const rank = random.pick([0, items.length, random.below(items.length + 1)])
+  if (!random.chance(growth)) {
+    const count = random.chance(0.1) ? random.below(random.chance(0.02) ? 2 * items.length + 1 : 300) : 1
+    const from = rank === items.length ? Math.max(0, rank - count) : rank
+    const removed = items.splice(from, count)
+    if (isKeyed && removed.length === 1) assert.ok(tree.delete(utf8((removed[0] as Item)[0])))
+    else tree.splice(from, from + removed.length)
+  } else if (isKeyed) {
+    for (let left = random.chance(0.1) ? 40 : 1; left > 0; left--) {
+      const item: Item = [`${random.chance(0.03) ? ALIKE : ''}${random.below(5000)}`, newValue()]
+      const next = items.findIndex(([key]) => key >= item[0])
+      const isNew = items[next]?.[0] !== item[0]
+      items.splice(next < 0 ? items.length : next, isNew ? 0 : 1, item)
+      assert.is(tree.put(utf8(item[0]), encoded(item, true)), isNew)
+    }
+  } else {
+    const added = Array.from({ length: random.chance(0.1) ? random.below(100) : 1 }, (): Item => ['', newValue()])
+    const removed = items.splice(rank, random.chance(0.2) ? 1 : 0, ...added)
+    const entries = added.map((item) => encoded(item, false))
+    tree.splice(rank, rank + removed.length, entries)
+  }
+}
 
-/** A common key prefix that is longer than a node is meant to hold. */
-const ALIKE = 'k'.repeat(1100)
+for (const isKeyed of [false, true]) {
+  const kind = isKeyed ? 'a tree with keys' : 'a list'
+
+  test(`${kind} behaves like an array while it grows and shrinks, and a rollback restores it`, () => {
+    const seed = freshSeed()
+    const random = new Random(seed)
+    const [nodes, log] = [new BTree(isKeyed, false), new UndoLog()]
+    let items: Item[] = []
+    const rounds = 200
+    for (let round = 0; round < rounds; round++) {
+      const isDone = random.chance(0.6)
+      const before = [...items]
+      log.begin()
+      const growth = isDone && round < 0.7 * rounds ? 0.95 : 0.4
+      for (let left = random.below(20); left > 0; left--) change(random, new Tree(nodes, log), items, isKeyed, growth)
+      log.end(isDone)
+      if (!isDone) items = before
+      assert.is(nodes.root.count, items.length, `EPAXOS_SEED=${seed} round ${round}`)
+      if (round % 20 === 19) assertHolds(nodes, items, `EPAXOS_SEED=${seed} round ${round}`)
+    }
+    volume('attempts on trees', rounds)
+  })
+
+  test(`${kind} and its copies change independently, and leave the leaves of a snapshot alone`, () => {
+    const seed = freshSeed()
+    const random = new Random(seed)
+    const first = { nodes: new BTree(isKeyed, false), items: [] as Item[] }
+    const all = [first]
+    const changeAny = () => {
+      const { nodes, items } = random.pick([first, ...all])
+      change(random, new Tree(nodes, null), items, isKeyed, 0.9)
+    }
+    for (let round = 0; round < 3; round++) {
+      for (let i = 0; i < 80; i++) changeAny()
+      const [expected, leaves] = [[...first.items], first.nodes.freeze()]
+      const found: string[] = []
+      const entry = new Entry()
+      for (let leaf = leaves.next(); leaf !== null; leaf = leaves.next()) {
+        changeAny()
+        if (found.length === 0) all.push({ nodes: first.nodes.copy(), items: [...first.items] })
+        for (let index = 0; index < leaf.count; index++) {
+          entry.read(leaf.bytes, leaf.startOf(index), isKeyed)
+          found.push(shown(entry))
+        }
+        first.nodes.thaw(leaf)
+      }
+      first.nodes.unfreeze()
+      assertSame(found, expected, `EPAXOS_SEED=${seed} snapshot`)
+    }
+    for (const { nodes, items } of all) assertHolds(nodes, items, `EPAXOS_SEED=${seed}`)
+  })
+}
+
+test('a leaf that a rollback puts back is found, although its neighbours were divided anew meanwhile', () => {
+  const items = Array.from({ length: 600 }, (_, i): Item => [`${1000 + i}`, 'v'.repeat(200)])
+  const [nodes, log] = [treeOf(items, true), new UndoLog()]
+  const tree = new Tree(nodes, log)
+  log.begin()
+  tree.splice(100, 500)
+  for (let i = 1100; i < 1500; i += 3) tree.put(utf8(`${i}x`), entryOf(utf8(`${i}x`), utf8('w'.repeat(300))))
+  log.end(false)
+  assertHolds(nodes, items, 'after the rollback')
+})
+
+test('a leaf is copied only while a snapshot still needs it', () => {
+  const nodes = treeOf(new Array(1000).fill(['', 'element']), false)
+  const set = (rank: number) => new Tree(nodes, null).splice(rank, rank + 1, [entryOf(null, utf8('changed'))])
+  const before = leavesOf(nodes)
+  nodes.thaw(nodes.freeze().next() as Leaf)
+  set(0)
+  set(300)
+  nodes.unfreeze()
+  set(999)
+  const isSame = leavesOf(nodes).map((leaf, index) => leaf === before[index])
+  assert.equal(isSame, [true, false, true, true])
+})
+
+test('reordering a list changes its sum, also if all pairs of neighbours stay or the order is Thue-Morse', () => {
+  const sumOf = (letters: string) => {
+    const items = Array.from(letters, (letter): Item => ['', letter])
+    return totalsOf(treeOf(items, false).root)
+  }
+  const mirrored = (letters: string) => letters.replace(/./g, (letter) => (letter === 'a' ? 'b' : 'a'))
+  let thueMorse = 'a'
+  while (thueMorse.length < 2048) thueMorse += mirrored(thueMorse)
+  assert.not.equal(sumOf('ab'), sumOf('ba'))
+  assert.not.equal(sumOf('abaca'), sumOf('acaba'))
+  assert.not.equal(sumOf(thueMorse), sumOf(mirrored(thueMorse)))
+})
 
 test('stays shallow when long keys share a prefix, in any insertion order', () => {
   const count = 512
   for (const numberAt of [(i: number) => i, (i: number) => count - i, (i: number) => (i * 197) % count]) {
-    const kept = new Kept(true)
+    const nodes = new BTree(true, false)
     for (let i = 0; i < count; i++) {
       const key = utf8(ALIKE + String(numberAt(i)).padStart(3, '0'))
-      kept.change((tree) => tree.put(key, entryOf(key, utf8(''))))
+      new Tree(nodes, null).put(key, entryOf(key, utf8('')))
     }
-    kept.assertHashed()
-    assert.is(kept.tree.count, count)
-    assert.ok(kept.tree.level <= Math.log2(count) + 1, `${kept.tree.level} levels`)
+    assert.is(nodes.root.count, count)
+    assert.ok(heightOf(nodes.root) <= 3, `${heightOf(nodes.root)} levels`)
   }
 })
 
-for (const [what, rounds, grows] of [
-  ['small', 300, 0.5],
-  ['growing', 4000, 0.8],
-  ['growing and shrinking', 6000, 0.5],
-] as const) {
-  test(`a list behaves like an array: ${what}`, () => {
-    const seed = freshSeed()
-    const random = new Random(seed)
-    const kept = new Kept(false)
-    const model: string[] = []
-    for (let round = 0; round < rounds; round++) {
-      const isShrinking = what === 'growing and shrinking' && round > rounds / 2
-      const place = random.pick([0, model.length, random.below(model.length + 1)])
-      if (random.chance(isShrinking ? 0.3 : grows)) {
-        const added = Array.from({ length: random.chance(0.05) ? random.below(100) : 1 }, () => randomValue(random))
-        const until = random.chance(0.1) ? Math.min(model.length, place + 1) : place
-        model.splice(place, until - place, ...added)
-        kept.change((tree) =>
-          tree.splice(
-            place,
-            until,
-            added.map((value) => entryOf(null, utf8(value))),
-          ),
-        )
-      } else {
-        const until = Math.min(model.length, place + (random.chance(0.02) ? random.below(500) : 1))
-        model.splice(place, until - place)
-        kept.change((tree) => tree.splice(place, until))
-      }
-      const { tree } = kept
-      assert.is(tree.count, model.length, `EPAXOS_SEED=${seed} round ${round}`)
-      if (round % 50 > 0) continue
-      kept.assertHashed()
-      assertSame(valuesOf(tree.entries()), model, `EPAXOS_SEED=${seed}`)
-      assertSame(valuesOf(tree.reversed()), [...model].reverse(), `EPAXOS_SEED=${seed}`)
-      const from = random.below(model.length + 1)
-      const to = from + random.below(model.length - from + 1)
-      assertSame(valuesOf(tree.entries(from, to)), model.slice(from, to), `EPAXOS_SEED=${seed}`)
-      assertSame(valuesOf(tree.reversed(from, to)), model.slice(from, to).reverse(), `EPAXOS_SEED=${seed}`)
-      if (from < model.length) assert.is(text(tree.at(from).value), model[from])
-    }
-    kept.change((tree) => tree.splice(0, tree.count))
-    kept.pages.free(1e6)
-    assert.is(kept.pages.table.size, 0, 'each page belongs to the tree')
-    volume('changes of trees', rounds)
-  })
-
-  test(`a map behaves like a sorted map: ${what}`, () => {
-    const seed = freshSeed()
-    const random = new Random(seed)
-    const kept = new Kept(true)
-    const model = new Map<string, string>()
-    const sorted = () => [...model.keys()].sort()
-    const keyOf = () => {
-      const key = `${random.below(what === 'small' ? 20 : 3000)}`
-      if (random.chance(0.03)) return ALIKE + key
-      return random.chance(0.01) ? key.repeat(200) : key
-    }
-    for (let round = 0; round < rounds; round++) {
-      const isShrinking = what === 'growing and shrinking' && round > rounds / 2
-      const key = keyOf()
-      if (random.chance(isShrinking ? 0.2 : 0.8)) {
-        const value = randomValue(random)
-        const isNew = !model.has(key)
-        model.set(key, value)
-        kept.change((tree) => assert.is(tree.put(utf8(key), entryOf(utf8(key), utf8(value))), isNew))
-      } else if (random.chance(0.98)) {
-        const isThere = model.delete(key)
-        kept.change((tree) => assert.is(tree.delete(utf8(key)), isThere))
-      } else {
-        const from = random.below(model.size + 1)
-        const to = from + random.below(Math.min(300, model.size - from + 1))
-        for (const one of sorted().slice(from, to)) model.delete(one)
-        kept.change((tree) => tree.splice(from, to))
-      }
-      const { tree } = kept
-      const found = tree.get(utf8(key))
-      assert.is(found && text(found), model.get(key) ?? null, `EPAXOS_SEED=${seed} round ${round}`)
-      if (round % 50 > 0) continue
-      kept.assertHashed()
-      const keys = sorted()
-      assertSame(
-        Array.from(tree.entries(), ({ key }) => text(key)),
-        keys,
-        `EPAXOS_SEED=${seed} round ${round}`,
-      )
-      const other = keyOf()
-      const place = keys.findIndex((one) => one >= other)
-      const expected = place < 0 ? keys.length : place
-      assert.is(tree.find(utf8(other)), model.has(other) ? expected : ~expected)
-    }
-    kept.change((tree) => tree.splice(0, tree.count))
-    kept.pages.free(1e6)
-    assert.is(kept.pages.table.size, 0, 'each page belongs to the tree')
-    volume('changes of trees', rounds)
-  })
-}
+test('gives memory back when most entries are removed one by one', () => {
+  const items = Array.from({ length: 5000 }, (_, i): Item => [`${10_000 + i}`, 'v'.repeat(30)])
+  const nodes = treeOf(items, true)
+  const tree = new Tree(nodes, null)
+  for (const [rank, [key]] of items.entries()) if (rank % 50 > 0) tree.delete(utf8(key))
+  const leaves = leavesOf(nodes)
+  const allocated = leaves.reduce((sum, { bytes }) => sum + bytes.length, 0)
+  assert.ok(leaves.length < 10 && allocated < 3 * nodes.root.size, `${leaves.length} leaves with ${allocated} bytes`)
+})
 
 test.run()

@@ -6,7 +6,6 @@ import { readDataCommand } from '../redis/data-command.ts'
 import type { DataCommand } from '../redis/row.ts'
 import type { Table } from '../table.ts'
 import { CommandContext } from './command-context.ts'
-import type { Pages } from './pages.ts'
 import { ReplyWriter } from './reply-writer.ts'
 import { scratch } from './spans.ts'
 
@@ -37,9 +36,9 @@ export function applyCollection(table: Table, item: ItemRange, result: ResultBuf
 export function runCommand(table: Table, command: DataCommand): Uint8Array | null {
   scratch.clear()
   charge(command)
-  const context = new CommandContext(table, table.collections as Pages, command, reply)
+  const context = new CommandContext(table, command, reply)
   // The command may find an error, or read the time, after its first change.
-  if (command.row.isWrite) table.attempt(() => run(command, context))
+  if (command.row.isWrite) runAtomically(table, command, context)
   else run(command, context)
   meter.releaseScratch()
   return context.lacksTime ? null : reply.written
@@ -52,6 +51,16 @@ function charge({ keys, args }: DataCommand): void {
   for (const arg of args) bytes += arg.length
   meter.spend(CALL_WORK)
   meter.reserveScratch(ARGUMENT_BYTES * (keys.length + args.length) + bytes)
+}
+
+function runAtomically({ undo }: Table, command: DataCommand, context: CommandContext): void {
+  let isDone = false
+  undo.begin()
+  try {
+    isDone = run(command, context)
+  } finally {
+    undo.end(isDone)
+  }
 }
 
 /** Returns whether the command succeeded; otherwise the reply is its error. */

@@ -1,88 +1,110 @@
 import { hashed, hashKey } from '../../consensus/engine/footprint.ts'
 import { equalBytes, latin1 } from '../../consensus/execution/bytes.ts'
+import { meter } from '../meter.ts'
 import type { Table } from '../table.ts'
-import type { Pages } from './pages.ts'
-import { expiredUntil, type Root, readRoot, type Top, timeBytes, writeRoot } from './root.ts'
-import { copyOf, EMPTY, scratch } from './spans.ts'
-import { type NameRun, Tree } from './tree.ts'
+import { BTree } from './btree.ts'
+import {
+  expiredUntil,
+  extraEnd,
+  HEADER_BYTES,
+  idOf,
+  isLarge,
+  LIST,
+  logicalSize,
+  readInlineTrees,
+  setId,
+  type Trees,
+  TYPES,
+  type TypeName,
+  timeBytes,
+  writeRoot,
+} from './root.ts'
+import { Tree } from './tree.ts'
 
-/** The types of collections, as `TYPE` names them; a record has the position in this list. */
-export const TYPES = ['hash', 'set', 'zset', 'list', 'stream'] as const
-export type TypeName = (typeof TYPES)[number]
+export { TYPES, type TypeName }
 
-/** Of each type, whether its trees have keys. */
-const TREES: { readonly [name in TypeName]: readonly boolean[] } = {
-  /** Fields with their values, and with when they end; and the times with their fields. */
-  hash: [true, true, true],
-  set: [true],
-  /** Members with their scores; and the scores with their members. */
-  zset: [true, true],
-  list: [false],
-  /** Entries, groups, consumers, and what these have not acknowledged: by id, and by consumer. */
-  stream: [true, true, true, true, true],
-}
-
-const NO_ENTRIES: Top = { level: 0, count: 0, content: EMPTY }
 const NOTHING = new Uint8Array(0)
 
-/** A collection under a key of the store, as a command sees it. */
+/** The id of a collection whose trees are not in the storage. */
+const NO_ID = 0
+
+/**
+ * The collection at a key, as one command sees it. A command that changes it must call {@link save} afterwards, or fail
+ * so that it is rolled back. The trees of each type, by index:
+ * - hash: the fields with their values; the fields with their expiry times; the expiry times with their fields
+ * - set: the members
+ * - zset: the members with their scores; the scores with their members
+ * - list: the elements, without keys
+ * - stream: the entries; the groups; the consumers; the pending entries by id; the pending entries by consumer
+ */
 export class Collection {
   readonly type: TypeName
-  /** What the type keeps besides the trees: at most 255 bytes. */
+  /** What the type keeps besides the trees: at most 127 bytes. Replace the array instead of changing it. */
   extra: Uint8Array
   readonly #table: Table
   readonly #key: Uint8Array
-  readonly #root: Root
-  readonly #pages: Pages
-  readonly #nameRun: NameRun
-  readonly #trees: (Tree | undefined)[] = []
+  readonly #type: number
+  readonly #nodes: Trees
+  #id: number
+  /** Whether the trees existed before this command, so that a rollback must restore them. */
+  readonly #wasLarge: boolean
+  #elements: Tree | null = null
+  #others: (Tree | undefined)[] | null = null
+  /** The extra bytes and the number of elements when the collection was opened. */
+  readonly #firstExtra: Uint8Array
+  readonly #firstCount: number
 
-  private constructor(table: Table, pages: Pages, key: Uint8Array, nameRun: NameRun, root: Root) {
-    this.type = typeOf(root)
-    this.extra = root.extra
-    this.#pages = pages
-    this.#nameRun = nameRun
+  private constructor(table: Table, key: Uint8Array, type: number, extra: Uint8Array, nodes: Trees, id: number) {
+    this.type = TYPES[type] as TypeName
+    this.extra = extra
     this.#table = table
     this.#key = key
-    this.#root = root
+    this.#type = type
+    this.#nodes = nodes
+    this.#id = id
+    this.#wasLarge = id !== NO_ID
+    this.#firstExtra = extra
+    this.#firstCount = nodes[0]?.root.count ?? 0
   }
 
-  /** The collection of a record. */
-  static of(table: Table, pages: Pages, key: Uint8Array, nameRun: NameRun, record: number): Collection {
+  /** Opens the collection of a record. Call `Table.preserve` first in order to change it. */
+  static of(table: Table, key: Uint8Array, record: number): Collection {
     const { records } = table
-    const [start, end] = [records.valueStart(record), records.valueEnd(record)]
-    // Its own bytes stay as they are when the record changes.
-    const own = copyOf({ bytes: records.bytes(record), start, end })
-    const root = readRoot(own.bytes, own.start, own.end)
-    return new Collection(table, pages, key, nameRun, root)
+    const bytes = records.bytes(record)
+    const start = records.valueStart(record)
+    const end = extraEnd(bytes, start)
+    const type = bytes[start] as number
+    const extra = end === start + HEADER_BYTES ? NOTHING : bytes.slice(start + HEADER_BYTES, end)
+    if (isLarge(bytes, start)) {
+      return new Collection(table, key, type, extra, table.collections.treesOf(bytes, start), idOf(bytes, start))
+    }
+    const valueEnd = records.valueEnd(record)
+    meter.reserveScratch(valueEnd - start)
+    return new Collection(table, key, type, extra, readInlineTrees(bytes, start, valueEnd), NO_ID)
   }
 
-  /** A new one, which no key has before {@link save}. */
-  static make(table: Table, pages: Pages, key: Uint8Array, nameRun: NameRun, type: TypeName): Collection {
-    const root = { type: TYPES.indexOf(type), run: { name: null, next: 0 }, extra: NOTHING, tops: [] }
-    return new Collection(table, pages, key, nameRun, root)
+  /** Creates an empty collection, which no key has before {@link save}. */
+  static make(table: Table, key: Uint8Array, type: TypeName): Collection {
+    return new Collection(table, key, TYPES.indexOf(type), NOTHING, [], NO_ID)
   }
 
   /** The first tree, which has all elements. */
   get elements(): Tree {
-    return this.tree(0)
+    this.#elements ??= this.#open(0)
+    return this.#elements
   }
 
-  /** The one at this position among those of the type. */
-  tree(at: number): Tree {
-    const present = this.#trees[at]
-    if (present !== undefined) return present
-    const isKeyed = TREES[this.type][at] as boolean
-    // Empty ones at the end are not written.
-    const tree = new Tree(this.#pages, this.#root.run, this.#nameRun, this.#root.tops[at] ?? NO_ENTRIES, isKeyed)
-    this.#trees[at] = tree
-    return tree
+  tree(index: number): Tree {
+    if (index === 0) return this.elements
+    this.#others ??= []
+    this.#others[index] ??= this.#open(index)
+    return this.#others[index]
   }
 
   /** The number of elements, without the fields of a hash that have expired but are still stored. */
   get count(): number {
     const untilMs = this.type === 'hash' ? expiredUntil(this) : 0
-    return this.elements.count - (untilMs === 0 ? 0 : this.fieldsDueAt(untilMs))
+    return (this.#nodes[0]?.root.count ?? 0) - (untilMs === 0 ? 0 : this.fieldsDueAt(untilMs))
   }
 
   /** How many stored fields of a hash have an expiry time up to `timeMs`. */
@@ -91,84 +113,93 @@ export class Collection {
     return ~this.tree(2).find(timeBytes(timeMs + 1))
   }
 
-  /** Writes the record after a change. A collection without elements ends, unless it is a stream. */
+  /** Writes the record after a change. A collection without elements is deleted, unless it is a stream. */
   save(): void {
     const table = this.#table
     const key = this.#key
     if (this.count === 0 && this.type !== 'stream') {
-      for (const at of TREES[this.type].keys()) this.tree(at).splice(0, this.tree(at).count)
-      table.remove(key, 0, key.length, false, true)
+      this.#id = NO_ID
+      table.remove(key, 0, key.length)
       return
     }
-    const { type, run, tops } = this.#root
-    const present = TREES[this.type].map((_, at) => this.#trees[at] ?? tops[at] ?? NO_ENTRIES)
-    while (present.at(-1)?.count === 0) present.pop()
-    const { bytes, start, end } = writeRoot({ type, run, extra: this.extra, tops: present })
-    const expiresAt = table.records.expiresAt(table.find(key, 0, key.length))
-    table.put(key, 0, key.length, bytes, start, end, expiresAt, 0, true, this.#hasOnlyGroupChanges)
+    const { bytes, start, end } = writeRoot(this.#type, this.extra, this.#nodes)
+    if (!isLarge(bytes, start)) this.#id = NO_ID
+    else {
+      if (this.#id === NO_ID) this.#id = table.collections.offer(this.#nodes)
+      setId(bytes, start, this.#id)
+    }
+    table.putCollection(key, bytes, start, end, this.#hasOnlyGroupChanges)
+  }
+
+  /** A hash of the entries and the extra bytes of a stream, without its consumer groups. */
+  get entriesHash(): readonly [lo: number, hi: number] {
+    const root = this.#nodes[0]?.root
+    hashKey(this.extra)
+    return [hashed.lo ^ (root?.lo ?? 0), hashed.hi ^ (root?.hi ?? 0)]
+  }
+
+  #open(index: number): Tree {
+    const nodes = this.#nodes[index] ?? new BTree(this.#type !== LIST, !this.#wasLarge && this.#id === NO_ID)
+    this.#nodes[index] = nodes
+    return new Tree(nodes, this.#wasLarge ? this.#table.undo : null)
   }
 
   /** Whether this is a stream whose entries are unchanged: an addition changes `extra`, and a removal the count. */
   get #hasOnlyGroupChanges(): boolean {
-    const { extra, tops } = this.#root
-    if (this.type !== 'stream' || this.count !== (tops[0]?.count ?? 0)) return false
-    return equalBytes(extra, 0, extra.length, this.extra, 0, this.extra.length)
+    if (this.type !== 'stream' || this.count !== this.#firstCount) return false
+    return equalBytes(this.#firstExtra, 0, this.#firstExtra.length, this.extra, 0, this.extra.length)
   }
+}
+
+/** Returns the value for a copy of a collection record, which must be put next. The two share their nodes at first. */
+export function copyCollection(table: Table, record: number): Uint8Array {
+  const { records, collections } = table
+  const value = records.bytes(record).slice(records.valueStart(record), records.valueEnd(record))
+  // Later changes of either collection may copy all nodes.
+  meter.reserve(logicalSize(value, 0))
+  if (isLarge(value, 0)) setId(value, 0, collections.offer(collections.treesOf(value, 0).map((tree) => tree?.copy())))
+  return value
 }
 
 /**
  * The 64-bit hash by which `WATCH` and the condition `unchanged` recognize the contents of a record. For a stream it
  * leaves out the consumer groups, as Redis does: even a consumer that polls in vain changes its idle time.
  */
-export function contentHash({ records }: Table, record: number): readonly [lo: number, hi: number] {
-  const [bytes, start] = [records.bytes(record), records.valueStart(record)]
-  if (!records.isCollection(record) || TYPES[bytes[start] as number] !== 'stream') {
-    return [records.shareLo(record), records.shareHi(record)]
-  }
-  const { extra, tops } = readRoot(bytes, start, records.valueEnd(record))
-  const { content } = tops[0] ?? NO_ENTRIES
-  hashKey(extra)
-  const { lo, hi } = hashed
-  hashKey(content.bytes, content.start, content.end)
-  return [lo ^ hashed.lo, hi ^ hashed.hi]
+export function contentHash(table: Table, record: number): readonly [lo: number, hi: number] {
+  const { records } = table
+  if (typeOf(table, record) === 'stream') return Collection.of(table, NOTHING, record).entriesHash
+  return [records.shareLo(record), records.shareHi(record)]
 }
 
-/** What changes when the stream of a key gets entries, or loses a group; empty if the key has no stream. */
+/** Opens the collection at a key; null if the key holds none of this type. */
+export function collectionAt(table: Table, key: Uint8Array, type: TypeName): Collection | null {
+  const record = table.find(key, 0, key.length)
+  return typeOf(table, record) === type ? Collection.of(table, key, record) : null
+}
+
+/** A value that changes when the stream at a key gains entries or loses a group; empty if the key holds no stream. */
 export function progressOf(table: Table, key: Uint8Array): string {
-  if (typeAt(table, key) !== 'stream') return ''
-  const { records } = table
-  const record = table.find(key, 0, key.length)
-  const { extra, tops } = readRoot(records.bytes(record), records.valueStart(record), records.valueEnd(record))
-  // It has the last id, and how many entries were ever added.
-  return `${latin1(extra)} ${tops[1]?.count ?? 0}`
+  const stream = collectionAt(table, key, 'stream')
+  // The extra bytes hold the last id, and how many entries were ever added.
+  return stream === null ? '' : `${latin1(stream.extra)} ${stream.tree(1).count}`
 }
 
-/** How many stored fields of the hash of a key have an expiry time up to `timeMs`. Not during a command. */
-export function fieldsDue(table: Table, pages: Pages, key: Uint8Array, timeMs: number): number {
-  if (typeAt(table, key) !== 'hash') return 0
-  scratch.clear()
-  const record = table.find(key, 0, key.length)
-  return Collection.of(table, pages, key, () => NOTHING, record).fieldsDueAt(timeMs)
+/** How many stored fields of the hash at a key have an expiry time up to `timeMs`. */
+export function fieldsDue(table: Table, key: Uint8Array, timeMs: number): number {
+  return collectionAt(table, key, 'hash')?.fieldsDueAt(timeMs) ?? 0
 }
 
-/** The type of the collection of a key; null if the key has none. */
+/** The type of the collection at a key; null if the key holds none. */
 export function typeAt(table: Table, key: Uint8Array): TypeName | null {
-  const { records } = table
-  const record = table.find(key, 0, key.length)
+  return typeOf(table, table.find(key, 0, key.length))
+}
+
+/** The number of stored elements of the collection at a key; 0 if the key holds none of this type. */
+export function sizeOf(table: Table, key: Uint8Array, type: TypeName): number {
+  return collectionAt(table, key, type)?.elements.count ?? 0
+}
+
+function typeOf({ records }: Table, record: number): TypeName | null {
   if (record < 0 || !records.isCollection(record)) return null
   return TYPES[records.bytes(record)[records.valueStart(record)] as number] as TypeName
-}
-
-/** How many elements the collection of a key has; 0 if the key has none of this type. */
-export function sizeOf(table: Table, key: Uint8Array, type: TypeName): number {
-  const { records } = table
-  const record = table.find(key, 0, key.length)
-  if (record < 0 || !records.isCollection(record)) return 0
-  const root = readRoot(records.bytes(record), records.valueStart(record), records.valueEnd(record))
-  return typeOf(root) === type ? (root.tops[0]?.count ?? 0) : 0
-}
-
-/** The type of a record that is a collection. */
-export function typeOf({ type }: Pick<Root, 'type'>): TypeName {
-  return TYPES[type] as TypeName
 }

@@ -4,9 +4,7 @@ import type { DataCommand } from '../redis/row.ts'
 import type { Roles } from '../roles.ts'
 import type { Table } from '../table.ts'
 import { Collection, type TypeName } from './collection.ts'
-import type { Pages } from './pages.ts'
 import type { ReplyWriter } from './reply-writer.ts'
-import { type CommandStamp, nameFor } from './root.ts'
 import { readScore } from './scores.ts'
 
 export { NO_INTEGER, ReplyError, SYNTAX }
@@ -24,18 +22,17 @@ export class CommandContext extends Arguments {
   /** The command has read {@link nowMs}, and was stamped without a time: its outcome is `noTime`. */
   lacksTime = false
   readonly #table: Table
-  readonly #pages: Pages
-  readonly #moment: CommandStamp
+  readonly #moment: Pick<DataCommand, 'nowMs' | 'seed'>
   readonly #isWide: boolean
+  readonly #isWrite: boolean
   #random = 0
-  #names = 0
 
-  constructor(table: Table, pages: Pages, command: DataCommand, out: ReplyWriter) {
+  constructor(table: Table, command: DataCommand, out: ReplyWriter) {
     super(command.row.name, command.args)
     this.#table = table
-    this.#pages = pages
     this.#moment = command
     this.#isWide = command.isWide
+    this.#isWrite = command.row.isWrite
     this.keys = command.keys
     this.database = command.database
     this.roles = command.roles
@@ -45,11 +42,6 @@ export class CommandContext extends Arguments {
   /** The table of all keys. A handler may access only {@link keys}, unless its row covers all keys. */
   get table(): Table {
     return this.#table
-  }
-
-  /** The time and the seed of the command, from which the names of new pages are derived. */
-  get stamp(): CommandStamp {
-    return this.#moment
   }
 
   /** The agreed time of the command, in ms since 1970. Throws a {@link ReplyError} if it has none. */
@@ -84,7 +76,7 @@ export class CommandContext extends Arguments {
 
   /** A new collection for a key, which has none until it is saved. */
   make(key: Uint8Array, type: TypeName): Collection {
-    return Collection.make(this.#table, this.#pages, key, () => nameFor(key, this.#moment, this.#names++), type)
+    return Collection.make(this.#table, key, type)
   }
 
   /** The first key has this instead of whatever it had, and no TTL; it ends if this is empty. Replies with its size. */
@@ -135,7 +127,8 @@ export class CommandContext extends Arguments {
     if (!records.isCollection(record)) {
       return records.bytes(record).subarray(records.valueStart(record), records.valueEnd(record))
     }
-    return Collection.of(table, this.#pages, key, () => nameFor(key, this.#moment, this.#names++), record)
+    if (this.#isWrite) table.preserve(record)
+    return Collection.of(table, key, record)
   }
 
   score(at: number, problem = NO_FLOAT): number {

@@ -2,11 +2,9 @@ import { equalBytes, latin1, readU32, readU64, writeU32, writeU64 } from '../../
 import { meter } from '../meter.ts'
 import { concatenated } from '../scratch.ts'
 import type { Table } from '../table.ts'
-import { Collection, typeAt } from './collection.ts'
+import { collectionAt } from './collection.ts'
 import { type CommandContext, ReplyError } from './command-context.ts'
 import { type Entry, entryOf } from './entries.ts'
-import type { Pages } from './pages.ts'
-import { scratch } from './spans.ts'
 import { Stream } from './stream.ts'
 import { FIRST_ID, ID_BYTES, type Id, LAST_ID } from './stream-ids.ts'
 import type { Tree } from './tree.ts'
@@ -247,12 +245,9 @@ export function findGroup(
  * Call it between commands.
  */
 export function undeliveredOf(table: Table, key: Uint8Array, name: Uint8Array): number | null {
-  if (typeAt(table, key) !== 'stream') return null
-  scratch.clear()
-  // Only a write asks for the name of new pages.
-  const found = Collection.of(table, table.collections as Pages, key, () => NOTHING, table.find(key, 0, key.length))
-  const value = found.tree(1).get(name)
-  if (value === null) return null
+  const found = collectionAt(table, key, 'stream')
+  const value = found?.tree(1).get(name) ?? null
+  if (found === null || value === null) return null
   const stream = new Stream(found)
   return found.count - stream.ranksOf(FIRST_ID, ConsumerGroup.of(stream, { key: name, value }).last)[1]
 }

@@ -1,23 +1,19 @@
-import { copyBytes, readU16, readU32, writeU16, writeU32 } from '../../consensus/execution/bytes.ts'
-import { lengthOf, type Span, scratch } from './spans.ts'
+import { copyBytes } from '../../consensus/execution/bytes.ts'
+import { meter } from '../meter.ts'
+import { type Span, scratch } from './spans.ts'
 
 const NO_BYTES = new Uint8Array(0)
 
 /**
- * What nodes consist of: entries, one after the other.
- *
- * An entry of a leaf is `length of the key, key, length of the value, value`; those of lists have no key. An entry of a
- * node above is `length of the separator, separator, child`: all keys from the separator on are in that child, up to
- * the next separator. A child is `u48 number of its page, u32 count of all entries in it, u64 hash of its page`.
- *
- * A length takes 7 bits per byte, the lowest first; its last byte is below 128.
+ * The position of one entry of a tree. An entry is encoded as `key length, key, value length, value`; the entries of
+ * lists have only the last two. A length takes 7 bits per byte, the lowest first; its last byte is below 128.
  */
 export class Entry {
   bytes: Uint8Array = NO_BYTES
   keyStart = 0
   keyEnd = 0
   valueStart = 0
-  /** Where the next entry begins. */
+  /** Where the value, and so the entry, ends. */
   end = 0
 
   /** A view, valid until the collection changes. */
@@ -25,12 +21,12 @@ export class Entry {
     return this.bytes.subarray(this.keyStart, this.keyEnd)
   }
 
-  /** Like {@link key}. */
+  /** A view, valid until the collection changes. */
   get value(): Uint8Array {
     return this.bytes.subarray(this.valueStart, this.end)
   }
 
-  /** Reads the entry of a leaf that begins at `at`. */
+  /** Reads the entry that begins at `at`. */
   read(bytes: Uint8Array, at: number, isKeyed: boolean): void {
     this.bytes = bytes
     this.keyStart = this.keyEnd = at
@@ -43,13 +39,13 @@ export class Entry {
   }
 }
 
-/** Entries with keys, in their order. */
+/** An iterator over entries that allocates nothing per step. */
 export interface Walk {
-  /** Valid until the next step; null at the end. */
+  /** Returns an entry that is valid until the next step; null at the end. */
   next(): Entry | null
 }
 
-/** A length of up to 28 bits. */
+/** Reads a length of up to 28 bits. */
 export function readLength(bytes: Uint8Array, at: number): number {
   const first = bytes[at] as number
   if (first < 0x80) return first
@@ -69,10 +65,18 @@ export function afterLength(bytes: Uint8Array, at: number): number {
 
 /** Returns where the length ends. */
 export function writeLength(bytes: Uint8Array, at: number, length: number): number {
-  let [end, rest] = [at, length]
+  let end = at
+  let rest = length
   for (; rest >= 0x80; rest >>>= 7) bytes[end++] = (rest & 0x7f) | 0x80
   bytes[end++] = rest
   return end
+}
+
+/** Writes `source[start, end)` behind its length, and returns where it ends. */
+export function writeBytes(source: Uint8Array, start: number, end: number, target: Uint8Array, at: number): number {
+  const first = writeLength(target, at, end - start)
+  copyBytes(source, start, end, target, first)
+  return first + end - start
 }
 
 export function sizeOfLength(length: number): number {
@@ -81,77 +85,27 @@ export function sizeOfLength(length: number): number {
   return length < 0x20_0000 ? 3 : 4
 }
 
-/** Where the entry of a leaf ends that begins at `at`. */
+/** Where the entry ends that begins at `at`. */
 export function afterEntry(bytes: Uint8Array, at: number, isKeyed: boolean): number {
   const keyEnd = isKeyed ? afterLength(bytes, at) + readLength(bytes, at) : at
   return afterLength(bytes, keyEnd) + readLength(bytes, keyEnd)
 }
 
-/** @param key null in a list */
+/** Encodes an entry in the scratch memory. The key is null for a list. */
 export function entryOf(key: Uint8Array | null, value: Uint8Array): Span {
   const keyBytes = key === null ? 0 : sizeOfLength(key.length) + key.length
   const size = keyBytes + sizeOfLength(value.length) + value.length
+  meter.reserveScratch(size)
   const start = scratch.reserve(size)
   const { bytes } = scratch
-  if (key !== null) copyBytes(key, 0, key.length, bytes, writeLength(bytes, start, key.length))
-  copyBytes(value, 0, value.length, bytes, writeLength(bytes, start + keyBytes, value.length))
+  if (key !== null) writeBytes(key, 0, key.length, bytes, start)
+  writeBytes(value, 0, value.length, bytes, start + keyBytes)
   return { bytes, start, end: start + size }
 }
 
-const CHILD_BYTES = 18
-
-/** Where the entry of a node above the leaves ends that begins at `at`. */
-export function afterChild(bytes: Uint8Array, at: number): number {
-  return afterLength(bytes, at) + readLength(bytes, at) + CHILD_BYTES
-}
-
-/** The number of the page of a child whose entry ends at `end`. */
-export function numberOf(bytes: Uint8Array, end: number): number {
-  return readU32(bytes, end - CHILD_BYTES) + readU16(bytes, end - CHILD_BYTES + 4) * 2 ** 32
-}
-
-/** How many entries of leaves there are in a child whose entry ends at `end`. */
-export function countOf(bytes: Uint8Array, end: number): number {
-  return readU32(bytes, end - CHILD_BYTES + 6)
-}
-
-/** The entry of a child that ends at `end` says that it has `change` more entries, and another hash. */
-export function changeChild(bytes: Uint8Array, end: number, change: number, lo: number, hi: number): void {
-  writeU32(bytes, end - CHILD_BYTES + 6, countOf(bytes, end) + change)
-  writeU32(bytes, end - CHILD_BYTES + 10, lo)
-  writeU32(bytes, end - CHILD_BYTES + 14, hi)
-}
-
-export interface Child {
-  readonly separator: Span
-  readonly number: number
-  readonly count: number
-  /** The hash of its page. */
-  readonly lo: number
-  readonly hi: number
-}
-
-export function childEntryOf({ separator, number, count, lo, hi }: Child): Span {
-  const length = lengthOf(separator)
-  const start = scratch.reserve(sizeOfLength(length) + length + CHILD_BYTES)
-  const { bytes } = scratch
-  const at = writeLength(bytes, start, length)
-  copyBytes(separator.bytes, separator.start, separator.end, bytes, at)
-  const from = at + length
-  writeU32(bytes, from, number % 2 ** 32)
-  writeU16(bytes, from + 4, Math.floor(number / 2 ** 32))
-  writeU32(bytes, from + 6, count)
-  writeU32(bytes, from + 10, lo)
-  writeU32(bytes, from + 14, hi)
-  return { bytes, start, end: from + CHILD_BYTES }
-}
-
-/** The numbers of the pages that a node above the leaves, `bytes[start, end)`, leads to. */
-export function childrenOf(bytes: Uint8Array, start: number, end: number): number[] {
-  const numbers: number[] = []
-  for (let at = start; at < end; ) {
-    at = afterChild(bytes, at)
-    numbers.push(numberOf(bytes, at))
-  }
-  return numbers
+/** Whether `bytes[start, end)` consists of whole entries. */
+export function areEntries(bytes: Uint8Array, start: number, end: number, isKeyed: boolean): boolean {
+  let at = start
+  while (at >= start && at < end) at = afterEntry(bytes, at, isKeyed)
+  return at === end
 }

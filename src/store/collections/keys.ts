@@ -9,9 +9,6 @@ const EMBEDDED_BYTES = 44
 /** Redis keeps a collection with more entries, or with a longer one, in another way. */
 const FEW = { hash: 512, set: 512, zset: 128 } as const
 const SHORT_BYTES = 64
-/** Of a record, beside its key and value. */
-const RECORD_BYTES = 24
-const MEASURED = 100
 
 const INTEGER = /^(0|-?[1-9]\d{0,18})$/
 const isInteger = (text: string) => INTEGER.test(text) && BigInt(text) === BigInt.asIntN(64, BigInt(text))
@@ -26,24 +23,14 @@ export const KEYS: Rows = {
       context.out.status(found === null ? 'none' : found instanceof Uint8Array ? 'string' : found.type)
     },
   },
-  /** About how many bytes it takes: of a large collection some entries are measured. */
   'memory|usage': {
     spec: [-2, reads(1), 'readonly'],
-    help: ['key [SAMPLES count]', 'Estimates the memory usage of a key in bytes.'],
-    run: (context) => {
-      const found = context.look(context.keys[0] as Uint8Array)
-      const key = (context.keys[0] as Uint8Array).length + RECORD_BYTES
-      if (found === null) context.out.nothing()
-      else if (found instanceof Uint8Array) context.out.integer(key + found.length)
-      else {
-        let [bytes, seen] = [0, 0]
-        for (const { keyStart, end } of found.elements.entries(0, Math.min(found.count, MEASURED))) {
-          bytes += end - keyStart
-          seen++
-        }
-        const trees = found.type === 'zset' ? 2 : 1
-        context.out.integer(key + Math.ceil((trees * bytes * found.count) / Math.max(1, seen)))
-      }
+    help: ['key [SAMPLES count]', 'Returns the logical size of a key in bytes.'],
+    run: ({ table, keys, out }) => {
+      const key = keys[0] as Uint8Array
+      const entry = table.find(key, 0, key.length)
+      if (entry < 0) out.nothing()
+      else out.integer(table.sizeOf(entry))
     },
   },
   /** The name of the form in which Redis would keep what the key has. */

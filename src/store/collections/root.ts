@@ -1,127 +1,172 @@
+/**
+ * The value of the record of a collection:
+ * - `u8 type`, the index in {@link TYPES}
+ * - `u8 length` of the extra bytes, with the flag {@link IS_LARGE}
+ * - `u64 sum` and `u48 logical size` of the whole collection, which depend neither on its key nor on its layout
+ * - the extra bytes, which hold what the type keeps besides its trees
+ * - for a small collection its trees, without the empty ones at the end: `u8 count`, and unless that is 0, `u16 length,
+ *   u64 sum, entries`
+ * - for a large one the `u48 id` of its trees in `CollectionStorage`, which is local to the replica
+ *
+ * Whether a collection is small follows from its entries alone, so equal collections have equal records but for the id.
+ */
 import { hashed, hashKey } from '../../consensus/engine/footprint.ts'
 import { copyBytes, readU16, readU32, writeU16, writeU32 } from '../../consensus/execution/bytes.ts'
-import { afterLength, readLength, sizeOfLength, writeLength } from './entries.ts'
-import { lengthOf, type Span, scratch } from './spans.ts'
+import { BTree } from './btree.ts'
+import { type Span, scratch } from './spans.ts'
 
-/**
- * The record of a collection, which stands under its key: `u8 type, u8 whether it has pages`; if it has, the name of
- * its pages and the `u48` number of the next one; `u8 length, what else the type keeps`; and per tree its top: `u8
- * levels of pages below it, u32 count of its entries, length, entries`.
- */
-export interface Root {
-  readonly type: number
-  readonly run: PageRun
-  readonly extra: Uint8Array
-  readonly tops: readonly Top[]
+/** The types of collections, as `TYPE` names them. */
+export const TYPES = ['hash', 'set', 'zset', 'list', 'stream'] as const
+export type TypeName = (typeof TYPES)[number]
+
+const HASH = TYPES.indexOf('hash')
+export const LIST: number = TYPES.indexOf('list')
+
+/** The trees of a collection, by their index in its type. Those that are missing are empty. */
+export type Trees = (BTree | undefined)[]
+
+const IS_LARGE = 0x80
+const SUM_AT = 2
+const SIZE_AT = 10
+export const HEADER_BYTES = 16
+export const ID_BYTES = 6
+export const TREE_HEADER_BYTES = 11
+
+/** A collection is stored inline up to this many entries and bytes, in all its trees. Each change copies them all. */
+export const MAX_INLINE_ENTRIES = 64
+export const MAX_INLINE_BYTES = 3072
+
+/** What an entry adds to the logical size besides its bytes: its slot, and its share of the nodes and their free space. */
+const ENTRY_OVERHEAD = 8
+
+export function isLarge(value: Uint8Array, start: number): boolean {
+  return (value[start + 1] as number) >= IS_LARGE
 }
 
-/** The pages of one collection. */
-export interface PageRun {
-  /** Of all its pages; null before the first one. */
-  name: Uint8Array | null
-  /** The number of the next page. */
-  next: number
+/** Where the extra bytes end, and the trees or their id begin. */
+export function extraEnd(value: Uint8Array, start: number): number {
+  return start + HEADER_BYTES + ((value[start + 1] as number) & ~IS_LARGE)
 }
 
-/** The highest node of a tree. */
-export interface Top {
-  readonly level: number
-  readonly count: number
-  readonly content: Span
+export function sumLo(value: Uint8Array, start: number): number {
+  return readU32(value, start + SUM_AT) | 0
 }
 
-const NO_BYTES = new Uint8Array(0)
-
-export const NAME_BYTES = 16
-const RUN_BYTES = NAME_BYTES + 6
-const TOP_BYTES = 5
-
-/** When a command was taken, in ms since 1970, 0 if that is not known; and its random seed. */
-export interface CommandStamp {
-  readonly nowMs: number
-  readonly seed: readonly [number, number]
+export function sumHi(value: Uint8Array, start: number): number {
+  return readU32(value, start + SUM_AT + 4) | 0
 }
 
-/**
- * The name of the pages of a collection, which no other one ever has: also if its key gets another one, or it gets
- * another key. Equal at all replicas.
- *
- * @param count how many other names the command has made
- */
-export function nameFor(key: Uint8Array, { nowMs, seed }: CommandStamp, count: number): Uint8Array {
-  const name = new Uint8Array(NAME_BYTES)
-  hashKey(key)
-  writeU32(name, 0, hashed.lo ^ (nowMs | 0))
-  writeU32(name, 4, hashed.hi + count)
-  writeU32(name, 8, seed[0])
-  writeU32(name, 12, seed[1])
-  return name
+/** The logical size of the collection in bytes, without its key. */
+export function logicalSize(value: Uint8Array, start: number): number {
+  return readU48(value, start + SIZE_AT)
 }
 
-/** The tops are parts of `bytes`; the name is a copy. */
-export function readRoot(bytes: Uint8Array, start = 0, end = bytes.length): Root {
-  const hasPages = bytes[start + 1] === 1
-  let at = start + 2
-  const run: PageRun = { name: null, next: 0 }
-  if (hasPages) {
-    run.name = bytes.slice(at, at + NAME_BYTES)
-    run.next = readU32(bytes, at + NAME_BYTES) + readU16(bytes, at + NAME_BYTES + 4) * 2 ** 32
-    at += RUN_BYTES
+export function idOf(value: Uint8Array, start: number): number {
+  return readU48(value, extraEnd(value, start))
+}
+
+export function setId(value: Uint8Array, start: number, id: number): void {
+  writeU48(value, extraEnd(value, start), id)
+}
+
+function readU48(bytes: Uint8Array, at: number): number {
+  const high = readU16(bytes, at + 4)
+  return high === 0 ? readU32(bytes, at) : readU32(bytes, at) + high * 2 ** 32
+}
+
+function writeU48(bytes: Uint8Array, at: number, value: number): void {
+  writeU32(bytes, at, value)
+  writeU16(bytes, at + 4, value / 2 ** 32)
+}
+
+/** Reads the trees of a small collection into the scratch memory. */
+export function readInlineTrees(value: Uint8Array, start: number, end: number): Trees {
+  const trees: Trees = []
+  for (let at = extraEnd(value, start); at < end; ) {
+    const count = value[at] as number
+    if (count === 0) {
+      trees.push(undefined)
+      at++
+      continue
+    }
+    const first = at + TREE_HEADER_BYTES
+    const last = first + readU16(value, at + 1)
+    const tree = BTree.inline(value[start] !== LIST, value, first, last, count)
+    tree.root.lo = readU32(value, at + 3) | 0
+    tree.root.hi = readU32(value, at + 7) | 0
+    trees.push(tree)
+    at = last
   }
-  const extraEnd = at + 1 + (bytes[at] as number)
-  const extra = bytes[at] === 0 ? NO_BYTES : bytes.slice(at + 1, extraEnd)
-  const tops: Top[] = []
-  for (at = extraEnd; at < end; ) {
-    const from = afterLength(bytes, at + TOP_BYTES)
-    const to = from + readLength(bytes, at + TOP_BYTES)
-    tops.push({ level: bytes[at] as number, count: readU32(bytes, at + 1), content: { bytes, start: from, end: to } })
-    at = to
-  }
-  return { type: bytes[start] as number, run, extra, tops }
+  return trees
 }
 
-/** In the memory of the command. */
-export function writeRoot({ type, run, extra, tops }: Root): Span {
-  const { name, next } = run
-  let size = 3 + (name === null ? 0 : RUN_BYTES) + extra.length
-  for (const { content } of tops) {
-    const length = lengthOf(content)
-    size += TOP_BYTES + sizeOfLength(length) + length
+/** Encodes a collection in the scratch memory. If it is large, the caller must {@link setId}. */
+export function writeRoot(type: number, extra: Uint8Array, trees: Trees): Span {
+  let lo = type
+  let hi = 0
+  if (extra.length > 0) {
+    hashKey(extra)
+    lo ^= hashed.lo
+    hi ^= hashed.hi
   }
-  const start = scratch.reserve(size)
+  let count = 0
+  let size = 0
+  let used = 0
+  for (let index = 0; index < trees.length; index++) {
+    const root = trees[index]?.root
+    if (root === undefined || root.count === 0) continue
+    lo = mixed(mixed(lo, index), root.lo)
+    hi = mixed(mixed(hi, root.count), root.hi)
+    count += root.count
+    size += root.size
+    used = index + 1
+  }
+  const isInline = count <= MAX_INLINE_ENTRIES && size <= MAX_INLINE_BYTES
+  const start = scratch.reserve(HEADER_BYTES + extra.length + (isInline ? used * TREE_HEADER_BYTES + size : ID_BYTES))
   const { bytes } = scratch
   bytes[start] = type
-  bytes[start + 1] = name === null ? 0 : 1
-  let at = start + 2
-  if (name !== null) {
-    copyBytes(name, 0, NAME_BYTES, bytes, at)
-    writeU32(bytes, at + NAME_BYTES, next % 2 ** 32)
-    writeU16(bytes, at + NAME_BYTES + 4, Math.floor(next / 2 ** 32))
-    at += RUN_BYTES
-  }
-  bytes[at] = extra.length
-  copyBytes(extra, 0, extra.length, bytes, at + 1)
-  at += 1 + extra.length
-  for (const { level, count, content } of tops) {
-    bytes[at] = level
-    writeU32(bytes, at + 1, count)
-    at = writeLength(bytes, at + TOP_BYTES, lengthOf(content))
-    copyBytes(content.bytes, content.start, content.end, bytes, at)
-    at += lengthOf(content)
-  }
-  return { bytes, start, end: at }
+  bytes[start + 1] = extra.length | (isInline ? 0 : IS_LARGE)
+  writeU32(bytes, start + SUM_AT, lo)
+  writeU32(bytes, start + SUM_AT + 4, hi)
+  writeU48(bytes, start + SIZE_AT, HEADER_BYTES + size + ENTRY_OVERHEAD * count)
+  copyBytes(extra, 0, extra.length, bytes, start + HEADER_BYTES)
+  let end = start + HEADER_BYTES + extra.length
+  if (!isInline) return { bytes, start, end: end + ID_BYTES }
+  for (let index = 0; index < used; index++) end = writeInlineTree(trees[index], bytes, end)
+  return { bytes, start, end }
 }
 
-/** When the next field of a hash ends, whose record is `bytes[start, …)`; 0 if none does, or if it is no hash. */
-export function nextExpiryIn(bytes: Uint8Array, start: number): number {
-  const extra = start + 2 + (bytes[start + 1] === 1 ? RUN_BYTES : 0)
-  return bytes[start] === 0 && bytes[extra] !== 0 ? timeAt(bytes, extra + 1) : 0
+function writeInlineTree(tree: BTree | undefined, bytes: Uint8Array, at: number): number {
+  bytes[at] = tree?.root.count ?? 0
+  if (tree === undefined || tree.root.count === 0) return at + 1
+  const { count, size, lo, hi } = tree.root
+  writeU16(bytes, at + 1, size)
+  writeU32(bytes, at + 3, lo)
+  writeU32(bytes, at + 7, hi)
+  let end = at + TREE_HEADER_BYTES
+  for (let rank = 0; rank < count; ) {
+    const leaf = tree.seek(rank)
+    end = leaf.pack(0, leaf.count, tree.isKeyed, bytes, end)
+    rank += leaf.count
+  }
+  return end
 }
 
-/** Of a time. */
+/** Mixes a word into a lane. Different words give different results. */
+function mixed(lane: number, word: number): number {
+  const product = Math.imul(lane ^ word, 0x9e3779b1)
+  return ((product ^ (product >>> 15)) + 1) | 0
+}
+
+/** The earliest expiry time of a field of the collection; 0 if none has a TTL, or if it is not a hash. */
+export function nextExpiryIn(value: Uint8Array, start: number): number {
+  const hasTime = value[start] === HASH && extraEnd(value, start) > start + HEADER_BYTES
+  return hasTime ? timeAt(value, start + HEADER_BYTES) : 0
+}
+
 export const TIME_BYTES = 8
 
-/** The time with the highest byte first: so the bytes have the order of the numbers. */
+/** Encodes a time big-endian, so that the bytes have the order of the numbers. */
 export function timeBytes(timeMs: number): Uint8Array {
   const bytes = new Uint8Array(TIME_BYTES)
   writeU32(bytes, 0, swapped(Math.floor(timeMs / 2 ** 32)))
@@ -141,11 +186,11 @@ export function timeAt(bytes: Uint8Array, at = 0): number {
  * The earliest expiry time among the stored fields of a hash; 0 if none has a TTL. The `extra` of a hash is empty, or
  * holds this time, or this time and {@link expiredUntil}.
  */
-export function nextExpiry({ extra }: Pick<Root, 'extra'>): number {
+export function nextExpiry({ extra }: { readonly extra: Uint8Array }): number {
   return extra.length === 0 ? 0 : timeAt(extra)
 }
 
 /** The fields of a hash with an expiry time up to this one have expired, but are still stored; 0 if there are none. */
-export function expiredUntil({ extra }: Pick<Root, 'extra'>): number {
+export function expiredUntil({ extra }: { readonly extra: Uint8Array }): number {
   return extra.length > TIME_BYTES ? timeAt(extra, TIME_BYTES) : 0
 }

@@ -1,6 +1,6 @@
 import { equalBytes } from '../../consensus/execution/bytes.ts'
+import { copyCollection } from '../collections/collection.ts'
 import type { CommandContext } from '../collections/command-context.ts'
-import { copyCollection } from '../collections/copy.ts'
 import { Code } from '../commands.ts'
 import { DATABASES, storedKey } from '../databases.ts'
 import { type Arguments, ReplyError, SYNTAX } from './arguments.ts'
@@ -144,7 +144,7 @@ function transfer(context: CommandContext, { replaces, isCopy }: { replaces: boo
   // Any previous value of the target key is deleted as a whole.
   if (isCollection) table.removeSilently(target, 0, target.length)
   const present = records.bytes(entry).subarray(records.valueStart(entry), records.valueEnd(entry))
-  const value = isCollection && isCopy ? copyCollection(table, present.slice(), source, context.stamp) : present
+  const value = isCollection && isCopy ? copyCollection(table, entry) : present
   table.put(
     target,
     0,
@@ -156,6 +156,6 @@ function transfer(context: CommandContext, { replaces, isCopy }: { replaces: boo
     records.stamp(entry),
     isCollection,
   )
-  if (!isCopy) table.remove(source, 0, source.length, false, isCollection)
+  if (!isCopy) table.remove(source, 0, source.length)
   return true
 }

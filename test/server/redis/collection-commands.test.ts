@@ -140,21 +140,12 @@ test('a snapshot includes its scripts: a replica restored from it behaves like t
   assert.is(other.stateHash(), store.stateHash())
 })
 
-test('unreachable pages are freed as fast as new ones are allocated, including those of scripts', () => {
+test('the trees of a deleted collection are freed at once, including those that a script has made', () => {
   const store = new KeyValueStore()
-  const members = (from: number, count: number) =>
-    Array.from({ length: count }, (_, i) => [`${from + i}`, `m${from + i}`])
-  send(store, collectionCommand('zadd', ['board'], members(0, 20_000).flat()))
-  const { pages } = store
-  for (let round = 0; round < 30; round++) {
-    send(store, collectionCommand('zadd', ['board'], members(20_000 + 1000 * round, 1000).flat()))
-    send(store, collectionCommand('zremrangebyrank', ['board'], ['0', '999']))
-  }
-  assert.ok(store.pages < 3 * pages, `${store.pages} pages, and ${pages} before`)
   const text = "for i = 1, 300 do redis.call('rpush', KEYS[1], ('x'):rep(100)) end redis.call('del', KEYS[1])"
   const how = { args: [], database: 0, seed: 1, version: 2, isReadOnly: false, keys: [Buffer.from('list')] } as const
   for (let i = 0; i < 100; i++) send(store, scriptCommand({ ...how, text: Buffer.from(text) }))
-  assert.ok(store.pages < 3 * pages, `${store.pages} pages after scripts`)
+  assert.is(store.largeCollections, 0)
 })
 
 /** Returns a client with its own store; each reply is joined into one line. */

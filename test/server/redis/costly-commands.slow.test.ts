@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { apply } from '../../support/apply.ts'
 import { DEFAULT_ALLOWANCE, MeteredStore } from '../../support/metered.ts'
-import { strayPages } from '../../support/stray-pages.ts'
+import { strayTrees } from '../../support/stray-trees.ts'
 import { Alone } from './alone.ts'
 
 /** Every replica executes a command, and again after a restart: none may take hours, or all memory. */
@@ -105,7 +105,7 @@ for (const [what, before, command, reply] of CASES) {
     const hash = alone.store.stateHash()
     assert.match(askWithin(store, command), reply)
     assert.is(alone.store.stateHash(), hash)
-    assert.is(strayPages(alone.store), 0)
+    assert.is(strayTrees(alone.store), 0)
   })
 }
 

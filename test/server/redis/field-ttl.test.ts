@@ -203,9 +203,9 @@ test('background expiry counts each field against the size of its round', () => 
 
 test('a pipeline on a hash with many expired fields does not wait for their removal', () => {
   const client = overdue()
-  const { pages } = client.store
+  const { liveBytes } = client.store
   for (let i = 0; i < 10; i++) client.say('hget h live')
-  assert.is(client.store.pages, pages)
+  assert.is(client.store.liveBytes, liveBytes)
 })
 
 test('reads do not walk over the expired fields to find a few live ones', () => {

@@ -4,7 +4,7 @@ import { collectionCommand } from '../../../src/store/collection-command.ts'
 import { sequenceCommand } from '../../../src/store/commands.ts'
 import { applyMetered } from '../../support/metered.ts'
 import { Random } from '../../support/random.ts'
-import { strayPages } from '../../support/stray-pages.ts'
+import { strayTrees } from '../../support/stray-trees.ts'
 import { Alone } from './alone.ts'
 
 /** Sets with many pages are combined another way than those whose members are looked up. */
@@ -65,7 +65,7 @@ test('a stored union finds each of its members, of whatever size', () => {
   assert.is(String(alone.ask(['sunionstore', 'all', '0', '1', '2', '1'])), `:${members.length}\r\n`)
   for (const member of members) assert.is(String(alone.ask(['srem', 'all', member])), ':1\r\n')
   assert.is(String(alone.ask(['exists', 'all'])), ':0\r\n')
-  assert.is(strayPages(alone.store), 0)
+  assert.is(strayTrees(alone.store), 0)
 })
 
 test('members of one score may be long, and differ only at their ends, as jobs that are due together do', () => {
@@ -75,7 +75,7 @@ test('members of one score may be long, and differ only at their ends, as jobs t
   const restored = new Alone()
   restored.store.restore(alone.store.snapshot())
   for (const [at, member] of members.entries()) assert.is(String(restored.ask(['zrank', 'z', member])), `:${at}\r\n`)
-  assert.is(strayPages(alone.store), 0)
+  assert.is(strayTrees(alone.store), 0)
 })
 
 test('a range of ranks leaves a sorted set, whether it is short or long', () => {
