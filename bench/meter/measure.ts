@@ -2,6 +2,7 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { NO_LIMITS } from '../../src/consensus/execution/allowance.ts'
 import { meter } from '../../src/store/meter.ts'
+import { median } from '../result.ts'
 import type { Fixture } from './fixture.ts'
 
 setFlagsFromString('--expose-gc')
@@ -25,13 +26,15 @@ export interface Timing {
 
 /**
  * Applies a command repeatedly for `ms` of CPU time. Whenever the command has used up its data or doubled it, the
- * fixture is reset. Resets count towards the duration, but not towards the ratio.
+ * fixture is reset. Resets count towards the duration, but not towards the ratio. They leave garbage, whose
+ * collection may fall into any run: so the result is the median over the periods between resets.
  */
 export function time(fixture: Fixture, command: Uint8Array, ms: number): Timing {
   const { store } = fixture
   const [hash, maxBytes, end] = [store.stateSum(), 2 * store.liveBytes + (1 << 20), cpuNs() + ms * 1e6]
+  const ratios: number[] = []
   let [cpu, total, first] = [0, 0, 0]
-  for (let now = 0, batch = 1; total === 0 || now < end; ) {
+  for (let now = 0, batch = 1; now === 0 || now < end; ) {
     const start = cpuNs()
     let isSpent = false
     for (let left = batch; left > 0 && !isSpent; left--) {
@@ -42,11 +45,15 @@ export function time(fixture: Fixture, command: Uint8Array, ms: number): Timing 
     }
     now = cpuNs()
     cpu += batch === 1 ? Math.max(0, now - start - COLD_NS) : now - start
-    if (isSpent) fixture.reset()
+    if (isSpent) {
+      fixture.reset()
+      ratios.push(cpu / total)
+      cpu = total = 0
+    }
     batch = isSpent ? 1 : now - start < 500_000 ? 2 * batch : batch
   }
   if (store.stateSum() !== hash) fixture.reset()
-  return { ratio: cpu / total, work: first }
+  return { ratio: median(ratios) ?? cpu / total, work: first }
 }
 
 /**
