@@ -217,6 +217,8 @@ export class KeyValueMachine implements StateMachine {
       if (isList(bytes[start] as number)) applyTransaction(table, bytes, start, end, result, this.#applyItem)
       else this.#applyItem(table, bytes, start, end, result)
       meter.check('reply', result.written)
+      // Caching is optional, so a script that only reads or deletes also runs when there is no room for its text.
+      if (this.liveBytes - liveBytes > result.allowance.growth) this.texts.rollBack()
       meter.check('growth', this.liveBytes - liveBytes)
       isDone = true
     } finally {

@@ -12,6 +12,7 @@ import { FAILURE_FREE } from './failure-free.ts'
 import { HASHING } from './hashing.ts'
 import { INSTALLS } from './installs.ts'
 import { MEMBERS } from './members.ts'
+import { MEMORY } from './memory.ts'
 import type { Mutant } from './mutant.ts'
 import { ONE_SYNC } from './one-sync.ts'
 import { READ_MUTANTS } from './reads.ts'
@@ -47,6 +48,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...SCRIPTS,
   ...COLLECTIONS,
   ...HASHING,
+  ...MEMORY,
   ...SIMULATED_LIMITS,
   ...READ_MUTANTS,
   ...WATCHING,

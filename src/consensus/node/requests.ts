@@ -49,6 +49,11 @@ export type Respond = (response: GroupResponse) => void
 export interface Requester {
   /** Whether replies may be as large as `maxReplyBytes`. Otherwise they are also limited to 8 MiB. */
   readonly acceptsLargeReplies: boolean
+  /**
+   * Lets the client write into the reserve above the memory limit. The replica records in `owedBytes`, initially 0, how
+   * much of the reserve the client uses. `unlimited` is for writes that restore what was just removed.
+   */
+  readonly credit?: { owedBytes: number } | 'unlimited'
 }
 
 export const ANY_REQUESTER: Requester = { acceptsLargeReplies: false }
@@ -253,8 +258,8 @@ export interface Requests {
 
   /**
    * Sets the memory limit of this replica until it restarts, or with null restores the configured one. The smallest
-   * limit among the members applies to the cluster. Values above 8 GiB count as 8 GiB. Throws an `EpaxosError` with code
-   * `configuration` unless `bytes` is null or a positive integer.
+   * limit among the members applies to the cluster. Values above 8 GiB count as 8 GiB. Throws an `EpaxosError` with
+   * code `configuration` unless `bytes` is null or a positive integer.
    */
   setMemoryLimit(bytes: number | null): void
 

@@ -10,6 +10,7 @@ import { PlanGroup } from './group.ts'
 import { type Args, Parser, RespProtocolError } from './parser.ts'
 import { type Plan, refused } from './plan.ts'
 import type { RespWriter } from './reply.ts'
+import type { Requesters } from './requesters.ts'
 import { RedisSession, type Wire } from './session.ts'
 
 /** Input is buffered while a group is in flight; beyond this many bytes, the socket is paused. */
@@ -48,6 +49,7 @@ export type ClientSocket = Duplex & Pick<Socket, 'localAddress' | 'remoteAddress
 
 export interface RedisConnectionOptions {
   readonly port: Port
+  readonly requesters: Requesters
   readonly id: number
   /** The client's address, `HOST:PORT`. */
   readonly address: string
@@ -305,8 +307,8 @@ export class RedisConnection implements Wire {
   #submit(group: PlanGroup): void {
     if (group.isReady) return this.#onResponse(group, null)
     this.#isInFlight = true
-    const { port, flush } = this.#options
-    group.submit(port.replica, (response) => {
+    const { port, requesters, flush } = this.#options
+    group.submit(port.replica, requesters.of(this.session), (response) => {
       this.#isInFlight = false
       this.#guard(() => {
         this.#onResponse(group, response)

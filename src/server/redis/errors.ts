@@ -17,12 +17,17 @@ const PREFIXES: { readonly [code in ErrorCode]?: string } = {
 }
 
 /** The text of Redis, which some clients match. */
-const OUT_OF_MEMORY = "OOM command not allowed when used memory > 'maxmemory'."
+export const OUT_OF_MEMORY = "OOM command not allowed when used memory > 'maxmemory'."
 
 /** The RESP error for a command that the port or the store refused before applying anything. */
 export function errorText({ code, message }: Pick<EpaxosError, 'code' | 'message'>): string {
   if (code === ErrorCode.memoryFull) return OUT_OF_MEMORY
   return `${PREFIXES[code] ?? 'ERR'} ${message}`
+}
+
+/** The RESP error for a transaction that was not applied because of another error. */
+export function discarded(error: string): string {
+  return `EXECABORT Transaction discarded because of: ${error}`
 }
 
 export const NO_TIME = 'TRYAGAIN the replicas have not agreed on the time yet'
@@ -36,7 +41,7 @@ export function notDone(response: Exclude<GroupResponse, { outcome: 'done' }>): 
 export function missing(status: Status, reads: boolean, result: Uint8Array): string {
   const error = errorOf(status, { onlyReads: reads, once: true, result })
   if (error?.outcome === 'unknown') return unknown(error.message)
-  return `${PREFIXES[error?.code ?? ErrorCode.busy] ?? 'ERR'} ${error?.message}`
+  return errorText(error ?? { code: ErrorCode.busy, message: 'the command has no result' })
 }
 
 /** No Redis client retries automatically after this prefix. */

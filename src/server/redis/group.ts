@@ -6,7 +6,7 @@ import { type CommandResult, ResultOutcome, readResult, readTransactionResult } 
 import type { StoreRequests } from '../../store/requests.ts'
 import { wideScript, withText } from '../../store/script-command.ts'
 import type { Principal } from '../auth/accounts.ts'
-import { failed, missing, NO_TIME, notDone } from './errors.ts'
+import { discarded, failed, missing, NO_TIME, notDone, OUT_OF_MEMORY } from './errors.ts'
 import { asOne, type Plan, replyOf } from './plan.ts'
 import type { PutBacks } from './put-backs.ts'
 import type { RespWriter } from './reply.ts'
@@ -14,8 +14,6 @@ import type { RespWriter } from './reply.ts'
 /** A group is closed at this many commands or bytes; later commands go into the next group. */
 const MAX_COMMANDS = 4096
 const MAX_BYTES = 1 << 20
-
-const REDIS_CLIENT: Requester = { acceptsLargeReplies: true }
 
 const NONE: readonly CommandResult[] = []
 
@@ -86,7 +84,7 @@ export class PlanGroup {
   }
 
   /** Calls `respond` once; with null if the group did not go to the replica. */
-  submit(replica: StoreRequests, respond: (response: GroupResponse | null) => void): void {
+  submit(replica: StoreRequests, requester: Requester, respond: (response: GroupResponse | null) => void): void {
     const wait = this.#plans[0]?.wait
     // Defer the response: another client may end the wait while writing its own replies into the shared buffer.
     if (wait !== undefined) return wait(() => queueMicrotask(() => respond(null)))
@@ -94,8 +92,8 @@ export class PlanGroup {
     // A filtered plan bypasses authorization: its reply omits the keys that the client may not read.
     const isFiltered = this.#plans[0]?.isFiltered === true
     const asked = isFiltered ? replica : (this.#principal as Principal)
-    if (this.#reads) asked.read(group, this.#isSlow ? 'log' : 'ordered', respond, '', REDIS_CLIENT)
-    else asked.submit(group, respond, REDIS_CLIENT)
+    if (this.#reads) asked.read(group, this.#isSlow ? 'log' : 'ordered', respond, '', requester)
+    else asked.submit(group, respond, requester)
   }
 
   /** The client never gets these results of the group: puts back what its pops have removed. */
@@ -204,5 +202,5 @@ export function write(plan: Plan, result: Uint8Array, out: RespWriter): Plan | n
 
 function fail(plan: Plan, message: string, out: RespWriter): void {
   plan.failed?.()
-  out.error(message)
+  out.error(plan.isExec && message === OUT_OF_MEMORY ? discarded(message) : message)
 }

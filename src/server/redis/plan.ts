@@ -31,6 +31,8 @@ export interface Plan {
   wait?(done: () => void): void
   /** Called after {@link wait}: returns the follow-up plan to run before replying, or null. */
   next?(): Plan | null
+  /** The plan of `EXEC`. If there is no room for it, the error says that the transaction was discarded. */
+  readonly isExec?: boolean
   /** Called when the reply is an error from the replica; neither {@link more} nor {@link reply} follows. */
   failed?(): void
   /** The only operation is a pop (`Row.pops`): the elements are put back if the reply is never sent. */

@@ -2,7 +2,7 @@ import { latin1 } from '../../consensus/execution/bytes.ts'
 import { encodeGroup, encodeOpen } from '../../consensus/execution/groups.ts'
 import { onlyResult, ResultReader, Status } from '../../consensus/execution/results.ts'
 import type { Logger } from '../../consensus/node/logger.ts'
-import type { GroupResponse } from '../../consensus/node/requests.ts'
+import type { GroupResponse, Requester } from '../../consensus/node/requests.ts'
 import type { Runtime, Timer } from '../../consensus/runtime.ts'
 import { ResultOutcome } from '../../store/command-results.ts'
 import type { StoreRequests } from '../../store/requests.ts'
@@ -14,6 +14,9 @@ const RETRY_MS = 100
 /** A batch is closed when it reaches one of these limits. */
 const MAX_BATCH_COMMANDS = 1024
 const MAX_BATCH_BYTES = 1 << 20
+
+/** The memory limit does not apply: a producer may have taken the room that the pop has freed. */
+const RESTORER: Requester = { acceptsLargeReplies: false, credit: 'unlimited' }
 
 /** Commands that keep their request numbers until their outcome is known. */
 interface Batch {
@@ -69,7 +72,7 @@ export class PutBacks {
     if (this.#session === null) return this.#replica.submit(encodeOpen(), (response) => this.#onOpened(response))
     const batch = this.#batch ?? this.#nextBatch(this.#session.name, this.#session.acknowledged)
     this.#batch = batch
-    this.#replica.submit(batch.group, (response) => this.#onResponse(batch, response))
+    this.#replica.submit(batch.group, (response) => this.#onResponse(batch, response), RESTORER)
   }
 
   #nextBatch(session: Uint8Array, acknowledged: number): Batch {

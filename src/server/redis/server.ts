@@ -23,6 +23,7 @@ import { atHost, atHostOf, Notices } from './notices.ts'
 import { type Plan, replying } from './plan.ts'
 import { PutBacks } from './put-backs.ts'
 import { RespWriter } from './reply.ts'
+import { Requesters } from './requesters.ts'
 import { ScriptCache } from './scripts.ts'
 import type { RedisSession } from './session.ts'
 import { MasterSwitches } from './switches.ts'
@@ -116,6 +117,7 @@ export class RedisPort implements Port, RedisServer {
   readonly #connections = new Map<RedisSession, RedisConnection>()
   readonly #maxConnections: number
   readonly #logger: Logger
+  readonly #requesters = new Requesters()
   readonly #out = new RespWriter()
   readonly #server: Server
   #endHandshakes = () => {}
@@ -277,6 +279,7 @@ export class RedisPort implements Port, RedisServer {
     const { remoteAddress: host = '', remotePort: port = 0 } = socket
     const connection = new RedisConnection(socket, {
       port: this,
+      requesters: this.#requesters,
       out: this.#out,
       id: this.counts.connections,
       address: formatAddress({ host, port }),

@@ -5,11 +5,15 @@ import { MAX_MEMORY_LIMIT_BYTES } from '../../system/memory.ts'
 import type { Logger } from '../logger.ts'
 import type { TurnPart } from '../turn-part.ts'
 
-/** The message for a full cluster, in the log, in the status, and for refused writes. */
+/** The message for a full cluster, in the log and in the status. */
 export const MEMORY_FULL = 'the memory limit is reached: writes that add data are refused'
 
-/** After a refusal, the cluster counts as full until this fraction of the limit is free. */
-const RECOVERED = 1 / 16
+/**
+ * The cluster is reported as full when less than the first fraction of the limit is free, because the last write rarely
+ * fits exactly. It stays so until the second fraction is free.
+ */
+const FULL = 1 / 100
+const RECOVERED = 1 / 20
 
 /**
  * The memory limit of the cluster as one replica knows it, across epochs: the smallest limit among the members, which
@@ -24,7 +28,7 @@ export class MemoryLimit implements TurnPart {
   /** The limits of the other members, by id. */
   readonly #peers = new Map<number, number>()
   #bytes: number
-  #hasRefused = false
+  #wasFull = false
 
   constructor(machine: Pick<StateMachine, 'liveBytes'>, logger: Logger, bytes = MAX_MEMORY_LIMIT_BYTES) {
     this.#machine = machine
@@ -42,7 +46,7 @@ export class MemoryLimit implements TurnPart {
     return this.#ownBytes
   }
 
-  /** The bytes that are left below the limit: negative above it, and infinite if the machine does not report its size. */
+  /** The bytes left below the limit: negative above it, and infinite if the machine does not report its size. */
   get freeBytes(): number {
     const { liveBytes } = this.#machine
     return liveBytes === undefined ? Number.POSITIVE_INFINITY : this.#bytes - liveBytes
@@ -67,18 +71,17 @@ export class MemoryLimit implements TurnPart {
     this.#update()
   }
 
-  /** Notes that a write was refused. A command that is too large for plenty of free room does not count. */
-  refused(): void {
-    if (this.#hasRefused || this.#hasRoom) return
-    this.#hasRefused = true
-    this.#logger.warn(this.#logFields, MEMORY_FULL)
+  /** Logs when the cluster becomes full, and when it has room again. */
+  poll(): void {
+    const { isFull } = this
+    if (isFull === this.#wasFull) return
+    this.#wasFull = isFull
+    this.#logger.warn(this.#logFields, isFull ? MEMORY_FULL : 'the state is below the memory limit again')
   }
 
-  /** Logs the end of a shortage. */
-  poll(): void {
-    if (!this.#hasRefused || !this.#hasRoom) return
-    this.#hasRefused = false
-    this.#logger.warn(this.#logFields, 'the state is below the memory limit again')
+  /** Whether the state is at the limit, or has not moved well below it since. */
+  get isFull(): boolean {
+    return this.freeBytes < (this.#wasFull ? RECOVERED : FULL) * this.#bytes
   }
 
   get metrics(): Pick<Metrics, 'liveBytes' | 'memoryLimitBytes' | 'ownMemoryLimitBytes' | 'memoryFull'> {
@@ -87,12 +90,8 @@ export class MemoryLimit implements TurnPart {
       liveBytes,
       memoryLimitBytes: liveBytes === null ? null : this.#bytes,
       ownMemoryLimitBytes: liveBytes === null ? null : this.#ownBytes,
-      memoryFull: Number(this.freeBytes <= 0 || (this.#hasRefused && !this.#hasRoom)),
+      memoryFull: Number(this.isFull),
     }
-  }
-
-  get #hasRoom(): boolean {
-    return this.freeBytes >= RECOVERED * this.#bytes
   }
 
   get #logFields(): object {

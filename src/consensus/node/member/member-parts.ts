@@ -19,6 +19,7 @@ import { MemoryLimit } from '../clients/memory-limit.ts'
 import { Proposals } from '../clients/proposals.ts'
 import { Freshness, Readiness } from '../clients/readiness.ts'
 import { Reads } from '../clients/reads.ts'
+import { Reservations } from '../clients/reservations.ts'
 import { StaleReads } from '../clients/stale-reads.ts'
 import { Sweeper } from '../clients/sweeper.ts'
 import { TimeHold } from '../clients/time-hold.ts'
@@ -193,6 +194,7 @@ export abstract class MemberParts implements LongCommandListener {
       ...parts,
       window: options.window ?? WINDOW,
       limits: this.limits,
+      grants: new Reservations(this.memoryLimit, members.members.length),
       before: (group) => this.expiries.before(group),
       nameParts: (count) => {
         const { slot } = this.core

@@ -3,6 +3,7 @@ import { statCommand } from '../../../store/commands.ts'
 import { reads } from '../../../store/redis/key-specs.ts'
 
 import type { CommandGroup, Port, RedisCall } from '../call.ts'
+import { discarded } from '../errors.ts'
 import { refusalOf, run } from '../execute.ts'
 import type { Args } from '../parser.ts'
 import { checkKeys, Forbidden } from '../permission.ts'
@@ -97,7 +98,7 @@ function exec(call: RedisCall): Plan | null {
   } catch (error) {
     if (!(error instanceof Forbidden)) throw error
     session.database = database
-    return refused(`EXECABORT Transaction discarded because of: ${error.message}`)
+    return refused(discarded(error.message))
   }
   const selected = session.database
   session.database = database
@@ -111,6 +112,7 @@ function exec(call: RedisCall): Plan | null {
     isAlone: selected !== database || plans.some(({ isAlone }) => isAlone),
     isLong: plans.some(({ isLong }) => isLong),
     ...(conditions.length > 0 && { conditions }),
+    isExec: true,
     unmet: (out) => out.noArray(),
     repeated(at) {
       let left = at
