@@ -11,13 +11,14 @@ const withGit = requiring(test, 'git')
 
 const PAGE = new URL('../../docs/architecture.md', import.meta.url)
 
-withGit('it applies to the source, and its test passes', () => {
+withGit('it changes one source file, and its test passes', () => {
   const [diff] = blocksOf(readFileSync(PAGE, 'utf8')).filter(({ language }) => language === 'diff')
   assert.ok(diff !== undefined)
+  assert.is(diff.text.match(/^\+\+\+ b\/src\//gm)?.length, 1)
   inCopy([], (cwd) => {
     const applied = spawnSync('git', ['apply', '-'], { cwd, input: diff.text, encoding: 'utf8' })
     assert.is(applied.status, 0, applied.stderr)
-    const file = 'test/store/key-value.test.ts'
+    const file = 'test/store/command-table.test.ts'
     const run = spawnSync(process.execPath, [...process.execArgv, file], { cwd, encoding: 'utf8' })
     assert.is(run.status, 0, run.stdout + run.stderr)
   })

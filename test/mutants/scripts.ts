@@ -55,22 +55,37 @@ export const SCRIPTS: readonly Mutant[] = [
     name: 'a script may touch any key if it touches one of its own',
     patches: [
       {
-        file: 'store/script.ts',
-        from: 'hashesIn(footprint).every(',
-        to: 'hashesIn(footprint).some(',
+        file: 'store/script-calls.ts',
+        from: '!== (hashed.hi | 0)) return false\n    }\n    return true',
+        to: '=== (hashed.hi | 0)) return true\n    }\n    return false',
       },
     ],
     hunter: { by: 'test', file: 'server/redis/script-runner.slow.test.ts' },
   },
   {
     name: 'a script that is cut off keeps what it did',
-    patches: [{ file: 'store/script.ts', from: 'return !ran.isAborted && ', to: 'return ' }],
+    patches: [{ file: 'store/script.ts', from: 'return !isAborted', to: 'return true' }],
     hunter: { by: 'test', file: 'store/script.test.ts' },
   },
   {
-    name: 'a script whose reply exceeded the budget has already taken effect',
-    patches: [{ file: 'store/script.ts', from: ' && ran.reply.length <= script.replyBudget', to: '' }],
-    hunter: { by: 'test', file: 'server/redis/scripts.test.ts' },
+    name: 'a script that declares keys may use a command on all keys',
+    patches: [{ file: 'store/script-calls.ts', from: '    if (isWide) return false\n', to: '' }],
+    hunter: { by: 'test', file: 'server/redis/script-runner.slow.test.ts' },
+  },
+  {
+    name: 'a command on all keys interferes with them only if its client says so',
+    patches: [{ file: 'store/redis/data-command.ts', from: ' || row.keys.all !== null', to: '' }],
+    hunter: { by: 'test', file: 'store/command-table.test.ts' },
+  },
+  {
+    name: 'a handler runs with fewer arguments than its row needs',
+    patches: [{ file: 'store/redis/data-command.ts', from: ' || !row.accepts(keys.length, args.length)', to: '' }],
+    hunter: { by: 'test', file: 'store/command-table.test.ts' },
+  },
+  {
+    name: 'a script writes a key that is too long',
+    patches: [{ file: 'store/script-calls.ts', from: '    checkKeys(bound)\n', to: '' }],
+    hunter: { by: 'test', file: 'store/command-table.test.ts' },
   },
   {
     name: 'a command after a script that must run again overtakes it',
@@ -88,7 +103,7 @@ export const SCRIPTS: readonly Mutant[] = [
     patches: [
       {
         file: 'store/operations.ts',
-        from: '  else if (script.keys.length === 0) keys.write(Buffer.from(String(script.seed)))\n',
+        from: '  else if (declared.length === 0) keys.write(Buffer.from(String(script.seed)))\n',
         to: '',
       },
     ],
@@ -96,7 +111,7 @@ export const SCRIPTS: readonly Mutant[] = [
   },
   {
     name: 'a TTL in a script is checked by the clock of the replica',
-    patches: [{ file: 'server/redis/commands/ttl.ts', from: 'BigInt(call.nowMs)', to: 'BigInt(Date.now())' }],
+    patches: [{ file: 'store/redis/ttls.ts', from: '? 0 : sentMs)', to: '? 0 : Date.now())' }],
     hunter: { by: 'test', file: 'server/redis/script-runner.slow.test.ts' },
   },
 ]

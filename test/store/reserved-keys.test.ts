@@ -5,7 +5,7 @@ import * as assert from 'uvu/assert'
 import { fromLatin1, latin1 } from '../../src/consensus/execution/bytes.ts'
 import type { StateMachine } from '../../src/consensus/execution/machine.ts'
 import { collectionCommand } from '../../src/store/collection-command.ts'
-import { ResultOutcome, readResult } from '../../src/store/command-results.ts'
+import { readResult } from '../../src/store/command-results.ts'
 import {
   getCommand,
   incrementCommand,
@@ -20,7 +20,8 @@ import { parseGrant, Role, Roles } from '../../src/store/roles.ts'
 import { Alone } from '../server/redis/alone.ts'
 import { apply, footprint } from '../support/apply.ts'
 import { checkedKeyValueStore } from '../support/checked-machine.ts'
-import { appendCommand, copyCommand, flushAllCommand, renameCommand } from '../support/data-commands.ts'
+import { copyCommand, flushAllCommand, renameCommand } from '../support/data-commands.ts'
+import { applyMetered } from '../support/metered.ts'
 import { throws } from '../support/throws.ts'
 
 const test = suite('reserved keys')
@@ -70,9 +71,9 @@ test('a failed transaction rolls back reserved and ordinary keys together', () =
 
 test('writes to reserved keys count toward the limit of a transaction', () => {
   const store = new KeyValueMachine()
-  apply(store, putCommand(TOKEN, 'x'.repeat(MAX_VALUE_BYTES - 100)))
-  const appends = sequenceCommand(new Array(30).fill(appendCommand(TOKEN, 'x')))
-  assert.is(readResult(apply(store, appends)).outcome, ResultOutcome.tooLarge)
+  const puts = sequenceCommand(new Array(3).fill(putCommand(TOKEN, 'x'.repeat(MAX_VALUE_BYTES))))
+  assert.is(applyMetered(store, puts, { memory: 2 * MAX_VALUE_BYTES }).excess?.resource, 'memory')
+  assert.is(store.size, 0)
 })
 
 test('reserved keys are in the state hash and in snapshots, and a restore replaces them', () => {

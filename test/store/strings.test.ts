@@ -39,6 +39,7 @@ import {
   renameCommand,
   setBitCommand,
 } from '../support/data-commands.ts'
+import { applyMetered } from '../support/metered.ts'
 import { freshSeed, Random } from '../support/random.ts'
 import { throws } from '../support/throws.ts'
 import { volume } from '../support/volumes.ts'
@@ -247,8 +248,7 @@ test('a transaction whose small operations rewrite too many large values changes
   run(machine, putCommand('large', new Uint8Array(MAX_VALUE_BYTES)))
   const hash = machine.stateHash()
   const bits = Array.from({ length: 100 }, (_, i) => setBitCommand('large', i, 1))
-  const { outcome, failedAt } = readTransactionResult(apply(machine, sequenceCommand(bits)))
-  assert.equal([outcome, failedAt], [ResultOutcome.tooLarge, 24])
+  assert.is(applyMetered(machine, sequenceCommand(bits), { memory: 24 << 20 }).excess?.resource, 'memory')
   assert.is(machine.stateHash(), hash)
 })
 
@@ -275,13 +275,13 @@ test('a clear is atomic beside a snapshot, a watch and the sorted index; a failu
   for (const _ of store.queries.order() ?? []);
   const before = store.stateHash()
   const failing = [deleteCommand('k1'), putCommand('text', 'x'), incrementCommand('text')]
-  // Only sequences may clear, and they fail as a whole only when their results are too large.
+  // A sequence fails as a whole only when it exceeds its allowance.
   const large = [...new Array(5)].map(() => getCommand('large'))
   const clearAll = [flushAllCommand(), collectionCommand('flushdb', [])]
   const put = putCommand('large', 'x'.repeat(MAX_VALUE_BYTES))
   assert.is(
-    readResult(apply(store, sequenceCommand([...clearAll, ...failing, put, ...large]))).outcome,
-    ResultOutcome.tooLarge,
+    applyMetered(store, sequenceCommand([...clearAll, ...failing, put, ...large]), { reply: 4 << 20 }).excess?.resource,
+    'reply',
   )
   assert.is(store.stateHash(), before)
   store.changed = (bytes, start, end, value) => void (value === null && gone.push(latin1(bytes, start, end)))
@@ -310,7 +310,7 @@ test('a clear after other changes in a sequence is rolled back together with the
     ...[putCommand('c', 'again'), flushAllCommand(), putCommand('e', '1'), putCommand('e', '2')],
   ]
   const large = [putCommand('large', 'x'.repeat(MAX_VALUE_BYTES)), ...new Array(5).fill(getCommand('large'))]
-  assert.is(readResult(apply(store, sequenceCommand([...steps, ...large]))).outcome, ResultOutcome.tooLarge)
+  assert.is(applyMetered(store, sequenceCommand([...steps, ...large]), { reply: 4 << 20 }).excess?.resource, 'reply')
   assert.equal([store.stateHash(), store.size, store.expiries.nextMs], [before, 3, 5001])
   const notified: string[] = []
   store.changed = (bytes, start, end, value, from, to) =>

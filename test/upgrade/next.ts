@@ -3,9 +3,6 @@ import type { Patch } from '../mutants/mutant.ts'
 
 export const NEXT_FORMAT = FORMAT_VERSION + 1
 
-/** The opcode of the new command. */
-const ATTACH = 25
-
 /**
  * The patches that turn this release into one with the next format: different messages, records and snapshots, a
  * different state hash, different footprints and script replies, and a new command.
@@ -101,8 +98,8 @@ function areSame(`,
   // Replies in scripts.
   {
     file: 'store/script.ts',
-    from: '  result.bytes(ran.reply)\n',
-    to: '  result.bytes(present.isNext ? ran.reply.map((byte) => (byte === 0x61 ? 0x41 : byte)) : ran.reply)\n',
+    from: '      result.bytes(reply)\n',
+    to: '      result.bytes(present.isNext ? reply.map((byte) => (byte === 0x61 ? 0x41 : byte)) : reply)\n',
   },
   {
     file: 'store/script.ts',
@@ -112,16 +109,11 @@ function areSame(`,
   // A new command: ATTACH key value.
   {
     file: 'store/operations.ts',
-    from: '  [Code.append]: kind({ extraBytes: MAX_VALUE_BYTES, apply: append }),\n',
-    to: `  [Code.append]: kind({ extraBytes: MAX_VALUE_BYTES, apply: append }),
-  [${ATTACH}]: kind({
-    extraBytes: MAX_VALUE_BYTES,
-    isValid: () => {
-      if (!present.isNext) throw new EpaxosError('bad_command', 'ATTACH needs format ${NEXT_FORMAT}: epaxos upgrade')
-      return true
-    },
-    apply: append,
-  }),\n`,
+    from: '  const { row, keys, isWide } = command\n',
+    to: `  const { row, keys, isWide } = command
+  if (row.name === 'attach' && !present.isNext) {
+    throw new EpaxosError('bad_command', 'ATTACH needs format ${NEXT_FORMAT}: epaxos upgrade')
+  }\n`,
   },
   {
     file: 'store/operations.ts',
@@ -129,13 +121,13 @@ function areSame(`,
     to: "import type { Table } from './table.ts'\nimport { present } from '../consensus/protocol/cluster-version.ts'\n",
   },
   {
-    file: 'server/redis/commands/strings.ts',
-    from: "    row('append key value', 'Appends to a value.', 'write denyoom fast', append),\n",
-    to: `    row('append key value', 'Appends to a value.', 'write denyoom fast', append),
-    row('attach key value', 'Appends to a value.', 'write denyoom fast', (call) => {
-      const command = appendCommand(call.key(1), call.bytes(2))
-      command[0] = ${ATTACH}
-      return writing([command], writeNumber)
-    }),\n`,
+    file: 'store/redis/strings.ts',
+    from: '  append: {\n',
+    to: `  attach: {
+    spec: [3, writes(1), 'write denyoom fast'],
+    help: ['key value', 'Appends to a value.'],
+    run: (context) => overwrite(context, null, context.args[0] as Uint8Array),
+  },
+  append: {\n`,
   },
 ]

@@ -1,8 +1,7 @@
 import { GROUP_HEADER_BYTES, MAX_GROUP_BYTES } from '../../consensus/execution/groups.ts'
-import { type CommandResult, ResultOutcome } from '../../store/command-results.ts'
+import { type CommandResult } from '../../store/command-results.ts'
 import { type Condition, sequenceCommand } from '../../store/commands.ts'
 import { NO_INTEGER, ReplyError, SYNTAX } from '../../store/redis/arguments.ts'
-import { failed } from './errors.ts'
 import type { RespWriter } from './reply.ts'
 
 /**
@@ -117,9 +116,7 @@ export function replyOf(
 ): void {
   const { length } = out
   try {
-    const isWrong = results.length === 1 && results[0]?.outcome === ResultOutcome.wrongType
-    if (isWrong) out.error(failed(ResultOutcome.wrongType))
-    else plan.reply(out, results, result)
+    plan.reply(out, results, result)
   } catch (error) {
     out.rewind(length)
     out.error(error instanceof ReplyError ? error.message : `ERR ${(error as Error).message}`)

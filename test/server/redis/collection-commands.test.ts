@@ -3,9 +3,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
 import { type EpaxosError, ErrorCode } from '../../../src/consensus/errors.ts'
-import { TABLE } from '../../../src/server/redis/commands/index.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
 import { collectionCommand } from '../../../src/store/collection-command.ts'
+import { ROWS } from '../../../src/store/redis/table.ts'
 import { scriptCommand, TextForm } from '../../../src/store/script-command.ts'
 import { apply } from '../../support/apply.ts'
 import { freshSeed, Random } from '../../support/random.ts'
@@ -24,9 +24,7 @@ function send(store: KeyValueStore, command: Uint8Array): string {
   return Buffer.from(apply(store, command)).toString('latin1', 1).replaceAll('\r\n', ' ').trim()
 }
 
-const NAMES = TABLE.commands.flatMap(({ name, subcommands }) =>
-  subcommands.size === 0 ? [name] : [...subcommands.values()].map((one) => one.name),
-)
+const KEYS = ['h', 'l', 's', 'z', 'x', 'text', 'none']
 const WORDS = [
   ...[
     '',
@@ -58,20 +56,26 @@ test('any command from a custom client is refused or has a result: nothing throw
   let [store, done] = [new KeyValueStore(), 0]
   const count = rounds(15_000)
   for (let i = 0; i < count; i++) {
-    if (i % 500 === 0) {
+    if (i % 50 === 0) {
       store = new KeyValueStore()
       send(store, collectionCommand('hset', ['h'], ['f', '1', 'g', 'x']))
       send(store, collectionCommand('rpush', ['l'], ['1', '2', 'f']))
       send(store, collectionCommand('sadd', ['s'], ['1', '2']))
       send(store, collectionCommand('zadd', ['z'], ['1', 'f', '2', 'g']))
       send(store, collectionCommand('xadd', ['x'], ['1-1', 'f', 'g']))
+      send(store, collectionCommand('set', ['text'], ['1']))
       send(store, collectionCommand('xgroup|create', ['x'], ['g', '0']))
     }
     const some = (max: number, all: readonly string[]) =>
       Array.from({ length: random.below(max + 1) }, () => random.pick(all))
-    const name = random.pick(NAMES)
-    const keys = [random.pick(['h', 'l', 's', 'z', 'x']), ...some(2, ['h', 'l', 's', 'z', 'x', 'none'])]
-    const args = some(6, WORDS)
+    const { name, arity, keys: spec } = random.pick(ROWS)
+    // Half of the commands have as many keys and arguments as their rows need.
+    const isShaped = random.chance(0.5)
+    const draw = (count: number, all: readonly string[]) => Array.from({ length: count }, () => random.pick(all))
+    const keys = isShaped ? draw(spec.min, KEYS) : some(3, KEYS)
+    const args = isShaped
+      ? draw(Math.abs(arity) - 1 - spec.min + (arity < 0 ? random.below(4) : 0), WORDS)
+      : some(6, WORDS)
     try {
       send(store, collectionCommand(name, keys, args))
       done++

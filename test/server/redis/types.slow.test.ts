@@ -2,6 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { RespVersion } from '../../../src/server/redis/reply.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
+import { ROWS } from '../../../src/store/redis/table.ts'
 import { Random } from '../../support/random.ts'
 import { rounds, volume } from '../../support/volumes.ts'
 import { Alone } from './alone.ts'
@@ -27,6 +28,31 @@ for (const version of [2, 3] as const) {
   const title = `in version ${version} of the protocol`
   if (program === null) test.skip(title)
   else test(title, () => compare(program, version))
+}
+
+/** Redis computes the keys of these commands, and also reports their first fixed key. */
+const PARTLY_FIXED = ['zunionstore', 'zinterstore', 'zdiffstore']
+
+const sameRows = 'every row of the command table has the arity and the key positions that Redis reports'
+if (program === null) test.skip(sameRows)
+else test(sameRows, () => compareRows(program))
+
+async function compareRows(program: string): Promise<void> {
+  const redis = await RealRedis.start(program)
+  const summary = (reply: unknown) =>
+    /:(-?\d+)\r\n[^:]*:(\d+)\r\n:(-?\d+)\r\n:(\d+)/.exec(String(reply))?.slice(1).join(' ')
+  try {
+    const differences: string[] = []
+    for (const { name, flags } of ROWS) {
+      if (flags.includes('internal') || PARTLY_FIXED.includes(name)) continue
+      const args = ['command', 'info', name]
+      const [ours, theirs] = [summary(new Alone().ask(args)), summary(await redis.ask([args]))]
+      if (ours !== theirs) differences.push(`${name}: ${ours}, not ${theirs}`)
+    }
+    assert.equal(differences, [])
+  } finally {
+    redis.stop()
+  }
 }
 
 async function compare(program: string, version: RespVersion): Promise<void> {

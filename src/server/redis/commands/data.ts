@@ -43,6 +43,7 @@ function compactPlan(opcode: Row['opcode'], call: RedisCall): Plan {
 
 const writeValue: Plan['reply'] = (out, [result]) => {
   if (result?.outcome === ResultOutcome.done) out.bytes(result.value)
+  else if (result?.outcome === ResultOutcome.wrongType) out.error(failed(result.outcome))
   else out.nothing()
 }
 
