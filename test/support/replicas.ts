@@ -21,7 +21,6 @@ export interface ReplicasOptions {
   readonly allowedOrigins?: readonly string[]
   /** The default is long enough that no request times out, however busy the machine is. */
   readonly requestTimeoutMs?: number
-  readonly maxCommandWorkMs?: number
   readonly commandLimits?: Partial<CommandLimits>
   /** The client ports, by id; free ports by default. */
   readonly clientPorts?: readonly number[]
@@ -91,14 +90,13 @@ export class Replicas {
 
   async start(id: number): Promise<void> {
     const { durability = 'memory', secret, allowedOrigins = [], requestTimeoutMs = 30_000 } = this.#options
-    const { advertise, maxCommandWorkMs = 2000, machine = () => new KeyValueMachine() } = this.#options
+    const { advertise, machine = () => new KeyValueMachine() } = this.#options
     const replica = await Replica.create({
       id,
       peers: this.#peersOf(id),
       machine: machine(),
       durability,
       requestTimeoutMs,
-      maxCommandWorkMs,
       ...this.#options.commandLimits,
       server: runningServer().kind,
       engine: (process.env.EPAXOS_TEST_ENGINE ?? 'wasm') as EngineKind,

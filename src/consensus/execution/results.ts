@@ -104,7 +104,7 @@ export class ResultWriter {
     this.#count = 0
   }
 
-  /** Returns the buffer for the next result, limited to `budget` bytes. Call {@link end} or {@link cancel} afterwards. */
+  /** Returns the buffer for the next result, limited to `budget` bytes. Then call {@link end} or {@link cancel}. */
   begin(budget = this.budget): ResultBuffer {
     const out = this.#out
     this.#resultStart = out.end

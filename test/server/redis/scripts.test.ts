@@ -26,7 +26,11 @@ const servers: RedisServer[] = []
 const clients: Client[] = []
 
 test.before(async () => {
-  replicas = await Replicas.open({ count: 3, maxCommandWorkMs: 100, machine: () => new KeyValueStore() })
+  replicas = await Replicas.open({
+    count: 3,
+    commandLimits: { maxCommandWorkMs: 100 },
+    machine: () => new KeyValueStore(),
+  })
   for (const id of [0, 1, 2]) {
     servers.push(await serveRedis(replicas.replica(id), { host: '127.0.0.1', port: 0 }))
     clients.push(new Client((servers[id] as RedisServer).port))

@@ -6,7 +6,7 @@ interface Executed {
   readonly results: Uint8Array
 }
 
-/** The executed groups whose clients have no response yet. They get it in slices: a large result takes long to encode. */
+/** The executed groups that await their response. They get it in slices: a large result takes long to encode. */
 export class Responses {
   /** Whether {@link run} has work to do. */
   pending = false

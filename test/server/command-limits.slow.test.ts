@@ -1,0 +1,146 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { connect } from '../../src/client/index.ts'
+import { MAX_RESULTS_BYTES } from '../../src/consensus/codec/limits.ts'
+import type { CommandError } from '../../src/consensus/errors.ts'
+import { NO_LIMITS } from '../../src/consensus/execution/allowance.ts'
+import { NOTHING, ResultReader, ResultWriter, Status } from '../../src/consensus/execution/results.ts'
+import { resolveOptions } from '../../src/consensus/node/options.ts'
+import { resultsForLink } from '../../src/server/http/link-results.ts'
+import { serveRedis } from '../../src/server/redis/index.ts'
+import { KeyValueStore } from '../../src/server/redis/store.ts'
+import { statusesOf } from '../support/metered-machine.ts'
+import { Replicas, type ReplicasOptions } from '../support/replicas.ts'
+import { throws } from '../support/throws.ts'
+import { Client } from './redis/conversation.ts'
+
+const test = suite('the limits on one command, at every port')
+
+const MIB = 1 << 20
+
+async function withCluster(
+  options: ReplicasOptions,
+  run: (replicas: Replicas, redis: Client) => Promise<void>,
+): Promise<void> {
+  const replicas = await Replicas.open({ machine: () => new KeyValueStore(), ...options })
+  const server = await serveRedis(replicas.replica(0), { host: '127.0.0.1', port: 0 })
+  const redis = new Client(server.port)
+  try {
+    await run(replicas, redis)
+  } finally {
+    redis.close()
+    await replicas.close()
+    await server.close()
+  }
+}
+
+/** Resolves with the code, outcome and message of the error with which a call fails. */
+function failureOf(call: Promise<unknown>): Promise<string> {
+  return call.then(String, ({ code, outcome, message }: CommandError) => `${code} ${outcome}: ${message}`)
+}
+
+test('a command above a limit changes nothing, and its error names the flag', async () => {
+  const commandLimits = { maxCommandWorkMs: 100, maxCommandMemoryBytes: 2 * MIB, maxReplyBytes: 1024 }
+  await withCluster({ commandLimits }, async (replicas, redis) => {
+    const script = (text: string) => `eval "redis.call('set', KEYS[1], 1) ${text}" 1 k\r\n`
+    redis.write(`${script('while true do end')}${script("return #string.rep('x', 3e6)")}`)
+    redis.write(`setrange large 2000 x\r\ngetdel large\r\nget large\r\nexists k large\r\n`)
+    const replies = await redis.replies(6)
+    assert.match(replies[0] as string, /^-ERR command too large: .* 100 ms .*--max-command-work-ms/)
+    assert.match(
+      replies[1] as string,
+      /^-ERR command too large: .* 2097152 bytes .*--max-command-memory-bytes/,
+      replies[1],
+    )
+    for (const reply of replies.slice(3, 5)) assert.match(reply, /^-ERR .* 1024 bytes .*--max-reply-bytes/)
+    assert.is(replies[5], ':1')
+
+    const replica = replicas.replica(0)
+    const transaction = { then: [{ put: 'k', value: 'v' }, { get: 'large' }] }
+    const client = await connect([replicas.url(0)])
+    for (const caller of [replica, client]) {
+      assert.match(await failureOf(caller.transaction(transaction)), /^too_large refused: .*--max-reply-bytes/)
+      assert.match(await failureOf(caller.get('large')), /^too_large refused: .*--max-reply-bytes/)
+    }
+    await client.close()
+    const response = await fetch(`${replicas.url(0)}/kv/large?consistency=stale`)
+    assert.is(response.status, 413)
+    assert.match(await response.text(), /too_large.*--max-reply-bytes/)
+    assert.is(await replica.get('k'), null)
+    assert.equal(replica.metrics().exceeded, { work: 1, memory: 1, reply: 7, growth: 0 })
+  })
+})
+
+test('pipelines whose replies exceed the limit together get all of them, in order', async () => {
+  await withCluster({ commandLimits: { maxReplyBytes: 1024 } }, async (replicas, redis) => {
+    const values = Array.from({ length: 40 }, (_, i) => `${i}`.padEnd(300, '.'))
+    await redis.ask(`rpush list ${values.join(' ')}`)
+    redis.write('lpop list\r\n'.repeat(values.length))
+    assert.equal(
+      await redis.replies(values.length),
+      values.map((value) => `$300 ${value}`),
+    )
+    for (const session of [true, false]) {
+      const client = await connect([replicas.url(0)], { session })
+      await client.put('k', 'first')
+      const calls = []
+      for (const [i, value] of values.entries()) {
+        calls.push(client.transaction({ then: [{ get: 'k' }, { put: 'k', value }] }))
+        if (i % 10 === 9) await new Promise(setImmediate)
+      }
+      const seen = (await Promise.all(calls)).map(({ results }) =>
+        Buffer.from((results[0] as { value: Uint8Array }).value).toString(),
+      )
+      assert.equal(seen, ['first', ...values.slice(0, -1)])
+      await client.close()
+    }
+    assert.ok((replicas.replica(0).metrics().resends.reply as number) >= 30)
+  })
+})
+
+test('a Redis client gets a reply of almost 32 MiB, from a read and from a write', async () => {
+  await withCluster({ count: 1 }, async (_, redis) => {
+    const push = (count: number) =>
+      redis.ask(`eval "for i = 1, ${count} do redis.call('rpush', KEYS[1], string.rep('x', 1048000)) end" 1 list`)
+    for (let i = 0; i < 4; i++) await push(8)
+    for (const command of ['lrange list 0 -1', 'lpop list 32']) {
+      const reply = await redis.ask(command)
+      assert.ok(reply.startsWith('*32 ') && reply.length > 32 * 1048000, reply.slice(0, 200))
+    }
+    assert.is(await redis.ask('exists list'), ':0')
+  })
+})
+
+test('a client of version 0.1.0 gets only statuses that it knows', () => {
+  const writer = new ResultWriter()
+  writer.beginGroup()
+  writer.add(Status.applied, NOTHING)
+  writer.exceed('memory', { ...NO_LIMITS, memory: MIB })
+  writer.add(Status.deferred, NOTHING)
+  writer.endGroup()
+  const results = writer.take()
+  assert.is(resultsForLink(results, 7), results)
+  assert.is(statusesOf(resultsForLink(results, 6)), 'applied failed crowded')
+  assert.ok(Buffer.from(resultsForLink(results, 6)).includes('--max-command-memory-bytes'))
+})
+
+test('the results of a group always fit into a frame of the client library', () => {
+  const writer = new ResultWriter()
+  writer.beginGroup(16 * MIB + 1024)
+  for (let i = 0; i < 16; i++) writer.add(Status.applied, new Uint8Array(MIB))
+  writer.endGroup()
+  const results = resultsForLink(writer.take(), 7)
+  assert.ok(results.length <= MAX_RESULTS_BYTES)
+  assert.is(new ResultReader(results).count, 16)
+})
+
+test('a limit must be an integer within its range', () => {
+  const options = { id: 0, peers: ['127.0.0.1:1'], durability: 'memory', machine: new KeyValueStore() } as const
+  for (const name of ['maxCommandWorkMs', 'maxCommandMemoryBytes', 'maxReplyBytes']) {
+    for (const value of [0, MIB + 0.5, 2 ** 32, `${MIB}`]) {
+      throws(() => resolveOptions({ ...options, [name]: value }), new RegExp(`invalid ${name}: must be an integer`))
+    }
+  }
+})
+
+test.run()
