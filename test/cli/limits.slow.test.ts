@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process'
-import { readdirSync, readFileSync } from 'node:fs'
+import { readdirSync } from 'node:fs'
 import { Agent, request } from 'node:http'
 import { connect, type Socket } from 'node:net'
 import { join } from 'node:path'
@@ -12,6 +12,7 @@ import { allReadyAt } from '../live/cluster.ts'
 import { Cli, killAllCli, PROGRAM, runCli, withFolder } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
 import { requiring } from '../support/requirements.ts'
+import { cpuMs } from '../support/running.ts'
 import { testServers } from '../support/servers.ts'
 import { throws } from '../support/throws.ts'
 import { HANG_MS, until } from '../support/until.ts'
@@ -232,13 +233,6 @@ function putOver(agent: Agent, url: string): Promise<number> {
 /** A connection that asks for nothing. */
 function dial(port: number): Socket {
   return connect(port, '127.0.0.1').on('error', () => {})
-}
-
-/** CPU time of a process so far. */
-function cpuMs(pid: number): number {
-  const stat = readFileSync(`/proc/${pid}/stat`, 'latin1')
-  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
-  return 10 * (Number(fields[11]) + Number(fields[12]))
 }
 
 test.run()
