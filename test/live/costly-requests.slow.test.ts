@@ -4,7 +4,7 @@ import { connect } from '../../src/client/index.ts'
 import { credentialsOf } from '../../src/store/credentials.ts'
 import { parseGrant, Roles } from '../../src/store/roles.ts'
 import { putUserCommand } from '../../src/store/users.ts'
-import { Client } from '../server/redis/conversation.ts'
+import { Client, encodeCommand } from '../server/redis/conversation.ts'
 import { PROGRAM } from '../support/cli.ts'
 import { requiring } from '../support/requirements.ts'
 import { cpuMs } from '../support/running.ts'
@@ -20,10 +20,6 @@ const SMALL_HEAP = { program: () => [process.execPath, '--max-old-space-size=300
 
 /** A refusal names the flag that raises the limit. */
 const REFUSAL = /^-ERR .*--max-(command-work-ms|command-memory-bytes|reply-bytes)/
-
-function encode(words: readonly string[]): string {
-  return `*${words.length}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join('')}`
-}
 
 /** Returns the words for the numbers from `first`, `count` in all. */
 function range(first: number, count: number, words: (at: number) => readonly string[]): string[] {
@@ -47,7 +43,7 @@ class Target {
   /** Sends a command to a replica, and returns its reply. */
   async ask(command: readonly string[], id = 0, login = this.login): Promise<string> {
     const client = new Client(this.cluster.redisPort(id))
-    client.write(encode(login) + encode(command))
+    client.write(encodeCommand(login) + encodeCommand(command))
     const [, reply] = await client.replies(2).finally(() => client.close())
     return reply as string
   }

@@ -1,3 +1,4 @@
+import type { Runtime } from '../../consensus/runtime.ts'
 import { effortOf, matches } from '../../store/glob.ts'
 import { Role } from '../../store/roles.ts'
 import { COST_BYTES, MAX_NAME_BYTES } from './parser.ts'
@@ -27,6 +28,23 @@ function isOfSwitches(kind: SubscriptionKind, name: string): boolean {
   return kind === 'channels' && name === SWITCHED
 }
 
+/** Messages are delivered for this long per turn of the event loop. Further ones wait for the next turns. */
+const TURN_MS = 50
+
+/** The memory limit for waiting messages. Further ones are dropped, like those on a congested link. */
+const MAX_WAITING_BYTES = 32 << 20
+
+interface Message {
+  readonly kind: 'channels' | 'shardChannels'
+  readonly channel: Buffer
+  readonly payload: Payload
+  readonly about: Uint8Array | null
+}
+
+function bytesOf({ channel, payload, about }: Message): number {
+  return 4 * COST_BYTES + channel.length + payload.length + (about?.length ?? 0)
+}
+
 type Payload = Buffer | ((session: RedisSession) => Buffer)
 type Writer = (out: RespWriter, message: Buffer) => void
 
@@ -41,7 +59,22 @@ export class Channels {
   #keyspaceCount = 0
   /** The number of subscriptions that match {@link SWITCHED}. */
   #switchCount = 0
+  /** The total cost of the distinct patterns. */
+  #patternCost = 0
   readonly #out = new RespWriter()
+  readonly #runtime: Runtime
+  readonly #flush: () => void
+  /** The time that deliveries have taken in this turn, in ms; null before the first one. */
+  #spentMs: number | null = null
+  /** The messages that wait for a later turn, in order. */
+  readonly #waiting = new Set<Message>()
+  #waitingBytes = 0
+
+  /** @param flush sends what was delivered in a later turn */
+  constructor(runtime: Runtime, flush: () => void) {
+    this.#runtime = runtime
+    this.#flush = flush
+  }
 
   /** Whether any client subscribes to keyspace notifications. */
   get hasKeyspaceSubscribers(): boolean {
@@ -53,6 +86,12 @@ export class Channels {
     return this.#switchCount > 0
   }
 
+  /** The total cost of the distinct patterns, if these were added. */
+  patternCostWith(names: readonly string[]): number {
+    const added = names.filter((name) => !this.#listeners.patterns.has(name))
+    return added.reduce((sum, name) => sum + costOf('patterns', name), this.#patternCost)
+  }
+
   add(kind: SubscriptionKind, name: string, session: RedisSession): void {
     if (session[kind].has(name)) return
     if (name.startsWith(KEYSPACE_PREFIX)) this.#keyspaceCount++
@@ -60,8 +99,11 @@ export class Channels {
     session[kind].add(name)
     session.subscriptionCost += costOf(kind, name)
     const listeners = this.#listeners[kind].get(name)
-    if (listeners === undefined) this.#listeners[kind].set(name, new Set([session]))
-    else listeners.add(session)
+    if (listeners !== undefined) listeners.add(session)
+    else {
+      this.#listeners[kind].set(name, new Set([session]))
+      if (kind === 'patterns') this.#patternCost += costOf(kind, name)
+    }
   }
 
   delete(kind: SubscriptionKind, name: string, session: RedisSession): void {
@@ -71,7 +113,9 @@ export class Channels {
     session.subscriptionCost -= costOf(kind, name)
     const listeners = this.#listeners[kind].get(name) as Set<RedisSession>
     listeners.delete(session)
-    if (listeners.size === 0) this.#listeners[kind].delete(name)
+    if (listeners.size > 0) return
+    this.#listeners[kind].delete(name)
+    if (kind === 'patterns') this.#patternCost -= costOf(kind, name)
   }
 
   /** Removes all subscriptions of a client that has disconnected or sent `RESET`. */
@@ -91,16 +135,48 @@ export class Channels {
   }
 
   /**
-   * Delivers a message to the local subscribers that may read `about`; returns the number of deliveries. If `message`
-   * is a function, it is called for each subscriber.
+   * Delivers a message to the local subscribers that may read `about`; returns the number of deliveries. If `payload`
+   * is a function, it is called for each subscriber. Once deliveries have used up the time of this turn, the message is
+   * copied and waits, and only the subscribers of the channel itself are counted.
    * @param about the key that the message concerns, by default the channel; null if no permission is required
    */
-  publish(
-    kind: 'channels' | 'shardChannels',
-    channel: Buffer,
-    message: Payload,
-    about: Uint8Array | null = channel,
-  ): number {
+  publish(kind: Message['kind'], channel: Buffer, payload: Payload, about: Uint8Array | null = channel): number {
+    if (this.#listeners[kind].size + this.#listeners.patterns.size === 0) return 0
+    if ((this.#spentMs ?? 0) < TURN_MS) return this.#deliverTimed({ kind, channel, payload, about })
+    const message = {
+      kind,
+      channel: Buffer.from(channel),
+      payload: typeof payload === 'function' ? payload : Buffer.from(payload),
+      about: about === null ? null : Buffer.from(about),
+    }
+    if (this.#waitingBytes + bytesOf(message) > MAX_WAITING_BYTES) return 0
+    this.#waiting.add(message)
+    this.#waitingBytes += bytesOf(message)
+    return this.count(kind, channel.toString('latin1'))
+  }
+
+  #deliverTimed(message: Message): number {
+    if (this.#spentMs === null) this.#runtime.soon(() => this.#nextTurn())
+    const startMs = this.#runtime.now()
+    const count = this.#deliver(message)
+    this.#spentMs = (this.#spentMs ?? 0) + this.#runtime.now() - startMs
+    return count
+  }
+
+  /** Messages are left waiting only if the time of the new turn is used up too, so no later one overtakes them. */
+  #nextTurn(): void {
+    this.#spentMs = null
+    if (this.#waiting.size === 0) return
+    for (const message of this.#waiting) {
+      if ((this.#spentMs ?? 0) >= TURN_MS) break
+      this.#waiting.delete(message)
+      this.#waitingBytes -= bytesOf(message)
+      this.#deliverTimed(message)
+    }
+    this.#flush()
+  }
+
+  #deliver({ kind, channel, payload: message, about }: Message): number {
     const name = channel.toString('latin1')
     const word = kind === 'channels' ? 'message' : 'smessage'
     let count = this.#push(this.#listeners[kind].get(name), about, message, (out, bytes) => {
@@ -130,6 +206,7 @@ export class Channels {
     let count = 0
     // Iterate over a copy: a subscriber that does not read is disconnected, which removes it.
     for (const session of [...listeners]) {
+      if (session.isClosing) continue
       if (about !== null && !session.principal.roles.has(Role.read, about)) continue
       let bytes = byVersion.get(session.version)
       if (bytes === undefined) {

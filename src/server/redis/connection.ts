@@ -7,8 +7,8 @@ import type { Runtime, Timer } from '../../consensus/runtime.ts'
 import type { CallContext, Port } from './call.ts'
 import { planOf } from './execute.ts'
 import { PlanGroup } from './group.ts'
-import { type Args, Parser, RespProtocolError } from './parser.ts'
-import { type Plan, refused } from './plan.ts'
+import { type Args, Parser, RespProtocolError, SKIPPED } from './parser.ts'
+import { alone, type Plan, refused } from './plan.ts'
 import type { RespWriter } from './reply.ts'
 import type { Requesters } from './requesters.ts'
 import { RedisSession, type Wire } from './session.ts'
@@ -32,7 +32,7 @@ const CHECK_BYTES = 1 << 20
 /** The limit on a subscriber's unread messages; beyond it, the subscriber is disconnected, as in Redis. */
 const MAX_PUSHED_BYTES = 32 << 20
 
-/** Writing replies yields to the next turn after this long. */
+/** Processing input and writing replies each yield to the next turn after this long. */
 const TURN_MS = 5
 
 /** A replica that refuses for this long what other replicas may accept disconnects its clients. */
@@ -43,6 +43,8 @@ const ELSEWHERE: readonly ErrorCode[] = [ErrorCode.notReady, ErrorCode.diskFull]
 
 /** After the server half-closes a connection, the client has this long to close its end. */
 export const CLOSE_MS = 1000
+
+const NO_REPLY: Plan = alone(() => {})
 
 /** The byte stream of one client, which may be half open: TCP, TLS, or the simulator's. */
 export type ClientSocket = Duplex & Pick<Socket, 'localAddress' | 'remoteAddress' | 'remotePort'>
@@ -61,7 +63,7 @@ export interface RedisConnectionOptions {
   readonly flush: () => void
   /** Called when the client's buffers have grown: see {@link RedisConnection.bufferedBytes}. */
   readonly grown: () => void
-  /** Called when the client is disconnected for not reading. */
+  /** Called when the client is disconnected to free its memory. */
   readonly unread: () => void
   /** Called with an unexpected error, after which the connection closes. */
   readonly failed: (error: Error) => void
@@ -90,6 +92,7 @@ export class RedisConnection implements Wire {
   #unsent: Buffer[] = []
   /** The replies of a partly written group. They are held back, so that no pub/sub message comes between them. */
   #begun: Buffer[] = []
+  #begunBytes = 0
   #disconnectTimer: Timer | null = null
   /** Disconnects the client unless it reads before the timer fires. */
   #silence: Timer | null = null
@@ -127,9 +130,9 @@ export class RedisConnection implements Wire {
     })
   }
 
-  /** The bytes buffered for this client: unread output and unprocessed input. */
+  /** The memory held for this client, in bytes: unread output, unprocessed input, and the state of its session. */
   get bufferedBytes(): number {
-    return this.#socket.writableLength + this.#parser.waiting
+    return this.#socket.writableLength + this.#begunBytes + this.#parser.heldBytes + this.session.heldBytes
   }
 
   /** Writes the pending output to the socket. */
@@ -146,17 +149,20 @@ export class RedisConnection implements Wire {
   push(bytes: Buffer): void {
     this.#send(bytes)
     this.#unsentBytes += bytes.length
-    if (this.#socket.writableLength + this.#unsentBytes > MAX_PUSHED_BYTES) this.cutOff()
-    else this.#checkBuffered()
+    if (this.#socket.writableLength + this.#unsentBytes > MAX_PUSHED_BYTES) return this.cutOff()
+    // Output counts towards the limit for all clients once the socket has it.
+    if (this.#unsentBytes > CHECK_BYTES) this.flush()
+    this.#checkBuffered()
   }
 
   close(): void {
     // The pending output may contain a popped element.
     if (this.#unsent.length > 0) this.flush()
+    this.session.isClosing = true
     this.#socket.destroy()
   }
 
-  /** Disconnects a client that is not reading, to free its buffers. */
+  /** Disconnects the client to free its memory. */
   cutOff(): void {
     this.#options.unread()
     this.close()
@@ -229,17 +235,33 @@ export class RedisConnection implements Wire {
   #processInput(): void {
     if (this.#isWorking) return
     this.#isWorking = true
+    let endMs = Number.POSITIVE_INFINITY
     try {
       // Stop if the socket is not writable: later commands would run as if the earlier ones had succeeded.
       while (!this.#isInFlight && this.#socket.writable && this.#mayAddReplies) {
         const group = this.#nextGroup()
         if (group.isEmpty) break
         this.#submit(group)
+        if (this.#isBusy || this.session.isClosing) continue
+        // The group needed no replica, so nothing else bounds how many such groups this turn would process.
+        const nowMs = this.#runtime.now()
+        endMs = Math.min(endMs, nowMs + TURN_MS)
+        if (nowMs >= endMs) this.#inNextTurn(() => {})
       }
     } finally {
       this.#isWorking = false
     }
     this.#read()
+  }
+
+  /** Processes no input until the next turn of the event loop, and runs `act` first then. */
+  #inNextTurn(act: () => void): void {
+    this.#isInFlight = true
+    this.#runtime.soon(() => {
+      this.#isInFlight = false
+      this.#guard(act)
+      this.#advance()
+    })
   }
 
   /**
@@ -266,7 +288,7 @@ export class RedisConnection implements Wire {
     if (isIdle || !isTooMuch) this.#socket.resume()
     else this.#socket.pause()
     this.#isSilent(isUnread && isTooMuch)
-    if (isKept) this.#checkBuffered()
+    this.#checkBuffered()
   }
 
   #nextGroup(): PlanGroup {
@@ -275,8 +297,10 @@ export class RedisConnection implements Wire {
     if (pending !== null) return pending
     const group = new PlanGroup()
     const { session } = this
+    session.commandBytes = 0
+    const restBytes = this.#parser.waiting - MAX_WAITING_BYTES
     try {
-      while (!group.isFull && !session.isClosing) {
+      while (!group.isFull && !session.isClosing && this.#parser.waiting > restBytes) {
         const plan = this.#nextPlan(group.isEmpty)
         if (plan === null) break
         if (group.add(plan, session.principal)) continue
@@ -299,6 +323,7 @@ export class RedisConnection implements Wire {
     this.#parser.isUnauthenticated = !session.isAdmitted
     const args = this.#pendingArgs ?? this.#parser.next()
     if (args === null) return null
+    if (args === SKIPPED) return NO_REPLY
     const plan = planOf(args, this.#parser.isTooLong, isFirst ? this.#first : this.#other)
     this.#pendingArgs = plan === null ? args : null
     return plan
@@ -345,18 +370,13 @@ export class RedisConnection implements Wire {
     let next = replies.next()
     if (next.done !== true) {
       const end = this.#runtime.now() + TURN_MS
-      while (next.done !== true && this.#runtime.now() < end) next = replies.next()
+      do next = replies.next()
+      while (next.done !== true && this.#runtime.now() < end)
     }
+    this.#begunBytes += out.length
     if (out.length > 0) this.#begun.push(out.take())
-    if (next.done !== true) {
-      this.#isInFlight = true
-      this.#runtime.soon(() => {
-        this.#isInFlight = false
-        this.#guard(() => this.#write(replies, group, response))
-        this.#advance()
-      })
-      return
-    }
+    if (next.done !== true) return this.#inNextTurn(() => this.#write(replies, group, response))
+    this.#begunBytes = 0
     for (const bytes of this.#begun.splice(0)) this.#send(bytes)
     this.#pendingGroup = next.value
   }

@@ -7,7 +7,7 @@ import { type Args, COST_BYTES, MAX_COMMAND_BYTES, MAX_KEPT_ARGUMENTS } from './
 import { checkKeys, checkRun } from './permission.ts'
 import { asOne, type Plan, RedisError, refused, replying } from './plan.ts'
 
-const QUEUED: Plan = replying((out) => out.status('QUEUED'))
+const QUEUED: Plan = replying((out) => out.status('QUEUED'), false)
 
 /** The memory limit for the commands queued between `MULTI` and `EXEC`. */
 const MAX_QUEUED_BYTES = 16 << 20

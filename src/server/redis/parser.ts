@@ -29,6 +29,12 @@ const MAX_LINE_BYTES = 64 << 10
 const MAX_UNAUTHENTICATED_ARGUMENTS = 10
 const MAX_UNAUTHENTICATED_BYTES = 16 << 10
 
+/** How many empty lines or arrays one call skips. */
+const MAX_SKIPPED = 1024
+
+/** Returned in place of a command after many empty ones, so that the caller can yield to the event loop. */
+export const SKIPPED: Args = []
+
 const LF = 0x0a
 const CR = 0x0d
 const STAR = 0x2a
@@ -73,6 +79,11 @@ export class Parser {
     return this.#end - this.#at
   }
 
+  /** The memory of the input that is not yet a complete command, in bytes. */
+  get heldBytes(): number {
+    return this.waiting + Math.min(this.#size, MAX_COMMAND_BYTES) + COST_BYTES * this.#args.length
+  }
+
   /** Appends a chunk, and takes ownership of it. */
   push(chunk: Buffer): void {
     const rest = this.waiting
@@ -99,10 +110,11 @@ export class Parser {
     this.#isOwn = true
   }
 
-  /** Returns the next command, or null if it is incomplete. Throws a {@link RespProtocolError}. */
+  /** Returns the next command, {@link SKIPPED}, or null if the command is incomplete. Throws a {@link RespProtocolError}. */
   next(): Args | null {
-    while (this.#missing === 0) {
+    for (let skipped = 0; this.#missing === 0; skipped++) {
       if (this.#at === this.#end) return null
+      if (skipped === MAX_SKIPPED) return SKIPPED
       if (this.#bytes[this.#at] !== STAR) {
         const line = this.#line()
         if (line === null) return null

@@ -61,9 +61,9 @@ export { NO_INTEGER, SYNTAX }
 const NONE: readonly Uint8Array[] = []
 const NOTHING: Uint8Array = new Uint8Array(0)
 
-/** A plan that replies without the store. */
-export function replying(reply: (out: RespWriter) => void): Plan {
-  return { operations: NONE, reads: true, reply }
+/** A plan that replies without the store. Nothing meters such a reply, so it counts as {@link Plan.isLong}. */
+export function replying(reply: (out: RespWriter) => void, isLong = true): Plan {
+  return { operations: NONE, reads: true, reply, isLong }
 }
 
 /**
@@ -71,10 +71,10 @@ export function replying(reply: (out: RespWriter) => void): Plan {
  * commands wait until this reply is written.
  */
 export function alone(reply: (out: RespWriter) => void): Plan {
-  return { ...replying(reply), isAlone: true }
+  return { ...replying(reply, false), isAlone: true }
 }
 
-export const OK: Plan = replying((out) => out.ok())
+export const OK: Plan = replying((out) => out.ok(), false)
 
 export function refused(message: string): Plan {
   return replying((out) => out.error(message))

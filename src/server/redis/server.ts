@@ -100,7 +100,7 @@ export class RedisPort implements Port, RedisServer {
   readonly runtime: Runtime
   readonly accounts: Accounts
   readonly table = TABLE
-  readonly channels = new Channels()
+  readonly channels: Channels
   readonly scripts = new ScriptCache()
   readonly waiters: BlockedClients
   readonly putBacks: PutBacks
@@ -142,6 +142,7 @@ export class RedisPort implements Port, RedisServer {
     this.replica = replica
     this.runtime = runtime
     this.counts = { connections: 0, refused: 0, commands: 0, sinceMs: runtime.now() }
+    this.channels = new Channels(runtime, () => this.#flush())
     this.listeners = new Subscribers(replica, runtime)
     this.waiters = new BlockedClients(replica, runtime)
     this.putBacks = new PutBacks(replica, runtime, logger)
@@ -288,7 +289,7 @@ export class RedisPort implements Port, RedisServer {
       grown: () => this.#bound(),
       unread: () => {
         const fields = { address: connection.session.address, bytes: connection.bufferedBytes }
-        this.#warn(fields, 'disconnected Redis client: it is not reading its replies')
+        this.#warn(fields, 'disconnected Redis client: its unread replies or pending commands take too much memory')
       },
       failed: ({ message, stack }) => {
         this.#logger.error(

@@ -1,8 +1,11 @@
 import type { KeyWatch, WatchedKey } from '../../store/key-watches.ts'
 import type { Principal } from '../auth/accounts.ts'
-import type { Args } from './parser.ts'
+import { type Args, COST_BYTES, MAX_NAME_BYTES } from './parser.ts'
 import type { RespVersion } from './reply.ts'
 import type { Woken } from './waiting.ts'
+
+/** The memory of a key that a client watches or is blocked on, at most. */
+export const WATCHED_KEY_BYTES: number = MAX_NAME_BYTES + 4 * COST_BYTES
 
 /** The commands between `MULTI` and `EXEC`. */
 export interface Queue {
@@ -67,12 +70,20 @@ export class RedisSession {
   readonly shardChannels = new Set<string>()
   /** The total cost of the subscriptions: see `costOf`. */
   subscriptionCost = 0
+  /** The memory that a command of several steps holds between them, in bytes. The connection resets it. */
+  commandBytes = 0
 
   constructor(id: number, address: string, wire: Wire, principal: Principal) {
     this.id = id
     this.address = address
     this.wire = wire
     this.principal = principal
+  }
+
+  /** The approximate memory that the replica holds for this client, apart from its input and output, in bytes. */
+  get heldBytes(): number {
+    const watchedBytes = WATCHED_KEY_BYTES * (this.watched?.conditions.length ?? 0)
+    return (this.queue?.bytes ?? 0) + watchedBytes + this.subscriptionCost + this.commandBytes
   }
 
   /** Whether the client is authenticated, or needs no authentication. */

@@ -23,8 +23,6 @@ export interface BlockedClient {
   readonly group?: string | undefined
   /** The client's command is in flight. */
   isInFlight: boolean
-  /** The positions of the streams at the last attempt of an `XREAD`. */
-  seen: string
   /** Called once after each {@link BlockedClients.wait}. */
   woken: (why: Woken) => void
 }
@@ -35,6 +33,8 @@ interface Queue {
   readonly watch: KeyWatch
   /** The waiters by {@link lineOf}. No line is empty. */
   readonly lines: Map<string, Set<BlockedClient>>
+  /** The position of the stream at the last attempt of each `XREAD` client. */
+  readonly seen: Map<BlockedClient, string>
 }
 
 /** The line of `XREAD` clients: each of them gets every entry. */
@@ -85,8 +85,7 @@ export class BlockedClients {
       const { lines } = this.#queues.get(latin1(key)) ?? this.#open(key)
       lines.set(name, (lines.get(name) ?? new Set<BlockedClient>()).add(waiter))
     }
-    waiter.seen = this.#progressOf(waiter)
-    waiter.isInFlight = true
+    this.#attempts(waiter)
   }
 
   /** Blocks a waiter that found no data. Calls `woken` when there is data, or after {@link end}. */
@@ -103,7 +102,8 @@ export class BlockedClients {
     this.#timedOut.delete(waiter)
     const queues = this.#queuesOf(waiter)
     const name = lineOf(waiter)
-    for (const { key, watch, lines } of queues) {
+    for (const { key, watch, lines, seen } of queues) {
+      seen.delete(waiter)
       const line = lines.get(name)
       if (line?.delete(waiter) && line.size === 0) lines.delete(name)
       if (lines.size > 0) continue
@@ -152,7 +152,7 @@ export class BlockedClients {
       this.#changed.add(queue)
     }
     const watch = this.#replica.keys?.watch([{ key, unchanged: new Uint8Array(0) }], onChange) as KeyWatch
-    const queue: Queue = { key, watch, lines: new Map() }
+    const queue: Queue = { key, watch, lines: new Map(), seen: new Map() }
     this.#queues.set(latin1(key), queue)
     return queue
   }
@@ -163,7 +163,7 @@ export class BlockedClients {
     for (const queue of queues) {
       for (const [name, line] of queue.lines) {
         if (name !== READERS) this.#serve(queue, name)
-        else for (const reader of line) if (!reader.isInFlight && this.#hasSomething(reader)) this.#ask(reader)
+        else for (const reader of line) if (!reader.isInFlight && this.#hasMoved(queue, reader)) this.#ask(reader)
       }
     }
   }
@@ -187,17 +187,27 @@ export class BlockedClients {
   }
 
   #ask(waiter: BlockedClient): void {
-    waiter.isInFlight = true
-    waiter.seen = this.#progressOf(waiter)
+    this.#attempts(waiter)
     waiter.woken('ask')
   }
 
+  /** Notes that the command of the waiter is in flight, and what it will find. */
+  #attempts(waiter: BlockedClient): void {
+    waiter.isInFlight = true
+    if (lineOf(waiter) !== READERS) return
+    for (const { key, seen } of this.#queuesOf(waiter)) seen.set(waiter, this.#progressOf(key))
+  }
+
   #hasSomething(waiter: BlockedClient): boolean {
-    if (lineOf(waiter) === READERS) return this.#progressOf(waiter) !== waiter.seen
+    if (lineOf(waiter) === READERS) return this.#queuesOf(waiter).some((queue) => this.#hasMoved(queue, waiter))
     return waiter.keys.some((key) => this.#available(key, waiter) > 0)
   }
 
-  #progressOf(waiter: BlockedClient): string {
-    return lineOf(waiter) === READERS ? waiter.keys.map((key) => this.#replica.keys?.progressOf(key)).join() : ''
+  #hasMoved({ key, seen }: Queue, reader: BlockedClient): boolean {
+    return this.#progressOf(key) !== seen.get(reader)
+  }
+
+  #progressOf(key: Uint8Array): string {
+    return this.#replica.keys?.progressOf(key) ?? ''
   }
 }

@@ -18,6 +18,11 @@ export function exchangesOf(text: string): Exchange[] {
   })
 }
 
+/** Returns a command as a RESP array. Each character of its words is one byte. */
+export function encodeCommand(words: readonly string[]): string {
+  return `*${words.length}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join('')}`
+}
+
 /** These have several replies, or others between: the reply to a PING ends them. */
 const SEVERAL = /^(un|[ps]un)?[ps]?subscribe|^publish/i
 const END = /(\*2\r\n\$4\r\npong\r\n)?\$3\r\nend\r\n$/

@@ -3,6 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { BroadcastListener } from '../../../src/consensus/node/requests.ts'
 import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
+import { systemRuntime } from '../../../src/consensus/runtime.ts'
 import { Channels } from '../../../src/server/redis/channels.ts'
 import { Notices } from '../../../src/server/redis/notices.ts'
 import type { StoreRequests } from '../../../src/store/requests.ts'
@@ -29,7 +30,7 @@ function open(up: Set<number>, hosts = '127.0.0.') {
       return () => {}
     },
   }
-  const notices = new Notices(replica as StoreRequests, new Channels())
+  const notices = new Notices(replica as StoreRequests, new Channels(systemRuntime, () => {}))
   const deliver = (from: number, ...words: readonly string[]) => {
     const parts = words.map((word) => `$${word.length}\r\n${word}\r\n`)
     onBroadcast(from, Buffer.from(`*${words.length}\r\n${parts.join('')}`, 'latin1'))

@@ -35,7 +35,7 @@ test('a client does not time out while one of its keys has data that was acknowl
   const waiters = new BlockedClients(behind())
   const why = await new Promise<Woken>((woken) => {
     const keys = ['first', 'second'].map((key) => Buffer.from(key))
-    const waiter: BlockedClient = { keys, type: 'list', isInFlight: false, seen: '', woken }
+    const waiter: BlockedClient = { keys, type: 'list', isInFlight: false, woken }
     waiters.enter(waiter)
     waiters.wait(waiter)
     waiters.end(waiter)
@@ -61,7 +61,7 @@ function waiting(
   woken: BlockedClient['woken'],
   type: BlockedClient['type'] = 'list',
 ): BlockedClient {
-  const waiter: BlockedClient = { keys: [Buffer.from('jobs')], type, isInFlight: false, seen: '', woken }
+  const waiter: BlockedClient = { keys: [Buffer.from('jobs')], type, isInFlight: false, woken }
   waiters.enter(waiter)
   waiters.wait(waiter)
   return waiter

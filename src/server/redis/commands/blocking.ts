@@ -12,6 +12,7 @@ import { notDone } from '../errors.ts'
 import { checkKeys } from '../permission.ts'
 import { type Plan, RedisError, refused, replying } from '../plan.ts'
 import { type RespWriter, textsOf } from '../reply.ts'
+import { WATCHED_KEY_BYTES } from '../session.ts'
 import type { Awaited, BlockedClient, Woken } from '../waiting.ts'
 import { bind, boundPlan } from './data.ts'
 
@@ -80,7 +81,6 @@ class Wait implements BlockedClient {
   readonly type: Awaited
   readonly group: string | undefined
   isInFlight = false
-  seen = ''
   /** The reply after a timeout is a null string, not a null array. */
   timesOutWithNull = false
   readonly #call: RedisCall
@@ -112,6 +112,7 @@ class Wait implements BlockedClient {
   get plan(): Plan {
     const { port, session } = this.#call
     port.waiters.enter(this)
+    session.commandBytes = WATCHED_KEY_BYTES * this.keys.length
     session.endWait = (why) => this.woken(why)
     if (session.hasEnded) this.woken('gone')
     const isThere = this.type === 'stream' || this.keys.some((key) => port.replica.keys?.has(key) !== false)

@@ -65,6 +65,10 @@ const MAX_SUBSCRIPTION_COST = 16 << 20
 const TOO_MANY =
   "ERR subscription limit reached: this client's subscriptions use too much memory or pattern-matching time"
 
+/** The limit on the cost of the distinct patterns of all clients: each message is compared with all of them. */
+const MAX_PATTERN_COST = 2 * MAX_SUBSCRIPTION_COST
+const TOO_MANY_PATTERNS = 'ERR subscription limit reached: the patterns of all clients use too much matching time'
+
 const WORDS = { channels: 'subscribe', patterns: 'psubscribe', shardChannels: 'ssubscribe' } as const
 
 /** As in Redis, shard channels are counted separately. */
@@ -85,6 +89,8 @@ function subscribe(call: RedisCall, kind: SubscriptionKind): Plan {
   const cost = names.reduce((sum, name) => sum + costOf(kind, name), session.subscriptionCost)
   if (cost > MAX_SUBSCRIPTION_COST) throw new RedisError(TOO_MANY)
   return alone((out) => {
+    if (kind === 'patterns' && port.channels.patternCostWith(names) > MAX_PATTERN_COST)
+      throw new RedisError(TOO_MANY_PATTERNS)
     port.listeners.add(session, () => session.wire.leave())
     for (const name of names) {
       port.channels.add(kind, name, session)
@@ -119,7 +125,7 @@ function confirm(out: RespWriter, word: string, name: string | null, count: numb
 function publish(call: RedisCall, kind: 'channels' | 'shardChannels'): Plan {
   const [channel, message] = [call.bytes(1), call.bytes(2)]
   checkMessage(channel, message, call.session.principal.roles)
-  return { ...replying((out) => out.integer(call.port.publish(kind, channel, message))), isLong: true }
+  return replying((out) => out.integer(call.port.publish(kind, channel, message)))
 }
 
 /** Throws a `ReplyError` if a user with these roles cannot publish the message. */

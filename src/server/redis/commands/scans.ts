@@ -15,8 +15,8 @@ import type { RedisSession } from '../session.ts'
 export const MAX_KEYS = 1000
 const MAX_STEP_EFFORT = 4096
 
-/** The memory limit for the result of `KEYS`, including a per-key overhead. */
-const MAX_ALL_BYTES = 256 << 20
+/** The memory limit for the result of `KEYS`, including a per-key overhead. It is below that for all clients. */
+const MAX_ALL_BYTES = 240 << 20
 const KEY_COST_BYTES = 100
 const TOO_MANY = 'ERR too many matching keys: use SCAN'
 
@@ -86,6 +86,7 @@ export function keys(call: RedisCall): Plan {
           all.push(key.slice())
           bytes += key.length + KEY_COST_BYTES
         }
+        session.commandBytes = bytes
         return cursor === 0 || bytes > MAX_ALL_BYTES ? null : walk(cursor)
       },
       reply: (out) => (bytes > MAX_ALL_BYTES ? out.error(TOO_MANY) : writeKeys(out, all)),
