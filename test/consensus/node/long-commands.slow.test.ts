@@ -93,6 +93,14 @@ for (const mode of ['log', 'linearizable', 'stale'] as const) {
     }))
 }
 
+test('starts on all replicas at the same time', () =>
+  withCluster([2000, 2000, 2000], async (clients, { wait, processes }) => {
+    clients.send(0, putCommand(SLOW_KEY, 'v'))
+    await wait(100)
+    for (const { blockedMs } of processes) assert.ok(blockedMs > 1900)
+    await wait(2000)
+  }))
+
 test('does not hide a pause of more than ten times its work', () =>
   withCluster([10 * WORK_MS + 1100, 2000, 2000], async (clients, { wait, warnings }) => {
     clients.send(0, putCommand(SLOW_KEY, 'v'))

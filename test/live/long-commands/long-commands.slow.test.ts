@@ -81,6 +81,13 @@ test('no client fails during long writes and a long read, and a restart replays 
     await cluster.converged()
   }))
 
+test('no client fails during a script that uses its whole allowance', () =>
+  LiveCluster.use({}, (cluster) =>
+    whileServing(cluster, async () => {
+      assert.match(await ask(cluster, 0, 'eval "while true do end" 1 k'), /^-ERR .*--max-command-work-ms/)
+    }),
+  ))
+
 test('a SIGSTOP during a command counts once it is longer than ten times the work', () =>
   LiveCluster.use(slowReplicas(150, [1200, 0, 0]), async (cluster) => {
     assert.is(await ask(cluster, 0, `incr ${SLOW_KEY}`), ':1')

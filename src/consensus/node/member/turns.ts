@@ -205,8 +205,9 @@ export class Turns {
     const effects = core.take()
     const { records, messages, commits, rejected } = effects
     frames.add(messages)
-    // Send before appending: a peer's disk is further away than the local one. Responses to clients precede both.
-    if (records.length > 0 && commits.length === 0 && journal.isSlow) frames.send()
+    // Send before appending: a peer's disk is further away than the local one. Send before executing, too: if a command
+    // is long, the peers must execute it at the same time, instead of waiting for its Commit.
+    if (commits.length > 0 || (records.length > 0 && journal.isSlow)) frames.send()
     journal.append(effects)
     for (const instance of rejected) proposals.rejected(instance.slot)
     const executed = this.#execute(effects)
