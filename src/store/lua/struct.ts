@@ -157,14 +157,14 @@ function unpack(stack: LuaStack): number {
   return stack.size - first
 }
 
-/** Pops the value that was read last, which is the length of a `c0`. */
+/** Pops the value that was read last, which is the length of a `c0`. It converts as on x86-64. */
 function popSize(stack: LuaStack, first: number): number {
   if (stack.size === first || !stack.isNumeric(-1)) {
     stack.fail("format 'c0' needs a previous size")
   }
   const size = Math.trunc(stack.checkNumber(-1))
   stack.pop()
-  return size
+  return size >= 2 ** 64 ? 0 : size
 }
 
 function readNumber(bytes: Uint8Array, start: number, { option, size, isBigEndian }: FormatReader): number {

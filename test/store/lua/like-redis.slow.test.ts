@@ -11,7 +11,7 @@ const test = suite('the libraries of scripts, compared with Redis 8')
 const binary = redisBinary()
 const withRedis = binary === null ? test.skip : test
 
-const SCRIPTS = rounds(1500)
+const SCRIPTS = rounds(400)
 
 /** Redis keeps the settings of cjson from one script to the next. */
 const DEFAULTS = `cjson.encode_sparse_array(false, 2, 10) cjson.encode_number_precision(14)

@@ -1,30 +1,65 @@
-import { join } from 'node:path'
+import { join, parse } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { LiveCluster } from '../../../../live/cluster.ts'
 import { Cli } from '../../../../support/cli.ts'
+import { until } from '../../../../support/until.ts'
+import { RealRedis, redisBinary } from '../../real-redis.ts'
 import { programs } from '../programs.ts'
 
-const test = suite('BullMQ with many jobs at once')
-const node = programs['.mjs']
+const test = suite('queue libraries with many jobs and with large ones')
 
-/** Like those of the queues: one command keeps each replica busy for so long that it needs a core of its own. */
-const onDemand = node && process.env.EPAXOS_JOBS !== undefined ? test : test.skip
+/** The number of jobs in each state. docs/redis.md reports a run with `EPAXOS_JOBS=10000`, which takes minutes. */
+const JOBS = Number(process.env.EPAXOS_JOBS ?? 30)
+const LIBRARIES = ['bullmq.mjs', 'bull.mjs', 'node-resque.mjs', 'laravel.php', 'sidekiq.rb', 'rq-jobs.py', 'celery-tasks.py']
 
-async function output(cluster: LiveCluster, kind: 'delayed' | 'flow', count: number): Promise<string> {
-  const args = [join(import.meta.dirname, 'bullmq.mjs'), `127.0.0.1:${cluster.redisPort(0)}`, kind, String(count)]
-  const { stdout, stderr } = await new Cli(args, {}, [node as string]).exited()
-  assert.is(stderr, '')
-  return stdout
+const redisServer = redisBinary()
+const withProgram = (file: string) => (programs[parse(file).ext] ? test : test.skip)
+
+/** Runs a program of this directory, and returns the lines that it printed. */
+async function output(file: string, port: number, steps: readonly string[] = []): Promise<string[]> {
+  const args = [join(import.meta.dirname, file), `127.0.0.1:${port}`, String(JOBS), ...steps]
+  const cli = new Cli(args, {}, [programs[parse(file).ext] as string])
+  try {
+    await until(() => cli.ended, `${file} to end`, 120_000 + 60 * JOBS)
+  } finally {
+    if (!cli.ended) await cli.kill()
+  }
+  const { code, stdout, stderr } = await cli.exited()
+  assert.equal([code, stderr], [0, ''], `${file} printed:\n${stdout}${stderr}`)
+  return stdout.trim().split('\n')
 }
 
-// The order matters: three replicas that share two cores, and have never run a script, take more than a second for the
-// flow. Its client may then receive `UNKNOWN`.
-onDemand('2,000 delayed jobs that are due at once are done, and then a flow of 1,000: each job once', async () => {
-  await LiveCluster.use({}, async (cluster) => {
-    assert.match(await output(cluster, 'delayed', 2000), /^2000 done, 2000 different,/)
-    assert.is(await output(cluster, 'flow', 1000), '1000 done, 1000 different, the last one is 0\n')
+/** A busy machine must not cause timeouts. */
+const CLUSTER = { flags: ['--request-timeout-ms', '30000'] }
+
+withProgram('bullmq.mjs')('BullMQ removes 2,000 finished jobs at once, cleans 1,200 and drains 10,000', async () => {
+  await LiveCluster.use(CLUSTER, async (cluster) => {
+    assert.equal(await output('bullmq.mjs', cluster.redisPort(0), ['removeOnComplete=2000', 'clean=1200', 'drain=10000']), [
+      'removeOnComplete: [["completed",10]]',
+      'clean: [1200,[]]',
+      'drain: [[["waiting",10000]],[],0]',
+    ])
   })
 })
+
+withProgram('laravel.php')('Laravel pops a job of 40 kB, and promotes 1,025 delayed jobs at once', async () => {
+  await LiveCluster.use(CLUSTER, async (cluster) => {
+    assert.equal(await output('laravel.php', cluster.redisPort(0), ['medium=1', 'promote=1025']), [
+      'medium: [true,2,[0,0,0]]',
+      'promote: [[1024,0,0],1024]',
+    ])
+  })
+})
+
+/** `EPAXOS_LIBRARY` selects the programs whose name starts with it. */
+for (const file of LIBRARIES.filter((name) => name.startsWith(process.env.EPAXOS_LIBRARY ?? ''))) {
+  const compared = redisServer === null ? test.skip : withProgram(file)
+  compared(`${parse(file).name} with ${JOBS} jobs in each state, and a job of 500 kB, ends as at Redis`, async () => {
+    const redis = await RealRedis.start(redisServer as string)
+    const expected = await output(file, redis.port).finally(() => redis.stop())
+    await LiveCluster.use(CLUSTER, async (cluster) => assert.equal(await output(file, cluster.redisPort(0)), expected))
+  })
+}
 
 test.run()

@@ -1,0 +1,54 @@
+/**
+ * What the programs of this directory share. Each is run as `PROGRAM HOST:PORT COUNT [STEP=COUNT…]`, and prints one line
+ * per step: its name and what it found. Without any `STEP`, all steps run with `COUNT` jobs.
+ */
+import { randomBytes } from 'node:crypto'
+import { setTimeout as pause } from 'node:timers/promises'
+
+const [address, count, ...selected] = process.argv.slice(2)
+const [host, port] = address.split(':')
+
+export const server = { host, port: Number(port) }
+
+/** The payloads of a usual job and of a large one. */
+export const SMALL = randomBytes(500).toString('hex')
+export const LARGE = randomBytes(250_000).toString('hex')
+
+/** The numbers from 0 to `count - 1`, in batches of 1,000. */
+export function batches(count) {
+  const numbers = Array.from({ length: count }, (_, number) => number)
+  return Array.from({ length: Math.ceil(count / 1000) }, (_, at) => numbers.slice(1000 * at, 1000 * (at + 1)))
+}
+
+export async function until(isDone) {
+  while (!(await isDone())) await pause(50)
+}
+
+const CLONE = `local template, state, prefix, first, last = KEYS[1], KEYS[2], ARGV[1], ARGV[2], ARGV[3]
+for number = first, last do
+  local id = 'copy' .. number
+  redis.call('copy', template, prefix .. id)
+  if ARGV[4] == 'wait' then redis.call('lpush', state, id) else redis.call('zadd', state, number, id) end
+end`
+
+/**
+ * Fills a state of a BullMQ or bull queue with copies of a job, which is much faster than processing them. Their scores
+ * are long past, so delayed jobs are due.
+ *
+ * @param prefix the start of the queue's keys
+ */
+export async function clone(redis, prefix, id, state, count) {
+  if (state !== 'wait' && state !== 'delayed') await redis.hset(prefix + id, 'finishedOn', 1)
+  for (const batch of batches(count)) {
+    await redis.eval(CLONE, 2, prefix + id, prefix + state, prefix, batch[0] + 1, batch.at(-1) + 1, state)
+  }
+}
+
+/** @param steps by name; each takes a number of jobs and a queue name of its own, and returns what it found */
+export async function runSteps(steps) {
+  const all = Object.keys(steps).map((name) => [name, count])
+  for (const [name, jobs] of selected.length > 0 ? selected.map((step) => step.split('=')) : all) {
+    console.log(`${name}: ${JSON.stringify(await steps[name](Number(jobs), name))}`)
+  }
+  process.exit(0)
+}
