@@ -11,7 +11,15 @@ const test = suite('queue libraries with many jobs and with large ones')
 
 /** The number of jobs in each state. docs/redis.md reports a run with `EPAXOS_JOBS=10000`, which takes minutes. */
 const JOBS = Number(process.env.EPAXOS_JOBS ?? 30)
-const LIBRARIES = ['bullmq.mjs', 'bull.mjs', 'node-resque.mjs', 'laravel.php', 'sidekiq.rb', 'rq-jobs.py', 'celery-tasks.py']
+const LIBRARIES = [
+  'bullmq.mjs',
+  'bull.mjs',
+  'node-resque.mjs',
+  'laravel.php',
+  'sidekiq.rb',
+  'rq-jobs.py',
+  'celery-tasks.py',
+]
 
 const redisServer = redisBinary()
 const withProgram = (file: string) => (programs[parse(file).ext] ? test : test.skip)
@@ -35,11 +43,10 @@ const CLUSTER = { flags: ['--request-timeout-ms', '30000'] }
 
 withProgram('bullmq.mjs')('BullMQ removes 2,000 finished jobs at once, cleans 1,200 and drains 10,000', async () => {
   await LiveCluster.use(CLUSTER, async (cluster) => {
-    assert.equal(await output('bullmq.mjs', cluster.redisPort(0), ['removeOnComplete=2000', 'clean=1200', 'drain=10000']), [
-      'removeOnComplete: [["completed",10]]',
-      'clean: [1200,[]]',
-      'drain: [[["waiting",10000]],[],0]',
-    ])
+    assert.equal(
+      await output('bullmq.mjs', cluster.redisPort(0), ['removeOnComplete=2000', 'clean=1200', 'drain=10000']),
+      ['removeOnComplete: [["completed",10]]', 'clean: [1200,[]]', 'drain: [[["waiting",10000]],[],0]'],
+    )
   })
 })
 

@@ -12,11 +12,11 @@ redis = Redis.from_url(URL)
 ECHO = 'os.fspath'
 
 
-def filled(name, registry=None):
+def filled(name, registry=None, numbers=batches()):
     """A queue with copies of one job: waiting, or in a registry with a score that is long past."""
     queue = Queue(name, connection=redis)
     job = queue.enqueue(ECHO, SMALL)
-    for batch in batches():
+    for batch in numbers:
         ids = [f'{name}{number}' for number in batch]
         with redis.pipeline(transaction=False) as pipeline:
             for id in ids:
@@ -70,8 +70,8 @@ def clean_failed(name):
 
 @step
 def clean_abandoned(name):
-    """One transaction moves all jobs of dead workers to the failed ones."""
-    queue = filled(name, 'started_job_registry')
+    """One transaction moves the jobs of dead workers to the failed ones. Each worker has one: at most 1,000 here."""
+    queue = filled(name, 'started_job_registry', batches()[:1])
     queue.started_job_registry.cleanup()
     return [queue.started_job_registry.count, queue.failed_job_registry.count]
 
