@@ -3,7 +3,6 @@ import { ReusedAllowance } from '../../execution/group-allowance.ts'
 import type { PreparedGroup } from '../../execution/groups.ts'
 import { type ExceededCounts, MAX_GROUP_RESULT_BYTES, noneExceeded } from '../../execution/results.ts'
 import type { Requester } from '../requests.ts'
-import type { Entry } from './entry.ts'
 import type { Remainder } from './remainder.ts'
 
 /** The growth that one attempt to execute a group may cause. */
@@ -58,6 +57,13 @@ export class MaxAllowances {
   }
 }
 
+/** A group in flight, as far as its allowance depends on it. */
+interface Allowed {
+  grant: Grant | null
+  readonly requester: Requester
+  readonly remainder: Remainder | null
+}
+
 /** Chooses the allowance of each attempt to execute a group. A result is valid until the next call. */
 export class AttemptAllowances {
   readonly #max: MaxAllowances
@@ -70,14 +76,14 @@ export class AttemptAllowances {
   }
 
   /** Returns the allowance for a new group of this size. */
-  first(entry: Entry, { count, writeCommands }: PreparedGroup, bytes: number): GroupAllowance {
+  first(entry: Allowed, { count, writeCommands }: PreparedGroup, bytes: number): GroupAllowance {
     if (writeCommands > 0) entry.grant = this.#grants.grant(usualGrowth(bytes, count), 0, entry.requester)
     return this.#of(entry, 0, false)
   }
 
   /** Returns the allowance for a resent group of this size, or null if the attempt must wait for room. */
   next(
-    entry: Entry,
+    entry: Allowed,
     { count, writeCommands }: PreparedGroup,
     bytes: number,
     overtakes: boolean,
@@ -91,14 +97,14 @@ export class AttemptAllowances {
   }
 
   /** Ends the current attempt of an entry, which has caused this net growth. */
-  release(entry: Entry, growth: number): void {
+  release(entry: Allowed, growth: number): void {
     const { grant, requester } = entry
     entry.grant = null
     if (grant !== null) this.#grants.release(grant, growth, requester)
   }
 
   /** @param resultBytes what earlier attempts have put into the response */
-  #of({ requester, grant }: Entry, resultBytes: number, overtakes: boolean): GroupAllowance {
+  #of({ requester, grant }: Allowed, resultBytes: number, overtakes: boolean): GroupAllowance {
     const { work, memory, reply } = this.#max.of(requester)
     const allowance = this.#allowance
     allowance.work = work

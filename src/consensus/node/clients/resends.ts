@@ -216,7 +216,7 @@ export class Resends {
     const { number, acknowledged, bytes } = entry.remainder as Remainder
     const lane = this.#laneOf(entry)
     let at = lane.parked.length
-    while (at > 0 && (lane.parked[at - 1]?.remainder as Remainder).number > number) at--
+    while (at > 0 && ((lane.parked[at - 1] as Entry).remainder as Remainder).number > number) at--
     lane.parked.splice(at, 0, entry)
     lane.acknowledged = Math.max(lane.acknowledged, acknowledged)
     this.parkedBytes += bytes
