@@ -3,6 +3,7 @@ import { MaxAllowances } from '../../src/consensus/node/clients/allowances.ts'
 import type { Member } from '../../src/consensus/node/member/member.ts'
 import type { Random } from '../support/random.ts'
 import { type Options, stream } from './options.ts'
+import { withBetterNetwork } from './variants.ts'
 import type { World } from './world.ts'
 
 /** The small limits of one replica. They are lifted when the faults end, as an operator would raise them. */
@@ -22,15 +23,16 @@ export function withSmallLimits(options: Options): Options {
   const random = stream(options.seed, 'limits')
   const draw = () => drawLimits(random, options.strings !== undefined)
   // In some runs, the replicas have different flags.
-  return { ...options, limits: Array.from({ length: random.pick([1, 1, 3]) }, draw) }
+  const limited = { ...options, limits: Array.from({ length: random.pick([1, 1, 3]) }, draw) }
+  return random.chance(0.25) ? limited : withBetterNetwork(limited)
 }
 
 /** Draws limits near what the commands of the run need. Scripts and collections need far more than single keys. */
 function drawLimits(random: Random, hasScripts: boolean): ReplicaLimits {
   const commandLimits = {
-    maxCommandWorkMs: random.pick(hasScripts ? [0.02, 0.1, 0.3, 1] : [0.002, 0.006, 0.012, 0.03]),
+    maxCommandWorkMs: random.pick(hasScripts ? [0.03, 0.2, 1, 3] : [0.002, 0.006, 0.012, 0.03]),
     maxCommandMemoryBytes: random.pick(hasScripts ? [4 << 10, 256 << 10, 8 << 20, 8 << 20] : [400, 1 << 20]),
-    maxReplyBytes: random.pick(hasScripts ? [200, 2000, 1 << 20] : [64, 200, 1 << 20]),
+    maxReplyBytes: random.pick(hasScripts ? [100, 400, 1 << 20] : [64, 200, 1 << 20]),
   }
   return {
     commandLimits,

@@ -200,7 +200,7 @@ export function withApplications(options: Options): Options {
  * them, replicas are cut off for longer than their clients wait: what they have accepted is applied after the timeouts.
  */
 function mostlyAvailable(options: Options, random: Random): Options {
-  const { network, faults, replicas, durationMs, requestTimeoutMs } = options
+  const { faults, replicas, durationMs, requestTimeoutMs } = options
   const isolations = [0.2, 0.6].map(
     (share): Fault => ({
       atMs: durationMs * (share + 0.2 * random.next()),
@@ -210,7 +210,13 @@ function mostlyAvailable(options: Options, random: Random): Options {
       forMs: 1.2 * requestTimeoutMs,
     }),
   )
-  if (random.chance(0.25)) return { ...options, faults: [...faults, ...isolations] }
+  const isolated = { ...options, faults: [...faults, ...isolations] }
+  return random.chance(0.25) ? isolated : withBetterNetwork(isolated)
+}
+
+/** Bounds the losses and delays of the network, so that most requests complete. */
+export function withBetterNetwork(options: Options): Options {
+  const { network } = options
   const losses = {
     loss: Math.min(network.loss, 0.01),
     lostCommit: Math.min(network.lostCommit, 0.2),
@@ -222,7 +228,7 @@ function mostlyAvailable(options: Options, random: Random): Options {
     jitterMs: Math.min(network.jitterMs, 10),
     bytesPerMs: 0,
   }
-  return { ...options, faults: [...faults, ...isolations], network: { ...network, ...losses, ...delays } }
+  return { ...options, network: { ...network, ...losses, ...delays } }
 }
 
 function drawApplications(random: Random): ApplicationOptions {

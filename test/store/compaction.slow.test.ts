@@ -1,11 +1,15 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ChunkReader } from '../../src/consensus/execution/chunks.ts'
+import { collectionCommand } from '../../src/store/collection-command.ts'
+import { deleteCommand, putCommand } from '../../src/store/commands.ts'
 import { POSITIONS } from '../../src/store/hash-index.ts'
 import { KeyOrder } from '../../src/store/key-order.ts'
+import { KeyValueMachine } from '../../src/store/key-value.ts'
 import { Table } from '../../src/store/table.ts'
 import { TableMaintenance } from '../../src/store/table-maintenance.ts'
 import { readTable } from '../../src/store/table-snapshot.ts'
+import { apply } from '../support/apply.ts'
 import { freshSeed, Random } from '../support/random.ts'
 import { text, utf8 } from './support.ts'
 
@@ -143,6 +147,39 @@ test('records move beside a snapshot, a scan, the build of the key order, expiry
   const timed = entries.filter((entry) => records.expiresAt(entry) > 0)
   const inHeap = timed.map((_, at) => records.expiries.recordAt(at))
   assert.equal(new Set(inHeap), new Set(timed), `seed ${seed}`)
+})
+
+test('a store whose collections move during a snapshot behaves like one that never compacts', () => {
+  const [store, twin] = [new KeyValueMachine(), new KeyValueMachine()]
+  const both = (command: Uint8Array) => assert.equal(apply(store, command), apply(twin, command))
+  const add = (i: number, count: number) =>
+    both(
+      collectionCommand(
+        'sadd',
+        [`set ${i % 60}`],
+        Array.from({ length: count }, (_, at) => `${i}/${at}`),
+      ),
+    )
+  const count = 6000
+  for (let i = 0; i < count; i++) {
+    both(putCommand(`key ${i}`, VALUE.subarray(0, 3000)))
+    if (i % 101 === 0) add(i, i % 2 === 0 ? 3 : 500)
+  }
+  const hash = store.stateHash()
+  const snapshot = store.capture().chunks[Symbol.iterator]()
+  const chunks: Uint8Array[] = []
+  for (let i = 0; i < count; i++) {
+    both(deleteCommand(`key ${i}`))
+    store.maintenance.step(false)
+    if (i % 53 === 0) add(i, 5)
+    if (i % 100 === 0) chunks.push(snapshot.next().value ?? new Uint8Array(0))
+  }
+  assert.ok(store.allocatedBytes < twin.allocatedBytes / 3)
+  assert.equal([store.stateHash(), store.liveBytes], [twin.stateHash(), twin.liveBytes])
+  for (let i = 0; i < 60; i++) both(collectionCommand('smembers', [`set ${i}`]))
+  for (let step = snapshot.next(); step.done !== true; step = snapshot.next()) chunks.push(step.value)
+  twin.restore(chunks)
+  assert.is(twin.stateHash(), hash)
 })
 
 test.run()
