@@ -1,24 +1,25 @@
 import { join, parse } from 'node:path'
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { LiveCluster } from '../../../../live/cluster.ts'
 import { Cli } from '../../../../support/cli.ts'
+import { sideBySide } from '../../../../support/side-by-side.ts'
 import { until } from '../../../../support/until.ts'
 import { RealRedis, redisBinary } from '../../real-redis.ts'
 import { programs } from '../programs.ts'
 
-const test = suite('queue libraries with many jobs and with large ones')
+const test = sideBySide('queue libraries with many jobs and with large ones', 4)
 
 /** The number of jobs in each state. docs/redis.md reports a run with `EPAXOS_JOBS=10000`, which takes minutes. */
 const JOBS = Number(process.env.EPAXOS_JOBS ?? 30)
+/** The first three move jobs one at a time, so they take longest. */
 const LIBRARIES = [
+  'node-resque.mjs',
+  'celery-tasks.py',
+  'sidekiq.rb',
   'bullmq.mjs',
   'bull.mjs',
-  'node-resque.mjs',
   'laravel.php',
-  'sidekiq.rb',
   'rq-jobs.py',
-  'celery-tasks.py',
 ]
 
 const redisServer = redisBinary()
@@ -29,7 +30,7 @@ async function output(file: string, port: number, steps: readonly string[] = [])
   const args = [join(import.meta.dirname, file), `127.0.0.1:${port}`, String(JOBS), ...steps]
   const cli = new Cli(args, {}, [programs[parse(file).ext] as string])
   try {
-    await until(() => cli.ended, `${file} to end`, 120_000 + 60 * JOBS)
+    await until(() => cli.ended, `${file} to end`, 120_000 + 100 * JOBS)
   } finally {
     if (!cli.ended) await cli.kill()
   }
@@ -59,8 +60,7 @@ withProgram('laravel.php')('Laravel pops a job of 40 kB, and promotes 1,025 dela
   })
 })
 
-/** `EPAXOS_LIBRARY` selects the programs whose name starts with it. */
-for (const file of LIBRARIES.filter((name) => name.startsWith(process.env.EPAXOS_LIBRARY ?? ''))) {
+for (const file of LIBRARIES) {
   const compared = redisServer === null ? test.skip : withProgram(file)
   compared(`${parse(file).name} with ${JOBS} jobs in each state, and a job of 500 kB, ends as at Redis`, async () => {
     const redis = await RealRedis.start(redisServer as string)
