@@ -46,6 +46,9 @@ const SEND_BELOW_BYTES = 1 << 20
 /** The maximum bytes of responses that a client leaves unread; beyond it, the link is closed. */
 export const MAX_UNSENT_BYTES = 64 << 20
 
+/** The limit on unread responses of all clients together; beyond it, the link with the most is closed. */
+const MAX_TOTAL_UNSENT_BYTES = 4 * MAX_UNSENT_BYTES
+
 /** An idle client is pinged first; its link is closed if it stays silent for this long. */
 const SILENT_CLIENT_MS = 32_000
 
@@ -317,6 +320,14 @@ export class ClientLinks {
     for (const frame of frames(parts, FRAME_BYTES)) link.unsent.push(frame)
     this.#writeFrames(link)
     if (link.unsentBytes > MAX_UNSENT_BYTES) this.#cutOff(link, 'client is not reading its responses')
+    else if (link.unsentBytes > SEND_BELOW_BYTES) this.#boundUnsent()
+  }
+
+  #boundUnsent(): void {
+    const links = [...this.#links]
+    if (links.reduce((sum, { unsentBytes }) => sum + unsentBytes, 0) <= MAX_TOTAL_UNSENT_BYTES) return
+    const largest = links.reduce((max, next) => (next.unsentBytes > max.unsentBytes ? next : max))
+    this.#cutOff(largest, 'clients are not reading their responses, and this one has the most')
   }
 
   /** Writes frames while the socket accepts them. The rest stay queued and counted until the socket drains. */
