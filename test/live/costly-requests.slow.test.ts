@@ -50,7 +50,8 @@ class Target {
 
   /** Sends a command that must succeed. */
   async prepare(command: readonly string[]): Promise<void> {
-    assert.not.match(await this.ask(command), /^-/)
+    const reply = await this.ask(command)
+    assert.not.match(reply, /^-/, reply)
   }
 
   /** Like {@link ask}, and asserts that no replica has used too much CPU time for the command. */

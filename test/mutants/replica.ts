@@ -102,6 +102,39 @@ export const REPLICA: readonly Mutant[] = [
     hunter: { by: 'test', file: 'consensus/node/proposals.test.ts' },
   },
   {
+    name: 'a long command hides a pause of any length',
+    patches: [
+      {
+        file: 'consensus/node/member/long-commands.ts',
+        from: 'this.#accountedMs), creditMs)',
+        to: 'this.#accountedMs), Infinity)',
+      },
+    ],
+    hunter: { by: 'test', file: 'consensus/node/long-commands.slow.test.ts' },
+  },
+  {
+    name: 'a long command hides the pause before it',
+    patches: [
+      {
+        file: 'consensus/node/clients/stale-reads.ts',
+        from: '    budget.resume()\n    this.#applied.work = 0',
+        to: '    this.#applied.work = 0',
+      },
+    ],
+    hunter: { by: 'test', file: 'consensus/node/long-commands.slow.test.ts' },
+  },
+  {
+    name: 'a long command that the peers finish later times out requests',
+    patches: [
+      {
+        file: 'consensus/node/member/long-commands.ts',
+        from: 'if (silentMs > 0) this.#options.discount(silentMs)',
+        to: '',
+      },
+    ],
+    hunter: { by: 'test', file: 'consensus/node/long-commands.slow.test.ts' },
+  },
+  {
     name: 'a replica takes part although its disk is full',
     patches: [{ file: 'consensus/node/member/member-parts.ts', from: '              this.suspended = full\n', to: '' }],
     hunter: { by: 'simulator' },

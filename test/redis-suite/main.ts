@@ -2,10 +2,11 @@
  * Runs the test suite of Redis against one replica of a three-replica cluster, and prints the counts for the table in
  * docs/redis.md. It needs Debian 12 (`apt-get` fetches the suite into `build/`) and `tclsh`, and is not part of CI.
  *
- *     npm run redis-suite -- [--program MAIN.JS] [--save FILE] [--against FILE] [WORD…]
+ *     npm run redis-suite -- [--program MAIN.JS] [--replicas N] [--save FILE] [--against FILE] [WORD…]
  *
- * `WORD` selects the files whose name contains it. `--program` tests another build. `--save` writes the result of each
- * test, and `--against` exits with 1 if a test that passed in such a file does not pass now.
+ * `WORD` selects the files whose name contains it. `--program` tests another build. All files take about 15 minutes,
+ * and less with `--replicas 1`. `--save` writes the result of each test, and `--against` exits with 1 if a test that
+ * passed in such a file does not pass now.
  */
 import { execFileSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
@@ -30,6 +31,8 @@ const FILES = [...TYPES.map((name) => `unit/type/${name}`), ...OTHERS.map((name)
  * fail before they restore the limit or end their transaction, and so would make later tests fail.
  */
 const SKIPPED = ['DISCARD should not fail during OOM', 'allow-oom shebang flag', '/^reject script do not cause']
+
+const MAX_REPLICAS = 9
 
 /** The suite gives up on a file after this many seconds without a finished test. */
 const TIMEOUT_S = 300
@@ -65,18 +68,23 @@ function fetchSuite(): string {
 }
 
 /** Runs one file against a new cluster, and keeps the output of the suite beside it. */
-function runFile(suite: string, program: string, file: string): Promise<Results> {
+function runFile(suite: string, program: string, replicas: string, file: string): Promise<Results> {
   return withFolder(async (data) => {
-    const port = await reservePortRange(9)
-    const ports = ['--redis-port', port, '--client-port', port + 3, '--peer-port', port + 6].map(String)
-    const cluster = new Cli(['cluster', '--data', data, ...ports], {}, [process.execPath, program])
+    const port = await reservePortRange(3 * MAX_REPLICAS)
+    const ports = ['redis', 'client', 'peer'].flatMap((kind, at) => [`--${kind}-port`, `${port + at * MAX_REPLICAS}`])
+    const cluster = new Cli(['cluster', '--replicas', replicas, '--data', data, ...ports], {}, [
+      process.execPath,
+      program,
+    ])
     await cluster.says(/^ready/m)
     const target = ['--host', '127.0.0.1', '--port', String(port), '--timeout', String(TIMEOUT_S)]
     const flags = ['--singledb', '--durable', '--ignore-encoding', '--tags', '-needs:debug -slow -large-memory']
     const skipped = SKIPPED.flatMap((name) => ['--skiptest', name])
     const options = { cwd: suite, env: { TERM: 'dumb' } }
-    const { stdout } = await new Cli([...target, ...flags, ...skipped, '--single', file], options, ['./runtest']).exited()
+    const run = await new Cli([...target, ...flags, ...skipped, '--single', file], options, ['./runtest']).exited()
+    const { stdout } = run
     const { stderr } = await cluster.kill('SIGTERM')
+    if (!stdout.includes('[ready]')) throw new Error(`failed to start the suite:\n${run.stderr}`)
     writeFileSync(join(FOLDER, `${file.replaceAll('/', '-')}.log`), stdout + stderr)
     const names = (pattern: RegExp) => [...stdout.matchAll(pattern)].map(([, name]) => name as string)
     return { passed: names(/^\[ok\]: (.*) \(\d+ ms\)$/gm), failed: names(/^\[err\]: (.*?)(?: in tests\/\S+)?$/gm) }
@@ -95,7 +103,12 @@ function regressions(before: Results | undefined, now: Results): string[] {
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
-  options: { program: { type: 'string' }, save: { type: 'string' }, against: { type: 'string' } },
+  options: {
+    program: { type: 'string', default: PROGRAM },
+    replicas: { type: 'string', default: '3' },
+    save: { type: 'string' },
+    against: { type: 'string' },
+  },
 })
 const before: Record<string, Results> =
   values.against === undefined ? {} : JSON.parse(readFileSync(values.against, 'utf8'))
@@ -103,7 +116,7 @@ const suite = fetchSuite()
 const all: Record<string, Results> = {}
 for (const file of FILES) {
   if (positionals.length > 0 && !positionals.some((word) => file.includes(word))) continue
-  const results = await runFile(suite, values.program ?? PROGRAM, file)
+  const results = await runFile(suite, values.program, values.replicas, file)
   all[file] = results
   console.log(`${file}: ${results.passed.length} pass, ${results.failed.length} fail`)
   for (const name of regressions(before[file], results)) {

@@ -152,8 +152,8 @@ export class ResultWriter {
     let work = 0
     try {
       machine.apply(bytes, start, end, out)
-      // The cost includes dropped bytes, up to the budget.
-      work = Math.min(out.written, budget) + out.work
+      // The cost is at least the bytes of the result, including dropped ones up to the budget.
+      work = Math.max(Math.min(out.written, budget), out.work)
       if (out.excess === null && !out.isHalted) this.end(Status.applied)
       else {
         this.cancel()

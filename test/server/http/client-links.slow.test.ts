@@ -18,6 +18,7 @@ import { MAX_IN_FLIGHT_BYTES, MAX_UNSENT_BYTES } from '../../../src/server/http/
 import { MAX_UNAUTHENTICATED } from '../../../src/server/http/server.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../src/store/commands.ts'
 import { proofOf } from '../../../src/store/credentials.ts'
+import { until as untilAsync } from '../../live/cluster.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { Replicas } from '../../support/replicas.ts'
 import { serverSuite } from '../../support/servers.ts'
@@ -293,6 +294,19 @@ test('a client that does not read its responses is disconnected; others are unaf
   await lazy.hungUp()
   assert.ok(lazy.responses.length < asked)
   await busy.leave()
+})
+
+test('the unread responses of all clients together are limited', async () => {
+  const lazy = await Promise.all(Array.from({ length: 8 }, () => RawClient.admitted(replicas.url(0))))
+  const group = encodeGroup([getCommand('large')])
+  const before = await dropped()
+  for (const { socket } of lazy) {
+    socket.pause()
+    // Each client stays below its own limit.
+    socket.send(frame(Array.from({ length: 50 }, (_, i) => encodeRequest(i, group).slice())))
+  }
+  await untilAsync('a client is dropped', async () => (await dropped()) > before)
+  for (const { socket } of lazy) socket.terminate()
 })
 
 test('large responses arrive complete and in order', async () => {

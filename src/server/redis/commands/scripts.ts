@@ -101,9 +101,12 @@ function evaluate(call: RedisCall, find: (call: RedisCall) => CachedScript, isRe
 
 function load(call: RedisCall): Plan {
   const { sha, name, text } = call.port.scripts.add(call.bytes(1))
-  const problem = lua().check(text, name)
-  if (problem !== null) return replying((out) => out.written(problem))
-  return replying((out) => out.text(sha))
+  // Compiling may take long, and the connection can yield to the event loop only between replies.
+  return replying((out) => {
+    const problem = lua().check(text, name)
+    if (problem === null) out.text(sha)
+    else out.written(problem)
+  })
 }
 
 function exists(call: RedisCall): Plan {
