@@ -10,7 +10,7 @@ import { ReplyWriter } from './reply-writer.ts'
 import { scratch } from './spans.ts'
 
 /** The cost of a data command that does nothing, in ns. */
-const CALL_WORK = 600
+const CALL_WORK = 1000
 /** The cost of throwing and catching a {@link ReplyError}, in ns. */
 const ERROR_WORK = 3000
 /** The memory of the view of one key or argument. */
@@ -37,8 +37,9 @@ export function runCommand(table: Table, command: DataCommand): Uint8Array | nul
   scratch.clear()
   charge(command)
   const context = new CommandContext(table, command, reply)
-  // The command may find an error, or read the time, after its first change.
-  if (command.row.isWrite) runAtomically(table, command, context)
+  // A write may find an error, or read the time, after its first change. A deletion does not, and its undo log would
+  // have no limit.
+  if (command.row.isWrite && !command.row.onlyDeletes) runAtomically(table, command, context)
   else run(command, context)
   meter.releaseScratch()
   return context.lacksTime ? null : reply.written
