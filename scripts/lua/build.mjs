@@ -326,8 +326,8 @@ function replaceFunctions() {
   const selected = module.i32.trunc_s.f64(module.f64.load(UPVALUE, 4, closure))
   replace(HOST_FUNCTION, module.block(null, [pay(int(HOST_STEPS)), module.call('call', [arg(0), selected], i32)], i32))
 
-  // The heap grows as far as the host has granted, whatever the size of the memory is. Beyond that, the host grants more
-  // or throws, so Lua never sees an allocation fail. The heap never shrinks, so its end is the high-water mark.
+  // The heap grows as far as the host has granted, whatever the size of the memory is. Beyond that, the host grants
+  // more or throws, so Lua never sees an allocation fail. The heap never shrinks, so its end is the high-water mark.
   module.addFunctionImport('grant', 'host', 'grant', i32, i32)
   const granted = global.get('granted', i32)
   const sbrk = [

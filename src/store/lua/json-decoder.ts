@@ -10,8 +10,8 @@ const BYTE_WORK = 2
 const NUMBER_WORK = 400
 
 /** A table by byte. */
-function byByte<T>(valueOf: (character: string) => T): T[] {
-  return Array.from({ length: 256 }, (_, byte) => valueOf(String.fromCharCode(byte)))
+function byByte<T>(entryOf: (character: string) => T): T[] {
+  return Array.from({ length: 256 }, (_, byte) => entryOf(String.fromCharCode(byte)))
 }
 
 /** The tokens of one byte, by the names that error messages use. A zero byte ends the text, as it does in C. */
@@ -31,9 +31,10 @@ const IS_IN_NUMBER = byByte((character) => /[\w.+()-]/.test(character))
 const UNESCAPED = byByte((letter) => ESCAPED.charCodeAt(ESCAPE_LETTERS.indexOf(letter)))
 const HEX_DIGITS = byByte((character) => Number.parseInt(character, 16))
 
+const DECIMAL = String.raw`(?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?`
+const HEXADECIMAL = String.raw`0x(?:[\da-f]+\.?[\da-f]*|\.[\da-f]+)(?:p[+-]?\d+)?`
 /** What `strtod` reads. The group matches decimal numbers. */
-const NUMBER =
-  /^[+-]?(?:0x(?:[\da-f]+\.?[\da-f]*|\.[\da-f]+)(?:p[+-]?\d+)?|inf(?:inity)?|nan(?:\(\w*\))?|((?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?))/i
+const NUMBER = new RegExp(`^[+-]?(?:${HEXADECIMAL}|inf(?:inity)?|nan(?:\\(\\w*\\))?|(${DECIMAL}))`, 'i')
 /** The start of a number that `strtod` reads, but that JSON does not allow. */
 const INVALID_NUMBER = /^(?:\+|-?(?:0[x\d]|inf|nan))/i
 

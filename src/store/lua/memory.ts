@@ -1,5 +1,5 @@
 import { luaWasm } from './generated/lua-wasm.ts'
-import { parseDecimal, parseShortDecimal, significant } from './numbers.ts'
+import { isShortInteger, parseDecimal, parseShortDecimal, significant } from './numbers.ts'
 
 /** Addresses from scripts/lua/build.mjs: the bottom of the C stack, and where `sbrk` stores the end of the heap. */
 const STACK_BOTTOM = 20_512
@@ -217,8 +217,7 @@ export class LuaMemory {
 
   /** Formats a number like `%.{digits}g`, and charges for it. */
   numberText(number: number, digits: number): string {
-    const isShort = Number.isSafeInteger(number) && Math.abs(number) < 10 ** digits
-    this.spend(isShort ? INTEGER_WORK : FLOAT_WORK)
+    this.spend(isShortInteger(number, digits) ? INTEGER_WORK : FLOAT_WORK)
     return significant(number, digits)
   }
 

@@ -1,12 +1,15 @@
 const [MINUS, POINT, ZERO] = [0x2d, 0x2e, 0x30]
-/** The powers of ten by which an integer can be divided with a single rounding. */
-const POWERS = Array.from({ length: 17 }, (_, power) => Number(`1e${power}`))
+/** The powers of ten up to 10¹⁷, which are all exact. */
+const POWERS = Array.from({ length: 18 }, (_, power) => Number(`1e${power}`))
+
+/** Whether a number is an integer that has at most so many digits, from 1 to 17. */
+export function isShortInteger(number: number, digits: number): boolean {
+  return Number.isSafeInteger(number) && Math.abs(number) < (POWERS[digits] as number)
+}
 
 /** Formats a number like C's `%.{digits}g`, for 1 to 17 digits. */
 export function significant(number: number, digits: number): string {
-  if (Number.isSafeInteger(number) && Math.abs(number) < 10 ** digits) {
-    return Object.is(number, -0) ? '-0' : String(number)
-  }
+  if (isShortInteger(number, digits)) return Object.is(number, -0) ? '-0' : String(number)
   if (!Number.isFinite(number)) return Number.isNaN(number) ? '-nan' : number > 0 ? 'inf' : '-inf'
   const [mantissa = '', exponent] = rounded(Math.abs(number), digits).split('e')
   const power = Number(exponent)

@@ -2,6 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Interpreter } from '../../../src/store/lua/interpreter.ts'
 import { meter } from '../../../src/store/meter.ts'
+import { throws } from '../../support/throws.ts'
 import { ALLOWANCE, type Input, run } from './runs.ts'
 
 const test = suite('the limits of a script')
@@ -129,7 +130,7 @@ test('a memory that cannot grow is not an error of the script, because other rep
   const fail = () => {
     throw new RangeError('out of memory')
   }
-  withGrow(fail, () => assert.throws(() => run(first, `pcall(function() ${GROWING} end)`, ROOMY), /out of memory/))
+  withGrow(fail, () => throws(() => run(first, `pcall(function() ${GROWING} end)`, ROOMY), /out of memory/))
 })
 
 test('a script is charged the same whether or not it is cached, even if compiling exceeds the allowance', () => {

@@ -1,6 +1,6 @@
 /**
- * What the programs of this directory share. Each is run as `PROGRAM HOST:PORT COUNT [STEP=COUNT…]`, and prints one line
- * per step: its name and what it found. Without any `STEP`, all steps run with `COUNT` jobs.
+ * What the programs of this directory share. Each is run as `PROGRAM HOST:PORT COUNT [STEP=COUNT…]`, and prints one
+ * line per step: its name and what it found. Without any `STEP`, all steps run with `COUNT` jobs.
  */
 import { randomBytes } from 'node:crypto'
 import { setTimeout as pause } from 'node:timers/promises'
