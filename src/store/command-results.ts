@@ -24,10 +24,7 @@ export const ResultOutcome = {
   notCounter: 2,
   /** A condition of the command does not hold. Nothing was changed. */
   unmet: 3,
-  /**
-   * The value would be too large; or a transaction has results above {@link MAX_TRANSACTION_RESULT_BYTES}, writes too
-   * many bytes, or takes too long. Nothing was changed.
-   */
+  /** The value would be too large, or there would be too many users. Nothing was changed. */
   tooLarge: 4,
   /** The bytes are not a valid command, so a faulty replica proposed them. Nothing was changed. */
   invalid: 5,
@@ -46,11 +43,6 @@ export const ResultOutcome = {
   noTime: 11,
 } as const
 export type ResultOutcome = (typeof ResultOutcome)[keyof typeof ResultOutcome]
-
-export const MAX_TRANSACTION_RESULT_BYTES = 4 << 20
-
-/** The header of a transaction result holds the outcome and the `succeeded` flag. */
-export const TRANSACTION_RESULT_HEADER_BYTES = 2
 
 export interface CommandResult {
   readonly outcome: ResultOutcome
@@ -190,10 +182,7 @@ export function failureOf(outcome: ResultOutcome, where = ''): CommandError | nu
 const FAILURES: { readonly [outcome in ResultOutcome]?: readonly [code: ErrorCode, why: string] } = {
   [ResultOutcome.notCounter]: [ErrorCode.notCounter, 'the value is not an integer, or the sum exceeds ±(2^53-1)'],
   [ResultOutcome.overflow]: [ErrorCode.notCounter, 'the sum overflows 64 bits'],
-  [ResultOutcome.tooLarge]: [
-    ErrorCode.tooLarge,
-    'the value is too large, or the transaction exceeds its size or work limit',
-  ],
+  [ResultOutcome.tooLarge]: [ErrorCode.tooLarge, 'the value is too large'],
   [ResultOutcome.undeclared]: [ErrorCode.badCommand, 'the script accessed an undeclared key'],
   [ResultOutcome.invalid]: [ErrorCode.badCommand, 'the command cannot be applied'],
   [ResultOutcome.unknownScript]: [ErrorCode.badCommand, 'script not found in the script cache'],

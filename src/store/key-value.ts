@@ -222,6 +222,8 @@ export class KeyValueMachine implements StateMachine {
       meter.check('growth', this.liveBytes - liveBytes)
       isDone = true
     } finally {
+      // Nothing may interrupt the commit or the rollback.
+      meter.end()
       table.undo.end(isDone)
     }
     this.texts.commit()

@@ -27,8 +27,8 @@ const MAX_NOTIFIED = 20_000
 /** What a key adds to {@link Table.liveBytes} besides its name and its value: its record header, TTL and index entries. */
 export const ENTRY_BYTES = 80
 
-/** Allocating the structures of an empty table costs as much as reserving this many bytes. */
-const EMPTY_TABLE_BYTES = 64 << 10
+/** What a clear is charged for the new structures, including the part of a first page of records that is touched. */
+const EMPTY_TABLE_BYTES = 256 << 10
 
 const EMPTY: TableTotals = { count: 0, lo: 0, hi: 0 }
 

@@ -13,6 +13,7 @@ import { HASHING } from './hashing.ts'
 import { INSTALLS } from './installs.ts'
 import { MEMBERS } from './members.ts'
 import { MEMORY } from './memory.ts'
+import { METER } from './meter.ts'
 import type { Mutant } from './mutant.ts'
 import { ONE_SYNC } from './one-sync.ts'
 import { READ_MUTANTS } from './reads.ts'
@@ -49,6 +50,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...COLLECTIONS,
   ...HASHING,
   ...MEMORY,
+  ...METER,
   ...SIMULATED_LIMITS,
   ...READ_MUTANTS,
   ...WATCHING,

@@ -1,0 +1,26 @@
+import type { Mutant } from './mutant.ts'
+
+function mutant(name: string, file: string, from: string, to: string): Mutant {
+  return { name: `meter: ${name}`, patches: [{ file, from, to }], hunter: { by: 'test', file: 'store/meter.test.ts' } }
+}
+
+const MACHINE = 'store/key-value.ts'
+
+/** Defects by which a command would exceed its allowance, leave a trace of a rollback, or be charged unequally. */
+export const METER: readonly Mutant[] = [
+  mutant('a put grows the store beyond its allowance', MACHINE, 'allowance.growth >= ENTRY_BYTES + size && ', ''),
+  mutant(
+    'a deletion is refused for its cost',
+    MACHINE,
+    'onlyDeletes ? NO_LIMITS : result.allowance',
+    'result.allowance',
+  ),
+  mutant('a trim that consults groups is not limited', MACHINE, 'row?.deletesIf === undefined', 'true'),
+  mutant(
+    'a script that is rolled back leaves its text',
+    MACHINE,
+    '    } catch (error) {\n      this.texts.rollBack()\n',
+    '    } catch (error) {\n',
+  ),
+  mutant('the reads of a listener are charged to the command', 'store/meter.ts', '      this.work = work\n', ''),
+]
