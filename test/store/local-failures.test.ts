@@ -6,6 +6,7 @@ import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
 import { TABLE } from '../../src/server/redis/commands/index.ts'
 import { KeyValueStore } from '../../src/server/redis/store.ts'
 import { collectionCommand } from '../../src/store/collection-command.ts'
+import { ReplyWriter } from '../../src/store/collections/reply-writer.ts'
 import { deleteCommand, getCommand, putCommand, sequenceCommand } from '../../src/store/commands.ts'
 import { jsonCall } from '../../src/store/json/call.ts'
 import { jsonMachine } from '../../src/store/json/machine.ts'
@@ -151,12 +152,12 @@ test('a failed allocation for the reply to a command of a script stops the repli
   apply(store, putCommand('k', 'x'.repeat(100_000)))
   const command = script("redis.pcall('get', KEYS[1]) return 1")
   apply(store, script('return 1'))
-  withMethod(Buffer, 'allocUnsafeSlow', failAllocation, () => throws(() => apply(store, command), RangeError))
+  withMethod(ReplyWriter.prototype, 'bytes', failAllocation, () => throws(() => apply(store, command), RangeError))
 })
 
 test('a failed allocation while a script looks up a command stops the replica', () => {
   const command = script("redis.pcall('get', KEYS[1]) return 1")
-  withMethod(TABLE, 'find', failAllocation, () => throws(() => apply(new KeyValueStore(), command), RangeError))
+  withMethod(TABLE, 'lookUp', failAllocation, () => throws(() => apply(new KeyValueStore(), command), RangeError))
 })
 
 test('the state hash covers script texts, across evictions and restores', () => {
