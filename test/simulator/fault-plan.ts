@@ -37,7 +37,8 @@ export type Fault = Planned &
       }
     /** All replicas crash at once. */
     | { readonly kind: 'blackout'; readonly forMs: number }
-    | { readonly kind: 'pause'; readonly replica: number; readonly forMs: number }
+    /** With `isCommand`, the process is not stopped but busy with a long command, whose time it discounts. */
+    | { readonly kind: 'pause'; readonly replica: number; readonly forMs: number; readonly isCommand?: boolean }
     /** Repeated turns that take longer than the peers' failure detection timeout. */
     | {
         readonly kind: 'longTurns'
@@ -319,8 +320,9 @@ function drawFault(random: Random, kind: DrawnKind, atMs: number, scene: Scene):
   const forMs = random.pick([20, 200, 1000, 3000])
   const how = random.pick(['closed', 'silent'] as const)
   switch (kind) {
-    case 'crash':
     case 'pause':
+      return { atMs, kind, replica, forMs, isCommand: how === 'silent' }
+    case 'crash':
     case 'amnesia':
     case 'fullDisk':
     case 'copyBeside':

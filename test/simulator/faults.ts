@@ -95,8 +95,9 @@ export class Faults {
         return true
       case 'pause': {
         const { run } = replica
+        const ended = fault.isCommand && run?.process.paused === false ? this.#longCommand(run, fault.forMs) : undefined
         run?.process.pause()
-        this.#later(fault.forMs, () => run?.process.resume())
+        this.#later(fault.forMs, () => run?.process.resume(ended))
         return true
       }
       case 'longTurns':
@@ -286,6 +287,16 @@ export class Faults {
     return this.#world.replicas.every(
       (other) => other === replica || other.away || !isMember(other) || !this.#hasOwn(other),
     )
+  }
+
+  /** Begins a long read, which changes nothing. Returns the action that reports its end to the replica. */
+  #longCommand(run: ReplicaRun, forMs: number): () => void {
+    const startMs = run.process.now()
+    return () => {
+      if (run.runner.members === null || run.runner.isLeaving) return
+      this.#world.counters.add('long commands')
+      run.runner.member.afterLongCommand(forMs * 1e6, startMs)
+    }
   }
 
   #hasOwn(replica: SimulatedReplica): boolean {

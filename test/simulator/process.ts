@@ -115,9 +115,11 @@ export class SimulatedProcess implements Clock {
     this.#asleepSinceMs = null
   }
 
-  resume(): void {
+  /** @param first runs before the queued events, if the process is paused and can be resumed */
+  resume(first?: () => void): void {
     this.#wake()
     if (this.#held) return
+    if (first !== undefined) this.#waiting?.unshift(first)
     const waiting = this.#waiting ?? []
     this.#waiting = null
     for (const action of waiting) this.run(action)
