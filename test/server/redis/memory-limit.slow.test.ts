@@ -98,7 +98,7 @@ test('300 producers without a consumer stop at the limit; all replicas restart, 
       await using db = await connect([replicas.url(1)], { learn: false })
       assert.is(await codeOf(db.put('k', KILOBYTE.repeat(20))), 'memory_full refused')
       assert.is(used(1), full)
-      await Promise.all(Array.from({ length: 1000 }, () => db.list('jobs').pop()))
+      await Promise.all(Array.from({ length: 1500 }, () => db.list('jobs').pop()))
       await db.put('k', KILOBYTE)
     },
     { durability: 'fsync' },
