@@ -125,9 +125,12 @@ spec:
             preStop:
               exec:
                 command: [sleep, "5"]
+          # The default of --memory-limit-bytes follows from the memory limit of the container: here 160 MiB of data.
           resources:
             requests:
               cpu: "1"
+              memory: 1Gi
+            limits:
               memory: 1Gi
           securityContext:
             allowPrivilegeEscalation: false

@@ -4,6 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { freePortRange } from '../../src/cli/ports.ts'
 import type { Status } from '../../src/consensus/node/requests.ts'
+import { availableMemory, defaultMemoryLimit } from '../../src/consensus/system/memory.ts'
 import { Cli, type CliResult, killAllCli, runCli, withFolder } from '../support/cli.ts'
 import { isFree } from '../support/ports.ts'
 import { isRunning } from '../support/running.ts'
@@ -105,6 +106,7 @@ async function checkStatus(url: string): Promise<void> {
       [true, true, true],
     )
     assert.is(report.durability, 'fsync')
+    assert.is(report.memory?.limitBytes, defaultMemoryLimit(availableMemory() / 3))
     assert.is(report.ready, true)
   }
   const table = await epaxos(url, 'status')

@@ -114,6 +114,13 @@ test('the table fits 100 columns however long the URLs are, and problems are lis
   assert.match(rest[10] ?? '', /^8 {2}down: /)
 })
 
+test('it shows the used share of the memory limit, or that no limit applies', async () => {
+  const fakes = [0, 1].map((id) => fakeOf(id, 0, [0, 1]))
+  Object.assign(fakes[0] as FakeRequests, { liveBytes: 425 })
+  Object.assign(fakes[1] as FakeRequests, { liveBytes: null })
+  assert.equal(cells(await statusOf(fakes), 'memory'), [['42%'], ['no limit']])
+})
+
 test('it shows which replica runs which version, as an upgrade needs to know', async () => {
   const fakes = [0, 1, 2].map((id) => fakeOf(id, 0, [0, 1, 2]))
   Object.assign(fakes[1] as FakeRequests, { version: '1.3.0', format: 11 })

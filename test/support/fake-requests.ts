@@ -46,6 +46,8 @@ export class FakeRequests implements StoreRequests {
   nextId = 3
   present: readonly FakeMember[] = [0, 1, 2].map((id) => fakeMember(id))
   leaving = false
+  /** The size of the state, with a memory limit of 1,000 bytes; null if it is not reported. */
+  liveBytes: number | null = 0
   /** The changes that were requested. */
   readonly changes: { readonly change: ChangeRequest; readonly force: boolean }[] = []
   /** The number of command groups executed. */
@@ -160,7 +162,8 @@ export class FakeRequests implements StoreRequests {
         kind === 'histogram' ? new DurationHistogram() : by === undefined ? 0 : by === 'row' ? [0, 0, 0] : {},
       ]
     })
-    return { ...(Object.fromEntries(numbers) as Metrics), epoch: this.epoch }
+    const { epoch, liveBytes } = this
+    return { ...(Object.fromEntries(numbers) as Metrics), epoch, liveBytes, memoryLimitBytes: 1000 }
   }
 
   setMemoryLimit(): void {}

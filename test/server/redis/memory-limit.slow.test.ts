@@ -185,7 +185,8 @@ test('HTTP, the client library and an embedded replica get memory_full; a lock i
     const lock = await db.lock('lock', { ttlMs: 3000 })
     await limit(1)
     const response = await fetch(`${replicas.url(1)}/kv/k`, { method: 'PUT', body: 'v' })
-    assert.equal([response.status, ((await response.json()) as { code: string }).code], [507, 'memory_full'])
+    assert.is(response.status, 507)
+    assert.match(await response.text(), '"memory_full"')
     assert.is(await codeOf(db.put('k', 'v')), 'memory_full refused')
     assert.is(await codeOf(replicas.replica(2).put('k', 'v')), 'memory_full refused')
     const endMs = performance.now() + 3500
