@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- full`: producers that never stop fill a cluster with a memory limit of 256 MiB (`EPAXOS_LIMIT_MIB`),
+ * `npm run bench -- full`: producers that never stop fill a cluster that has a limit of 256 MiB (`EPAXOS_LIMIT_MIB`),
  * over Redis, HTTP and the client library in turn. While they keep trying, the replicas write checkpoints, and one is
  * down until the others have replaced the whole state, so that it loads a checkpoint beside its own. Then all three
  * restart while full. Fails if a replica exceeds the RSS that docs/memory.md states, or if no write works within a
@@ -36,8 +36,9 @@ const PRODUCERS: Record<string, (cluster: LiveCluster, id: number) => Promise<[P
     return [produce, () => client.close()]
   },
   async HTTP(cluster, id) {
-    const put = () => ask({ url: cluster.url(id), timeoutMs: TIMEOUT_MS }, 'PUT', `/kv/${keys++}`, BODY)
-    const produce = async () => (await Promise.all(Array.from({ length: 16 }, put))).some(({ status }) => status === 507)
+    const target = { url: cluster.url(id), timeoutMs: TIMEOUT_MS }
+    const put = async () => (await ask(target, 'PUT', `/kv/${keys++}`, BODY)).status
+    const produce = async () => (await Promise.all(Array.from({ length: 16 }, put))).includes(507)
     return [produce, () => {}]
   },
   async library(cluster, id) {

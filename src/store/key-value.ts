@@ -188,7 +188,7 @@ export class KeyValueMachine implements StateMachine {
     const onlyDeletes = isDeletion(bytes, start, end)
     const allowance = onlyDeletes ? NO_LIMITS : result.allowance
     useHashKey(this.#table.hashKey)
-    meter.begin(allowance)
+    meter.begin(allowance, bytes[start] === Code.collection)
     try {
       if (isUserCommand(bytes[start] as number)) this.users.apply(bytes, start, end, result)
       else if (onlyDeletes || needsNoUndoLog(bytes[start] as number, end - start, allowance)) {

@@ -39,13 +39,16 @@ class Meter {
   /** The part of {@link memory} that {@link releaseScratch} returns. */
   #scratch = 0
   #allowance: Allowance = NO_LIMITS
+  #isSingle = false
 
   get allowance(): Allowance {
     return this.#allowance
   }
 
-  begin(allowance: Allowance): void {
+  /** @param isSingle whether the command is one data command, and not a script or a transaction */
+  begin(allowance: Allowance, isSingle = false): void {
     this.#allowance = allowance
+    this.#isSingle = isSingle
     this.work = 0
     this.memory = 0
     this.#scratch = 0
@@ -100,6 +103,14 @@ class Meter {
   /** Checks the size of the reply so far, or the net growth at the end of the command, in bytes. */
   check(resource: 'reply' | 'growth', bytes: number): void {
     if (bytes > this.#allowance[resource]) throw new AllowanceExceeded(resource, bytes)
+  }
+
+  /**
+   * Announces that the data command will grow the state by at least this much. If no other command follows that could
+   * make up for it, a command without room stops here, before it has built its value.
+   */
+  willGrow(bytes: number): void {
+    if (this.#isSingle) this.check('growth', bytes)
   }
 
   /** Runs code that uses the primitives for something that differs between replicas, such as notifying listeners. */

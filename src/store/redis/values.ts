@@ -2,6 +2,7 @@ import { copyBytes } from '../../consensus/execution/bytes.ts'
 import { type CommandContext, WRONG_TYPE } from '../collections/command-context.ts'
 import type { FoundKey } from '../command-results.ts'
 import { EMPTY, MAX_VALUE_BYTES } from '../commands.ts'
+import { meter } from '../meter.ts'
 import { allocateBytes } from '../scratch.ts'
 import { ReplyError } from './arguments.ts'
 
@@ -37,9 +38,13 @@ export function checkLength(length: number): void {
     throw new ReplyError(`ERR string exceeds maximum allowed size (${MAX_VALUE_BYTES} bytes)`)
 }
 
-/** Returns a copy of a value, padded with zeros to at least `length` bytes. Throws like {@link checkLength}. */
+/**
+ * Returns a copy of a value, padded with zeros to at least `length` bytes, which is to replace the value. Throws like
+ * {@link checkLength}.
+ */
 export function padded(value: Uint8Array, length: number): Uint8Array {
   checkLength(length)
+  meter.willGrow(length - value.length)
   const copy = allocateBytes(Math.max(value.length, length))
   copyBytes(value, 0, value.length, copy, 0)
   return copy

@@ -91,6 +91,19 @@ test('a pop that does not block is put back if its connection is closed before t
   await admin.untilReply('lrange killed 0 -1', /^\*2 \$1 a \$1 b$/)
 })
 
+test('a pop is put back even if the cluster is full', async () => {
+  const [worker, admin] = [connect(), connect()]
+  for (const command of ['rpush full a', 'set marker 1']) await admin.ask(command)
+  await admin.ask('config set maxmemory 1')
+  const id = (await worker.ask('client id')).slice(1)
+  const release = await holdNextWrite(() => worker.write('lpop full\r\ndel marker\r\n'))
+  await admin.ask(`client kill id ${id}`)
+  release()
+  await admin.untilReply('exists marker', /^:0$/)
+  await admin.untilReply('lrange full 0 -1', /^\*1 \$1 a$/)
+  await admin.ask('config set maxmemory 0')
+})
+
 test('a pop is put back if its connection is closed while the replies behind it are computed', async () => {
   const [worker, admin] = [connect(), connect()]
   await admin.ask('rpush computed a')

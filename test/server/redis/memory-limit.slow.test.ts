@@ -76,17 +76,20 @@ test('a pipeline of 1,000 SETBITs that would add 1 GB gets what fits, and OOM fo
   withCluster(async ({ redis, used, limit }) => {
     await limit(32 * MIB)
     const client = redis(1)
+    const before = process.cpuUsage()
     const replies = await pipeline(client, 1000, (i) => `setbit seen:${i} 8000000 1`)
+    const { user, system } = process.cpuUsage(before)
+    assert.ok(user + system < 3 * 3e6, 'at most 3 s of CPU per replica')
     assert.equal(replies, [...new Array(33).fill(':0'), ...new Array(967).fill(OOM)])
     assert.ok(used(1) <= 32 * MIB)
     assert.is(await redis(2).ask('getbit seen:32 8000000'), ':1')
   }))
 
-test('300 producers without a consumer stop at the limit; all replicas restart, and the queue can be drained', () =>
+test('60 producers without a consumer stop at the limit; all replicas restart, and the queue can be drained', () =>
   withCluster(
     async ({ replicas, redis, used, limit }) => {
       await limit(8 * MIB)
-      const counts = await Promise.all(Array.from({ length: 300 }, (_, i) => produce(redis(i % 3), 10)))
+      const counts = await Promise.all(Array.from({ length: 60 }, (_, i) => produce(redis(i % 3), 50)))
       const accepted = counts.reduce((sum, count) => sum + count)
       assert.is(await redis(0).ask('llen jobs'), `:${accepted}`)
       assert.ok(used() >= 7.99 * MIB && used() < 9 * MIB, `${used()} bytes`)

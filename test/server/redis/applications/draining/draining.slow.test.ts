@@ -2,7 +2,7 @@
  * Each program of this directory is run as `PROGRAM fill PORT`, which adds jobs of 1 kB until the cluster is full, and
  * then as `PROGRAM work PORT` at another replica. It prints `added ID` and `done ID`, and keeps no finished jobs.
  *
- * By default other data takes most of a limit of 32 MiB, so that few jobs fill the rest. With `EPAXOS_LIMIT_MIB=256`,
+ * By default other data takes most of a limit of 16 MiB, so that few jobs fill the rest. With `EPAXOS_LIMIT_MIB=256`,
  * the jobs alone fill that limit. `EPAXOS_QUEUE=NAME` selects one program.
  */
 import { readdirSync } from 'node:fs'
@@ -20,8 +20,8 @@ import { Account } from '../queues/account.ts'
 const test = suite('Queues drain a cluster that their jobs have filled')
 const FOLDER = import.meta.dirname
 const { EPAXOS_LIMIT_MIB, EPAXOS_QUEUE } = process.env
-const LIMIT_BYTES = Number(EPAXOS_LIMIT_MIB ?? 32) * 2 ** 20
-const BALLAST_MIB = EPAXOS_LIMIT_MIB === undefined ? 32 : 0
+const LIMIT_BYTES = Number(EPAXOS_LIMIT_MIB ?? 16) * 2 ** 20
+const BALLAST_MIB = EPAXOS_LIMIT_MIB === undefined ? 16 : 0
 
 /** The jobs that are left count as lost after this long without progress. */
 const STUCK_MS = 60_000
@@ -36,7 +36,7 @@ for (const file of readdirSync(FOLDER)) {
     await LiveCluster.use({ flags }, async (cluster) => {
       const start = (mode: string, id: number) =>
         new Cli([join(FOLDER, file), mode, `${cluster.redisPort(id)}`], { group: true }, [program])
-      const ballast = Array.from({ length: BALLAST_MIB }, (_, i) => `setrange ballast:${i} 1030000 x`)
+      const ballast = Array.from({ length: BALLAST_MIB }, (_, i) => `setrange ballast:${i} 1047000 x`)
       await converse(cluster.redisPort(0), ballast)
       const producer = await start('fill', 0).exited()
       assert.is(producer.code, 0, producer.stderr)
