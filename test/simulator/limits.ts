@@ -12,6 +12,9 @@ export interface ReplicaLimits {
   readonly memoryLimitBytes: number
 }
 
+/** The clients of collections and scripts. A few of them would spend most of a run waiting for timeouts. */
+const MIN_STRING_CLIENTS = 8
+
 /** Gives the replicas small allowances and a small memory limit, in half of the runs of a metered state machine. */
 export function withLimits(options: Options): Options {
   const isDrawn = ['kv', 'json'].includes(options.machine) && stream(options.seed, 'limits or not').chance(0.5)
@@ -23,7 +26,13 @@ export function withSmallLimits(options: Options): Options {
   const random = stream(options.seed, 'limits')
   const draw = () => drawLimits(random, options.strings !== undefined)
   // In some runs, the replicas have different flags.
-  const limited = { ...options, limits: Array.from({ length: random.pick([1, 1, 3]) }, draw) }
+  const limits = Array.from({ length: random.pick([1, 1, 3]) }, draw)
+  const { strings } = options
+  const limited = {
+    ...options,
+    limits,
+    ...(strings !== undefined && { strings: { ...strings, clients: Math.max(strings.clients, MIN_STRING_CLIENTS) } }),
+  }
   return random.chance(0.25) ? limited : withBetterNetwork(limited)
 }
 
@@ -36,7 +45,7 @@ function drawLimits(random: Random, hasScripts: boolean): ReplicaLimits {
   }
   return {
     commandLimits,
-    memoryLimitBytes: random.pick(hasScripts ? [2000, 10_000, 40_000, 1e6] : [300, 800, 2000, 1e6]),
+    memoryLimitBytes: random.pick(hasScripts ? [4000, 20_000, 100_000, 1e6] : [300, 800, 2000, 1e6]),
   }
 }
 

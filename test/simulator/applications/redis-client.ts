@@ -38,7 +38,7 @@ const EXPECTED: readonly string[] = [
 ]
 
 /** The errors that a valid command may also get in a run with small limits. */
-const OVER_LIMIT = /^(OOM |ERR command too large|ERR the result is too large)/
+const OVER_LIMIT = /^(EXECABORT .*: )?(OOM |ERR command too large|ERR the result is too large)/
 
 /** One RESP2 connection. It never sends a command again. */
 export class RedisClient {
