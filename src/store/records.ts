@@ -39,23 +39,28 @@ export class Records implements BlockOwner {
   readonly expiries: ExpiryHeap = new ExpiryHeap(this)
   readonly #slab: Slab = new Slab(this)
 
-  /** Creates a record: copies the key, and reserves space for the value and, if `isTimed`, for an expiry time. */
+  /** Creates a record: copies the key, and reserves space for the value. `expiresAt` is 0 for a key without a TTL. */
   make(
     key: Uint8Array,
     start: number,
     end: number,
     valueLength: number,
     generation: number,
-    isTimed: boolean,
+    expiresAt: number,
+    stampMs: number,
     isCollection: boolean,
   ): number {
-    const size = HEADER_BYTES + end - start + valueLength + (isTimed ? TIMED_BYTES : 0)
+    const size = HEADER_BYTES + end - start + valueLength + (expiresAt > 0 ? TIMED_BYTES : 0)
     const record = this.#slab.allocate(size)
     const words = this.#slab.words(record)
     const at = this.#slab.offset(record)
     words[(at >> 2) + HEAD] = (end - start) | (generation << GENERATION_SHIFT)
     words[(at >> 2) + VALUE] = isCollection ? valueLength | COLLECTION : valueLength
     copyBytes(key, start, end, this.#slab.bytes(record), at + HEADER_BYTES)
+    if (expiresAt > 0) {
+      this.setExpiry(record, expiresAt)
+      this.setStamp(record, stampMs)
+    }
     return record
   }
 

@@ -1,3 +1,4 @@
+import type { Span } from './collections/spans.ts'
 import type { CollectionStorage } from './collections/storage.ts'
 import type { Records } from './records.ts'
 import type { Change, UndoLog } from './undo-log.ts'
@@ -20,8 +21,10 @@ export function freeRecord({ records, collections }: RecordSpace, record: number
 export interface ChangedTable {
   /** Gives the key its previous record back, and frees the new one. */
   rollBack(change: RecordChange): void
-  /** Notifies the listeners. */
-  report(change: RecordChange): void
+  /** Gives a collection record its previous value back. */
+  refill(record: number, value: Span): void
+  /** Notifies the listeners; see {@link RecordChange} for the parameters. */
+  report(records: Records, before: number, after: number, isNotified: boolean): void
 }
 
 /** The undo log entry for a key that got another record. The previous record is retained until the commit. */
@@ -57,14 +60,39 @@ export class RecordChange implements Change, RecordSpace {
 
   commit(): void {
     this.#owner.forget()
-    if (this.before !== this.after) this.#owner.table.report(this)
+    if (this.before !== this.after) this.#owner.table.report(this.records, this.before, this.after, this.isNotified)
     if (this.before !== NONE) freeRecord(this, this.before)
   }
 }
 
+/** The undo log entry for the record of a large collection that was updated in place. */
+export class RecordUpdate implements Change {
+  readonly #table: ChangedTable
+  readonly #records: Records
+  readonly #record: number
+  readonly #previous: Span
+  readonly #isQuiet: boolean
+
+  constructor(table: ChangedTable, records: Records, record: number, previous: Span, isQuiet: boolean) {
+    this.#table = table
+    this.#records = records
+    this.#record = record
+    this.#previous = previous
+    this.#isQuiet = isQuiet
+  }
+
+  rollBack(): void {
+    this.#table.refill(this.#record, this.#previous)
+  }
+
+  commit(): void {
+    this.#table.report(this.#records, this.#record, this.#record, !this.#isQuiet)
+  }
+}
+
 /**
- * Logs the changes of the records of one table. Each change of a collection creates a record, so successive changes of
- * the same one are merged: a script that changes a small collection a million times retains three of its records.
+ * Logs the changes of the records of one table. Each change of a small collection creates a record, so successive
+ * changes of the same one are merged: a script that changes it a million times retains three of its records.
  */
 export class RecordChanges {
   readonly table: ChangedTable
@@ -90,7 +118,7 @@ export class RecordChanges {
     return this.#last.after === record ? this.#last : (this.#latest.get(record) ?? null)
   }
 
-  /** Notes a change that has stored a collection, and merges the two changes before it if a rollback allows that. */
+  /** Notes a change that has stored a small collection, and merges the two changes before it if a rollback allows that. */
   chain(log: UndoLog, change: RecordChange): void {
     const second = this.creatorOf(change.before)
     if (second !== this.#last && this.#last !== null) {

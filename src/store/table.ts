@@ -3,7 +3,8 @@ import { latin1 } from '../consensus/execution/bytes.ts'
 import { hex } from '../consensus/execution/chunks.ts'
 import type { ChangeListener, KeyedHashing } from '../consensus/execution/machine.ts'
 import { assert } from '../consensus/protocol/assert.ts'
-import { logicalSize, sumHi, sumLo } from './collections/root.ts'
+import { haveSameTrees, isLarge, logicalSize, sumHi, sumLo } from './collections/root.ts'
+import type { Span } from './collections/spans.ts'
 import { CollectionStorage } from './collections/storage.ts'
 import { GrowingHashIndex, PrefetchedKeys } from './hash-index.ts'
 import { IncrementalTableSnapshot, type TableTotals } from './incremental-snapshot.ts'
@@ -13,7 +14,8 @@ import { type HashKey, keyedHash, NO_HASH_KEY } from './keyed-hash.ts'
 import { meter } from './meter.ts'
 import { GENERATIONS, Records } from './records.ts'
 import { isReserved, RESERVED_FIRST_BYTE } from './reserved-keys.ts'
-import { freeRecord, NONE, type RecordChange, RecordChanges } from './table-changes.ts'
+import { collectionShare, scramble, ttlShare } from './shares.ts'
+import { freeRecord, NONE, RecordUpdate, type RecordChange, RecordChanges } from './table-changes.ts'
 import { UndoLog } from './undo-log.ts'
 
 const FIRST_HOMES = 128
@@ -82,7 +84,8 @@ export class Table implements KeyedHashing {
   #reserved: Table | null = null
   readonly #changes = new RecordChanges({
     rollBack: (change) => this.#rollBack(change),
-    report: (change) => this.#report(change),
+    report: (records, before, after, isNotified) => this.#report(records, before, after, isNotified),
+    refill: (record, { bytes, start, end }) => this.#refill(record, bytes, start, end),
   })
   /** The snapshot that is being written. */
   #snapshot: IncrementalTableSnapshot | null = null
@@ -164,7 +167,6 @@ export class Table implements KeyedHashing {
    * @param expiresAt when the key expires, in ms since 1970; 0 for never
    * @param stampMs see {@link Records.stamp}; the key keeps its current stamp if that is later
    * @param isCollection the value is the record of a collection (collections/root.ts), and not a string
-   * @param isQuiet the change of a collection is reported, but does not abort a `WATCH`
    */
   put(
     bytes: Uint8Array,
@@ -176,52 +178,105 @@ export class Table implements KeyedHashing {
     expiresAt = 0,
     stampMs = 0,
     isCollection = false,
-    isQuiet = false,
   ): void {
+    const present = this.find(bytes, start, end)
+    if (isCollection) {
+      this.#putCollection(bytes, start, end, present, value, valueStart, valueEnd, expiresAt, stampMs, false)
+      return
+    }
     const { records } = this
     const length = valueEnd - valueStart
     const isLogged = this.undo.isOpen
-    const present = this.find(bytes, start, end)
-    const hash = this.#foundHash[0] as number
-    // The undo log does not retain all the records that a collection goes through.
-    if (isCollection && this.#changes.creatorOf(present) !== null) meter.visit(length)
-    else meter.write(end - start + length)
+    meter.write(end - start + length)
     hashKey(bytes, start, end)
     const { lo, hi } = hashed
-    if (!isCollection) hashKey(value, valueStart, valueEnd)
-    let shareLo = isCollection ? scramble(scramble(lo, sumLo(value, valueStart)), 1) : scramble(lo, hashed.lo)
-    let shareHi = isCollection ? scramble(scramble(hi, sumHi(value, valueStart)), 1) : scramble(hi, hashed.hi)
-    let latestMs = stampMs
-    if (expiresAt > 0) {
-      latestMs = Math.max(stampMs, records.stamp(present))
-      shareLo = (shareLo + ttlShare(lo, expiresAt, latestMs)) | 0
-      shareHi = (shareHi + ttlShare(hi, expiresAt, latestMs)) | 0
-    }
+    hashKey(value, valueStart, valueEnd)
+    const latestMs = expiresAt === 0 ? 0 : Math.max(stampMs, records.stamp(present))
+    const shareLo = (scramble(lo, hashed.lo) + ttlShare(lo, expiresAt, latestMs)) | 0
+    const shareHi = (scramble(hi, hashed.hi) + ttlShare(hi, expiresAt, latestMs)) | 0
     if (present >= 0) this.#beforeChange(present)
-    const mayStay = present >= 0 && expiresAt === 0 && !isLogged && !isCollection
+    const mayStay = present >= 0 && expiresAt === 0 && !isLogged
     if (!mayStay || !records.setString(present, value, valueStart, valueEnd, shareLo, shareHi)) {
-      const record = records.make(bytes, start, end, length, this.#generation, expiresAt > 0, isCollection)
+      const record = records.make(bytes, start, end, length, this.#generation, expiresAt, latestMs, false)
       records.fill(record, value, valueStart, valueEnd, shareLo, shareHi)
-      if (expiresAt > 0) {
-        records.setExpiry(record, expiresAt)
-        records.setStamp(record, latestMs)
-      }
-      if (isCollection) this.collections.retain(value, valueStart)
-      this.liveBytes += this.sizeOf(record)
-      this.#replace(hash, present, record, !isQuiet)
-    } else this.liveBytes += ENTRY_BYTES + end - start + length
-    this.sumLo = (this.sumLo + shareLo) | 0
-    this.#sumHi = (this.#sumHi + shareHi) | 0
-    if (this.#hasListeners && !isLogged) {
-      if (isCollection) this.#notifyCollection(bytes, start, end, isQuiet)
-      else this.#notify(bytes, start, end, value, valueStart, valueEnd)
+      this.#replace(this.#foundHash[0] as number, present, record)
     }
+    this.#add(shareLo, shareHi, ENTRY_BYTES + end - start + length)
+    if (this.#hasListeners && !isLogged) this.#notify(bytes, start, end, value, valueStart, valueEnd)
   }
 
-  /** Stores the record `value[start, end)` of a collection that has changed. The key keeps its TTL. */
-  putCollection(key: Uint8Array, value: Uint8Array, start: number, end: number, isQuiet: boolean): void {
-    const expiresAt = this.records.expiresAt(this.find(key, 0, key.length))
-    this.put(key, 0, key.length, value, start, end, expiresAt, 0, true, isQuiet)
+  /**
+   * Stores the new record of a collection that has changed. The key keeps its TTL.
+   *
+   * @param opened the entry from which the collection was read, or -1
+   * @param isQuiet the change is reported, but does not abort a `WATCH`
+   */
+  saveCollection(key: Uint8Array, opened: number, { bytes, start, end }: Span, isQuiet: boolean): void {
+    const { records } = this
+    const isInPlace = isLarge(bytes, start) && this.undo.isOpen && records.isOf(opened, key, 0, key.length)
+    if (isInPlace && this.#overwrite(opened, bytes, start, end, isQuiet)) return
+    const present = this.find(key, 0, key.length)
+    this.#putCollection(key, 0, key.length, present, bytes, start, end, records.expiresAt(present), 0, isQuiet)
+  }
+
+  /** Like {@link put}, after {@link find} has returned `present`. */
+  #putCollection(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    present: number,
+    value: Uint8Array,
+    valueStart: number,
+    valueEnd: number,
+    expiresAt: number,
+    stampMs: number,
+    isQuiet: boolean,
+  ): void {
+    const { records } = this
+    const length = valueEnd - valueStart
+    // The undo log does not retain all the records that a small collection goes through.
+    if (this.#changes.creatorOf(present) !== null) meter.visit(length)
+    else meter.write(end - start + length)
+    hashKey(bytes, start, end)
+    const latestMs = expiresAt === 0 ? 0 : Math.max(stampMs, records.stamp(present))
+    const shareLo = collectionShare(hashed.lo, sumLo(value, valueStart), expiresAt, latestMs)
+    const shareHi = collectionShare(hashed.hi, sumHi(value, valueStart), expiresAt, latestMs)
+    if (present >= 0) this.#beforeChange(present)
+    const record = records.make(bytes, start, end, length, this.#generation, expiresAt, latestMs, true)
+    records.fill(record, value, valueStart, valueEnd, shareLo, shareHi)
+    this.collections.retain(value, valueStart)
+    this.#add(shareLo, shareHi, ENTRY_BYTES + end - start + logicalSize(value, valueStart))
+    const change = this.#replace(this.#foundHash[0] as number, present, record, !isQuiet)
+    if (change !== null && !isLarge(value, valueStart)) this.#changes.chain(this.undo, change)
+    if (change === null && this.#hasListeners) this.#notifyCollection(bytes, start, end, isQuiet)
+  }
+
+  /** Updates the record of a large collection in place, if no index is affected. Returns whether it has. */
+  #overwrite(record: number, value: Uint8Array, start: number, end: number, isQuiet: boolean): boolean {
+    const { records, undo } = this
+    const bytes = records.bytes(record)
+    const at = records.valueStart(record)
+    if (!records.isCollection(record) || !haveSameTrees(bytes, at, value, start)) return false
+    meter.write(end - start)
+    const previous = undo.arena.copy(bytes, at, at + end - start)
+    undo.add(new RecordUpdate(this.#changes.table, records, record, previous, isQuiet))
+    this.#refill(record, value, start, end)
+    return true
+  }
+
+  /** Replaces the value of a collection record by one of the same length. */
+  #refill(record: number, value: Uint8Array, start: number, end: number): void {
+    const { records } = this
+    const bytes = records.bytes(record)
+    const at = records.valueStart(record)
+    const expiresAt = records.expiresAt(record)
+    const stampMs = expiresAt === 0 ? 0 : records.stamp(record)
+    hashKey(bytes, records.keyStart(record), at)
+    const shareLo = collectionShare(hashed.lo, sumLo(value, start), expiresAt, stampMs)
+    const shareHi = collectionShare(hashed.hi, sumHi(value, start), expiresAt, stampMs)
+    const growth = logicalSize(value, start) - logicalSize(bytes, at)
+    this.#add(shareLo - records.shareLo(record), shareHi - records.shareHi(record), growth)
+    records.fill(record, value, start, end, shareLo, shareHi)
   }
 
   /** Must be called before the trees of a collection change, which they do before its record. */
@@ -262,13 +317,11 @@ export class Table implements KeyedHashing {
     const shareLo = records.shareLo(present) + change(lo)
     const shareHi = records.shareHi(present) + change(hi)
     this.#beforeChange(present)
-    this.liveBytes += this.sizeOf(present)
     records.setShare(present, shareLo | 0, shareHi | 0)
     records.clearExpiry(present)
     records.setExpiry(present, expiresAt)
     records.setStamp(present, latestMs)
-    this.sumLo = (this.sumLo + shareLo) | 0
-    this.#sumHi = (this.#sumHi + shareHi) | 0
+    this.#add(shareLo, shareHi, this.sizeOf(present))
     if (!this.#hasListeners) return
     if (isCollection) this.#notify(bytes, start, end)
     else this.#notify(bytes, start, end, value, valueStart, valueEnd)
@@ -411,13 +464,13 @@ export class Table implements KeyedHashing {
   }
 
   /** Replaces the record `before` of a key with `after`. Either may be {@link NONE}. */
-  #replace(hash: number, before: number, after: number, isNotified = true): void {
+  #replace(hash: number, before: number, after: number, isNotified = true): RecordChange | null {
     this.#move(hash, before, after)
     const { records, undo } = this
     this.collections.replaced(records, before, after)
     if (!undo.isOpen) {
       if (before !== NONE) freeRecord(this, before)
-      return
+      return null
     }
     const change = this.#changes.add(undo, this)
     change.hash = hash
@@ -426,7 +479,7 @@ export class Table implements KeyedHashing {
     change.expiresAt = records.expiresAt(before)
     change.isNotified = isNotified
     if (before !== NONE) records.detach(before)
-    if (after !== NONE && records.isCollection(after)) this.#changes.chain(undo, change)
+    return change
   }
 
   #move(hash: number, before: number, after: number): void {
@@ -459,20 +512,16 @@ export class Table implements KeyedHashing {
     this.#move(hash, after, before)
     this.collections.replaced(records, after, before)
     if (after !== NONE) {
-      this.sumLo = (this.sumLo - records.shareLo(after)) | 0
-      this.#sumHi = (this.#sumHi - records.shareHi(after)) | 0
-      this.liveBytes -= this.sizeOf(after)
+      this.#add(-records.shareLo(after), -records.shareHi(after), -this.sizeOf(after))
       freeRecord(this, after)
     }
     if (before === NONE) return
     records.reattach(before)
-    this.liveBytes += this.sizeOf(before)
     if (expiresAt > 0) records.setExpiry(before, expiresAt)
-    this.sumLo = (this.sumLo + records.shareLo(before)) | 0
-    this.#sumHi = (this.#sumHi + records.shareHi(before)) | 0
+    this.#add(records.shareLo(before), records.shareHi(before), this.sizeOf(before))
   }
 
-  #report({ records, before, after, isNotified }: RecordChange): void {
+  #report(records: Records, before: number, after: number, isNotified: boolean): void {
     if (!this.#hasListeners) return
     const record = after === NONE ? before : after
     const bytes = records.bytes(record)
@@ -549,29 +598,14 @@ export class Table implements KeyedHashing {
   }
 
   #beforeChange(record: number): void {
-    this.liveBytes -= this.sizeOf(record)
     if (this.#snapshot !== null) this.#snapshot.save(record)
-    this.sumLo = (this.sumLo - this.records.shareLo(record)) | 0
-    this.#sumHi = (this.#sumHi - this.records.shareHi(record)) | 0
+    this.#add(-this.records.shareLo(record) | 0, -this.records.shareHi(record) | 0, 0 - this.sizeOf(record))
   }
-}
 
-/** Mixes the hashes of a key and a value asymmetrically, so that swapping two values changes the sum. */
-function scramble(key: number, value: number): number {
-  let h = Math.imul(key ^ Math.imul(value, 0x9e3779b1), 0x85ebca6b)
-  h = Math.imul(h ^ (h >>> 15), 0xc2b2ae35)
-  return h ^ (h >>> 13)
-}
-
-/**
- * What an expiry time and its stamp add to the hash share of their key. A key without a TTL or without a stamp keeps
- * the share that it had in the versions before those features.
- */
-function ttlShare(key: number, expiresAt: number, stampMs: number): number {
-  const share = timeShare(key, expiresAt)
-  return stampMs === 0 ? share : timeShare(share, stampMs)
-}
-
-function timeShare(key: number, timeMs: number): number {
-  return scramble(key ^ Math.floor(timeMs / 2 ** 32), timeMs | 0)
+  /** Adds to the hash and to the logical size. */
+  #add(shareLo: number, shareHi: number, bytes: number): void {
+    this.sumLo = (this.sumLo + shareLo) | 0
+    this.#sumHi = (this.#sumHi + shareHi) | 0
+    this.liveBytes += bytes
+  }
 }

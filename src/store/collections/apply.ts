@@ -22,10 +22,9 @@ const reply = new ReplyWriter()
 export function applyCollection(table: Table, item: ItemRange, result: ResultBuffer): ResultOutcome {
   const command = readDataCommand(item.bytes, item.keyStart, item.keyEnd, item.end)
   if (command === null) return writeOutcome(ResultOutcome.invalid, result)
-  const written = runCommand(table, command)
-  if (written === null) return writeOutcome(ResultOutcome.noTime, result)
+  if (!call(table, command)) return writeOutcome(ResultOutcome.noTime, result)
   result.u8(ResultOutcome.done)
-  result.bytes(written)
+  reply.copyTo(result)
   return ResultOutcome.done
 }
 
@@ -34,6 +33,11 @@ export function applyCollection(table: Table, item: ItemRange, result: ResultBuf
  * needs the agreed time and has none. After null or an error reply, nothing has changed.
  */
 export function runCommand(table: Table, command: DataCommand): Uint8Array | null {
+  return call(table, command) ? reply.written : null
+}
+
+/** Writes the reply. Returns false if the command lacks the time. */
+function call(table: Table, command: DataCommand): boolean {
   scratch.clear()
   charge(command)
   const context = new CommandContext(table, command, reply)
@@ -42,7 +46,7 @@ export function runCommand(table: Table, command: DataCommand): Uint8Array | nul
   if (command.row.isWrite && !command.row.onlyDeletes) runAtomically(table, command, context)
   else run(command, context)
   meter.releaseScratch()
-  return context.lacksTime ? null : reply.written
+  return !context.lacksTime
 }
 
 /** Charges for the call itself, and for decoding and hashing each argument once. */

@@ -247,8 +247,10 @@ export class BTree {
 
   /** A leaf at an end of a large tree is likely to fill up. */
   #capacityFor(used: number): number {
-    const expected = this.#isAtEnd ? Math.min(MAX_LEAF_BYTES, Math.floor(this.root.size / 8)) : 0
-    return Math.max(capacityFor(used), expected)
+    if (!this.#isAtEnd) return capacityFor(used)
+    const { count, size } = this.root
+    const full = MAX_LEAF_ENTRIES * Math.ceil(size / (count + 1) + SLOT_BYTES)
+    return Math.max(capacityFor(used), Math.min(MAX_LEAF_BYTES, full, Math.floor(size / 8)))
   }
 
   /** Inserts an entry that does not fit into the leaf of the cursor. */
@@ -304,7 +306,7 @@ export class BTree {
     let node = this.root
     for (let depth = 0; ; depth++) {
       if (isKeyed) addUnordered(node, change < 0 ? -lo | 0 : lo, change < 0 ? -hi | 0 : hi)
-      else if (isFirst && change > 0) addFirst(node, listLane(lo), listLane(hi), 1)
+      else if (isFirst && change > 0) addFirst(node, listLane(lo), listLane(hi))
       else if (isFirst) removeFirst(node, listLane(lo), listLane(hi))
       else if (isLast && change > 0) addLast(node, listLane(lo), listLane(hi))
       else if (isLast) removeLast(node, listLane(lo), listLane(hi))

@@ -38,7 +38,6 @@ const NO_ID = 0
  * - stream: the entries; the groups; the consumers; the pending entries by id; the pending entries by consumer
  */
 export class Collection {
-  readonly type: TypeName
   /** What the type keeps besides the trees: at most 127 bytes. Replace the array instead of changing it. */
   extra: Uint8Array
   readonly #table: Table
@@ -46,8 +45,8 @@ export class Collection {
   readonly #type: number
   readonly #nodes: Trees
   #id: number
-  /** Whether the trees existed before this command, so that a rollback must restore them. */
-  readonly #wasLarge: boolean
+  /** The record that a large collection was read from; -1 if a rollback simply discards the trees. */
+  #record = -1
   #elements: Tree | null = null
   #others: (Tree | undefined)[] | null = null
   /** The extra bytes and the number of elements when the collection was opened. */
@@ -55,14 +54,12 @@ export class Collection {
   readonly #firstCount: number
 
   private constructor(table: Table, key: Uint8Array, type: number, extra: Uint8Array, nodes: Trees, id: number) {
-    this.type = TYPES[type] as TypeName
     this.extra = extra
     this.#table = table
     this.#key = key
     this.#type = type
     this.#nodes = nodes
     this.#id = id
-    this.#wasLarge = id !== NO_ID
     this.#firstExtra = extra
     this.#firstCount = nodes[0]?.root.count ?? 0
   }
@@ -76,7 +73,9 @@ export class Collection {
     const type = bytes[start] as number
     const extra = end === start + HEADER_BYTES ? NOTHING : bytes.slice(start + HEADER_BYTES, end)
     if (isLarge(bytes, start)) {
-      return new Collection(table, key, type, extra, table.collections.treesOf(bytes, start), idOf(bytes, start))
+      const large = new Collection(table, key, type, extra, table.collections.treesOf(bytes, start), idOf(bytes, start))
+      large.#record = record
+      return large
     }
     const valueEnd = records.valueEnd(record)
     meter.reserveScratch(valueEnd - start)
@@ -86,6 +85,10 @@ export class Collection {
   /** Creates an empty collection, which no key has before {@link save}. */
   static make(table: Table, key: Uint8Array, type: TypeName): Collection {
     return new Collection(table, key, TYPES.indexOf(type), NOTHING, [], NO_ID)
+  }
+
+  get type(): TypeName {
+    return TYPES[this.#type] as TypeName
   }
 
   /** The first tree, which has all elements. */
@@ -122,13 +125,14 @@ export class Collection {
       table.remove(key, 0, key.length)
       return
     }
-    const { bytes, start, end } = writeRoot(this.#type, this.extra, this.#nodes)
+    const value = writeRoot(this.#type, this.extra, this.#nodes)
+    const { bytes, start } = value
     if (!isLarge(bytes, start)) this.#id = NO_ID
     else {
       if (this.#id === NO_ID) this.#id = table.collections.offer(this.#nodes)
       setId(bytes, start, this.#id)
     }
-    table.putCollection(key, bytes, start, end, this.#hasOnlyGroupChanges)
+    table.saveCollection(key, this.#record, value, this.#hasOnlyGroupChanges)
   }
 
   /** A hash of the entries and the extra bytes of a stream, without its consumer groups. */
@@ -139,9 +143,10 @@ export class Collection {
   }
 
   #open(index: number): Tree {
-    const nodes = this.#nodes[index] ?? new BTree(this.#type !== LIST, !this.#wasLarge && this.#id === NO_ID)
+    const wasLarge = this.#record >= 0
+    const nodes = this.#nodes[index] ?? new BTree(this.#type !== LIST, !wasLarge && this.#id === NO_ID)
     this.#nodes[index] = nodes
-    return new Tree(nodes, this.#wasLarge ? this.#table.undo : null)
+    return new Tree(nodes, wasLarge ? this.#table.undo : null)
   }
 
   /** Whether this is a stream whose entries are unchanged: an addition changes `extra`, and a removal the count. */

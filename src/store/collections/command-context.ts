@@ -1,5 +1,5 @@
 import { databaseOf } from '../databases.ts'
-import { Arguments, NO_INTEGER, ReplyError, SYNTAX } from '../redis/arguments.ts'
+import { Arguments, NO_INTEGER, parseInteger, ReplyError, SYNTAX } from '../redis/arguments.ts'
 import type { DataCommand } from '../redis/row.ts'
 import type { Roles } from '../roles.ts'
 import type { Table } from '../table.ts'
@@ -132,7 +132,9 @@ export class CommandContext extends Arguments {
   }
 
   score(at: number, problem = NO_FLOAT): number {
-    const score = readScore(this.text(at))
+    const arg = this.args[at]
+    const integer = arg === undefined ? null : parseInteger(arg)
+    const score = typeof integer === 'number' ? integer : readScore(this.text(at))
     if (score === null) throw new ReplyError(problem)
     return score
   }

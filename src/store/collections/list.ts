@@ -9,6 +9,11 @@ type End = 'LEFT' | 'RIGHT'
 
 const ALL = Number.POSITIVE_INFINITY
 
+/** One removal in the middle of a list takes as long as copying this many elements. */
+const RUN_COST = 40
+/** Up to this many removals never cause a list to be rebuilt. */
+const FEW_RUNS = 4
+
 /** The commands on lists. A list is a tree without keys, whose elements are found by rank. */
 export const LISTS: Rows = {
   lpush: {
@@ -202,9 +207,8 @@ function pushToExisting(context: CommandContext, end: End): void {
 }
 
 function add(list: Collection, end: End, elements: readonly Uint8Array[]): void {
-  const entries = elements.map((element) => entryOf(null, element))
-  const rank = end === 'LEFT' ? 0 : list.count
-  list.elements.splice(rank, rank, end === 'LEFT' ? entries.reverse() : entries)
+  const tree = list.elements
+  for (const element of elements) tree.insert(end === 'LEFT' ? 0 : tree.count, entryOf(null, element))
   list.save()
 }
 
@@ -221,7 +225,8 @@ function pop(context: CommandContext, end: End): void {
 /** Pops one element, and writes it. */
 function writeElement(context: CommandContext, list: Collection, end: End): void {
   const rank = end === 'LEFT' ? 0 : list.count - 1
-  context.out.bytes(list.elements.at(rank).value)
+  const entry = list.elements.at(rank)
+  context.out.bytes(entry.bytes, entry.valueStart, entry.end)
   list.elements.splice(rank, rank + 1)
   list.save()
 }
@@ -309,11 +314,13 @@ function* ranksOf({ elements, count }: Collection, element: Uint8Array, from: En
 }
 
 /** Removes up to `max` occurrences of an element, from one end on, and returns their number. */
-function remove({ elements }: Collection, element: Uint8Array, from: End, max: number): number {
+function remove(list: Collection, element: Uint8Array, from: End, max: number): number {
+  const { elements } = list
   let removed = 0
   // The number of elements at that end that stay.
   let kept = 0
-  while (removed < max) {
+  for (let runs = 0; removed < max; runs++) {
+    if (runs > FEW_RUNS && runs * RUN_COST > elements.count) return removed + filter(list, element, from, max - removed)
     // Adjacent occurrences are removed together.
     let run = 0
     for (const entry of from === 'LEFT' ? elements.entries(kept) : elements.reversed(0, elements.count - kept)) {
@@ -328,6 +335,16 @@ function remove({ elements }: Collection, element: Uint8Array, from: End, max: n
     removed += run
   }
   return removed
+}
+
+/** Like {@link remove}, by rebuilding the list. */
+function filter(list: Collection, element: Uint8Array, from: End, max: number): number {
+  let count = 0
+  let last = 0
+  for (last of ranksOf(list, element, from)) if (++count === max) break
+  const isBeyond = (rank: number) => (from === 'LEFT' ? rank > last : rank < last)
+  if (count > 0) list.elements.retain((entry, rank) => isBeyond(rank) || !isElement(entry, element))
+  return count
 }
 
 function isElement({ bytes, valueStart, end }: Entry, element: Uint8Array): boolean {

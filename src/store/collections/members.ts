@@ -1,4 +1,4 @@
-import { readU32 } from '../../consensus/execution/bytes.ts'
+import { copyBytes, readU32 } from '../../consensus/execution/bytes.ts'
 import { matches } from '../glob.ts'
 import { type HashKey, keyedHash, NO_HASH_KEY } from '../keyed-hash.ts'
 import { allocateRanks } from '../scratch.ts'
@@ -21,7 +21,7 @@ export function useHashKey(key: HashKey): void {
 /** The key of a member, or of a field, in the tree of its collection. */
 export function memberKey(member: Uint8Array): Uint8Array {
   const key = hashPrefix(keyedHash(hashKey, member, 0, member.length), HASH_BYTES + member.length)
-  key.set(member, HASH_BYTES)
+  copyBytes(member, 0, member.length, key, HASH_BYTES)
   return key
 }
 

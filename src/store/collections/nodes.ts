@@ -1,13 +1,16 @@
 import { hashed, hashKey } from '../../consensus/engine/footprint.ts'
 import { compareBytes, copyBytes, latin1, readU16, writeU16 } from '../../consensus/execution/bytes.ts'
 import { afterEntry, afterLength, readLength } from './entries.ts'
-import { addFirst, addUnordered, listLane } from './sums.ts'
+import { addFirst, addRunFirst, addUnordered, listLane } from './sums.ts'
 
 /** Each entry of a leaf has a slot with its offset. */
 export const SLOT_BYTES = 2
 /** The entries and slots of a leaf take at most this many bytes, unless it has only one entry. */
 export const MAX_LEAF_BYTES = 4096
 export const MAX_LEAF_ENTRIES = 256
+
+/** A double holds this many bytes exactly. */
+const PREFIX_BYTES = 6
 
 const spare = new Uint8Array(MAX_LEAF_BYTES)
 
@@ -137,7 +140,7 @@ export class Leaf {
       const start = this.startOf(index)
       hashKey(bytes, start, afterEntry(bytes, start, isKeyed))
       if (isKeyed) addUnordered(this, hashed.lo | 0, hashed.hi | 0)
-      else addFirst(this, listLane(hashed.lo), listLane(hashed.hi), 1)
+      else addFirst(this, listLane(hashed.lo), listLane(hashed.hi))
     }
   }
 }
@@ -157,6 +160,8 @@ export class Branch {
   readonly separators: string[]
   /** The count of each child, so that a descent does not load the children that it passes. */
   counts: number[] = []
+  /** The first bytes of each separator as a number, so that a search rarely loads the separators. */
+  #prefixes: number[] = []
 
   constructor(children: Node[], separators: string[], stamp: number) {
     this.stamp = stamp
@@ -167,11 +172,15 @@ export class Branch {
   /** Returns the index of the child that is responsible for a key. */
   search(key: Uint8Array, start: number, end: number): number {
     const { separators } = this
+    const prefixes = this.#prefixes
+    let prefix = 0
+    for (let at = start; at < start + PREFIX_BYTES; at++) prefix = 256 * prefix + (at < end ? (key[at] as number) : 0)
     let low = 1
     let high = separators.length
     while (low < high) {
       const middle = (low + high) >>> 1
-      if (isAbove(separators[middle] as string, key, start, end)) high = middle
+      const other = prefixes[middle] as number
+      if (other === prefix ? isAbove(separators[middle] as string, key, start, end) : other > prefix) high = middle
       else low = middle + 1
     }
     return low - 1
@@ -180,23 +189,32 @@ export class Branch {
   copy(stamp: number): Branch {
     const copy = new Branch(this.children.slice(), this.separators.slice(), stamp)
     copy.counts = this.counts.slice()
+    copy.#prefixes = this.#prefixes
     return withTotals(copy, this)
   }
 
-  /** Computes the totals from the children. */
+  /** Computes the totals from the children. Must be called after the children or the separators have changed. */
   refresh(isKeyed: boolean): void {
     const { children } = this
     if (this.counts.length !== children.length) this.counts = children.map(() => 0)
+    if (isKeyed) this.#prefixes = this.separators.map(prefixOf)
     this.count = this.size = this.lo = this.hi = 0
     for (let index = children.length - 1; index >= 0; index--) {
-      const { count, size, lo, hi } = children[index] as Node
-      if (isKeyed) addUnordered(this, lo, hi)
-      else addFirst(this, lo, hi, count)
+      const child = children[index] as Node
+      const { count, size } = child
+      if (isKeyed) addUnordered(this, child.lo, child.hi)
+      else addRunFirst(this, child)
       this.counts[index] = count
       this.count += count
       this.size += size
     }
   }
+}
+
+function prefixOf(separator: string): number {
+  let prefix = 0
+  for (let at = 0; at < PREFIX_BYTES; at++) prefix = 256 * prefix + (at < separator.length ? separator.charCodeAt(at) : 0)
+  return prefix
 }
 
 function withTotals<T extends Node>(copy: T, { count, size, lo, hi }: Node): T {

@@ -157,9 +157,14 @@ interface TrimOptions {
 
 /** Parses the trimming options at the start of the arguments. Those of `XADD` end at the ID. */
 export function trimOf(context: CommandContext, isAdding: boolean): TrimOptions {
-  let [at, makes, sign, limit] = [0, true, '', null as number | null]
+  let at = 0
+  let makes = true
+  let sign = ''
+  let limit: number | null = null
   let kind: string | null = null
-  let [max, min, mode] = [ALL, null as Id | null, null as Mode | null]
+  let max = ALL
+  let min: Id | null = null
+  let mode: Mode | null = null
   for (; at < context.args.length; at++) {
     const option = context.word(at)
     const hasMore = at + 1 < context.args.length

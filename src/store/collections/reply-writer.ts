@@ -1,4 +1,5 @@
 import { copyBytes } from '../../consensus/execution/bytes.ts'
+import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { meter } from '../meter.ts'
 
 const FIRST_BYTES = 1024
@@ -6,6 +7,11 @@ const FIRST_BYTES = 1024
 const LINE_WORK = 30
 /** A larger buffer is not reused. */
 const KEPT_BYTES = 64 << 10
+
+const COLON = 0x3a
+const DOLLAR = 0x24
+const ZERO = 0x30
+const MAX_COUNT = 0x7fff_ffff
 
 /** Writes the reply of a command, in the RESP version that its client or script uses. It charges the meter. */
 export class ReplyWriter {
@@ -24,8 +30,14 @@ export class ReplyWriter {
     return this.#bytes.subarray(0, this.#end)
   }
 
+  /** Appends the reply to a result. */
+  copyTo(result: ResultBuffer): void {
+    result.bytes(this.#bytes, 0, this.#end)
+  }
+
   integer(number: number | bigint): void {
-    this.#line(`:${number}`)
+    if (typeof number === 'number' && number === (number & MAX_COUNT)) this.#count(COLON, number)
+    else this.#line(`:${number}`)
   }
 
   ok(): void {
@@ -43,7 +55,7 @@ export class ReplyWriter {
   }
 
   bytes(bytes: Uint8Array, start = 0, end = bytes.length): void {
-    this.#line(`$${end - start}`)
+    this.#count(DOLLAR, end - start)
     this.#reserve(end - start + 2)
     copyBytes(bytes, start, end, this.#bytes, this.#end)
     this.#end += end - start
@@ -52,7 +64,7 @@ export class ReplyWriter {
 
   /** @param text in ASCII */
   text(text: string): void {
-    this.#line(`$${text.length}`)
+    this.#count(DOLLAR, text.length)
     this.#line(text)
   }
 
@@ -109,6 +121,21 @@ export class ReplyWriter {
 
   pair(): void {
     if (this.version === 3) this.array(2)
+  }
+
+  /** Writes a line with a type and a number up to {@link MAX_COUNT}, without building a string. */
+  #count(type: number, count: number): void {
+    meter.spend(LINE_WORK)
+    let digits = 1
+    for (let limit = 10; limit <= count; limit *= 10) digits++
+    this.#reserve(digits + 3)
+    const bytes = this.#bytes
+    const start = this.#end
+    bytes[start] = type
+    for (let at = start + digits, rest = count; at > start; at--, rest = (rest / 10) | 0) bytes[at] = ZERO + (rest % 10)
+    bytes[start + digits + 1] = 0x0d
+    bytes[start + digits + 2] = 0x0a
+    this.#end = start + digits + 3
   }
 
   /** @param text in ASCII */

@@ -65,6 +65,12 @@ export function idOf(value: Uint8Array, start: number): number {
   return readU48(value, extraEnd(value, start))
 }
 
+/** Whether two records refer to the same trees, have the same length, and have the same timer. The second is large. */
+export function haveSameTrees(a: Uint8Array, aStart: number, b: Uint8Array, bStart: number): boolean {
+  if (a[aStart + 1] !== b[bStart + 1] || idOf(a, aStart) !== idOf(b, bStart)) return false
+  return nextExpiryIn(a, aStart) === nextExpiryIn(b, bStart)
+}
+
 export function setId(value: Uint8Array, start: number, id: number): void {
   writeU48(value, extraEnd(value, start), id)
 }
@@ -76,7 +82,7 @@ function readU48(bytes: Uint8Array, at: number): number {
 
 function writeU48(bytes: Uint8Array, at: number, value: number): void {
   writeU32(bytes, at, value)
-  writeU16(bytes, at + 4, value / 2 ** 32)
+  writeU16(bytes, at + 4, value < 2 ** 32 ? 0 : value / 2 ** 32)
 }
 
 /** Reads the trees of a small collection into the scratch memory. */

@@ -1,8 +1,9 @@
+import { compareBytes, copyBytes } from '../../consensus/execution/bytes.ts'
 import type { Collection } from './collection.ts'
 import type { CommandContext } from './command-context.ts'
 import { type Entry, entryOf, type Walk } from './entries.ts'
 import { EntryBuffer } from './entry-buffer.ts'
-import { memberKey } from './members.ts'
+import { HASH_BYTES, memberKey } from './members.ts'
 import type { ReplyWriter } from './reply-writer.ts'
 import { SCORE_BYTES, scoreAt, scoreText, writeScore } from './scores.ts'
 import type { Tree } from './tree.ts'
@@ -11,6 +12,7 @@ import type { Tree } from './tree.ts'
 // score followed by its member, so its order is that of the set. The functions here keep the two in step.
 
 const NOTHING = new Uint8Array(0)
+const encodedScore = new Uint8Array(SCORE_BYTES)
 
 export function rankTree(set: Collection): Tree {
   return set.tree(1)
@@ -20,40 +22,65 @@ export function rankTree(set: Collection): Tree {
 export function rankKey(score: number, member: Uint8Array): Uint8Array {
   const key = new Uint8Array(SCORE_BYTES + member.length)
   writeScore(score, key, 0)
-  key.set(member, SCORE_BYTES)
+  copyBytes(member, 0, member.length, key, SCORE_BYTES)
   return key
 }
 
 /** The score of a member; null if there is no such member or set. */
-export function scoreOf(set: Collection | null, member: Uint8Array): number | null {
-  const value = set?.elements.get(memberKey(member)) ?? null
-  return value === null ? null : scoreAt(value, 0)
+export function scoreOf(set: Collection | null, member: Uint8Array, key: Uint8Array = memberKey(member)): number | null {
+  if (set === null || set.elements.find(key) < 0) return null
+  return scoreAt(set.elements.entry.bytes, set.elements.entry.valueStart)
 }
 
-/** @param present the current score of the member; null if it is new */
-export function putMember(set: Collection, member: Uint8Array, score: number, present: number | null): void {
+/**
+ * @param present the current score of the member; null if it is new
+ * @param key the {@link memberKey} of the member, if the caller has it already
+ */
+export function putMember(
+  set: Collection,
+  member: Uint8Array,
+  score: number,
+  present: number | null,
+  key: Uint8Array = memberKey(member),
+): void {
   if (present === score) return
-  if (present !== null) rankTree(set).delete(rankKey(present, member))
-  const [key, rank] = [memberKey(member), rankKey(score, member)]
-  set.elements.put(key, entryOf(key, rankKey(score, NOTHING)))
+  writeScore(score, encodedScore, 0)
+  set.elements.put(key, entryOf(key, encodedScore))
+  const rank = rankKey(present ?? score, member)
+  if (present !== null) {
+    rankTree(set).delete(rank)
+    copyBytes(encodedScore, 0, SCORE_BYTES, rank, 0)
+  }
   rankTree(set).put(rank, entryOf(rank, NOTHING))
 }
 
 /** Returns whether the set had the member. */
 export function removeMember(set: Collection, member: Uint8Array): boolean {
-  const score = scoreOf(set, member)
+  const key = memberKey(member)
+  const score = scoreOf(set, member, key)
   if (score === null) return false
-  rankTree(set).delete(rankKey(score, member))
-  return set.elements.delete(memberKey(member))
+  set.elements.delete(key)
+  return rankTree(set).delete(rankKey(score, member))
 }
 
 /** Removes the members with the ranks `[from, to)`, and saves the set if there are any. */
 export function removeRanks(set: Collection, from: number, to: number): void {
   if (from === to) return
   if (to - from === set.count) set.elements.splice(from, to)
+  else if (2 * (to - from) > set.count) set.elements.retain(isOutside(rankTree(set), from, to))
   else for (const entry of rankTree(set).entries(from, to)) set.elements.delete(memberKeyOf(entry))
   rankTree(set).splice(from, to)
   set.save()
+}
+
+/** Returns a test for whether an entry of the first tree has none of the ranks `[from, to)`. */
+function isOutside(ranks: Tree, from: number, to: number): (entry: Entry) => boolean {
+  const first = ranks.at(from).key.slice()
+  const last = ranks.at(to - 1).key.slice()
+  const compare = ({ bytes, keyStart, keyEnd, valueStart }: Entry, rank: Uint8Array) =>
+    compareBytes(bytes, valueStart, valueStart + SCORE_BYTES, rank, 0, SCORE_BYTES) ||
+    compareBytes(bytes, keyStart + HASH_BYTES, keyEnd, rank, SCORE_BYTES, rank.length)
+  return (entry) => compare(entry, first) < 0 || compare(entry, last) > 0
 }
 
 /** Replaces the first key of the command with a sorted set of `count` ascending rank entries, and replies. */

@@ -4,7 +4,7 @@ import type { Collection } from './collection.ts'
 import { type CommandContext, ReplyError, SYNTAX, shown } from './command-context.ts'
 import type { Entry } from './entries.ts'
 import { countOf } from './list.ts'
-import { entriesAt, randomRanks, scan, writeMember } from './members.ts'
+import { entriesAt, randomRanks, scan, writeMember, memberKey } from './members.ts'
 import { scoreAt, scoreText } from './scores.ts'
 import {
   putMember,
@@ -147,39 +147,52 @@ function writeScoreOf({ out }: CommandContext, set: Collection | null, member: U
   else out.double(scoreText(score))
 }
 
+const AddOption = { NX: 1, XX: 2, GT: 4, LT: 8, CH: 16, INCR: 32 } as const
+const ADD_OPTIONS: ReadonlyMap<string, number> = new Map(Object.entries(AddOption))
+const LETTER_A = 0x41
+
+/** The flag of the `ZADD` option in an argument; 0 if it is none, as for the digits or the sign of a score. */
+function addOptionAt(context: CommandContext, at: number): number {
+  return (context.args[at]?.[0] ?? 0) < LETTER_A ? 0 : (ADD_OPTIONS.get(context.word(at)) ?? 0)
+}
+
 function add(context: CommandContext): void {
   const { args, out } = context
-  const options = new Set<string>()
+  let options = 0
   let at = 0
-  for (; /^(NX|XX|GT|LT|CH|INCR)$/.test(context.word(at)); at++) options.add(context.word(at))
-  const has = (name: string) => options.has(name)
+  for (let option = addOptionAt(context, 0); option !== 0; option = addOptionAt(context, ++at)) options |= option
+  const has = (option: number) => (options & option) !== 0
   const count = args.length - at
   if (count === 0 || count % 2 === 1) throw new ReplyError(SYNTAX)
-  if (has('NX') && has('XX')) throw new ReplyError('ERR XX and NX options at the same time are not compatible')
-  if ((has('GT') && has('LT')) || (has('NX') && (has('GT') || has('LT')))) {
+  if (has(AddOption.NX) && has(AddOption.XX)) throw new ReplyError('ERR XX and NX options at the same time are not compatible')
+  if ((has(AddOption.GT) && has(AddOption.LT)) || (has(AddOption.NX) && (has(AddOption.GT) || has(AddOption.LT)))) {
     throw new ReplyError('ERR GT, LT, and/or NX options at the same time are not compatible')
   }
-  if (has('INCR') && count > 2) throw new ReplyError('ERR INCR option supports a single increment-element pair')
-  const scores = Array.from({ length: count / 2 }, (_, i) => context.score(at + 2 * i))
+  if (has(AddOption.INCR) && count > 2) throw new ReplyError('ERR INCR option supports a single increment-element pair')
+  const scores: number[] = []
+  for (let i = at; i < args.length; i += 2) scores.push(context.score(i))
   const set = context.open(context.keys[0], 'zset')
-  let [added, changed] = [0, 0]
+  let added = 0
+  let changed = 0
   let last: number | null = null
-  for (const [i, given] of scores.entries()) {
+  for (let i = 0; i < scores.length; i++) {
+    const given = scores[i] as number
     const member = args[at + 2 * i + 1] as Uint8Array
-    const present = scoreOf(set, member)
-    const score = has('INCR') ? (present ?? 0) + given : given
+    const key = memberKey(member)
+    const present = scoreOf(set, member, key)
+    const score = has(AddOption.INCR) ? (present ?? 0) + given : given
     last = null
-    if (present === null ? has('XX') : has('NX')) continue
+    if (present === null ? has(AddOption.XX) : has(AddOption.NX)) continue
     if (Number.isNaN(score)) throw new ReplyError(NO_NUMBER)
-    if (present !== null && ((has('GT') && score <= present) || (has('LT') && score >= present))) continue
+    if (present !== null && ((has(AddOption.GT) && score <= present) || (has(AddOption.LT) && score >= present))) continue
     last = score
     if (present === score) continue
-    putMember(set, member, score, present)
+    putMember(set, member, score, present, key)
     if (present === null) added++
     else changed++
   }
   if (added + changed > 0) set.save()
-  if (!has('INCR')) out.integer(has('CH') ? added + changed : added)
+  if (!has(AddOption.INCR)) out.integer(has(AddOption.CH) ? added + changed : added)
   else if (last === null) out.nothing()
   else out.double(scoreText(last))
 }

@@ -1,8 +1,9 @@
 import { afterStreams, reads, writes } from '../redis/key-specs.ts'
 import type { Rows } from '../redis/row.ts'
 import { type CommandContext, NO_INTEGER, ReplyError, SYNTAX, shown } from './command-context.ts'
-import { afterLength, type Entry, entryOf, readLength, sizeOfLength, writeLength } from './entries.ts'
+import { afterLength, type Entry, entryOf, readLength, sizeOfLength, writeBytes } from './entries.ts'
 import { trimmed, trimOf } from './removed-entries.ts'
+import { scratch } from './spans.ts'
 import { MAX_ENTRIES, Stream } from './stream.ts'
 import { compareIds, endOf, FIRST_ID, type Id, idIn, idText, keyOf, newId, readId } from './stream-ids.ts'
 
@@ -77,8 +78,7 @@ function add(context: CommandContext): void {
   if (found === null && !makes) return out.nothing()
   const stream = new Stream(found ?? context.make(context.keys[0] as Uint8Array, 'stream'))
   const id = newId(context, text, stream.last)
-  const rank = stream.entries.count
-  stream.entries.splice(rank, rank, [entryOf(keyOf(id), packed(fields))])
+  stream.entries.insert(stream.entries.count, entryOf(keyOf(id), packed(fields)))
   stream.last = id
   stream.added++
   if (trim !== null) trimmed(stream, trim)
@@ -87,14 +87,11 @@ function add(context: CommandContext): void {
 }
 
 function packed(fields: readonly Uint8Array[]): Uint8Array {
-  const size = fields.reduce((sum, { length }) => sum + sizeOfLength(length) + length, 0)
-  const bytes = new Uint8Array(size)
+  let size = 0
+  for (const { length } of fields) size += sizeOfLength(length) + length
+  const bytes = scratch.view(size)
   let at = 0
-  for (const field of fields) {
-    at = writeLength(bytes, at, field.length)
-    bytes.set(field, at)
-    at += field.length
-  }
+  for (const field of fields) at = writeBytes(field, 0, field.length, bytes, at)
   return bytes
 }
 

@@ -2,6 +2,7 @@ import { compareBytes, copyBytes } from '../../consensus/execution/bytes.ts'
 import { meter } from '../meter.ts'
 import { type CommandContext, ReplyError } from './command-context.ts'
 import type { Entry } from './entries.ts'
+import { timeBytes } from './root.ts'
 
 /** The ID of a stream entry: two big-endian 64-bit numbers, so that byte order is ID order. */
 export type Id = Uint8Array
@@ -42,7 +43,13 @@ export function idOf(first: bigint, second: bigint): Id {
 export function idText(id: Id): string {
   meter.spend(FORMAT_WORK)
   const view = parts(id)
-  return `${view.getBigUint64(0)}-${view.getBigUint64(8)}`
+  return `${partAt(view, 0)}-${partAt(view, HALF)}`
+}
+
+/** One of the two numbers of an ID; a bigint only if a number cannot hold it. */
+function partAt(view: DataView, at: number): number | bigint {
+  const high = view.getUint32(at)
+  return high < 2 ** 21 ? high * 2 ** 32 + view.getUint32(at + 4) : view.getBigUint64(at)
 }
 
 /**
@@ -50,7 +57,8 @@ export function idText(id: Id): string {
  * sort like their IDs, and most are half as long.
  */
 export function keyOf(id: Id): Uint8Array {
-  let [first, second] = [0, HALF]
+  let first = 0
+  let second = HALF
   while (first < HALF && id[first] === 0) first++
   while (second < ID_BYTES && id[second] === 0) second++
   const key = new Uint8Array(2 + HALF - first + ID_BYTES - second)
@@ -103,7 +111,8 @@ export function newId(context: CommandContext, text: string, last: Id): Id {
   const smaller = 'ERR The ID specified in XADD is equal or smaller than the target stream top item'
   const isNew = (id: Id) => compareIds(id, last) > 0
   if (text === '*') {
-    const now = idOf(BigInt(context.nowMs), 0n)
+    const now = new Uint8Array(ID_BYTES)
+    copyBytes(timeBytes(context.nowMs), 0, HALF, now, 0)
     const next = isNew(now) ? now : neighbour(last)
     if (next === null)
       throw new ReplyError('ERR The stream has exhausted the last possible ID, unable to add more items')

@@ -71,8 +71,14 @@ export function addUnordered(sum: Sum, lo: number, hi: number): void {
   sum.hi = (sum.hi + hi) | 0
 }
 
-/** Puts `count` entries with the given sum in front of a list. */
-export function addFirst(sum: Sum, lo: number, hi: number, count: number): void {
+/** Puts one entry in front of a list. */
+export function addFirst(sum: Sum, lo: number, hi: number): void {
+  sum.lo = plus(times(sum.lo, BASE_LO), lo)
+  sum.hi = plus(times(sum.hi, BASE_HI), hi)
+}
+
+/** Puts a run of entries in front of a list. */
+export function addRunFirst(sum: Sum, { lo, hi, count }: Sum): void {
   sum.lo = plus(shifted(sum.lo, POWERS_LO, count), lo)
   sum.hi = plus(shifted(sum.hi, POWERS_HI, count), hi)
 }

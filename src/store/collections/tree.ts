@@ -1,6 +1,6 @@
 import { meter } from '../meter.ts'
 import type { UndoLog } from '../undo-log.ts'
-import { type BTree, cursor } from './btree.ts'
+import { BTree, cursor } from './btree.ts'
 import { afterEntry, Entry, type Walk, writeBytes } from './entries.ts'
 import { type Leaf, MAX_LEAF_BYTES, MAX_LEAF_ENTRIES } from './nodes.ts'
 import type { Span } from './spans.ts'
@@ -25,8 +25,7 @@ const FEW_ENTRIES = 16
  * meter throws only between two changes.
  */
 export class Tree {
-  /** The entry that was found last; valid until the next call. */
-  readonly entry: Entry = new Entry()
+  #entry: Entry | null = null
   readonly #nodes: BTree
   /** Null if a rollback discards the whole tree, because it is new or was read from an inline record. */
   readonly #log: UndoLog | null
@@ -38,6 +37,12 @@ export class Tree {
   constructor(nodes: BTree, log: UndoLog | null) {
     this.#nodes = nodes
     this.#log = log
+  }
+
+  /** The entry that was found last; valid until the next call. */
+  get entry(): Entry {
+    this.#entry ??= new Entry()
+    return this.#entry
   }
 
   get count(): number {
@@ -126,6 +131,20 @@ export class Tree {
       const end = writeBytes(entry.bytes, entry.valueStart, entry.end, bytes, at)
       nodes.insert(nodes.seek(nodes.root.count), bytes, 0, end)
     }
+  }
+
+  /** Removes the entries that are not wanted, by rebuilding the tree. It pays if they are many, and scattered. */
+  retain(isWanted: (entry: Entry, rank: number) => boolean): void {
+    // The removed nodes stay unchanged, so a second tree can go on reading them.
+    const before = new Tree(new BTree(this.#nodes.isKeyed, false), null)
+    before.#nodes.replaceRoot(this.#nodes.root)
+    this.#removeRange(0, this.count)
+    let rank = 0
+    const next = () => {
+      while (rank < before.count) if (isWanted(before.at(rank), rank++)) return before.entry
+      return null
+    }
+    this.fill({ next })
   }
 
   #read(rank: number, entry: Entry): Entry {

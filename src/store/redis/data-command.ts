@@ -36,12 +36,12 @@ export function readDataCommand(bytes: Uint8Array, keyStart: number, keyEnd: num
     if (at > end || at === from || at - from > MAX_KEY_BYTES) return null
     keys.push(bytes.subarray(from, at))
   }
-  const args: Uint8Array[] = []
-  while (at + 4 <= end) {
+  const args = new Array<Uint8Array>(countArguments(bytes, at, end))
+  for (let i = 0; i < args.length; i++) {
     const from = at + 4
     at = from + readU32(bytes, at)
     if (at - from > MAX_VALUE_BYTES) return null
-    args.push(bytes.subarray(from, at))
+    args[i] = bytes.subarray(from, at)
   }
   if (at !== end || !row.accepts(keys.length, args.length)) return null
   return {
@@ -55,4 +55,11 @@ export function readDataCommand(bytes: Uint8Array, keyStart: number, keyEnd: num
     nowMs: readU64(bytes, keyEnd),
     seed: [readU32(bytes, keyEnd + TIME_BYTES), readU32(bytes, keyEnd + TIME_BYTES + 4)],
   }
+}
+
+/** Counting first lets the array of arguments be allocated once. */
+function countArguments(bytes: Uint8Array, start: number, end: number): number {
+  let count = 0
+  for (let at = start; at + 4 <= end; at += 4 + readU32(bytes, at)) count++
+  return count
 }

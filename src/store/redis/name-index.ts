@@ -6,6 +6,8 @@ const lower = (byte: number) => (byte >= 0x41 && byte <= 0x5a ? byte + 0x20 : by
 /** Finds commands by the bytes of their names, ignoring case, without building a string. */
 export class NameIndex<Command> {
   readonly #byHash = new Map<number, (readonly [name: string, command: Command])[]>()
+  /** The previous result. A command is usually looked up several times in a row. */
+  #last: readonly [name: string, command: Command] | null = null
 
   /** @param entries the commands with their lower-case ASCII names */
   constructor(entries: Iterable<readonly [name: string, command: Command]>) {
@@ -18,9 +20,14 @@ export class NameIndex<Command> {
 
   /** The command that is named `bytes[start, end)`; undefined if there is none. */
   find(bytes: Uint8Array, start = 0, end: number = bytes.length): Command | undefined {
+    if (this.#last !== null && isNamed(this.#last[0], bytes, start, end)) return this.#last[1]
     const candidates = end - start > MAX_NAME_BYTES ? undefined : this.#byHash.get(hashOf(bytes, start, end))
     if (candidates === undefined) return undefined
-    for (const entry of candidates) if (isNamed(entry[0], bytes, start, end)) return entry[1]
+    for (const entry of candidates) {
+      if (!isNamed(entry[0], bytes, start, end)) continue
+      this.#last = entry
+      return entry[1]
+    }
     return undefined
   }
 }
