@@ -1,7 +1,10 @@
 /**
- * How long commands hold a turn on collections of a million small entries, while a checkpoint is being written: `npm
- * run bench -- collections`.
+ * What the most common writes cost the state machine alone, and how long commands hold a turn on collections of a
+ * million small entries while a checkpoint is being written: `npm run bench -- collections`.
  */
+import { ResultBuffer } from '../src/consensus/execution/result-buffer.ts'
+import { collectionCommand } from '../src/store/collection-command.ts'
+import { KeyValueMachine } from '../src/store/key-value.ts'
 import { Alone } from '../test/server/redis/alone.ts'
 import { type Run, runPart, type Step } from './part.ts'
 import { type Row, round, type Tables } from './result.ts'
@@ -46,6 +49,18 @@ sunionstore union set
 sunionstore union set other
 copy set copied
 del union copied`.split('\n')
+
+const draw = () => `${Math.floor(Math.random() * 100_000)}`
+
+/** Each makes the name and the arguments of the next command on one key. */
+const WRITES: { readonly [name: string]: (i: number) => readonly [string, ...string[]] } = {
+  'LPUSH and RPOP, short list': (i) => (i % 2 === 0 ? ['lpush', 'vvvvvvvv'] : ['rpop']),
+  'LPUSH, long list': () => ['lpush', 'vvvvvvvv'],
+  'HSET, 10 fields': (i) => ['hset', `f${i % 10}`, draw().padEnd(30)],
+  'HSET, 100,000 fields': () => ['hset', `f${draw()}`, 'vvvvvvvv'],
+  'ZADD, 100,000 members': () => ['zadd', draw(), `m${draw()}`],
+  XADD: () => ['xadd', '*', 'f', 'vvvvvvvv'],
+}
 
 await runPart('collections', measure)
 
@@ -96,11 +111,39 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
       snapshot.release()
     }
   }
+  const writes: Row[] = []
+  const apply = () => {
+    for (const [command, make] of Object.entries(WRITES)) writes.push({ command, cpuUs: applyCost(make, count / 4) })
+  }
   await steps([
+    { name: 'single writes', seconds: 10, run: apply },
     ...fills,
     { name: 'a stream', seconds: 15, run: stream },
     { name: 'a restart', seconds: 2, run: restart },
     { name: 'the commands', seconds: 10, run: each },
   ])
-  return { turns: rows }
+  return { writes, turns: rows }
+}
+
+/** The CPU time of one command in µs, with decoding, metering and the undo log. The first pass is not counted. */
+function applyCost(make: (i: number) => readonly [string, ...string[]], count: number): number {
+  const [store, result] = [new KeyValueMachine(), new ResultBuffer()]
+  const pass = () => {
+    const commands = Array.from({ length: count }, (_, i) => {
+      const [name, ...args] = make(i)
+      const command = collectionCommand(name, ['key'], args, 2)
+      store.stamp(command, 0, command.length, Date.now)
+      return command
+    })
+    const before = process.cpuUsage()
+    for (const command of commands) {
+      result.clear()
+      result.begin()
+      store.apply(command, 0, command.length, result)
+    }
+    const { user, system } = process.cpuUsage(before)
+    return round((user + system) / count)
+  }
+  pass()
+  return pass()
 }

@@ -15,7 +15,7 @@ import { meter } from './meter.ts'
 import { GENERATIONS, Records } from './records.ts'
 import { isReserved, RESERVED_FIRST_BYTE } from './reserved-keys.ts'
 import { collectionShare, scramble, ttlShare } from './shares.ts'
-import { freeRecord, NONE, RecordUpdate, type RecordChange, RecordChanges } from './table-changes.ts'
+import { freeRecord, NONE, type RecordChange, RecordChanges, RecordUpdate } from './table-changes.ts'
 import { UndoLog } from './undo-log.ts'
 
 const FIRST_HOMES = 128

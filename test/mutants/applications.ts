@@ -8,8 +8,8 @@ function mutant(name: string, variant: Variant, ...patches: Patch[]): Mutant {
 export const APPLICATIONS: readonly Mutant[] = [
   mutant('application: a MULTI continues after a command that lacks the time', 'no time', {
     file: 'store/collections/apply.ts',
-    from: 'context.lacksTime ? null : reply.written',
-    to: 'reply.written',
+    from: 'return !context.lacksTime',
+    to: 'return true',
   }),
   mutant('application: EXEC relies on what its own replica has seen of the watched keys', 'transactions', {
     file: 'server/redis/commands/transactions.ts',

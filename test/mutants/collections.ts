@@ -2,6 +2,8 @@ import type { Mutant } from './mutant.ts'
 
 const LIKE_REDIS = { by: 'test', file: 'server/redis/like-redis.test.ts' } as const
 const FIELD_TTL = { by: 'test', file: 'server/redis/field-ttl.test.ts' } as const
+const TREE = { by: 'test', file: 'store/tree.slow.test.ts' } as const
+const TWINS = { by: 'test', file: 'store/collection-twins.slow.test.ts' } as const
 
 /**
  * Defects by which replicas would keep the same collection in different ways, lose or repeat what it had, or
@@ -9,33 +11,54 @@ const FIELD_TTL = { by: 'test', file: 'server/redis/field-ttl.test.ts' } as cons
  */
 export const COLLECTIONS: readonly Mutant[] = [
   {
-    name: 'where a collection is divided depends on how many snapshots were written',
+    name: 'the charge for an entry depends on the size of its leaf',
     patches: [
-      {
-        file: 'store/table.ts',
-        from: '    const snapshot = new IncrementalTableSnapshot(',
-        to:
-          '    Object.assign(globalThis, { images: -~globalThis.images })\n' +
-          '    const snapshot = new IncrementalTableSnapshot(',
-      },
       {
         file: 'store/collections/tree.ts',
-        from: 'const number = Math.ceil((end - start) / MAX_BYTES)',
-        to: 'const number = Math.ceil((end - start) / MAX_BYTES) + (globalThis.images & 1)',
+        from: 'meter.visit(entry.end - start)',
+        to: 'meter.visit(entry.end - start + leaf.count)',
       },
     ],
-    hunter: { by: 'simulator', variant: 'strings' },
+    hunter: TWINS,
   },
   {
-    name: 'a page stays when its collection ends',
+    name: 'the trees of a collection stay when it is deleted',
+    patches: [{ file: 'store/collections/storage.ts', from: 'this.#stored.delete(id)', to: 'this.#stored.has(id)' }],
+    hunter: TWINS,
+  },
+  {
+    name: 'a collection changes before the snapshot has frozen it',
+    patches: [
+      { file: 'store/collections/command-context.ts', from: 'if (this.#isWrite) table.preserve(record)', to: '' },
+    ],
+    hunter: TWINS,
+  },
+  {
+    name: 'a snapshot thaws a leaf that a copy shares',
     patches: [
       {
-        file: 'store/collections/pages.ts',
-        from: '        this.drop(run.name as Uint8Array, number, level - 1)\n',
-        to: '        if (number !== 1) this.drop(run.name as Uint8Array, number, level - 1)\n',
+        file: 'store/collections/btree.ts',
+        from: 'if (leaf.stamp >= this.#sharedBefore) leaf.stamp',
+        to: 'leaf.stamp',
       },
     ],
-    hunter: { by: 'simulator', variant: 'strings' },
+    hunter: TREE,
+  },
+  {
+    name: 'a rollback puts a leaf back beyond the next separator',
+    patches: [
+      {
+        file: 'store/collections/btree.ts',
+        from: 'if (this.isKeyed && added.count > 1) this.#raiseSeparators(added)',
+        to: '',
+      },
+    ],
+    hunter: TREE,
+  },
+  {
+    name: 'changes of a collection are merged across the start of an attempt',
+    patches: [{ file: 'store/undo-log.ts', from: 'if (first < start && start <= second) return false', to: '' }],
+    hunter: TWINS,
   },
   {
     name: 'of many elements that are popped, the last one stays, and is popped again',
@@ -73,7 +96,9 @@ export const COLLECTIONS: readonly Mutant[] = [
   },
   {
     name: 'a change of a consumer group aborts a WATCH',
-    patches: [{ file: 'store/collections/collection.ts', from: 'true, this.#hasOnlyGroupChanges)', to: 'true)' }],
+    patches: [
+      { file: 'store/collections/collection.ts', from: 'value, this.#hasOnlyGroupChanges)', to: 'value, false)' },
+    ],
     hunter: LIKE_REDIS,
   },
   {

@@ -2,9 +2,12 @@ import * as assert from 'uvu/assert'
 import { NO_LIMITS } from '../../src/consensus/execution/allowance.ts'
 import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
 import { collectionCommand } from '../../src/store/collection-command.ts'
+import { Collection, collectionAt, sizeOf } from '../../src/store/collections/collection.ts'
+import { entryOf } from '../../src/store/collections/entries.ts'
 import { sequenceCommand } from '../../src/store/commands.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
 import { meter } from '../../src/store/meter.ts'
+import { Table } from '../../src/store/table.ts'
 import { freshSeed, Random } from '../support/random.ts'
 import { suite } from '../support/suite.ts'
 import { volume } from '../support/volumes.ts'
@@ -20,7 +23,13 @@ function drawCommand(random: Random): Uint8Array {
   const member = () => `m${n(600)}`
   const value = () => n(3).repeat(random.chance(0.03) ? random.below(5000) : random.pick([1, 8, 40]))
   const some = (one: () => readonly string[]) => Array.from({ length: random.pick([1, 1, 3, 40, 150]) }, one).flat()
-  const [list, hash, set, zset, stream] = [...'lhszx'].map((type) => () => `${type}${n(2)}`) as [Key, Key, Key, Key, Key]
+  const [list, hash, set, zset, stream] = [...'lhszx'].map((type) => () => `${type}${n(2)}`) as [
+    Key,
+    Key,
+    Key,
+    Key,
+    Key,
+  ]
   const any = random.pick([list, hash, set, zset, stream])
   const side = () => random.pick(['left', 'right'])
   const choices: readonly (() => readonly [name: string, keys: string[], ...args: string[]])[] = [
@@ -200,11 +209,28 @@ test('a transaction that changes a small collection very often retains few of it
   run(store, collectionCommand('hset', ['a'], ['data', 'x'.repeat(2500)]))
   run(store, collectionCommand('copy', ['a', 'b']))
   const before = store.allocatedBytes
-  const changes = Array.from({ length: 1000 }, (_, i) => collectionCommand('hincrby', ['ab'[i % 2] as string], ['n', '1']))
+  const changes = Array.from({ length: 1000 }, (_, i) =>
+    collectionCommand('hincrby', ['ab'[i % 2] as string], ['n', '1']),
+  )
   const command = sequenceCommand(changes)
   store.stamp(command, 0, command.length, () => NOW_MS)
   assert.match(run(store, command), ':500\r\n')
   assert.is(store.allocatedBytes, before)
+})
+
+test('a nested attempt that fails keeps what the attempt around it has done to the same small collection', () => {
+  const table = new Table()
+  const key = Buffer.from('list')
+  const push = (times: number) => {
+    for (let left = times; left > 0; left--) {
+      const list = collectionAt(table, key, 'list') ?? Collection.make(table, key, 'list')
+      list.elements.insert(0, entryOf(null, key))
+      list.save()
+    }
+    return true
+  }
+  table.attempt(() => push(4) && !table.attempt(() => !push(4)) && push(1))
+  assert.is(sizeOf(table, key, 'list'), 5)
 })
 
 test('a range of millions of bytes is removed with little work and memory', () => {

@@ -213,7 +213,8 @@ export class Branch {
 
 function prefixOf(separator: string): number {
   let prefix = 0
-  for (let at = 0; at < PREFIX_BYTES; at++) prefix = 256 * prefix + (at < separator.length ? separator.charCodeAt(at) : 0)
+  for (let at = 0; at < PREFIX_BYTES; at++)
+    prefix = 256 * prefix + (at < separator.length ? separator.charCodeAt(at) : 0)
   return prefix
 }
 

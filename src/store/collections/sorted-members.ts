@@ -27,7 +27,11 @@ export function rankKey(score: number, member: Uint8Array): Uint8Array {
 }
 
 /** The score of a member; null if there is no such member or set. */
-export function scoreOf(set: Collection | null, member: Uint8Array, key: Uint8Array = memberKey(member)): number | null {
+export function scoreOf(
+  set: Collection | null,
+  member: Uint8Array,
+  key: Uint8Array = memberKey(member),
+): number | null {
   if (set === null || set.elements.find(key) < 0) return null
   return scoreAt(set.elements.entry.bytes, set.elements.entry.valueStart)
 }

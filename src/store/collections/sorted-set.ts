@@ -4,7 +4,7 @@ import type { Collection } from './collection.ts'
 import { type CommandContext, ReplyError, SYNTAX, shown } from './command-context.ts'
 import type { Entry } from './entries.ts'
 import { countOf } from './list.ts'
-import { entriesAt, randomRanks, scan, writeMember, memberKey } from './members.ts'
+import { entriesAt, memberKey, randomRanks, scan, writeMember } from './members.ts'
 import { scoreAt, scoreText } from './scores.ts'
 import {
   putMember,
@@ -164,7 +164,8 @@ function add(context: CommandContext): void {
   const has = (option: number) => (options & option) !== 0
   const count = args.length - at
   if (count === 0 || count % 2 === 1) throw new ReplyError(SYNTAX)
-  if (has(AddOption.NX) && has(AddOption.XX)) throw new ReplyError('ERR XX and NX options at the same time are not compatible')
+  if (has(AddOption.NX) && has(AddOption.XX))
+    throw new ReplyError('ERR XX and NX options at the same time are not compatible')
   if ((has(AddOption.GT) && has(AddOption.LT)) || (has(AddOption.NX) && (has(AddOption.GT) || has(AddOption.LT)))) {
     throw new ReplyError('ERR GT, LT, and/or NX options at the same time are not compatible')
   }
@@ -184,7 +185,8 @@ function add(context: CommandContext): void {
     last = null
     if (present === null ? has(AddOption.XX) : has(AddOption.NX)) continue
     if (Number.isNaN(score)) throw new ReplyError(NO_NUMBER)
-    if (present !== null && ((has(AddOption.GT) && score <= present) || (has(AddOption.LT) && score >= present))) continue
+    if (present !== null && ((has(AddOption.GT) && score <= present) || (has(AddOption.LT) && score >= present)))
+      continue
     last = score
     if (present === score) continue
     putMember(set, member, score, present, key)
