@@ -304,7 +304,8 @@ function bad(what: string): EpaxosError {
 }
 
 function reserved(): EpaxosError {
-  const message = `keys under ${RESERVED_PREFIXES.join(' and ')} are reserved for locks, and cannot be used by Redis commands`
+  const prefixes = RESERVED_PREFIXES.join(' and ')
+  const message = `keys under ${prefixes} are reserved for locks: Redis commands cannot use them`
   return new EpaxosError(ErrorCode.badCommand, message)
 }
 

@@ -61,7 +61,7 @@ test('a command with fewer keys or arguments than its row needs is refused', () 
   for (const command of commands) throws(() => footprint(new KeyValueMachine(), command), 'bad_command')
 })
 
-test('a command on all keys interferes with everything and needs a role on all keys, whatever its client claims', () => {
+test('a command on all keys interferes with everything and needs a role on all keys, whatever its flags say', () => {
   for (const [name, role, lower] of [
     ['flushdb', 'write', 'read'],
     ['dbsize', 'read', 'admin:a'],

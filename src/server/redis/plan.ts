@@ -91,9 +91,9 @@ const MAX_STORE_BYTES = MAX_GROUP_BYTES - GROUP_HEADER_BYTES - 4
 /** Combines a plan's operations into one store command for a {@link PlanGroup}. Throws if that is too large. */
 export function asOne(plan: Plan): Plan {
   const { operations, conditions } = plan
-  if (operations.length < 2 && conditions === undefined) return plan
-  const command = sequenceCommand(operations, conditions)
-  if (command.length <= MAX_STORE_BYTES) return { ...plan, command }
+  const isOne = operations.length < 2 && conditions === undefined
+  const command = isOne ? (operations[0] ?? NOTHING) : sequenceCommand(operations, conditions)
+  if (command.length <= MAX_STORE_BYTES) return isOne ? plan : { ...plan, command }
   throw new RedisError(
     `ERR atomic operation too large: must be at most ${MAX_STORE_BYTES} bytes, including per-command overhead`,
   )

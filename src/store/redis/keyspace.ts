@@ -131,7 +131,7 @@ export function checkFlushMode(call: Arguments): void {
   if (length > 1 || (length === 1 && !/^A?SYNC$/.test(call.word(0)))) throw new ReplyError(SYNTAX)
 }
 
-/** Performs a scan step. Returns the next cursor, and copies of the store keys that match and that the user may read. */
+/** Performs a scan step. Returns the next cursor, and copies of the matching store keys that the user may read. */
 function findKeys(
   { table, database, roles }: CommandContext,
   { cursor, count, pattern, type }: ScanOptions,

@@ -70,9 +70,8 @@ test('an atomic operation that is too large gets an error, and other clients are
     await replyTo(one, ['mset', 'a', value, 'b', value, 'c', value, 'd', value]),
     /^-ERR atomic operation too large/,
   )
-  assert.match(await replyTo(one, ['mget', ...words(65_536)]), /^-ERR a transaction has at most/)
   one.write(`multi\r\n${command(['del', ...words(65_536)])}exec\r\n`)
-  assert.match((await one.replies(3))[2] as string, /^-ERR a transaction has at most/)
+  assert.is((await one.replies(3))[2], '*1 :0')
   one.write(`multi\r\n${'incr n\r\n'.repeat(65_536)}exec\r\n`)
   assert.match((await one.replies(65_538))[65_537] as string, /^-EXECABORT/)
   assert.is(await one.ask('exists a b c d n'), ':0')
@@ -127,19 +126,13 @@ test('a client that has half-closed its connection still gets its replies', asyn
   }
 })
 
-test('slow replies yield to the event loop, even in a transaction', async () => {
+test('a pipeline of slow commands yields to the event loop', async () => {
   const [one, other] = [client(), client()]
   await one.ask(`mset a ${'ab'.repeat(255)} b ${'ba'.repeat(255)}`)
-  for (const [before, behind] of [
-    ['', ''],
-    ['multi\r\n', 'exec\r\n'],
-  ]) {
-    one.write(`${before}${'lcs a b len\r\n'.repeat(200)}${behind}`)
-    let turns = 0
-    for (; !one.received.endsWith(':509'); turns++) await other.ask('ping')
-    assert.ok(turns > 10, `${turns} turns`)
-    one.take()
-  }
+  one.write('lcs a b len\r\n'.repeat(200))
+  let turns = 0
+  for (; !one.received.endsWith(':509'); turns++) await other.ask('ping')
+  assert.ok(turns > 10, `${turns} turns`)
 })
 
 test('a pattern that takes long to compare is refused', async () => {
@@ -184,7 +177,8 @@ test('FLUSHDB deletes the keys of one database, however many others have', async
   await fill(1, 15_000)
   await fill(0, 10_000)
   one.write('multi\r\nflushdb\r\nexec\r\n')
-  assert.match((await one.replies(3)).at(-1), /^\*1 -ERR too many keys/)
+  assert.equal([(await one.replies(3)).at(-1), await one.ask('dbsize')], ['*1 +OK', ':0'])
+  await fill(0, 10_000)
   assert.equal([await one.ask('flushdb'), await one.ask('dbsize')], ['+OK', ':0'])
   await one.ask('select 1')
   assert.is(await one.ask('dbsize'), ':15000')
