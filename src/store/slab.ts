@@ -21,8 +21,8 @@ const MAX_FREE_RATIO = 1 / 3
 const SPARE_UNITS = 2 * UNITS_PER_PAGE
 
 /**
- * The units to evacuate for each unit that is freed while the slab is sparse. At least a quarter of the sparsest page is
- * free, so this reclaims space faster than it is freed.
+ * The units to evacuate for each unit that is freed while the slab is sparse. At least a quarter of the sparsest page
+ * is free, so this reclaims space faster than it is freed.
  */
 const EVACUATED_PER_FREED = 6
 

@@ -26,7 +26,7 @@ export const MARK = 0xff
 /** Notifying the listener of this many keys takes tens of ms. */
 const MAX_NOTIFIED = 20_000
 
-/** What a key adds to {@link Table.liveBytes} besides its name and its value: its record header, TTL and index entries. */
+/** What a key adds to {@link Table.liveBytes} besides its name and value: its header, TTL and index entries. */
 export const ENTRY_BYTES = 80
 
 /** What a clear is charged for the new structures, including the part of a first page of records that is touched. */

@@ -9,10 +9,10 @@
  * also fails if a rare path was never reached. With `--absences` members are down for long, and must fetch checkpoints.
  * `--shrink` minimizes the first failure. `--options` runs exactly these options. Without them, some runs also have
  * clients that use TTLs and scripts (`withStrings`), or applications on the Redis port and the client library
- * (`withApplications`), and half of them have membership changes (`withChanges`). Some have small allowances and a small
- * memory limit (`withLimits`). `--only` keeps the seeds that draw two binaries, clients of collections, any
- * applications, those on the key-value store (`redis`), those on a `jsonMachine`, or small limits; such a campaign need
- * not reach every rare path.
+ * (`withApplications`), and half of them have membership changes (`withChanges`). Some have small allowances and a
+ * small memory limit (`withLimits`). `--only` keeps the seeds that draw two binaries, clients of collections,
+ * any applications, those on the key-value store (`redis`), those on a `jsonMachine`, or small limits; such a campaign
+ * need not reach every rare path.
  */
 import { parseArgs } from 'node:util'
 import { type EngineMaker, engineMakers, referenceEngine, wasmEngine } from '../support/engine-makers.ts'

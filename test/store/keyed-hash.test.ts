@@ -11,6 +11,7 @@ import { KeyValueMachine } from '../../src/store/key-value.ts'
 import { keyedHash } from '../../src/store/keyed-hash.ts'
 import { Table } from '../../src/store/table.ts'
 import { apply } from '../support/apply.ts'
+import { throws } from '../support/throws.ts'
 import { text, utf8 } from './support.ts'
 
 const test = suite('keyed hash')
@@ -66,7 +67,7 @@ test('the first hash key that executes wins', () => {
 test('a snapshot with a corrupt hash key is rejected', () => {
   const snapshot = Buffer.concat([...storeWithKey(1).snapshot()])
   snapshot[5] = 0x40
-  assert.throws(
+  throws(
     () => new KeyValueMachine().restore([snapshot]),
     (error: unknown) => error instanceof EpaxosError && error.code === 'corrupt',
   )

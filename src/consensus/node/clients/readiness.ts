@@ -84,7 +84,7 @@ export class Freshness implements TurnPart {
   }
 }
 
-/** Each row waits this much longer than the previous one before it proposes a hash key, so that they rarely conflict. */
+/** Each row waits this much longer than the previous one before it proposes a hash key, to avoid conflicts. */
 const HASH_KEY_STAGGER_MS = 100
 
 interface ReadinessOptions extends PartOptions {
