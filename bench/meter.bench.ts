@@ -66,6 +66,7 @@ report()
 
 /** Measures a row on all its fixtures. Returns the calls whose heap is worth measuring. */
 function measureTimes(row: Row, found: Findings): Call[] {
+  process.stderr.write(`${row.name} `)
   const heavyCalls: Call[] = []
   for (const shape of [...TINY, ...LARGE]) {
     const trials = typesFor(row).flatMap((type) =>
@@ -73,7 +74,7 @@ function measureTimes(row: Row, found: Findings): Call[] {
         // The first run may compile the handler.
         if (shape === TINY[0]) time(call.fixture, call.command, TRIAL_MS)
         const timing = time(call.fixture, call.command, TRIAL_MS)
-        found.hasSucceeded ||= call.fixture.hasSucceeded
+        found.hasSucceeded ||= timing.hasSucceeded
         return { call, ...timing }
       }),
     )
@@ -130,7 +131,7 @@ function planted(run: (context: CommandContext) => void, measure: (call: Call) =
 }
 
 function report(): void {
-  console.log('Measured divided by counted: the lowest and the highest for CPU alone, and the highest for the rest.')
+  console.log('\nMeasured divided by counted: the lowest and the highest for CPU alone, and the highest for the rest.')
   console.log(`${'row'.padEnd(22)}   CPU alone  script    heap  worst call alone`)
   for (const [{ name }, found] of findings) {
     const { alone, script, heap, hasSucceeded } = found

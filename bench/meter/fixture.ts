@@ -3,7 +3,7 @@ import { fromLatin1 } from '../../src/consensus/execution/bytes.ts'
 import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
 import { KeyValueStore } from '../../src/server/redis/store.ts'
 import { collectionCommand } from '../../src/store/collection-command.ts'
-import { MAX_VALUE_BYTES } from '../../src/store/commands.ts'
+import { MAX_VALUE_BYTES, sequenceCommand } from '../../src/store/commands.ts'
 import { Arguments, ReplyError } from '../../src/store/redis/arguments.ts'
 import { type Row, takes } from '../../src/store/redis/row.ts'
 import { scriptCommand, wideScript } from '../../src/store/script-command.ts'
@@ -72,6 +72,11 @@ export class Fixture {
     result.excess = null
     this.store.apply(command, 0, command.length, result)
     return result.work
+  }
+
+  /** Runs a command for at most this much work, and rolls it back. */
+  rehearse(command: Uint8Array, work: number): void {
+    this.apply(sequenceCommand([command]), { ...NO_LIMITS, work, reply: 0 })
   }
 
   /** Whether the last data command has a reply that is not an error. */

@@ -11,8 +11,11 @@ const gc = runInNewContext('gc') as (options?: { type: 'minor' }) => void
 /** A longer command is stopped and rolled back, which is measured like any other run. */
 const ALLOWANCE = { ...NO_LIMITS, work: 50e6, memory: 128 << 20 }
 
-/** The first command after a reset runs with cold CPU caches. This much of its time is not held against it, in ns. */
-const COLD_NS = 40_000
+/** A single run cannot be timed more precisely than this, in ns. It is subtracted from the time of such a run. */
+const SINGLE_RUN_NS = 20_000
+
+/** The first allocations and the cold CPU caches after a reset would dominate a command with less work, in ns. */
+const SHORT_WORK = 200_000
 
 /** The heap varies by this much between two measurements. */
 const HEAP_NOISE_BYTES = 512 << 10
@@ -22,6 +25,8 @@ export interface Timing {
   readonly ratio: number
   /** The counted work of the first run, in ns. */
   readonly work: number
+  /** Whether the first run had a reply that is not an error. */
+  readonly hasSucceeded: boolean
 }
 
 /**
@@ -32,28 +37,32 @@ export interface Timing {
 export function time(fixture: Fixture, command: Uint8Array, ms: number): Timing {
   const { store } = fixture
   const [hash, maxBytes, end] = [store.stateSum(), 2 * store.liveBytes + (1 << 20), cpuNs() + ms * 1e6]
+  fixture.rehearse(command, SHORT_WORK)
   const ratios: number[] = []
   let [cpu, total, first] = [0, 0, 0]
+  let hasSucceeded: boolean | null = null
   for (let now = 0, batch = 1; now === 0 || now < end; ) {
     const start = cpuNs()
     let isSpent = false
     for (let left = batch; left > 0 && !isSpent; left--) {
       const work = fixture.apply(command, ALLOWANCE)
+      hasSucceeded ??= fixture.hasSucceeded
       first ||= work
       total += work
       isSpent = (work < 0.7 * first || store.liveBytes > maxBytes) && store.stateSum() !== hash
     }
     now = cpuNs()
-    cpu += batch === 1 ? Math.max(0, now - start - COLD_NS) : now - start
+    cpu += batch === 1 ? Math.max(0, now - start - SINGLE_RUN_NS) : now - start
     if (isSpent) {
       fixture.reset()
+      fixture.rehearse(command, SHORT_WORK)
       ratios.push(cpu / total)
       cpu = total = 0
     }
     batch = isSpent ? 1 : now - start < 500_000 ? 2 * batch : batch
   }
   if (store.stateSum() !== hash) fixture.reset()
-  return { ratio: median(ratios) ?? cpu / total, work: first }
+  return { ratio: median(ratios) ?? cpu / total, work: first, hasSucceeded: hasSucceeded === true }
 }
 
 /**

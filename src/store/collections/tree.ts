@@ -8,8 +8,8 @@ import { Insertion, LeafRemoval, Overwrite, Removal, RootChange } from './tree-c
 
 /** The cost of one comparison in a search, without its bytes, in ns. */
 const COMPARISON_WORK = 15
-/** The cost of hashing one entry again after a change in the middle of a list, in ns. */
-const REHASH_WORK = 30
+/** The cost of hashing one entry again after a change in the middle of a list, and after its rollback, in ns. */
+const REHASH_WORK = 60
 /** The cost of removing one entry with its whole leaf, without its bytes, in ns. */
 const UNLINK_WORK = 10
 /** The memory of an entry besides its key and its value; also the most that its two lengths take. */
