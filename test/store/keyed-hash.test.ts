@@ -1,6 +1,5 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EpaxosError } from '../../src/consensus/errors.ts'
 import { UNLIMITED } from '../../src/consensus/execution/batch-execution.ts'
 import { LearnerExecutor } from '../../src/consensus/execution/executor.ts'
 import { encodeHashKey } from '../../src/consensus/execution/groups.ts'
@@ -67,10 +66,7 @@ test('the first hash key that executes wins', () => {
 test('a snapshot with a corrupt hash key is rejected', () => {
   const snapshot = Buffer.concat([...storeWithKey(1).snapshot()])
   snapshot[5] = 0x40
-  throws(
-    () => new KeyValueMachine().restore([snapshot]),
-    (error: unknown) => error instanceof EpaxosError && error.code === 'corrupt',
-  )
+  throws(() => new KeyValueMachine().restore([snapshot]), 'corrupt')
 })
 
 test('keys that were restored without a hash key are found once it is set, reserved ones included', () => {
