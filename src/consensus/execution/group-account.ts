@@ -19,6 +19,8 @@ export class GroupAccount {
   total: GroupAllowance = UNLIMITED_GROUP
   /** The limit on the results of the group, which also binds a group without an allowance. */
   maxResultBytes = MAX_GROUP_RESULT_BYTES
+  /** The size of the largest result that the next write may return. */
+  replyBytes = 0
   readonly #next = { ...NO_LIMITS }
   #work = 0
   #replyBytes = 0
@@ -37,17 +39,12 @@ export class GroupAccount {
     this.maxResultBytes = allowance?.reply ?? MAX_GROUP_RESULT_BYTES
     this.#work = this.#replyBytes = this.#readWork = 0
     this.#firstLiveBytes = liveBytes
+    this.#drawReply(0)
   }
 
   /** The net growth of the group so far. What one write frees, later ones may use. */
   growthAt(liveBytes: number): number {
     return liveBytes - this.#firstLiveBytes
-  }
-
-  /** The size of the largest result that the next write may return. */
-  get replyBytes(): number {
-    const left = this.#instanceBytes >= MAX_INSTANCE_RESULT_BYTES ? 0 : this.maxResultBytes - this.#replyBytes
-    return Math.max(left, SMALL_RESULT_BYTES)
   }
 
   /** Returns the allowance of the next write. It is valid until the next call. */
@@ -65,9 +62,14 @@ export class GroupAccount {
   drawWrite(work: number, replyBytes: number): void {
     this.#work += work
     // A machine that ignores the allowance may write a larger result, which is omitted.
-    if (replyBytes > this.replyBytes) return
+    if (replyBytes <= this.replyBytes) this.#drawReply(replyBytes)
+  }
+
+  #drawReply(replyBytes: number): void {
     this.#replyBytes += replyBytes
     this.#instanceBytes += replyBytes
+    const left = this.#instanceBytes >= MAX_INSTANCE_RESULT_BYTES ? 0 : this.maxResultBytes - this.#replyBytes
+    this.replyBytes = Math.max(left, SMALL_RESULT_BYTES)
   }
 
   /** Whether the last write would exceed its allowance in any attempt, so that it fails instead of being resent. */

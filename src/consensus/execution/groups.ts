@@ -213,6 +213,8 @@ export class GroupReader {
   index = -1
 
   #flags = 0
+  /** Where the allowance begins, or else the next group. */
+  #commandsEnd = 0
   #bytes: Uint8Array = new Uint8Array(0)
   readonly #allowance = new ReusedAllowance()
 
@@ -247,6 +249,7 @@ export class GroupReader {
     this.end = at + readU32(bytes, at)
     this.kind = bytes[at + 4] as GroupKind
     this.#flags = readU16(bytes, at + GROUP_FLAGS_AT)
+    this.#commandsEnd = this.#flags === 0 ? this.end : this.end - ALLOWANCE_BYTES
     this.count = readU32(bytes, at + 8)
     this.first = readU64(bytes, at + 12)
     this.acknowledged = readU64(bytes, at + 20)
@@ -288,10 +291,6 @@ export class GroupReader {
   /** Returns the allowance of the group, which is valid until the next call; null if it has none. */
   readAllowance(): GroupAllowance | null {
     return this.#flags === 0 ? null : this.#allowance.read(this.#bytes, this.end, this.#flags)
-  }
-
-  get #commandsEnd(): number {
-    return this.#flags === 0 ? this.end : this.end - ALLOWANCE_BYTES
   }
 
   get hasSession(): boolean {

@@ -54,6 +54,8 @@ export interface ResendsOptions {
 export class Resends {
   /** The number of halts, by reason. */
   readonly counts = { work: 0, reply: 0, growth: 0, order: 0 }
+  /** Whether no group is halted or held. */
+  isEmpty = true
   /** The size of the groups that wait for an attempt. */
   parkedBytes = 0
   readonly #options: ResendsOptions
@@ -61,10 +63,6 @@ export class Resends {
 
   constructor(options: ResendsOptions) {
     this.#options = options
-  }
-
-  get isEmpty(): boolean {
-    return this.#lanes.size === 0
   }
 
   /** The entries that wait for an attempt. */
@@ -129,6 +127,7 @@ export class Resends {
       if (lane.running === 0 && nowMs >= lane.retryMs) this.#resend(lane, nowMs)
       if (lane.running === 0 && lane.parked.length === 0) this.#lanes.delete(key)
     }
+    this.isEmpty = this.#lanes.size === 0
   }
 
   /** Ends the waiting groups that are past their deadline. No attempt of theirs is in flight, so none is unknown. */
@@ -154,6 +153,7 @@ export class Resends {
   takeParked(): Entry[] {
     const { parked } = this
     this.#lanes.clear()
+    this.isEmpty = true
     this.parkedBytes = 0
     return parked
   }
@@ -209,6 +209,7 @@ export class Resends {
     const key = (entry.remainder as Remainder).session || entry
     const lane = this.#lanes.get(key) ?? new Lane()
     this.#lanes.set(key, lane)
+    this.isEmpty = false
     return lane
   }
 
