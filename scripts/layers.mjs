@@ -66,8 +66,9 @@ const LAYERS = {
   'consensus/node/epochs': nodePart('identity', 'checkpoints', 'clients', 'member'),
 
   store: [CORE],
-  'store/collections': [STORE],
-  'store/redis': [STORE],
+  // The command table collects the rows of the collection handlers, which use its declarations.
+  'store/collections': [[...STORE, 'store/redis']],
+  'store/redis': [[...STORE, 'store/collections']],
   'store/json': [STORE],
   'store/lua': [[], NODE],
   'store/requests.ts': [['consensus/node']],
