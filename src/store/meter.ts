@@ -94,10 +94,10 @@ class Meter {
     this.reserve(bytes)
   }
 
-  /** Ends a data command, which may be one of many in a script or a transaction. */
-  releaseScratch(): void {
-    this.memory -= this.#scratch
-    this.#scratch = 0
+  /** Returns scratch memory; by default all of it, at the end of a data command. */
+  releaseScratch(bytes: number = this.#scratch): void {
+    this.memory -= bytes
+    this.#scratch -= bytes
   }
 
   /** Checks the size of the reply so far, or the net growth at the end of the command, in bytes. */

@@ -8,6 +8,8 @@ import { meter } from './meter.ts'
 const SORT_STEP_WORK = 8
 /** The cost of a comparison of byte strings, without their bytes, in ns. */
 const COMPARE_WORK = 25
+/** The cost of creating and collecting a short array, in ns. */
+const ALLOCATION_WORK = 300
 /** The cost of handling one byte in a JavaScript loop, in ns. */
 const LOOP_BYTE_WORK = 2
 
@@ -30,7 +32,7 @@ export function retainedCopy(bytes: Uint8Array): Uint8Array {
 export function concatenated(...parts: readonly Uint8Array[]): Uint8Array {
   let length = 0
   for (const part of parts) length += part.length
-  meter.visit(length)
+  meter.spend(ALLOCATION_WORK + length)
   const whole = new Uint8Array(length)
   let at = 0
   for (const part of parts) {

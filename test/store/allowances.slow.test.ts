@@ -28,6 +28,7 @@ function randomLog(random: Random): { readonly log: Uint8Array[]; readonly hash:
   store.onCommand = (command) => log.push(command)
   const alone = new Alone(store)
   const mix = randomMix(random)
+  alone.ask(['eval', SCRIPT, '0'])
   // These collections span several pages.
   const many = Array.from({ length: 300 }, (_, at) => String(at).padEnd(at % 50, '0'))
   for (const fill of ['rpush l', 'sadd s', 'zadd z', 'hset h']) alone.ask([...fill.split(' '), ...many])
@@ -59,7 +60,8 @@ test('a command completes or leaves no trace, and is charged the same whether it
       const where = `seed ${seed}, command ${at}`
       // Charges must not depend on the layout either.
       if (random.chance(0.02)) dropped.restore([...dropped.snapshot()].map((chunk) => chunk.slice()))
-      for (const limit of [randomLimit(random), randomLimit(random), {}]) {
+      // The first command caches the script, which it would skip if it had no room.
+      for (const limit of at === 0 ? [{}] : [randomLimit(random), randomLimit(random), {}]) {
         const before = state()
         const one = applyMetered(kept, command, limit)
         const other = applyMetered(dropped, command, limit, NOT_WANTED)

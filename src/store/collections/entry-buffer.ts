@@ -6,6 +6,8 @@ import { SCORE_BYTES, writeScore } from './scores.ts'
 
 /** The cost of adding or reading an entry, without its bytes, in ns. */
 const ENTRY_WORK = 50
+/** The cost of the cache miss when an entry is read in sorted order, and of storing it elsewhere, in ns. */
+const WALK_WORK = 400
 /** The number of leading key bytes that a double holds exactly. */
 const PREFIX_BYTES = 6
 
@@ -66,6 +68,7 @@ export class EntryBuffer {
   /** The entries, ascending by key and then by value. */
   sorted(): Walk {
     const order = this.order()
+    meter.spend(WALK_WORK * order.length)
     let rank = 0
     return { next: () => (rank < order.length ? this.at(order[rank++] as number) : null) }
   }
@@ -90,6 +93,7 @@ export class EntryBuffer {
       }
       ;[from, to] = [to, from]
     }
+    meter.releaseScratch(from.prefixes.byteLength + to.prefixes.byteLength + to.indexes.byteLength)
     return from.indexes
   }
 
