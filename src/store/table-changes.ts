@@ -118,7 +118,7 @@ export class RecordChanges {
     return this.#last.after === record ? this.#last : (this.#latest.get(record) ?? null)
   }
 
-  /** Notes a change that has stored a small collection, and merges the two changes before it if a rollback allows that. */
+  /** Notes a change that has stored a small collection, and merges the two before it if a rollback allows that. */
   chain(log: UndoLog, change: RecordChange): void {
     const second = this.creatorOf(change.before)
     if (second !== this.#last && this.#last !== null) {

@@ -134,7 +134,7 @@ for (const isKeyed of [false, true]) {
   })
 }
 
-test('a leaf that a rollback puts back is found, although its neighbours were divided anew meanwhile', () => {
+test('a leaf that a rollback puts back is found, although its neighbours were split meanwhile', () => {
   const items = Array.from({ length: 600 }, (_, i): Item => [`${1000 + i}`, 'v'.repeat(200)])
   const [nodes, log] = [treeOf(items, true), new UndoLog()]
   const tree = new Tree(nodes, log)

@@ -72,7 +72,7 @@ export class BTree {
   /** A transient tree of the `count` entries that are packed in `bytes[start, end)`. The caller sets its sum. */
   static inline(isKeyed: boolean, bytes: Uint8Array, start: number, end: number, count: number): BTree {
     const tree = new BTree(isKeyed, true)
-    const leaf = new Leaf(scratch.view(capacityFor(end - start + SLOT_BYTES * count)), clock.now)
+    const leaf = new Leaf(scratch.view(capacityFor(end - start + SLOT_BYTES * count, count)), clock.now)
     leaf.load(bytes, start, end, isKeyed)
     tree.root = leaf
     return tree
@@ -82,7 +82,7 @@ export class BTree {
   settle(): void {
     const { root } = this
     if (this.#isTransient && root instanceof Leaf && root.count > 0) {
-      root.moveTo(new Uint8Array(capacityFor(root.used)), this.isKeyed)
+      root.moveTo(new Uint8Array(capacityFor(root.used, root.count)), this.isKeyed)
     }
     this.#isTransient = false
   }
@@ -162,11 +162,11 @@ export class BTree {
     const size = end - start
     const used = found.used + size + SLOT_BYTES
     if (used > MAX_LEAF_BYTES || found.count === MAX_LEAF_ENTRIES) return this.#overflow(bytes, start, end)
-    if (this.root.count === 0) this.root = new Leaf(this.#allocate(used), clock.now)
+    if (this.root.count === 0) this.root = new Leaf(this.#allocate(used, 1), clock.now)
     const leaf = this.#ownPath()
     if (leaf.free < size + SLOT_BYTES) {
-      const hasRoom = leaf.bytes.length >= used + (used >>> 4)
-      leaf.moveTo(hasRoom ? leaf.bytes : this.#allocate(used), this.isKeyed)
+      const hasRoom = leaf.bytes.length >= used + Math.min(used >>> 4, 4 * leaf.count)
+      leaf.moveTo(hasRoom ? leaf.bytes : this.#allocate(used, leaf.count), this.isKeyed)
     }
     leaf.insert(cursor.index, bytes, start, end)
     hashKey(bytes, start, end)
@@ -241,16 +241,17 @@ export class BTree {
     return cursor.rank === 0 || cursor.rank === this.root.count
   }
 
-  #allocate(used: number): Uint8Array {
-    return this.#isTransient ? scratch.view(2 * used + 128) : new Uint8Array(this.#capacityFor(used))
+  #allocate(used: number, count: number): Uint8Array {
+    return this.#isTransient ? scratch.view(2 * used + 128) : new Uint8Array(this.#capacityFor(used, count))
   }
 
   /** A leaf at an end of a large tree is likely to fill up. */
-  #capacityFor(used: number): number {
-    if (!this.#isAtEnd) return capacityFor(used)
-    const { count, size } = this.root
-    const full = MAX_LEAF_ENTRIES * Math.ceil(size / (count + 1) + SLOT_BYTES)
-    return Math.max(capacityFor(used), Math.min(MAX_LEAF_BYTES, full, Math.floor(size / 8)))
+  #capacityFor(used: number, count: number): number {
+    const capacity = capacityFor(used, count)
+    if (!this.#isAtEnd) return capacity
+    const { root } = this
+    const full = MAX_LEAF_ENTRIES * Math.ceil(root.size / (root.count + 1) + SLOT_BYTES)
+    return Math.max(capacity, Math.min(MAX_LEAF_BYTES, full, Math.floor(root.size / 8)))
   }
 
   /** Inserts an entry that does not fit into the leaf of the cursor. */
@@ -262,7 +263,7 @@ export class BTree {
     const used = end - start + SLOT_BYTES
     // Starting a new leaf at an end leaves the others full, so a queue takes little memory.
     if (this.#isAtEnd || found.count < 2 || used > MAX_LEAF_BYTES / 4) {
-      return this.insertLeaf(found, leafOf(bytes, start, end, this.#capacityFor(used), isKeyed))
+      return this.insertLeaf(found, leafOf(bytes, start, end, this.#capacityFor(used, 1), isKeyed))
     }
     const half = found.count >>> 1
     this.#replaceLeaf([partOf(found, 0, half, isKeyed), partOf(found, half, found.count, isKeyed)])
@@ -271,7 +272,7 @@ export class BTree {
 
   /** Returns the entries `[from, to)` of a leaf, in a leaf without much unused space. */
   #part(leaf: Leaf, from: number, to: number): Leaf {
-    const isFit = to - from === leaf.count && leaf.bytes.length <= capacityFor(leaf.used)
+    const isFit = to - from === leaf.count && leaf.bytes.length <= capacityFor(leaf.used, leaf.count)
     return isFit ? leaf : partOf(leaf, from, to, this.isKeyed)
   }
 
@@ -397,7 +398,7 @@ export class BTree {
   }
 }
 
-/** A change in the middle of a list changes the rank of all entries after it, so the sums on its path are recomputed. */
+/** A change in the middle of a list moves all entries after it, so the sums on its path are recomputed. */
 function refreshPath(node: Node, depth: number): void {
   if (node instanceof Branch) refreshPath(node.children[path[depth] as number] as Node, depth + 1)
   node.refresh(false)

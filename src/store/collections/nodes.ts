@@ -247,9 +247,9 @@ export function separatorBetween(left: Leaf, right: Leaf): string {
   return latin1(right.bytes, high, high + length + 1)
 }
 
-/** The array size for a leaf that uses `used` bytes, with room for some more entries. */
-export function capacityFor(used: number): number {
-  return used > MAX_LEAF_BYTES ? used : used + 64 + (used >>> 3)
+/** The array size for a leaf that uses `used` bytes, with room for some more entries unless they are large. */
+export function capacityFor(used: number, count: number): number {
+  return used > MAX_LEAF_BYTES ? used : used + 64 + Math.min(used >>> 3, 8 * count)
 }
 
 /** A new leaf with the entries that are packed in `source[start, end)`. */
@@ -263,13 +263,13 @@ export function leafOf(source: Uint8Array, start: number, end: number, capacity:
 /** A new leaf with the entries `[from, to)` of a leaf that is within the maximum size. */
 export function partOf(leaf: Leaf, from: number, to: number, isKeyed: boolean): Leaf {
   const size = leaf.pack(from, to, isKeyed, spare, 0)
-  return leafOf(spare, 0, size, capacityFor(size + SLOT_BYTES * (to - from)), isKeyed)
+  return leafOf(spare, 0, size, capacityFor(size + SLOT_BYTES * (to - from), to - from), isKeyed)
 }
 
 /** A new leaf with the entries of two leaves that fit into one. */
 export function merged(left: Leaf, right: Leaf, isKeyed: boolean): Leaf {
   const size = right.pack(0, right.count, isKeyed, spare, left.pack(0, left.count, isKeyed, spare, 0))
-  return leafOf(spare, 0, size, capacityFor(left.used + right.used), isKeyed)
+  return leafOf(spare, 0, size, capacityFor(left.used + right.used, left.count + right.count), isKeyed)
 }
 
 /** The source of the stamps of nodes. It advances whenever a tree freezes its nodes. */

@@ -36,7 +36,7 @@ export const TREE_HEADER_BYTES = 11
 export const MAX_INLINE_ENTRIES = 64
 export const MAX_INLINE_BYTES = 3072
 
-/** What an entry adds to the logical size besides its bytes: its slot, and its share of the nodes and their free space. */
+/** What an entry adds to the logical size besides its bytes: its slot, and its share of nodes and free space. */
 const ENTRY_OVERHEAD = 8
 
 export function isLarge(value: Uint8Array, start: number): boolean {

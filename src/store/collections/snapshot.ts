@@ -25,8 +25,9 @@ import {
 import { type Span, scratch } from './spans.ts'
 import type { CollectionStorage } from './storage.ts'
 
-/** This word starts a piece, at the position of a key length. Its next byte has {@link IS_KEYED} for entries with keys. */
+/** This word starts a piece, at the position of a key length. */
 export const PIECE = 0x1000_0000
+/** A flag in the index of the tree: its entries have keys. */
 const IS_KEYED = 0x80
 const MAX_TREES = 5
 
@@ -63,7 +64,7 @@ export function* writeTrees(trees: Trees, out: ChunkWriter): Iterable<void> {
   }
 }
 
-/** It is empty between two steps, so all writers can share it. */
+/** The piece that is being collected. It is empty between two steps, so all writers can share it. */
 const piece = new Uint8Array(PIECE_BYTES)
 
 function* writeTree(tree: BTree, index: number, leaves: Leaves, out: ChunkWriter, thaws: boolean): Iterable<void> {
