@@ -88,4 +88,11 @@ test('the session TTL is a day by default, and at least a minute', () => {
   assert.is(resolveOptions(good).sessionTtlMs, 86_400_000)
 })
 
+test('the memory limit is a positive integer that the store can address', () => {
+  for (const memoryLimitBytes of [0, 1.5, Number.NaN, 2 ** 33 + 1]) {
+    refused({ memoryLimitBytes }, /invalid memoryLimitBytes/)
+  }
+  assert.is(resolveOptions({ ...good, memoryLimitBytes: 2 ** 33 }).memoryLimitBytes, 2 ** 33)
+})
+
 test.run()

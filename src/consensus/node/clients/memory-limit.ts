@@ -73,14 +73,14 @@ export class MemoryLimit implements TurnPart {
 
   /** Logs when the cluster becomes full, and when it has room again. */
   poll(): void {
-    const { isFull } = this
+    const isFull = this.#isFull
     if (isFull === this.#wasFull) return
     this.#wasFull = isFull
     this.#logger.warn(this.#logFields, isFull ? MEMORY_FULL : 'the state is below the memory limit again')
   }
 
   /** Whether the state is at the limit, or has not moved well below it since. */
-  get isFull(): boolean {
+  get #isFull(): boolean {
     return this.freeBytes < (this.#wasFull ? RECOVERED : FULL) * this.#bytes
   }
 
@@ -90,7 +90,7 @@ export class MemoryLimit implements TurnPart {
       liveBytes,
       memoryLimitBytes: liveBytes === null ? null : this.#bytes,
       ownMemoryLimitBytes: liveBytes === null ? null : this.#ownBytes,
-      memoryFull: Number(this.isFull),
+      memoryFull: Number(this.#isFull),
     }
   }
 
