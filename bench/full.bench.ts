@@ -11,6 +11,7 @@ import { ask } from '../src/cli/http.ts'
 import { connect } from '../src/client/index.ts'
 import { LiveCluster, until } from '../test/live/cluster.ts'
 import { Client } from '../test/server/redis/conversation.ts'
+import { until as soon } from '../test/support/until.ts'
 
 const MIB = 1 << 20
 const LIMIT_MIB = Number(process.env.EPAXOS_LIMIT_MIB ?? 256)
@@ -28,10 +29,13 @@ let keys = 0
 
 const PRODUCERS: Record<string, (cluster: LiveCluster, id: number) => Promise<[Produce, () => unknown]>> = {
   async Redis(cluster, id) {
-    const client = new Client(cluster.redisPort(id))
+    let client = new Client(cluster.redisPort(id))
     const produce = async () => {
-      client.write(`lpush jobs ${JOB}\r\n`.repeat(500))
-      return (await client.replies(500)).some((reply) => reply.startsWith('-OOM'))
+      // A replica that is not ready disconnects its clients.
+      if (client.isClosed) client = new Client(cluster.redisPort(id))
+      client.write(`${`lpush jobs ${JOB}\r\n`.repeat(500)}echo end\r\n`)
+      await soon(() => client.isClosed || client.received.endsWith('end'), 'the replies')
+      return client.take().includes('-OOM')
     }
     return [produce, () => client.close()]
   },

@@ -42,6 +42,8 @@ for (const file of readdirSync(FOLDER)) {
       assert.is(producer.code, 0, producer.stderr)
       assert.ok(((await cluster.status(0)).memory?.usedBytes as number) >= LIMIT_BYTES)
       const account = await drain(producer.stdout, start('work', 1))
+      // A graceful stop would wait for what the killed worker has left in flight.
+      await Promise.all(cluster.ids.map((id) => cluster.stop(id)))
       console.log(`${name}: ${account.done} jobs done, ${account.open.length} lost`)
       volume('jobs drained from a full cluster', account.done)
       assert.equal([account.open.length, account.twice], [0, []])
