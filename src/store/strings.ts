@@ -6,7 +6,7 @@ import { STEP_BYTES } from './commands.ts'
 import { meter } from './meter.ts'
 import { parseInteger } from './redis/arguments.ts'
 import { reservedPrefixOf } from './reserved-keys.ts'
-import { type Table } from './table.ts'
+import type { Table } from './table.ts'
 
 const DECIMAL = /^([+-]?)(\d*)\.?(\d*)(?:e([+-]?\d{1,4}))?$/i
 const INFINITY = /^[+-]?inf(inity)?$/i

@@ -1,5 +1,5 @@
 import { GROUP_HEADER_BYTES, MAX_GROUP_BYTES } from '../../consensus/execution/groups.ts'
-import { type CommandResult } from '../../store/command-results.ts'
+import type { CommandResult } from '../../store/command-results.ts'
 import { type Condition, sequenceCommand } from '../../store/commands.ts'
 import { NO_INTEGER, ReplyError, SYNTAX } from '../../store/redis/arguments.ts'
 import type { RespWriter } from './reply.ts'

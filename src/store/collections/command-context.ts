@@ -1,6 +1,6 @@
 import { databaseOf } from '../databases.ts'
 import { Arguments, NO_INTEGER, parseInteger, ReplyError, SYNTAX } from '../redis/arguments.ts'
-import type { DataCommand } from '../redis/row.ts'
+import type { BoundArguments } from '../redis/key-specs.ts'
 import type { Roles } from '../roles.ts'
 import type { Table } from '../table.ts'
 import { Collection, type TypeName } from './collection.ts'
@@ -12,22 +12,36 @@ export { NO_INTEGER, ReplyError, SYNTAX }
 export const NO_FLOAT = 'ERR value is not a valid float'
 export const WRONG_TYPE = 'WRONGTYPE Operation against a key holding the wrong kind of value'
 
+/** What the context of a command is made from. */
+export interface CommandInput extends BoundArguments {
+  readonly row: { readonly name: string; readonly isWrite: boolean }
+  readonly database: number
+  /** The RESP version of the reply. */
+  readonly version: 2 | 3
+  /** The roles by which a `filtered` command omits keys; null to omit none. */
+  readonly roles: Roles | null
+  /** The time in ms since 1970; 0 if the receiving replica did not know the agreed time. */
+  readonly nowMs: number
+  /** Two random 32-bit words, which no other command has. */
+  readonly seed: readonly [number, number]
+}
+
 /** The context of one command: its keys and its other arguments, in the order in which they were sent. */
 export class CommandContext extends Arguments {
   readonly keys: readonly Uint8Array[]
   readonly database: number
-  /** See {@link DataCommand.roles}. */
+  /** See {@link CommandInput.roles}. */
   readonly roles: Roles | null
   readonly out: ReplyWriter
   /** The command has read {@link nowMs}, and was stamped without a time: its outcome is `noTime`. */
   lacksTime = false
   readonly #table: Table
-  readonly #moment: Pick<DataCommand, 'nowMs' | 'seed'>
+  readonly #moment: Pick<CommandInput, 'nowMs' | 'seed'>
   readonly #isWide: boolean
   readonly #isWrite: boolean
   #random = 0
 
-  constructor(table: Table, command: DataCommand, out: ReplyWriter) {
+  constructor(table: Table, command: CommandInput, out: ReplyWriter) {
     super(command.row.name, command.args)
     this.#table = table
     this.#moment = command

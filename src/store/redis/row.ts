@@ -1,6 +1,5 @@
-import type { CommandContext } from '../collections/command-context.ts'
+import type { CommandContext, CommandInput } from '../collections/command-context.ts'
 import type { Code } from '../commands.ts'
-import type { Roles } from '../roles.ts'
 import { type Arguments, ReplyError, SYNTAX } from './arguments.ts'
 import type { BoundArguments, KeySpec } from './key-specs.ts'
 
@@ -117,17 +116,8 @@ export class Row {
 }
 
 /** A call of a data command, from an item of the log or from a script. */
-export interface DataCommand extends BoundArguments {
+export interface DataCommand extends CommandInput {
   readonly row: Row
-  readonly database: number
-  /** The RESP version of the reply. */
-  readonly version: 2 | 3
-  /** The roles by which a `filtered` command omits keys; null to omit none. */
-  readonly roles: Roles | null
-  /** The time in ms since 1970; 0 if the receiving replica did not know the agreed time. */
-  readonly nowMs: number
-  /** Two random 32-bit words, which no other command has. */
-  readonly seed: readonly [number, number]
 }
 
 /** Whether a command with this arity accepts `count` arguments, including its name. */

@@ -5,7 +5,7 @@ import { Arguments } from '../../../store/redis/arguments.ts'
 import { CURSORS, FEW_KEYS, scanOptions } from '../../../store/redis/keyspace.ts'
 import { Role } from '../../../store/roles.ts'
 import type { RedisCall } from '../call.ts'
-import { type Plan } from '../plan.ts'
+import type { Plan } from '../plan.ts'
 import type { RespWriter } from '../reply.ts'
 import type { RedisSession } from '../session.ts'
 
