@@ -41,7 +41,7 @@ export function typesFor({ group }: Row): readonly string[] {
   return group === 'bitmap' ? ['string'] : ['string', 'list', 'sorted-set']
 }
 
-/** A store whose keys `key` and `other` hold data of one type and shape. With strings it also has one key per element. */
+/** A store whose keys `key` and `other` hold data of one type and shape. With strings it has many more keys. */
 export class Fixture {
   readonly store = new KeyValueStore()
   readonly result = new ResultBuffer()

@@ -2,7 +2,6 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { NO_LIMITS } from '../../src/consensus/execution/allowance.ts'
 import { meter } from '../../src/store/meter.ts'
-import { median } from '../result.ts'
 import type { Fixture } from './fixture.ts'
 
 setFlagsFromString('--expose-gc')
@@ -32,7 +31,7 @@ export interface Timing {
 /**
  * Applies a command repeatedly for `ms` of CPU time. Whenever the command has used up its data or doubled it, the
  * fixture is reset. Resets count towards the duration, but not towards the ratio. They leave garbage, whose
- * collection may fall into any run: so the result is the median over the periods between resets.
+ * collection may fall into any run: so the best period between two resets counts. An unmetered loop is in all.
  */
 export function time(fixture: Fixture, command: Uint8Array, ms: number): Timing {
   const { store } = fixture
@@ -62,7 +61,11 @@ export function time(fixture: Fixture, command: Uint8Array, ms: number): Timing 
     batch = isSpent ? 1 : now - start < 500_000 ? 2 * batch : batch
   }
   if (store.stateSum() !== hash) fixture.reset()
-  return { ratio: median(ratios) ?? cpu / total, work: first, hasSucceeded: hasSucceeded === true }
+  return {
+    ratio: ratios.length > 0 ? Math.min(...ratios) : cpu / total,
+    work: first,
+    hasSucceeded: hasSucceeded === true,
+  }
 }
 
 /**

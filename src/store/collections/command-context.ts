@@ -167,7 +167,7 @@ export function shown(key: Uint8Array): Uint8Array {
   return databaseOf(key)[1]
 }
 
-/** The places from `start` to `end`, counted from the end if they are negative, of `count`: `[from, to)`. */
+/** The ranks `[from, to)` for an inclusive range of indexes, which count from the end if they are negative. */
 export function rangeOf(start: number, end: number, count: number): readonly [from: number, to: number] {
   const from = Math.max(0, start < 0 ? count + start : start)
   const to = Math.min(count, (end < 0 ? count + end : end) + 1)
