@@ -1,14 +1,8 @@
+import { copyBytes } from '../../consensus/execution/bytes.ts'
 import type { LuaMemory } from './memory.ts'
 
 /** The size of the buffer at the start of each run. A larger one is charged as memory. */
 const FREE_BYTES = 64 << 10
-/** Up to this length, a loop copies bytes faster than `set`, which needs a view. */
-const SHORT = 48
-
-export function copyBytes(from: Uint8Array, start: number, end: number, to: Uint8Array, at: number): void {
-  if (end - start > SHORT) to.set(new Uint8Array(from.buffer, from.byteOffset + start, end - start), at)
-  else for (let i = start; i < end; i++) to[at + i - start] = from[i] as number
-}
 
 /** A growing buffer, in which the host builds strings for Lua and the reply of a script. It charges for each byte. */
 export class Output {

@@ -1,3 +1,4 @@
+import { latin1 } from '../../consensus/execution/bytes.ts'
 import { type LuaStack, VALUE_WORK } from './stack.ts'
 
 const [CR, MINUS, ZERO, TRUE] = [0x0d, 0x2d, 0x30, 0x74]
@@ -88,7 +89,7 @@ export class ReplyReader {
 
   #number(start: number, end: number): number {
     this.#stack.memory.spend(10 * VALUE_WORK)
-    return Number(String.fromCharCode(...this.#bytes.subarray(start, end)).replace('inf', 'Infinity'))
+    return Number(latin1(this.#bytes, start, end).replace('inf', 'Infinity'))
   }
 
   #bulk(length: number): void {

@@ -1,5 +1,6 @@
+import { copyBytes } from '../../consensus/execution/bytes.ts'
 import { type LuaMemory, type Pointer, TRANSFER_AT, TRANSFER_BYTES } from './memory.ts'
-import { copyBytes, Output } from './output.ts'
+import { Output } from './output.ts'
 
 /** The type codes of Lua values. `none` is the type of a missing argument. */
 export const Type = { none: -1, nil: 0, boolean: 1, lightUserdata: 2, number: 3, string: 4, table: 5 } as const
