@@ -3,6 +3,9 @@ import { Redis } from 'ioredis'
 import { Queue, Scheduler, Worker } from 'node-resque'
 import { batches, LARGE, runSteps, SMALL, server, until } from './steps.mjs'
 
+/** node-resque makes a delayed job part of a key, and a key has at most 1,024 bytes. */
+const DELAYED = SMALL.slice(0, 900)
+
 const redis = new Redis(server)
 const connection = { redis }
 const jobs = { job: { perform: async (text) => text } }
@@ -31,7 +34,7 @@ await runSteps({
     return [found, removed, await queue.length(name)]
   },
   async promote(count, name) {
-    await each(count, (number) => queue.enqueueAt(1000, name, 'job', [SMALL, number]))
+    await each(count, (number) => queue.enqueueAt(1000, name, 'job', [DELAYED, number]))
     const found = (await queue.delayedAt(1000)).tasks.length
     await promote(name, count)
     return [found, await queue.timestamps()]
@@ -45,8 +48,7 @@ await runSteps({
     return [failed.length, await queue.failedCount(), await queue.length(name)]
   },
   async large(_, name) {
-    await queue.enqueueAt(2000, name, 'job', [LARGE])
-    await promote(name, 1)
+    await queue.enqueue(name, 'job', [LARGE])
     const worker = new Worker({ connection, queues: [name], timeout: 50 }, jobs)
     const done = new Promise((resolve) => worker.on('success', (_queue, _job, result) => resolve(result)))
     await worker.connect()
