@@ -1,4 +1,5 @@
 import * as assert from 'uvu/assert'
+import { ErrorCode } from '../../src/consensus/errors.ts'
 import { NO_LIMITS } from '../../src/consensus/execution/allowance.ts'
 import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
 import { collectionCommand } from '../../src/store/collection-command.ts'
@@ -10,6 +11,7 @@ import { meter } from '../../src/store/meter.ts'
 import { Table } from '../../src/store/table.ts'
 import { freshSeed, Random } from '../support/random.ts'
 import { suite } from '../support/suite.ts'
+import { throws } from '../support/throws.ts'
 import { volume } from '../support/volumes.ts'
 
 /** Stores with equal contents and different layouts: nothing that a client or another replica sees may differ. */
@@ -198,8 +200,7 @@ test('a snapshot with any byte of a collection changed is refused', () => {
   for (let at = 0; at < bytes.length; at++) {
     for (const bit of [1, 0x80]) {
       const changed = Uint8Array.from(bytes, (byte, index) => (index === at ? byte ^ bit : byte))
-      const isCorrupt = (error: { code?: string }) => error.code === 'corrupt'
-      assert.throws(() => restored([changed]), isCorrupt, `byte ${at}`)
+      throws(() => restored([changed]), ErrorCode.corrupt)
     }
   }
 })
