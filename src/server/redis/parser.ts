@@ -110,7 +110,7 @@ export class Parser {
     this.#isOwn = true
   }
 
-  /** Returns the next command, {@link SKIPPED}, or null if the command is incomplete. Throws a {@link RespProtocolError}. */
+  /** Returns the next command, {@link SKIPPED}, or null if it is incomplete. Throws a {@link RespProtocolError}. */
   next(): Args | null {
     for (let skipped = 0; this.#missing === 0; skipped++) {
       if (this.#at === this.#end) return null
