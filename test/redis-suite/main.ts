@@ -30,7 +30,12 @@ const FILES = [...TYPES.map((name) => `unit/type/${name}`), ...OTHERS.map((name)
  * These tests expect commands to be refused above `maxmemory` even if they add no data. They are skipped, because they
  * fail before they restore the limit or end their transaction, and so would make later tests fail.
  */
-const SKIPPED = ['EXEC with at least one use-memory command should fail', 'DISCARD should not fail during OOM', 'allow-oom shebang flag', '/^reject script do not cause']
+const SKIPPED = [
+  'EXEC with at least one use-memory command should fail',
+  'DISCARD should not fail during OOM',
+  'allow-oom shebang flag',
+  '/^reject script do not cause',
+]
 
 const MAX_REPLICAS = 9
 
