@@ -92,8 +92,8 @@ class Target {
 
 test('a read-only user sorts a list of 2 million elements in a script', () =>
   Target.use(async (target) => {
-    const elements = range(0, 50_000, (at) => [`${(at % 9) + 1}`])
-    for (let i = 0; i < 40; i++) await target.prepare(['rpush', 'k', ...elements])
+    const elements = range(0, 5000, (at) => [`${(at % 9) + 1}`])
+    for (let i = 0; i < 400; i++) await target.prepare(['rpush', 'k', ...elements])
     const credentials = await credentialsOf(PASSWORD)
     const user = (name: string, role: string) => putUserCommand(name, credentials, new Roles([parseGrant(role)]))
     const anonymous = await connect(target.cluster.urls(), { session: false })
@@ -112,8 +112,8 @@ test('a read-only user sorts a list of 2 million elements in a script', () =>
 
 test('ZRANGESTORE copies 600,000 members', () =>
   Target.use(async (target) => {
-    for (let at = 0; at < 600_000; at += 20_000) {
-      await target.prepare(['zadd', 'k', ...range(at, 20_000, (member) => [`${member}`, `member:${member}`])])
+    for (let at = 0; at < 600_000; at += 2000) {
+      await target.prepare(['zadd', 'k', ...range(at, 2000, (member) => [`${member}`, `member:${member}`])])
     }
     const reply = await target.measure(['zrangestore', 'copy', 'k', '0', '-1'])
     if (reply !== ':600000') assert.match(reply, REFUSAL)
@@ -131,8 +131,8 @@ test('a script copies and empties a list of 4 kB without end', () =>
 test('XREADGROUP without COUNT is 150,000 entries behind', () =>
   Target.use(async (target) => {
     await target.prepare(['xgroup', 'create', 'k', 'g', '0', 'mkstream'])
-    const fill = "for i = 1, 5000 do redis.call('xadd', 'k', '*', 'f', 'v') end"
-    for (let i = 0; i < 30; i++) await target.prepare(['eval', fill, '1', 'k'])
+    const fill = "for i = 1, 500 do redis.call('xadd', 'k', '*', 'f', 'v') end"
+    for (let i = 0; i < 300; i++) await target.prepare(['eval', fill, '1', 'k'])
     const reply = await target.measure(['xreadgroup', 'group', 'g', 'c', 'streams', 'k', '>'])
     const isDone = reply.startsWith('*1 *2 $1 k *150000 ')
     if (!isDone) assert.match(reply, REFUSAL)
