@@ -7,7 +7,7 @@ import { until } from '../../../../support/until.ts'
 import { RealRedis, redisBinary } from '../../real-redis.ts'
 import { programs } from '../programs.ts'
 
-const test = sideBySide('queue libraries with many jobs and with large ones', 4)
+const test = sideBySide('queue libraries with many jobs and with large ones', 2)
 
 /** The number of jobs in each state. docs/redis.md reports a run with `EPAXOS_JOBS=10000`, which takes minutes. */
 const JOBS = Number(process.env.EPAXOS_JOBS ?? 30)

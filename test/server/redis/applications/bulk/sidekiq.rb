@@ -18,12 +18,17 @@ class Job
 end
 
 def step(name)
+  return unless ARGV.size == 2 || ARGV.drop(2).any? { |selected| selected.split('=').first == name }
+
   puts "#{name}: #{JSON.generate(yield(name))}"
 end
 
-def push(queue, options = {})
+# Pushes jobs, or schedules them for a time. Their times differ slightly, as those of failed jobs do.
+def push(queue, at = nil)
   (1..COUNT).each_slice(1000) do |numbers|
-    Sidekiq::Client.push_bulk({ 'class' => Job, 'queue' => queue, 'args' => numbers.map { |n| [SMALL, n] } }.merge(options))
+    jobs = { 'class' => Job, 'queue' => queue, 'args' => numbers.map { |n| [SMALL, n] } }
+    jobs['at'] = numbers.map { |n| at + n / 1000.0 } if at
+    Sidekiq::Client.push_bulk(jobs)
   end
 end
 
@@ -41,7 +46,7 @@ step('add') do |name|
 end
 
 step('promote') do |name|
-  push(name, 'at' => 1)
+  push(name, 1)
   before = Sidekiq::ScheduledSet.new.size
   promote
   [before, Sidekiq::ScheduledSet.new.size, Sidekiq::Queue.new(name).size]
@@ -50,7 +55,7 @@ end
 # Jobs that have failed wait in the sets `retry` and `dead`.
 { 'clearRetries' => Sidekiq::RetrySet.new, 'clearDead' => Sidekiq::DeadSet.new }.each do |name, set|
   step(name) do
-    push(name, 'at' => Time.now.to_f + 3600)
+    push(name, Time.now.to_f + 3600)
     Sidekiq.redis { |redis| redis.rename('schedule', set.name) }
     found = [set.size, set.count, set.scan('Job').count]
     set.first.retry
@@ -61,7 +66,7 @@ end
 
 # A job that dies trims the dead set.
 step('trimDead') do |name|
-  push(name, 'at' => Time.now.to_f + 3600)
+  push(name, Time.now.to_f + 3600)
   Sidekiq.redis { |redis| redis.rename('schedule', 'dead') }
   Sidekiq.options[:dead_max_jobs] = 10
   Sidekiq::DeadSet.new.kill(JSON.generate({ 'class' => 'Job', 'args' => [] }))
