@@ -28,9 +28,11 @@ for (const file of given.length > 0 ? given : tracked.map((path) => join(root, p
 }
 if (cited === 0) problems.push('nothing cites protocol.md')
 
+/** The name of a mutant is a `name` property, or the first argument of a function that builds the mutant. */
+const NAME = /(?:name: |\(\s*)'([^']+)'/g
 const mutants = tracked
   .filter((path) => path.startsWith('test/mutants/'))
-  .flatMap((path) => [...readFileSync(join(root, path), 'utf8').matchAll(/name: '([^']+)'/g)].map(([, name]) => name))
+  .flatMap((path) => [...readFileSync(join(root, path), 'utf8').matchAll(NAME)].map(([, name]) => name))
 for (const [, text] of protocol.matchAll(/(?<!\w)_([^_]+)_(?!\w)/g)) {
   const name = text.replaceAll(/\s+/g, ' ')
   if (!mutants.some((mutant) => mutant.startsWith(name))) problems.push(`mutant not found: ${name}`)

@@ -70,7 +70,7 @@ const LAYERS = {
   'store/collections': [[...STORE, 'store/redis']],
   'store/redis': [[...STORE, 'store/collections']],
   'store/json': [STORE],
-  'store/lua': [within('store', 'meter.ts', 'script-texts.ts'), NODE],
+  'store/lua': [[...consensus('execution/bytes.ts'), ...within('store', 'meter.ts', 'script-texts.ts')], NODE],
   'store/requests.ts': [['consensus/node']],
   'store/replica.ts': [[...consensus('execution', 'node'), 'store/requests.ts']],
 
