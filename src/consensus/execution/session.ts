@@ -32,6 +32,9 @@ export function markerOf(result: Uint8Array): number {
 
 const FIRST_CAPACITY = 4
 
+/** Halted requests are counted per block of this many numbers, so that a search skips the gaps that clients choose. */
+const BLOCK_NUMBERS = 1024
+
 /** The combined usage and hash of a set of sessions. Each session keeps its own share up to date. */
 export class SessionTotals {
   sessions = 0
@@ -64,9 +67,9 @@ export class Session {
   /** The number of requests with kept results, and the bytes of those results. */
   #kept = 0
   #bytes = 0
-  /** The number of halted requests, and a lower bound on their request numbers. */
+  /** The number of halted requests, in all and in each block that has any. */
   #halted = 0
-  #haltedFrom = 0
+  #haltedByBlock: Map<number, number> | null = null
   /** The cached argument and result of {@link #bytesUpTo}. Adding or trimming a request resets it to 0. */
   #addedUpTo = 0
   #addedBytes = 0
@@ -141,22 +144,39 @@ export class Session {
 
   /** Whether a request below `number` is halted that its client has not abandoned by acknowledging it. */
   hasHaltedBelow(number: number, acknowledged: number): boolean {
-    if (this.#halted === 0) return false
-    this.#haltedFrom = this.#firstHalted(this.#haltedFrom, number)
-    return this.#firstHalted(Math.max(this.#haltedFrom, acknowledged + 1), number) < number
+    return this.#firstHalted(acknowledged + 1, number) < number
   }
 
   /** Lets request `number` overtake the halted ones below it. They may still be applied later. */
   forgetHaltedBelow(number: number): void {
-    while (this.hasHaltedBelow(number, 0)) this.#remove(this.#haltedFrom, HALTED)
+    for (let at = this.#firstHalted(0, number); at < number; at = this.#firstHalted(at, number)) {
+      this.#remove(at, HALTED)
+    }
   }
 
-  /** Returns the lowest halted number from `from` on, or a lower bound on it that is at least `to`. */
+  /** Returns the lowest halted number in `[from, to)`, or `to` if there is none. */
   #firstHalted(from: number, to: number): number {
+    const blocks = this.#haltedByBlock
+    if (blocks === null) return to
     const end = Math.min(to, this.acknowledged + MAX_REQUEST_WINDOW + 1)
-    let number = Math.max(from, this.acknowledged + 1)
-    while (number < end && this.#find(number) !== HALTED) number++
-    return number < end ? number : Math.max(from, to)
+    for (let number = Math.max(from, this.acknowledged + 1); number < end; ) {
+      const block = Math.floor(number / BLOCK_NUMBERS)
+      if (!blocks.has(block)) number = (block + 1) * BLOCK_NUMBERS
+      else if (this.#find(number) === HALTED) return number
+      else number++
+    }
+    return to
+  }
+
+  #countHalted(number: number, sign: 1 | -1): void {
+    this.#halted += sign
+    this.#totals.halted += sign
+    const blocks = this.#haltedByBlock ?? new Map<number, number>()
+    const block = Math.floor(number / BLOCK_NUMBERS)
+    const count = (blocks.get(block) ?? 0) + sign
+    if (count === 0) blocks.delete(block)
+    else blocks.set(block, count)
+    this.#haltedByBlock = this.#halted === 0 ? null : blocks
   }
 
   #remove(number: number, result: Uint8Array): void {
@@ -177,7 +197,6 @@ export class Session {
     const offset = number - this.acknowledged - 1
     if (offset < 0) return
     if (this.#halted > 0 && this.#find(number) === HALTED) this.#remove(number, HALTED)
-    if (result === HALTED && (this.#halted === 0 || number < this.#haltedFrom)) this.#haltedFrom = number
     this.#addedUpTo = 0
     if (offset >= this.#ring.length && offset < 4 * (this.size + FIRST_CAPACITY)) this.#grow(offset + 1)
     if (offset < this.#ring.length) this.#ring[this.#ringIndex(offset)] = result
@@ -295,10 +314,8 @@ export class Session {
     this.size += sign
     totals.numbers += sign
     const marker = markerOf(result)
-    if (result === HALTED) {
-      this.#halted += sign
-      totals.halted += sign
-    } else if (marker < 0) {
+    if (result === HALTED) this.#countHalted(number, sign)
+    else if (marker < 0) {
       this.#kept += sign
       this.#bytes += sign * result.length
       totals.bytes += sign * (RESULT_COST_BYTES + result.length)
