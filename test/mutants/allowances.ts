@@ -32,8 +32,8 @@ export const ALLOWANCES: readonly Mutant[] = [
   ),
   ofExecution(
     'an acknowledged write that is halted blocks its session',
-    'Math.max(this.#haltedFrom, acknowledged + 1)',
-    'this.#haltedFrom',
+    'this.#firstHalted(acknowledged + 1, number)',
+    'this.#firstHalted(0, number)',
     'consensus/execution/session.ts',
   ),
   ofExecution('reads crowd out the result of a write', 'results?.begin(this.#account.replyBytes)', 'results?.begin()'),
@@ -59,6 +59,12 @@ export const ALLOWANCES: readonly Mutant[] = [
     "    if (halt?.reason === 'machine') return this.#finish(entry, Status.refused)\n",
     '',
   ),
+  ofResends(
+    'a call of an embedded replica overtakes one that is short of growth',
+    'return isShort &&',
+    'return false &&',
+  ),
+  ofResends('a resent read has little room for its result', 'Math.max(needed, bytes)', 'needed'),
   ofResends('an abandoned write blocks a named session for ever', 'if (blockedSinceMs === null ||', 'if (true ||'),
   ofResends('a session of the client library overtakes a halted write', " || kindOf(session) === 'opened'", ''),
 ]

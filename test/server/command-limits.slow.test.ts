@@ -111,6 +111,27 @@ test('a Redis client gets a reply of almost 32 MiB, from a read and from a write
   })
 })
 
+test('a Redis pipeline of GETs and writes gets all its replies, however large they are together', async () => {
+  await withCluster({ count: 1 }, async (_, redis) => {
+    await redis.ask(`eval "redis.call('set', KEYS[1], string.rep('x', ${MIB}))" 1 large`)
+    redis.write(`${'get large\r\n'.repeat(34)}del large\r\n`)
+    const lengths = (await redis.replies(35)).map((reply) => (reply[0] === '-' ? reply : reply.split(' ', 1)[0]))
+    assert.equal(lengths, [...new Array(34).fill(`$${MIB}`), ':1'])
+  })
+})
+
+test('concurrent writes of an embedded replica keep their order when they cannot all reserve memory', async () => {
+  await withCluster({}, async (replicas) => {
+    const replica = replicas.replica(0)
+    await replica.ready()
+    replica.setMemoryLimit(MIB)
+    const calls = []
+    for (let i = 0; i < 200; i++) calls.push(replica.put(`k${i}`, 'v'), replica.delete(`k${i}`))
+    await Promise.all(calls)
+    assert.is(replica.metrics().liveBytes, 0)
+  })
+})
+
 test('a client of version 0.1.0 gets only statuses that it knows', () => {
   const writer = new ResultWriter()
   writer.beginGroup()

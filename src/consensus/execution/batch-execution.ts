@@ -228,7 +228,8 @@ export class BatchExecution {
   /** Whether the group would overtake a halted write of its session (protocol.md §8). */
   #isOutOfOrder(): boolean {
     const group = this.#group
-    if (!this.#sessions.hasHalted || group.kind !== GroupKind.commands || this.#account.total.overtakes) return false
+    if (!this.#sessions.hasHalted || !group.hasSession || group.count === 0) return false
+    if (this.#account.total.overtakes) return false
     return this.#sessions.hasHaltedBelow(group.session(), group.first, group.acknowledged)
   }
 
@@ -288,6 +289,7 @@ export class BatchExecution {
       return 0
     }
     const { commandStart, commandEnd } = this.#group
+    results.limitGroup(account.maxResultBytes + account.writtenBytes)
     const work = results.read(this.#machine, this.#bytes, commandStart, commandEnd, account.forRead())
     account.drawRead(work)
     return work

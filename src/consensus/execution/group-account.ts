@@ -17,13 +17,14 @@ const UNLIMITED_GROUP: GroupAllowance = new ReusedAllowance()
  */
 export class GroupAccount {
   total: GroupAllowance = UNLIMITED_GROUP
-  /** The limit on the results of the group, which also binds a group without an allowance. */
+  /** The limit on the results of the group's writes, and separately on those of its reads. It always applies. */
   maxResultBytes = MAX_GROUP_RESULT_BYTES
   /** The size of the largest result that the next write may return. */
   replyBytes = 0
+  /** The size of the results of the group's writes so far. */
+  writtenBytes = 0
   readonly #next = { ...NO_LIMITS }
   #work = 0
-  #replyBytes = 0
   /** The results of all writes of the instance. */
   #instanceBytes = 0
   #firstLiveBytes = 0
@@ -37,7 +38,7 @@ export class GroupAccount {
   beginGroup(allowance: GroupAllowance | null, liveBytes: number): void {
     this.total = allowance ?? UNLIMITED_GROUP
     this.maxResultBytes = allowance?.reply ?? MAX_GROUP_RESULT_BYTES
-    this.#work = this.#replyBytes = this.#readWork = 0
+    this.#work = this.writtenBytes = this.#readWork = 0
     this.#firstLiveBytes = liveBytes
     this.#drawReply(0)
   }
@@ -66,9 +67,9 @@ export class GroupAccount {
   }
 
   #drawReply(replyBytes: number): void {
-    this.#replyBytes += replyBytes
+    this.writtenBytes += replyBytes
     this.#instanceBytes += replyBytes
-    const left = this.#instanceBytes >= MAX_INSTANCE_RESULT_BYTES ? 0 : this.maxResultBytes - this.#replyBytes
+    const left = this.#instanceBytes >= MAX_INSTANCE_RESULT_BYTES ? 0 : this.maxResultBytes - this.writtenBytes
     this.replyBytes = Math.max(left, SMALL_RESULT_BYTES)
   }
 

@@ -104,6 +104,11 @@ export class ResultWriter {
     this.#count = 0
   }
 
+  /** Changes the limit that {@link beginGroup} has set. */
+  limitGroup(maxBytes: number): void {
+    this.#maxGroupBytes = maxBytes
+  }
+
   /** Returns the buffer for the next result, limited to `budget` bytes. Then call {@link end} or {@link cancel}. */
   begin(budget = this.budget): ResultBuffer {
     const out = this.#out

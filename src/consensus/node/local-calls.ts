@@ -4,7 +4,9 @@ import { assertBytes, built } from '../execution/arguments.ts'
 import { encodeGroup, type GroupOptions } from '../execution/groups.ts'
 import { onlyResult } from '../execution/results.ts'
 import type { WatchPoll } from '../execution/watch.ts'
-import type { Consistency, GroupResponse, Requests } from './requests.ts'
+import type { Consistency, GroupResponse, Requester, Requests, Respond } from './requests.ts'
+
+const EMBEDDER: Requester = { acceptsLargeReplies: false, keepsOrder: true }
 
 /** The promise API for an application that embeds a replica: each call submits one command and returns its result. */
 export abstract class LocalCalls {
@@ -46,7 +48,7 @@ export abstract class LocalCalls {
       await Promise.race([this.#firstReady, pause(this.#requestTimeoutMs, undefined, { ref: false })])
     }
     return await new Promise((resolve, reject) => {
-      this.read(group, consistency, (response) => {
+      const respond: Respond = (response) => {
         if (response.outcome !== 'done')
           return reject(new CommandError(response.code, response.outcome, response.message))
         try {
@@ -54,7 +56,8 @@ export abstract class LocalCalls {
         } catch (error) {
           reject(error as CommandError)
         }
-      })
+      }
+      this.read(group, consistency, respond, '', EMBEDDER)
     })
   }
 

@@ -54,6 +54,11 @@ export interface Requester {
    * much of the reserve the client uses. `unlimited` is for writes that restore what was just removed.
    */
   readonly credit?: { owedBytes: number } | 'unlimited'
+  /**
+   * The client has many groups of one command in flight, without a session. The replica then holds later groups while
+   * an earlier one is short of growth, so that they do not overtake it. Use the same object for all of them.
+   */
+  readonly keepsOrder?: boolean
 }
 
 export const ANY_REQUESTER: Requester = { acceptsLargeReplies: false }

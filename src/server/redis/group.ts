@@ -1,8 +1,10 @@
+import { COMMAND_LIMITS } from '../../consensus/execution/allowance.ts'
 import { latin1 } from '../../consensus/execution/bytes.ts'
 import { encodeGroup } from '../../consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../consensus/execution/results.ts'
 import type { GroupResponse, Requester } from '../../consensus/node/requests.ts'
 import { type CommandResult, ResultOutcome, readResult, readTransactionResult } from '../../store/command-results.ts'
+import { Code, MAX_VALUE_BYTES } from '../../store/commands.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import { wideScript, withText } from '../../store/script-command.ts'
 import type { Principal } from '../auth/accounts.ts'
@@ -15,6 +17,12 @@ import type { RespWriter } from './reply.ts'
 const MAX_COMMANDS = 4096
 const MAX_BYTES = 1 << 20
 
+/**
+ * A read whose result does not fit cannot be repeated once a later write has been applied. So a write starts a new
+ * group after this many string reads, whose values always fit into half of the largest response.
+ */
+const MAX_GETS_BEFORE_WRITE = COMMAND_LIMITS.maxReplyBytes / 2 / MAX_VALUE_BYTES - 1
+
 const NONE: readonly CommandResult[] = []
 
 /** Commands of one client that are submitted to the replica together, and whose replies are written in order. */
@@ -22,6 +30,8 @@ export class PlanGroup {
   readonly #plans: Plan[] = []
   readonly #commands: Uint8Array[] = []
   #bytes = 0
+  /** The number of strings that the read-only plans get. */
+  #gets = 0
   #reads = true
   #isLong = false
   readonly #isSlow: boolean
@@ -73,6 +83,8 @@ export class PlanGroup {
     if (command !== undefined) {
       if (this.#principal !== null && this.#principal !== principal) return false
       if (this.#bytes + command.length > 2 * MAX_BYTES && this.#commands.length > 0) return false
+      if (!plan.reads && this.#gets > MAX_GETS_BEFORE_WRITE) return false
+      if (plan.reads && plan.operations[0]?.[0] === Code.get) this.#gets += plan.operations.length
       this.#principal = principal
       this.#commands.push(command)
       this.#bytes += command.length

@@ -5,6 +5,7 @@ import type { GroupAllowance } from '../../../src/consensus/execution/allowance.
 import { ALLOWANCE_BYTES, appendAllowance, withoutAllowance } from '../../../src/consensus/execution/group-allowance.ts'
 import { encodeGroup, type GroupOptions, prepareGroup } from '../../../src/consensus/execution/groups.ts'
 import { groupEnd, MAX_INSTANCE_RESULT_BYTES } from '../../../src/consensus/execution/results.ts'
+import { MAX_REQUEST_WINDOW } from '../../../src/consensus/execution/session.ts'
 import { SessionTable } from '../../../src/consensus/execution/sessions.ts'
 import { MeteredMachine, type Needs, needing, statusesOf } from '../../support/metered-machine.ts'
 import { restore, snapshotOf } from '../../support/sessions.ts'
@@ -127,6 +128,21 @@ test('a halted write stops blocking its session when it is acknowledged, or over
   assert.is(pair.run(groupOf([{ growth: 2000 }], { growth: 2000 }, from(1))), 'expired')
   assert.is(pair.run(halting(3), groupOf([{}], { overtakes: true }, from(4))), 'deferred | applied')
   assert.is(pair.run(groupOf([{}], {}, from(5))), 'applied')
+})
+
+test('looking for a halted write does not take time in proportion to the gap between request numbers', () => {
+  const pair = new Pair()
+  const halting = (first: number) => groupOf([{ growth: 2000 }], {}, from(first))
+  pair.run(halting(1), halting(MAX_REQUEST_WINDOW))
+  const { sessions } = pair.responder.executor
+  const before = process.cpuUsage()
+  for (let i = 0; i < 300; i++) assert.not.ok(sessions.hasHaltedBelow('s', MAX_REQUEST_WINDOW, 1))
+  assert.ok(process.cpuUsage(before).user < 300_000)
+  assert.ok(sessions.hasHaltedBelow('s', MAX_REQUEST_WINDOW + 1, 1))
+})
+
+test('the results of writes leave the reads of their group all their room', () => {
+  assert.is(new Pair().run(groupOf([{ reply: 900 }, { reads: true, reply: 900 }, {}])), 'applied applied applied')
 })
 
 test('halted and failed writes survive a snapshot of the sessions', () => {

@@ -6,6 +6,7 @@ import { type Grant, MaxAllowances } from '../../../src/consensus/node/clients/a
 import { Proposals } from '../../../src/consensus/node/clients/proposals.ts'
 import { WriteLimits } from '../../../src/consensus/node/clients/write-limits.ts'
 import { realClock } from '../../../src/consensus/node/clock.ts'
+import type { Requester, Respond } from '../../../src/consensus/node/requests.ts'
 import { Instance } from '../../../src/consensus/protocol/instance.ts'
 import type { Batch } from '../../../src/consensus/protocol/messages.ts'
 import { MeteredMachine, type Needs, needing, statusesOf } from '../../support/metered-machine.ts'
@@ -23,6 +24,8 @@ class Proposer {
   nowMs = 0
   /** The growth that is left; null while attempts must wait for room. */
   room: number | null = Number.POSITIVE_INFINITY
+  /** Returns the most that the next attempt gets of that room. */
+  share = () => Number.POSITIVE_INFINITY
   readonly grants = new Set<Grant>()
   readonly inFlight: { slot: number; batch: Batch }[] = []
   instances = 0
@@ -53,7 +56,7 @@ class Proposer {
     grants: {
       grant: (wanted) => {
         if (this.room === null) return null
-        const grant = { bytes: Math.min(wanted, this.room), isFinal: wanted >= this.room }
+        const grant = { bytes: Math.min(wanted, this.room, this.share()), isFinal: wanted >= this.room }
         this.grants.add(grant)
         return grant
       },
@@ -69,11 +72,12 @@ class Proposer {
     return (this.log.machine as MeteredMachine).applied
   }
 
-  submit(needs: readonly Needs[], session?: GroupOptions): void {
-    this.proposals.submit(encodeGroup(needs.map(needing), session), this.nowMs, (response) => {
+  submit(needs: readonly Needs[], session?: GroupOptions, requester?: Requester): void {
+    const respond: Respond = (response) => {
       const { outcome } = response
       this.responses.push(outcome === 'done' ? statusesOf(response.results) : `${outcome} ${response.code}`)
-    })
+    }
+    this.proposals.submit(encodeGroup(needs.map(needing), session), this.nowMs, respond, requester)
     this.proposals.turn(this.nowMs)
   }
 
@@ -142,6 +146,12 @@ test('a response is limited over all attempts: the commands that do not fit are 
   proposer.submit(many(5, { work: MAX_WORK, reply: 0.4 * 1e6 }))
   assert.equal(proposer.drain(), ['applied applied deferred deferred deferred'])
   assert.equal(proposer.applied, ['0', '1'])
+})
+
+test('a resent read has room for half of the largest response', () => {
+  const proposer = new Proposer()
+  proposer.submit([{ work: MAX_WORK, reply: 600_000 }, {}, { reads: true, reply: 500_000 }, {}])
+  assert.equal(proposer.drain(), ['applied deferred deferred deferred'])
 })
 
 test('a group that cannot go on is refused only if none of it has executed', () => {
@@ -224,6 +234,25 @@ test('after a halt, a session under constant load returns to one attempt per gro
   }
   assert.is(proposer.drain().length, 200)
   assert.ok((proposer.proposals.load.resends.order as number) <= 11)
+})
+
+test('the groups of a requester that keeps its order do not overtake one that is short of growth', () => {
+  const seed = freshSeed()
+  const random = new Random(seed)
+  const requester = { acceptsLargeReplies: false, keepsOrder: true }
+  const proposer = new Proposer()
+  proposer.share = () => random.pick([0, 100, MIB, MIB, MIB, MIB])
+  const writes = many(300, {}).map((needs) => ({ ...needs, growth: random.pick([0, 100, 1000]) }))
+  for (const needs of writes) {
+    proposer.submit([needs], undefined, requester)
+    while (random.chance(0.5)) proposer.step()
+  }
+  proposer.drain()
+  assert.equal(
+    proposer.applied,
+    writes.map(({ name }) => name),
+    `seed ${seed}`,
+  )
 })
 
 test('the writes of a session are applied once and in order, also if two replicas resend them', () => {

@@ -60,6 +60,7 @@ export class MaxAllowances {
 /** A group in flight, as far as its allowance depends on it. */
 interface Allowed {
   grant: Grant | null
+  isShort: boolean
   readonly requester: Requester
   readonly remainder: Remainder | null
 }
@@ -77,7 +78,7 @@ export class AttemptAllowances {
 
   /** Returns the allowance for a new group of this size. */
   first(entry: Allowed, { count, writeCommands }: PreparedGroup, bytes: number): GroupAllowance {
-    if (writeCommands > 0) entry.grant = this.#grants.grant(usualGrowth(bytes, count), 0, entry.requester)
+    if (writeCommands > 0) this.#reserve(entry, usualGrowth(bytes, count), 0)
     return this.#of(entry, 0, false)
   }
 
@@ -90,10 +91,16 @@ export class AttemptAllowances {
   ): GroupAllowance | null {
     const { extraGrowth, neededGrowth, results } = entry.remainder as Remainder
     if (writeCommands > 0) {
-      entry.grant = this.#grants.grant(usualGrowth(bytes, count) + extraGrowth, neededGrowth, entry.requester)
+      this.#reserve(entry, usualGrowth(bytes, count) + extraGrowth, neededGrowth)
       if (entry.grant === null) return null
     }
     return this.#of(entry, results.bytes, overtakes)
+  }
+
+  #reserve(entry: Allowed, wanted: number, needed: number): void {
+    const grant = this.#grants.grant(wanted, needed, entry.requester)
+    entry.grant = grant
+    entry.isShort = grant === null || (!grant.isFinal && grant.bytes < wanted)
   }
 
   /** Ends the current attempt of an entry, which has caused this net growth. */

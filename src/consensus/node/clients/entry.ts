@@ -2,11 +2,15 @@ import type { GroupResponse, LateListener, Requester, Respond } from '../request
 import type { Grant } from './allowances.ts'
 import type { Remainder } from './remainder.ts'
 
+let arrivals = 0
+
 /**
  * One group in flight, with the clients that wait for it. A retried request joins the first copy, even if that one was
  * reported as unknown in the meantime: a proposed group still executes.
  */
 export class Entry {
+  /** Increases with each new entry. */
+  readonly arrival: number = arrivals++
   waiters: Respond[]
   /** The key by which a retry finds this entry; null without a session. */
   readonly key: string | null
@@ -16,6 +20,8 @@ export class Entry {
   late: LateListener[] | null = null
   /** The growth that is reserved for the current attempt. */
   grant: Grant | null = null
+  /** Whether the current attempt has less growth than it asked for, so that it is likely to halt. */
+  isShort = false
   /** What is left of the group, if it has halted or waits for one that has; otherwise null. */
   remainder: Remainder | null = null
 

@@ -14,7 +14,7 @@ import { AttemptAllowances, type GrowthGrants, MaxAllowances } from './allowance
 import { BatchQueue, type BatchQueueOptions, type QueuedBatch } from './batch-queue.ts'
 import { Admission } from './batching.ts'
 import { Entry } from './entry.ts'
-import { Resends } from './resends.ts'
+import { mustBeLast, Resends } from './resends.ts'
 import { Responses } from './responses.ts'
 import type { WriteLimits } from './write-limits.ts'
 
@@ -113,12 +113,22 @@ export class Proposals implements TurnPart {
     const entry = new Entry([respond], key, deadlineMs, requester)
     if (key !== null) this.#bySession.set(key, entry)
     if (isDue || prepared.kind !== GroupKind.commands) this.#queue.add(entry, prepared, group.length, null)
-    else if (this.#resends.isEmpty || !this.#resends.mustHold(prepared.session)) {
-      this.#queue.add(entry, prepared, group.length, this.#allowances.first(entry, prepared, group.length))
-    } else {
+    else if (!this.#addFirst(entry, prepared, group.length)) {
       this.#resends.hold(entry, this.#queue.withdraw(group.length))
     }
     if (isDue) this.#queue.close()
+  }
+
+  /** Queues the first attempt of the prepared group. Returns false if {@link Resends} must keep its order instead. */
+  #addFirst(entry: Entry, prepared: PreparedGroup, bytes: number): boolean {
+    if (!this.#resends.isEmpty && this.#resends.mustHold(prepared.session, entry)) return false
+    const allowance = this.#allowances.first(entry, prepared, bytes)
+    if (mustBeLast(prepared.session, entry)) {
+      this.#allowances.release(entry, 0)
+      return false
+    }
+    this.#queue.add(entry, prepared, bytes, allowance)
+    return true
   }
 
   /** See `ResendsOptions.attempt`. The group was admitted before, so it is not refused for overload. */

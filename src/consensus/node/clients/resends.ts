@@ -2,7 +2,7 @@ import { EpaxosError, ErrorCode } from '../../errors.ts'
 import type { Halt } from '../../execution/allowance.ts'
 import { Status } from '../../execution/results.ts'
 import { kindOf } from '../../execution/sweep.ts'
-import { type GroupResponse, refusalBy } from '../requests.ts'
+import { type GroupResponse, type Requester, refusalBy } from '../requests.ts'
 import type { MaxAllowances } from './allowances.ts'
 import type { Entry } from './entry.ts'
 import { Remainder } from './remainder.ts'
@@ -12,9 +12,26 @@ const BLOCKED_RETRY_MS = 50
 
 const TIMED_OUT = { outcome: 'refused', code: ErrorCode.busy, message: 'timed out waiting to be resent' } as const
 
-/** The halted groups of one session, or one halted group without a session. */
+/** A session, a requester that keeps its order without one, or else the group alone. */
+type LaneKey = string | Requester | Entry
+
+function laneKeyOf(session: string, entry: Entry): LaneKey {
+  return session || (entry.requester.keepsOrder === true ? entry.requester : entry)
+}
+
+/** Whether no later group of the client may be in flight with this attempt: it may halt, and has no session. */
+export function mustBeLast(session: string, { isShort, requester }: Entry): boolean {
+  return isShort && session === '' && requester.keepsOrder === true
+}
+
+/** The position of a group in its lane: its request number, or without a session the order of its arrival. */
+function rankOf({ remainder, arrival }: Entry): number {
+  return remainder?.session ? remainder.number : arrival
+}
+
+/** The halted and held groups of one {@link LaneKey}. */
 class Lane {
-  /** The groups that wait for their next attempt, by request number. */
+  /** The groups that wait for their next attempt, by {@link rankOf}. */
   readonly parked: Entry[] = []
   /** The number of attempts in flight. */
   running = 0
@@ -59,7 +76,7 @@ export class Resends {
   /** The size of the groups that wait for an attempt. */
   parkedBytes = 0
   readonly #options: ResendsOptions
-  readonly #lanes = new Map<string | Entry, Lane>()
+  readonly #lanes = new Map<LaneKey, Lane>()
 
   constructor(options: ResendsOptions) {
     this.#options = options
@@ -70,13 +87,13 @@ export class Resends {
     return [...this.#lanes.values()].flatMap(({ parked }) => parked)
   }
 
-  /** Whether a new group of the session would only halt behind an earlier one, so that it should be held. */
-  mustHold(session: string): boolean {
-    const lane = this.#lanes.get(session)
+  /** Whether a new group should be held, because it would halt behind an earlier one, or overtake it. */
+  mustHold(session: string, entry: Entry): boolean {
+    const lane = this.#lanes.get(laneKeyOf(session, entry))
     return lane !== undefined && (lane.parked.length > 0 || lane.width <= 2)
   }
 
-  /** Holds a new group, which is validated and stamped, until the earlier ones of its session have been resent. */
+  /** Holds a new group, which is validated and stamped, until the earlier ones of its lane have been resent. */
   hold(entry: Entry, group: Uint8Array): void {
     entry.remainder = new Remainder(group)
     const lane = this.#park(entry)
@@ -174,6 +191,7 @@ export class Resends {
       this.#unpark(lane, entry)
       entry.deadlineMs = Math.max(entry.deadlineMs, lane.deadlineMs)
       lane.running++
+      if (mustBeLast(remainder.session, entry)) lane.width = 1
       if (!remainder.isLastAttempt) break
     }
     if (lane.running > 0) lane.width *= 2
@@ -188,11 +206,14 @@ export class Resends {
     return nowMs - blockedSinceMs >= this.#options.requestTimeoutMs / 2
   }
 
-  /** Whether the next result may not fit beside those so far. The client must take these first. */
+  /**
+   * Whether the client must take the results so far first, because the next one may not fit beside them. A read cannot
+   * halt to ask for room, so every attempt gets at least half of the largest response.
+   */
   #isResponseFull({ remainder, requester }: Entry, halt: Halt | undefined): boolean {
     const { bytes } = (remainder as Remainder).results
     const needed = halt?.reason === 'reply' ? halt.needed : 0
-    return bytes > 0 && bytes + needed >= this.#options.maxAllowances.of(requester).reply
+    return bytes > 0 && bytes + Math.max(needed, bytes) >= this.#options.maxAllowances.of(requester).reply
   }
 
   #giveUp(entry: Entry, response: GroupResponse): void {
@@ -206,7 +227,7 @@ export class Resends {
   }
 
   #laneOf(entry: Entry): Lane {
-    const key = (entry.remainder as Remainder).session || entry
+    const key = laneKeyOf((entry.remainder as Remainder).session, entry)
     const lane = this.#lanes.get(key) ?? new Lane()
     this.#lanes.set(key, lane)
     this.isEmpty = false
@@ -214,10 +235,10 @@ export class Resends {
   }
 
   #park(entry: Entry): Lane {
-    const { number, acknowledged, bytes } = entry.remainder as Remainder
+    const { acknowledged, bytes } = entry.remainder as Remainder
     const lane = this.#laneOf(entry)
     let at = lane.parked.length
-    while (at > 0 && ((lane.parked[at - 1] as Entry).remainder as Remainder).number > number) at--
+    while (at > 0 && rankOf(lane.parked[at - 1] as Entry) > rankOf(entry)) at--
     lane.parked.splice(at, 0, entry)
     lane.acknowledged = Math.max(lane.acknowledged, acknowledged)
     this.parkedBytes += bytes
