@@ -20,6 +20,7 @@ export const TYPES = ['hash', 'set', 'zset', 'list', 'stream'] as const
 export type TypeName = (typeof TYPES)[number]
 
 const HASH = TYPES.indexOf('hash')
+const SET = TYPES.indexOf('set')
 export const LIST: number = TYPES.indexOf('list')
 
 /** The trees of a collection, by their index in its type. Those that are missing are empty. */
@@ -33,11 +34,15 @@ export const ID_BYTES = 6
 export const TREE_HEADER_BYTES = 11
 
 /** A collection is stored inline up to this many entries and bytes, in all its trees. Each change copies them all. */
-export const MAX_INLINE_ENTRIES = 64
+const MAX_INLINE_ENTRIES = 64
 export const MAX_INLINE_BYTES = 3072
+/** Hashes and sets stay inline with more entries, because applications keep very many of them. */
+const MAX_INLINE_MEMBERS = 128
 
 /** What an entry adds to the logical size besides its bytes: its slot, and its share of nodes and free space. */
 const ENTRY_OVERHEAD = 8
+/** What each tree of a large collection adds to the logical size: its objects, and the array of its first leaf. */
+const TREE_OVERHEAD = 512
 
 export function isLarge(value: Uint8Array, start: number): boolean {
   return (value[start + 1] as number) >= IS_LARGE
@@ -118,6 +123,7 @@ export function writeRoot(type: number, extra: Uint8Array, trees: Trees): Span {
   let count = 0
   let size = 0
   let used = 0
+  let filled = 0
   for (let index = 0; index < trees.length; index++) {
     const root = trees[index]?.root
     if (root === undefined || root.count === 0) continue
@@ -126,15 +132,17 @@ export function writeRoot(type: number, extra: Uint8Array, trees: Trees): Span {
     count += root.count
     size += root.size
     used = index + 1
+    filled++
   }
-  const isInline = count <= MAX_INLINE_ENTRIES && size <= MAX_INLINE_BYTES
+  const maxCount = type === HASH || type === SET ? MAX_INLINE_MEMBERS : MAX_INLINE_ENTRIES
+  const isInline = count <= maxCount && size <= MAX_INLINE_BYTES
   const start = scratch.reserve(HEADER_BYTES + extra.length + (isInline ? used * TREE_HEADER_BYTES + size : ID_BYTES))
   const { bytes } = scratch
   bytes[start] = type
   bytes[start + 1] = extra.length | (isInline ? 0 : IS_LARGE)
   writeU32(bytes, start + SUM_AT, lo)
   writeU32(bytes, start + SUM_AT + 4, hi)
-  writeU48(bytes, start + SIZE_AT, HEADER_BYTES + size + ENTRY_OVERHEAD * count)
+  writeU48(bytes, start + SIZE_AT, HEADER_BYTES + size + ENTRY_OVERHEAD * count + (isInline ? 0 : TREE_OVERHEAD * filled))
   copyBytes(extra, 0, extra.length, bytes, start + HEADER_BYTES)
   let end = start + HEADER_BYTES + extra.length
   if (!isInline) return { bytes, start, end: end + ID_BYTES }
