@@ -26,8 +26,7 @@ import {
   TTL_BYTES,
   TtlKind,
 } from './commands.ts'
-import { readDataCommand } from './redis/data-command.ts'
-import type { DataCommand } from './redis/row.ts'
+import { type DataKeys, readDataKeys } from './redis/data-command.ts'
 import { isReserved, RESERVED_PREFIXES, reservedPrefixOf } from './reserved-keys.ts'
 import { declaredKeys, readScript, type SentScript, TextForm } from './script-command.ts'
 import { add, increment, readStep } from './strings.ts'
@@ -146,7 +145,7 @@ interface NamedKey {
 /** The keys that an item names. Not for scripts, which list their keys separately. */
 export function keysOf({ code, bytes, keyStart, keyEnd, end }: CheckedItem): readonly NamedKey[] {
   if (code === Code.collection) {
-    const { row, keys } = readDataCommand(bytes, keyStart, keyEnd, end) as DataCommand
+    const { row, keys } = readDataKeys(bytes, keyStart, keyEnd, end) as DataKeys
     return keys.map((key, at) => ({ key, isWritten: row.keys.isWritten(at, keys.length) }))
   }
   return [{ key: bytes.subarray(keyStart, keyEnd), isWritten: !(KINDS[code] as Kind).reads }]
@@ -260,14 +259,14 @@ function checkItem(bytes: Uint8Array, start: number, end: number, keys: Footprin
     if (!isUserName(latin1(bytes, keyStart, keyEnd))) throw bad('malformed user name')
     keys?.write(USERS_KEY)
   } else if (code === Code.script) checkScript(readScript(bytes, keyEnd, end), keys)
-  else if (code === Code.collection) checkDataCommand(readDataCommand(bytes, keyStart, keyEnd, end), keys)
+  else if (code === Code.collection) checkDataCommand(readDataKeys(bytes, keyStart, keyEnd, end), keys)
   else if (known.reads) keys?.read(bytes, keyStart, keyEnd)
   else keys?.write(bytes, keyStart, keyEnd)
   const floorKey = code === Code.increment ? reservedPrefixOf(bytes, keyStart, keyEnd) : null
   if (floorKey !== null) keys?.read(floorKey)
 }
 
-function checkDataCommand(command: DataCommand | null, footprint: FootprintBuilder | null): void {
+function checkDataCommand(command: DataKeys | null, footprint: FootprintBuilder | null): void {
   if (command === null) throw bad('malformed payload')
   const { row, keys, isWide } = command
   if (isWide && footprint !== null) {

@@ -60,11 +60,18 @@ function flagsOf(text: Uint8Array): readonly string[] | null {
 export class ScriptCache {
   readonly #bySha = new Map<string, CachedScript>()
   #bytes = 0
+  /** The script that was added last. Comparing a text with it is much faster than computing a SHA-1. */
+  #last: CachedScript | null = null
 
   add(source: Uint8Array): CachedScript {
-    const sha = createHash('sha1').update(source).digest('hex')
-    const known = this.find(sha)
-    if (known !== undefined) return known
+    const last = this.#last
+    const isLast = last !== null && Buffer.compare(last.text, source) === 0
+    const sha = isLast ? last.sha : createHash('sha1').update(source).digest('hex')
+    this.#last = this.find(sha) ?? this.#insert(sha, source)
+    return this.#last
+  }
+
+  #insert(sha: string, source: Uint8Array): CachedScript {
     const script = new CachedScript(sha, Uint8Array.from(source))
     this.#bySha.set(sha, script)
     this.#bytes += SCRIPT_ENTRY_BYTES + source.length

@@ -32,6 +32,8 @@ export class Leaf {
   bytes: Uint8Array
   /** The lowest offset that an entry or a gap occupies. */
   #low: number
+  /** Whether the entries are known to be in order and without gaps, as {@link load} leaves them. */
+  #isPacked = false
 
   constructor(bytes: Uint8Array, stamp: number) {
     this.stamp = stamp
@@ -73,6 +75,7 @@ export class Leaf {
   /** Stores an entry, which must fit into {@link free}. The caller then updates the count, the size and the sum. */
   insert(index: number, source: Uint8Array, start: number, end: number): void {
     const { bytes, count } = this
+    this.#isPacked &&= index === 0
     this.#low -= end - start
     copyBytes(source, start, end, bytes, this.#low)
     if (index < count) bytes.copyWithin(SLOT_BYTES * (index + 1), SLOT_BYTES * index, SLOT_BYTES * count)
@@ -82,6 +85,7 @@ export class Leaf {
   /** Removes an entry of `size` bytes. The caller then updates the count, the size and the sum. */
   remove(index: number, size: number): void {
     const { bytes, count } = this
+    this.#isPacked &&= index === 0
     if (this.startOf(index) === this.#low) this.#low += size
     if (index + 1 < count) bytes.copyWithin(SLOT_BYTES * index, SLOT_BYTES * (index + 1), SLOT_BYTES * count)
   }
@@ -89,6 +93,10 @@ export class Leaf {
   /** Writes the entries with the indexes `[from, to)` one after the other, and returns where they end. */
   pack(from: number, to: number, isKeyed: boolean, target: Uint8Array, at: number): number {
     const { bytes } = this
+    if (this.#isPacked && to - from === this.count) {
+      copyBytes(bytes, this.#low, bytes.length, target, at)
+      return at + bytes.length - this.#low
+    }
     let written = at
     // Entries that are adjacent already are copied together.
     let start = 0
@@ -117,6 +125,7 @@ export class Leaf {
       writeU16(bytes, SLOT_BYTES * count++, at)
     }
     this.count = count
+    this.#isPacked = true
   }
 
   /** Moves the entries, without gaps, to another array or within their own. Not for a leaf beyond the maximum size. */

@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto'
+import { fromLatin1 } from '../../consensus/execution/bytes.ts'
 import { BIT } from './bits.ts'
 import { CMSGPACK } from './cmsgpack.ts'
 import { decodeJson } from './json-decoder.ts'
@@ -125,7 +126,7 @@ export class ScriptHost {
       const type = stack.type(index)
       if (type === Type.string) args.push(stack.bytes(index))
       // A number keeps all its digits, which `tostring` would not.
-      else if (type === Type.number) args.push(Buffer.from(memory.numberText(stack.number(index), 17), 'latin1'))
+      else if (type === Type.number) args.push(fromLatin1(memory.numberText(stack.number(index), 17)))
       else return WRONG_ARGUMENT
       memory.spend((args[index - 1] as Uint8Array).length)
     }

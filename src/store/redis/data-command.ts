@@ -22,6 +22,20 @@ function rowInPayload(bytes: Uint8Array, payload: number): Row | undefined {
  * if it is malformed, or its row does not accept so many keys and arguments.
  */
 export function readDataCommand(bytes: Uint8Array, keyStart: number, keyEnd: number, end: number): DataCommand | null {
+  return read(bytes, keyStart, keyEnd, end, true)
+}
+
+/** The part of a data command that determines what it may access. */
+export type DataKeys = Pick<DataCommand, 'row' | 'keys' | 'isWide'>
+
+/** Validates an item exactly like {@link readDataCommand}, but saves the time of creating views of its arguments. */
+export function readDataKeys(bytes: Uint8Array, keyStart: number, keyEnd: number, end: number): DataKeys | null {
+  return read(bytes, keyStart, keyEnd, end, false)
+}
+
+const NO_ARGUMENTS: Uint8Array[] = []
+
+function read(bytes: Uint8Array, keyStart: number, keyEnd: number, end: number, hasArgs: boolean): DataCommand | null {
   const row = rowInPayload(bytes, keyEnd)
   if (row === undefined) return null
   const flags = bytes[keyEnd + FLAGS_AT] as number
@@ -29,21 +43,23 @@ export function readDataCommand(bytes: Uint8Array, keyStart: number, keyEnd: num
   const database = (flags & ~WIDE) >>> DATABASE_SHIFT
   let at = keyEnd + NAME_AT + row.name.length + 4
   if (at > end || (version !== 2 && version !== 3) || database >= DATABASES) return null
-  const keys = keyStart === keyEnd ? [] : [bytes.subarray(keyStart, keyEnd)]
+  // The constructor is faster than `subarray`, and never returns a Buffer, which would make the handlers polymorphic.
+  const { buffer, byteOffset } = bytes
+  const keys = keyStart === keyEnd ? [] : [new Uint8Array(buffer, byteOffset + keyStart, keyEnd - keyStart)]
   for (let left = readU32(bytes, at - 4); left > 0; left--) {
     const from = at + 2
     at = from + readU16(bytes, at)
     if (at > end || at === from || at - from > MAX_KEY_BYTES) return null
-    keys.push(bytes.subarray(from, at))
+    keys.push(new Uint8Array(buffer, byteOffset + from, at - from))
   }
-  const args = new Array<Uint8Array>(countArguments(bytes, at, end))
+  const count = countArguments(bytes, at, end)
+  if (count < 0 || !row.accepts(keys.length, count)) return null
+  const args = hasArgs ? new Array<Uint8Array>(count) : NO_ARGUMENTS
   for (let i = 0; i < args.length; i++) {
     const from = at + 4
     at = from + readU32(bytes, at)
-    if (at - from > MAX_VALUE_BYTES) return null
-    args[i] = bytes.subarray(from, at)
+    args[i] = new Uint8Array(buffer, byteOffset + from, at - from)
   }
-  if (at !== end || !row.accepts(keys.length, args.length)) return null
   return {
     row,
     keys,
@@ -57,9 +73,14 @@ export function readDataCommand(bytes: Uint8Array, keyStart: number, keyEnd: num
   }
 }
 
-/** Counting first lets the array of arguments be allocated once. */
+/** The number of arguments in `bytes[start, end)`; -1 if one is too long, or if they do not fill the range exactly. */
 function countArguments(bytes: Uint8Array, start: number, end: number): number {
   let count = 0
-  for (let at = start; at + 4 <= end; at += 4 + readU32(bytes, at)) count++
-  return count
+  let at = start
+  for (; at + 4 <= end; count++) {
+    const length = readU32(bytes, at)
+    if (length > MAX_VALUE_BYTES) return -1
+    at += 4 + length
+  }
+  return at === end ? count : -1
 }
