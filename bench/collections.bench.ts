@@ -3,7 +3,7 @@
  * million small entries while a checkpoint is being written: `npm run bench -- collections`.
  */
 import { ResultBuffer } from '../src/consensus/execution/result-buffer.ts'
-import { collectionCommand } from '../src/store/collection-command.ts'
+import { dataCommand } from '../src/store/data-command.ts'
 import { KeyValueMachine } from '../src/store/key-value.ts'
 import { Alone } from '../test/server/redis/alone.ts'
 import { type Run, runPart, type Step } from './part.ts'
@@ -131,7 +131,7 @@ function applyCost(make: (i: number) => readonly [string, ...string[]], count: n
   const pass = () => {
     const commands = Array.from({ length: count }, (_, i) => {
       const [name, ...args] = make(i)
-      const command = collectionCommand(name, ['key'], args, 2)
+      const command = dataCommand(name, ['key'], args, 2)
       store.stamp(command, 0, command.length, Date.now)
       return command
     })

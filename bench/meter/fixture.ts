@@ -2,8 +2,8 @@ import { type Allowance, NO_LIMITS } from '../../src/consensus/execution/allowan
 import { fromLatin1 } from '../../src/consensus/execution/bytes.ts'
 import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
 import { KeyValueStore } from '../../src/server/redis/store.ts'
-import { collectionCommand } from '../../src/store/collection-command.ts'
 import { MAX_VALUE_BYTES, sequenceCommand } from '../../src/store/commands.ts'
+import { dataCommand } from '../../src/store/data-command.ts'
 import { Arguments, ReplyError } from '../../src/store/redis/arguments.ts'
 import { type Row, takes } from '../../src/store/redis/row.ts'
 import { scriptCommand, wideScript } from '../../src/store/script-command.ts'
@@ -49,7 +49,7 @@ export class Fixture {
 
   constructor(type: string, shape: Shape) {
     const fill = FILLS[type] as (typeof FILLS)[string]
-    const run: Run = (name, key, ...args) => void this.apply(this.#stamped(collectionCommand(name, [key], args)))
+    const run: Run = (name, key, ...args) => void this.apply(this.#stamped(dataCommand(name, [key], args)))
     for (let at = 0; at < shape.count; at++) {
       fill(run, 'key', shape, at)
       if (at < shape.count / 2) fill(run, 'other', shape, at)
@@ -91,7 +91,7 @@ export class Fixture {
     if (!takes(row, call.args.length)) return null
     try {
       const bound = row.keys.bind(call, 0)
-      return this.#stamped(collectionCommand(row.name, bound.keys, bound.args, 2, bound.isWide))
+      return this.#stamped(dataCommand(row.name, bound.keys, bound.args, 2, bound.isWide))
     } catch (error) {
       if (error instanceof ReplyError) return null
       throw error

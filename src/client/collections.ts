@@ -1,8 +1,8 @@
 import { CommandError, EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { built } from '../consensus/execution/arguments.ts'
 import { done, utf8 } from '../store/calls.ts'
-import { collectionCommand } from '../store/collection-command.ts'
 import type { Bytes } from '../store/commands.ts'
+import { dataCommand } from '../store/data-command.ts'
 
 /** The part of the client that collections use. */
 interface Store {
@@ -40,7 +40,7 @@ abstract class Collection {
 
   async #ask(name: string, args: readonly (Bytes | number)[], reads: boolean): Promise<Reply> {
     const given = args.map((arg) => (typeof arg === 'number' ? numberText(arg) : arg))
-    const command = built(() => collectionCommand(name, [this.#key], given))
+    const command = built(() => dataCommand(name, [this.#key], given))
     return new ReplyReader(done(await this.#store.execute(command, { reads })).value).next()
   }
 }

@@ -37,7 +37,7 @@ export const ResultOutcome = {
   /** A script was sent by its SHA-1, and the store does not have its source. The effects are those of `undeclared`. */
   unknownScript: 10,
   /**
-   * A script or a collection command needs the agreed time, and the replica that received it did not know the time.
+   * A script or a data command needs the agreed time, and the replica that received it did not know the time.
    * Nothing was changed, and a transaction or sequence that contains the command is rolled back.
    */
   noTime: 11,

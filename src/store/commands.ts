@@ -29,7 +29,7 @@ import { writeU16, writeU32, writeU64 } from '../consensus/execution/bytes.ts'
  * | expire | TTL, u8 {@link OnlyIfExpiry} |
  * | stat | u8 {@link StatFlag} |
  * | script (without a key) | see script-command.ts |
- * | collection (any Redis data command) | a seed; for the rest see collection-command.ts |
+ * | data (any Redis data command) | a seed; for the rest see data-command.ts |
  *
  * A seed is 8 random bytes, which the replica also fills in.
  *
@@ -58,7 +58,7 @@ export const Code = {
   expire: 33,
   stat: 35,
   script: 36,
-  collection: 38,
+  data: 38,
 } as const
 export type Code = (typeof Code)[keyof typeof Code]
 
@@ -74,12 +74,12 @@ export function isTimed(code: number): boolean {
 
 /** Whether an item must have a key. A script has a list of keys instead, and a data command may have none. */
 export function hasKey(code: number): boolean {
-  return code !== Code.script && code !== Code.collection
+  return code !== Code.script && code !== Code.data
 }
 
 /** Whether a seed follows the time. */
 export function isSeeded(code: number): boolean {
-  return code === Code.collection || code === Code.script
+  return code === Code.data || code === Code.script
 }
 
 /** Whether the command contains other items. */

@@ -13,13 +13,13 @@ import type {
 } from '../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
 import { COMMAND_KEYS, COMMAND_NAME, IS_KEY_VALUE_STORE } from '../consensus/execution/traits.ts'
-import { collectionCommand } from './collection-command.ts'
 import { fieldsDue, progressOf, sizeOf, type TypeName, typeAt } from './collections/collection.ts'
 import { undeliveredOf } from './collections/consumer-group.ts'
 import { MAX_REMOVED } from './collections/field-ttls.ts'
 import { useHashKey } from './collections/members.ts'
 import { nextFieldExpiry } from './collections/storage.ts'
 import { Code, ITEM_HEADER_BYTES, isList, isUserCommand } from './commands.ts'
+import { dataCommand } from './data-command.ts'
 import { KeyQueries } from './key-queries.ts'
 import { KeyWatch, type WatchedKey } from './key-watches.ts'
 import { AllowanceExceeded, meter } from './meter.ts'
@@ -34,7 +34,7 @@ import {
   stampCommand,
 } from './operations.ts'
 import { Arguments } from './redis/arguments.ts'
-import { readDataCommand, rowAt } from './redis/data-command.ts'
+import { readDataCommand, rowAt } from './redis/decoding.ts'
 import { applyScript, type ScriptRunner } from './script.ts'
 import { declaredKeys, readScript, type SentScript } from './script-command.ts'
 import { ScriptTexts } from './script-texts.ts'
@@ -85,7 +85,7 @@ export class KeyValueMachine implements StateMachine {
 
   [COMMAND_NAME](bytes: Uint8Array, start: number): string | undefined {
     const code = bytes[start]
-    if (code !== Code.collection) return Object.entries(Code).find(([, value]) => value === code)?.[0]
+    if (code !== Code.data) return Object.entries(Code).find(([, value]) => value === code)?.[0]
     return rowAt(bytes, start)?.name
   }
 
@@ -188,7 +188,7 @@ export class KeyValueMachine implements StateMachine {
     const onlyDeletes = isDeletion(bytes, start, end)
     const allowance = onlyDeletes ? NO_LIMITS : result.allowance
     useHashKey(this.#table.hashKey)
-    meter.begin(allowance, bytes[start] === Code.collection)
+    meter.begin(allowance, bytes[start] === Code.data)
     try {
       if (isUserCommand(bytes[start] as number)) this.users.apply(bytes, start, end, result)
       else if (onlyDeletes || needsNoUndoLog(bytes[start] as number, end - start, allowance)) {
@@ -312,7 +312,7 @@ export class KeyValueMachine implements StateMachine {
  */
 function isDeletion(bytes: Uint8Array, start: number, end: number): boolean {
   const code = bytes[start]
-  if (code !== Code.collection) return code === Code.delete || code === Code.deleteExpired
+  if (code !== Code.data) return code === Code.delete || code === Code.deleteExpired
   const row = rowAt(bytes, start)
   if (row?.deletesIf === undefined) return row?.onlyDeletes === true
   const keyStart = start + ITEM_HEADER_BYTES
@@ -365,7 +365,7 @@ const RESERVED = Uint8Array.of(0xfe, 0xff, 0xff, 0xff)
 const EXPIRE_FIELDS = 'hlapse'
 
 function expireFieldsCommand(key: Uint8Array, timeMs: number, ...options: readonly string[]): Uint8Array {
-  return collectionCommand(EXPIRE_FIELDS, [key], [String(Math.floor(timeMs)), ...options])
+  return dataCommand(EXPIRE_FIELDS, [key], [String(Math.floor(timeMs)), ...options])
 }
 
 /** Builds the commands that delete expired keys and hash fields. */
@@ -420,7 +420,7 @@ class KeyExpiries implements MachineExpiries {
   }
 
   isExpireCommand(bytes: Uint8Array, start: number): boolean {
-    if (bytes[start] !== Code.collection) return bytes[start] === Code.deleteExpired
+    if (bytes[start] !== Code.data) return bytes[start] === Code.deleteExpired
     return rowAt(bytes, start)?.name === EXPIRE_FIELDS
   }
 

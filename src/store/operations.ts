@@ -2,7 +2,7 @@ import type { FootprintBuilder } from '../consensus/engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { equalBytes, latin1, readU16, readU32, writeU32, writeU64 } from '../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
-import { applyCollection } from './collections/apply.ts'
+import { applyDataCommand } from './collections/apply.ts'
 import { type Item, type ItemRange, ResultOutcome, writeOutcome, writeValueResult } from './command-results.ts'
 import {
   ABSENT,
@@ -26,7 +26,7 @@ import {
   TTL_BYTES,
   TtlKind,
 } from './commands.ts'
-import { type DataKeys, readDataKeys } from './redis/data-command.ts'
+import { type DataKeys, readDataKeys } from './redis/decoding.ts'
 import { isReserved, RESERVED_PREFIXES, reservedPrefixOf } from './reserved-keys.ts'
 import { declaredKeys, readScript, type SentScript, TextForm } from './script-command.ts'
 import { add, increment, readStep } from './strings.ts'
@@ -87,7 +87,7 @@ const KINDS: { readonly [code: number]: Kind } = {
   [Code.expire]: kind({ minBytes: TTL_BYTES + 1, isValid: hasValidTtl, apply: expire }),
   [Code.stat]: kind({ minBytes: TIME_BYTES + 1, reads: true, apply: stat }),
   [Code.script]: kind({ extraBytes: ANY }),
-  [Code.collection]: kind({ extraBytes: ANY }),
+  [Code.data]: kind({ extraBytes: ANY }),
 }
 
 function isComparison(bytes: Uint8Array, start: number, end: number): boolean {
@@ -144,7 +144,7 @@ interface NamedKey {
 
 /** The keys that an item names. Not for scripts, which list their keys separately. */
 export function keysOf({ code, bytes, keyStart, keyEnd, end }: CheckedItem): readonly NamedKey[] {
-  if (code === Code.collection) {
+  if (code === Code.data) {
     const { row, keys } = readDataKeys(bytes, keyStart, keyEnd, end) as DataKeys
     return keys.map((key, at) => ({ key, isWritten: row.keys.isWritten(at, keys.length) }))
   }
@@ -166,7 +166,7 @@ export function applyOperation(
   const keyStart = start + ITEM_HEADER_BYTES
   const keyLength = readU16(bytes, start + 2)
   const keyEnd = keyStart + keyLength
-  if (code === Code.collection) return applyCollection(keys, { bytes, keyStart, keyEnd, end }, result)
+  if (code === Code.data) return applyDataCommand(keys, { bytes, keyStart, keyEnd, end }, result)
   const isKey = keyLength > 0 && keyLength <= MAX_KEY_BYTES
   if (keyEnd > end || !isKey) return writeOutcome(ResultOutcome.invalid, result)
   const table = keys.tableFor(bytes, keyStart, keyEnd)
@@ -259,7 +259,7 @@ function checkItem(bytes: Uint8Array, start: number, end: number, keys: Footprin
     if (!isUserName(latin1(bytes, keyStart, keyEnd))) throw bad('malformed user name')
     keys?.write(USERS_KEY)
   } else if (code === Code.script) checkScript(readScript(bytes, keyEnd, end), keys)
-  else if (code === Code.collection) checkDataCommand(readDataKeys(bytes, keyStart, keyEnd, end), keys)
+  else if (code === Code.data) checkDataCommand(readDataKeys(bytes, keyStart, keyEnd, end), keys)
   else if (known.reads) keys?.read(bytes, keyStart, keyEnd)
   else keys?.write(bytes, keyStart, keyEnd)
   const floorKey = code === Code.increment ? reservedPrefixOf(bytes, keyStart, keyEnd) : null
@@ -369,7 +369,7 @@ function stampItem(
 }
 
 /**
- * Whether a timed item is known to need the time before it runs. Scripts and collection commands find that out when
+ * Whether a timed item is known to need the time before it runs. Scripts and data commands find that out when
  * they are applied (`ResultOutcome.noTime`).
  *
  * @param first the byte of its payload that follows the time

@@ -2,7 +2,7 @@ import { latin1, readU16 } from '../consensus/execution/bytes.ts'
 import { Code, EXPECTED_BYTES, isUserCommand } from './commands.ts'
 import { type CheckedItem, checkCommand, itemsOf, keysOf } from './operations.ts'
 import { PAGE_HEADER_BYTES, Query, SCAN_HEADER_BYTES } from './queries.ts'
-import { readDataCommand } from './redis/data-command.ts'
+import { readDataCommand } from './redis/decoding.ts'
 import type { BoundArguments } from './redis/key-specs.ts'
 import type { DataCommand, Row } from './redis/row.ts'
 import { Role, type Roles } from './roles.ts'
@@ -43,7 +43,7 @@ function mayDoItem(roles: Roles, item: CheckedItem, users: Users | null): boolea
     const given = code === Code.putUser ? readUser(bytes, keyEnd + EXPECTED_BYTES, end)?.roles : undefined
     return [present?.roles, given].every((others) => others === undefined || roles.manages(others))
   }
-  if (code === Code.collection) {
+  if (code === Code.data) {
     const command = readDataCommand(bytes, keyStart, keyEnd, end) as DataCommand
     return mayAccess(roles, command.row, command)
   }

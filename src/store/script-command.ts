@@ -1,7 +1,7 @@
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { readU16, readU32, readU64, writeU16, writeU32 } from '../consensus/execution/bytes.ts'
-import { allocate } from './collection-command.ts'
 import { Code, EMPTY, ITEM_HEADER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES, SEED_BYTES, TIME_BYTES } from './commands.ts'
+import { allocate } from './data-command.ts'
 import { type Roles, readRoles } from './roles.ts'
 
 /**

@@ -8,9 +8,9 @@ import type { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.t
 import type { Consistency, GroupResponse } from '../../src/consensus/node/requests.ts'
 import { rolledOver } from '../../src/consensus/protocol/membership.ts'
 import { done } from '../../src/store/calls.ts'
-import { collectionCommand } from '../../src/store/collection-command.ts'
 import { readResult, remainingMs } from '../../src/store/command-results.ts'
 import { getCommand, putCommand, statCommand } from '../../src/store/commands.ts'
+import { dataCommand } from '../../src/store/data-command.ts'
 import { setCommand } from '../../src/store/string-commands.ts'
 import { quietOptions } from '../simulator/quiet.ts'
 import { World } from '../simulator/world.ts'
@@ -78,7 +78,7 @@ test('requests that need the time wait for it after a start, and later writes st
   const [, , two] = world.replicas as [Replica, Replica, Replica]
   await reached(world, () => two.ready, 'bootstrapped')
   assert.not.ok(knowsTime(two))
-  const commands = [withTtl('k', 'first'), putCommand('k', 'second'), collectionCommand('xadd', ['s'], ['*', 'f', 'v'])]
+  const commands = [withTtl('k', 'first'), putCommand('k', 'second'), dataCommand('xadd', ['s'], ['*', 'f', 'v'])]
   const outcomes = await settled(world, Promise.all(commands.map((command) => send(two, command))))
   assert.equal(outcomes, ['done', 'done', 'done'])
   assert.is(valueAt(two, 'k'), 'second')
@@ -93,7 +93,7 @@ test('no request fails for lack of the time while the epoch changes', async () =
   void rollOver(zero)
   for (let after = 0; after < 30; after += Number(one.epoch === 1 && one.ready)) {
     assert.ok(world.time.now < 5000, 'the next epoch begins')
-    outcomes.push(send(one, withTtl('k')), send(one, collectionCommand('xadd', ['s'], ['*', 'f', 'v'])))
+    outcomes.push(send(one, withTtl('k')), send(one, dataCommand('xadd', ['s'], ['*', 'f', 'v'])))
     outcomes.push(send(one, statCommand('k'), 'linearizable'))
     await world.run(8)
   }
@@ -131,7 +131,7 @@ test('after the hold, what may need the time is refused for a few seconds, and a
   const world = started(210)
   const [zero] = world.replicas as [Replica]
   await reached(world, () => zero.ready, 'bootstrapped')
-  const hset = () => settled(world, send(zero, collectionCommand('hset', ['h'], ['f', 'v'])))
+  const hset = () => settled(world, send(zero, dataCommand('hset', ['h'], ['f', 'v'])))
   assert.equal([await hset(), await hset()], ['clock', 'clock'])
   assert.is(await settled(world, send(zero, putCommand('k', 'v'))), 'done')
   await world.run(REFUSAL_MS)
@@ -158,7 +158,7 @@ test('each time a replica loses the time, it refuses XADD * so that clients can 
   await reached(world, () => world.isAtRest() && world.replicas.every(knowsTime), 'bootstrapped')
   const { requests, member } = zero.runner as EpochRunner
   const xadd = async () => {
-    const group = encodeGroup([getCommand(`~${++names}`), collectionCommand('xadd', ['s'], ['*', 'f', 'v'])])
+    const group = encodeGroup([getCommand(`~${++names}`), dataCommand('xadd', ['s'], ['*', 'f', 'v'])])
     const response = await settled(world, new Promise<GroupResponse>((respond) => requests.read(group, 'log', respond)))
     return response.outcome === 'done' ? 'proposed' : `${response.outcome}: ${response.code}`
   }
@@ -187,14 +187,14 @@ test('a replica without a quorum responds to min reads at once, although it cann
   const world = started()
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   await reached(world, () => world.isAtRest() && world.replicas.every(knowsTime), 'bootstrapped')
-  await settled(world, send(zero, collectionCommand('hset', ['h'], ['f', 'v'])))
+  await settled(world, send(zero, dataCommand('hset', ['h'], ['f', 'v'])))
   const { requests } = zero.runner as EpochRunner
   const { token } = requests
   one.crash()
   two.crash()
   await reached(world, () => !zero.ready && !knowsTime(zero), 'the quorum is lost')
   const sinceMs = world.time.now
-  const group = encodeGroup([collectionCommand('hget', ['h'], ['f'])])
+  const group = encodeGroup([dataCommand('hget', ['h'], ['f'])])
   const { outcome } = await settled(
     world,
     new Promise<GroupResponse>((respond) => requests.read(group, 'min', respond, token)),

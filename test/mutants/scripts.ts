@@ -74,12 +74,12 @@ export const SCRIPTS: readonly Mutant[] = [
   },
   {
     name: 'a command on all keys interferes with them only if its client says so',
-    patches: [{ file: 'store/redis/data-command.ts', from: ' || row.keys.all !== null', to: '' }],
+    patches: [{ file: 'store/redis/decoding.ts', from: ' || row.keys.all !== null', to: '' }],
     hunter: { by: 'test', file: 'store/command-table.test.ts' },
   },
   {
     name: 'a handler runs with fewer arguments than its row needs',
-    patches: [{ file: 'store/redis/data-command.ts', from: ' || !row.accepts(keys.length, args.length)', to: '' }],
+    patches: [{ file: 'store/redis/decoding.ts', from: ' || !row.accepts(keys.length, count)', to: '' }],
     hunter: { by: 'test', file: 'store/command-table.test.ts' },
   },
   {

@@ -1,5 +1,5 @@
-import { collectionCommand } from '../../src/store/collection-command.ts'
 import { ResultOutcome, readResult } from '../../src/store/command-results.ts'
+import { dataCommand } from '../../src/store/data-command.ts'
 import { wideScript } from '../../src/store/script-command.ts'
 import type { Random } from '../support/random.ts'
 import { replyOf, script } from './scripts.ts'
@@ -22,13 +22,13 @@ export class Jobs implements KeyWorkload {
     const count = 1 + random.below(60)
     if (random.chance(0.5)) return this.#add(Array.from({ length: count }, (_, i) => `${unique}/${i}`))
     this.#open += count
-    const take = collectionCommand('rpop', [QUEUE], [String(count)], 2)
+    const take = dataCommand('rpop', [QUEUE], [String(count)], 2)
     return this.#take(random.chance(0.7) ? take : script(TAKE, [QUEUE], [String(count), '~workers']), count)
   }
 
   #add(jobs: readonly string[]): Step {
     return {
-      command: collectionCommand('lpush', [QUEUE], jobs, 2),
+      command: dataCommand('lpush', [QUEUE], jobs, 2),
       onResult: () => {
         for (const job of jobs) this.#accepted.add(job)
         return null
@@ -56,7 +56,7 @@ export class Jobs implements KeyWorkload {
 
   last(): Step {
     return {
-      command: collectionCommand('lrange', [QUEUE], ['0', '-1'], 2),
+      command: dataCommand('lrange', [QUEUE], ['0', '-1'], 2),
       onResult: (result) => {
         const left = new Set(jobsIn(result))
         const again = [...left].filter((job) => this.#taken.has(job))

@@ -1,6 +1,6 @@
-import { collectionCommand } from '../../src/store/collection-command.ts'
 import { readStat, readTransactionResult } from '../../src/store/command-results.ts'
 import { incrementCommand, putCommand, sequenceCommand, statCommand } from '../../src/store/commands.ts'
+import { dataCommand } from '../../src/store/data-command.ts'
 import { expireCommand, setCommand } from '../../src/store/string-commands.ts'
 import {
   appendCommand,
@@ -68,7 +68,7 @@ function drawCollection(random: Random, key: string, other: string, unique: stri
     () => ['xgroup|create', ['group', '0', 'MKSTREAM']],
     () => ['xreadgroup', ['GROUP', 'group', `consumer ${random.below(3)}`, 'COUNT', '5', 'STREAMS', '>']],
   ])()
-  return collectionCommand(name, keys, args)
+  return dataCommand(name, keys, args)
 }
 
 /** Draws a command on the keys of {@link MixedCommands}. Its result has no invariant. */

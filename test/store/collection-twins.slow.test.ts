@@ -2,10 +2,10 @@ import * as assert from 'uvu/assert'
 import { ErrorCode } from '../../src/consensus/errors.ts'
 import { NO_LIMITS } from '../../src/consensus/execution/allowance.ts'
 import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
-import { collectionCommand } from '../../src/store/collection-command.ts'
 import { Collection, collectionAt, sizeOf } from '../../src/store/collections/collection.ts'
 import { entryOf } from '../../src/store/collections/entries.ts'
 import { sequenceCommand } from '../../src/store/commands.ts'
+import { dataCommand } from '../../src/store/data-command.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
 import { meter } from '../../src/store/meter.ts'
 import { Table } from '../../src/store/table.ts'
@@ -72,7 +72,7 @@ function drawCommand(random: Random): Uint8Array {
     () => (random.chance(0.03) ? ['flushall', []] : random.chance(0.3) ? ['del', [any()]] : ['persist', [any()]]),
   ]
   const [name, keys, ...args] = random.pick(choices)()
-  return collectionCommand(name, keys, args)
+  return dataCommand(name, keys, args)
 }
 
 type Key = () => string
@@ -153,8 +153,8 @@ test('an incremental snapshot has the state at its start, whatever is changed or
   const filler = Array.from({ length: 2000 }, (_, i) => `${i}`.padEnd(100))
   const rounds = 25
   for (let round = 0; round < rounds; round++) {
-    run(store, collectionCommand('ltrim', ['l0'], ['0', '100']))
-    run(store, collectionCommand('rpush', ['l0'], filler))
+    run(store, dataCommand('ltrim', ['l0'], ['0', '100']))
+    run(store, dataCommand('rpush', ['l0'], filler))
     const expected = bytesOf(store)
     const change = () => {
       const allowance = random.chance(0.3) ? { ...NO_LIMITS, work: random.below(50_000) } : NO_LIMITS
@@ -178,9 +178,9 @@ test('an incremental snapshot has the state at its start, whatever is changed or
 test('a huge collection is written and restored in small steps, and is in no snapshot once it is deleted', () => {
   const store = new KeyValueMachine()
   const elements = Array.from({ length: 1000 }, (_, i) => `${i}`.padEnd(100))
-  for (let i = 0; i < 50; i++) run(store, collectionCommand('rpush', ['list'], elements))
+  for (let i = 0; i < 50; i++) run(store, dataCommand('rpush', ['list'], elements))
   const snapshot = store.capture()
-  run(store, collectionCommand('del', ['list']))
+  run(store, dataCommand('del', ['list']))
   assert.ok(snapshot.waitingBytes < 1000, `${snapshot.waitingBytes} bytes were copied`)
   const chunks = [...snapshot.chunks]
   assert.ok(chunks.every(({ length }) => length < 128 << 10))
@@ -194,8 +194,8 @@ test('a huge collection is written and restored in small steps, and is in no sna
 
 test('a snapshot with any byte of a collection changed is refused', () => {
   const store = new KeyValueMachine()
-  run(store, collectionCommand('hset', ['small'], ['field', 'value', 'other', '']))
-  run(store, collectionCommand('rpush', ['large'], new Array(70).fill('e')))
+  run(store, dataCommand('hset', ['small'], ['field', 'value', 'other', '']))
+  run(store, dataCommand('rpush', ['large'], new Array(70).fill('e')))
   const bytes = bytesOf(store)
   for (let at = 0; at < bytes.length; at++) {
     for (const bit of [1, 0x80]) {
@@ -207,12 +207,10 @@ test('a snapshot with any byte of a collection changed is refused', () => {
 
 test('a transaction that changes a small collection very often retains few of its records', () => {
   const store = new KeyValueMachine()
-  run(store, collectionCommand('hset', ['a'], ['data', 'x'.repeat(2500)]))
-  run(store, collectionCommand('copy', ['a', 'b']))
+  run(store, dataCommand('hset', ['a'], ['data', 'x'.repeat(2500)]))
+  run(store, dataCommand('copy', ['a', 'b']))
   const before = store.allocatedBytes
-  const changes = Array.from({ length: 1000 }, (_, i) =>
-    collectionCommand('hincrby', ['ab'[i % 2] as string], ['n', '1']),
-  )
+  const changes = Array.from({ length: 1000 }, (_, i) => dataCommand('hincrby', ['ab'[i % 2] as string], ['n', '1']))
   const command = sequenceCommand(changes)
   store.stamp(command, 0, command.length, () => NOW_MS)
   assert.match(run(store, command), ':500\r\n')
@@ -237,8 +235,8 @@ test('a nested attempt that fails keeps what the attempt around it has done to t
 test('a range of millions of bytes is removed with little work and memory', () => {
   const store = new KeyValueMachine()
   const elements = Array.from({ length: 1000 }, (_, i) => `element ${i}`)
-  for (let i = 0; i < 200; i++) run(store, collectionCommand('rpush', ['list'], elements))
-  const trim = sequenceCommand([collectionCommand('ltrim', ['list'], ['100000', '100009'])])
+  for (let i = 0; i < 200; i++) run(store, dataCommand('rpush', ['list'], elements))
+  const trim = sequenceCommand([dataCommand('ltrim', ['list'], ['100000', '100009'])])
   run(store, trim, { ...NO_LIMITS, work: 5e6, memory: 100_000 })
   assert.is(store.sizeOf(Buffer.from('list'), 'list'), 10)
 })

@@ -2,8 +2,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { hashed, hashKey } from '../../src/consensus/engine/footprint.ts'
 import { loadEngine } from '../../src/consensus/engine/index.ts'
-import { collectionCommand } from '../../src/store/collection-command.ts'
 import { putCommand } from '../../src/store/commands.ts'
+import { dataCommand } from '../../src/store/data-command.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
 import { Records } from '../../src/store/records.ts'
 import { apply } from '../support/apply.ts'
@@ -98,8 +98,8 @@ test('inserting and restoring them takes a linear number of comparisons', () => 
 
 test('as members of a set, they do not share a scan cursor', () => {
   const store = newStore()
-  for (let at = 0; at < COUNT; at += 256) apply(store, collectionCommand('sadd', ['set'], KEYS.slice(at, at + 256)))
-  const reply = apply(store, collectionCommand('sscan', ['set'], ['0', 'COUNT', '10']))
+  for (let at = 0; at < COUNT; at += 256) apply(store, dataCommand('sadd', ['set'], KEYS.slice(at, at + 256)))
+  const reply = apply(store, dataCommand('sscan', ['set'], ['0', 'COUNT', '10']))
   assert.ok(reply.length < 20 * 8 * BLOCKS, `one step returned ${reply.length} bytes`)
 })
 

@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { EVERYTHING, FootprintBuilder } from '../../src/consensus/engine/footprint.ts'
-import { collectionCommand } from '../../src/store/collection-command.ts'
 import { Code, MAX_KEY_BYTES } from '../../src/store/commands.ts'
+import { dataCommand } from '../../src/store/data-command.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
 import { mayDo } from '../../src/store/permission.ts'
 import { parseInteger } from '../../src/store/redis/arguments.ts'
@@ -47,16 +47,16 @@ test('the Redis port sends plain GET, SET and DEL as compact opcodes', () => {
   const codes: (number | undefined)[] = []
   store.onCommand = ([code]) => void codes.push(code)
   new Alone(store).say('set k v; get k; del k; set k v nx; del k l')
-  assert.equal(codes, [Code.put, Code.get, Code.delete, Code.collection, Code.collection])
+  assert.equal(codes, [Code.put, Code.get, Code.delete, Code.data, Code.data])
 })
 
 test('a command with fewer keys or arguments than its row needs is refused', () => {
   const commands = [
-    collectionCommand('lmove', ['a'], ['LEFT', 'LEFT']),
-    collectionCommand('get', [], ['a']),
-    collectionCommand('set', ['a']),
-    collectionCommand('flushall', ['a']),
-    collectionCommand('no such row', ['a']),
+    dataCommand('lmove', ['a'], ['LEFT', 'LEFT']),
+    dataCommand('get', [], ['a']),
+    dataCommand('set', ['a']),
+    dataCommand('flushall', ['a']),
+    dataCommand('no such row', ['a']),
   ]
   for (const command of commands) throws(() => footprint(new KeyValueMachine(), command), 'bad_command')
 })
@@ -67,7 +67,7 @@ test('a command on all keys interferes with everything and needs a role on all k
     ['dbsize', 'read', 'admin:a'],
     ['randomkey', 'read', 'admin:a'],
   ] as const) {
-    const command = collectionCommand(name, [], [], 3, false)
+    const command = dataCommand(name, [], [], 3, false)
     const keys = new FootprintBuilder()
     footprint(new KeyValueMachine(), command, keys)
     assert.is(keys.take()[0], EVERYTHING, name)

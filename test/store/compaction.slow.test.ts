@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ChunkReader } from '../../src/consensus/execution/chunks.ts'
-import { collectionCommand } from '../../src/store/collection-command.ts'
 import { deleteCommand, putCommand } from '../../src/store/commands.ts'
+import { dataCommand } from '../../src/store/data-command.ts'
 import { POSITIONS } from '../../src/store/hash-index.ts'
 import { KeyOrder } from '../../src/store/key-order.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
@@ -154,7 +154,7 @@ test('a store whose collections move during a snapshot behaves like one that nev
   const both = (command: Uint8Array) => assert.equal(apply(store, command), apply(twin, command))
   const add = (i: number, count: number) =>
     both(
-      collectionCommand(
+      dataCommand(
         'sadd',
         [`set ${i % 60}`],
         Array.from({ length: count }, (_, at) => `${i}/${at}`),
@@ -176,7 +176,7 @@ test('a store whose collections move during a snapshot behaves like one that nev
   }
   assert.ok(store.allocatedBytes < twin.allocatedBytes / 3)
   assert.equal([store.stateHash(), store.liveBytes], [twin.stateHash(), twin.liveBytes])
-  for (let i = 0; i < 60; i++) both(collectionCommand('smembers', [`set ${i}`]))
+  for (let i = 0; i < 60; i++) both(dataCommand('smembers', [`set ${i}`]))
   for (let step = snapshot.next(); step.done !== true; step = snapshot.next()) chunks.push(step.value)
   twin.restore(chunks)
   assert.is(twin.stateHash(), hash)

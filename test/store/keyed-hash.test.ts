@@ -3,9 +3,9 @@ import * as assert from 'uvu/assert'
 import { UNLIMITED } from '../../src/consensus/execution/batch-execution.ts'
 import { LearnerExecutor } from '../../src/consensus/execution/executor.ts'
 import { encodeHashKey } from '../../src/consensus/execution/groups.ts'
-import { collectionCommand } from '../../src/store/collection-command.ts'
 import { readResult } from '../../src/store/command-results.ts'
 import { getCommand, putCommand } from '../../src/store/commands.ts'
+import { dataCommand } from '../../src/store/data-command.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
 import { keyedHash } from '../../src/store/keyed-hash.ts'
 import { Table } from '../../src/store/table.ts'
@@ -34,12 +34,11 @@ const NAMES = Array.from({ length: 50 }, (_, i) => `name ${i}`)
 function storeWithKey(lo: number): KeyValueMachine {
   const store = new KeyValueMachine()
   store.hashing.setKey(lo, 7)
-  apply(store, collectionCommand('sadd', ['set'], NAMES))
+  apply(store, dataCommand('sadd', ['set'], NAMES))
   return store
 }
 
-const membersOf = (store: KeyValueMachine) =>
-  text(apply(store, collectionCommand('sscan', ['set'], ['0', 'COUNT', '99'])))
+const membersOf = (store: KeyValueMachine) => text(apply(store, dataCommand('sscan', ['set'], ['0', 'COUNT', '99'])))
 
 test('the order of members depends on the hash key, and both kinds of snapshot keep the key', () => {
   const [store, other] = [storeWithKey(1), storeWithKey(2)]
@@ -48,7 +47,7 @@ test('the order of members depends on the hash key, and both kinds of snapshot k
     const restored = storeWithKey(2)
     restored.restore(chunks)
     assert.is(membersOf(restored), membersOf(store))
-    assert.match(text(apply(restored, collectionCommand('sadd', ['set'], NAMES))), ':0')
+    assert.match(text(apply(restored, dataCommand('sadd', ['set'], NAMES))), ':0')
   }
 })
 
@@ -59,7 +58,7 @@ test('the first hash key that executes wins', () => {
     executor.begin(0, encodeHashKey(lo, 7))
     executor.resume(UNLIMITED)
   }
-  apply(machine, collectionCommand('sadd', ['set'], NAMES))
+  apply(machine, dataCommand('sadd', ['set'], NAMES))
   assert.is(membersOf(machine), membersOf(storeWithKey(1)))
 })
 

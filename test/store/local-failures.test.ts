@@ -5,9 +5,9 @@ import { ChunkWriter } from '../../src/consensus/execution/chunks.ts'
 import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
 import { TABLE } from '../../src/server/redis/commands/index.ts'
 import { KeyValueStore } from '../../src/server/redis/store.ts'
-import { collectionCommand } from '../../src/store/collection-command.ts'
 import { ReplyWriter } from '../../src/store/collections/reply-writer.ts'
 import { deleteCommand, getCommand, putCommand, sequenceCommand } from '../../src/store/commands.ts'
+import { dataCommand } from '../../src/store/data-command.ts'
 import { jsonCall } from '../../src/store/json/call.ts'
 import { jsonMachine } from '../../src/store/json/machine.ts'
 import { scriptCommand } from '../../src/store/script-command.ts'
@@ -127,7 +127,7 @@ test('a failed allocation in a read-only transaction leaves no undo log open', (
 test('a collection whose deletion is rolled back by an exception keeps its trees', () => {
   const store = new KeyValueStore()
   const elements = Array.from({ length: 500 }, (_, i) => `element ${i}`)
-  apply(store, collectionCommand('rpush', [utf8('list')], elements))
+  apply(store, dataCommand('rpush', [utf8('list')], elements))
   apply(store, putCommand('k', '1'))
   const command = sequenceCommand([deleteCommand('list'), getCommand('k')])
   const result = new ResultBuffer()
@@ -141,9 +141,9 @@ test('a collection whose deletion is rolled back by an exception keeps its trees
 test('a read of a large collection does not write to the open checkpoint, so its failure cannot corrupt that', () => {
   const store = new KeyValueStore()
   const elements = Array.from({ length: 500 }, (_, i) => `element ${i}`)
-  apply(store, collectionCommand('rpush', [utf8('list')], elements))
+  apply(store, dataCommand('rpush', [utf8('list')], elements))
   const incremental = store.capture()
-  withMethod(ChunkWriter.prototype, 'bytes', failAllocation, () => apply(store, collectionCommand('llen', ['list'])))
+  withMethod(ChunkWriter.prototype, 'bytes', failAllocation, () => apply(store, dataCommand('llen', ['list'])))
   incremental.release()
 })
 

@@ -3,10 +3,10 @@ import * as assert from 'uvu/assert'
 import { ALWAYS_FAIL, callsOf } from '../../bench/meter/cases.ts'
 import { Fixture, typesFor } from '../../bench/meter/fixture.ts'
 import { KeyValueStore } from '../../src/server/redis/store.ts'
-import { collectionCommand } from '../../src/store/collection-command.ts'
 import { EntryBuffer } from '../../src/store/collections/entry-buffer.ts'
 import { deleteCommand, getCommand, putCommand, sequenceCommand } from '../../src/store/commands.ts'
 import { ITERATIONS } from '../../src/store/credentials.ts'
+import { dataCommand } from '../../src/store/data-command.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
 import { ROWS } from '../../src/store/redis/table.ts'
 import { ALL_ROLES } from '../../src/store/roles.ts'
@@ -47,10 +47,10 @@ test('a deletion needs no allowance, and reports its work; in a sequence it need
   alone.say('set s v; set t v; rpush l a b c; zadd z 1 a 2 b; xadd x 1-1 f v')
   const deletions = [
     deleteCommand('s'),
-    collectionCommand('ltrim', ['l'], ['1', '0']),
-    collectionCommand('zremrangebyscore', ['z'], ['-inf', '+inf']),
-    collectionCommand('xtrim', ['x'], ['MAXLEN', '0']),
-    collectionCommand('flushall', []),
+    dataCommand('ltrim', ['l'], ['1', '0']),
+    dataCommand('zremrangebyscore', ['z'], ['-inf', '+inf']),
+    dataCommand('xtrim', ['x'], ['MAXLEN', '0']),
+    dataCommand('flushall', []),
   ]
   for (const command of deletions) {
     const before = alone.store.liveBytes
@@ -65,7 +65,7 @@ test('a trim that consults the groups of a stream needs an allowance', () => {
   const alone = new Alone()
   alone.say('xadd x 1-1 f v')
   for (const mode of ['ACKED', 'delref']) {
-    const trim = collectionCommand('xtrim', ['x'], ['MAXLEN', '0', mode])
+    const trim = dataCommand('xtrim', ['x'], ['MAXLEN', '0', mode])
     assert.is(applyMetered(alone.store, trim, { work: 0 }).excess?.resource, 'work')
   }
 })
@@ -77,7 +77,7 @@ test('a sequence that is rolled back notifies no watch and no listener, even if 
   watch.hasChanged = false
   let changes = 0
   store.changed = () => void changes++
-  const command = sequenceCommand([collectionCommand('flushall', []), putCommand('new', 'x'.repeat(1000))])
+  const command = sequenceCommand([dataCommand('flushall', []), putCommand('new', 'x'.repeat(1000))])
   assert.is(applyMetered(store, command, { growth: 0 }).excess?.resource, 'growth')
   assert.equal([watch.hasChanged, changes, text(apply(store, getCommand('k')))], [false, 0, '\0old'])
   apply(store, command)
@@ -87,7 +87,7 @@ test('a sequence that is rolled back notifies no watch and no listener, even if 
 test('what a listener reads is not charged to the command', () => {
   const [plain, observed] = [new KeyValueMachine(), new KeyValueMachine()]
   observed.changed = () => void observed.has(utf8('k'))
-  for (const command of [putCommand('k', 'v'), collectionCommand('rpush', ['l'], ['a']), deleteCommand('k')]) {
+  for (const command of [putCommand('k', 'v'), dataCommand('rpush', ['l'], ['a']), deleteCommand('k')]) {
     assert.is(applyMetered(observed, command).work, applyMetered(plain, command).work)
   }
 })

@@ -4,9 +4,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Lanes } from '../../src/consensus/execution/chunks.ts'
 import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
-import { collectionCommand } from '../../src/store/collection-command.ts'
 import * as commands from '../../src/store/commands.ts'
 import { ITERATIONS } from '../../src/store/credentials.ts'
+import { dataCommand } from '../../src/store/data-command.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
 import { mayDo } from '../../src/store/permission.ts'
 import { pageCommand, scanCommand, sizesCommand } from '../../src/store/queries.ts'
@@ -40,7 +40,7 @@ const may = (roles: Roles, command: Uint8Array, users = new Users()) => mayDo(ro
 const READS: readonly ((key: string) => Uint8Array)[] = [
   commands.getCommand,
   existsCommand,
-  (key) => collectionCommand('llen', [key], []),
+  (key) => dataCommand('llen', [key], []),
   (key) => commands.statCommand(key),
   (prefix) => pageCommand({ prefix }),
   (prefix) => pageCommand({ prefix }, true),
@@ -66,14 +66,14 @@ const WRITES: readonly ((key: string) => Uint8Array)[] = [
   (key) => setBitCommand(key, 0, 1),
   (key) => incrementFloatCommand(key, '1'),
   getAndDeleteCommand,
-  (key) => collectionCommand('rpush', [key], ['v']),
+  (key) => dataCommand('rpush', [key], ['v']),
   (key) => getAndExpireCommand(key, 'persist'),
   (key) => strings.expireCommand(key, 'persist'),
   (key) => strings.deleteExpiredCommand(key, 1),
   (key) => renameCommand(key, 'w/new'),
   (key) => renameCommand('w/old', key),
   (key) => copyCommand('r/1', key),
-  (key) => collectionCommand('mset', ['w/1', key], ['1', '2']),
+  (key) => dataCommand('mset', ['w/1', key], ['1', '2']),
 ]
 
 test('a role is for the keys with its prefix, and includes the roles below it', () => {

@@ -4,7 +4,6 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { fromLatin1, latin1 } from '../../src/consensus/execution/bytes.ts'
 import type { StateMachine } from '../../src/consensus/execution/machine.ts'
-import { collectionCommand } from '../../src/store/collection-command.ts'
 import { readResult } from '../../src/store/command-results.ts'
 import {
   getCommand,
@@ -14,6 +13,7 @@ import {
   sequenceCommand,
   transactionCommand,
 } from '../../src/store/commands.ts'
+import { dataCommand } from '../../src/store/data-command.ts'
 import { storedKey } from '../../src/store/databases.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
 import { parseGrant, Role, Roles } from '../../src/store/roles.ts'
@@ -78,7 +78,7 @@ test('writes to reserved keys count toward the limit of a transaction', () => {
 
 test('reserved keys are in the state hash and in snapshots, and a restore replaces them', () => {
   const store = new KeyValueMachine()
-  apply(store, collectionCommand('rpush', ['list'], new Array(100).fill('x'.repeat(100))))
+  apply(store, dataCommand('rpush', ['list'], new Array(100).fill('x'.repeat(100))))
   const withoutToken = store.stateHash()
   const older = [...store.snapshot()]
   apply(store, putCommand(TOKEN, '7'))
@@ -112,8 +112,8 @@ test('reserved keys expire, also after a clear', () => {
 
 test('collections, renames and copies are refused for reserved keys', () => {
   const commands = [
-    collectionCommand('rpush', [TOKEN], ['x']),
-    collectionCommand('sunionstore', ['a', TOKEN], []),
+    dataCommand('rpush', [TOKEN], ['x']),
+    dataCommand('sunionstore', ['a', TOKEN], []),
     renameCommand(TOKEN, 'a'),
     renameCommand('a', TOKEN),
     copyCommand('a', 'leaders/a'),

@@ -1,6 +1,6 @@
-import { collectionCommand } from '../../src/store/collection-command.ts'
 import { type CommandResult, ResultOutcome, readStat } from '../../src/store/command-results.ts'
 import { getCommand, incrementCommand, MAX_VALUE_BYTES, putCommand, statCommand } from '../../src/store/commands.ts'
+import { dataCommand } from '../../src/store/data-command.ts'
 import { deleteExpiredCommand, expireCommand, setCommand, type Ttl } from '../../src/store/string-commands.ts'
 import {
   appendCommand,
@@ -219,7 +219,7 @@ export function randomAction(random: Random, nowMs: number): Action {
       }
     },
     () => ({
-      command: collectionCommand('del', [key, other]),
+      command: dataCommand('del', [key, other]),
       act: (entries) => reply(`:${[key, other].filter((one) => entries.delete(one)).length}`),
     }),
     () => ({

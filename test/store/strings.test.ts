@@ -4,7 +4,6 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { latin1 } from '../../src/consensus/execution/bytes.ts'
 import type { StateMachine } from '../../src/consensus/execution/machine.ts'
-import { collectionCommand } from '../../src/store/collection-command.ts'
 import {
   isFailure,
   NO_TAG,
@@ -24,6 +23,7 @@ import {
   statCommand,
   transactionCommand,
 } from '../../src/store/commands.ts'
+import { dataCommand } from '../../src/store/data-command.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
 import { expireCommand, setCommand } from '../../src/store/string-commands.ts'
 import { addDecimals, INFINITE } from '../../src/store/strings.ts'
@@ -277,7 +277,7 @@ test('a clear is atomic beside a snapshot, a watch and the sorted index; a failu
   const failing = [deleteCommand('k1'), putCommand('text', 'x'), incrementCommand('text')]
   // A sequence fails as a whole only when it exceeds its allowance.
   const large = [...new Array(5)].map(() => getCommand('large'))
-  const clearAll = [flushAllCommand(), collectionCommand('flushdb', [])]
+  const clearAll = [flushAllCommand(), dataCommand('flushdb', [])]
   const put = putCommand('large', 'x'.repeat(MAX_VALUE_BYTES))
   assert.is(
     applyMetered(store, sequenceCommand([...clearAll, ...failing, put, ...large]), { reply: 4 << 20 }).excess?.resource,
@@ -335,10 +335,10 @@ test('the flush that the Redis port tries first declines if it would have to vis
   for (let i = 0; i < 20_000; i++) apply(store, putCommand(`k${i}`, ''))
   apply(store, putCommand(Uint8Array.of(0xff, 1, 2), ''))
   const before = store.stateHash()
-  assert.is(run(store, collectionCommand('tryflushdb', [])), '0 :0\r\n')
+  assert.is(run(store, dataCommand('tryflushdb', [])), '0 :0\r\n')
   assert.is(store.stateHash(), before)
   apply(store, deleteCommand('k0'))
-  assert.is(run(store, collectionCommand('tryflushdb', [])), '0 :1\r\n')
+  assert.is(run(store, dataCommand('tryflushdb', [])), '0 :1\r\n')
   assert.is(store.size, 1)
 })
 

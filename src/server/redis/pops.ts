@@ -1,9 +1,9 @@
 import { latin1, readU16 } from '../../consensus/execution/bytes.ts'
-import { collectionCommand } from '../../store/collection-command.ts'
 import { shown } from '../../store/collections/command-context.ts'
 import { ResultOutcome } from '../../store/command-results.ts'
 import { ITEM_HEADER_BYTES, MAX_VALUE_BYTES } from '../../store/commands.ts'
-import { readDataCommand } from '../../store/redis/data-command.ts'
+import { dataCommand } from '../../store/data-command.ts'
+import { readDataCommand } from '../../store/redis/decoding.ts'
 import type { DataCommand, Pop } from '../../store/redis/row.ts'
 import { textsOf } from './reply.ts'
 
@@ -25,9 +25,9 @@ export function inverseOf(pop: Uint8Array, result: Uint8Array): Uint8Array[] {
   const push = isLeft ? 'lpush' : 'rpush'
   // The last element that was popped is pushed first. Reversing also puts each score before its member, as ZADD wants.
   texts.reverse()
-  if (from !== 'scores') return inChunks(texts, 1).map((chunk) => collectionCommand(push, [key], chunk))
+  if (from !== 'scores') return inChunks(texts, 1).map((chunk) => dataCommand(push, [key], chunk))
   // A member that was added again in the meantime keeps its newer score.
-  return inChunks(texts, 2).map((chunk) => collectionCommand('zadd', [key], ['NX', ...chunk]))
+  return inChunks(texts, 2).map((chunk) => dataCommand('zadd', [key], ['NX', ...chunk]))
 }
 
 /** Splits after a multiple of `stride` texts: a single command for the largest reply would not fit into a group. */

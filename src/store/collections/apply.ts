@@ -2,7 +2,7 @@ import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { type ItemRange, ResultOutcome, writeOutcome } from '../command-results.ts'
 import { meter } from '../meter.ts'
 import { ReplyError } from '../redis/arguments.ts'
-import { readDataCommand } from '../redis/data-command.ts'
+import { readDataCommand } from '../redis/decoding.ts'
 import type { DataCommand } from '../redis/row.ts'
 import type { Table } from '../table.ts'
 import { CommandContext } from './command-context.ts'
@@ -19,7 +19,7 @@ const ARGUMENT_BYTES = 128
 const reply = new ReplyWriter()
 
 /** Applies an encoded data command. Its result is the reply that Redis would send. */
-export function applyCollection(table: Table, item: ItemRange, result: ResultBuffer): ResultOutcome {
+export function applyDataCommand(table: Table, item: ItemRange, result: ResultBuffer): ResultOutcome {
   const command = readDataCommand(item.bytes, item.keyStart, item.keyEnd, item.end)
   if (command === null) return writeOutcome(ResultOutcome.invalid, result)
   if (!call(table, command)) return writeOutcome(ResultOutcome.noTime, result)

@@ -142,7 +142,11 @@ export function writeRoot(type: number, extra: Uint8Array, trees: Trees): Span {
   bytes[start + 1] = extra.length | (isInline ? 0 : IS_LARGE)
   writeU32(bytes, start + SUM_AT, lo)
   writeU32(bytes, start + SUM_AT + 4, hi)
-  writeU48(bytes, start + SIZE_AT, HEADER_BYTES + size + ENTRY_OVERHEAD * count + (isInline ? 0 : TREE_OVERHEAD * filled))
+  writeU48(
+    bytes,
+    start + SIZE_AT,
+    HEADER_BYTES + size + ENTRY_OVERHEAD * count + (isInline ? 0 : TREE_OVERHEAD * filled),
+  )
   copyBytes(extra, 0, extra.length, bytes, start + HEADER_BYTES)
   let end = start + HEADER_BYTES + extra.length
   if (!isInline) return { bytes, start, end: end + ID_BYTES }

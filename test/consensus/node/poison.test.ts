@@ -13,7 +13,7 @@ import {
   restoreBackup,
   type StateMachine,
 } from '../../../src/index.ts'
-import { collectionCommand } from '../../../src/store/collection-command.ts'
+import { dataCommand } from '../../../src/store/data-command.ts'
 import { jsonCall } from '../../../src/store/json/call.ts'
 import { scriptCommand, TextForm } from '../../../src/store/script-command.ts'
 import { withFolder } from '../../support/cli.ts'
@@ -231,7 +231,7 @@ test(
 test('a command of the store has its name, and one of another machine its first bytes', () => {
   const textOf = (machine: StateMachine, command: Uint8Array) => commandText(machine, command, 0, command.length)
   assert.is(textOf(new KeyValueStore(), putCommand('a\nb', 'secret')), 'put, key a%0Ab')
-  assert.is(textOf(new KeyValueStore(), collectionCommand('smove', ['a', 'b'], ['x'])), 'smove, keys a, b')
+  assert.is(textOf(new KeyValueStore(), dataCommand('smove', ['a', 'b'], ['x'])), 'smove, keys a, b')
   const plain = { footprint() {}, apply() {}, snapshot: () => [], restore() {} }
   assert.is(textOf(plain, Uint8Array.of(1, 2, 3, 255, 5)), '5 bytes starting with 0x010203ff')
 })

@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
 import { type EpaxosError, ErrorCode } from '../../../src/consensus/errors.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
-import { collectionCommand } from '../../../src/store/collection-command.ts'
+import { dataCommand } from '../../../src/store/data-command.ts'
 import { ROWS } from '../../../src/store/redis/table.ts'
 import { scriptCommand, TextForm } from '../../../src/store/script-command.ts'
 import { apply } from '../../support/apply.ts'
@@ -58,13 +58,13 @@ test('any command from a custom client is refused or has a result: nothing throw
   for (let i = 0; i < count; i++) {
     if (i % 50 === 0) {
       store = new KeyValueStore()
-      send(store, collectionCommand('hset', ['h'], ['f', '1', 'g', 'x']))
-      send(store, collectionCommand('rpush', ['l'], ['1', '2', 'f']))
-      send(store, collectionCommand('sadd', ['s'], ['1', '2']))
-      send(store, collectionCommand('zadd', ['z'], ['1', 'f', '2', 'g']))
-      send(store, collectionCommand('xadd', ['x'], ['1-1', 'f', 'g']))
-      send(store, collectionCommand('set', ['text'], ['1']))
-      send(store, collectionCommand('xgroup|create', ['x'], ['g', '0']))
+      send(store, dataCommand('hset', ['h'], ['f', '1', 'g', 'x']))
+      send(store, dataCommand('rpush', ['l'], ['1', '2', 'f']))
+      send(store, dataCommand('sadd', ['s'], ['1', '2']))
+      send(store, dataCommand('zadd', ['z'], ['1', 'f', '2', 'g']))
+      send(store, dataCommand('xadd', ['x'], ['1-1', 'f', 'g']))
+      send(store, dataCommand('set', ['text'], ['1']))
+      send(store, dataCommand('xgroup|create', ['x'], ['g', '0']))
     }
     const some = (max: number, all: readonly string[]) =>
       Array.from({ length: random.below(max + 1) }, () => random.pick(all))
@@ -77,7 +77,7 @@ test('any command from a custom client is refused or has a result: nothing throw
       ? draw(Math.abs(arity) - 1 - spec.min + (arity < 0 ? random.below(4) : 0), WORDS)
       : some(6, WORDS)
     try {
-      send(store, collectionCommand(name, keys, args))
+      send(store, dataCommand(name, keys, args))
       done++
     } catch (error) {
       const { code } = error as EpaxosError
@@ -115,7 +115,7 @@ test('a field with the earliest possible expiry time expires', () => {
 })
 
 test('a key that is too long is refused wherever it stands', () => {
-  const command = collectionCommand('lmove', ['a', 'b'.repeat(1000)], ['LEFT', 'LEFT'])
+  const command = dataCommand('lmove', ['a', 'b'.repeat(1000)], ['LEFT', 'LEFT'])
   const at = Buffer.from(command).indexOf('b'.repeat(1000))
   const longer = Buffer.concat([command.subarray(0, at - 2), Uint8Array.of(3000 & 255, 3000 >> 8)])
   const whole = Buffer.concat([longer, Buffer.alloc(3000, 'b'), command.subarray(at + 1000)])
@@ -126,7 +126,7 @@ test('a snapshot includes its scripts: a replica restored from it behaves like t
   const text = Buffer.from("return redis.call('rpop', KEYS[1])")
   const how = { args: [], database: 0, seed: 1, version: 2, isReadOnly: false, keys: [Buffer.from('jobs')] } as const
   const store = new KeyValueStore()
-  send(store, collectionCommand('lpush', ['jobs'], ['1', '2', '3']))
+  send(store, dataCommand('lpush', ['jobs'], ['1', '2', '3']))
   send(store, scriptCommand({ ...how, text: Buffer.from('return 1'), form: TextForm.kept }))
   const snapshot = store.capture()
   const later = [
@@ -214,7 +214,7 @@ test('no expiry is reported for a key that the same command overwrites', () => {
 
 test('SORT with patterns changes nothing, unless it stores: it works where nothing may be written', () => {
   const changes = (name: string, keys: readonly string[]) => {
-    const [command, footprint] = [collectionCommand(name, keys, ['BY', 'w*'], 2, true), new FootprintBuilder()]
+    const [command, footprint] = [dataCommand(name, keys, ['BY', 'w*'], 2, true), new FootprintBuilder()]
     new KeyValueStore().footprint(command, 0, command.length, footprint)
     return footprint.writes - footprint.unchanging
   }

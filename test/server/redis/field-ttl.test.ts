@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
-import { collectionCommand } from '../../../src/store/collection-command.ts'
+import { dataCommand } from '../../../src/store/data-command.ts'
 import { apply } from '../../support/apply.ts'
 import { Alone } from './alone.ts'
 
@@ -107,7 +107,7 @@ test('a delayed expiry does not remove a field that was renewed', () => {
 test('a field expires before a command also if the time that has certainly passed is no integer', () => {
   const client = new Alone()
   client.say('hsetex h PX 100 FIELDS 1 f v')
-  const read = collectionCommand('hget', ['h'], ['f'])
+  const read = dataCommand('hget', ['h'], ['f'])
   for (const expiry of client.store.expiries.before(read, 0, read.length, START + 100.5)) apply(client.store, expiry)
   assert.is(client.store.size, 0)
 })
@@ -212,7 +212,7 @@ test('reads do not walk over the expired fields to find a few live ones', () => 
   const client = overdue()
   client.say('hlen h')
   for (const name of ['hrandfield', 'hgetall', 'hkeys', 'hvals', 'object|encoding']) {
-    const [command, result] = [collectionCommand(name, ['h'], []), new ResultBuffer()]
+    const [command, result] = [dataCommand(name, ['h'], []), new ResultBuffer()]
     result.begin()
     client.store.apply(command, 0, command.length, result)
     // A walk costs more than 400 ns per field.

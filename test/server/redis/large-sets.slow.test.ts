@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { collectionCommand } from '../../../src/store/collection-command.ts'
 import { sequenceCommand } from '../../../src/store/commands.ts'
+import { dataCommand } from '../../../src/store/data-command.ts'
 import { applyMetered } from '../../support/metered.ts'
 import { Random } from '../../support/random.ts'
 import { strayTrees } from '../../support/stray-trees.ts'
@@ -114,7 +114,7 @@ test('a range of ranks leaves a sorted set, whether it is short or long', () => 
 test('a scan of a collection counts as work: a turn ends after it, and a transaction has a limit', () => {
   const alone = new Alone()
   alone.ask(['rpush', 'list', ...Array.from({ length: 1000 }, () => 'x'.repeat(1000))])
-  const search = collectionCommand('lpos', ['list'], ['absent'])
+  const search = dataCommand('lpos', ['list'], ['absent'])
   const { work } = applyMetered(alone.store, search)
   assert.ok(work >= 1_000_000, `${work}`)
   const excessOf = (count: number) =>

@@ -10,8 +10,8 @@ import type { Respond } from '../../../src/consensus/node/requests.ts'
 import { type Runtime, systemRuntime } from '../../../src/consensus/runtime.ts'
 import { PutBacks } from '../../../src/server/redis/put-backs.ts'
 import { textsOf } from '../../../src/server/redis/reply.ts'
-import { collectionCommand } from '../../../src/store/collection-command.ts'
 import { deleteCommand, MAX_VALUE_BYTES, putCommand } from '../../../src/store/commands.ts'
+import { dataCommand } from '../../../src/store/data-command.ts'
 import { storedKey } from '../../../src/store/databases.ts'
 import { KeyValueMachine } from '../../../src/store/key-value.ts'
 
@@ -51,7 +51,7 @@ class Cluster {
 
   /** Applies a collection command on one key, and returns the texts of its reply. */
   ask(name: string, key: string | Uint8Array, ...args: string[]): string[] {
-    return textsOf(this.apply(collectionCommand(name, [key], args, 2)).subarray(1)).map(String)
+    return textsOf(this.apply(dataCommand(name, [key], args, 2)).subarray(1)).map(String)
   }
 
   /** Applies a pop whose reply no client gets. */
@@ -86,7 +86,7 @@ class Cluster {
   }
 }
 
-const LPOP = collectionCommand('lpop', ['q'])
+const LPOP = dataCommand('lpop', ['q'])
 
 test('every pop is inverted, in both protocol versions and in any database', () => {
   const [none, list, ranks] = ['none', 'list', 'ranks'].map((key) => storedKey(3, Buffer.from(key))) as Uint8Array[]
@@ -116,7 +116,7 @@ test('every pop is inverted, in both protocol versions and in any database', () 
   for (const version of [2, 3] as const) {
     for (const [keys, lines] of pops) {
       for (const [name = '', ...args] of lines.map((line) => line.split(' '))) {
-        cluster.lose(collectionCommand(name, keys, args, version))
+        cluster.lose(dataCommand(name, keys, args, version))
         if (String(state()) !== String(before)) changes++
         cluster.settle()
         assert.equal(state(), before, `${name} ${args}`)
@@ -131,7 +131,7 @@ test('pops that are lost together are put back in their old order, also with the
   const cluster = new Cluster()
   const elements = [...'abcdefgh'].map((letter) => letter.repeat(MAX_VALUE_BYTES - 16))
   for (const element of elements) cluster.ask('rpush', 'q', element)
-  for (let i = 0; i < 2; i++) cluster.lose(collectionCommand('lpop', ['q'], ['4']))
+  for (let i = 0; i < 2; i++) cluster.lose(dataCommand('lpop', ['q'], ['4']))
   assert.equal(cluster.ask('lrange', 'q', '0', '-1'), [])
   cluster.settle()
   for (const element of elements) assert.ok(cluster.ask('lpop', 'q')[0] === element)

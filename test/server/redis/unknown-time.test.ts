@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { EpaxosError } from '../../../src/consensus/errors.ts'
 import { errorText } from '../../../src/server/redis/errors.ts'
 import { done } from '../../../src/store/calls.ts'
-import { collectionCommand } from '../../../src/store/collection-command.ts'
+import { dataCommand } from '../../../src/store/data-command.ts'
 import { apply } from '../../support/apply.ts'
 import { throws } from '../../support/throws.ts'
 import { Alone } from './alone.ts'
@@ -102,7 +102,7 @@ test('a MULTI that does not need the time is applied', () => {
 
 test('the library and HTTP report the code clock', () => {
   const { store } = withoutTime()
-  throws(() => done(apply(store, collectionCommand('xadd', ['s'], ['*', 'f', 'v']))), 'clock')
+  throws(() => done(apply(store, dataCommand('xadd', ['s'], ['*', 'f', 'v']))), 'clock')
 })
 
 test.run()

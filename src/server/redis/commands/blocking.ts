@@ -1,8 +1,8 @@
 import { latin1 } from '../../../consensus/execution/bytes.ts'
 import type { Timer } from '../../../consensus/runtime.ts'
-import { collectionCommand } from '../../../store/collection-command.ts'
 import { runCommand } from '../../../store/collections/apply.ts'
 import { type CommandResult, ResultOutcome } from '../../../store/command-results.ts'
+import { dataCommand } from '../../../store/data-command.ts'
 import { Arguments } from '../../../store/redis/arguments.ts'
 import { type BoundArguments, optionAt } from '../../../store/redis/key-specs.ts'
 import { type Blocking, type Row, timeoutOf } from '../../../store/redis/row.ts'
@@ -72,7 +72,7 @@ function blockingRead(
     const resolved = args.map((arg, index) => (isOpen(arg, index) ? (ids[index - firstId] as Buffer) : arg))
     return wait(boundPlan(row, { ...bound, args: resolved }, call))
   }
-  return { ...attempt, operations: [collectionCommand('xlast', keys, [], 2)], isAlone: true, more }
+  return { ...attempt, operations: [dataCommand('xlast', keys, [], 2)], isAlone: true, more }
 }
 
 /** A blocked command: a sequence of plans that alternate between waiting and retrying, until there is a reply. */

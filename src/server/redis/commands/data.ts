@@ -1,6 +1,6 @@
-import { collectionCommand } from '../../../store/collection-command.ts'
 import { type CommandResult, ResultOutcome } from '../../../store/command-results.ts'
 import { Code, deleteCommand, getCommand, putCommand } from '../../../store/commands.ts'
+import { dataCommand } from '../../../store/data-command.ts'
 import { Arguments } from '../../../store/redis/arguments.ts'
 import type { BoundArguments } from '../../../store/redis/key-specs.ts'
 import type { Row } from '../../../store/redis/row.ts'
@@ -22,7 +22,7 @@ export function bind(row: Row, { args, session }: RedisCall): BoundArguments {
 export function boundPlan(row: Row, bound: BoundArguments, { session }: RedisCall): Plan {
   const { keys, args, isWide } = bound
   return {
-    operations: [collectionCommand(row.name, keys, args, session.version, isWide, session.database)],
+    operations: [dataCommand(row.name, keys, args, session.version, isWide, session.database)],
     reads: !isWide && !row.changes(bound),
     isPop: row.pops !== null,
     reply: writeEncoded,

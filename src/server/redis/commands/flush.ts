@@ -1,6 +1,6 @@
 import { latin1 } from '../../../consensus/execution/bytes.ts'
-import { collectionCommand } from '../../../store/collection-command.ts'
 import { deleteCommand } from '../../../store/commands.ts'
+import { dataCommand } from '../../../store/data-command.ts'
 import { shownKey } from '../../../store/databases.ts'
 import { readScan } from '../../../store/queries.ts'
 import { Arguments } from '../../../store/redis/arguments.ts'
@@ -16,7 +16,7 @@ const ok = (out: RespWriter) => out.ok()
 export function flushDb(call: RedisCall): Plan {
   const { database } = call.session
   checkFlushMode(new Arguments('flushdb', call.args.slice(1)))
-  const operations = [collectionCommand('tryflushdb', [], [], 2, true, database)]
+  const operations = [dataCommand('tryflushdb', [], [], 2, true, database)]
   const more: Plan['more'] = (result) => (latin1(result, 1) === ':1\r\n' ? null : deletion(database, 0))
   return { ...writing(operations, ok), isAlone: true, more }
 }

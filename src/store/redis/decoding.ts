@@ -1,11 +1,11 @@
 import { readU16, readU32, readU64 } from '../../consensus/execution/bytes.ts'
-import { DATABASE_SHIFT, FLAGS_AT, NAME_AT, VERSION_MASK, WIDE } from '../collection-command.ts'
 import { ITEM_HEADER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES, TIME_BYTES } from '../commands.ts'
+import { DATABASE_SHIFT, FLAGS_AT, NAME_AT, VERSION_MASK, WIDE } from '../data-command.ts'
 import { DATABASES } from '../databases.ts'
 import type { DataCommand, Row } from './row.ts'
 import { ROWS_BY_NAME } from './table.ts'
 
-// Decodes the items that ../collection-command.ts builds. It is separate so that clients do not import the handlers.
+// Decodes the items that ../data-command.ts builds. It is separate so that clients do not import the handlers.
 
 /** The row that the item at `start` names; undefined if there is none. The rest of the item is not validated. */
 export function rowAt(bytes: Uint8Array, start: number): Row | undefined {

@@ -36,7 +36,7 @@ export const WIDE = 0x80
  * @param database matters only to commands on a whole database
  * @throws EpaxosError `bad_command` or `too_large`, as the other builders do
  */
-export function collectionCommand(
+export function dataCommand(
   name: string,
   keys: readonly Bytes[],
   args: readonly Bytes[] = [],
@@ -52,7 +52,7 @@ export function collectionCommand(
   for (const { length } of keyBytes) size += 2 + length
   for (const { length } of argBytes) size += 4 + length
   const bytes = allocate(size)
-  bytes[0] = Code.collection
+  bytes[0] = Code.data
   writeU16(bytes, 2, key.length)
   bytes.set(key, ITEM_HEADER_BYTES)
   bytes[start + FLAGS_AT] = version | (database << DATABASE_SHIFT) | (isWide ? WIDE : 0)
