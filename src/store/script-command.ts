@@ -2,7 +2,8 @@ import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { readU16, readU32, readU64, writeU16, writeU32 } from '../consensus/execution/bytes.ts'
 import { Code, EMPTY, ITEM_HEADER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES, SEED_BYTES, TIME_BYTES } from './commands.ts'
 import { allocate } from './data-command.ts'
-import { type Roles, readRoles } from './roles.ts'
+import { DATABASES } from './databases.ts'
+import { readRoles, type Roles } from './roles.ts'
 
 /**
  * The payload of a script, little-endian: the time and a seed for its commands, both filled in by the receiving
@@ -128,7 +129,8 @@ export function readScript(bytes: Uint8Array, start: number, end: number): SentS
     args.push(bytes.subarray(from, at))
   }
   const keyCount = readU16(bytes, start + FLAGS_AT + 2)
-  if (at !== end || longest > MAX_VALUE_BYTES || keyCount > args.length) return null
+  const database = (bytes[start + FLAGS_AT + 1] as number) & DATABASE_MASK
+  if (at !== end || longest > MAX_VALUE_BYTES || keyCount > args.length || database >= DATABASES) return null
   const keys = args.splice(0, keyCount)
   const flags = bytes[start + FLAGS_AT] as number
   const isLimited = (flags & Flag.limited) !== 0
@@ -139,7 +141,7 @@ export function readScript(bytes: Uint8Array, start: number, end: number): SentS
     text: bytes.subarray(textStart, keysStart),
     keys,
     args,
-    database: (bytes[start + FLAGS_AT + 1] as number) & DATABASE_MASK,
+    database,
     form: ((bytes[start + FLAGS_AT + 1] as number) & ~DATABASE_MASK) as TextForm,
     seed: readU32(bytes, start + FLAGS_AT + 4),
     version: (flags & Flag.version3) === 0 ? 2 : 3,

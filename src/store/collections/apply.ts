@@ -4,6 +4,7 @@ import { meter } from '../meter.ts'
 import { ReplyError } from '../redis/arguments.ts'
 import { readDataCommand } from '../redis/decoding.ts'
 import type { DataCommand } from '../redis/row.ts'
+import { isReserved } from '../reserved-keys.ts'
 import type { Table } from '../table.ts'
 import { CommandContext } from './command-context.ts'
 import { ReplyWriter } from './reply-writer.ts'
@@ -18,10 +19,13 @@ const ARGUMENT_BYTES = 128
 
 const reply = new ReplyWriter()
 
+const isReservedKey = (key: Uint8Array) => isReserved(key)
+
 /** Applies an encoded data command. Its result is the reply that Redis would send. */
 export function applyDataCommand(table: Table, item: ItemRange, result: ResultBuffer): ResultOutcome {
   const command = readDataCommand(item.bytes, item.keyStart, item.keyEnd, item.end)
-  if (command === null) return writeOutcome(ResultOutcome.invalid, result)
+  // Only a faulty replica proposes a reserved key. In this table, it would make every snapshot unreadable.
+  if (command === null || command.keys.some(isReservedKey)) return writeOutcome(ResultOutcome.invalid, result)
   if (!call(table, command)) return writeOutcome(ResultOutcome.noTime, result)
   result.u8(ResultOutcome.done)
   reply.copyTo(result)

@@ -37,7 +37,7 @@ const NO_ARGUMENTS: Uint8Array[] = []
 
 function read(bytes: Uint8Array, keyStart: number, keyEnd: number, end: number, hasArgs: boolean): DataCommand | null {
   const row = rowInPayload(bytes, keyEnd)
-  if (row === undefined) return null
+  if (row === undefined || keyEnd - keyStart > MAX_KEY_BYTES) return null
   const flags = bytes[keyEnd + FLAGS_AT] as number
   const version = flags & VERSION_MASK
   const database = (flags & ~WIDE) >>> DATABASE_SHIFT
