@@ -279,7 +279,7 @@ export class Table implements KeyedHashing {
     records.fill(record, value, start, end, shareLo, shareHi)
   }
 
-  /** Must be called before the trees of a collection change, which they do before its record. */
+  /** Must be called before an entry changes in place, which the trees of a collection do before its record. */
   preserve(entry: number): void {
     this.#snapshot?.save(entry)
   }
@@ -294,37 +294,40 @@ export class Table implements KeyedHashing {
     return ENTRY_BYTES + records.keyLength(entry) + size
   }
 
-  /** Changes only the expiry time of an existing key. Replacing one outside an attempt does not copy the value. */
+  /** Changes only the expiry time of an existing key. Within an attempt, renewing a string does not copy its value. */
   expire(bytes: Uint8Array, start: number, end: number, expiresAt: number, stampMs: number): void {
-    const { records } = this
+    const { records, undo } = this
     const present = this.find(bytes, start, end)
-    const [value, valueStart, valueEnd] = [
-      records.bytes(present),
-      records.valueStart(present),
-      records.valueEnd(present),
-    ]
     const beforeMs = records.expiresAt(present)
     const isCollection = records.isCollection(present)
-    if (beforeMs === 0 || expiresAt === 0 || this.undo.isOpen) {
-      this.put(bytes, start, end, value, valueStart, valueEnd, expiresAt, stampMs, isCollection)
+    // The record of a collection is short, and the undo log may free it early (`RecordChanges.chain`).
+    if (beforeMs === 0 || expiresAt === 0 || isCollection || !undo.isOpen) {
+      const [valueStart, valueEnd] = [records.valueStart(present), records.valueEnd(present)]
+      this.put(bytes, start, end, records.bytes(present), valueStart, valueEnd, expiresAt, stampMs, isCollection)
       return
     }
-    hashKey(bytes, start, end)
-    const { lo, hi } = hashed
-    const presentMs = records.stamp(present)
-    const latestMs = Math.max(stampMs, presentMs)
-    const change = (key: number) => ttlShare(key, expiresAt, latestMs) - ttlShare(key, beforeMs, presentMs)
-    const shareLo = records.shareLo(present) + change(lo)
-    const shareHi = records.shareHi(present) + change(hi)
-    this.#beforeChange(present)
-    records.setShare(present, shareLo | 0, shareHi | 0)
-    records.clearExpiry(present)
-    records.setExpiry(present, expiresAt)
-    records.setStamp(present, latestMs)
-    this.#add(shareLo, shareHi, this.sizeOf(present))
-    if (!this.#hasListeners) return
-    if (isCollection) this.#notify(bytes, start, end)
-    else this.#notify(bytes, start, end, value, valueStart, valueEnd)
+    meter.write(end - start)
+    this.preserve(present)
+    const beforeStampMs = records.stamp(present)
+    undo.add({
+      rollBack: () => this.#retime(present, beforeMs, beforeStampMs),
+      commit: () => this.#report(records, present, present, true),
+    })
+    this.#retime(present, expiresAt, Math.max(stampMs, beforeStampMs))
+  }
+
+  /** Replaces the expiry time and the stamp of a record that has both. */
+  #retime(record: number, expiresAt: number, stampMs: number): void {
+    const { records } = this
+    hashKey(records.bytes(record), records.keyStart(record), records.valueStart(record))
+    const change = (key: number) =>
+      (ttlShare(key, expiresAt, stampMs) - ttlShare(key, records.expiresAt(record), records.stamp(record))) | 0
+    const [lo, hi] = [change(hashed.lo), change(hashed.hi)]
+    records.setShare(record, records.shareLo(record) + lo, records.shareHi(record) + hi)
+    records.clearExpiry(record)
+    records.setExpiry(record, expiresAt)
+    records.setStamp(record, stampMs)
+    this.#add(lo, hi, 0)
   }
 
   /** Returns whether the key existed. */
