@@ -84,6 +84,41 @@ test('a sequence that is rolled back notifies no watch and no listener, even if 
   assert.equal([watch.hasChanged, changes], [true, 2])
 })
 
+test('renewing the TTL of a string does not copy its value, and is rolled back with its transaction', () => {
+  const store = new MeteredStore()
+  const alone = new Alone(store)
+  alone.ask(['set', 'k', 'x'.repeat(100_000), 'ex', '10'])
+  const state = () => [store.stateHash(), store.liveBytes, store.expiries.nextMs, alone.say('pttl k')]
+  const before = state()
+  let changes = 0
+  store.changed = () => void changes++
+  store.allowance = { ...DEFAULT_ALLOWANCE, memory: 10_000, growth: 0 }
+  alone.nowMs += 1000
+  throws(() => alone.say('multi; expire k 20; expire k 30; set other 1; exec'), /exceeded growth/)
+  alone.nowMs -= 1000
+  assert.equal([...state(), changes], [...before, 0])
+  const snapshot = store.capture()
+  assert.is(alone.say('expire k 20; pttl k'), ':20000')
+  assert.is(changes, 1)
+  const copy = new KeyValueStore()
+  copy.restore([...snapshot.chunks])
+  assert.is(copy.stateHash(), before[0])
+  copy.restore(store.snapshot())
+  assert.is(copy.stateHash(), store.stateHash())
+})
+
+test('SORT STORE and ZUNIONSTORE need little memory besides their results', () => {
+  const store = new MeteredStore()
+  const alone = new Alone(store)
+  const numbers = Array.from({ length: 2000 }, (_, at) => String(at))
+  alone.ask(['rpush', 'l', ...numbers])
+  alone.ask(['zadd', 'z', ...numbers.flatMap((number) => [number, number])])
+  store.allowance = { ...DEFAULT_ALLOWANCE, memory: 50_000 }
+  assert.is(alone.say('sort l by none store d'), ':2000')
+  store.allowance = { ...DEFAULT_ALLOWANCE, memory: 350_000 }
+  assert.is(alone.say('zunionstore d 4 z z z z; zscore d 1999'), '$4 7996')
+})
+
 test('what a listener reads is not charged to the command', () => {
   const [plain, observed] = [new KeyValueMachine(), new KeyValueMachine()]
   observed.changed = () => void observed.has(utf8('k'))

@@ -2,11 +2,11 @@ import { inputs, reads, stores, withDestination } from '../redis/key-specs.ts'
 import type { Rows } from '../redis/row.ts'
 import type { Collection } from './collection.ts'
 import { type CommandContext, ReplyError, SYNTAX } from './command-context.ts'
-import type { Entry } from './entries.ts'
+import type { Entry, Walk } from './entries.ts'
 import { EntryBuffer } from './entry-buffer.ts'
-import { compareKeys, intersection } from './member-walks.ts'
+import { compareKeys, intersection, type Key, mergeWalks } from './member-walks.ts'
 import { HASH_BYTES } from './members.ts'
-import { SCORE_BYTES, scoreAt, scoreText } from './scores.ts'
+import { scoreAt, scoreText } from './scores.ts'
 import { limitOf, writeCount } from './set.ts'
 import { storeRanked, writeRankedMember } from './sorted-members.ts'
 
@@ -129,29 +129,30 @@ function operandsOf(context: CommandContext, combine: Combination, isStored: boo
   return { sources, aggregate, isStored }
 }
 
-/** Sorts the members of all sources, which brings equal ones together in the order of their sources. */
 function union({ sources, aggregate, isStored }: Operands): EntryBuffer {
-  const all = new EntryBuffer(sources.reduce((total, source) => total + countOf(source), 0))
-  for (const [at, { set }] of sources.entries()) {
-    for (const { bytes, keyStart, keyEnd, valueStart, end } of set?.elements.entries() ?? []) {
-      all.append(bytes, keyStart, keyEnd).endKey().appendScore(at).append(bytes, valueStart, end).endEntry()
-    }
-  }
-  const scoreOf = ({ bytes, valueStart, end }: Entry) => {
-    const { weight } = sources[scoreAt(bytes, valueStart)] as Source
-    return weighted(scoreIn(bytes, valueStart + SCORE_BYTES, end), weight)
-  }
-  const result = new EntryBuffer(all.count)
-  const sorted = all.sorted()
-  for (let next = sorted.next(); next !== null; ) {
-    const member = { bytes: next.bytes, keyStart: next.keyStart, keyEnd: next.keyEnd }
-    let score = scoreOf(next)
-    for (next = sorted.next(); next !== null && compareKeys(member, next) === 0; next = sorted.next()) {
-      score = aggregate(score, scoreOf(next))
+  const result = new EntryBuffer(sources.reduce((total, source) => total + countOf(source), 0))
+  const members = mergeWalks(sources.map(scoredMembers), true)
+  for (let next = members.next(); next !== null; ) {
+    const member = next
+    let { score } = member
+    for (next = members.next(); next !== null && compareKeys(member, next) === 0; next = members.next()) {
+      score = aggregate(score, next.score)
     }
     add(result, member, score, isStored)
   }
   return result
+}
+
+/** The members of a source with their weighted scores. Each stays valid until the set changes. */
+function scoredMembers({ set, weight }: Source): Walk<Key & { readonly score: number }> {
+  let rank = 0
+  return {
+    next() {
+      if (set === null || rank === set.elements.count) return null
+      const { bytes, keyStart, keyEnd, valueStart, end } = set.elements.at(rank++)
+      return { bytes, keyStart, keyEnd, score: weighted(scoreIn(bytes, valueStart, end), weight) }
+    },
+  }
 }
 
 function common({ sources, aggregate, isStored }: Operands): EntryBuffer {
@@ -188,7 +189,7 @@ const NEGATIVE_ZERO = Uint8Array.of(1)
 /** Adds a rank entry for the member with this key. */
 function add(
   result: EntryBuffer,
-  { bytes, keyStart, keyEnd }: Pick<Entry, 'bytes' | 'keyStart' | 'keyEnd'>,
+  { bytes, keyStart, keyEnd }: Key,
   score: number,
   isStored: boolean,
 ): void {

@@ -40,9 +40,9 @@ export class Entry {
 }
 
 /** An iterator over entries that allocates nothing per step. */
-export interface Walk {
+export interface Walk<Item = Entry> {
   /** Returns an entry that is valid until the next step; null at the end. */
-  next(): Entry | null
+  next(): Item | null
 }
 
 /** Reads a length of up to 28 bits. */

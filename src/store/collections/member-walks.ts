@@ -4,7 +4,7 @@ import type { Entry, Walk } from './entries.ts'
 
 // Set operations as walks. All sets keep their members in the same order, so they can be merged without copying them.
 
-export const EMPTY_WALK: Walk = { next: () => null }
+export const EMPTY_WALK: Walk<never> = { next: () => null }
 
 /** In a set that is this many times as large as another, it is faster to look up the other's members than to merge. */
 const MUCH_LARGER = 32
@@ -16,9 +16,18 @@ export function walkOf(entries: Iterable<Entry>): Walk {
 
 /** The members that are in any of the sets. */
 export function union(sets: readonly Collection[]): Walk {
-  if (sets.length < 2) return sets[0] === undefined ? EMPTY_WALK : walkOf(sets[0].elements.entries())
-  const half = sets.length >>> 1
-  return new Merged(union(sets.slice(0, half)), union(sets.slice(half)))
+  const walks = sets.map(({ elements }) => walkOf(elements.entries()))
+  return mergeWalks(walks, false)
+}
+
+/**
+ * Merges walks whose keys ascend.
+ * @param keepsAll equal keys come in the order of their walks; otherwise only the first of them comes
+ */
+export function mergeWalks<Item extends Key>(walks: readonly Walk<Item>[], keepsAll: boolean): Walk<Item> {
+  if (walks.length < 2) return walks[0] ?? EMPTY_WALK
+  const half = walks.length >>> 1
+  return new Merged(mergeWalks(walks.slice(0, half), keepsAll), mergeWalks(walks.slice(half), keepsAll), keepsAll)
 }
 
 /** The members that are in all of the sets. Null stands for an empty set. */
@@ -38,33 +47,36 @@ export function difference(set: Collection, others: readonly Collection[]): Walk
   return filtered(set, (entry) => !tests.some((has) => has(entry)))
 }
 
-type Key = Pick<Entry, 'bytes' | 'keyStart' | 'keyEnd'>
+export type Key = Pick<Entry, 'bytes' | 'keyStart' | 'keyEnd'>
 
 export function compareKeys(a: Key, b: Key): number {
   return compareMetered(a.bytes, a.keyStart, a.keyEnd, b.bytes, b.keyStart, b.keyEnd)
 }
 
-/** The entries of two ascending walks, in order. An entry that both have comes once. */
-class Merged implements Walk {
-  readonly #a: Walk
-  readonly #b: Walk
-  #one: Entry | null = null
-  #other: Entry | null = null
-  /** How the two current entries compare. The walk with the smaller one advances next, or both if they are equal. */
+/** Merges two walks; see {@link mergeWalks}. */
+class Merged<Item extends Key> implements Walk<Item> {
+  readonly #a: Walk<Item>
+  readonly #b: Walk<Item>
+  /** The value of {@link #order} for equal keys. */
+  readonly #tie: number
+  #one: Item | null = null
+  #other: Item | null = null
+  /** How the two current entries compare. The walk with the smaller one advances next, or both if this is 0. */
   #order = 0
 
-  constructor(a: Walk, b: Walk) {
+  constructor(a: Walk<Item>, b: Walk<Item>, keepsAll: boolean) {
     this.#a = a
     this.#b = b
+    this.#tie = keepsAll ? -1 : 0
   }
 
-  next(): Entry | null {
+  next(): Item | null {
     if (this.#order <= 0) this.#one = this.#a.next()
     if (this.#order >= 0) this.#other = this.#b.next()
     const one = this.#one
     const other = this.#other
     if (one === null) this.#order = 1
-    else this.#order = other === null ? -1 : compareKeys(one, other)
+    else this.#order = other === null ? -1 : compareKeys(one, other) || this.#tie
     return this.#order > 0 ? other : one
   }
 }

@@ -5,9 +5,10 @@ import type { Rows } from '../redis/row.ts'
 import { concatenated } from '../scratch.ts'
 import type { Collection } from './collection.ts'
 import { type CommandContext, ReplyError, SYNTAX, WRONG_TYPE } from './command-context.ts'
-import { type Entry, entryOf } from './entries.ts'
+import { Entry } from './entries.ts'
 import { EntryBuffer } from './entry-buffer.ts'
 import { liveValue } from './field-ttls.ts'
+import { walkOf } from './member-walks.ts'
 import { HASH_BYTES, memberKey } from './members.ts'
 import { readScore, SCORE_BYTES } from './scores.ts'
 import { rankTree } from './sorted-members.ts'
@@ -71,7 +72,7 @@ function sort(context: CommandContext, isStored: boolean): void {
   const values = found === null ? [] : valuesOf(context, options.gets, selected(context, found, options))
   if (isStored) {
     const list = context.make(context.keys[0] as Uint8Array, 'list')
-    for (const value of values) list.elements.splice(list.count, list.count, [entryOf(null, value ?? NOTHING)])
+    list.elements.fill(walkOf(listEntries(values)))
     return context.store(list)
   }
   out.arrayOf(() => {
@@ -83,6 +84,16 @@ function sort(context: CommandContext, isStored: boolean): void {
     }
     return count
   })
+}
+
+/** Yields each value as the entry of a list. A missing value becomes an empty element. */
+function* listEntries(values: Iterable<Uint8Array | null>): Iterable<Entry> {
+  const entry = new Entry()
+  for (const value of values) {
+    entry.bytes = value ?? NOTHING
+    entry.end = entry.bytes.length
+    yield entry
+  }
 }
 
 /** Yields views of the elements within the `LIMIT`, in the requested order. */
