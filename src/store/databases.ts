@@ -46,7 +46,7 @@ export function shownKey(database: number, stored: Uint8Array): Uint8Array | nul
  */
 export function databaseSizes(all: number, marked: ArrayLike<number>): number[] {
   const sizes = [all]
-  // Keys that belong to no other database are in database 0.
+  // Database 0 has the keys without a mark, and those with the mark 0.
   for (let mark = 1; mark < marked.length; mark++) {
     sizes[0] = (sizes[0] as number) - (marked[mark] as number)
     if (mark < DATABASES) sizes.push(marked[mark] as number)

@@ -12,7 +12,7 @@ export { NO_INTEGER, ReplyError, SYNTAX }
 export const NO_FLOAT = 'ERR value is not a valid float'
 export const WRONG_TYPE = 'WRONGTYPE Operation against a key holding the wrong kind of value'
 
-/** What the context of a command is made from. */
+/** The decoded command from which a {@link CommandContext} is built. */
 export interface CommandInput extends BoundArguments {
   readonly row: { readonly name: string; readonly isWrite: boolean }
   readonly database: number
@@ -75,7 +75,7 @@ export class CommandContext extends Arguments {
     return Math.floor((((word ^ (word >>> 16)) >>> 0) / 2 ** 32) * below)
   }
 
-  /** The collection of a key; null if there is no such key. Throws a {@link ReplyError} if it has another type. */
+  /** The collection at a key; null if there is no such key. Throws a {@link ReplyError} if it has another type. */
   find(key: Uint8Array | undefined, type: TypeName): Collection | null {
     const found = this.look(key as Uint8Array)
     if (found === null) return null
@@ -83,17 +83,17 @@ export class CommandContext extends Arguments {
     return found
   }
 
-  /** The same, or a new one. */
+  /** Like {@link find}, but returns a new collection if the key does not exist. */
   open(key: Uint8Array | undefined, type: TypeName): Collection {
     return this.find(key, type) ?? this.make(key as Uint8Array, type)
   }
 
-  /** A new collection for a key, which has none until it is saved. */
+  /** Creates an empty collection. The key holds it only after it is saved. */
   make(key: Uint8Array, type: TypeName): Collection {
     return Collection.make(this.#table, key, type)
   }
 
-  /** The first key has this instead of whatever it had, and no TTL; it ends if this is empty. Replies with its size. */
+  /** Stores a result at the first key, without a TTL, and replies with its size. An empty result deletes the key. */
   store(made: Collection | Uint8Array): void {
     const key = this.keys[0] as Uint8Array
     const size = made instanceof Uint8Array ? made.length : made.count
@@ -104,7 +104,7 @@ export class CommandContext extends Arguments {
     else made.save()
   }
 
-  /** A set or a sorted set; null if there is no such key. */
+  /** Like {@link find}, but accepts both a set and a sorted set. */
   findSet(key: Uint8Array): Collection | null {
     const found = this.look(key)
     if (found === null) return null
@@ -112,27 +112,27 @@ export class CommandContext extends Arguments {
     return found
   }
 
-  /** The value of a string, a view; null if there is no such key. */
+  /** Like {@link find}, but returns a view of a string. */
   string(key: Uint8Array): Uint8Array | null {
     const found = this.look(key)
     if (found === null || found instanceof Uint8Array) return found
     throw new ReplyError(WRONG_TYPE)
   }
 
-  /** The key keeps its TTL, if it is there. */
+  /** Stores a string. An existing key keeps its TTL. */
   putString(key: Uint8Array, value: Uint8Array): void {
     const table = this.#table
     const expiresAt = table.records.expiresAt(table.find(key, 0, key.length))
     table.put(key, 0, key.length, value, 0, value.length, expiresAt)
   }
 
-  /** Like {@link look}, for a key that the command does not name: only one that everything waits for may do that. */
+  /** Like {@link look}, for a key that the command does not name. The command must interfere with all others. */
   other(key: Uint8Array): Collection | Uint8Array | null {
     if (!this.#isWide) throw new ReplyError('ERR the command reads keys that it does not name')
     return this.look(key)
   }
 
-  /** What a key has: a collection, or the value of a string, a view. */
+  /** Returns the collection at a key, or a view of its string; null if there is no such key. */
   look(key: Uint8Array): Collection | Uint8Array | null {
     const table = this.#table
     const { records } = table

@@ -4,16 +4,16 @@ import type { Rows } from '../redis/row.ts'
 import type { Collection } from './collection.ts'
 import { type CommandContext, ReplyError } from './command-context.ts'
 
-/** The longest text that Redis keeps within its object. */
+/** The longest string for which Redis reports the encoding `embstr`. */
 const EMBEDDED_BYTES = 44
-/** Redis keeps a collection with more entries, or with a longer one, in another way. */
+/** Redis uses its compact encodings up to this many entries, each of at most {@link SHORT_BYTES}. */
 const FEW = { hash: 512, set: 512, zset: 128 } as const
 const SHORT_BYTES = 64
 
 const INTEGER = /^(0|-?[1-9]\d{0,18})$/
 const isInteger = (text: string) => INTEGER.test(text) && BigInt(text) === BigInt.asIntN(64, BigInt(text))
 
-/** What can be asked of a key with anything. */
+/** The commands that describe a key of any type. */
 export const KEYS: Rows = {
   type: {
     spec: [2, reads(1), 'readonly fast'],
@@ -33,7 +33,6 @@ export const KEYS: Rows = {
       else out.integer(table.sizeOf(entry))
     },
   },
-  /** The name of the form in which Redis would keep what the key has. */
   'object|encoding': {
     spec: [2, reads(1), 'readonly'],
     help: ['key', 'Returns the encoding that Redis would use.'],
@@ -75,7 +74,7 @@ function formOfString(value: Uint8Array): string {
   return value.length <= EMBEDDED_BYTES ? 'embstr' : 'raw'
 }
 
-/** As Redis 7.0 names them. */
+/** Returns the encoding that Redis 7.0 would report. */
 function formOf({ type, elements }: Collection): string {
   if (type === 'stream') return 'stream'
   if (type === 'list') return 'quicklist'

@@ -201,14 +201,9 @@ export function timeAt(bytes: Uint8Array, at = 0): number {
 }
 
 /**
- * The earliest expiry time among the stored fields of a hash; 0 if none has a TTL. The `extra` of a hash is empty, or
- * holds this time, or this time and {@link expiredUntil}.
+ * The fields of a hash with an expiry time up to this one have expired, but are still stored; 0 if there are none. The
+ * `extra` of a hash is empty, or holds the earliest expiry time of its stored fields, or that time and this one.
  */
-export function nextExpiry({ extra }: { readonly extra: Uint8Array }): number {
-  return extra.length === 0 ? 0 : timeAt(extra)
-}
-
-/** The fields of a hash with an expiry time up to this one have expired, but are still stored; 0 if there are none. */
 export function expiredUntil({ extra }: { readonly extra: Uint8Array }): number {
   return extra.length > TIME_BYTES ? timeAt(extra, TIME_BYTES) : 0
 }

@@ -49,7 +49,7 @@ export const STREAMS: Rows = {
     blocks: { type: 'stream', hasGroup: false },
     run: read,
   },
-  /** For a port that lets its client wait: what `$` stands for, at each key. */
+  /** The Redis port uses this command to resolve `$` before it blocks a client. */
   xlast: {
     spec: [-2, reads(1, -1), 'readonly internal'],
     help: ['key [key …]', 'Returns the last ID of each stream.'],

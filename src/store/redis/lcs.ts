@@ -63,7 +63,7 @@ function writeMatch([inA, inB]: Match, withLength: boolean, out: ReplyWriter): v
   if (withLength) out.integer(inA[1] - inA[0] + 1)
 }
 
-/** The matches come from the end to the beginning. */
+/** Finds the longest common subsequence. Its matches are ordered from last to first. */
 function common(a: Uint8Array, b: Uint8Array): { readonly bytes: Uint8Array; readonly matches: readonly Match[] } {
   const width = b.length + 1
   if ((a.length + 1) * width > MAX_CELLS) throw new ReplyError('ERR values too long for LCS')
