@@ -76,7 +76,15 @@ test('a data command with an overlong or a reserved key changes nothing if a fau
 
 test('a script that starts in a database that does not exist is refused', () => {
   const text = Buffer.from("return redis.call('dbsize')")
-  const command = scriptCommand({ text, keys: [], args: [], database: DATABASES, seed: 0, version: 2, isReadOnly: true })
+  const command = scriptCommand({
+    text,
+    keys: [],
+    args: [],
+    database: DATABASES,
+    seed: 0,
+    version: 2,
+    isReadOnly: true,
+  })
   const store = new MeteredStore()
   assert.equal([...apply(store, wideScript(command))], [ResultOutcome.invalid])
   throws(() => footprint(store, command), 'bad_command')

@@ -187,12 +187,7 @@ function difference({ sources, isStored }: Operands): EntryBuffer {
 const NEGATIVE_ZERO = Uint8Array.of(1)
 
 /** Adds a rank entry for the member with this key. */
-function add(
-  result: EntryBuffer,
-  { bytes, keyStart, keyEnd }: Key,
-  score: number,
-  isStored: boolean,
-): void {
+function add(result: EntryBuffer, { bytes, keyStart, keyEnd }: Key, score: number, isStored: boolean): void {
   result
     .appendScore(score)
     .append(bytes, keyStart + HASH_BYTES, keyEnd)
