@@ -3,7 +3,7 @@ import { readU16, readU32, readU64, writeU16, writeU32 } from '../consensus/exec
 import { Code, EMPTY, ITEM_HEADER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES, SEED_BYTES, TIME_BYTES } from './commands.ts'
 import { allocate } from './data-command.ts'
 import { DATABASES } from './databases.ts'
-import { readRoles, type Roles } from './roles.ts'
+import { type Roles, readRoles } from './roles.ts'
 
 /**
  * The payload of a script, little-endian: the time and a seed for its commands, both filled in by the receiving

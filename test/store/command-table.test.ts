@@ -1,3 +1,5 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
 import { EVERYTHING, FootprintBuilder } from '../../src/consensus/engine/footprint.ts'
 import { ResultOutcome } from '../../src/store/command-results.ts'
 import { Code, MAX_KEY_BYTES } from '../../src/store/commands.ts'
@@ -7,16 +9,14 @@ import { KeyValueMachine } from '../../src/store/key-value.ts'
 import { mayDo } from '../../src/store/permission.ts'
 import { parseInteger } from '../../src/store/redis/arguments.ts'
 import { ROWS } from '../../src/store/redis/table.ts'
-import { Roles, parseGrant } from '../../src/store/roles.ts'
+import { parseGrant, Roles } from '../../src/store/roles.ts'
 import { scriptCommand, wideScript } from '../../src/store/script-command.ts'
 import { Alone } from '../server/redis/alone.ts'
 import { apply, footprint } from '../support/apply.ts'
 import { MeteredStore } from '../support/metered.ts'
-import { Random, freshSeed } from '../support/random.ts'
+import { freshSeed, Random } from '../support/random.ts'
 import { throws } from '../support/throws.ts'
 import { rounds } from '../support/volumes.ts'
-import { suite } from 'uvu'
-import * as assert from 'uvu/assert'
 
 const test = suite('the command table')
 
@@ -65,11 +65,11 @@ test('a command with fewer keys or arguments than its row needs is refused', () 
 })
 
 test('a data command with an overlong or a reserved key changes nothing if a faulty replica proposed it', () => {
-  const valid = collectionCommand('set', ['k'], ['v'])
+  const valid = dataCommand('set', ['k'], ['v'])
   const overlong = Buffer.concat([valid.subarray(0, 4), Buffer.alloc(MAX_KEY_BYTES, 'k'), valid.subarray(4)])
   overlong.writeUInt16LE(MAX_KEY_BYTES + 1, 2)
   const store = new KeyValueMachine()
-  for (const command of [overlong, collectionCommand('mset', ['k', 'locks/a'], ['v', 'v'])]) {
+  for (const command of [overlong, dataCommand('mset', ['k', 'locks/a'], ['v', 'v'])]) {
     assert.equal([...apply(store, command), store.size], [ResultOutcome.invalid, 0])
   }
 })
