@@ -33,13 +33,14 @@ import {
   Seeds,
   stampCommand,
 } from './operations.ts'
+import { ENTRY_BYTES } from './records.ts'
 import { Arguments } from './redis/arguments.ts'
 import { readDataCommand, rowAt } from './redis/decoding.ts'
 import { applyScript, type ScriptRunner } from './script.ts'
 import { declaredKeys, readScript, type SentScript } from './script-command.ts'
 import { ScriptTexts } from './script-texts.ts'
 import { deleteExpiredCommand } from './string-commands.ts'
-import { ENTRY_BYTES, Table } from './table.ts'
+import { Table } from './table.ts'
 import { TableMaintenance } from './table-maintenance.ts'
 import { readTable, writeTable } from './table-snapshot.ts'
 import { type ApplyItem, applyTransaction } from './transaction.ts'

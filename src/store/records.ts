@@ -27,6 +27,9 @@ const COLLECTION = 0x4000_0000
 const TIMED_BYTES = 12
 const NOT_IN_HEAP = -1
 
+/** What a key adds to `Table.liveBytes` besides its name and value: its header, TTL and index entries. */
+export const ENTRY_BYTES = 80
+
 /**
  * The records of a table: each holds a key, its value, and their metadata. A record is identified by its slab handle,
  * and its bytes move only in {@link compact}.

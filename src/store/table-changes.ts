@@ -1,4 +1,3 @@
-import type { Span } from './collections/spans.ts'
 import type { CollectionStorage } from './collections/storage.ts'
 import type { Records } from './records.ts'
 import type { Change, UndoLog } from './undo-log.ts'
@@ -21,8 +20,6 @@ export function freeRecord({ records, collections }: RecordSpace, record: number
 export interface ChangedTable {
   /** Gives the key its previous record back, and frees the new one. */
   rollBack(change: RecordChange): void
-  /** Gives a collection record its previous value back. */
-  refill(record: number, value: Span): void
   /** Notifies the listeners; see {@link RecordChange} for the parameters. */
   report(records: Records, before: number, after: number, isNotified: boolean): void
 }
@@ -62,31 +59,6 @@ export class RecordChange implements Change, RecordSpace {
     this.#owner.forget()
     if (this.before !== this.after) this.#owner.table.report(this.records, this.before, this.after, this.isNotified)
     if (this.before !== NONE) freeRecord(this, this.before)
-  }
-}
-
-/** The undo log entry for the record of a large collection that was updated in place. */
-export class RecordUpdate implements Change {
-  readonly #table: ChangedTable
-  readonly #records: Records
-  readonly #record: number
-  readonly #previous: Span
-  readonly #isQuiet: boolean
-
-  constructor(table: ChangedTable, records: Records, record: number, previous: Span, isQuiet: boolean) {
-    this.#table = table
-    this.#records = records
-    this.#record = record
-    this.#previous = previous
-    this.#isQuiet = isQuiet
-  }
-
-  rollBack(): void {
-    this.#table.refill(this.#record, this.#previous)
-  }
-
-  commit(): void {
-    this.#table.report(this.#records, this.#record, this.#record, !this.#isQuiet)
   }
 }
 

@@ -1,51 +1,30 @@
 import { hashed, hashKey } from '../consensus/engine/footprint.ts'
-import { latin1 } from '../consensus/execution/bytes.ts'
 import { hex } from '../consensus/execution/chunks.ts'
 import type { ChangeListener, KeyedHashing } from '../consensus/execution/machine.ts'
 import { assert } from '../consensus/protocol/assert.ts'
-import { haveSameTrees, isLarge, logicalSize, sumHi, sumLo } from './collections/root.ts'
+import { logicalSize } from './collections/root.ts'
 import type { Span } from './collections/spans.ts'
 import { CollectionStorage } from './collections/storage.ts'
 import { GrowingHashIndex, PrefetchedKeys } from './hash-index.ts'
 import { IncrementalTableSnapshot, type TableTotals } from './incremental-snapshot.ts'
-import { KeyOrder } from './key-order.ts'
+import type { KeyOrder } from './key-order.ts'
 import { KeyWatches } from './key-watches.ts'
 import { type HashKey, keyedHash, NO_HASH_KEY } from './keyed-hash.ts'
 import { meter } from './meter.ts'
-import { GENERATIONS, Records } from './records.ts'
+import { ENTRY_BYTES, GENERATIONS, Records } from './records.ts'
 import { isReserved, RESERVED_FIRST_BYTE } from './reserved-keys.ts'
-import { collectionShare, scramble, ttlShare } from './shares.ts'
-import { freeRecord, NONE, type RecordChange, RecordChanges, RecordUpdate } from './table-changes.ts'
+import { scramble, ttlShare } from './shares.ts'
+import { freeRecord, NONE, type RecordChange, RecordChanges } from './table-changes.ts'
+import { CollectionRecords } from './table-collections.ts'
+import { type Contents, emptied, FIRST_HOMES } from './table-contents.ts'
+import { notify, notifyCleared, report } from './table-listeners.ts'
 import { UndoLog } from './undo-log.ts'
-
-const FIRST_HOMES = 128
 
 /** See {@link Table.marked}. */
 export const MARK = 0xff
 
-/** Notifying the listener of this many keys takes tens of ms. */
-const MAX_NOTIFIED = 20_000
-
-/** What a key adds to {@link Table.liveBytes} besides its name and value: its header, TTL and index entries. */
-export const ENTRY_BYTES = 80
-
 /** What a clear is charged for the new structures, including the part of a first page of records that is touched. */
 const EMPTY_TABLE_BYTES = 256 << 10
-
-const EMPTY: TableTotals = { count: 0, lo: 0, hi: 0 }
-
-/** The whole contents of a table, which {@link Table.clear} replaces. */
-interface Contents {
-  readonly hashKey: HashKey
-  readonly records: Records
-  readonly collections: CollectionStorage
-  readonly index: GrowingHashIndex
-  readonly marked: Uint32Array
-  readonly order: KeyOrder | null
-  readonly totals: TableTotals
-  readonly liveBytes: number
-  readonly snapshot: IncrementalTableSnapshot | null
-}
 
 /**
  * A hash table of byte keys and values. Its records live in a slab, so a put allocates neither a string nor an object.
@@ -84,8 +63,13 @@ export class Table implements KeyedHashing {
   #reserved: Table | null = null
   readonly #changes = new RecordChanges({
     rollBack: (change) => this.#rollBack(change),
-    report: (records, before, after, isNotified) => this.#report(records, before, after, isNotified),
-    refill: (record, { bytes, start, end }) => this.#refill(record, bytes, start, end),
+    report: (records, before, after, isNotified) => report(this, records, before, after, isNotified),
+  })
+  readonly #collectionRecords = new CollectionRecords(this, this.#changes, {
+    generation: () => this.#generation,
+    beforeChange: (record) => this.#beforeChange(record),
+    add: (shareLo, shareHi, bytes) => this.#add(shareLo, shareHi, bytes),
+    replaceFound: (before, after, isNotified) => this.#replace(this.#foundHash[0] as number, before, after, isNotified),
   })
   /** The snapshot that is being written. */
   #snapshot: IncrementalTableSnapshot | null = null
@@ -181,7 +165,7 @@ export class Table implements KeyedHashing {
   ): void {
     const present = this.find(bytes, start, end)
     if (isCollection) {
-      this.#putCollection(bytes, start, end, present, value, valueStart, valueEnd, expiresAt, stampMs, false)
+      this.#collectionRecords.put(bytes, start, end, present, value, valueStart, valueEnd, expiresAt, stampMs, false)
       return
     }
     const { records } = this
@@ -202,7 +186,7 @@ export class Table implements KeyedHashing {
       this.#replace(this.#foundHash[0] as number, present, record)
     }
     this.#add(shareLo, shareHi, ENTRY_BYTES + end - start + length)
-    if (this.#hasListeners && !isLogged) this.#notify(bytes, start, end, value, valueStart, valueEnd)
+    if (this.#hasListeners && !isLogged) notify(this, bytes, start, end, value, valueStart, valueEnd)
   }
 
   /**
@@ -211,72 +195,8 @@ export class Table implements KeyedHashing {
    * @param opened the entry from which the collection was read, or -1
    * @param isQuiet the change is reported, but does not abort a `WATCH`
    */
-  saveCollection(key: Uint8Array, opened: number, { bytes, start, end }: Span, isQuiet: boolean): void {
-    const { records } = this
-    const isInPlace = isLarge(bytes, start) && this.undo.isOpen && records.isOf(opened, key, 0, key.length)
-    if (isInPlace && this.#overwrite(opened, bytes, start, end, isQuiet)) return
-    const present = this.find(key, 0, key.length)
-    this.#putCollection(key, 0, key.length, present, bytes, start, end, records.expiresAt(present), 0, isQuiet)
-  }
-
-  /** Like {@link put}, after {@link find} has returned `present`. */
-  #putCollection(
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-    present: number,
-    value: Uint8Array,
-    valueStart: number,
-    valueEnd: number,
-    expiresAt: number,
-    stampMs: number,
-    isQuiet: boolean,
-  ): void {
-    const { records } = this
-    const length = valueEnd - valueStart
-    // The undo log does not retain all the records that a small collection goes through.
-    if (this.#changes.creatorOf(present) !== null) meter.visit(length)
-    else meter.write(end - start + length)
-    hashKey(bytes, start, end)
-    const latestMs = expiresAt === 0 ? 0 : Math.max(stampMs, records.stamp(present))
-    const shareLo = collectionShare(hashed.lo, sumLo(value, valueStart), expiresAt, latestMs)
-    const shareHi = collectionShare(hashed.hi, sumHi(value, valueStart), expiresAt, latestMs)
-    if (present >= 0) this.#beforeChange(present)
-    const record = records.make(bytes, start, end, length, this.#generation, expiresAt, latestMs, true)
-    records.fill(record, value, valueStart, valueEnd, shareLo, shareHi)
-    this.collections.retain(value, valueStart)
-    this.#add(shareLo, shareHi, ENTRY_BYTES + end - start + logicalSize(value, valueStart))
-    const change = this.#replace(this.#foundHash[0] as number, present, record, !isQuiet)
-    if (change !== null && !isLarge(value, valueStart)) this.#changes.chain(this.undo, change)
-    if (change === null && this.#hasListeners) this.#notifyCollection(bytes, start, end, isQuiet)
-  }
-
-  /** Updates the record of a large collection in place, if no index is affected. Returns whether it has. */
-  #overwrite(record: number, value: Uint8Array, start: number, end: number, isQuiet: boolean): boolean {
-    const { records, undo } = this
-    const bytes = records.bytes(record)
-    const at = records.valueStart(record)
-    if (!records.isCollection(record) || !haveSameTrees(bytes, at, value, start)) return false
-    meter.write(end - start)
-    const previous = undo.arena.copy(bytes, at, at + end - start)
-    undo.add(new RecordUpdate(this.#changes.table, records, record, previous, isQuiet))
-    this.#refill(record, value, start, end)
-    return true
-  }
-
-  /** Replaces the value of a collection record by one of the same length. */
-  #refill(record: number, value: Uint8Array, start: number, end: number): void {
-    const { records } = this
-    const bytes = records.bytes(record)
-    const at = records.valueStart(record)
-    const expiresAt = records.expiresAt(record)
-    const stampMs = expiresAt === 0 ? 0 : records.stamp(record)
-    hashKey(bytes, records.keyStart(record), at)
-    const shareLo = collectionShare(hashed.lo, sumLo(value, start), expiresAt, stampMs)
-    const shareHi = collectionShare(hashed.hi, sumHi(value, start), expiresAt, stampMs)
-    const growth = logicalSize(value, start) - logicalSize(bytes, at)
-    this.#add(shareLo - records.shareLo(record), shareHi - records.shareHi(record), growth)
-    records.fill(record, value, start, end, shareLo, shareHi)
+  saveCollection(key: Uint8Array, opened: number, value: Span, isQuiet: boolean): void {
+    this.#collectionRecords.save(key, opened, value, isQuiet)
   }
 
   /** Must be called before an entry changes in place, which the trees of a collection do before its record. */
@@ -311,7 +231,7 @@ export class Table implements KeyedHashing {
     const beforeStampMs = records.stamp(present)
     undo.add({
       rollBack: () => this.#retime(present, beforeMs, beforeStampMs),
-      commit: () => this.#report(records, present, present, true),
+      commit: () => report(this, records, present, present, true),
     })
     this.#retime(present, expiresAt, Math.max(stampMs, beforeStampMs))
   }
@@ -333,7 +253,7 @@ export class Table implements KeyedHashing {
   /** Returns whether the key existed. */
   remove(bytes: Uint8Array, start: number, end: number, hasExpired = false): boolean {
     if (!this.#take(bytes, start, end, true)) return false
-    if (this.#hasListeners && !this.undo.isOpen) this.#notify(bytes, start, end, null, 0, 0, hasExpired)
+    if (this.#hasListeners && !this.undo.isOpen) notify(this, bytes, start, end, null, 0, 0, hasExpired)
     return true
   }
 
@@ -358,22 +278,8 @@ export class Table implements KeyedHashing {
     meter.reserve(EMPTY_TABLE_BYTES)
     this.#changes.forget()
     const before = this.#contents
-    const records = new Records()
-    const order = before.order === null ? null : new KeyOrder(records)
-    for (const _ of order?.build() ?? []);
-    const index = new GrowingHashIndex(FIRST_HOMES)
     // A snapshot in progress continues with the records that it started with.
-    this.#contents = {
-      hashKey: this.hashKey,
-      records,
-      collections: new CollectionStorage(),
-      index,
-      marked: new Uint32Array(256),
-      order,
-      totals: EMPTY,
-      liveBytes: 0,
-      snapshot: null,
-    }
+    this.#contents = emptied(before)
     const commit = () => this.#notifyCleared(before)
     const rollBack = () => {
       this.#contents = before
@@ -524,51 +430,16 @@ export class Table implements KeyedHashing {
     this.#add(records.shareLo(before), records.shareHi(before), this.sizeOf(before))
   }
 
-  #report(records: Records, before: number, after: number, isNotified: boolean): void {
-    if (!this.#hasListeners) return
-    const record = after === NONE ? before : after
-    const bytes = records.bytes(record)
-    const start = records.keyStart(record)
-    const end = records.valueStart(record)
-    if (after !== NONE && records.isCollection(after)) this.#notifyCollection(bytes, start, end, !isNotified)
-    else if (after !== NONE) this.#notify(bytes, start, end, bytes, end, records.valueEnd(record))
-    else if (isNotified) this.#notify(bytes, start, end, null, end, end)
-  }
-
   get #hasListeners(): boolean {
     return this.changed !== null || this.watches.byKey.size > 0
   }
 
-  #notify(...[bytes, start, end, ...rest]: Parameters<ChangeListener>): void {
-    meter.unmetered(() => {
-      if (this.watches.byKey.size > 0) this.watches.changed(latin1(bytes, start, end))
-      this.changed?.(bytes, start, end, ...rest)
-    })
-  }
-
-  #notifyCollection(bytes: Uint8Array, start: number, end: number, isQuiet: boolean): void {
-    meter.unmetered(() => {
-      if (this.watches.byKey.size > 0) this.watches.changed(latin1(bytes, start, end), isQuiet)
-      this.changed?.(bytes, start, end)
-    })
-  }
-
-  /**
-   * Notifies the listener that all these keys are deleted. If that would block for too long, it is detached instead.
-   */
+  /** Reports the deletion of all keys of the previous contents. */
   #notifyCleared(cleared: Contents): void {
-    const { records, index } = cleared
     if (!this.#hasListeners) return
     const former = new Table()
     former.#contents = cleared
-    meter.unmetered(() => {
-      this.watches.cleared((key) => former.find(key, 0, key.length) !== NONE)
-      if (index.count > MAX_NOTIFIED) this.changed = null
-      if (this.changed === null) return
-      for (const one of index.handles()) {
-        this.changed(records.bytes(one), records.keyStart(one), records.valueStart(one), null)
-      }
-    })
+    notifyCleared(this, former)
   }
 
   /** Takes over the contents of `other`, which must not be used afterwards. The listener and the watches remain. */

@@ -93,6 +93,11 @@ export class WatchedTable extends Table {
     super.expire(bytes, start, end, deadlineMs, stampMs)
   }
 
+  override saveCollection(...args: Parameters<Table['saveCollection']>): void {
+    this.#access.write(args[0], 0, args[0].length)
+    super.saveCollection(...args)
+  }
+
   override remove(bytes: Uint8Array, start: number, end: number): boolean {
     this.#access.write(bytes, start, end)
     return super.remove(bytes, start, end)
