@@ -153,6 +153,20 @@ test('MEMORY USAGE works in scripts, and grows with the data', () => {
   assert.ok(Number(usage().slice(1)) >= small + 1000, usage())
 })
 
+test('the size of a hash includes the objects of its tree from its 129th field on', () => {
+  const alone = new Alone()
+  const usage = () => Number(alone.say('memory usage h').slice(1))
+  const growthBy = (command: string) => {
+    const before = usage()
+    alone.say(command)
+    return usage() - before
+  }
+  alone.say(`hset h ${Array.from({ length: 127 }, (_, i) => `f${i} v`).join(' ')}`)
+  const field = growthBy('hset h a v')
+  assert.equal([growthBy('hset h b v'), growthBy('hset h c v')], [field + 512, field])
+  assert.is(growthBy('hdel h b c'), -2 * field - 512)
+})
+
 test('scripts can flush, compare strings and draw a key; a flush is rolled back with its script', () => {
   const store = new MeteredStore()
   const alone = new Alone(store)
