@@ -18,13 +18,13 @@ const ROOT = join(import.meta.dirname, '../..')
  * installs, or the run takes minutes.
  */
 const NOT_RUN =
-  /^(sudo|systemctl|journalctl|kubectl|docker|npm (ci --prefix scripts|test|run (check|chaos|mutants|model-check)\b))/
+  /^(sudo|systemctl|journalctl|kubectl|docker|ROWS=|npm (ci --prefix scripts|test|run (check|chaos|mutants|model-check)\b))/
 
 /** Programs that pages use and that this machine lacks. A block that calls one of them is not run. */
 const LACKING = ['redis-cli', 'curl'].filter((name) => !isAvailable(name))
 
 /** The progress output of a command that takes longer than a second. */
-const PROGRESS = /^epaxos: \w+: (waits for .*|.* MiB, \d+ %)\n/gm
+const PROGRESS = /^epaxos: \w+: (waiting for .*|.* MiB, \d+ %)\n/gm
 
 /** A replica's JSON log line; in a reader's terminal it would be plain text. */
 const LOGGED = /^\{"level":.*\}\n/gm
