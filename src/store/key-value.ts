@@ -188,11 +188,12 @@ export class KeyValueMachine implements StateMachine {
   apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
     const onlyDeletes = isDeletion(bytes, start, end)
     const allowance = onlyDeletes ? NO_LIMITS : result.allowance
-    useHashKey(this.#table.hashKey)
-    meter.begin(allowance, bytes[start] === Code.data)
+    const code = bytes[start] as number
+    if (code !== Code.put && code !== Code.get) useHashKey(this.#table.hashKey)
+    meter.begin(allowance, code === Code.data)
     try {
-      if (isUserCommand(bytes[start] as number)) this.users.apply(bytes, start, end, result)
-      else if (onlyDeletes || needsNoUndoLog(bytes[start] as number, end - start, allowance)) {
+      if (isUserCommand(code)) this.users.apply(bytes, start, end, result)
+      else if (onlyDeletes || needsNoUndoLog(code, end - start, allowance)) {
         applyOperation(this.#table, bytes, start, end, result)
         meter.check('reply', result.written)
       } else this.#applyAtomically(bytes, start, end, result)

@@ -75,12 +75,12 @@ export class Records implements BlockOwner {
   /** Detaches the record from its key, and removes its expiry time. The record stays readable. */
   detach(record: number): void {
     this.clearExpiry(record)
-    this.#setWord(record, HEAD, this.#word(record, HEAD) | FREE)
+    this.#setWord(record, HEAD, this.#slab.word(record, HEAD) | FREE)
   }
 
   /** Attaches a detached record to its key again. */
   reattach(record: number): void {
-    this.#setWord(record, HEAD, this.#word(record, HEAD) & ~FREE)
+    this.#setWord(record, HEAD, this.#slab.word(record, HEAD) & ~FREE)
   }
 
   /** The expiry time of the record in ms since 1970; 0 if it has none, or if the record is -1. */
@@ -91,7 +91,7 @@ export class Records implements BlockOwner {
 
   /** Sets the expiry time of a record that was created with space for one. */
   setExpiry(record: number, timeMs: number): void {
-    this.#setWord(record, VALUE, this.#word(record, VALUE) | TIMED)
+    this.#setWord(record, VALUE, this.#slab.word(record, VALUE) | TIMED)
     this.expiries.add(record, timeMs)
   }
 
@@ -100,7 +100,7 @@ export class Records implements BlockOwner {
    * from this time. Returns 0 for a record without a TTL, for one from a backup of an older version, and for -1.
    */
   stamp(record: number): number {
-    if (record < 0 || this.#word(record, VALUE) >= 0) return 0
+    if (record < 0 || this.#slab.word(record, VALUE) >= 0) return 0
     const words = this.#slab.words(record)
     const at = this.#positionAt(record) - 2
     return ((words[at + 1] as number) >>> 0) * 2 ** 32 + ((words[at] as number) >>> 0)
@@ -128,7 +128,7 @@ export class Records implements BlockOwner {
 
   /** Whether the value is a collection, and not a string. */
   isCollection(record: number): boolean {
-    return (this.#word(record, VALUE) & COLLECTION) !== 0
+    return (this.#slab.word(record, VALUE) & COLLECTION) !== 0
   }
 
   /** Writes the value, which has the length that the record was created for, and the share of the table hash. */
@@ -162,10 +162,8 @@ export class Records implements BlockOwner {
   /** Whether the record holds the key. The record may be -1, freed, or reused for another key. */
   isOf(record: number, key: Uint8Array, start: number, end: number): boolean {
     if (record < 0 || !this.#slab.has(record)) return false
-    const at = this.#slab.offset(record)
-    const head = this.#slab.words(record)[at >> 2] as number
-    if ((head & (KEY_LENGTH_MASK | FREE)) !== end - start) return false
-    const keyStart = at + HEADER_BYTES
+    if ((this.#slab.word(record, HEAD) & (KEY_LENGTH_MASK | FREE)) !== end - start) return false
+    const keyStart = this.#slab.offset(record) + HEADER_BYTES
     return equalBytes(this.#slab.bytes(record), keyStart, keyStart + end - start, key, start, end)
   }
 
@@ -175,7 +173,7 @@ export class Records implements BlockOwner {
   }
 
   keyLength(record: number): number {
-    return this.#word(record, HEAD) & KEY_LENGTH_MASK
+    return this.#slab.word(record, HEAD) & KEY_LENGTH_MASK
   }
 
   /** The array that contains the key and the value, possibly among other records. */
@@ -192,8 +190,12 @@ export class Records implements BlockOwner {
     return this.keyStart(record) + this.keyLength(record)
   }
 
+  valueLength(record: number): number {
+    return this.#slab.word(record, VALUE) & VALUE_LENGTH_MASK
+  }
+
   valueEnd(record: number): number {
-    return this.valueStart(record) + (this.#word(record, VALUE) & VALUE_LENGTH_MASK)
+    return this.valueStart(record) + this.valueLength(record)
   }
 
   /** Negative if the key of the record sorts before `key[start, end)`, 0 if they are equal. */
@@ -202,11 +204,11 @@ export class Records implements BlockOwner {
   }
 
   shareLo(record: number): number {
-    return this.#word(record, SHARE_LO)
+    return this.#slab.word(record, SHARE_LO)
   }
 
   shareHi(record: number): number {
-    return this.#word(record, SHARE_HI)
+    return this.#slab.word(record, SHARE_HI)
   }
 
   setShare(record: number, lo: number, hi: number): void {
@@ -215,11 +217,11 @@ export class Records implements BlockOwner {
   }
 
   generation(record: number): number {
-    return this.#word(record, HEAD) >>> GENERATION_SHIFT
+    return this.#slab.word(record, HEAD) >>> GENERATION_SHIFT
   }
 
   setGeneration(record: number, generation: number): void {
-    const head = this.#word(record, HEAD) & ~(GENERATION_MASK << GENERATION_SHIFT)
+    const head = this.#slab.word(record, HEAD) & ~(GENERATION_MASK << GENERATION_SHIFT)
     this.#setWord(record, HEAD, head | (generation << GENERATION_SHIFT))
   }
 
@@ -257,34 +259,30 @@ export class Records implements BlockOwner {
       moved(from, to)
       const position = this.#position(from)
       if (position !== NOT_IN_HEAP) this.expiries.replace(position, to)
-      this.#setWord(from, HEAD, this.#word(from, HEAD) | FREE)
+      this.#setWord(from, HEAD, this.#slab.word(from, HEAD) | FREE)
     })
   }
 
   isFree(record: number): boolean {
-    return (this.#word(record, HEAD) & FREE) !== 0
+    return (this.#slab.word(record, HEAD) & FREE) !== 0
   }
 
   /** The size of the record in the slab, in bytes. */
   sizeOf(record: number): number {
-    const value = this.#word(record, VALUE)
+    const value = this.#slab.word(record, VALUE)
     const length = HEADER_BYTES + this.keyLength(record) + (value & VALUE_LENGTH_MASK)
     return value < 0 ? length + TIMED_BYTES : length
   }
 
   /** The position of the record in the expiry heap; {@link NOT_IN_HEAP} if it has no expiry time. */
   #position(record: number): number {
-    if (record < 0 || this.#word(record, VALUE) >= 0) return NOT_IN_HEAP
+    if (record < 0 || this.#slab.word(record, VALUE) >= 0) return NOT_IN_HEAP
     return this.#slab.words(record)[this.#positionAt(record)] as number
   }
 
   /** The index of the last word of the record, which stores its heap position. */
   #positionAt(record: number): number {
     return (this.#slab.offset(record) >> 2) + 4 * unitsOf(this.sizeOf(record)) - 1
-  }
-
-  #word(record: number, word: number): number {
-    return this.#slab.words(record)[(this.#slab.offset(record) >> 2) + word] as number
   }
 
   #setWord(record: number, word: number, value: number): void {
@@ -294,3 +292,32 @@ export class Records implements BlockOwner {
 
 /** Generations wrap around to 0 at this number. */
 export const GENERATIONS = GENERATION_MASK + 1
+
+// The hash of a table is the sum of one share per key. These functions compute one 32-bit lane of a share, from the
+// same lane of the unkeyed hashes of the key and of its value.
+
+/** Mixes the hashes of a key and a value asymmetrically, so that swapping two values changes the sum. */
+export function scramble(key: number, value: number): number {
+  let h = Math.imul(key ^ Math.imul(value, 0x9e3779b1), 0x85ebca6b)
+  h = Math.imul(h ^ (h >>> 15), 0xc2b2ae35)
+  return h ^ (h >>> 13)
+}
+
+/**
+ * What an expiry time and its stamp add to the share of their key. A key without a TTL or without a stamp keeps the
+ * share that it had in the versions before those features.
+ */
+export function ttlShare(key: number, expiresAt: number, stampMs: number): number {
+  if (expiresAt === 0) return 0
+  const share = timeShare(key, expiresAt)
+  return stampMs === 0 ? share : timeShare(share, stampMs)
+}
+
+/** The share of a key that holds a collection with the given sum. */
+export function collectionShare(key: number, sum: number, expiresAt: number, stampMs: number): number {
+  return (scramble(scramble(key, sum), 1) + ttlShare(key, expiresAt, stampMs)) | 0
+}
+
+function timeShare(key: number, timeMs: number): number {
+  return scramble(key ^ Math.floor(timeMs / 2 ** 32), timeMs | 0)
+}

@@ -20,7 +20,8 @@ export const NAME_BYTES = 20
  */
 export class ScriptTexts {
   readonly #texts = new Map<string, Uint8Array>()
-  #bytes = 0
+  /** The logical size of the cache, in bytes. Only the cache changes it. */
+  liveBytes = 0
   /** The names that the current command has added. */
   readonly #added: string[] = []
   /** The sum of the hashes of all names. A name is the SHA-1 of its text, so the sum covers the texts. */
@@ -28,11 +29,6 @@ export class ScriptTexts {
 
   get size(): number {
     return this.#texts.size
-  }
-
-  /** The logical size of the cache, in bytes. */
-  get liveBytes(): number {
-    return this.#bytes
   }
 
   /** @param name the SHA-1 of the text, as bytes */
@@ -47,7 +43,7 @@ export class ScriptTexts {
     meter.write(text.length)
     // `slice` would not copy a Buffer, and so would retain the whole batch.
     this.#texts.set(key, new Uint8Array(text))
-    this.#bytes += SCRIPT_ENTRY_BYTES + text.length
+    this.liveBytes += SCRIPT_ENTRY_BYTES + text.length
     this.#addHash(name, 1)
     this.#added.push(key)
   }
@@ -57,7 +53,7 @@ export class ScriptTexts {
     if (this.#added.length === 0) return
     this.#added.length = 0
     for (const oldest of this.#texts.keys()) {
-      if (this.#bytes <= MAX_BYTES) break
+      if (this.liveBytes <= MAX_BYTES) break
       this.#remove(oldest)
     }
   }
@@ -68,7 +64,7 @@ export class ScriptTexts {
   }
 
   #remove(key: string): void {
-    this.#bytes -= SCRIPT_ENTRY_BYTES + (this.#texts.get(key) as Uint8Array).length
+    this.liveBytes -= SCRIPT_ENTRY_BYTES + (this.#texts.get(key) as Uint8Array).length
     this.#texts.delete(key)
     this.#addHash(fromLatin1(key), -1)
   }
@@ -99,7 +95,7 @@ export class ScriptTexts {
   replaceWith(others: ScriptTexts): void {
     this.#texts.clear()
     for (const [name, text] of others.#texts) this.#texts.set(name, text)
-    this.#bytes = others.#bytes
+    this.liveBytes = others.liveBytes
     this.hash = others.hash
   }
 }

@@ -135,6 +135,13 @@ export class Slab {
     return this.#wordPages[handle >>> INDEX_BITS] as Int32Array
   }
 
+  /** Returns one 32-bit word of the block. */
+  word(handle: number, word: number): number {
+    if (handle >= ALONE) return this.words(handle)[word] as number
+    const words = this.#wordPages[handle >>> INDEX_BITS] as Int32Array
+    return words[((handle & (UNITS_PER_PAGE - 1)) << (UNIT_BITS - 2)) + word] as number
+  }
+
   /** Prefetches the first word of blocks in shared pages; see {@link Table.prefetch}. The result is meaningless. */
   touch(handles: Int32Array, count: number): number {
     const pages = this.#wordPages

@@ -11,9 +11,8 @@ import type { KeyOrder } from './key-order.ts'
 import { KeyWatches } from './key-watches.ts'
 import { type HashKey, keyedHash, NO_HASH_KEY } from './keyed-hash.ts'
 import { meter } from './meter.ts'
-import { ENTRY_BYTES, GENERATIONS, Records } from './records.ts'
+import { collectionShare, ENTRY_BYTES, GENERATIONS, Records, scramble, ttlShare } from './records.ts'
 import { isReserved, RESERVED_FIRST_BYTE } from './reserved-keys.ts'
-import { scramble, ttlShare } from './shares.ts'
 import { freeRecord, NONE, type RecordChange, RecordChanges } from './table-changes.ts'
 import { CollectionRecords } from './table-collections.ts'
 import { type Contents, emptied, FIRST_HOMES } from './table-contents.ts'
@@ -207,10 +206,9 @@ export class Table implements KeyedHashing {
   /** The logical size of a key with its value, in bytes: what it adds to {@link liveBytes}. */
   sizeOf(entry: number): number {
     const { records } = this
-    const start = records.valueStart(entry)
     const size = records.isCollection(entry)
-      ? logicalSize(records.bytes(entry), start)
-      : records.valueEnd(entry) - start
+      ? logicalSize(records.bytes(entry), records.valueStart(entry))
+      : records.valueLength(entry)
     return ENTRY_BYTES + records.keyLength(entry) + size
   }
 

@@ -20,19 +20,17 @@ export class UndoLog {
   readonly arena: Arena = new Arena()
   /** The number of changes in the log, which is also the position of the next one. */
   length = 0
+  /** Whether changes must be logged. Only the log changes it. */
+  isOpen = false
   #changes: (Change | null)[] = []
   /** The position at which each open attempt began, the outermost first. */
   readonly #starts: number[] = []
   #depth = 0
 
-  /** Whether changes must be logged. */
-  get isOpen(): boolean {
-    return this.#depth > 0
-  }
-
   /** Begins an attempt. Call {@link end} exactly once for it, in a `finally` block. */
   begin(): void {
     this.#starts[this.#depth++] = this.length
+    this.isOpen = true
   }
 
   add(change: Change): void {
@@ -42,8 +40,9 @@ export class UndoLog {
   /** Ends the innermost attempt, and rolls its changes back unless it is done. */
   end(isDone: boolean): void {
     const start = this.#starts[--this.#depth] as number
+    this.isOpen = this.#depth > 0
     if (!isDone) while (this.length > start) this.#take(--this.length).rollBack()
-    if (this.#depth > 0) return
+    if (this.isOpen) return
     const { length } = this
     this.length = 0
     for (let at = 0; at < length; at++) this.#take(at).commit()

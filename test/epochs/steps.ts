@@ -1,9 +1,9 @@
 import * as assert from 'uvu/assert'
 import { decodeFrame } from '../../src/consensus/codec/core.ts'
-import { type Unsealed, unsealed } from '../../src/consensus/codec/frame.ts'
+import { epochOf, type Unsealed, unsealed } from '../../src/consensus/codec/frame.ts'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { ResultReader } from '../../src/consensus/execution/results.ts'
-import { OtherEpochLinks } from '../../src/consensus/node/epochs/other-epoch-links.ts'
+import { GUEST_EPOCH } from '../../src/consensus/node/epochs/other-epoch-links.ts'
 import { initialMembership } from '../../src/consensus/protocol/membership.ts'
 import { SimulatedClient } from '../simulator/client.ts'
 import { laterForeignDirectory, startForeignReplica } from '../simulator/foreign-directory.ts'
@@ -130,7 +130,7 @@ export function idsOf({ runner }: Replica): number[] {
 
 /** Whether a frame between epochs has a message of this type. */
 export function holds(frame: Uint8Array, type: number): boolean {
-  if (!OtherEpochLinks.isFor(frame)) return false
+  if (epochOf(frame) !== GUEST_EPOCH) return false
   let found = false
   decodeFrame((unsealed(frame) as Unsealed).content, initialMembership(['a:1']), (message) => {
     found ||= message.type === type

@@ -41,7 +41,7 @@ export const ALLOWANCES: readonly Mutant[] = [
     'the results of the writes of an instance are not limited',
     '    this.#instanceBytes += replyBytes\n',
     '',
-    'consensus/execution/group-account.ts',
+    'consensus/execution/group-allowance.ts',
   ),
   ofResends(
     'a partly executed group is refused',

@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts'
 
-const RESERVATIONS = 'consensus/node/clients/reservations.ts'
+const RESERVATIONS = 'consensus/node/clients/memory-limit.ts'
 const hunter = { by: 'test', file: 'consensus/node/reservations.test.ts' } as const
 
 /** Defects in the enforcement of the memory limit. */

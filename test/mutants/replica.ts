@@ -83,7 +83,7 @@ export const REPLICA: readonly Mutant[] = [
     name: 'all responses for executed instances are sent in one turn',
     patches: [
       {
-        file: 'consensus/node/clients/responses.ts',
+        file: 'consensus/node/clients/proposals.ts',
         from: '    while (this.#next < this.#executed.length && !budget.spent) {\n',
         to: '    while (this.#next < this.#executed.length) {\n',
       },
@@ -94,9 +94,9 @@ export const REPLICA: readonly Mutant[] = [
     name: 'what had executed before the process was paused is acknowledged after the pause',
     patches: [
       {
-        file: 'consensus/node/clients/responses.ts',
-        from: 'yield (this.#executed[at] as Executed).entry',
-        to: 'yield* []',
+        file: 'consensus/node/clients/proposals.ts',
+        from: 'of this.#executed.slice(this.#next)) yield entry',
+        to: 'of this.#executed.slice(0, 0)) yield entry',
       },
     ],
     hunter: { by: 'test', file: 'consensus/node/proposals.test.ts' },

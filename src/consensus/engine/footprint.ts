@@ -47,8 +47,7 @@ export function hashKey(bytes: Uint8Array, start = 0, end = bytes.length): void 
     hi ^= lo ^ ((k << 15) | (k >>> 17))
     hi = (Math.imul((hi << 13) | (hi >>> 19), 5) + 0xe6546b64) | 0
   }
-  hashed.lo = finish(lo ^ (hi >>> 7))
-  hashed.hi = finish(hi)
+  finish(lo ^ (hi >>> 7), hi)
 }
 
 /** For keys of at least this length, it is faster to copy the bytes to a buffer that can be read as words. */
@@ -77,10 +76,13 @@ function mixWords(bytes: Uint8Array, firstLo: number, firstHi: number): number {
   return bytes.length & ~3
 }
 
-function finish(lane: number): number {
-  let h = Math.imul(lane ^ (lane >>> 16), 0x85ebca6b)
+function finish(lo: number, hi: number): void {
+  let l = Math.imul(lo ^ (lo >>> 16), 0x85ebca6b)
+  let h = Math.imul(hi ^ (hi >>> 16), 0x85ebca6b)
+  l = Math.imul(l ^ (l >>> 13), 0xc2b2ae35)
   h = Math.imul(h ^ (h >>> 13), 0xc2b2ae35)
-  return (h ^ (h >>> 16)) >>> 0
+  hashed.lo = (l ^ (l >>> 16)) >>> 0
+  hashed.hi = (h ^ (h >>> 16)) >>> 0
 }
 
 const OPEN = 0x7b

@@ -1,5 +1,5 @@
 import { type GroupReports, type Halt, RESOURCES, type Resource } from './allowance.ts'
-import { GroupAccount } from './group-account.ts'
+import { GroupAccount } from './group-allowance.ts'
 import { GroupKind, GroupReader } from './groups.ts'
 import type { StateMachine } from './machine.ts'
 import { NOT_WANTED, NOTHING, ResultBuffer } from './result-buffer.ts'
@@ -12,6 +12,9 @@ export const COMMAND_WORK = 1024
 
 /** The work between two checks of the clock. */
 const CLOCK_CHECK_WORK = 32 * COMMAND_WORK
+
+/** The machine's maintenance waits until commands have done this much work: that of a few small ones. */
+const MAINTENANCE_WORK = 8 * COMMAND_WORK
 
 /** A command is long from this much work: about 10 ms, which is more than the budget of a turn. */
 const LONG_WORK = 1e7
@@ -39,6 +42,8 @@ export interface BudgetLimits {
  * turns under any load. Where a slice ends does not affect the results, so replicas need not agree on it.
  */
 export class Budget {
+  /** Whether nothing is left for this turn. */
+  spent = false
   readonly #limits: BudgetLimits
   #left = 0
   #endMs = 0
@@ -55,6 +60,7 @@ export class Budget {
   /** Resets the budget for a new turn. */
   renew(nowMs = this.#limits.now()): void {
     this.#left = this.#limits.work
+    this.spent = this.#left <= 0
     this.#endMs = nowMs + this.#limits.ms
     this.#unseen = 0
     this.#seenMs = nowMs
@@ -65,20 +71,17 @@ export class Budget {
     this.#seenMs = this.#limits.now()
   }
 
-  get spent(): boolean {
-    return this.#left <= 0
-  }
-
   /** Charges for executing a command, starting an instance, or responding to a client. */
   spend(bytes: number): void {
     const work = COMMAND_WORK + bytes
     this.#left -= work
+    if (this.#left <= 0) this.spent = true
     this.#unseen += work
     if (this.#unseen < CLOCK_CHECK_WORK) return
     this.#unseen = 0
     if (work >= LONG_WORK) this.#limits.listener?.afterLongCommand(work, this.#seenMs)
     this.#seenMs = this.#limits.now()
-    if (this.#seenMs >= this.#endMs) this.#left = 0
+    if (this.#seenMs >= this.#endMs) this.spent = true
   }
 }
 
@@ -131,6 +134,8 @@ export class BatchExecution {
   done = 0
   /** The cost of the current command, in bytes that could have been copied in the same time. */
   #work = 0
+  /** The cost of the commands since the machine could last do its maintenance. */
+  #unmaintainedWork = 0
   readonly #account = new GroupAccount()
   /** Why the rest of the group does not execute; null while it does. */
   #halt: Halt | null = null
@@ -196,15 +201,21 @@ export class BatchExecution {
         this.#work = commandEnd - commandStart
         const resultBytes = this.#execute()
         budget.spend(this.#work + resultBytes)
+        this.#unmaintainedWork += COMMAND_WORK + this.#work
       } else {
         if (this.#results !== null) this.#endGroup(this.#results)
         if (this.#group.end < this.#bytes.length) this.#open(this.#group.end)
         else this.#bytes = NOTHING
       }
     }
+    if (this.#unmaintainedWork >= MAINTENANCE_WORK) this.#maintain()
+    return this.#bytes.length === 0
+  }
+
+  #maintain(): void {
+    this.#unmaintainedWork = 0
     const { maintenance } = this.#machine
     if (maintenance?.isDue === true) maintenance.step(false)
-    return this.#bytes.length === 0
   }
 
   #open(at: number): void {
@@ -228,9 +239,9 @@ export class BatchExecution {
   /** Whether the group would overtake a halted write of its session (protocol.md §8). */
   #isOutOfOrder(): boolean {
     const group = this.#group
-    if (!this.#sessions.hasHalted || !group.hasSession || group.count === 0) return false
+    if (!group.hasSession || !group.hasSession || group.count === 0) return false
     if (this.#account.total.overtakes) return false
-    return this.#sessions.hasHaltedBelow(group.session(), group.first, group.acknowledged)
+    return this.#sessions.hasHalted && this.#sessions.hasHaltedBelow(group.session(), group.first, group.acknowledged)
   }
 
   #endGroup(results: ResultWriter): void {

@@ -202,6 +202,7 @@ export class GroupReader {
   /** Where the session id is; an empty range if there is none. */
   sessionStart = 0
   sessionEnd = 0
+  hasSession = false
   /** Where the group ends and the next one begins. */
   end = 0
 
@@ -255,6 +256,7 @@ export class GroupReader {
     this.acknowledged = readU64(bytes, at + 20)
     this.sessionStart = at + GROUP_HEADER_BYTES
     this.sessionEnd = this.sessionStart + (bytes[at + 5] as number)
+    this.hasSession = this.sessionEnd > this.sessionStart
     this.index = -1
     this.commandStart = this.commandEnd = this.sessionEnd
   }
@@ -291,10 +293,6 @@ export class GroupReader {
   /** Returns the allowance of the group, which is valid until the next call; null if it has none. */
   readAllowance(): GroupAllowance | null {
     return this.#flags === 0 ? null : this.#allowance.read(this.#bytes, this.end, this.#flags)
-  }
-
-  get hasSession(): boolean {
-    return this.sessionEnd > this.sessionStart
   }
 
   /** The session id, one character per byte; empty for none. */

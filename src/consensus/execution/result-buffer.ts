@@ -15,9 +15,7 @@ const encoder = new TextEncoder()
  * should check {@link budget} first.
  */
 export class ResultBuffer {
-  #bytes = new Uint8Array(256)
   #start = 0
-  #end = 0
   /** The offset at which the result must end; -1 once the result is dropped. */
   #limit = -1
   /** The value of `#limit` when the result was started. */
@@ -27,36 +25,36 @@ export class ResultBuffer {
 
   /** The bytes that may still be written; {@link NOT_WANTED} if no client waits for the result or it was dropped. */
   get budget(): number {
-    return this.#limit < 0 ? NOT_WANTED : this.#limit - this.#end
+    return this.#limit < 0 ? NOT_WANTED : this.#limit - this.end
   }
 
   /** The length of the result so far, in bytes. */
   get length(): number {
-    return this.#end - this.#start
+    return this.end - this.#start
   }
 
   /** The bytes written so far, including dropped ones. Unlike {@link length}, it does not depend on the budget. */
   get written(): number {
-    return this.length + this.#dropped
+    return this.end - this.#start + this.#dropped
   }
 
   u8(value: number): void {
     if (!this.#reserve(1)) return
-    this.#bytes[this.#end++] = value
+    this.all[this.end++] = value
   }
 
   /** Appends an unsigned 32-bit integer, little-endian. */
   u32(value: number): void {
     if (!this.#reserve(4)) return
-    writeU32(this.#bytes, this.#end, value)
-    this.#end += 4
+    writeU32(this.all, this.end, value)
+    this.end += 4
   }
 
   /** Appends `source[start, end)`. */
   bytes(source: Uint8Array, start = 0, end = source.length): void {
     if (!this.#reserve(end - start)) return
-    copyBytes(source, start, end, this.#bytes, this.#end)
-    this.#end += end - start
+    copyBytes(source, start, end, this.all, this.end)
+    this.end += end - start
   }
 
   /** Appends text as UTF-8. */
@@ -66,21 +64,21 @@ export class ResultBuffer {
 
   /** Replaces the `u32` that was written when {@link length} was `at`. */
   patchU32(at: number, value: number): void {
-    if (this.#limit >= 0) writeU32(this.#bytes, this.#start + at, value)
+    if (this.#limit >= 0) writeU32(this.all, this.#start + at, value)
   }
 
   /** Drops the result. Call it if the result would exceed the budget, or is expensive and not wanted. */
   drop(): void {
     this.#dropped += this.length
     this.#limit = -1
-    this.#end = this.#start
+    this.end = this.#start
   }
 
   /** Discards what was written so far, and starts the result again with its original budget. */
   restart(): void {
     this.#limit = this.#firstLimit
     this.#dropped = 0
-    this.#end = this.#start
+    this.end = this.#start
   }
 
   /**
@@ -120,7 +118,7 @@ export class ResultBuffer {
 
   /** Reserves `size` bytes for the caller to fill in later. Until then their contents are undefined. */
   skip(size: number): void {
-    if (this.#reserve(size)) this.#end += size
+    if (this.#reserve(size)) this.end += size
   }
 
   /** Call this before each command. */
@@ -139,8 +137,8 @@ export class ResultBuffer {
 
   /** Starts a result of at most `budget` bytes, after the results that were written since {@link clear}. */
   begin(budget = Number.POSITIVE_INFINITY): void {
-    this.#start = this.#end
-    this.#limit = this.#firstLimit = budget < 0 ? -1 : this.#end + budget
+    this.#start = this.end
+    this.#limit = this.#firstLimit = budget < 0 ? -1 : this.end + budget
     this.#dropped = 0
   }
 
@@ -149,43 +147,40 @@ export class ResultBuffer {
   }
 
   /** The buffer with all results since {@link clear}, from 0 to {@link end}. Valid until the next write. */
-  get all(): Uint8Array {
-    return this.#bytes
-  }
-
-  get end(): number {
-    return this.#end
-  }
+  all: Uint8Array = new Uint8Array(256)
+  /** Only the buffer changes it. */
+  end = 0
 
   /** Discards everything after `end`, and shrinks the buffer if it is larger than `capacity` bytes. */
   clear(end = 0, capacity = Number.POSITIVE_INFINITY): void {
-    this.#start = this.#end = end
+    this.#start = this.end = end
     this.#limit = this.#firstLimit = -1
-    if (this.#bytes.length > capacity) this.#bytes = this.#bytes.slice(0, end)
+    if (this.all.length > capacity) this.all = this.all.slice(0, end)
   }
 
   /** Returns a copy of the current result. Short results share their arrays, so it must not be modified. */
   copy(): Uint8Array {
-    if (this.length > 1) return this.#bytes.slice(this.#start, this.#end)
-    return this.length === 0 ? NOTHING : (ONE_BYTE[this.#bytes[this.#start] as number] as Uint8Array)
+    const { length } = this
+    if (length > 1) return this.all.slice(this.#start, this.end)
+    return length === 0 ? NOTHING : (ONE_BYTE[this.all[this.#start] as number] as Uint8Array)
   }
 
   /** Reserves capacity for `size` more bytes. Returns false, and drops the result, if that exceeds the budget. */
   #reserve(size: number): boolean {
-    const end = this.#end + size
+    const end = this.end + size
     if (end > this.#limit) {
       this.drop()
       this.#dropped += size
       return false
     }
-    if (end > this.#bytes.length) this.#grow(end)
+    if (end > this.all.length) this.#grow(end)
     return true
   }
 
   #grow(minSize: number): void {
-    const larger = new Uint8Array(Math.max(2 * this.#bytes.length, minSize))
-    larger.set(this.#bytes.subarray(0, this.#end))
-    this.#bytes = larger
+    const larger = new Uint8Array(Math.max(2 * this.all.length, minSize))
+    larger.set(this.all.subarray(0, this.end))
+    this.all = larger
   }
 }
 

@@ -55,7 +55,7 @@ export const MAX_GROUP_RESULT_BYTES = 8 << 20
 
 /**
  * The limit on the results of an instance, beyond which reads return only small ones. Its writes have a separate limit
- * of the same size (group-account.ts), so that reads cannot crowd them out.
+ * of the same size (group-allowance.ts), so that reads cannot crowd them out.
  */
 export const MAX_INSTANCE_RESULT_BYTES = 64 << 20
 

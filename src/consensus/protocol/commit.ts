@@ -30,7 +30,7 @@ export function learnBatch(context: Context, instance: Instance, batch: Batch): 
   if (instance.known) return
   instance.learn(batch)
   context.engine.enter(instance.row, instance.slot, batch.footprint)
-  wakeReads(context, instance.row, instance.slot)
+  if (context.reads.mayBeWaiting) wakeReads(context, instance.row, instance.slot)
 }
 
 /** Commits an instance that this replica coordinates, and broadcasts the Commit. */

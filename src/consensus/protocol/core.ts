@@ -404,6 +404,6 @@ export class Core extends Context {
     // The journal before a checkpoint is deleted, and with it the batches of the instances that were open then.
     const isInJournal = this.readBatch !== null && instance.batchNumber > 0
     this.row(row).keep(slot, instance as InstanceOutcome, isInJournal ? null : batch)
-    wakeReads(this, row, slot)
+    if (this.reads.mayBeWaiting) wakeReads(this, row, slot)
   }
 }

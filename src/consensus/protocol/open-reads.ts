@@ -43,6 +43,8 @@ export class OpenReads {
   number = 0
   /** When incomplete probes are next resent, and unwanted reads discarded. */
   nextCheckMs = 0
+  /** False only if no read is in {@link waiting}. */
+  mayBeWaiting = false
 
   constructor(replicas: number) {
     this.waiting = Array.from({ length: replicas }, () => new Map())

@@ -85,7 +85,7 @@ function preAccept(
   context.record(instance, { type: RecordType.pre, epoch: context.epoch, row, slot, mode, ok, initDeps, deps, batch })
   context.progress?.(instance, 'preaccepted', null)
   context.mention(deps)
-  wakeReads(context, instance.row, instance.slot)
+  if (context.reads.mayBeWaiting) wakeReads(context, instance.row, instance.slot)
 }
 
 /**

@@ -160,6 +160,7 @@ function resumeRead(context: Context, waiting: WaitingRead): boolean {
     const { row, slot } = waiting
     const readers = context.reads.waiting[row] as Map<number, WaitingRead[]>
     const others = readers.get(slot)
+    context.reads.mayBeWaiting = true
     if (others === undefined) readers.set(slot, [waiting])
     else others.push(waiting)
     return false
@@ -246,6 +247,7 @@ export function checkOpenReads(context: Context): void {
       else if (wanted.length < waiting.length) readers.set(slot, wanted)
     }
   }
+  context.reads.mayBeWaiting = context.reads.waiting.some((readers) => readers.size > 0)
 }
 
 /** Resends the open probes when a link comes up, because earlier messages may have been lost. */

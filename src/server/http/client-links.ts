@@ -12,9 +12,18 @@ import {
 } from '../../consensus/codec/client.ts'
 import { RETRY_ELSEWHERE } from '../../consensus/codec/client-messages.ts'
 import { frames } from '../../consensus/codec/frame.ts'
-import { CLIENT_VERSION, MAX_FRAME_BYTES, NONCE_BYTES, OLDEST_CLIENT_VERSION } from '../../consensus/codec/limits.ts'
+import {
+  CLIENT_VERSION,
+  MAX_FRAME_BYTES,
+  MAX_RESULTS_BYTES,
+  NONCE_BYTES,
+  OLDEST_CLIENT_VERSION,
+  RESENDS_SINCE_VERSION,
+} from '../../consensus/codec/limits.ts'
 import { readToken, union } from '../../consensus/codec/token.ts'
 import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { MAX_GROUP_COMMANDS } from '../../consensus/execution/groups.ts'
+import { errorOf, ResultReader, ResultWriter, SMALL_RESULT_BYTES, Status } from '../../consensus/execution/results.ts'
 import type { Logger } from '../../consensus/node/logger.ts'
 import type { GroupResponse } from '../../consensus/node/requests.ts'
 import { type Runtime, systemRuntime, type Timer } from '../../consensus/runtime.ts'
@@ -23,7 +32,6 @@ import type { Exchange } from '../../store/credentials.ts'
 import { proofOf } from '../../store/credentials.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import type { Accounts, Principal } from '../auth/accounts.ts'
-import { resultsForLink } from './link-results.ts'
 
 /** A link is closed if its client does not send its part of the handshake in this time. */
 const HANDSHAKE_TIMEOUT_MS = 3000
@@ -389,4 +397,31 @@ export class ClientLinks {
     link.handshakeTimer?.cancel()
     link.handshakeTimer = null
   }
+}
+
+/** Small results are never omitted, so room is left for as many of them, with their headers, as a group can have. */
+const MAX_LARGE_RESULTS_BYTES = MAX_RESULTS_BYTES - MAX_GROUP_COMMANDS * (SMALL_RESULT_BYTES + 8)
+
+/**
+ * Returns the results of a group in a form that a client with this protocol version can receive. Older clients get
+ * statuses that they know. If reads and writes have both used up their limits, the last large results are omitted so
+ * that the rest fits into a frame; the client fetches them again, unless they belong to writes without a session.
+ */
+export function resultsForLink(results: Uint8Array, version: number): Uint8Array {
+  const isOld = version < RESENDS_SINCE_VERSION
+  if (results.length <= MAX_RESULTS_BYTES && !(isOld && hasNewStatus(results))) return results
+  const writer = new ResultWriter()
+  writer.beginGroup(MAX_LARGE_RESULTS_BYTES)
+  for (const reader = new ResultReader(results); reader.next(); ) {
+    const { status, result } = reader
+    if (isOld && status === Status.exceeded) writer.fail(errorOf(status, { result }))
+    else writer.add(isOld && status === Status.deferred ? Status.crowded : status, result)
+  }
+  writer.endGroup()
+  return writer.take()
+}
+
+function hasNewStatus(results: Uint8Array): boolean {
+  for (const reader = new ResultReader(results); reader.next(); ) if (reader.status > Status.failed) return true
+  return false
 }

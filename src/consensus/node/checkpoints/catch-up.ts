@@ -27,7 +27,7 @@ export interface CatchUpOptions extends PartOptions {
     add(messages: readonly { readonly to: number; readonly message: CheckpointMessage }[]): void
     unsentBytes(row: number): number
   }
-  readonly listener: { asked(peer: number, ask: CheckpointAsk): void; skipsAhead(): void }
+  readonly listener: { asked(peer: number, ask: CheckpointAsk): void; readonly feed: { skipsAhead(): void } | null }
   readonly readiness: { restart(): void }
   readonly watches: { restart(): void }
   readonly proposals: { executedElsewhere(slot: number): void }
@@ -159,7 +159,7 @@ export class CatchUp implements TurnPart {
     executor.paused = isPaused
     if (!isPaused) return arm()
     readiness.restart()
-    listener.skipsAhead()
+    listener.feed?.skipsAhead()
   }
 
   /** The peers are in a later epoch: stops fetching checkpoints of this one. */

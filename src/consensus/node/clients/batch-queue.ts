@@ -3,9 +3,13 @@ import type { GroupAllowance } from '../../execution/allowance.ts'
 import type { PreparedGroup } from '../../execution/groups.ts'
 import type { Core } from '../../protocol/core.ts'
 import type { Batch } from '../../protocol/messages.ts'
+import type { GroupResponse, LateListener, Requester, Respond } from '../requests.ts'
 import { ANY_REQUESTER } from '../requests.ts'
+import type { Grant } from './allowances.ts'
 import { type Admission, BatchBuilder, type BatchBuilderOptions, blockedKeys, splitBatch } from './batching.ts'
-import { Entry } from './entry.ts'
+import type { Remainder } from './remainder.ts'
+
+let arrivals = 0
 
 /**
  * A queued batch holds the arrivals of at most this fraction of the queue timeout, because it is refused as a whole.
@@ -40,6 +44,8 @@ export interface BatchQueueOptions extends BatchBuilderOptions {
 
 /** The groups that wait to be proposed: the closed batches, and the one that is being filled. */
 export class BatchQueue {
+  /** Whether no batch is waiting, closed or not. Only the queue changes it. */
+  isEmpty = true
   readonly #options: BatchQueueOptions
   readonly #admission: Admission
   readonly #isBlocked: (ownSlot: number) => boolean
@@ -61,10 +67,6 @@ export class BatchQueue {
     this.#builder = new BatchBuilder(options)
   }
 
-  get isEmpty(): boolean {
-    return this.#builder.length === 0 && this.#closed.length === 0
-  }
-
   get bytes(): number {
     return this.#closedBytes + this.#builder.length
   }
@@ -72,7 +74,7 @@ export class BatchQueue {
   /** Whether a new group would wait here for too long. */
   isOverloaded(nowMs: number): boolean {
     const oldest = this.#closed.find(({ proposedMs, work }) => proposedMs === null && work > 0)
-    const oldestMs = (oldest ?? { sinceMs: this.#sinceMs }).sinceMs ?? nowMs
+    const oldestMs = (oldest === undefined ? this.#sinceMs : oldest.sinceMs) ?? nowMs
     return this.#admission.refuses(this.#closedWork + this.#builder.work, oldestMs, nowMs)
   }
 
@@ -86,6 +88,7 @@ export class BatchQueue {
     if (first !== null) {
       this.#builder.add(this.#prepareSomewhere(first), first.length, null, true)
       this.#entries.push(new Entry([], null, Number.POSITIVE_INFINITY, ANY_REQUESTER))
+      this.isEmpty = false
     }
     return this.#prepareSomewhere(group, isStamped)
   }
@@ -94,6 +97,7 @@ export class BatchQueue {
   add(entry: Entry, prepared: PreparedGroup, bytes: number, allowance: GroupAllowance | null): void {
     this.#builder.add(prepared, bytes, allowance)
     this.#entries.push(entry)
+    this.isEmpty = false
   }
 
   /** Discards the group that was prepared last. */
@@ -187,12 +191,14 @@ export class BatchQueue {
     else this.#closed.splice(at, 0, queued)
     this.#closedBytes += queued.batch.commands.length
     this.#closedWork += queued.work
+    this.isEmpty = false
   }
 
   #remove(at: number): QueuedBatch {
     const [queued] = this.#closed.splice(at, 1) as [QueuedBatch]
     this.#closedBytes -= queued.batch.commands.length
     this.#closedWork -= queued.work
+    this.isEmpty = this.#builder.length === 0 && this.#closed.length === 0
     return queued
   }
 
@@ -212,5 +218,40 @@ export class BatchQueue {
   #isFull(group: Uint8Array, nowMs: number): boolean {
     if (this.#builder.isFull(group.length)) return true
     return nowMs - (this.#sinceMs ?? nowMs) > this.#admission.queueTimeoutMs * BATCH_SPAN
+  }
+}
+
+/**
+ * One group in flight, with the clients that wait for it. A retried request joins the first copy, even if that one was
+ * reported as unknown in the meantime: a proposed group still executes.
+ */
+export class Entry {
+  /** Increases with each new entry. */
+  readonly arrival: number = arrivals++
+  waiters: Respond[]
+  /** The key by which a retry finds this entry; null without a session. */
+  readonly key: string | null
+  deadlineMs: number
+  readonly requester: Requester
+  /** Listeners of clients that received the outcome unknown. They do not keep the group alive. */
+  late: LateListener[] | null = null
+  /** The growth that is reserved for the current attempt. */
+  grant: Grant | null = null
+  /** Whether the current attempt has less growth than it asked for, so that it is likely to halt. */
+  isShort = false
+  /** What is left of the group, if it has halted or waits for one that has; otherwise null. */
+  remainder: Remainder | null = null
+
+  constructor(waiters: Respond[], key: string | null, deadlineMs: number, requester: Requester) {
+    this.waiters = waiters
+    this.key = key
+    this.deadlineMs = deadlineMs
+    this.requester = requester
+  }
+
+  respondAll(response: GroupResponse): void {
+    const { waiters } = this
+    this.waiters = []
+    for (const respond of waiters) respond(response)
   }
 }

@@ -31,6 +31,8 @@ export class ChangeLog {
   readonly evicted: ExecutedSet
   /** The position of the first block. Each block takes one position. */
   first = 0
+  /** The position after the last block. */
+  end = 0
   readonly #blocks: Block[] = []
   #bytes = 0
   /** The changes of the instance that is executing. */
@@ -49,11 +51,6 @@ export class ChangeLog {
       vector,
       vector.map((_, row) => executed.beyond(row)),
     )
-  }
-
-  /** The position after the last block. */
-  get end(): number {
-    return this.first + this.#blocks.length
   }
 
   /** @param position at least {@link first}, and below {@link end} */
@@ -88,6 +85,7 @@ export class ChangeLog {
     const changes = this.#openBytes === 0 ? NOTHING : this.#open.slice(0, this.#openBytes)
     this.#openBytes = 0
     this.#blocks.push({ row, slot, changes })
+    this.end++
     this.#bytes += BLOCK_BYTES + changes.length
     if (this.#bytes > this.#limitBytes) this.#evict()
     return !this.#isLost

@@ -2,6 +2,8 @@ import { decodeToken, encodeToken } from '../../codec/token.ts'
 import type { Vector } from '../../engine/engine.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../../errors.ts'
 import type { Executor } from '../../execution/executor.ts'
+import { GROUP_HEADER_BYTES } from '../../execution/groups.ts'
+import type { StateMachine } from '../../execution/machine.ts'
 import { isWatch } from '../../execution/watch.ts'
 import { DurationHistogram } from '../../metrics/durations.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
@@ -19,6 +21,7 @@ import type { Watches } from './watches.ts'
 
 /** The parts of a member that serve client requests in one epoch. */
 export interface ServingParts {
+  readonly options: { readonly machine: Pick<StateMachine, 'queries'> }
   readonly core: Pick<Core, 'executed' | 'quorums'>
   readonly executor: Pick<Executor, 'unfinished'>
   readonly expiries: Pick<Expiries, 'before'>
@@ -83,7 +86,7 @@ export class ClientRequests {
     const reason = this.#whyNot(isWatching ? 'linearizable' : consistency)
     if (reason !== null) return counted({ outcome: 'refused', code: ErrorCode.notReady, message: reason })
     const serving = this.#serving as ServingParts
-    const isQuery = !isWatching && serving.reads.isQuery(group)
+    const isQuery = !isWatching && startsWithQuery(group, serving.options.machine)
     // A stale read usually responds before this call returns.
     if (consistency === 'stale' && !isWatching && !isQuery) return serving.staleReads.submit(group, counted, requester)
     const nowMs = this.#clock.now()
@@ -223,4 +226,9 @@ class ResponseMetrics {
     const [refused, unknown] = [Object.fromEntries(this.#refused), Object.fromEntries(this.#unknown)]
     return { done: this.#done, refused, unknown, responseMs: this.#durations }
   }
+}
+
+/** Whether the group starts with a query. If so, it must contain only queries. */
+function startsWithQuery(group: Uint8Array, { queries }: Pick<StateMachine, 'queries'>): boolean {
+  return queries?.has(group, GROUP_HEADER_BYTES + (group[5] as number) + 4) === true
 }

@@ -1,21 +1,19 @@
 import { EVERYTHING } from '../../engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import type { GroupReports } from '../../execution/allowance.ts'
-import { type Budget, UNLIMITED } from '../../execution/batch-execution.ts'
+import { UNLIMITED, type Budget } from '../../execution/batch-execution.ts'
 import { withoutAllowance } from '../../execution/group-allowance.ts'
 import { GROUP_HEADER_BYTES, GroupKind, GroupReader, groupSize, type PreparedGroup } from '../../execution/groups.ts'
-import { groupEnd, NOTHING, Status } from '../../execution/results.ts'
+import { NOTHING, Status, groupEnd } from '../../execution/results.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { Core } from '../../protocol/core.ts'
 import type { Batch } from '../../protocol/messages.ts'
 import { ANY_REQUESTER, type GroupResponse, type LateListener, type Requester, type Respond } from '../requests.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
-import { AttemptAllowances, type GrowthGrants, MaxAllowances } from './allowances.ts'
-import { BatchQueue, type BatchQueueOptions, type QueuedBatch } from './batch-queue.ts'
+import { AttemptAllowances, MaxAllowances, type GrowthGrants } from './allowances.ts'
+import { BatchQueue, Entry, type BatchQueueOptions, type QueuedBatch } from './batch-queue.ts'
 import { Admission } from './batching.ts'
-import { Entry } from './entry.ts'
-import { mustBeLast, Resends } from './resends.ts'
-import { Responses } from './responses.ts'
+import { Resends, mustBeLast } from './resends.ts'
 import type { WriteLimits } from './write-limits.ts'
 
 /** The maximum bytes queued for proposal. Further commands are refused. */
@@ -27,6 +25,11 @@ export interface UnexecutedGroup {
   readonly deadlineMs: number
   readonly waiters: readonly Respond[]
   readonly requester: Requester
+}
+
+interface Executed {
+  readonly entry: Entry
+  readonly results: Uint8Array
 }
 
 export type Load = Pick<
@@ -50,6 +53,8 @@ export interface ProposalsOptions extends BatchQueueOptions, Pick<PartOptions, '
  * bounded tails). A group that would wait there too long, or has done so, is refused: it is certainly not applied.
  */
 export class Proposals implements TurnPart {
+  /** Whether executed groups are waiting for their response, so that {@link run} has work to do. */
+  pending = false
   readonly #options: ProposalsOptions
   readonly #admission: Admission
   readonly #group = new GroupReader()
@@ -59,7 +64,9 @@ export class Proposals implements TurnPart {
   readonly #bySession = new Map<string, Entry>()
   readonly #allowances: AttemptAllowances
   readonly #resends: Resends
-  readonly #responses = new Responses()
+  /** The executed groups, and the index of the first one without a response. */
+  readonly #executed: Executed[] = []
+  #next = 0
 
   constructor(options: ProposalsOptions) {
     this.#options = options
@@ -73,11 +80,6 @@ export class Proposals implements TurnPart {
       attempt: (entry, group, overtakes) => this.#attempt(entry, group, overtakes),
       settle: (entry, response) => this.#settle(entry, response),
     })
-  }
-
-  /** Whether executed groups are waiting for their response, so that {@link run} has work to do. */
-  get pending(): boolean {
-    return this.#responses.pending
   }
 
   /**
@@ -215,9 +217,21 @@ export class Proposals implements TurnPart {
     }
   }
 
-  /** Responds to executed groups until the budget is spent. */
+  /** Responds to executed groups until the budget is spent: a large result takes long to encode. */
   run(budget: Budget): void {
-    this.#responses.run(budget)
+    while (this.#next < this.#executed.length && !budget.spent) {
+      const { entry, results } = this.#executed[this.#next] as Executed
+      if (entry.late !== null) for (const listener of entry.late.splice(0)) listener(results)
+      const respond = entry.waiters.shift()
+      if (entry.waiters.length === 0) this.#next++
+      if (respond === undefined) continue
+      respond({ outcome: 'done', results })
+      budget.spend(results.length)
+    }
+    this.pending = this.#next < this.#executed.length
+    if (this.pending) return
+    this.#executed.length = 0
+    this.#next = 0
   }
 
   /** Called when an own instance became a no-op. Its batch did not execute, and is proposed again before newer ones. */
@@ -339,7 +353,7 @@ export class Proposals implements TurnPart {
   }
 
   *#allEntries(): Generator<Entry> {
-    yield* this.#responses.entries()
+    for (const { entry } of this.#executed.slice(this.#next)) yield entry
     yield* this.#unexecutedEntries()
   }
 
@@ -364,7 +378,9 @@ export class Proposals implements TurnPart {
 
   #done(entry: Entry, results: Uint8Array): void {
     if (entry.key !== null) this.#bySession.delete(entry.key)
-    this.#responses.add(entry, results)
+    entry.deadlineMs = Number.POSITIVE_INFINITY
+    this.#executed.push({ entry, results })
+    this.pending = true
   }
 
   #settle(entry: Entry, response: GroupResponse): void {
@@ -393,6 +409,7 @@ export class Proposals implements TurnPart {
 
   /** Refuses the batches that have been queued for too long. */
   #shed(nowMs: number): void {
+    if (this.#queue.isEmpty) return
     for (let overdue = this.#queue.takeOverdue(nowMs); overdue !== null; overdue = this.#queue.takeOverdue(nowMs)) {
       for (const entry of overdue.entries) this.#lose(entry, BUSY)
     }

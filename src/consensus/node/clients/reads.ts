@@ -2,7 +2,7 @@ import type { Vector } from '../../engine/engine.ts'
 import { FootprintBuilder, hashed } from '../../engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import { type Budget, COMMAND_WORK } from '../../execution/batch-execution.ts'
-import { GROUP_HEADER_BYTES, GroupReader } from '../../execution/groups.ts'
+import { GroupReader } from '../../execution/groups.ts'
 import { addFootprint, addTime, type Queries, refusalOf, type StateMachine } from '../../execution/machine.ts'
 import { ResultWriter } from '../../execution/results.ts'
 import type { Core } from '../../protocol/core.ts'
@@ -191,12 +191,6 @@ export class Reads implements TurnPart {
     const read = new StateRead(lo, hi, false, this.#turn, group, this.#ready)
     this.#upTo.push({ read, vector })
     return read
-  }
-
-  /** Whether the group starts with a query. If so, it must contain only queries. */
-  isQuery(group: Uint8Array): boolean {
-    const { queries } = this.#options.machine
-    return queries?.has(group, GROUP_HEADER_BYTES + (group[5] as number) + 4) === true
   }
 
   /**

@@ -4,7 +4,7 @@ import { Status } from '../../execution/results.ts'
 import { kindOf } from '../../execution/sweep.ts'
 import { type GroupResponse, type Requester, refusalBy } from '../requests.ts'
 import type { MaxAllowances } from './allowances.ts'
-import type { Entry } from './entry.ts'
+import type { Entry } from './batch-queue.ts'
 import { Remainder } from './remainder.ts'
 
 /** The pause between the attempts of a group that waits for a halted write which this replica does not have. */

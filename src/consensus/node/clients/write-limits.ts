@@ -52,8 +52,10 @@ export class WriteLimits {
       const message = 'writes are throttled while a replica catches up; retry shortly'
       throw new EpaxosError(ErrorCode.busy, message)
     }
+    const { areCrowded, areFull } = this
+    if (!(areCrowded.opened || areCrowded.chosen || areFull.opened || areFull.chosen)) return
     const kind = kindOf(group.session)
-    if ((this.areCrowded[kind] && this.#addsName(group)) || (this.areFull[kind] && fillsSessions(group))) {
+    if ((areCrowded[kind] && this.#addsName(group)) || (areFull[kind] && fillsSessions(group))) {
       throw new EpaxosError(ErrorCode.busy, 'the session table is full; retry shortly')
     }
   }

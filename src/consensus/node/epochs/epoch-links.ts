@@ -1,3 +1,4 @@
+import { epochOf } from '../../codec/frame.ts'
 import type { ClusterVersion } from '../../protocol/cluster-version.ts'
 import { epochRelation, rowOf } from '../../protocol/membership.ts'
 import {
@@ -24,7 +25,7 @@ import { Refusals } from '../identity/handshakes.ts'
 import type { Logger } from '../logger.ts'
 import type { Member } from '../member/member.ts'
 import type { JoinProcess } from './join-process.ts'
-import { isForeign, OtherEpochLinks } from './other-epoch-links.ts'
+import { GUEST_EPOCH, isForeign, type OtherEpochLinks } from './other-epoch-links.ts'
 import type { Reconfiguration } from './reconfiguration.ts'
 import type { RemovedMember } from './removed-member.ts'
 import type { Upgrade } from './upgrade.ts'
@@ -252,7 +253,7 @@ export class EpochLinks {
   }
 
   #receive(from: number, bytes: Uint8Array): boolean {
-    if (OtherEpochLinks.isFor(bytes)) return this.#receiveGuest(from, bytes)
+    if (epochOf(bytes) === GUEST_EPOCH) return this.#receiveGuest(from, bytes)
     const { identity, member } = this.#options.current
     if (member === null || identity.members === null || rowOf(identity.members, from) < 0) return true
     return member.receive(from, bytes)

@@ -140,7 +140,8 @@ export class EpochRunner {
 
   get notReady(): string | null {
     if (this.#current.member === null || this.isLeaving) return this.#notTakingPart
-    return whyBehind(this.#current.otherEpochs) ?? this.#current.member.notReady
+    const { otherEpochs, member } = this.#current
+    return otherEpochs === null || otherEpochs.laterEpoch === null ? member.notReady : whyBehind(otherEpochs)
   }
 
   get notReadable(): string | null {

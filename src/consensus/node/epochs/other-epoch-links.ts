@@ -1,5 +1,5 @@
 import { decodeFrame, encodeMessage } from '../../codec/core.ts'
-import { epochOf, sealedFrames, unsealed } from '../../codec/frame.ts'
+import { sealedFrames, unsealed } from '../../codec/frame.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import type { Executed } from '../../protocol/executed.ts'
 import { initialMembership } from '../../protocol/membership.ts'
@@ -73,6 +73,8 @@ interface Later {
  * its consensus messages are ignored. A learner also receives the executed batches (learner-feed.ts).
  */
 export class OtherEpochLinks {
+  /** The epoch of the peers, if it is later than this replica's; otherwise null. */
+  laterEpoch: number | null = null
   readonly #options: OtherEpochLinksOptions
   readonly #sender: CheckpointSender
   /** The handshake claims of the connected peers, by id. */
@@ -104,11 +106,6 @@ export class OtherEpochLinks {
     return this.#later?.fetcher.waitsFor ?? null
   }
 
-  /** The epoch of the peers, if it is later than this replica's; otherwise null. */
-  get laterEpoch(): number | null {
-    return this.#later?.epoch ?? null
-  }
-
   /** Called when a peer of another epoch has connected. */
   up(peer: number, claim: Claim): void {
     this.#peers.set(peer, claim)
@@ -121,6 +118,7 @@ export class OtherEpochLinks {
     const isBehind = this.#later !== null && this.#later.epoch > this.#options.reached()
     const sinceMs = isBehind ? (this.#later as Later).sinceMs : nowMs
     this.#later = { epoch, clusterId, sinceMs, fetcher: this.#fetcher(epoch, clusterId) }
+    this.laterEpoch = epoch
     this.#linkedMs = nowMs
     this.#startPolling()
   }
@@ -157,11 +155,6 @@ export class OtherEpochLinks {
       this.#startPolling()
     })
     return true
-  }
-
-  /** Whether the bytes are a cross-epoch frame. */
-  static isFor(bytes: Uint8Array): boolean {
-    return epochOf(bytes) === GUEST_EPOCH
   }
 
   stop(): void {

@@ -25,10 +25,8 @@ export function whyNotTakingPart(
   return waitsFor === null ? (bootstrapGuard?.reason ?? JOINING) : `joining: ${waitsFor}`
 }
 
-/** The not-ready reason of a replica whose peers are in a later epoch; null if they are not. */
-export function whyBehind(otherEpochs: OtherEpochLinks | null): string | null {
-  const { laterEpoch = null, waitsFor = null } = otherEpochs ?? {}
-  if (laterEpoch === null) return null
+/** The not-ready reason of a replica whose peers are in a later epoch. */
+export function whyBehind({ laterEpoch, waitsFor }: OtherEpochLinks): string {
   return `behind: the cluster is in epoch ${laterEpoch}${waitsFor === null ? '' : `; ${waitsFor}`}`
 }
 

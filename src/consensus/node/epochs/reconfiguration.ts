@@ -236,7 +236,7 @@ export class Reconfiguration {
       unsentBytes: (peer) => transport.buffered(peer),
     })
     this.#feed?.stop(new EpaxosError(ErrorCode.closed, 'another replica is joining'))
-    this.#feed = feed
+    this.#feed = this.listener.feed = feed
     const reader = await this.#checkpointFor(feed, checkpoint())
     logger.info({ id, address, bytes: reader.bytes }, 'sending the state to a learner')
     feed.begin(reader)
@@ -307,9 +307,7 @@ export class Reconfiguration {
   readonly listener: MemberListener = {
     asked: (peer, ask) => this.#rollover.onCheckpointRequest(peer, ask),
     isPostponed: () => this.#rollover.isPostponed,
-    executes: (row, slot, commands) => this.#feed?.executes(row, slot, commands),
-    skipsAhead: () => this.#feed?.skipsAhead(),
-    ends: (next, members) => this.#feed?.ends(next, members),
+    feed: null,
   }
 
   /** Wakes the callers that wait for the next epoch. */

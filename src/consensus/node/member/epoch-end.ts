@@ -97,7 +97,7 @@ export class EpochEnd {
       return member.fail(new EpaxosError(ErrorCode.configuration, message))
     }
     catchUp?.stop()
-    options.listener.ends(next, incarnations.snapshot(members))
+    options.listener.feed?.ends(next, incarnations.snapshot(members))
     this.#close(next, checkpointer).then(
       () => {
         if (member.isRunning) options.ended(next)

@@ -119,8 +119,10 @@ export interface ExecutionListener {
   ends(next: EpochStart, members: readonly MemberRecord[]): void
 }
 
-/** An execution listener that also tracks which members catch up in the current epoch. */
-export interface MemberListener extends ExecutionListener {
+/** Observes execution, and tracks which members catch up in the current epoch. */
+export interface MemberListener {
+  /** Forwards the execution to a joining replica; null until one joins. */
+  feed: ExecutionListener | null
   /** Called when a member requests a checkpoint from this one. */
   asked(peer: number, ask: CheckpointAsk): void
   /** Whether a state transfer is postponing the epoch rollover; see `EpochRollover`. */

@@ -15,11 +15,10 @@ import { CHECKPOINT_LIMITS } from '../checkpoints/write-checkpoint.ts'
 import { AgreedTime } from '../clients/agreed-time.ts'
 import { MaxAllowances } from '../clients/allowances.ts'
 import { Expiries, NO_EXPIRIES } from '../clients/expiries.ts'
-import { MemoryLimit } from '../clients/memory-limit.ts'
+import { MemoryLimit, Reservations } from '../clients/memory-limit.ts'
 import { Proposals } from '../clients/proposals.ts'
 import { Freshness, Readiness } from '../clients/readiness.ts'
 import { Reads } from '../clients/reads.ts'
-import { Reservations } from '../clients/reservations.ts'
 import { StaleReads } from '../clients/stale-reads.ts'
 import { Sweeper } from '../clients/sweeper.ts'
 import { TimeHold } from '../clients/time-hold.ts'
@@ -137,7 +136,7 @@ export abstract class MemberParts implements LongCommandListener {
       batchOf: (row, slot) => {
         const batch = this.core.batchToExecute(row, slot)
         if (batch !== null) {
-          options.listener.executes(row, slot, batch.commands)
+          options.listener.feed?.executes(row, slot, batch.commands)
           this.expiries.executes(row, batch.commands)
         }
         return batch

@@ -140,7 +140,9 @@ export class Member extends MemberParts implements ServingParts {
     if (this.#turns.stalledMs > STALL_MS) return 'the process was paused'
     if (!this.options.epochs.isOpen) return CHANGING
     const { handshakes, readiness, executor, catchUp } = this
-    const reason = handshakes.notBootstrapped ?? (executor.paused ? catchUp?.reason : null) ?? readiness.reason
+    const reason = this.incarnations.bootstrapped
+      ? ((executor.paused ? catchUp?.reason : null) ?? readiness.reason)
+      : handshakes.notBootstrapped
     if (reason === null) return null
     const { refusals } = handshakes
     return refusals === '' ? reason : `${reason}; ${refusals}`
@@ -163,7 +165,8 @@ export class Member extends MemberParts implements ServingParts {
 
   /** Equal on all members and unique to the cluster; null until the bootstrap is complete. */
   get clusterId(): string | null {
-    return this.handshakes.clusterId
+    const { incarnations } = this
+    return incarnations.bootstrapped ? incarnations.clusterId : null
   }
 
   get metrics(): MemberMetrics {

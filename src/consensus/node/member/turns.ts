@@ -162,7 +162,7 @@ export class Turns {
     if (this.#turning || !member.isRunning) return
     const nowMs = this.#clock.now()
     this.noticeStall(nowMs)
-    this.longCommands.discountSilence(nowMs)
+    if (this.longCommands.waitsUntilMs > 0) this.longCommands.discountSilence(nowMs)
     const { proposals, staleReads } = member
     this.#turning = true
     this.#budget.renew(nowMs)
