@@ -3,7 +3,7 @@ import type { IncrementalSnapshot } from '../consensus/execution/machine.ts'
 import { assert } from '../consensus/protocol/assert.ts'
 import { extraEnd, isLarge, type Trees } from './collections/root.ts'
 import { FrozenTrees } from './collections/snapshot.ts'
-import { type HashKey, NO_HASH_KEY } from './keyed-hash.ts'
+import { type HashKey, NO_HASH_KEY } from './hash-index.ts'
 import type { Records } from './records.ts'
 import type { RecordSpace } from './table-changes.ts'
 

@@ -1,8 +1,8 @@
 import { CollectionStorage } from './collections/storage.ts'
+import type { HashKey } from './hash-index.ts'
 import { GrowingHashIndex } from './hash-index.ts'
 import type { IncrementalTableSnapshot, TableTotals } from './incremental-snapshot.ts'
 import { KeyOrder } from './key-order.ts'
-import type { HashKey } from './keyed-hash.ts'
 import { Records } from './records.ts'
 
 /** The initial size of the hash index of a table. */

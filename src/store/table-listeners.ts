@@ -39,10 +39,20 @@ export function report(table: Listeners, records: Records, before: number, after
   else if (isNotified) notify(table, bytes, start, end, null, end, end)
 }
 
-export function notify(table: Listeners, ...[bytes, start, end, ...rest]: Parameters<ChangeListener>): void {
+/** See `ChangeListener`. The parameters are spelled out, because rest parameters would cost as much as half a put. */
+export function notify(
+  table: Listeners,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  value?: Uint8Array | null,
+  valueStart?: number,
+  valueEnd?: number,
+  hasExpired?: boolean,
+): void {
   meter.unmetered(() => {
     if (table.watches.byKey.size > 0) table.watches.changed(latin1(bytes, start, end))
-    table.changed?.(bytes, start, end, ...rest)
+    table.changed?.(bytes, start, end, value, valueStart, valueEnd, hasExpired)
   })
 }
 

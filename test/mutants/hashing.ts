@@ -30,12 +30,12 @@ export const HASHING: readonly Mutant[] = [
     name: 'hashing: keys are placed by the unkeyed hash',
     patches: [
       {
-        file: 'store/keyed-hash.ts',
+        file: 'store/hash-index.ts',
         from: '  let v0 = key.lo | 0\n',
         to: '  hashKey(bytes, start, end)\n  if (end > start) return hashed.lo | 0\n  let v0 = key.lo | 0\n',
       },
       {
-        file: 'store/keyed-hash.ts',
+        file: 'store/hash-index.ts',
         from: '/** The 64 secret bits',
         to: "import { hashed, hashKey } from '../consensus/engine/footprint.ts'\n/** The 64 secret bits",
       },

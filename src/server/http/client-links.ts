@@ -138,6 +138,7 @@ export class ClientLinks {
   flush(): void {
     if (this.#sentUrls !== this.#replica.clientUrls) this.#sendWelcomes()
     const linksToFlush = this.#linksToFlush
+    if (linksToFlush.length === 0) return
     this.#linksToFlush = []
     for (const link of linksToFlush) this.#send(link)
   }

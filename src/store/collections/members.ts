@@ -1,6 +1,6 @@
 import { copyBytes, readU32 } from '../../consensus/execution/bytes.ts'
 import { matches } from '../glob.ts'
-import { type HashKey, keyedHash, NO_HASH_KEY } from '../keyed-hash.ts'
+import { type HashKey, keyedHash, NO_HASH_KEY } from '../hash-index.ts'
 import { allocateRanks } from '../scratch.ts'
 import { type CommandContext, ReplyError, SYNTAX } from './command-context.ts'
 import type { Entry } from './entries.ts'

@@ -22,7 +22,7 @@ test('a replica runs a step after commands, and then idle steps until no more ar
   const replicas = await Replicas.open({ count: 1, machine: () => machine })
   try {
     left = 4
-    await replicas.replica(0).put('k', 'v')
+    await replicas.replica(0).put('k', 'v'.repeat(10_000))
     await until(() => left === 0, 'the idle steps')
     assert.ok(steps.includes(false))
   } finally {

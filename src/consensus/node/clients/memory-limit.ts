@@ -148,6 +148,9 @@ export class Reservations implements GrowthGrants {
       if (this.#reservedBytes > 0) return null
       this.#isAwaited = false
     }
+    // Far below the limit, credit makes no difference.
+    const isAmple = needed <= wanted && this.#members * (this.#reservedBytes + wanted + 1) <= freeBytes
+    if (isAmple) return this.#reserve(wanted, false)
     const owedBytes = credit === undefined ? null : Math.min(credit.owedBytes, Math.max(-freeBytes, 0))
     const room = this.#available(freeBytes, 1, owedBytes)
     const share = this.#available(freeBytes - this.#members * this.#reservedBytes, this.#members, owedBytes)
