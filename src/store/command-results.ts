@@ -244,6 +244,8 @@ export function writeValueResult(table: Table, entry: number, result: ResultBuff
 }
 
 export function writeValue({ records }: Table, entry: number, result: ResultBuffer): void {
-  meter.visit(records.valueEnd(entry) - records.valueStart(entry))
-  result.bytes(records.bytes(entry), records.valueStart(entry), records.valueEnd(entry))
+  const start = records.valueStart(entry)
+  const length = records.valueLength(entry)
+  meter.visit(length)
+  result.bytes(records.bytes(entry), start, start + length)
 }

@@ -106,7 +106,7 @@ export class WasmEngine implements Engine {
     this.#writeFootprint(footprint)
     this.#writeVector(beyond)
     const count = this.#wasm.conflicts(footprint.length)
-    this.#refresh()
+    if (this.#numbers.length === 0) this.#refresh()
     const found: InstanceId[] = []
     let at = this.#wasm.outputAddress() >>> 3
     for (let i = 0; i < count; i++, at += 2) {
@@ -216,17 +216,17 @@ export class WasmEngine implements Engine {
       this.#inputAt = this.#wasm.footprintArea(words) >>> 2
       this.#inputWords = words
     }
-    this.#refresh()
+    if (this.#numbers.length === 0) this.#refresh()
     return this.#inputAt
   }
 
   #writeVector(vector: Vector): void {
-    this.#refresh()
+    if (this.#numbers.length === 0) this.#refresh()
     for (let row = 0; row < this.replicas; row++) this.#numbers[this.#vectorAt + row] = vector[row] as number
   }
 
   #readVector(): Vector {
-    this.#refresh()
+    if (this.#numbers.length === 0) this.#refresh()
     // The array is preallocated, because one that grows takes three times the memory.
     const vector = new Array<number>(this.replicas)
     for (let row = 0; row < this.replicas; row++) vector[row] = this.#numbers[this.#vectorAt + row] as number
@@ -234,7 +234,6 @@ export class WasmEngine implements Engine {
   }
 
   #refresh(): void {
-    if (this.#numbers.length !== 0) return
     this.#numbers = new Float64Array(this.#wasm.memory.buffer)
     this.#words = new Uint32Array(this.#wasm.memory.buffer)
   }

@@ -125,7 +125,7 @@ export class Proposals implements TurnPart {
   #addFirst(entry: Entry, prepared: PreparedGroup, bytes: number): boolean {
     if (!this.#resends.isEmpty && this.#resends.mustHold(prepared.session, entry)) return false
     const allowance = this.#allowances.first(entry, prepared, bytes)
-    if (mustBeLast(prepared.session, entry)) {
+    if (entry.isShort && mustBeLast(prepared.session, entry)) {
       this.#allowances.release(entry, 0)
       return false
     }
