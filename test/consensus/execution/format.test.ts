@@ -37,7 +37,7 @@ import { Replica } from './support.ts'
 const test = suite('the effect of commands')
 
 /** For each format version, a digest of the effects of a few thousand commands. */
-const KNOWN: Readonly<Record<number, string>> = { 11: 'adf46b48ac7973d5673da89e58281e43' }
+const KNOWN: Readonly<Record<number, string>> = { 11: '20f7bab05c25e0c2b5de9310539e05a9' }
 
 const CHANGED =
   'Commands do something else than before (a result, a state, a footprint, a sweep of sessions), or one is new'

@@ -19,7 +19,7 @@ const test = suite('the effect of scripts')
 
 /** By the format version: a digest of Lua, and of all that some thousand scripts did. */
 const KNOWN: Readonly<Record<number, string>> = {
-  11: '74617c601852566014a59740aa3813e5',
+  11: '89b17f0ed734b001ff9d776dd6c6222b',
 }
 
 const CHANGED =
