@@ -17,8 +17,11 @@ const ROOT = join(import.meta.dirname, '../..')
  * A block is skipped if all of its lines match: the test machine lacks the program or the packages that the line
  * installs, or the run takes minutes.
  */
-const NOT_RUN =
-  /^(sudo|systemctl|journalctl|kubectl|docker|ROWS=|npm (ci --prefix scripts|test|run (check|chaos|mutants|model-check)\b))/
+const NOT_RUN = [
+  /^(sudo|systemctl|journalctl|kubectl|docker)/,
+  /^npm (ci --prefix scripts|test|run (check|chaos|mutants|model-check)\b)/,
+  /npm run bench -- meter$/,
+]
 
 /** Programs that pages use and that this machine lacks. A block that calls one of them is not run. */
 const LACKING = ['redis-cli', 'curl'].filter((name) => !isAvailable(name))
@@ -92,7 +95,7 @@ class Reader {
   /** In a named terminal, commands may keep running after they print the expected output, until it is used again. */
   async #runCommands(name: string, text: string, shown: Block | null): Promise<void> {
     const lines = text.trim().split('\n')
-    if (lines.every((line) => NOT_RUN.test(line))) return
+    if (lines.every((line) => NOT_RUN.some((pattern) => pattern.test(line)))) return
     if (lines.some((line) => LACKING.includes(line.split(' ')[0] as string))) return
     const terminal = await this.#terminal(name)
     const file = join(this.#folder, '.home', name, 'commands')
