@@ -322,9 +322,14 @@ function isDeletion(bytes: Uint8Array, start: number, end: number): boolean {
   return command !== null && row.deletesIf(new Arguments(row.name, command.args))
 }
 
-/** Whether a command of `size` bytes is a get, or a put that cannot exceed its allowance once it has been charged. */
-function needsNoUndoLog(code: number, size: number, allowance: Allowance): boolean {
-  return code === Code.get || (code === Code.put && allowance.growth >= ENTRY_BYTES + size && allowance.reply >= 1)
+/** The length of the longest safe integer in decimal, with its sign. */
+const COUNTER_BYTES = 17
+
+/** Whether a command of `size` bytes is a get, or one write that cannot exceed its allowance once it is charged. */
+function needsNoUndoLog(code: number, size: number, { growth, reply }: Allowance): boolean {
+  if (code === Code.put) return growth >= ENTRY_BYTES + size && reply >= 1
+  if (code === Code.increment) return growth >= ENTRY_BYTES + size + COUNTER_BYTES && reply > COUNTER_BYTES
+  return code === Code.get
 }
 
 function* joined(...parts: readonly Iterable<Uint8Array>[]): Iterable<Uint8Array> {

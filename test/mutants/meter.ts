@@ -8,7 +8,7 @@ const MACHINE = 'store/key-value.ts'
 
 /** Defects by which a command would exceed its allowance, leave a trace of a rollback, or be charged unequally. */
 export const METER: readonly Mutant[] = [
-  mutant('a put grows the store beyond its allowance', MACHINE, 'allowance.growth >= ENTRY_BYTES + size && ', ''),
+  mutant('a put grows the store beyond its allowance', MACHINE, 'growth >= ENTRY_BYTES + size && ', ''),
   mutant(
     'a deletion is refused for its cost',
     MACHINE,
