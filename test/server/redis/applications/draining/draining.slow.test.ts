@@ -1,9 +1,10 @@
 /**
- * Each program of this directory is run as `PROGRAM fill PORT`, which adds jobs of 1 kB until the cluster is full, and
- * then as `PROGRAM work PORT` at another replica. It prints `added ID` and `done ID`, and keeps no finished jobs.
+ * Each program of this directory is run as `PROGRAM fill PORT`, which adds jobs of `JOB_BYTES` until the cluster is
+ * full, and then as `PROGRAM work PORT` at another replica. It prints `added ID` and `done ID`, and keeps no finished
+ * jobs.
  *
  * By default other data takes most of a limit of 16 MiB, so that few jobs fill the rest. With `EPAXOS_LIMIT_MIB=256`,
- * the jobs alone fill that limit. `EPAXOS_QUEUE=NAME` selects one program.
+ * the jobs alone fill that limit. `EPAXOS_JOB_BYTES` is 1000 by default, and `EPAXOS_QUEUE=NAME` selects one program.
  */
 import { readdirSync } from 'node:fs'
 import { join, parse } from 'node:path'
@@ -19,7 +20,7 @@ import { Account } from '../queues/account.ts'
 
 const test = suite('Queues drain a cluster that their jobs have filled')
 const FOLDER = import.meta.dirname
-const { EPAXOS_LIMIT_MIB, EPAXOS_QUEUE } = process.env
+const { EPAXOS_LIMIT_MIB, EPAXOS_QUEUE, EPAXOS_JOB_BYTES = '1000' } = process.env
 const LIMIT_BYTES = Number(EPAXOS_LIMIT_MIB ?? 16) * 2 ** 20
 const BALLAST_MIB = EPAXOS_LIMIT_MIB === undefined ? 16 : 0
 
@@ -34,8 +35,9 @@ for (const file of readdirSync(FOLDER)) {
     // A busy machine is no reason for an error.
     const flags = ['--memory-limit-bytes', `${LIMIT_BYTES}`, '--request-timeout-ms', '30000']
     await LiveCluster.use({ flags }, async (cluster) => {
+      const options = { group: true, env: { JOB_BYTES: EPAXOS_JOB_BYTES } }
       const start = (mode: string, id: number) =>
-        new Cli([join(FOLDER, file), mode, `${cluster.redisPort(id)}`], { group: true }, [program])
+        new Cli([join(FOLDER, file), mode, `${cluster.redisPort(id)}`], options, [program])
       const ballast = Array.from({ length: BALLAST_MIB }, (_, i) => `setrange ballast:${i} 1047000 x`)
       await converse(cluster.redisPort(0), ballast)
       const producer = await start('fill', 0).exited()

@@ -1,7 +1,7 @@
 /** What the JavaScript programs of this directory share. See draining.slow.test.ts for their arguments and output. */
 
 export const [mode, port] = [process.argv[2], Number(process.argv[3])]
-export const payload = 'x'.repeat(1000)
+export const payload = 'x'.repeat(Number(process.env.JOB_BYTES))
 
 const say = (line) => process.stdout.write(`${line}\n`)
 const failed = new Set()

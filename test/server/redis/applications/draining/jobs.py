@@ -5,7 +5,7 @@ import os
 import sys
 
 mode, port = sys.argv[1], int(sys.argv[2])
-payload = 'x' * 1000
+payload = 'x' * int(os.environ['JOB_BYTES'])
 
 
 def say(line):

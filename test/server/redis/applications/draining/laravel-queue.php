@@ -41,7 +41,7 @@ while ($mode === 'work') {
 }
 try {
     for ($id = 1; true; $id++) {
-        $queue->push('Job', ['id' => $id, 'payload' => str_repeat('x', 1000)]);
+        $queue->push('Job', ['id' => $id, 'payload' => str_repeat('x', (int) getenv('JOB_BYTES'))]);
         fwrite(STDOUT, "added $id\n");
     }
 } catch (Exception $error) {

@@ -17,7 +17,7 @@ end
 
 if mode == 'fill'
   (1..).each do |id|
-    Job.perform_async(id, 'x' * 1000)
+    Job.perform_async(id, 'x' * Integer(ENV['JOB_BYTES']))
     $stdout.write("added #{id}\n")
   rescue Redis::CommandError => error
     raise unless error.message.include?('OOM')
