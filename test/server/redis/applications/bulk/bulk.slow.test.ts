@@ -21,6 +21,8 @@ const LIBRARIES = [
   'laravel.php',
   'rq-jobs.py',
 ]
+/** `EPAXOS_QUEUE=REGEXP` selects some of them. */
+const SELECTED = LIBRARIES.filter((file) => file.match(process.env.EPAXOS_QUEUE ?? ''))
 
 const redisServer = redisBinary()
 const withProgram = (file: string) => (programs[parse(file).ext] ? test : test.skip)
@@ -60,7 +62,7 @@ withProgram('laravel.php')('Laravel pops a job of 40 kB, and promotes 1,025 dela
   })
 })
 
-for (const file of LIBRARIES) {
+for (const file of SELECTED) {
   const compared = redisServer === null ? test.skip : withProgram(file)
   compared(`${parse(file).name} with ${JOBS} jobs in each state, and a job of 500 kB, ends as at Redis`, async () => {
     const redis = await RealRedis.start(redisServer as string)

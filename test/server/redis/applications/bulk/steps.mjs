@@ -14,10 +14,10 @@ export const server = { host, port: Number(port) }
 export const SMALL = randomBytes(500).toString('hex')
 export const LARGE = randomBytes(250_000).toString('hex')
 
-/** The numbers from 0 to `count - 1`, in batches of 1,000. */
-export function batches(count) {
+/** The numbers from 0 to `count - 1`, in batches of `size`. */
+export function batches(count, size = 1000) {
   const numbers = Array.from({ length: count }, (_, number) => number)
-  return Array.from({ length: Math.ceil(count / 1000) }, (_, at) => numbers.slice(1000 * at, 1000 * (at + 1)))
+  return Array.from({ length: Math.ceil(count / size) }, (_, at) => numbers.slice(size * at, size * (at + 1)))
 }
 
 export async function until(isDone) {
@@ -39,7 +39,8 @@ end`
  */
 export async function clone(redis, prefix, id, state, count) {
   if (state !== 'wait' && state !== 'delayed') await redis.hset(prefix + id, 'finishedOn', 1)
-  for (const batch of batches(count)) {
+  // Before the JIT has compiled the commands, a long script on a busy machine would look like a process pause.
+  for (const batch of batches(count, 100)) {
     await redis.eval(CLONE, 2, prefix + id, prefix + state, prefix, batch[0] + 1, batch.at(-1) + 1, state)
   }
 }
