@@ -8,6 +8,7 @@ import { APPLICATION_PATHS, Campaign, LIMIT_PATHS, RARE_PATHS, runWith } from '.
 import { drawOptions, type Options } from './options.ts'
 import { failureText } from './report.ts'
 import { withChanges, withStrings, withTwoBinaries, withUpgrades } from './variants.ts'
+import { withWaits } from './waits.ts'
 
 const test = suite('simulated clusters')
 
@@ -18,10 +19,7 @@ const DURATION_MS = 2000
  * Of all seeds below, these reach every rare path in the least time. A change of the protocol's timing sends them down
  * other paths: then the last test runs more seeds, and this list should be updated.
  */
-const NEEDED = new Set([
-  ...[7010, 4237, 7112, 320000088, 4097, 340000249, 5059, 71000074, 71004948, 71000075, 71000391],
-  ...[94, 3086, 15, 25, 37, 51, 61, 81],
-])
+const NEEDED = new Set([...[7010, 4237, 7112, 320000088, 4097, 340000249, 5059], ...[94, 3086, 15, 25, 37, 51, 61, 81]])
 
 /** Together with seeds 1 to 8 and those below, these reach every rare path, most of them twice. */
 const RARE_SEEDS = [
@@ -32,8 +30,11 @@ const RARE_SEEDS = [
   ...[340000249, 410000149, 510000455, 530000415, 60000171, 61000066, 61000193],
 ]
 
-/** These run at full length. A recovery waits for another instance, until that becomes a no-op, or is committed. */
-const WAITING_SEEDS = [71000074, 71004948, 71000075, 71000391]
+/** A recovery waits for another instance, until that becomes a no-op, or is committed: see `withWaits`. */
+const WAITING_SEEDS = [2, 8, 10]
+
+/** These run only while one of those paths has not been reached, so that a change of timing needs no new search. */
+const MORE_WAITING_SEEDS = Array.from({ length: 150 }, (_, index) => 1000 + index)
 
 /**
  * The copy of a process decides differently; a returning member has missed the end of the bootstrap; and it does not
@@ -78,13 +79,13 @@ function steady({ timing, ...options }: Options): Options {
 const withAll = (options: Options) => withChanges(withStrings(options))
 
 const chosen = new Campaign([wasmEngine], DURATION_MS, steady)
-const whole = new Campaign([wasmEngine], undefined, withStrings)
+const waits = new Campaign([wasmEngine], undefined, withWaits)
 const strings = new Campaign([wasmEngine], DURATION_MS, withStrings)
 const changes = new Campaign([wasmEngine], 3000, withAll)
 const withVersions = (restartsOften: boolean) => (options: Options) =>
   withTwoBinaries(withChanges({ ...options, machine: 'list' }), restartsOften)
 const upgrades = new Campaign([wasmEngine], 3000, withVersions(false))
-const campaigns = [chosen, whole, strings, changes, upgrades]
+const campaigns = [chosen, waits, strings, changes, upgrades]
 const overtaken = new Campaign([wasmEngine], DURATION_MS, withVersions(true))
 const fresh = new Campaign([wasmEngine], DURATION_MS, (options) => withUpgrades(withAll(options)))
 
@@ -114,7 +115,7 @@ test('keep every guarantee under every kind of fault', async () => {
 
 test('keep them on every rare path', async () => {
   await runAll(RARE_SEEDS)
-  await runAll(WAITING_SEEDS, whole)
+  for (const seed of WAITING_SEEDS) await run(seed, waits)
 })
 
 test('keep them where directories were copied or corrupt, or members missed the end of the bootstrap', async () => {
@@ -218,6 +219,7 @@ test('have reached every rare path', async () => {
   const paths = RARE_PATHS.filter((path) => !APPLICATION_PATHS.includes(path) && !LIMIT_PATHS.includes(path))
   const missed = () => paths.filter((path) => campaigns.every((campaign) => campaign.missed.includes(path)))
   for (const [seed, campaign] of others) if (missed().length > 0) await run(seed, campaign)
+  for (const seed of MORE_WAITING_SEEDS) if (missed().length > 0) await run(seed, waits)
   assert.equal(missed(), [], `of ${paths.length}`)
 })
 
