@@ -2,7 +2,7 @@
  * Simulates whole clusters of the shipped code on virtual time; a seed determines everything:
  *
  *     npm run simulate -- --seed N [--minutes M] [--seeds COUNT] [--engine wasm|reference|both] [--absences] [--shrink]
- *     npm run simulate -- --seeds COUNT --only upgrades|collections|applications|redis|json|limits
+ *     npm run simulate -- --seeds COUNT --only upgrades|collections|applications|redis|json|limits[,…]
  *     npm run simulate -- --options '{…}'
  *
  * `--minutes` is the virtual length of the safety phase. `--seeds` runs a campaign over COUNT seeds from N on, which
@@ -44,6 +44,7 @@ const ENGINES: Readonly<Record<string, readonly EngineMaker[]>> = {
   both: engineMakers,
 }
 
+/** `--only` takes one of these, or several with commas between them. */
 const ONLY: Readonly<Record<string, (options: Options) => boolean>> = {
   upgrades: ({ upgrades }) => upgrades !== undefined,
   collections: ({ strings }) => strings !== undefined,
@@ -54,7 +55,8 @@ const ONLY: Readonly<Record<string, (options: Options) => boolean>> = {
 }
 
 const engines = ENGINES[values.engine]
-const isWanted = values.only === undefined ? () => true : ONLY[values.only]
+const filters = values.only?.split(',').map((name) => ONLY[name]) ?? []
+const isWanted = filters.includes(undefined) ? undefined : (options: Options) => filters.every((one) => one?.(options))
 const seed = values.seed === undefined ? freshSeed() : Number(values.seed)
 const seeds = Number(values.seeds)
 const altered = (options: Options) =>
