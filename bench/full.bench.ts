@@ -15,7 +15,7 @@ import { until as soon } from '../test/support/until.ts'
 
 const MIB = 1 << 20
 const LIMIT_MIB = Number(process.env.EPAXOS_LIMIT_MIB ?? 256)
-const MAX_RSS_MIB = 4 * LIMIT_MIB + 384
+const MAX_RSS_MIB = 6 * LIMIT_MIB + 384
 const TIMEOUT_MS = 600_000
 
 /** An HTTP request carries one value, so it takes a larger one to fill the cluster in about the same time. */

@@ -103,7 +103,7 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
   /**
    * The maximum size of the state (`StateMachine.liveBytes`), at most 8 GiB. The smallest limit among the members
    * applies. Writes that would exceed it fail with `memory_full`; nothing is evicted. The default is a little under a
-   * quarter of the memory of the cgroup or the machine.
+   * sixth of the memory of the cgroup or the machine.
    */
   readonly memoryLimitBytes?: number
   /**

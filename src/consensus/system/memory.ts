@@ -9,8 +9,11 @@ const MIN_DEFAULT_BYTES = 32 << 20
 /** The memory of a replica under load, apart from its state: code, heap, buffers and requests in flight. */
 const BASE_BYTES = 384 << 20
 
-/** A replica that catches up holds two states, each with its reserve and with the unused space of its allocator. */
-const BYTES_PER_LIVE_BYTE = 4
+/**
+ * A replica that catches up holds two states, each with its reserve and with the unused space of its allocator, beside
+ * the backlog and uncollected garbage. `npm run bench -- full` has measured up to 4.7.
+ */
+const BYTES_PER_LIVE_BYTE = 6
 
 /** The memory that this process may use: the limit of its cgroup, or else the memory of the machine. */
 export function availableMemory(): number {
