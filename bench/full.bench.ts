@@ -81,7 +81,6 @@ for (const [name, open] of Object.entries(PRODUCERS)) {
       cluster.start(2)
       await until('replica 2 has caught up', () => cluster.isReady(2), TIMEOUT_MS)
     })
-    const { installed } = (await cluster.status(2)).catchUp
     const caughtUp = peakRssMib(cluster)
 
     await Promise.all(cluster.ids.map((id) => cluster.stop(id)))
@@ -95,7 +94,6 @@ for (const [name, open] of Object.entries(PRODUCERS)) {
       'used MiB': usedMib,
       'RSS MiB, full': filled,
       'RSS MiB, catch-up': caughtUp,
-      'checkpoints installed': installed,
       'RSS MiB, restart': restarted,
       'write after DEL ms': writeMs,
     })
