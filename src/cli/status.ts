@@ -107,9 +107,15 @@ function statusTable(reports: readonly Report[]): string {
   const tooWide = Math.max(...aligned(table).map((line) => line.length)) - COLUMNS
   const widest = Math.max(...rows.map(([, client = '']) => client.length))
   const narrow = table.map(([id = '', client = '', ...rest]) => {
-    return [id, tooWide > 0 ? cut(client, Math.max(widest - tooWide, MIN_CLIENT_COLUMNS)) : client, ...rest]
+    return [id, tooWide > 0 ? shortUrl(client, Math.max(widest - tooWide, MIN_CLIENT_COLUMNS)) : client, ...rest]
   })
   return `${[...aligned(narrow), ...reports.flatMap(reasonsOf)].join('\n')}\n`
+}
+
+/** Cuts a URL before its port, which may be all that distinguishes it from the others. */
+function shortUrl(url: string, columns: number): string {
+  const port = /:\d+$/.exec(url)?.[0] ?? ''
+  return cut(url.slice(0, url.length - port.length), columns - port.length) + port
 }
 
 /** Enough hash digits to see whether two states are equal. */

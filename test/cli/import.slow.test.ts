@@ -95,7 +95,7 @@ else {
   const copies = (count: number, bytes: number) => Array.from({ length: count }, () => 'v'.repeat(bytes))
 
   test('copies long elements in pieces that a command holds, and replaces what is too large to compare', async () => {
-    await begin([['rpush', 'long', ...copies(1000, 10_000)]])
+    await begin([['rpush', 'long', ...copies(1000, 35_000)]])
     assert.match((await run()).stdout, /^1 keys +copied\n$/)
     assert.equal(await converse(server.port, ['llen long']), [':1000'])
     await redis.ask([['lpop', 'long']])

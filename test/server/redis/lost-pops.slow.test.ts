@@ -107,10 +107,9 @@ test('a pop is put back even if the cluster is full', async () => {
 test('a pop is put back if its connection is closed while the replies behind it are computed', async () => {
   const [worker, admin] = [connect(), connect()]
   await admin.ask('rpush computed a')
-  await admin.ask('setrange long 1000 v')
   const id = (await worker.ask('client id')).slice(1)
-  // These replies take seconds, over many turns, and are sent together with that of the pop.
-  worker.write(`lpop computed\r\n${'lcs long long len\r\n'.repeat(1000)}`)
+  // The port writes these replies over many turns, and sends them together with that of the pop.
+  worker.write(`lpop computed\r\n${'command docs\r\n'.repeat(1000)}`)
   await admin.untilReply('llen computed', /^:0$/)
   await admin.ask(`client kill id ${id}`)
   await until(() => worker.isClosed, 'the end of the connection')
