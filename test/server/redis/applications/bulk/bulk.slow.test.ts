@@ -1,17 +1,16 @@
 import { join, parse } from 'node:path'
+import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { LiveCluster } from '../../../../live/cluster.ts'
 import { Cli } from '../../../../support/cli.ts'
-import { sideBySide } from '../../../../support/side-by-side.ts'
 import { until } from '../../../../support/until.ts'
 import { RealRedis, redisBinary } from '../../real-redis.ts'
 import { programs } from '../programs.ts'
 
-const test = sideBySide('queue libraries with many jobs and with large ones', 2)
+const test = suite('queue libraries with many jobs and with large ones')
 
 /** The number of jobs in each state. docs/redis.md reports a run with `EPAXOS_JOBS=10000`, which takes minutes. */
 const JOBS = Number(process.env.EPAXOS_JOBS ?? 30)
-/** The first three move jobs one at a time, so they take longest. */
 const LIBRARIES = [
   'node-resque.mjs',
   'celery-tasks.py',
@@ -41,8 +40,11 @@ async function output(file: string, port: number, steps: readonly string[] = [])
   return stdout.trim().split('\n')
 }
 
-/** A busy machine must not cause timeouts. */
-const CLUSTER = { flags: ['--request-timeout-ms', '30000'] }
+/**
+ * A busy machine must not cause timeouts. Beside other tests, three replicas that run a long script at once get so
+ * little CPU time that they detect a process pause. So only the long form, which runs alone, has three.
+ */
+const CLUSTER = { replicas: process.env.EPAXOS_JOBS === undefined ? 1 : 3, flags: ['--request-timeout-ms', '30000'] }
 
 withProgram('bullmq.mjs')('BullMQ removes 2,000 finished jobs at once, cleans 1,200 and drains 10,000', async () => {
   await LiveCluster.use(CLUSTER, async (cluster) => {
