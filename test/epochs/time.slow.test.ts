@@ -28,6 +28,14 @@ const withTtl = (key: string, value = 'v') => setCommand(key, value, { ttl: { in
 function started(delayMs = DELAY_MS): World {
   const options = { ...quietOptions(3, { requestTimeoutMs: 10_000 }), machine: 'kv' as const }
   const world = new World(options, referenceEngine, {}, { delayMs: () => delayMs, fate: () => [delayMs] })
+  // Agreeing on a hash key would make a new cluster ready only after it has measured the time.
+  const { workload } = world
+  const makeMachine = workload.machine.bind(workload)
+  workload.machine = () => {
+    const machine = makeMachine()
+    machine.hashing?.setKey(1, 2)
+    return machine
+  }
   for (const replica of world.replicas) replica.start()
   return world
 }

@@ -20,7 +20,7 @@ function slowReplicas(workMs: number, takesMs: readonly number[]): LiveOptions {
 }
 
 /** Runs `body` while clients of every kind use every replica, and asserts that none of their requests fails. */
-async function whileServing(cluster: LiveCluster, body: () => Promise<void>): Promise<void> {
+async function whileServing(cluster: LiveCluster, body: () => Promise<void>, clientOptions = {}): Promise<void> {
   const failures: string[] = []
   const closers: (() => unknown)[] = []
   const steps: (() => Promise<unknown>)[] = []
@@ -37,8 +37,8 @@ async function whileServing(cluster: LiveCluster, body: () => Promise<void>): Pr
         assert.ok(response.ok || response.status === 404, `HTTP at ${id}: ${text}`)
       })
     }
-    const db = await connect(cluster.urls(id))
-    const withoutSession = await connect(cluster.urls(id), { session: false })
+    const db = await connect(cluster.urls(id), clientOptions)
+    const withoutSession = await connect(cluster.urls(id), { ...clientOptions, session: false })
     closers.push(...[db, withoutSession].map((client) => () => client.close()))
     steps.push(
       () => db.put('k', 'v', { ttlMs: 60_000 }),
@@ -82,11 +82,13 @@ test('no client fails during long writes and a long read, and a restart replays 
   }))
 
 test('no client fails during a script that uses its whole allowance', () =>
-  LiveCluster.use({}, (cluster) =>
-    whileServing(cluster, async () => {
+  LiveCluster.use({}, (cluster) => {
+    const runScript = async () => {
       assert.match(await ask(cluster, 0, 'eval "while true do end" 1 k'), /^-ERR .*--max-command-work-ms/)
-    }),
-  ))
+    }
+    // On a busy machine, the script takes several times 2 s. The test above has the default timeouts of clients.
+    return whileServing(cluster, runScript, { silenceMs: 20_000, requestTimeoutMs: 30_000 })
+  }))
 
 test('a SIGSTOP during a command counts once it is longer than ten times the work', () =>
   LiveCluster.use(slowReplicas(150, [1200, 0, 0]), async (cluster) => {

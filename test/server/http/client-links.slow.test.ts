@@ -18,7 +18,6 @@ import { MAX_IN_FLIGHT_BYTES, MAX_UNSENT_BYTES } from '../../../src/server/http/
 import { MAX_UNAUTHENTICATED } from '../../../src/server/http/server.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../src/store/commands.ts'
 import { proofOf } from '../../../src/store/credentials.ts'
-import { until as untilAsync } from '../../live/cluster.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { Replicas } from '../../support/replicas.ts'
 import { serverSuite } from '../../support/servers.ts'
@@ -300,12 +299,14 @@ test('the unread responses of all clients together are limited', async () => {
   const lazy = await Promise.all(Array.from({ length: 8 }, () => RawClient.admitted(replicas.url(0))))
   const group = encodeGroup([getCommand('large')])
   const before = await dropped()
-  for (const { socket } of lazy) {
-    socket.pause()
-    // Each client stays below its own limit.
-    socket.send(frame(Array.from({ length: 50 }, (_, i) => encodeRequest(i, group).slice())))
+  for (const { socket } of lazy) socket.pause()
+  // Each client stays below its own limit.
+  for (let id = 0; (await dropped()) === before; id++) {
+    assert.ok(id < 60, 'a client is dropped')
+    for (const { socket } of lazy) socket.send(encodeRequest(id, group))
+    // This read is served after theirs.
+    await ask(replicas.url(0), 'GET', '/kv/none')
   }
-  await untilAsync('a client is dropped', async () => (await dropped()) > before)
   for (const { socket } of lazy) socket.terminate()
 })
 
