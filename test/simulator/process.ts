@@ -22,6 +22,9 @@ export const WALL_MS = 1_800_000_000_000
 /** The maximum length of a turn. */
 const MAX_WORK_MS = 100
 
+/** The error of a virtual time that was computed from readings of a clock. */
+const ROUNDING_MS = 1e-6
+
 /**
  * One simulated process: its clock, and whether it runs. Events that arrive while it is paused are queued; events that
  * arrive after its end are lost.
@@ -44,6 +47,8 @@ export class SimulatedProcess implements Clock {
   #lastMs = 0
   /** The virtual time until which the process is busy. */
   #worksUntilMs = 0
+  /** The periods of virtual time in which the process was busy, in order. */
+  readonly #busy: { readonly fromMs: number; untilMs: number }[] = []
   /** The virtual time at which the last long command ends. */
   #blockedUntilMs = 0
   #ended = false
@@ -137,7 +142,19 @@ export class SimulatedProcess implements Clock {
 
   /** Lengthens the current turn by `ms`: the clock advances, and the next turn comes later. */
   works(ms: number): void {
-    this.#worksUntilMs = Math.max(this.#time.now, this.#worksUntilMs) + ms
+    const { now } = this.#time
+    this.#worksUntilMs = Math.max(now, this.#worksUntilMs) + ms
+    const last = this.#busy.at(-1)
+    if (last !== undefined && now <= last.untilMs) last.untilMs = this.#worksUntilMs
+    else if (ms > 0) this.#busy.push({ fromMs: now, untilMs: this.#worksUntilMs })
+  }
+
+  /**
+   * Returns the earliest virtual time at which the clock showed what it shows at `atMs`. After {@link works} it shows
+   * the end of the work at once, and stands still until then, although the process handles messages and timers.
+   */
+  firstShownMs(atMs: number): number {
+    return this.#busy.find(({ fromMs, untilMs }) => fromMs <= atMs && atMs <= untilMs + ROUNDING_MS)?.fromMs ?? atMs
   }
 
   /** Like {@link works}, for a long command: the wall clock advances too, and no event is handled until it ends. */

@@ -64,7 +64,7 @@ export class WeakReads {
 
   /**
    * Returns the last write that was acknowledged before the reported age of the state. The clock of the replica may be
-   * fast or slow, and the sleep of its machine does not count.
+   * fast or slow, it stands still during simulated work, and the sleep of its machine does not count.
    */
   #sinceOf(input: ClientInput, { boot, process, requests }: ReplicaRun): number {
     const { counters, record, time } = this.#world
@@ -72,7 +72,7 @@ export class WeakReads {
     if (ageMs === null) return 0
     counters.add('stale reads with an age')
     const slowestRate = this.#world.clockRate(boot.id) - Math.abs(process.slew.rate)
-    const freshMs = time.now - ageMs / slowestRate - process.sleptMs
+    const freshMs = process.firstShownMs(time.now - ageMs / slowestRate - process.sleptMs)
     return record.acknowledgedBefore(freshMs, this.#keyOf(input))
   }
 
