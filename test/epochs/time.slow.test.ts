@@ -31,11 +31,12 @@ function started(delayMs = DELAY_MS): World {
   // Agreeing on a hash key would make a new cluster ready only after it has measured the time.
   const { workload } = world
   const makeMachine = workload.machine.bind(workload)
-  workload.machine = () => {
+  const withKey = () => {
     const machine = makeMachine()
     machine.hashing?.setKey(1, 2)
     return machine
   }
+  Object.assign(workload, { machine: withKey })
   for (const replica of world.replicas) replica.start()
   return world
 }
