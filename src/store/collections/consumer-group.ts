@@ -1,12 +1,13 @@
-import { equalBytes, latin1, readU32, readU64, writeU32, writeU64 } from '../../consensus/execution/bytes.ts'
+import { copyBytes, equalBytes, latin1, readU32, readU64, writeU32, writeU64 } from '../../consensus/execution/bytes.ts'
 import { meter } from '../meter.ts'
 import { concatenated } from '../scratch.ts'
 import type { Table } from '../table.ts'
 import { collectionAt } from './collection.ts'
 import { type CommandContext, ReplyError } from './command-context.ts'
 import { type Entry, entryOf } from './entries.ts'
+import { ENTRY_OVERHEAD } from './root.ts'
 import { Stream } from './stream.ts'
-import { FIRST_ID, ID_BYTES, type Id, LAST_ID } from './stream-ids.ts'
+import { compareIds, FIRST_ID, ID_BYTES, type Id, LAST_ID } from './stream-ids.ts'
 import type { Tree } from './tree.ts'
 
 const NOTHING = new Uint8Array(0)
@@ -29,6 +30,9 @@ export interface Pending {
   readonly deliveredMs: number
   readonly deliveries: number
 }
+
+/** The size of the delivery time and count, which precede the consumer in the value of a pending entry. */
+const DELIVERY_BYTES = 12
 
 export const UNKNOWN = -1
 
@@ -199,12 +203,32 @@ export class ConsumerGroup {
       const own = concatenated(this.#prefixOf(consumer), id)
       this.#byConsumer.put(own, entryOf(own, NOTHING))
     }
-    const value = new Uint8Array(12 + consumer.length)
-    writeU64(value, 0, deliveredMs)
-    writeU32(value, 8, Math.min(deliveries, MAX_DELIVERIES))
-    value.set(consumer, 12)
+    const value = deliveryOf(consumer, deliveredMs, deliveries)
     const key = concatenated(this.#prefix, id)
     this.#pending.put(key, entryOf(key, value))
+  }
+
+  /** Whether no entry after {@link last} is pending. One can be after `XGROUP SETID` or `XCLAIM FORCE`. */
+  get isRestUndelivered(): boolean {
+    return this.pendingCount() === 0 || compareIds(this.lastPending, this.last) <= 0
+  }
+
+  /** A lower bound on what one more pending entry adds to the logical size of a large stream. */
+  pendingSize(consumer: Uint8Array): number {
+    return 2 * (this.#prefix.length + ID_BYTES + consumer.length + ENTRY_OVERHEAD) + DELIVERY_BYTES
+  }
+
+  /** Returns a faster {@link deliver} for many entries that are not pending yet. */
+  firstDeliveries(consumer: Uint8Array, deliveredMs: number): (id: Id) => void {
+    const own = concatenated(this.#prefixOf(consumer), FIRST_ID)
+    const key = concatenated(this.#prefix, FIRST_ID)
+    const value = deliveryOf(consumer, deliveredMs, 1)
+    return (id) => {
+      copyBytes(id, 0, ID_BYTES, own, own.length - ID_BYTES)
+      copyBytes(id, 0, ID_BYTES, key, key.length - ID_BYTES)
+      this.#byConsumer.put(own, entryOf(own, NOTHING))
+      this.#pending.put(key, entryOf(key, value))
+    }
   }
 
   /** Removes a pending entry. Returns whether it was pending. */
@@ -220,8 +244,17 @@ function consumerOf(name: Uint8Array, value: Uint8Array): Consumer {
   return { name, seenMs: readU64(value, 0), activeMs: readU64(value, 8) }
 }
 
+/** Encodes the value of a pending entry. */
+function deliveryOf(consumer: Uint8Array, deliveredMs: number, deliveries: number): Uint8Array {
+  const value = new Uint8Array(DELIVERY_BYTES + consumer.length)
+  writeU64(value, 0, deliveredMs)
+  writeU32(value, 8, Math.min(deliveries, MAX_DELIVERIES))
+  value.set(consumer, DELIVERY_BYTES)
+  return value
+}
+
 function pendingOf(id: Id, value: Uint8Array): Pending {
-  return { id, consumer: value.slice(12), deliveredMs: readU64(value, 0), deliveries: readU32(value, 8) }
+  return { id, consumer: value.slice(DELIVERY_BYTES), deliveredMs: readU64(value, 0), deliveries: readU32(value, 8) }
 }
 
 export function groupsOf(stream: Stream): ConsumerGroup[] {

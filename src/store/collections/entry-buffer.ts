@@ -8,6 +8,8 @@ import { SCORE_BYTES, writeScore } from './scores.ts'
 const ENTRY_WORK = 50
 /** The cost of the cache miss when an entry is read in sorted order, and of storing it elsewhere, in ns. */
 const WALK_WORK = 400
+/** The cost of locating two entries whose prefixes are equal, in ns. */
+const TIE_WORK = 70
 /** The number of leading key bytes that a double holds exactly. */
 const PREFIX_BYTES = 6
 
@@ -113,6 +115,7 @@ export class EntryBuffer {
   #isAfter({ indexes, prefixes }: Run, left: number, right: number): boolean {
     const difference = (prefixes[left] as number) - (prefixes[right] as number)
     if (difference !== 0) return difference > 0
+    meter.spend(TIE_WORK)
     const a = 2 * (indexes[left] as number)
     const b = 2 * (indexes[right] as number)
     return (this.#compareParts(a, b) || this.#compareParts(a + 1, b + 1)) > 0

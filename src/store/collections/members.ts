@@ -25,9 +25,17 @@ export function memberKey(member: Uint8Array): Uint8Array {
   return key
 }
 
+/** Writes the first {@link HASH_BYTES} of the {@link memberKey} of `bytes[start, end)`, without allocating. */
+export function writeMemberHash(bytes: Uint8Array, start: number, end: number, target: Uint8Array): Uint8Array {
+  return writeHash(keyedHash(hashKey, bytes, start, end), target)
+}
+
 /** Returns `length` bytes that start with the hash, big-endian, so that byte order is numeric order. */
 function hashPrefix(hash: number, length = HASH_BYTES): Uint8Array {
-  const key = new Uint8Array(length)
+  return writeHash(hash, new Uint8Array(length))
+}
+
+function writeHash(hash: number, key: Uint8Array): Uint8Array {
   for (let i = 0; i < HASH_BYTES; i++) key[i] = hash >>> (24 - 8 * i)
   return key
 }

@@ -40,7 +40,9 @@ export const MAX_INLINE_BYTES = 3072
 const MAX_INLINE_MEMBERS = 128
 
 /** What an entry adds to the logical size besides its bytes: its slot, and its share of nodes and free space. */
-const ENTRY_OVERHEAD = 8
+export const ENTRY_OVERHEAD = 8
+/** A command that adds more entries announces its growth, so that it does not do all its work before it is resent. */
+export const MANY_ENTRIES = 1000
 /** What each tree of a large collection adds to the logical size: its objects, and the array of its first leaf. */
 const TREE_OVERHEAD = 512
 

@@ -131,8 +131,12 @@ function weigh(
 ): EntryBuffer {
   const weighted = new EntryBuffer(source.count)
   const lookUp = by === null ? null : lookupFor(context, by)
-  for (const entry of treeOf(source).entries()) {
-    const [{ bytes }, start, end] = [entry, startOf(source, entry), endOf(source, entry)]
+  const tree = treeOf(source)
+  for (let rank = 0; rank < tree.count; rank++) {
+    const entry = tree.at(rank)
+    const { bytes } = entry
+    const start = startOf(source, entry)
+    const end = endOf(source, entry)
     if (lookUp === null && isAlphabetic) {
       weighted.append(bytes, start, end).endKey().endEntry()
       continue

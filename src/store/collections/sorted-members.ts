@@ -3,8 +3,9 @@ import type { Collection } from './collection.ts'
 import type { CommandContext } from './command-context.ts'
 import { type Entry, entryOf, type Walk } from './entries.ts'
 import { EntryBuffer } from './entry-buffer.ts'
-import { HASH_BYTES, memberKey } from './members.ts'
+import { HASH_BYTES, memberKey, writeMemberHash } from './members.ts'
 import type { ReplyWriter } from './reply-writer.ts'
+import { ENTRY_OVERHEAD } from './root.ts'
 import { SCORE_BYTES, scoreAt, scoreText, writeScore } from './scores.ts'
 import type { Tree } from './tree.ts'
 
@@ -12,6 +13,7 @@ import type { Tree } from './tree.ts'
 // score followed by its member, so its order is that of the set. The functions here keep the two in step.
 
 const NOTHING = new Uint8Array(0)
+const encodedHash = new Uint8Array(HASH_BYTES)
 const encodedScore = new Uint8Array(SCORE_BYTES)
 
 export function rankTree(set: Collection): Tree {
@@ -87,6 +89,16 @@ function isOutside(ranks: Tree, from: number, to: number): (entry: Entry) => boo
   return (entry) => compare(entry, first) < 0 || compare(entry, last) > 0
 }
 
+/** A lower bound on the logical size of a large sorted set that holds the ranks `[from, to)` of a rank tree. */
+export function leastSizeOf(ranks: Tree, from: number, to: number): number {
+  let size = 0
+  for (let rank = from; rank < to; rank++) {
+    const { keyStart, keyEnd } = ranks.at(rank)
+    size += 2 * (keyEnd - keyStart + ENTRY_OVERHEAD) + HASH_BYTES
+  }
+  return size
+}
+
 /** Replaces the first key of the command with a sorted set of `count` ascending rank entries, and replies. */
 export function storeRanked(context: CommandContext, ranked: Walk, count: number): void {
   const set = context.make(context.keys[0] as Uint8Array, 'zset')
@@ -95,8 +107,11 @@ export function storeRanked(context: CommandContext, ranked: Walk, count: number
     next() {
       const entry = ranked.next()
       if (entry === null) return null
-      members.append(memberKeyOf(entry)).endKey()
-      members.append(entry.bytes, entry.keyStart, entry.keyStart + SCORE_BYTES).endEntry()
+      const { bytes, keyStart, keyEnd } = entry
+      const start = keyStart + SCORE_BYTES
+      members.append(writeMemberHash(bytes, start, keyEnd, encodedHash))
+      members.append(bytes, start, keyEnd).endKey()
+      members.append(bytes, keyStart, start).endEntry()
       return entry
     },
   })

@@ -1,11 +1,13 @@
+import { meter } from '../meter.ts'
 import { reads, stores, writes } from '../redis/key-specs.ts'
 import type { Rows } from '../redis/row.ts'
 import { compareMetered } from '../scratch.ts'
 import type { Collection } from './collection.ts'
 import { type CommandContext, ReplyError, rangeOf, SYNTAX } from './command-context.ts'
-import { EMPTY_WALK, walkOf } from './member-walks.ts'
+import { EMPTY_WALK } from './member-walks.ts'
+import { MANY_ENTRIES } from './root.ts'
 import { readScore, SCORE_BYTES } from './scores.ts'
-import { rankKey, rankTree, removeRanks, storeRanked, writeRanked } from './sorted-members.ts'
+import { leastSizeOf, rankKey, rankTree, removeRanks, storeRanked, writeRanked } from './sorted-members.ts'
 import type { Tree } from './tree.ts'
 
 const NOTHING = new Uint8Array(0)
@@ -225,8 +227,13 @@ function range(context: CommandContext, options: RangeOptions): void {
 
 function storeRange(context: CommandContext): void {
   const found = select(context, context.keys[1], optionsOf(context, true))
-  if (found === null) storeRanked(context, EMPTY_WALK, 0)
-  else storeRanked(context, walkOf(found.tree.entries(found.from, found.to)), found.to - found.from)
+  if (found === null) return storeRanked(context, EMPTY_WALK, 0)
+  const { tree, from, to } = found
+  if (to - from > MANY_ENTRIES && context.look(context.keys[0] as Uint8Array) === null) {
+    meter.willGrow(leastSizeOf(tree, from, to))
+  }
+  let rank = from
+  storeRanked(context, { next: () => (rank < to ? tree.at(rank++) : null) }, to - from)
 }
 
 function countRange(context: CommandContext, bounds: Bounds): void {

@@ -1,4 +1,5 @@
 import { latin1 } from '../../consensus/execution/bytes.ts'
+import { meter } from '../meter.ts'
 import { afterStreams, reads, writes } from '../redis/key-specs.ts'
 import type { Rows } from '../redis/row.ts'
 import { badOptions, type CommandContext, ReplyError, SYNTAX } from './command-context.ts'
@@ -17,6 +18,7 @@ import {
 } from './consumer-group.ts'
 import type { Entry } from './entries.ts'
 import { EntryBuffer } from './entry-buffer.ts'
+import { MANY_ENTRIES } from './root.ts'
 import { Stream } from './stream.ts'
 import { readOptions, writeEntry, writeStreamKey, writeStreams } from './stream-entries.ts'
 import { compareIds, endOf, FIRST_ID, type Id, idIn, idText, LAST_ID, neighbour, readId } from './stream-ids.ts'
@@ -226,6 +228,10 @@ function deliverNew(
   writeStreamKey(context, at)
   context.out.array(to - from)
   const { first } = stream
+  const isBulk = !isSilent && to - from > MANY_ENTRIES && group.isRestUndelivered
+  // With a second key, the command could also free memory.
+  if (isBulk && context.keys.length === 1) meter.willGrow((to - from) * group.pendingSize(consumer))
+  const deliverFirst = isBulk ? group.firstDeliveries(consumer, context.nowMs) : null
   for (let rank = from; rank < to; rank++) {
     const entry = stream.entries.at(rank)
     const id = idIn(entry)
@@ -234,7 +240,8 @@ function deliverNew(
     const counts = group.read !== UNKNOWN && compareIds(group.last, first) >= 0 && !stream.hasDeletionsFrom(group.last)
     group.read = counts ? group.read + 1 : (stream.countUpTo(id) ?? UNKNOWN)
     group.last = id
-    if (!isSilent) group.deliver({ id, consumer, deliveredMs: context.nowMs, deliveries: 1 })
+    if (deliverFirst !== null) deliverFirst(id)
+    else if (!isSilent) group.deliver({ id, consumer, deliveredMs: context.nowMs, deliveries: 1 })
   }
   group.save()
   if (!isSilent) markActive(context, group, consumer)

@@ -14,6 +14,8 @@ const REHASH_WORK = 60
 const UNLINK_WORK = 10
 /** The memory of an entry besides its key and its value; also the most that its two lengths take. */
 const FILLED_ENTRY_BYTES = 8
+/** A large tree is filled in batches of about this size. */
+const FILL_BATCH_BYTES = 64 << 10
 /** Ranges with more entries are removed leaf by leaf, and charged as a whole. */
 const FEW_ENTRIES = 16
 
@@ -122,15 +124,26 @@ export class Tree {
     const nodes = this.#nodes
     if (this.#log?.isOpen) this.#log.add(new RootChange(nodes, nodes.root))
     let bytes = new Uint8Array(64)
+    // The entries in `bytes[0, end)` are not in the tree yet.
+    let end = 0
     for (let entry = walk.next(); entry !== null; entry = walk.next()) {
       const size = entry.keyEnd - entry.keyStart + entry.end - entry.valueStart
       meter.visit(size)
       meter.reserve(size + FILLED_ENTRY_BYTES)
-      if (size + FILLED_ENTRY_BYTES > bytes.length) bytes = new Uint8Array(2 * size + FILLED_ENTRY_BYTES)
-      const at = nodes.isKeyed ? writeBytes(entry.bytes, entry.keyStart, entry.keyEnd, bytes, 0) : 0
-      const end = writeBytes(entry.bytes, entry.valueStart, entry.end, bytes, at)
+      if (end + size + FILLED_ENTRY_BYTES > bytes.length) {
+        nodes.appendPacked(bytes, 0, end)
+        const wanted = Math.max(2 * size + FILLED_ENTRY_BYTES, Math.min(2 * end, FILL_BATCH_BYTES))
+        if (wanted > bytes.length) bytes = new Uint8Array(wanted)
+        end = 0
+      }
+      if (nodes.isKeyed) end = writeBytes(entry.bytes, entry.keyStart, entry.keyEnd, bytes, end)
+      end = writeBytes(entry.bytes, entry.valueStart, entry.end, bytes, end)
+      // A small tree may be in the scratch memory. It leaves it when it overflows, and then takes whole leaves.
+      if (nodes.root.size > 2 * MAX_LEAF_BYTES) continue
       nodes.insert(nodes.seek(nodes.root.count), bytes, 0, end)
+      end = 0
     }
+    nodes.appendPacked(bytes, 0, end)
   }
 
   /** Removes the entries that are not wanted, by rebuilding the tree. It pays if they are many, and scattered. */
