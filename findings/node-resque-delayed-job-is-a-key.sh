@@ -2,7 +2,7 @@
 # Guess: a queue library keeps the arguments of a job in values, so the length of keys does not depend on the job.
 # Truth: node-resque's `enqueueAt` and `enqueueIn` also use the whole encoded job as the name of a key, to find its
 #   timestamps. A delayed job of 100 kB makes a key of 100 kB.
-# Seen with node-resque 9.7.1 and redis-server 8.8.0. Hurt: whoever uses a Redis-compatible store or proxy that limits
+# Seen with node-resque 9.7.1 and redis-server 8.8.0. Hurt: users of a Redis-compatible store or proxy that limits
 #   the length of keys, or logs key names.
 set -euo pipefail
 type redis-server redis-cli >/dev/null
