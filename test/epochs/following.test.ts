@@ -41,6 +41,7 @@ test('a replica that is still recording the version of a new epoch does not foll
       clock: {
         now: () => (nowMs += 1000),
         wall: () => 0,
+        cpu: () => 0,
         after: () => {},
         every: () => () => {},
         soon: (action) => {

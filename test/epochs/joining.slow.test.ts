@@ -234,6 +234,7 @@ test('a learner abandons a member that goes down while its checkpoint is loading
   let nowMs = 0
   let poll = () => {}
   const clock = {
+    cpu: () => 0,
     now: () => nowMs,
     wall: () => nowMs,
     soon: setImmediate,

@@ -106,10 +106,20 @@ export const REPLICA: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/member/long-commands.ts',
-        from: 'this.#accountedMs), creditMs)',
-        to: 'this.#accountedMs), Infinity)',
+        from: 'tookMs), creditMs)',
+        to: 'tookMs), Infinity)',
       },
     ],
+    hunter: { by: 'test', file: 'consensus/node/long-commands.slow.test.ts' },
+  },
+  {
+    name: 'CPU time hides a pause of any length',
+    patches: [{ file: 'consensus/node/member/long-commands.ts', from: 'Math.min(cpuMs, MAX_CPU_MS)', to: 'cpuMs' }],
+    hunter: { by: 'test', file: 'consensus/node/long-commands.slow.test.ts' },
+  },
+  {
+    name: 'work that is not metered counts as a pause',
+    patches: [{ file: 'consensus/node/member/long-commands.ts', from: 'gapMs < LONG_GAP_MS', to: 'true' }],
     hunter: { by: 'test', file: 'consensus/node/long-commands.slow.test.ts' },
   },
   {

@@ -51,6 +51,7 @@ export class SimulatedProcess implements Clock {
   readonly #busy: { readonly fromMs: number; untilMs: number }[] = []
   /** The virtual time at which the last long command ends. */
   #blockedUntilMs = 0
+  #cpuMs = 0
   #ended = false
   #held = false
   #running = false
@@ -140,9 +141,10 @@ export class SimulatedProcess implements Clock {
     this.#jumpedMs += ms
   }
 
-  /** Lengthens the current turn by `ms`: the clock advances, and the next turn comes later. */
-  works(ms: number): void {
+  /** Lengthens the current turn by `ms`, with `cpuMs` of CPU time: the clock advances, and the next turn is later. */
+  works(ms: number, cpuMs = ms): void {
     const { now } = this.#time
+    this.#cpuMs += cpuMs
     this.#worksUntilMs = Math.max(now, this.#worksUntilMs) + ms
     const last = this.#busy.at(-1)
     if (last !== undefined && now <= last.untilMs) last.untilMs = this.#worksUntilMs
@@ -158,8 +160,8 @@ export class SimulatedProcess implements Clock {
   }
 
   /** Like {@link works}, for a long command: the wall clock advances too, and no event is handled until it ends. */
-  blocks(ms: number): void {
-    this.works(ms)
+  blocks(ms: number, cpuMs = ms): void {
+    this.works(ms, cpuMs)
     this.#blockedUntilMs = this.#worksUntilMs
     this.pause()
     this.#time.after(this.blockedMs, () => {
@@ -185,6 +187,10 @@ export class SimulatedProcess implements Clock {
   wall(): number {
     const time = Math.max(this.#time.now, this.#blockedUntilMs)
     return WALL_MS + time * this.#options.rate + this.wallOffMs + this.slew.gainedMs(time)
+  }
+
+  cpu(): number {
+    return this.#cpuMs
   }
 
   /** The current rate of the clocks. */

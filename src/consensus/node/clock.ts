@@ -7,6 +7,8 @@ export interface Clock {
   now(): number
   /** Unix time of this machine, in ms. It may be wrong, and may jump. */
   wall(): number
+  /** The CPU time that this process has used, in ms. It stands still while the process is paused. */
+  cpu(): number
   /** Runs `action` after the event loop has processed pending I/O. */
   soon(action: () => void): void
   after(ms: number, action: () => void): void
@@ -20,6 +22,10 @@ const { setImmediate, setTimeout, setInterval, clearInterval } = globalThis
 export const realClock: Clock = {
   now: performance.now.bind(performance),
   wall: () => Date.now(),
+  cpu: () => {
+    const { user, system } = process.cpuUsage()
+    return (user + system) / 1000
+  },
   soon: setImmediate,
   after: (ms, action) => {
     setTimeout(action, ms)

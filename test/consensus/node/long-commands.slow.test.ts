@@ -49,10 +49,17 @@ class Clients {
   }
 }
 
-/** @param takesMs how long a long command takes on each replica */
-function withCluster(takesMs: number[], body: (clients: Clients, cluster: PausableCluster) => Promise<void>) {
+/**
+ * @param takesMs how long a long command takes on each replica
+ * @param cost the work that the command reports, and the CPU time that it uses
+ */
+function withCluster(
+  takesMs: number[],
+  body: (clients: Clients, cluster: PausableCluster) => Promise<void>,
+  { workMs, cpuMs } = { workMs: WORK_MS, cpuMs: WORK_MS },
+) {
   return withPausableCluster(
-    (id, process) => new SlowStore(WORK_MS, () => process.blocks(takesMs[id] as number)),
+    (id, process) => new SlowStore(workMs, () => process.blocks(takesMs[id] as number, cpuMs)),
     REQUEST_TIMEOUT_MS,
     (cluster) => body(new Clients(cluster), cluster),
   )
@@ -92,6 +99,41 @@ for (const mode of ['log', 'linearizable', 'stale'] as const) {
       assertAllServed(clients, cluster)
     }))
 }
+
+for (const workMs of [0, 11]) {
+  test(`fails no request if it reports ${workMs} ms of work, but uses the CPU for 600 ms on a busy machine`, () =>
+    withCluster(
+      [1800, 1200, 3000],
+      async (clients, cluster) => {
+        clients.send(0, putCommand(SLOW_KEY, 'v'))
+        await clients.work(3500)
+        assertAllServed(clients, cluster)
+      },
+      { workMs, cpuMs: 600 },
+    ))
+}
+
+test('may be a server that uses the CPU for 1.5 s before it submits a request', () =>
+  withCluster([0, 0, 0], async (clients, cluster) => {
+    const [process] = cluster.processes
+    process?.run(() => {
+      process.blocks(1500)
+      clients.send(0, putCommand('k', 'v'))
+    })
+    await cluster.wait(3000)
+    assertAllServed(clients, cluster)
+  }))
+
+test('does not hide a pause of 30 s, however much CPU time it uses', () =>
+  withCluster(
+    [30_000, 2000, 2000],
+    async (clients, { wait, warnings }) => {
+      clients.send(0, putCommand(SLOW_KEY, 'v'))
+      await wait(32_000)
+      assert.equal(pausesIn(warnings), [`0: ${PAUSED}`])
+    },
+    { workMs: WORK_MS, cpuMs: 10_000 },
+  ))
 
 test('starts on all replicas at the same time', () =>
   withCluster([2000, 2000, 2000], async (clients, { wait, processes }) => {

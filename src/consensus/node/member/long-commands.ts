@@ -1,9 +1,18 @@
 import type { Clock } from '../clock.ts'
 
-/** A command may take this many times its metered work. Beyond that, the process was paused during the command. */
+/** Work may take this many times its metered or its CPU time. Beyond that, the process was paused during the work. */
 const MAX_SLOWDOWN = 10
 
 const WORK_PER_MS = 1e6
+
+/** CPU time explains a gap between two turns only up to this many ms: the default allowance of a command. */
+const MAX_CPU_MS = 2000
+
+/** The CPU time is examined after a gap of this many ms. An idle replica has shorter gaps. */
+const LONG_GAP_MS = 500
+
+/** Reading the CPU time is a system call, so it is sampled at most once in this many ms. */
+const SAMPLE_MS = 50
 
 /** While requests are waiting, each peer sends a heartbeat more often than this, unless it is executing a command. */
 const SILENT_MS = 150
@@ -15,7 +24,7 @@ const MAX_WAIT_MS = 5000
 export const WAS_BUSY: Uint8Array = Uint8Array.of(0x42)
 
 interface LongCommandsOptions {
-  readonly clock: Pick<Clock, 'now' | 'soon'>
+  readonly clock: Pick<Clock, 'now' | 'cpu' | 'soon'>
   /** The number of peers that this replica needs for a quorum. */
   readonly quorumPeers: number
   /** Postpones all running timeouts by this many ms. */
@@ -28,10 +37,12 @@ interface LongCommandsOptions {
  * Decides which time counts against no timeout, because long commands took it:
  *
  * - the time inside a long command, in which this replica could not respond to anything;
+ * - a long gap between two turns in which the process used the CPU. That covers what no meter sees: cold code, garbage
+ *   collection, a server that parses a large request, and state machines that report no work;
  * - afterwards, the time in which a quorum is silent. Peers execute the same command, and may finish it later.
  *
- * Both end at {@link MAX_SLOWDOWN} times the command's metered work, so a pause or a failure is still detected. The
- * clock itself is not stopped: the agreed time, round trips and the age of stale reads need the real time.
+ * All end at {@link MAX_SLOWDOWN} times the metered work or the CPU time, so a pause or a failure is still detected.
+ * The clock itself is not stopped: the agreed time, round trips and the age of stale reads need the real time.
  */
 export class LongCommands {
   /**
@@ -47,26 +58,78 @@ export class LongCommands {
   /** When a quorum was last heard, in ms, and the peers that were heard since. */
   #quorumMs = 0
   readonly #heard = new Set<number>()
+  /** When the current gap began, and how much of it has been discounted, in ms. */
+  #awakeMs = 0
+  #discountedMs = 0
+  /** The time before the first long command of the gap, in ms. The CPU time of that command does not explain it. */
+  #idleMs = 0
+  /** When the CPU time was last sampled, and its value, in ms. */
+  #sampledMs = Number.NEGATIVE_INFINITY
+  #sampledCpuMs = 0
 
   constructor(options: LongCommandsOptions) {
     this.#options = options
   }
 
-  /**
-   * Called when a long command has ended. Returns the discounted time, in ms.
-   *
-   * @param work the metered work of the command, in ns
-   */
-  ended(work: number, startMs: number): number {
-    const { clock, quorumPeers, discount, arm } = this.#options
-    const nowMs = clock.now()
-    const creditMs = (MAX_SLOWDOWN * work) / WORK_PER_MS
-    const discountedMs = Math.min(nowMs - Math.max(startMs, this.#accountedMs), creditMs)
+  /** Begins the first gap. */
+  start(nowMs: number): void {
+    this.#beginGap(nowMs)
+  }
+
+  /** The time since the last activity that no work explains, in ms. */
+  pausedMs(nowMs: number): number {
+    const gapMs = nowMs - this.#awakeMs
+    return gapMs - Math.max(this.#discountedMs, Math.min(gapMs - this.#idleMs, this.#cpuCreditMs(gapMs)))
+  }
+
+  /** Called before each activity. Discounts the gap as far as CPU time explains it, and returns {@link pausedMs}. */
+  wake(nowMs: number): number {
+    const gapMs = nowMs - this.#awakeMs
+    const creditMs = this.#cpuCreditMs(gapMs) - this.#discountedMs
+    if (creditMs > 0) this.#discount(gapMs - this.#idleMs - this.#discountedMs, creditMs, nowMs)
+    const pausedMs = gapMs - this.#discountedMs
+    this.#beginGap(nowMs)
+    return pausedMs
+  }
+
+  #beginGap(nowMs: number): void {
+    this.#awakeMs = nowMs
+    this.#discountedMs = this.#idleMs = 0
+    if (nowMs - this.#sampledMs < SAMPLE_MS) return
+    this.#sampledMs = nowMs
+    this.#sampledCpuMs = this.#options.clock.cpu()
+  }
+
+  /** The longest gap that the CPU time of the current one explains, in ms. */
+  #cpuCreditMs(gapMs: number): number {
+    if (gapMs < LONG_GAP_MS) return 0
+    // The sample is a little older than the gap, and the process may have been busy in between.
+    const cpuMs = this.#options.clock.cpu() - this.#sampledCpuMs - (this.#awakeMs - this.#sampledMs)
+    return MAX_SLOWDOWN * Math.min(cpuMs, MAX_CPU_MS)
+  }
+
+  /** Discounts as much of `tookMs` as `creditMs` allows. The rest of the credit is for peers that take longer. */
+  #discount(tookMs: number, creditMs: number, nowMs: number): void {
+    const { quorumPeers, discount } = this.#options
+    const discountedMs = Math.min(Math.max(0, tookMs), creditMs)
     discount(discountedMs)
+    this.#discountedMs += discountedMs
     this.#accountedMs = this.#quorumMs = nowMs
     this.#heard.clear()
     const waitMs = quorumPeers === 0 ? 0 : Math.min(creditMs - discountedMs, MAX_WAIT_MS)
     this.waitsUntilMs = Math.max(this.waitsUntilMs, nowMs + waitMs)
+  }
+
+  /**
+   * Called when a long command has ended.
+   *
+   * @param work the metered work of the command, in ns
+   */
+  ended(work: number, startMs: number): void {
+    const { clock, arm } = this.#options
+    const nowMs = clock.now()
+    if (this.#discountedMs === 0) this.#idleMs = Math.max(0, startMs - this.#awakeMs)
+    this.#discount(nowMs - Math.max(startMs, this.#accountedMs), (MAX_SLOWDOWN * work) / WORK_PER_MS, nowMs)
     this.isYielding = true
     // If the command ran in an I/O callback, the first action runs before the next poll.
     clock.soon(() =>
@@ -75,7 +138,6 @@ export class LongCommands {
         arm()
       }),
     )
-    return discountedMs
   }
 
   /** Called for each frame from a peer while {@link waitsUntilMs} is set. */

@@ -11,7 +11,7 @@ import type { EpochEnd } from './epoch-end.ts'
 import { LongCommands, WAS_BUSY } from './long-commands.ts'
 import type { MemberParts } from './member-parts.ts'
 
-/** A longer gap between two turns, apart from long commands, means that the process was paused, as by SIGSTOP. */
+/** A longer gap between two turns, apart from long work, means that the process was paused, as by SIGSTOP. */
 export const STALL_MS = 1000
 
 type WithMethod<Name extends keyof TurnPart> = TurnPart & Required<Pick<TurnPart, Name>>
@@ -45,8 +45,6 @@ export class Turns {
   #turning = false
   /** A turn for the brief deadline of the core is scheduled. */
   #isBrief = false
-  /** The time of the last activity, in ms. */
-  #awakeMs = 0
 
   constructor(member: MemberParts, epochEnd: EpochEnd, parts: readonly TurnPart[]) {
     const { core, options } = member
@@ -83,7 +81,7 @@ export class Turns {
   afterLongCommand(work: number, startMs: number): void {
     const { isRunning, incarnations, frames } = this.#member
     if (!isRunning) return
-    this.#awakeMs += this.longCommands.ended(work, startMs)
+    this.longCommands.ended(work, startMs)
     if (incarnations.bootstrapped) frames.notify(WAS_BUSY)
   }
 
@@ -95,13 +93,14 @@ export class Turns {
 
   /** Starts the turns, after journal replay. */
   start(): void {
-    this.#awakeMs = this.#clock.now()
-    this.#member.core.start(this.#member.options.journal?.last ?? 0, this.#awakeMs)
+    const nowMs = this.#clock.now()
+    this.longCommands.start(nowMs)
+    this.#member.core.start(this.#member.options.journal?.last ?? 0, nowMs)
   }
 
-  /** The time since the last activity. */
+  /** The time since the last activity that no work explains. */
   get stalledMs(): number {
-    return this.#clock.now() - this.#awakeMs
+    return this.longCommands.pausedMs(this.#clock.now())
   }
 
   /**
@@ -110,9 +109,9 @@ export class Turns {
    * before the pause is acknowledged. Returns whether there was a pause; queued frames are then ignored.
    */
   noticeStall(nowMs: number): boolean {
-    const stalledMs = nowMs - this.#awakeMs
-    this.#awakeMs = nowMs
-    if (stalledMs <= STALL_MS || !this.#member.isRunning) return false
+    if (!this.#member.isRunning) return false
+    const stalledMs = this.longCommands.wake(nowMs)
+    if (stalledMs <= STALL_MS) return false
     const { identity, transport, logger } = this.#member.options
     logger.warn({ stalledMs: Math.round(stalledMs) }, 'process pause detected; reconnecting to peers')
     for (const part of this.#parts)
@@ -245,6 +244,7 @@ export class Turns {
   poll(): void {
     const nowMs = this.#clock.now()
     const { core, drops, reads } = this.#member
+    this.noticeStall(nowMs)
     this.longCommands.discountSilence(nowMs)
     for (const part of this.#parts) part.poll?.(nowMs)
     drops.outOfRange(core.counts.dropped)

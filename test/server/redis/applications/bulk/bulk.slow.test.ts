@@ -40,11 +40,8 @@ async function output(file: string, port: number, steps: readonly string[] = [])
   return stdout.trim().split('\n')
 }
 
-/**
- * A busy machine must not cause timeouts. Beside other tests, three replicas that run a long script at once get so
- * little CPU time that they detect a process pause. So only the long form, which runs alone, has three.
- */
-const CLUSTER = { replicas: process.env.EPAXOS_JOBS === undefined ? 1 : 3, flags: ['--request-timeout-ms', '30000'] }
+/** A busy machine must not cause timeouts. */
+const CLUSTER = { flags: ['--request-timeout-ms', '30000'] }
 
 withProgram('bullmq.mjs')('BullMQ removes 2,000 finished jobs at once, cleans 1,200 and drains 10,000', async () => {
   await LiveCluster.use(CLUSTER, async (cluster) => {
