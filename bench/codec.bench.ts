@@ -49,6 +49,7 @@ const messages: Readonly<Record<string, AnyMessage>> = {
     rowFloor: 0,
     wallMs: 0,
     refuses: 0,
+    forwardingCost: 0,
     memoryLimit: 0,
   },
   Probe: {

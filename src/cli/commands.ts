@@ -71,6 +71,7 @@ export const commonFlags = {
     'maximum size of the data; the smallest limit among the members applies (default: derived from the memory)',
     [1, MAX_MEMORY_LIMIT_BYTES],
   ),
+  forwarding: toggle('across regions, forward the writes of contended keys to the best-placed member', true),
   upgradeAfter: choice(
     ['day', 'never'],
     'when to upgrade the cluster version automatically once all replicas run a new binary; see `epaxos upgrade`',

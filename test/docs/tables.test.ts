@@ -48,6 +48,7 @@ const MEMBERS = {
     backlogLimitBytes: 0,
     memoryLimitBytes: 0,
     upgradeAfterMs: 0,
+    forwarding: 0,
     advertise: 0,
     logger: 0,
     onFailure: 0,

@@ -287,6 +287,7 @@ export class Replica {
       wallMs: 0,
       refuses: 0,
       memoryLimit: 0,
+      forwardingCost: 0,
     }
     for (let to = 0; to < this.#replicas; to++) if (to !== this.id) this.#outputs.push({ to, message })
   }
@@ -321,6 +322,7 @@ export class Replica {
       wallMs: 0,
       refuses: 0,
       memoryLimit: 0,
+      forwardingCost: 0,
     }
     for (const [peer, said] of heard.entries()) {
       if (said === null) continue

@@ -30,8 +30,8 @@ export const APPLICATIONS: readonly Mutant[] = [
   }),
   mutant('application: the reads of a pipeline take effect in any order', 'reads', {
     file: 'server/redis/group.ts',
-    from: "this.#isSlow ? 'log' : 'ordered'",
-    to: "this.#isSlow ? 'log' : 'linearizable'",
+    from: "? 'log' : 'ordered'",
+    to: "? 'log' : 'linearizable'",
   }),
   mutant('application: a Redis connection has several groups in flight', 'writes', {
     file: 'server/redis/connection.ts',

@@ -60,7 +60,7 @@ export const CHANGES: readonly Mutant[] = [
     patches: [
       {
         file: PROPOSALS,
-        from: '    if (!here) for (const slot of [...this.#running.keys()]) this.executedElsewhere(slot)\n',
+        from: '    if (!here) this.executedElsewhere(this.#running.keys())\n',
         to: '',
       },
     ],

@@ -18,6 +18,7 @@ import type { Mutant } from './mutant.ts'
 import { ONE_SYNC } from './one-sync.ts'
 import { READ_MUTANTS } from './reads.ts'
 import { RECOVERY } from './recovery.ts'
+import { REGIONS } from './regions.ts'
 import { REPLICA } from './replica.ts'
 import { SCRIPTS } from './scripts.ts'
 import { SIMULATED_LIMITS } from './simulated-limits.ts'
@@ -57,4 +58,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...TIME,
   ...TTLS,
   ...APPLICATIONS,
+  ...REGIONS,
 ]

@@ -8,6 +8,7 @@ import type { ScenarioName } from '../simulator/applications/applications.ts'
  * do only that, on the Redis port and the client library. `json`: they use a `jsonMachine`. `one wrong clock`: they
  * write and use transactions while one of three replicas lacks the agreed time. `no time`: they use transactions while
  * all replicas lack it for long. `limits`: the key-value store has small allowances and a small memory limit.
+ * `regions`: distant replicas contend for keys. `writes across regions`: their applications increment counters.
  */
 export type Variant =
   | 'absences'
@@ -23,6 +24,8 @@ export type Variant =
   | 'one wrong clock'
   | 'no time'
   | 'limits'
+  | 'regions'
+  | 'writes across regions'
 
 /**
  * What hunts a mutant: the simulator, over seeds; the model checker, within bounds; a story of changing members; or a

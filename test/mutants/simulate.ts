@@ -7,6 +7,7 @@ import { REFUSAL_MS } from '../../src/consensus/node/clients/time-hold.ts'
 import type { ScenarioName } from '../simulator/applications/applications.ts'
 import { withSmallLimits } from '../simulator/limits.ts'
 import { drawOptions, type Options, withRelay } from '../simulator/options.ts'
+import { acrossRegions } from '../simulator/regions.ts'
 import { Simulation, type SimulationOutcome } from '../simulator/simulation.ts'
 import {
   withAbsences,
@@ -50,6 +51,11 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   'one wrong clock': withOneWrongClock,
   'no time': withoutTime,
   limits: (options) => withSmallLimits(withStrings({ ...options, machine: 'kv' })),
+  regions: (options) => (options.replicas < 3 || options.replicas > 5 ? null : acrossRegions(options)),
+  'writes across regions': (drawn) => {
+    const options = withScenario('writes')(drawn)
+    return options === null || options.replicas < 3 ? null : acrossRegions(options)
+  },
   json: (drawn) => {
     const options = withApplications({ ...drawn, machine: 'list' })
     return options.machine === 'json' ? withChanges(options) : null

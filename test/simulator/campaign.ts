@@ -16,7 +16,7 @@ import { Simulation, type SimulationOutcome } from './simulation.ts'
 import { Violation } from './violation.ts'
 
 /** Message types that are always sent, and those that only some variants send. */
-const UNSENT = ['heartbeat', 'logAsk', 'logEntry', 'logEnd', 'notice']
+const UNSENT = ['heartbeat', 'logAsk', 'logEntry', 'logEnd', 'notice', 'forward']
 const SENT = Object.keys(MessageType).filter((name) => !UNSENT.includes(name))
 
 /** The rare paths that only `StringClients` reach, and the faults that come with them. */
@@ -67,6 +67,14 @@ export const LIMIT_PATHS: readonly string[] = [
   ...['work', 'reply', 'growth', 'order'].map((reason) => `groups halted: ${reason}`),
   ...['work', 'memory', 'reply', 'growth'].map((resource) => `commands refused: ${resource}`),
   'responses with deferred commands',
+]
+
+/** The rare paths that are only reached across regions. */
+export const REGION_PATHS: readonly string[] = [
+  'message forward',
+  'commands forwarded',
+  'own copies of forwarded batches',
+  'groups behind another of their connection',
 ]
 
 /** The rare paths that are only reached with membership changes. */
@@ -168,6 +176,7 @@ export const RARE_PATHS: readonly string[] = [
   ...CHANGE_PATHS,
   ...APPLICATION_PATHS,
   ...LIMIT_PATHS,
+  ...REGION_PATHS,
 ]
 
 /** Runs the options with each engine, which must give the same trace. */

@@ -2,7 +2,7 @@
  * Simulates whole clusters of the shipped code on virtual time; a seed determines everything:
  *
  *     npm run simulate -- --seed N [--minutes M] [--seeds COUNT] [--engine wasm|reference|both] [--absences] [--shrink]
- *     npm run simulate -- --seeds COUNT --only upgrades|collections|applications|redis|json|limits[,…]
+ *     npm run simulate -- --seeds COUNT --only upgrades|collections|applications|redis|json|limits|regions[,…]
  *     npm run simulate -- --options '{…}'
  *
  * `--minutes` is the virtual length of the safety phase. `--seeds` runs a campaign over COUNT seeds from N on, which
@@ -10,9 +10,9 @@
  * `--shrink` minimizes the first failure. `--options` runs exactly these options. Without them, some runs also have
  * clients that use TTLs and scripts (`withStrings`), or applications on the Redis port and the client library
  * (`withApplications`), and half of them have membership changes (`withChanges`). Some have small allowances and a
- * small memory limit (`withLimits`). `--only` keeps the seeds that draw two binaries, clients of collections,
- * any applications, those on the key-value store (`redis`), those on a `jsonMachine`, or small limits; such a campaign
- * need not reach every rare path.
+ * small memory limit (`withLimits`), and some span regions (`withRegions`). `--only` keeps the seeds that draw two
+ * binaries, clients of collections, any applications, those on the key-value store (`redis`), those on a `jsonMachine`,
+ * small limits, or regions; such a campaign need not reach every rare path.
  */
 import { parseArgs } from 'node:util'
 import { type EngineMaker, engineMakers, referenceEngine, wasmEngine } from '../support/engine-makers.ts'
@@ -20,6 +20,7 @@ import { freshSeed } from '../support/random.ts'
 import { Campaign, runWith } from './campaign.ts'
 import { withLimits } from './limits.ts'
 import { drawOptions, type Options } from './options.ts'
+import { withRegions } from './regions.ts'
 import { countersText, failureText, outcomeLine } from './report.ts'
 import { Shrinker } from './shrink.ts'
 import type { SimulationOutcome } from './simulation.ts'
@@ -51,6 +52,7 @@ const ONLY: Readonly<Record<string, (options: Options) => boolean>> = {
   applications: ({ applications }) => applications !== undefined,
   redis: ({ applications, machine }) => applications !== undefined && machine === 'kv',
   limits: ({ limits }) => limits !== undefined,
+  regions: ({ isAcrossRegions }) => isAcrossRegions === true,
   json: ({ machine }) => machine === 'json',
 }
 
@@ -59,10 +61,9 @@ const filters = values.only?.split(',').map((name) => ONLY[name]) ?? []
 const isWanted = filters.includes(undefined) ? undefined : (options: Options) => filters.every((one) => one?.(options))
 const seed = values.seed === undefined ? freshSeed() : Number(values.seed)
 const seeds = Number(values.seeds)
+const withAbsencesIfAsked = (options: Options) => (values.absences ? withAbsences(options) : options)
 const altered = (options: Options) =>
-  withLimits(
-    withUpgrades(withChanges(withApplications(withStrings(values.absences ? withAbsences(options) : options)))),
-  )
+  withRegions(withLimits(withUpgrades(withChanges(withApplications(withStrings(withAbsencesIfAsked(options)))))))
 const minutes = values.minutes === undefined ? undefined : Number(values.minutes)
 if (
   engines === undefined ||

@@ -4,7 +4,7 @@ import { DEFAULT_TIMING } from '../../src/consensus/protocol/timing.ts'
 import { engineMakers, wasmEngine } from '../support/engine-makers.ts'
 import { freshSeed } from '../support/random.ts'
 import { rounds, some, volume } from '../support/volumes.ts'
-import { APPLICATION_PATHS, Campaign, LIMIT_PATHS, RARE_PATHS, runWith } from './campaign.ts'
+import { APPLICATION_PATHS, Campaign, LIMIT_PATHS, RARE_PATHS, REGION_PATHS, runWith } from './campaign.ts'
 import { drawOptions, type Options } from './options.ts'
 import { failureText } from './report.ts'
 import { withChanges, withStrings, withTwoBinaries, withUpgrades } from './variants.ts'
@@ -215,8 +215,8 @@ for (const [seed, what] of some('seeds that the simulator once found', FOUND, 2)
 }
 
 test('have reached every rare path', async () => {
-  // applications.slow.test.ts and limits.slow.test.ts reach the others.
-  const paths = RARE_PATHS.filter((path) => !APPLICATION_PATHS.includes(path) && !LIMIT_PATHS.includes(path))
+  // The tests of applications, limits and regions reach the others.
+  const paths = RARE_PATHS.filter((path) => ![...APPLICATION_PATHS, ...LIMIT_PATHS, ...REGION_PATHS].includes(path))
   const missed = () => paths.filter((path) => campaigns.every((campaign) => campaign.missed.includes(path)))
   for (const [seed, campaign] of others) if (missed().length > 0) await run(seed, campaign)
   for (const seed of MORE_WAITING_SEEDS) if (missed().length > 0) await run(seed, waits)

@@ -127,6 +127,8 @@ export class WatchedMember {
     for (const [what, count] of Object.entries(reads.counts)) counters.add(`reads: ${what}`, count)
     for (const [why, count] of Object.entries(proposals.load.resends)) counters.add(`groups halted: ${why}`, count)
     for (const [what, count] of Object.entries(maxAllowances.exceeded)) counters.add(`commands refused: ${what}`, count)
+    counters.add('commands forwarded', proposals.load.forwardedCommands)
+    counters.add('own copies of forwarded batches', proposals.load.forwardingFallbacks)
     counters.add('instances truncated', core.counts.truncatedInstances)
     const { dropped: outOfRange } = core.counts
     if (outOfRange > 0 && options.slotsAhead === MAX_SLOTS_AHEAD) {

@@ -96,6 +96,10 @@ export class FakeRequests implements StoreRequests {
     for (const listener of this.#listeners) listener()
   }
 
+  openChain(): null {
+    return null
+  }
+
   submit(group: Uint8Array, respond: Respond): void {
     if (this.notReady !== null) {
       this.refused++

@@ -174,6 +174,7 @@ function optionsOf(
     maxReplyBytes,
     sessionTtlMs,
     backlogLimitBytes,
+    forwarding: settings.forwarding,
     upgradeAfterMs: settings.upgradeAfter === 'never' ? Number.POSITIVE_INFINITY : UPGRADE_AFTER_MS,
   }
 }

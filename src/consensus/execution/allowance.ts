@@ -54,6 +54,15 @@ export const COMMAND_LIMIT_RANGES: Readonly<Record<keyof CommandLimits, readonly
   maxReplyBytes: [1 << 10, 1 << 29],
 }
 
+/** The place of a group or of a forwarded batch in a chain (chains.ts). All fields are integers below 2⁵³. */
+export interface Link {
+  readonly chain: number
+  /** The link takes effect only if the one with the previous number has completed, or is abandoned. */
+  readonly number: number
+  /** The links up to this number have completed, or are abandoned. It is below `number`. */
+  readonly after: number
+}
+
 /** What the replica that accepts a group allows its commands. It is stored in the group (groups.ts). */
 export interface GroupAllowance extends Allowance {
   /** Whether no attempt would get a larger reply. A command that exceeds it then fails, and does not halt the group. */
@@ -62,6 +71,8 @@ export interface GroupAllowance extends Allowance {
   readonly isGrowthFinal: boolean
   /** Whether the group runs although earlier writes of its session are halted: their client has abandoned them. */
   readonly overtakes: boolean
+  /** If present, the group is a link of a chain. It completes if it does not halt. */
+  readonly link?: Link | undefined
 }
 
 /** Why a group stopped before its end. */
@@ -69,8 +80,9 @@ export interface Halt {
   /**
    * `work`, `reply`, `growth`: too little of the resource was left for the next command. `order`: an earlier write of
    * the session is halted. `machine`: a command called `ResultBuffer.halt`, so the rest is refused instead of resent.
+   * `chain`: the group is not the next link of its chain, so nothing of it has executed, and its client must resend it.
    */
-  readonly reason: Exclude<Resource, 'memory'> | 'order' | 'machine'
+  readonly reason: Exclude<Resource, 'memory'> | 'order' | 'machine' | 'chain'
   /** How much of the resource the next command needs at least. */
   readonly needed: number
 }

@@ -1,4 +1,5 @@
-import { type GroupReports, type Halt, RESOURCES, type Resource } from './allowance.ts'
+import { type GroupReports, type Halt, type Link, RESOURCES, type Resource } from './allowance.ts'
+import { complete, consumeForwarded, type LinkPosition, positionOf } from './chains.ts'
 import { GroupAccount } from './group-allowance.ts'
 import { GroupKind, GroupReader } from './groups.ts'
 import type { StateMachine } from './machine.ts'
@@ -97,6 +98,7 @@ const MAX_SCRATCH_BYTES = 64 << 10
 
 const BY_MACHINE: Halt = { reason: 'machine', needed: 0 }
 const OUT_OF_ORDER: Halt = { reason: 'order', needed: 0 }
+const NOT_NEXT: Halt = { reason: 'chain', needed: 0 }
 const KEEPS_TOO_MUCH: Halt = { reason: 'reply', needed: 0 }
 
 /** Observes the calls into the state machine for the instance `Executor.unfinished`. It must not throw. */
@@ -107,6 +109,14 @@ export interface ExecutionObserver {
   afterSlice(hasFinished: boolean): void
 }
 
+/** Observes the copies of forwarded batches, to respond to the clients of those that this replica has forwarded. */
+export interface ForwardListener {
+  /** Returns where the results of the copy go; null if no client waits for them, or if the copy is not `next`. */
+  beforeCopy(link: Link, position: LinkPosition): ResultWriter | null
+  /** Called when a copy whose results were wanted has executed. */
+  afterCopy(reports: GroupReports): void
+}
+
 /** Applies a batch to the machine, group by group and command by command, in as many slices as needed. */
 export class BatchExecution {
   /** The commands of all batches, including duplicates that were not applied again. */
@@ -114,6 +124,7 @@ export class BatchExecution {
   /** The commands from clients of this replica that halted their groups. */
   halted = 0
   observer: ExecutionObserver | null = null
+  forwarder: ForwardListener | null = null
   readonly #machine: StateMachine
   readonly #sessions: SessionTable
   readonly #majority: number
@@ -126,6 +137,8 @@ export class BatchExecution {
   #row = 0
   /** Null if this replica does not respond to the clients of the batch. */
   #results: ResultWriter | null = null
+  /** Whether {@link #results} belongs to the {@link forwarder}. */
+  #isOwnCopy = false
   /** The session of the current group; undefined if it has not been looked up yet. */
   #session: Session | null | undefined
   /** Bytes of results that sessions keep because of this batch. */
@@ -204,10 +217,13 @@ export class BatchExecution {
         this.#unmaintainedWork += COMMAND_WORK + this.#work
       } else {
         if (this.#results !== null) this.#endGroup(this.#results)
+        const { link } = this.#account.total
+        if (link !== undefined && this.#halt === null) complete(this.#sessions, link)
         if (this.#group.end < this.#bytes.length) this.#open(this.#group.end)
         else this.#bytes = NOTHING
       }
     }
+    if (this.#isOwnCopy && this.#bytes.length === 0) this.#endCopy()
     if (this.#unmaintainedWork >= MAINTENANCE_WORK) this.#maintain()
     return this.#bytes.length === 0
   }
@@ -221,10 +237,13 @@ export class BatchExecution {
   #open(at: number): void {
     const group = this.#group
     group.reopen(this.#bytes, at)
+    if (group.kind === GroupKind.forwarded && !this.#skipToFirstCopy()) return
     this.commands += group.count
     this.#session = undefined
     this.#account.beginGroup(group.readAllowance(), this.#liveBytes)
     this.#halt = this.#isOutOfOrder() ? OUT_OF_ORDER : null
+    const { link } = this.#account.total
+    if (link !== undefined && positionOf(this.#sessions, link) !== 'next') this.#halt = NOT_NEXT
     this.#results?.beginGroup(this.#account.maxResultBytes)
     if (group.kind === GroupKind.expire) this.#sessions.expire(group.session())
     else if (group.kind === GroupKind.sweep) this.#sessions.sweep(group.first)
@@ -236,10 +255,40 @@ export class BatchExecution {
     }
   }
 
+  /**
+   * Advances from the header of a forwarded batch to the next group that executes, past all copies that have no effect.
+   * Returns false if the instance ends first.
+   */
+  #skipToFirstCopy(): boolean {
+    const [group, bytes] = [this.#group, this.#bytes]
+    for (let isFirstCopy = false; ; group.reopen(bytes, group.end)) {
+      if (group.kind === GroupKind.forwarded) isFirstCopy = this.#beginCopy()
+      else if (isFirstCopy) return true
+      if (group.end === bytes.length) break
+    }
+    this.#bytes = NOTHING
+    return false
+  }
+
+  #beginCopy(): boolean {
+    if (this.#isOwnCopy) this.#endCopy()
+    const { link, position } = consumeForwarded(this.#sessions, this.#bytes, this.#group)
+    this.#results = this.forwarder?.beforeCopy(link, position) ?? null
+    this.#isOwnCopy = this.#results !== null
+    this.#groupIndex = 0
+    this.#reports.halts.clear()
+    return position === 'next'
+  }
+
+  #endCopy(): void {
+    this.#isOwnCopy = false
+    this.forwarder?.afterCopy(this.#reports)
+  }
+
   /** Whether the group would overtake a halted write of its session (protocol.md §8). */
   #isOutOfOrder(): boolean {
     const group = this.#group
-    if (!group.hasSession || !group.hasSession || group.count === 0) return false
+    if (!group.hasSession || group.count === 0) return false
     if (this.#account.total.overtakes) return false
     return this.#sessions.hasHalted && this.#sessions.hasHaltedBelow(group.session(), group.first, group.acknowledged)
   }

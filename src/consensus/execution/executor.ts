@@ -3,7 +3,13 @@ import { assert } from '../protocol/assert.ts'
 import type { ExecutedSet } from '../protocol/executed.ts'
 import type { Batch } from '../protocol/messages.ts'
 import type { GroupReports } from './allowance.ts'
-import { BatchExecution, type Budget, type ExecutionObserver, UNLIMITED } from './batch-execution.ts'
+import {
+  BatchExecution,
+  type Budget,
+  type ExecutionObserver,
+  type ForwardListener,
+  UNLIMITED,
+} from './batch-execution.ts'
 import { hashChunks } from './chunks.ts'
 import { areGroups, GroupReader } from './groups.ts'
 import type { IncrementalRestore, StateMachine } from './machine.ts'
@@ -155,6 +161,11 @@ export class Executor {
   /** Sets the observer of the commands that execute from now on; null removes it. */
   observe(observer: ExecutionObserver | null): void {
     this.#batch.observer = observer
+  }
+
+  /** Sets the listener that responds to the clients of the batches that this replica forwards. */
+  respondThrough(forwarder: ForwardListener): void {
+    this.#batch.forwarder = forwarder
   }
 
   /** Marks the instance as committed with `deps`, or as a no-op (`null`). A repeated commit has no effect. */

@@ -1,19 +1,27 @@
 /**
  * The allowance of a group (groups.ts): its encoding, and the account of what the group has used. The replica that
  * accepts a group appends the allowance, so clients need not know of it. It consists of the flags in the header, and of
- * four u32 after the commands: work in µs, memory, reply and growth.
+ * four u32 after the commands: work in µs, memory, reply and growth. For a link of a chain, the three fields of `Link`
+ * precede them as u64.
  */
-import { type Allowance, type Excess, type GroupAllowance, NO_LIMITS } from './allowance.ts'
-import { readU16, readU32, writeU16, writeU32 } from './bytes.ts'
+import { type Allowance, type Excess, type GroupAllowance, type Link, NO_LIMITS } from './allowance.ts'
+import { readU16, readU32, readU64, writeU16, writeU32, writeU64 } from './bytes.ts'
 import { MAX_GROUP_RESULT_BYTES, MAX_INSTANCE_RESULT_BYTES, SMALL_RESULT_BYTES } from './results.ts'
 
 export const GROUP_FLAGS_AT = 6
 
 export const ALLOWANCE_BYTES = 16
+const LINK_BYTES = 24
+export const MAX_ALLOWANCE_BYTES: number = LINK_BYTES + ALLOWANCE_BYTES
 
 /** Apart from `allowance`, each flag stands for a field of `GroupAllowance`. */
-const Flag = { allowance: 1, replyIsFinal: 2, growthIsFinal: 4, overtakes: 8 } as const
-const ALL_FLAGS = 15
+const Flag = { allowance: 1, replyIsFinal: 2, growthIsFinal: 4, overtakes: 8, link: 16 } as const
+const ALL_FLAGS = 31
+
+/** The size of the allowance, by the flags of its group. */
+export const ALLOWANCE_SIZES: Uint8Array = Uint8Array.from({ length: ALL_FLAGS + 1 }, (_, flags) =>
+  flags === 0 ? 0 : flags & Flag.link ? MAX_ALLOWANCE_BYTES : ALLOWANCE_BYTES,
+)
 
 const NO_LIMIT = 0xffff_ffff
 
@@ -23,18 +31,32 @@ export function areAllowanceFlags(flags: number): boolean {
 }
 
 /**
- * Appends an allowance to the client's group `bytes[start, end)`, in place. There must be room for
- * {@link ALLOWANCE_BYTES} after it.
+ * Appends an allowance to the client's group `bytes[start, end)`, in place, and returns the new end. There must be room
+ * for {@link MAX_ALLOWANCE_BYTES} after it.
  */
-export function appendAllowance(bytes: Uint8Array, start: number, end: number, allowance: GroupAllowance): void {
-  const { work, memory, reply, growth, isReplyFinal, isGrowthFinal, overtakes } = allowance
+export function appendAllowance(bytes: Uint8Array, start: number, end: number, allowance: GroupAllowance): number {
+  const { work, memory, reply, growth, isReplyFinal, isGrowthFinal, overtakes, link } = allowance
   const finals = (isReplyFinal ? Flag.replyIsFinal : 0) | (isGrowthFinal ? Flag.growthIsFinal : 0)
-  writeU32(bytes, start, end - start + ALLOWANCE_BYTES)
-  writeU16(bytes, start + GROUP_FLAGS_AT, Flag.allowance | finals | (overtakes ? Flag.overtakes : 0))
-  writeU32(bytes, end, Math.min(Math.ceil(work / 1000), NO_LIMIT))
-  writeU32(bytes, end + 4, Math.min(memory, NO_LIMIT))
-  writeU32(bytes, end + 8, Math.min(reply, NO_LIMIT))
-  writeU32(bytes, end + 12, Math.min(growth, NO_LIMIT))
+  const order = (overtakes ? Flag.overtakes : 0) | (link === undefined ? 0 : Flag.link)
+  const at = link === undefined ? end : writeLink(bytes, end, link)
+  writeU32(bytes, start, at - start + ALLOWANCE_BYTES)
+  writeU16(bytes, start + GROUP_FLAGS_AT, Flag.allowance | finals | order)
+  writeU32(bytes, at, Math.min(Math.ceil(work / 1000), NO_LIMIT))
+  writeU32(bytes, at + 4, Math.min(memory, NO_LIMIT))
+  writeU32(bytes, at + 8, Math.min(reply, NO_LIMIT))
+  writeU32(bytes, at + 12, Math.min(growth, NO_LIMIT))
+  return at + ALLOWANCE_BYTES
+}
+
+function writeLink(bytes: Uint8Array, at: number, { chain, number, after }: Link): number {
+  writeU64(bytes, at, chain)
+  writeU64(bytes, at + 8, number)
+  writeU64(bytes, at + 16, after)
+  return at + LINK_BYTES
+}
+
+function readLink(bytes: Uint8Array, at: number): Link {
+  return { chain: readU64(bytes, at), number: readU64(bytes, at + 8), after: readU64(bytes, at + 16) }
 }
 
 function readLimit(bytes: Uint8Array, at: number): number {
@@ -44,8 +66,9 @@ function readLimit(bytes: Uint8Array, at: number): number {
 
 /** Returns a validated group as its client sent it, apart from stamps: a copy without its allowance, if it has one. */
 export function withoutAllowance(group: Uint8Array): Uint8Array {
-  if (readU16(group, GROUP_FLAGS_AT) === 0) return group
-  const copy = new Uint8Array(group.subarray(0, group.length - ALLOWANCE_BYTES))
+  const size = ALLOWANCE_SIZES[readU16(group, GROUP_FLAGS_AT)] as number
+  if (size === 0) return group
+  const copy = new Uint8Array(group.subarray(0, group.length - size))
   writeU32(copy, 0, copy.length)
   writeU16(copy, GROUP_FLAGS_AT, 0)
   return copy
@@ -60,6 +83,7 @@ export class ReusedAllowance implements GroupAllowance {
   isReplyFinal = false
   isGrowthFinal = false
   overtakes = false
+  link: Link | undefined = undefined
 
   /** Decodes the allowance of the group that has these flags and ends at `end`. */
   read(bytes: Uint8Array, end: number, flags: number): this {
@@ -71,6 +95,7 @@ export class ReusedAllowance implements GroupAllowance {
     this.isReplyFinal = (flags & Flag.replyIsFinal) !== 0
     this.isGrowthFinal = (flags & Flag.growthIsFinal) !== 0
     this.overtakes = (flags & Flag.overtakes) !== 0
+    this.link = (flags & Flag.link) === 0 ? undefined : readLink(bytes, at - LINK_BYTES)
     return this
   }
 }

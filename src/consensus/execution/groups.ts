@@ -3,7 +3,7 @@ import { MAX_FOOTPRINT_KEYS } from '../engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import type { GroupAllowance } from './allowance.ts'
 import { latin1, readU16, readU32, readU64, writeU16, writeU32, writeU64 } from './bytes.ts'
-import { ALLOWANCE_BYTES, areAllowanceFlags, GROUP_FLAGS_AT, ReusedAllowance } from './group-allowance.ts'
+import { ALLOWANCE_SIZES, areAllowanceFlags, GROUP_FLAGS_AT, ReusedAllowance } from './group-allowance.ts'
 import type { StateMachine } from './machine.ts'
 import { refusalOf } from './machine.ts'
 
@@ -22,9 +22,20 @@ import { refusalOf } from './machine.ts'
  *        tick: its number |
  * | 20 | u64 acknowledged: the client has the results of its requests up to here; of a tick: the epoch |
  * | 28 | session id, then per command u32 length with bit 31 = {@link ONLY_READS}, and its bytes |
- * | size − 16 | the allowance (group-allowance.ts), unless the flags are 0 |
+ * | at the end | the allowance (group-allowance.ts), unless the flags are 0 |
+ *
+ * A group of the kind `forwarded` is a header without commands, which chains.ts describes.
  */
-export const GroupKind = { commands: 1, expire: 2, sweep: 3, open: 4, tick: 5, reconfigure: 6, hashKey: 7 } as const
+export const GroupKind = {
+  commands: 1,
+  expire: 2,
+  sweep: 3,
+  open: 4,
+  tick: 5,
+  reconfigure: 6,
+  hashKey: 7,
+  forwarded: 8,
+} as const
 export type GroupKind = (typeof GroupKind)[keyof typeof GroupKind]
 
 export const GROUP_HEADER_BYTES = 28
@@ -40,6 +51,9 @@ export const MAX_GROUP_BYTES = 4 << 20
 export const MAX_GROUP_COMMANDS = 1 << 16
 
 export const MAX_SESSION_ID_BYTES = 64
+
+/** The header of a forwarded batch has two u64 in the place of a session id. */
+export const FORWARDED_ID_BYTES = 16
 
 /** Marks a command that writes no key. The replica that received the group sets it, whatever the client sent. */
 export const ONLY_READS = 0x8000_0000
@@ -154,7 +168,8 @@ export function encodeReconfigure(membership: Uint8Array): Uint8Array {
   return group
 }
 
-function encodeHeader(
+/** Returns a group with its header, and `size` bytes of room for its commands. */
+export function encodeHeader(
   kind: GroupKind,
   size: number,
   count: number,
@@ -234,6 +249,8 @@ export class GroupReader {
       throw malformed('invalid session id')
     }
     if (this.count > MAX_GROUP_COMMANDS) throw tooManyCommands()
+    const link = this.readAllowance()?.link
+    if (link !== undefined && !areValidRequestNumbers(link.number, link.after, 0)) throw malformed('invalid link')
     this.#checkNumbers()
     this.#checkCommands()
   }
@@ -250,7 +267,7 @@ export class GroupReader {
     this.end = at + readU32(bytes, at)
     this.kind = bytes[at + 4] as GroupKind
     this.#flags = readU16(bytes, at + GROUP_FLAGS_AT)
-    this.#commandsEnd = this.#flags === 0 ? this.end : this.end - ALLOWANCE_BYTES
+    this.#commandsEnd = this.end - (ALLOWANCE_SIZES[this.#flags] ?? 0)
     this.count = readU32(bytes, at + 8)
     this.first = readU64(bytes, at + 12)
     this.acknowledged = readU64(bytes, at + 20)
@@ -305,6 +322,9 @@ export class GroupReader {
     const { first, acknowledged, count } = this
     if (this.kind === GroupKind.commands && this.hasSession) {
       if (!areValidRequestNumbers(first, acknowledged, count)) throw malformed('invalid request numbers')
+    } else if (this.kind === GroupKind.forwarded) {
+      const hasId = this.sessionEnd - this.sessionStart === FORWARDED_ID_BYTES
+      if (!hasId || count !== 0 || !areValidRequestNumbers(first, acknowledged, 0)) throw malformed('invalid link')
     } else if (this.kind === GroupKind.sweep) {
       if (this.hasSession || count !== 0 || acknowledged !== 0 || !Number.isSafeInteger(first))
         throw malformed('invalid sweep')

@@ -93,6 +93,14 @@ export const METRICS = {
     'epaxos_undeclared_key_scripts_total',
     'Scripts from clients of this replica that accessed undeclared keys. They rerun and block all other commands.',
   ),
+  forwardedCommands: counter(
+    'epaxos_forwarded_commands_total',
+    'Commands from clients of this replica that it forwarded to another member, because their keys were contended.',
+  ),
+  forwardingFallbacks: counter(
+    'epaxos_forwarding_fallbacks_total',
+    'Times that this replica proposed forwarded commands itself, because their target had failed or was late.',
+  ),
   resends: counter(
     'epaxos_halted_groups_total',
     'Times that a command group halted, so that its rest had to be resent: for work, reply, growth or order.',

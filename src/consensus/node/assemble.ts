@@ -113,6 +113,7 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
     backlogLimitBytes,
     memoryLimitBytes: options.memoryLimitBytes,
     upgradeAfterMs,
+    forwarding: options.forwarding,
     ...hooks,
   })
 }

@@ -111,6 +111,11 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
    * `Infinity` on any member disables automatic upgrades. Default 86,400,000 (a day).
    */
   readonly upgradeAfterMs?: number
+  /**
+   * Whether writes of a key that several regions contend for are forwarded to the best-placed member. If false, this
+   * replica neither forwards writes nor proposes those of others. It has no effect on a LAN. Default true.
+   */
+  readonly forwarding?: boolean
   /** The URL at which clients reach this replica. It is advertised to clients and peers. By default there is none. */
   readonly advertise?: string
   readonly logger?: Logger
@@ -168,6 +173,7 @@ const NAMES: Record<keyof ReplicaOptions, true> = {
   memoryLimitBytes: true,
   advertise: true,
   upgradeAfterMs: true,
+  forwarding: true,
   logger: true,
   onFailure: true,
 }
@@ -259,6 +265,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     clientUrl: advertise,
     server: server ?? null,
     upgradeAfterMs,
+    forwarding: options.forwarding ?? true,
     known: { format: FORMAT_VERSION, machine: version },
     data: durability === 'fsync' ? (options.data as string) : null,
     logger: options.logger ?? SILENT,

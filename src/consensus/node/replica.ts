@@ -21,6 +21,7 @@ import { ReadinessLog } from './readiness-log.ts'
 import type {
   Backup,
   BroadcastListener,
+  Chain,
   ChangeRequest,
   Instances,
   Members,
@@ -202,6 +203,10 @@ export class Replica extends LocalCalls implements Requests {
 
   submit(group: Uint8Array, respond: Respond, requester?: Requester): void {
     this.#runner.requests.submit(group, respond, requester)
+  }
+
+  openChain(): Chain | null {
+    return this.#runner.requests.openChain()
   }
 
   read(group: Uint8Array, mode: ReadMode, respond: Respond, min = '', requester?: Requester): void {

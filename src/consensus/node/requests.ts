@@ -1,6 +1,7 @@
 import type { Consistency } from '../codec/client-messages.ts'
 import type { InstanceId } from '../engine/engine.ts'
 import { EpaxosError, type ErrorCode, type Outcome } from '../errors.ts'
+import type { Link } from '../execution/allowance.ts'
 import type { Metrics, StatusMetrics } from '../metrics/metrics.ts'
 import type { ClusterVersion } from '../protocol/cluster-version.ts'
 import type { InstanceEvent, InstanceReport, KeyCoverage } from '../trace/events.ts'
@@ -59,6 +60,22 @@ export interface Requester {
    * an earlier one is short of growth, so that they do not overtake it. Use the same object for all of them.
    */
   readonly keepsOrder?: boolean
+  /** The place of the group in a {@link Chain}. */
+  readonly link?: Link
+}
+
+/**
+ * Orders the groups that one client has in flight, without a session. A group takes effect only if the one before it
+ * has executed to its end at the first attempt. Otherwise all its commands get the status `deferred`, as do those of
+ * all later groups, and the client must submit them again in another chain.
+ */
+export interface Chain {
+  /** Whether more groups may join. That ends when all groups have their response. */
+  readonly isOpen: boolean
+  /**
+   * Adds a group, which must be submitted at once, through the log, with the returned requester and callback.
+   */
+  add(requester: Requester, respond: Respond): { readonly requester: Requester; readonly respond: Respond }
 }
 
 export const ANY_REQUESTER: Requester = { acceptsLargeReplies: false }
@@ -214,6 +231,12 @@ export interface Requests {
    * the commands with the status `deferred` again, before any later ones.
    */
   submit(group: Uint8Array, respond: Respond, requester?: Requester): void
+
+  /**
+   * Starts a chain, to which the caller must add a group at once. Returns null if it is better to wait for each
+   * response, as on a LAN.
+   */
+  openChain(): Chain | null
 
   /**
    * Runs a group of read-only commands. `respond` is called as for {@link submit}, and for a stale read usually

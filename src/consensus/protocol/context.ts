@@ -57,6 +57,8 @@ export interface CoreOptions {
   readonly isThrifty?: ((isFrequent: boolean) => boolean) | undefined
   /** The core does not use wall clocks itself; it only carries their readings in heartbeats. */
   readonly wallClocks?: WallClocks
+  /** Returns `Heartbeat.forwardingCost`, which the core only carries. Default: 0. */
+  readonly forwardingCost?: () => number
   readonly progress?: Progress | undefined
   /** The maximum number of own slots that one record reserves. Default: {@link MAX_RESERVED}; less in tests. */
   readonly slotsReserved?: number | undefined

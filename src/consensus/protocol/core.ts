@@ -233,11 +233,15 @@ export class Core extends Context {
     return this.engine.writersBeyond(keys, this.executed.vector)
   }
 
-  /** Proposes a batch as one instance. {@link take} eventually returns the instance as committed or as rejected. */
-  propose(batch: Batch): Instance {
+  /**
+   * Proposes a batch as one instance. {@link take} eventually returns the instance as committed or as rejected.
+   *
+   * @param mayBeThrifty whether to use the thrifty mode while conflicts are frequent (protocol.md §12)
+   */
+  propose(batch: Batch, mayBeThrifty = true): Instance {
     assert(this.#started, 'nothing is proposed before the start')
     assert(this.bootstrapped, 'nothing is proposed before bootstrap')
-    return propose(this, batch)
+    return propose(this, batch, mayBeThrifty)
   }
 
   /**
@@ -311,7 +315,7 @@ export class Core extends Context {
       this.resetWriteTimer()
     }
     if (this.timedAttempts.size === 0 && this.nowMs < Math.min(this.nextCheckMs, this.heartbeatMs)) return
-    for (const { id } of suspect(this)) onPeerDown(this, id)
+    for (const { id } of suspect(this)) onPeerDown(this, id, true)
     if (!this.bootstrapped) return
     sendHeartbeats(this)
     followRows(this)
@@ -352,6 +356,7 @@ export class Core extends Context {
     const p = this.peers.of(peer)
     const isBack = !p.alive
     if (!p.linked) p.linkedMs = this.nowMs
+    p.roundTrips = 0
     p.linked = true
     p.alive = true
     p.lastReceivedMs = this.nowMs
@@ -369,7 +374,7 @@ export class Core extends Context {
     p.suspicionTimeout.reset()
     if (!p.alive) return
     p.alive = false
-    onPeerDown(this, peer)
+    onPeerDown(this, peer, false)
   }
 
   /** Sets the peers whose links are congested. Messages that may still be in flight to them are not resent. */

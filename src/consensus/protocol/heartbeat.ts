@@ -29,6 +29,8 @@ export function sendHeartbeats(context: Context): void {
   context.afterDurable(context.lastNumber, () => {
     context.announcedFloor = next
   })
+  context.peers.updateFloor(context.quorums.slow)
+  const forwardingCost = context.options.forwardingCost?.() ?? 0
   for (const peer of context.peers.others) {
     const echoMs = peer.sentMs === 0 ? 0 : peer.sentMs + (context.nowMs - peer.heartbeatMs)
     const { epoch, nowMs } = context
@@ -47,6 +49,7 @@ export function sendHeartbeats(context: Context): void {
       wallMs: context.options.wallClocks?.now() ?? 0,
       refuses: context.options.refuses?.() ?? Refuses.nothing,
       memoryLimit: context.options.memoryLimits?.own() ?? 0,
+      forwardingCost,
     })
   }
 }
@@ -90,12 +93,14 @@ export function onHeartbeat(context: Context, from: number, message: Heartbeat):
   raiseFloor(context, message.floor)
   peer.journal = Math.max(peer.journal, message.journal)
   peer.refuses = message.refuses
+  peer.forwardingCost = message.forwardingCost
   context.options.memoryLimits?.onPeerLimit(from, message.memoryLimit)
   peer.rowFloor = Math.max(peer.rowFloor, Math.min(message.rowFloor, reachOf(context, from)))
   compareStates(context, peer, message)
   if (message.echoMs > 0) {
     const measured = Math.max(0, context.nowMs - message.echoMs)
     peer.roundTripMs = peer.roundTripMs === 0 ? measured : peer.roundTripMs + (measured - peer.roundTripMs) * SMOOTHING
+    peer.distanceMs = peer.roundTrips++ === 0 ? measured : Math.min(peer.distanceMs, measured)
     const { sentMs, wallMs } = message
     context.options.wallClocks?.onPeerClocks(from, wallMs + measured / 2, sentMs + measured / 2, measured)
   }

@@ -64,6 +64,8 @@ export class Instance {
   /** When a tick first found the instance uncommitted, in ms; 0 if none has. */
   noticedMs = 0
   tries = 0
+  /** The attempt after the last try. If it is another one now, a recovery has advanced. */
+  triedAttempt: Attempt | null = null
   askedMs = 0
 
   constructor(row: number, slot: number) {

@@ -48,13 +48,19 @@ export function checkOpenInstances(context: Context): void {
       seen++
       if (instance.noticedMs === 0) instance.noticedMs = context.nowMs
       if (instance.dueMs === 0) postpone(context, instance)
-      else if (context.nowMs >= instance.dueMs) {
-        instance.tries++
-        postpone(context, instance)
-        act(context, instance)
-      }
+      else if (context.nowMs >= instance.dueMs) retry(context, instance)
     }
   }
+}
+
+/** A recovery that has reached its next phase since the last try is left alone: it may be about to finish. */
+function retry(context: Context, instance: Instance): void {
+  const { attempt, triedAttempt, seenBallot } = instance
+  const hasAdvanced = attempt !== null && attempt !== triedAttempt && attempt.ballot >= Math.max(seenBallot, 1)
+  if (!hasAdvanced) instance.tries++
+  postpone(context, instance)
+  if (!hasAdvanced) act(context, instance)
+  instance.triedAttempt = instance.attempt
 }
 
 /**
@@ -66,10 +72,17 @@ function isClosed(context: Context, { row, slot, attempt }: Instance): boolean {
   return row === context.id && slot <= ownSlots.floor && attempt === null && peers.live >= quorums.recovery
 }
 
-/** Schedules the recovery of the instances of a peer that went down, and stops waiting for its responses. */
-export function onPeerDown(context: Context, peer: number): void {
+/**
+ * Schedules the recovery of the instances of a peer that went down, and stops waiting for its responses.
+ *
+ * @param wasSilent the failure timeout has passed, so recovery starts at once. A closed link may be back soon.
+ */
+export function onPeerDown(context: Context, peer: number, wasSilent: boolean): void {
   for (const instance of [...context.timedAttempts]) reconsider(context, instance)
-  for (const instance of openIn(context.row(peer))) dueSoon(context, instance)
+  for (const instance of openIn(context.row(peer))) {
+    if (wasSilent && instance.ballot === 0) instance.dueMs = context.nowMs
+    else dueSoon(context, instance)
+  }
   for (let slot = context.row(context.id).committedPrefix + 1; slot <= context.slot; slot++) {
     const own = context.find(context.id, slot)
     if (own?.attempt?.kind === 'preAccepting') reconsider(context, own)
@@ -180,6 +193,7 @@ export function onTryRecover(context: Context, from: number, message: TryRecover
   instance.tries++
   postpone(context, instance)
   recover(context, instance)
+  instance.triedAttempt = instance.attempt
 }
 
 /**

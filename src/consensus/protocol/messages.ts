@@ -61,6 +61,7 @@ export const MessageType = {
   logEnd: 23,
   notice: 24,
   versionRequired: 25,
+  forward: 26,
 } as const
 export type MessageType = (typeof MessageType)[keyof typeof MessageType]
 
@@ -215,6 +216,8 @@ export interface Heartbeat {
   readonly refuses: number
   /** The sender's memory limit, in bytes; 0 for none. */
   readonly memoryLimit: number
+  /** The cost of forwarding batches to the sender, as an integer in ms (protocol.md §8); 0 if it accepts none. */
+  readonly forwardingCost: number
 }
 
 /**
@@ -356,6 +359,13 @@ export interface VersionRequired {
   readonly machine: number
 }
 
+/** Asks the receiver to propose a batch for the sender (protocol.md §8, Forwarding). It may be lost or ignored. */
+export interface Forward {
+  readonly type: typeof MessageType.forward
+  readonly epoch: number
+  readonly batch: Batch
+}
+
 export type InstanceMessage =
   | PreAccept
   | PreAcceptOk
@@ -376,7 +386,7 @@ export type InstanceMessage =
 export type Message = InstanceMessage | Heartbeat | Probe | ProbeOk
 
 /** Every message between replicas. */
-export type AnyMessage = Message | CheckpointMessage | LogMessage | Notice | VersionRequired
+export type AnyMessage = Message | CheckpointMessage | LogMessage | Notice | VersionRequired | Forward
 
 export function isCoreMessage(message: AnyMessage): message is Message {
   return message.type < MessageType.checkpointAsk

@@ -80,6 +80,11 @@ export interface Peer {
   alive: boolean
   /** The smoothed round-trip time, in ms; 0 until it is measured. */
   roundTripMs: number
+  /** The shortest round trip on the current link, in ms, which load does not lengthen; and how many were measured. */
+  distanceMs: number
+  roundTrips: number
+  /** See `Heartbeat.forwardingCost`. */
+  forwardingCost: number
   /** The smoothed time that the peer takes to respond to a PreAccept, including its disk, in ms; 0 until it has. */
   responseMs: number
   /** Whether the peer responds more slowly than a local write takes, so that fast commits do not wait for it. */
@@ -113,11 +118,19 @@ export interface Peer {
   readonly pendingSums: Map<number, { readonly slot: number; readonly sum: number }>
 }
 
+/** A cluster spans regions if the round trip to the nearest majority takes at least this many ms. */
+const WIDE_AREA_MS = 5
+
+/** The shortest of fewer round trips may be that of a busy process. */
+const MIN_ROUND_TRIPS = 8
+
 /** The other members, and the failure detector's view of them. */
 export class Peers {
   readonly others: readonly Peer[]
   /** The peers with congested links. Messages that may still be in flight to them are not resent. */
   behind: Votes = 0
+  /** The round trip to the nearest majority, in ms. It is 0 on a LAN, and until it has been measured. */
+  floorMs = 0
   readonly #peers: readonly Peer[]
   readonly #self: number
 
@@ -130,6 +143,9 @@ export class Peers {
       lastReceivedMs: 0,
       alive: id === self,
       roundTripMs: 0,
+      distanceMs: 0,
+      roundTrips: 0,
+      forwardingCost: 0,
       responseMs: 0,
       isLate: false,
       sentMs: 0,
@@ -176,6 +192,13 @@ export class Peers {
     let farthest = 0
     for (const { alive, roundTripMs } of this.others) if (alive) farthest = Math.max(farthest, roundTripMs)
     return farthest
+  }
+
+  /** Recomputes {@link floorMs} for quorums of this size. It keeps its value while too few peers are up. */
+  updateFloor(quorum: number): void {
+    const measured = this.others.filter(({ alive, roundTrips }) => alive && roundTrips >= MIN_ROUND_TRIPS)
+    const floorMs = measured.map(({ distanceMs }) => distanceMs).sort((a, b) => a - b)[quorum - 2]
+    if (floorMs !== undefined) this.floorMs = floorMs < WIDE_AREA_MS ? 0 : floorMs
   }
 
   /** The number of members that this replica considers up, including itself. */

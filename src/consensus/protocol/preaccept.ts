@@ -34,12 +34,12 @@ const THRIFTY_MS = 60
 const PAUSE_MS = 1000
 
 /** Proposes a batch in the next own slot: `propose` in protocol.md §3. */
-export function propose(context: Context, batch: Batch): Instance {
+export function propose(context: Context, batch: Batch, mayBeThrifty: boolean): Instance {
   const instance = context.open(context.id, context.slot + 1)
   assert(instance.phase === Phase.none && instance.ballot === 0, 'an own slot is unused', instance)
   context.reserveSlots()
   const deps = initialDeps(context, instance, batch)
-  const quorum = chooseQuorum(context)
+  const quorum = chooseQuorum(context, mayBeThrifty)
   instance.learn(batch)
   const mode = quorum === 0 ? Mode.all : Mode.thrifty
   preAccept(context, instance, { mode, ok: true, initDeps: deps, deps, batch })
@@ -307,10 +307,11 @@ const NEAR_MS = 5
  * Returns the fast quorum for a thrifty proposal (protocol.md §12): this replica and the nearest peers that are up.
  * Returns 0 if the proposal should go to all replicas.
  */
-function chooseQuorum({ id, quorums, peers, conflictRate, thriftyFromMs, options, nowMs }: Context): Votes {
+function chooseQuorum(context: Context, mayBeThrifty: boolean): Votes {
+  const { id, quorums, peers, conflictRate, thriftyFromMs, options, nowMs } = context
   const { replicas, fast } = quorums
   if (fast === replicas) return 0
-  const isFrequent = conflictRate > FREQUENT && nowMs >= thriftyFromMs
+  const isFrequent = mayBeThrifty && conflictRate > FREQUENT && nowMs >= thriftyFromMs
   if (!(options.isThrifty?.(isFrequent) ?? isFrequent)) return 0
   const up = peers.others.filter(({ alive }) => alive)
   if (up.length < fast - 1) return 0

@@ -1,6 +1,6 @@
 import { FootprintBuilder } from '../engine/footprint.ts'
 import { EpaxosError } from '../errors.ts'
-import { GroupReader } from '../execution/groups.ts'
+import { GROUP_KIND_AT, GroupKind, GroupReader } from '../execution/groups.ts'
 import type { StateMachine } from '../execution/machine.ts'
 import { addFootprint } from '../execution/machine.ts'
 import { commandKeys, commandName } from '../execution/traits.ts'
@@ -64,7 +64,8 @@ export function batchText(machine: StateMachine, batch: Uint8Array) {
     // The batch came from a faulty replica. Every replica skips such a batch.
     if (!(error instanceof EpaxosError)) throw error
   }
-  return { commands, keys: [...keys.texts] }
+  const isForwarded = batch[GROUP_KIND_AT] === GroupKind.forwarded
+  return { commands, keys: [...keys.texts], ...(isForwarded && { isForwarded }) }
 }
 
 /** Describes the command `bytes[start, end)` by its name and its first keys, without applying it. Never throws. */

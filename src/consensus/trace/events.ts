@@ -30,6 +30,8 @@ export interface InstanceEvent {
   readonly commands: number
   /** Some of the keys that the commands access, shortened for display. They are untrusted client input. */
   readonly keys: readonly string[]
+  /** Present if the batch consists of commands that were forwarded, because their keys were contended. */
+  readonly isForwarded?: true
 }
 
 /** The parts of an event that the core does not know. */

@@ -12,6 +12,7 @@ import { alone, type Plan, refused } from './plan.ts'
 import type { RespWriter } from './reply.ts'
 import type { Requesters } from './requesters.ts'
 import { RedisSession, type Wire } from './session.ts'
+import { Successors } from './successors.ts'
 
 /** Input is buffered while a group is in flight; beyond this many bytes, the socket is paused. */
 const MAX_WAITING_BYTES = 1 << 20
@@ -71,7 +72,7 @@ export interface RedisConnectionOptions {
 
 /**
  * One client connection. All commands received so far form one group. The next group waits for that group's replies,
- * which preserves the order of commands.
+ * which preserves the order of commands, or else joins its {@link Successors}.
  */
 export class RedisConnection implements Wire {
   readonly session: RedisSession
@@ -87,6 +88,8 @@ export class RedisConnection implements Wire {
   #pendingArgs: Args | null = null
   /** A follow-up group that must be submitted before that command. */
   #pendingGroup: PlanGroup | null = null
+  /** Null until the client sends a command while an earlier one is in flight. */
+  #successors: Successors | null = null
   #isInFlight = false
   #isWorking = false
   #unsent: Buffer[] = []
@@ -114,6 +117,7 @@ export class RedisConnection implements Wire {
     socket.on('data', (chunk) => {
       if (this.session.isClosing) return
       this.session.lastMs = this.#runtime.now()
+      if (this.#isInFlight) this.#successors ??= new Successors(port.replica)
       this.#parser.push(chunk)
       this.#advance()
     })
@@ -197,7 +201,7 @@ export class RedisConnection implements Wire {
 
   /** Whether commands are in progress. They get their replies even if the connection is closing. */
   get #isBusy(): boolean {
-    return this.#isInFlight || this.#pendingGroup !== null
+    return this.#isInFlight || this.#pendingGroup !== null || this.#successors?.isEmpty === false
   }
 
   #disconnectIfRefusing(): void {
@@ -224,6 +228,7 @@ export class RedisConnection implements Wire {
       const { out, failed } = this.#options
       failed(error as Error)
       this.#isInFlight = false
+      this.#successors?.takeAll()
       this.session.isClosing = true
       out.rewind(0)
       out.error(`ERR internal: ${(error as Error).message}`)
@@ -248,10 +253,19 @@ export class RedisConnection implements Wire {
         endMs = Math.min(endMs, nowMs + TURN_MS)
         if (nowMs >= endMs) this.#inNextTurn(() => {})
       }
+      if (this.#successors !== null) this.#addSuccessors(this.#successors)
     } finally {
       this.#isWorking = false
     }
     this.#read()
+  }
+
+  #addSuccessors(successors: Successors): void {
+    while (this.#isInFlight && successors.hasRoom && this.#socket.writable && this.#mayAddReplies) {
+      const group = this.#newGroup(false)
+      if (group.isEmpty) return
+      successors.add(group, this.#options.requesters.of(this.session))
+    }
   }
 
   /** Processes no input until the next turn of the event loop, and runs `act` first then. */
@@ -294,14 +308,18 @@ export class RedisConnection implements Wire {
   #nextGroup(): PlanGroup {
     const pending = this.#pendingGroup
     this.#pendingGroup = null
-    if (pending !== null) return pending
+    return pending ?? this.#successors?.shift() ?? this.#newGroup(true)
+  }
+
+  /** @param isFirst all earlier commands have their replies */
+  #newGroup(isFirst: boolean): PlanGroup {
     const group = new PlanGroup()
     const { session } = this
     session.commandBytes = 0
     const restBytes = this.#parser.waiting - MAX_WAITING_BYTES
     try {
       while (!group.isFull && !session.isClosing && this.#parser.waiting > restBytes) {
-        const plan = this.#nextPlan(group.isEmpty)
+        const plan = this.#nextPlan(isFirst && group.isEmpty)
         if (plan === null) break
         if (group.add(plan, session.principal)) continue
         this.#pendingPlan = plan
@@ -333,7 +351,7 @@ export class RedisConnection implements Wire {
     if (group.isReady) return this.#onResponse(group, null)
     this.#isInFlight = true
     const { port, requesters, flush } = this.#options
-    group.submit(port.replica, requesters.of(this.session), (response) => {
+    const respond = (response: GroupResponse | null) => {
       this.#isInFlight = false
       this.#guard(() => {
         this.#onResponse(group, response)
@@ -341,7 +359,9 @@ export class RedisConnection implements Wire {
       })
       // The response did not come from the replica, so no end of a turn will flush it.
       if (response === null) flush()
-    })
+    }
+    if (this.#successors === null) group.submit(port.replica, requesters.of(this.session), respond)
+    else this.#successors.submit(group, requesters.of(this.session), respond)
   }
 
   #onResponse(group: PlanGroup, response: GroupResponse | null): void {
@@ -379,6 +399,7 @@ export class RedisConnection implements Wire {
     this.#begunBytes = 0
     for (const bytes of this.#begun.splice(0)) this.#send(bytes)
     this.#pendingGroup = next.value
+    if (this.#successors !== null) next.value?.append(this.#successors.takeAll())
   }
 }
 

@@ -27,6 +27,8 @@ const NONE: readonly CommandResult[] = []
 
 /** Commands of one client that are submitted to the replica together, and whose replies are written in order. */
 export class PlanGroup {
+  /** A later group is in flight. It may have been applied, so no read of this one can be repeated. */
+  hasSuccessor = false
   readonly #plans: Plan[] = []
   readonly #commands: Uint8Array[] = []
   #bytes = 0
@@ -38,7 +40,7 @@ export class PlanGroup {
   /** The principal that submits the group; null while no command needs the replica. */
   #principal: Principal | null = null
   /** The plans that did not fit; they go into the next group. */
-  readonly #later: readonly Plan[]
+  #later: readonly Plan[]
 
   /** @param isSlow sends the group through the log even if it only reads */
   constructor(plans: readonly Plan[] = [], principal: Principal | null = null, isSlow = false) {
@@ -66,6 +68,39 @@ export class PlanGroup {
     return this.#plans.some(({ isPop }) => isPop)
   }
 
+  /** The size of the store commands. */
+  get bytes(): number {
+    return this.#bytes
+  }
+
+  get writes(): boolean {
+    return !this.#reads
+  }
+
+  /** Whether a later group may be in flight with this one. */
+  get mayLead(): boolean {
+    return this.#isPlain && this.#gets <= MAX_GETS_BEFORE_WRITE
+  }
+
+  /** Whether this group may be in flight behind that one. Pops may not: they must be put back if the client leaves. */
+  mayFollow(previous: PlanGroup): boolean {
+    return this.#isPlain && !this.hasPops && (this.isReady || this.#principal === previous.#principal)
+  }
+
+  /** Whether the group takes one step, and changes nothing about how later commands are handled. */
+  get #isPlain(): boolean {
+    return !this.isFull && this.#later.length === 0 && this.#plans[0]?.leadsReads !== true
+  }
+
+  /** Appends the plans of later groups, which have had no effect. */
+  append(groups: readonly PlanGroup[]): void {
+    const plans = [...this.#later, ...groups.flatMap((group) => group.#plans)]
+    const principal = [this, ...groups].map((group) => group.#principal).find((each) => each !== null) ?? null
+    const end = plans.findIndex((plan) => this.isFull || !this.add(plan, principal))
+    this.#principal = principal
+    this.#later = end < 0 ? [] : plans.slice(end)
+  }
+
   /** Whether the replies can be written without waiting. */
   get isReady(): boolean {
     return this.#commands.length === 0 && this.#plans[0]?.wait === undefined
@@ -76,7 +111,8 @@ export class PlanGroup {
    * @param principal the client's identity when the plan was made
    */
   add(plan: Plan, principal: Principal | null): boolean {
-    if (plan.isAlone && !this.isEmpty) return false
+    if ((plan.isAlone || plan.leadsReads) && !this.isEmpty) return false
+    if (!plan.reads && this.#plans[0]?.leadsReads) return false
     const command = commandOf(plan)
     // The follow-up plan will need a principal.
     if (plan.next !== undefined) this.#principal = principal
@@ -104,7 +140,8 @@ export class PlanGroup {
     // A filtered plan bypasses authorization: its reply omits the keys that the client may not read.
     const isFiltered = this.#plans[0]?.isFiltered === true
     const asked = isFiltered ? replica : (this.#principal as Principal)
-    if (this.#reads) asked.read(group, this.#isSlow ? 'log' : 'ordered', respond, '', requester)
+    const mode = this.#isSlow || requester.link !== undefined ? 'log' : 'ordered'
+    if (this.#reads) asked.read(group, mode, respond, '', requester)
     else asked.submit(group, respond, requester)
   }
 
@@ -148,7 +185,8 @@ export class PlanGroup {
         if (status !== Status.applied && status !== Status.kept) {
           const rest = this.#plans.slice(at)
           if (status === Status.deferred) return new PlanGroup([...rest, ...this.#later], this.#principal)
-          if (status !== Status.exceeded && rest.every(({ reads }) => reads) && (at > 0 || !this.#isSlow)) {
+          const mayRepeat = !this.hasSuccessor && rest.every(({ reads }) => reads)
+          if (status !== Status.exceeded && mayRepeat && (at > 0 || !this.#isSlow)) {
             return new PlanGroup([...rest, ...this.#later], this.#principal, true)
           }
           fail(plan, missing(status, plan.reads, result), out)

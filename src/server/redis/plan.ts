@@ -20,6 +20,8 @@ export interface Plan {
   readonly reads: boolean
   /** The plan must be the only one in its group. */
   readonly isAlone?: boolean
+  /** The plan must be the first in its group, and only reads may follow it there. */
+  readonly leadsReads?: boolean
   /** The results cover all keys, and the reply includes only those that the client may read. */
   readonly isFiltered?: boolean
   /** Earlier steps of the same command have already written. */

@@ -22,6 +22,8 @@ const PATHS = {
   recovered: 'Another replica recovered it, because its proposer did not commit it in time.',
 } as const
 
+const FORWARDED = 'These were forwarded commands: several regions were writing the same keys at once.'
+
 export function explainAll({ instances, members }: InstanceTraces): Explanation[] {
   return instances.map(({ instance, accounts }) => explainInstance(instance, accounts, (row) => members[row] ?? row))
 }
@@ -66,7 +68,8 @@ function summaryOf(events: readonly InstanceEvent[], idOf: (row: number) => numb
   const path = events.find((event) => event.path !== null)?.path ?? null
   const decided = events.find(({ phase }) => phase === 'committed' || phase === 'executed')
   const how = path === null ? [] : [PATHS[path]]
-  return [proposed, ...how, decided === undefined ? 'It is not committed yet.' : dependenciesOf(decided)]
+  const why = events.some(({ isForwarded }) => isForwarded) ? [FORWARDED] : []
+  return [proposed, ...why, ...how, decided === undefined ? 'It is not committed yet.' : dependenciesOf(decided)]
 }
 
 function dependenciesOf({ row: own, deps }: InstanceEvent): string {

@@ -89,6 +89,7 @@ const messages: readonly [AnyMessage, string, object][] = [
       wallMs: 2.5,
       refuses: 1,
       memoryLimit: 1,
+      forwardingCost: 1,
     },
     'Heartbeat',
     {

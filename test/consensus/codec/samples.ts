@@ -124,6 +124,7 @@ export function message(random: Random, type: MessageType, replicas: number): An
         wallMs: 0,
         refuses: random.below(3),
         memoryLimit: random.below(3),
+        forwardingCost: random.below(1000),
       }
       return { type, epoch: id.epoch, sentMs: ms(), echoMs: ms(), committed, executed, floor, ...numbers }
     }
@@ -162,6 +163,8 @@ export function message(random: Random, type: MessageType, replicas: number): An
     }
     case MessageType.versionRequired:
       return { type, epoch: id.epoch, format: random.below(2 ** 16), machine: random.below(2 ** 32) }
+    case MessageType.forward:
+      return { type, epoch: id.epoch, batch: batch(random) }
     case MessageType.notice:
       return { type, epoch: id.epoch, bytes: bytes(random, random.below(300)) }
   }

@@ -33,6 +33,8 @@ counter epaxos_executed_commands_total
 counter epaxos_executed_cycles_total
 counter epaxos_executed_instances_total
 counter epaxos_false_suspicions_total
+counter epaxos_forwarded_commands_total
+counter epaxos_forwarding_fallbacks_total
 counter epaxos_halted_groups_total reason
 counter epaxos_invalid_batches_total
 counter epaxos_journal_appends_total

@@ -2,7 +2,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { VirtualCluster } from '../../../bench/virtual-cluster.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
-import { type GroupEnd, splitBatch } from '../../../src/consensus/node/clients/batching.ts'
+import type { GroupEnd } from '../../../src/consensus/node/clients/batching.ts'
+import { KeyCounts } from '../../../src/consensus/node/clients/key-counts.ts'
+import { splitBatch } from '../../../src/consensus/node/clients/splitting.ts'
 import { putCommand } from '../../../src/store/commands.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 
@@ -46,13 +48,13 @@ test('commands that conflict with nothing take one round trip, also beside those
   assert.ok(median < 2.2 * LINK_MS && p99 < 5 * LINK_MS, `median ${median} ms, p99 ${p99} ms`)
 })
 
-test('each group is in one part, with its keys, and no free group shares a key with an earlier blocked one', () => {
+test('each group is in one part, with its keys, and none is in an earlier part than one that it must follow', () => {
   const seed = freshSeed()
   const random = new Random(seed)
   for (let round = 0; round < 2000; round++) {
     const list = (max: number) => Array.from({ length: random.below(max) }, () => random.below(30))
     const groups = Array.from({ length: 1 + random.below(8) }, (_, i) => ({ id: i, writes: list(4), reads: list(3) }))
-    const blocked = new Set(list(3))
+    const [blocked, steered] = [list(3), list(2)]
     const ends: GroupEnd[] = []
     let last: GroupEnd = { bytes: 0, writes: 0, reads: 0, work: 0, leads: false }
     for (const { writes, reads } of groups) {
@@ -65,19 +67,22 @@ test('each group is in one part, with its keys, and no free group shares a key w
       const footprint = Uint32Array.of(writes.length, ...[...writes, ...reads].flatMap((key) => [key, key + 100]))
       return { footprint, commands: Uint8Array.from(some, ({ id }) => id) }
     }
-    const keys = new Set(blocked)
-    const blockedGroups = groups.map(({ writes, reads }) => {
-      const own = [...writes, ...reads]
-      if (groups.length > 1 ? !own.some((key) => keys.has(key)) : blocked.size === 0) return false
-      for (const key of own) keys.add(key)
-      return true
-    })
-    const expected = [false, true].flatMap((isBlocked) => {
-      const some = groups.filter(({ id }) => blockedGroups[id] === isBlocked)
-      const part = { batch: batchOf(some), groups: some.map(({ id }) => id), isBlocked, work: 5 * some.length }
+    const ranks: number[] = []
+    for (const { writes, reads } of groups) {
+      const accesses = (keys: readonly number[]) => [...writes, ...reads].some((key) => keys.includes(key))
+      const inherited = ranks.filter((_, i) => {
+        const earlier = groups[i] as (typeof groups)[number]
+        return accesses(earlier.writes) || earlier.reads.some((key) => writes.includes(key))
+      })
+      ranks.push(Math.max(accesses(steered) ? 2 : accesses(blocked) ? 1 : 0, ...inherited))
+    }
+    const expected = ['free', 'blocked', 'steered'].flatMap((route, rank) => {
+      const some = groups.filter(({ id }) => ranks[id] === rank)
+      const part = { batch: batchOf(some), groups: some.map(({ id }) => id), route, work: 5 * some.length }
       return some.length === 0 ? [] : [part]
     })
-    assert.equal(splitBatch({ batch: batchOf(groups), ends }, blocked), expected, `seed ${seed}, round ${round}`)
+    const keys = { blocked: [new KeyCounts(blocked)], steered: [new KeyCounts(steered)] }
+    assert.equal(splitBatch({ batch: batchOf(groups), ends }, keys), expected, `seed ${seed}, round ${round}`)
   }
 })
 
@@ -93,8 +98,9 @@ test('a group that leads the next one waits with it', () => {
   })
   const ends = (leads: boolean): GroupEnd[] => [end(1, 2, leads), end(2, 6, false), end(3, 8, false)]
   const commands = Uint8Array.of(0, 1, 2)
+  const keys = { blocked: [new KeyCounts([2])], steered: [] }
   const groupsOf = (leads: boolean) =>
-    splitBatch({ batch: { footprint, commands }, ends: ends(leads) }, new Set([2])).map(({ groups }) => groups)
+    splitBatch({ batch: { footprint, commands }, ends: ends(leads) }, keys).map(({ groups }) => groups)
   assert.equal(groupsOf(false), [[0, 2], [1]])
   assert.equal(groupsOf(true), [[2], [0, 1]])
 })

@@ -1,29 +1,30 @@
 import * as assert from 'uvu/assert'
-import { ReferenceEngine } from '../../../src/consensus/engine/index.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
 import { SILENT } from '../../../src/consensus/node/logger.ts'
 import type { Transport } from '../../../src/consensus/transport/transport.ts'
 import { SimulatedProcess } from '../../simulator/process.ts'
 import { VirtualTime } from '../../simulator/time.ts'
+import { wasmEngine } from '../../support/engine-makers.ts'
 import { MemoryDisk } from '../../support/memory-disk.ts'
 import { MemoryNetwork, MemoryTransport } from '../../support/memory-links.ts'
 import { identityOf } from '../transport/observer.ts'
 
-const REPLICAS = 3
 const HOP_MS = 5
+
+const NEAR = [0, 1, 2].map((from) => [0, 1, 2].map((to) => (from === to ? 0 : 2 * HOP_MS)))
 
 /** Frames queue up for a paused process, as they do in its sockets. */
 function waiting(inner: Transport, process: SimulatedProcess, time: VirtualTime): Transport {
-  const drops = new Array<number>(REPLICAS).fill(0)
+  const drops = new Map<number, number>()
   return {
     start: (handlers) =>
       inner.start({
         ...handlers,
         frame: (from, bytes) => {
-          const [kept, drop] = [bytes.slice(), drops[from]]
+          const [kept, drop] = [bytes.slice(), drops.get(from)]
           process.run(() => {
-            if (drops[from] === drop) handlers.frame(from, kept)
+            if (drops.get(from) === drop) handlers.frame(from, kept)
           })
           return true
         },
@@ -39,7 +40,7 @@ function waiting(inner: Transport, process: SimulatedProcess, time: VirtualTime)
     dial: (peer, address, as) => inner.dial(peer, address, as),
     probe: (address, id) => inner.probe(address, id),
     drop: (peer) => {
-      drops[peer] = (drops[peer] as number) + 1
+      drops.set(peer, (drops.get(peer) ?? 0) + 1)
       inner.drop(peer)
     },
     close: () => inner.close(),
@@ -47,6 +48,7 @@ function waiting(inner: Transport, process: SimulatedProcess, time: VirtualTime)
 }
 
 export interface PausableCluster {
+  readonly time: VirtualTime
   readonly members: readonly EpochRunner[]
   readonly processes: readonly SimulatedProcess[]
   /** The warnings that the replicas have logged, each after the id of its replica. */
@@ -55,23 +57,35 @@ export interface PausableCluster {
   wait(ms: number): Promise<void>
 }
 
-/** Runs `body` with three ready replicas in virtual time, whose processes can be paused or blocked. */
+/**
+ * Runs `body` with ready replicas in virtual time, whose processes can be paused or blocked.
+ *
+ * @param roundTripMs the round trips between the replicas; by default there are three, 10 ms apart
+ */
 export async function withPausableCluster(
   machineOf: (id: number, process: SimulatedProcess) => StateMachine,
   requestTimeoutMs: number,
   body: (cluster: PausableCluster) => Promise<void>,
+  {
+    roundTripMs = NEAR,
+    forwarding = true,
+  }: { roundTripMs?: readonly (readonly number[])[]; forwarding?: boolean } = {},
 ): Promise<void> {
   const time = new VirtualTime()
-  const network = new MemoryNetwork({ schedule: (ms, action) => time.after(ms + HOP_MS, action) })
-  const processes = Array.from({ length: REPLICAS }, () => new SimulatedProcess(time, { rate: 1, turnMs: 0.1 }))
+  const replicas = roundTripMs.length
+  const network = new MemoryNetwork({
+    schedule: (ms, action) => time.after(ms, action),
+    delayMs: (from, to) => (roundTripMs[from]?.[to] as number) / 2,
+  })
+  const processes = Array.from({ length: replicas }, () => new SimulatedProcess(time, { rate: 1, turnMs: 0.1 }))
   const warnings: string[] = []
   const members = processes.map((clock, id) => {
-    const identity = identityOf(id, REPLICAS)
+    const identity = identityOf(id, replicas)
     const disk = new MemoryDisk({ schedule: (written) => time.after(0.1, () => clock.run(written)) })
     return new EpochRunner({
       identity,
       startNonce: new Uint8Array(16).fill(id),
-      engine: new ReferenceEngine(REPLICAS),
+      engine: wasmEngine.make(replicas),
       machine: machineOf(id, clock),
       journal: disk.open(),
       transport: waiting(new MemoryTransport(network, { identity }), clock, time),
@@ -79,6 +93,7 @@ export async function withPausableCluster(
       random: () => 0.5,
       logger: { ...SILENT, warn: (_, message) => warnings.push(`${id}: ${message}`) },
       requestTimeoutMs,
+      forwarding,
       failed: assert.unreachable,
     })
   })
@@ -88,7 +103,7 @@ export async function withPausableCluster(
       await time.run(Math.min(end, time.now + HOP_MS))
     }
   }
-  await Promise.all([...members.map((member) => member.start()), wait(2000)])
-  await body({ members, processes, warnings, wait })
+  await Promise.all([...members.map((member) => member.start()), wait(roundTripMs === NEAR ? 2000 : 5000)])
+  await body({ time, members, processes, warnings, wait })
   await Promise.all([...members.map((member) => member.close()), wait(1000)])
 }

@@ -14,6 +14,7 @@ import type { Batch } from '../../../src/consensus/protocol/messages.ts'
 import { putCommand } from '../../../src/store/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value.ts'
 import { utf8 } from '../../store/support.ts'
+import { onLan } from '../../support/lan.ts'
 import { throws } from '../../support/throws.ts'
 
 const test = suite('proposals of clients')
@@ -44,6 +45,7 @@ class Client {
     clock: realClock,
     arm: () => {},
     window: WINDOW,
+    forwarding: onLan(),
     requestTimeoutMs: TIMEOUT_MS,
     limits: this.limits,
     nameParts: (count) => ({

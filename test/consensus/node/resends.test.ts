@@ -9,6 +9,7 @@ import { realClock } from '../../../src/consensus/node/clock.ts'
 import type { Requester, Respond } from '../../../src/consensus/node/requests.ts'
 import { Instance } from '../../../src/consensus/protocol/instance.ts'
 import type { Batch } from '../../../src/consensus/protocol/messages.ts'
+import { onLan } from '../../support/lan.ts'
 import { MeteredMachine, type Needs, needing, statusesOf } from '../../support/metered-machine.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { Replica } from '../execution/support.ts'
@@ -49,6 +50,7 @@ class Proposer {
     clock: { ...realClock, now: () => this.nowMs },
     arm: () => {},
     window: 16,
+    forwarding: onLan(),
     requestTimeoutMs: TIMEOUT_MS,
     limits: this.limits,
     nameParts: () => assert.unreachable() as never,

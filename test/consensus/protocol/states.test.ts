@@ -42,6 +42,7 @@ function coreOf(
     wallMs: 0,
     refuses: 0,
     memoryLimit: 0,
+    forwardingCost: 0,
   }
   return {
     core,
@@ -156,6 +157,7 @@ function lagBehind(changeAtPeer: number): void {
       wallMs: 0,
       refuses: 0,
       memoryLimit: 0,
+      forwardingCost: 0,
     })
     if (slot <= 3) continue
     const about = { epoch: 0, row: 1, slot: slot - 3, ballot: 0, command: CommandKind.batch }

@@ -175,6 +175,7 @@ export const VARIANTS: Readonly<Record<string, readonly Variant[]>> = {
       wallMs: 0,
       refuses: 0,
       memoryLimit: 0,
+      forwardingCost: 0,
     })),
     variant('Recover of another epoch', RECOVERER, (about) => ({ ...recover(13)(about), epoch: 1 })),
     variant('Heartbeat of another epoch', 3, () => ({
@@ -192,6 +193,7 @@ export const VARIANTS: Readonly<Record<string, readonly Variant[]>> = {
       wallMs: 0,
       refuses: 0,
       memoryLimit: 0,
+      forwardingCost: 0,
     })),
   ],
 }

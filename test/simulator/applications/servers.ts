@@ -34,7 +34,7 @@ export class Servers {
   constructor(world: World, run: ReplicaRun) {
     const { id, number, address } = run.boot
     const runtime = runtimeOf(run.process, stream(world.options.seed, `servers ${id} ${number}`))
-    const replica = requestsOf(run)
+    const replica = requestsOf(run, world)
     const logger: Logger = {
       ...SILENT,
       error: (fields, message) => world.fail(new Violation('Failure', `${message}: ${JSON.stringify(fields)}`)),
@@ -118,7 +118,7 @@ type Unused = 'backup' | 'change' | 'status' | 'quickStatus' | 'instances' | 'me
  * Stands in for `Replica` towards the servers, on the runner of a simulated process. It has no users, even if the state
  * has some: passwords are hashed on other threads, which no seed controls.
  */
-function requestsOf({ runner, process, machine, boot }: ReplicaRun): StoreRequests {
+function requestsOf({ runner, process, machine, boot }: ReplicaRun, { counters }: World): StoreRequests {
   const keys = machine instanceof KeyValueMachine ? machine : null
   const idOf = () => (runner.members === null ? null : runner.id)
   const urls = new ClientUrls(idOf, urlOf(boot.address))
@@ -151,8 +151,13 @@ function requestsOf({ runner, process, machine, boot }: ReplicaRun): StoreReques
       return runner.forWrites
     },
     // Microtasks call these, too. They run outside of any event of the process, which may have ended just before.
-    submit: (...request) => process.run(() => runner.requests.submit(...request)),
+    submit(group, respond, requester) {
+      const link = requester?.link
+      if (link !== undefined && link.number > link.after + 1) counters.add('groups behind another of their connection')
+      process.run(() => runner.requests.submit(group, respond, requester))
+    },
     read: (...request) => process.run(() => runner.requests.read(...request)),
+    openChain: () => runner.requests.openChain(),
     members() {
       const {
         epoch = 0,

@@ -61,6 +61,8 @@ export function read(from: Reader, start: number, end: number): types.AnyMessage
       return readNotice(from)
     case 25:
       return readVersionRequired(from)
+    case 26:
+      return readForward(from)
     default:
       throw malformed(`type ${type} is not known`)
   }
@@ -119,6 +121,8 @@ export function write(to: Writer, value: types.AnyMessage): void {
       return writeNotice(to, value)
     case 25:
       return writeVersionRequired(to, value)
+    case 26:
+      return writeForward(to, value)
   }
 }
 
@@ -466,7 +470,7 @@ function writeTruncated(to: Writer, value: types.Truncated): void {
 }
 
 function readHeartbeat(from: Reader): types.Heartbeat {
-  from.enter('Heartbeat', 13)
+  from.enter('Heartbeat', 14)
   return {
     type: 15,
     epoch: from.uint32(0, 'epoch'),
@@ -482,12 +486,13 @@ function readHeartbeat(from: Reader): types.Heartbeat {
     sums: from.uint53s(10, 'sums'),
     refuses: from.within(from.byte(11, 'refuses'), 0, 2, 'refuses'),
     memoryLimit: from.uint53(12, 'memory_limit'),
+    forwardingCost: from.uint53(13, 'forwarding_cost'),
   }
 }
 
 const HEARTBEAT = [
-  shape(0x50585045, 15, 80, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72]),
-  shape(0x50585045, 15, 81, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 80, 72]),
+  shape(0x50585045, 15, 88, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80]),
+  shape(0x50585045, 15, 89, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 88, 72, 80]),
 ]
 
 function writeHeartbeat(to: Writer, value: types.Heartbeat): void {
@@ -504,6 +509,7 @@ function writeHeartbeat(to: Writer, value: types.Heartbeat): void {
   to.uint53(Math.round(value.wallMs * 1000))
   to.uint53s(value.sums, 'sums')
   to.uint53(value.memoryLimit)
+  to.uint53(value.forwardingCost)
   if (value.refuses !== 0) to.uint32(value.refuses)
 }
 
@@ -743,4 +749,21 @@ function writeVersionRequired(to: Writer, value: types.VersionRequired): void {
   to.uint32(value.epoch)
   to.uint32(value.format)
   to.uint32(value.machine)
+}
+
+function readForward(from: Reader): types.Forward {
+  from.enter('Forward', 3)
+  return {
+    type: 26,
+    epoch: from.uint32(0, 'epoch'),
+    batch: from.batch(1),
+  }
+}
+
+const FORWARD = shape(0x50585045, 26, 16, [4, 8, 12])
+
+function writeForward(to: Writer, value: types.Forward): void {
+  to.begin(FORWARD)
+  to.uint32(value.epoch)
+  to.batch(value.batch)
 }

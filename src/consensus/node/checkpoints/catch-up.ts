@@ -30,7 +30,7 @@ export interface CatchUpOptions extends PartOptions {
   readonly listener: { asked(peer: number, ask: CheckpointAsk): void; readonly feed: { skipsAhead(): void } | null }
   readonly readiness: { restart(): void }
   readonly watches: { restart(): void }
-  readonly proposals: { executedElsewhere(slot: number): void }
+  readonly proposals: { executedElsewhere(slots: Iterable<number>): void }
 }
 
 /**
@@ -219,7 +219,7 @@ export class CatchUp implements TurnPart {
     const installed = core.install(decodeCoreSnapshot(reader.chunks('core'), identity.members))
     read.finish()
     watches.restart()
-    for (const slot of installed.executedElsewhere) proposals.executedElsewhere(slot)
+    proposals.executedElsewhere(installed.executedElsewhere)
   }
 
   /**

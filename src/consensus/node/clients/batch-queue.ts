@@ -1,3 +1,4 @@
+import { EVERYTHING } from '../../engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import type { GroupAllowance } from '../../execution/allowance.ts'
 import type { PreparedGroup } from '../../execution/groups.ts'
@@ -6,10 +7,13 @@ import type { Batch } from '../../protocol/messages.ts'
 import type { GroupResponse, LateListener, Requester, Respond } from '../requests.ts'
 import { ANY_REQUESTER } from '../requests.ts'
 import type { Grant } from './allowances.ts'
-import { type Admission, BatchBuilder, type BatchBuilderOptions, blockedKeys, splitBatch } from './batching.ts'
+import { type Admission, BatchBuilder, type BatchBuilderOptions, blockedKeys, type FullBatch } from './batching.ts'
+import type { Contention } from './contention.ts'
 import type { Remainder } from './remainder.ts'
+import type { Part, Route } from './splitting.ts'
 
 let arrivals = 0
+let batches = 0
 
 /**
  * A queued batch holds the arrivals of at most this fraction of the queue timeout, because it is refused as a whole.
@@ -23,8 +27,9 @@ export interface QueuedBatch {
   readonly entries: Entry[]
   /** True for the commands of clients, false for the internal commands of replicas. */
   readonly ofClients: boolean
-  /** The batch waits for writes of other replicas, and batches with the same keys wait for it. */
-  readonly isBlocked: boolean
+  readonly route: Route
+  /** The batch has copies of batches that this replica forwarded in vain. */
+  readonly hasOwnCopies: boolean
   /** The execution cost of the batch, as `Budget` counts it. */
   readonly work: number
   /**
@@ -36,19 +41,48 @@ export interface QueuedBatch {
   proposedMs: number | null
 }
 
+/** Returns a new batch of client commands, whose `order` is after that of all others. */
+export function queuedBatch(
+  batch: Batch,
+  entries: Entry[],
+  route: Route,
+  work: number,
+  sinceMs: number | null = null,
+): QueuedBatch {
+  const order = batches++
+  return { order, batch, entries, ofClients: true, route, hasOwnCopies: false, work, sinceMs, proposedMs: null }
+}
+
 export interface BatchQueueOptions extends BatchBuilderOptions {
   readonly core: Pick<Core, 'id' | 'unexecutedWriters'>
   /** A group that must execute before the group of a client, in the same batch; null for none. */
   readonly before?: (group: Uint8Array) => Uint8Array | null
 }
 
-/** The groups that wait to be proposed: the closed batches, and the one that is being filled. */
+/** The other parts of `Proposals` that the queue uses. */
+interface QueueParts {
+  readonly admission: Admission
+  /** See `HeldBatches`. */
+  readonly held: {
+    readonly isEmpty: boolean
+    split(fullBatch: FullBatch, blocked: ReadonlySet<number>): Part[]
+    add(queued: QueuedBatch): void
+  }
+  readonly contention: Pick<Contention, 'isTracking'>
+  /** Whether an own unexecuted instance was held. */
+  readonly isHeld: (ownSlot: number) => boolean
+}
+
+/**
+ * The groups that wait to be proposed: the batch that is being filled, and the closed free ones. Closed batches with
+ * another route wait in `HeldBatches`.
+ */
 export class BatchQueue {
   /** Whether no batch is waiting, closed or not. Only the queue changes it. */
   isEmpty = true
   readonly #options: BatchQueueOptions
   readonly #admission: Admission
-  readonly #isBlocked: (ownSlot: number) => boolean
+  readonly #parts: QueueParts
   readonly #builder: BatchBuilder
   /** The entries of the batch that is being filled, and its {@link QueuedBatch.sinceMs}. */
   #entries: Entry[] = []
@@ -57,18 +91,21 @@ export class BatchQueue {
   readonly #closed: QueuedBatch[] = []
   #closedBytes = 0
   #closedWork = 0
-  #nextOrder = 0
 
-  /** @param isBlocked see {@link QueuedBatch.isBlocked}, for a batch in flight */
-  constructor(options: BatchQueueOptions, admission: Admission, isBlocked: (ownSlot: number) => boolean) {
+  constructor(options: BatchQueueOptions, parts: QueueParts) {
     this.#options = options
-    this.#admission = admission
-    this.#isBlocked = isBlocked
+    this.#admission = parts.admission
+    this.#parts = parts
     this.#builder = new BatchBuilder(options)
   }
 
   get bytes(): number {
     return this.#closedBytes + this.#builder.length
+  }
+
+  /** The `order` of the first closed batch; infinity if there is none. */
+  get firstOrder(): number {
+    return this.#closed[0]?.order ?? Number.POSITIVE_INFINITY
   }
 
   /** Whether a new group would wait here for too long. */
@@ -114,23 +151,14 @@ export class BatchQueue {
   /** Adds the batch of an internal command, after all others or ahead of them. */
   addAlone(batch: Batch, entry: Entry, isFirst: boolean): void {
     if (!isFirst) this.close()
-    const order = isFirst ? -1 : this.#nextOrder++
-    const entries = [entry]
-    const queued = {
-      order,
-      batch,
-      entries,
-      ofClients: false,
-      isBlocked: false,
-      work: 0,
-      sinceMs: null,
-      proposedMs: null,
-    }
+    const last = { ...queuedBatch(batch, [entry], 'free', 0), ofClients: false }
+    const queued = isFirst ? { ...last, order: -1 } : last
     this.#insert(queued, isFirst ? 0 : this.#closed.length)
   }
 
   /** Adds a batch that became a no-op, before all newer ones. */
   addAgain(queued: QueuedBatch): void {
+    if (queued.route !== 'free') return this.#parts.held.add(queued)
     const younger = this.#closed.findIndex(({ order }) => order > queued.order)
     this.#insert(queued, younger < 0 ? this.#closed.length : younger)
   }
@@ -141,22 +169,29 @@ export class BatchQueue {
    */
   close(): void {
     if (this.#builder.length === 0) return
-    const [fullBatch, entries, sinceMs] = [this.#builder.take(), this.#entries, this.#sinceMs]
+    const { held, contention, isHeld } = this.#parts
+    const [{ work }, entries, sinceMs] = [this.#builder, this.#entries, this.#sinceMs]
+    const fullBatch = this.#builder.take()
     this.#entries = []
     this.#sinceMs = null
-    const blocked = blockedKeys(fullBatch, this.#options.core, this.#isBlocked)
-    for (const { batch, groups, isBlocked, work } of splitBatch(fullBatch, blocked)) {
-      const own = groups.map((i) => entries[i] as Entry)
-      const order = this.#nextOrder++
-      const queued = { order, batch, entries: own, ofClients: true, isBlocked, work, sinceMs, proposedMs: null }
-      this.#insert(queued, this.#closed.length)
+    const blocked = blockedKeys(fullBatch, this.#options.core, isHeld)
+    const isBarrier = (fullBatch.batch.footprint[0] as number) >= EVERYTHING
+    if (held.isEmpty && blocked.size === 0 && (isBarrier || !contention.isTracking)) {
+      return this.#insert(queuedBatch(fullBatch.batch, entries, 'free', work, sinceMs), this.#closed.length)
+    }
+    this.isEmpty = this.#closed.length === 0
+    for (const part of held.split(fullBatch, blocked)) {
+      const own = part.groups.map((i) => entries[i] as Entry)
+      const queued = queuedBatch(part.batch, own, part.route, part.work, sinceMs)
+      if (part.route === 'free') this.#insert(queued, this.#closed.length)
+      else held.add(queued)
     }
   }
 
-  /** Removes and returns the first batch. The queue must not be empty. */
-  take(): QueuedBatch {
+  /** Removes and returns the first batch; null if there is none, because all groups are held. */
+  take(): QueuedBatch | null {
     if (this.#closed.length === 0) this.close()
-    return this.#remove(0)
+    return this.#closed.length === 0 ? null : this.#remove(0)
   }
 
   /**

@@ -1,7 +1,8 @@
-import { EVERYTHING, type Footprint, FootprintBuilder, MAX_FOOTPRINT_KEYS } from '../../engine/footprint.ts'
+import { EVERYTHING, FootprintBuilder, MAX_FOOTPRINT_KEYS } from '../../engine/footprint.ts'
 import type { GroupAllowance } from '../../execution/allowance.ts'
 import { COMMAND_WORK } from '../../execution/batch-execution.ts'
-import { ALLOWANCE_BYTES, appendAllowance } from '../../execution/group-allowance.ts'
+import { chainKey } from '../../execution/chains.ts'
+import { appendAllowance, MAX_ALLOWANCE_BYTES } from '../../execution/group-allowance.ts'
 import {
   assignSessionName,
   GROUP_KIND_AT,
@@ -18,6 +19,10 @@ import type { PartOptions } from '../turn-part.ts'
 const BATCH_BYTES = 1 << 20
 const BATCH_KEYS = MAX_FOOTPRINT_KEYS >>> 4
 const BATCH_WORK = 8 << 20
+
+export function isFullBatch(bytes: number, keys: number, work: number): boolean {
+  return bytes > BATCH_BYTES || keys > BATCH_KEYS || work > BATCH_WORK
+}
 
 export interface BatchBuilderOptions extends Pick<PartOptions, 'machine' | 'time'> {
   /** Returns the name parts for a session that is opened here, given the number of sessions opened before. */
@@ -44,7 +49,7 @@ export class BatchBuilder {
 
   /** Whether the batch should be closed before a group of this size is added. */
   isFull(bytes: number): boolean {
-    return this.length + bytes > BATCH_BYTES || this.#keys.keys > BATCH_KEYS || this.work > BATCH_WORK
+    return isFullBatch(this.length + bytes, this.#keys.keys, this.work)
   }
 
   /**
@@ -55,8 +60,8 @@ export class BatchBuilder {
    */
   prepare(group: Uint8Array, isStamped = false): PreparedGroup {
     const end = this.length + group.length
-    if (end + ALLOWANCE_BYTES > this.#commands.length) {
-      const larger = new Uint8Array(Math.max(end + ALLOWANCE_BYTES, 2 * this.#commands.length))
+    if (end + MAX_ALLOWANCE_BYTES > this.#commands.length) {
+      const larger = new Uint8Array(Math.max(end + MAX_ALLOWANCE_BYTES, 2 * this.#commands.length))
       larger.set(this.#commands.subarray(0, this.length))
       this.#commands = larger
     }
@@ -75,8 +80,9 @@ export class BatchBuilder {
    * @param leads the group stays in the same batch as the next one
    */
   add({ count }: PreparedGroup, bytes: number, allowance: GroupAllowance | null, leads = false): void {
-    if (allowance !== null) appendAllowance(this.#commands, this.length, this.length + bytes, allowance)
-    this.length += allowance === null ? bytes : bytes + ALLOWANCE_BYTES
+    const end = this.length + bytes
+    this.length = allowance === null ? end : appendAllowance(this.#commands, this.length, end, allowance)
+    if (allowance?.link) this.#keys.write(chainKey(allowance.link.chain))
     this.work += bytes + count * COMMAND_WORK
     const [writes, reads] = this.#keys.mark()
     this.#ends.push({ bytes: this.length, writes, reads, work: this.work, leads })
@@ -122,20 +128,9 @@ const KEYS_PER_CALL = 1024
 /** A single group is never split, so checking all keys of a large one is not worth the time. */
 const LARGE_GROUP_WORDS = 1 + 2 * 64
 
-const BEGINNING: GroupEnd = { bytes: 0, writes: 0, reads: 0, work: 0, leads: false }
-
-interface FullBatch {
+export interface FullBatch {
   readonly batch: Batch
   readonly ends: readonly GroupEnd[]
-}
-
-interface Part {
-  readonly batch: Batch
-  /** The indexes of the groups in the original batch. */
-  readonly groups: readonly number[]
-  /** The part waits for instances of other replicas, so anything that interferes with it waits too. */
-  readonly isBlocked: boolean
-  readonly work: number
 }
 
 /**
@@ -161,92 +156,41 @@ export function blockedKeys(
   return blocked
 }
 
-/**
- * Splits a batch into the groups that need not wait, followed by those that access one of the `blocked` keys. A group
- * that shares a key with an earlier blocked group is blocked too, so that the two keep their order.
- */
-export function splitBatch(fullBatch: FullBatch, blocked: ReadonlySet<number>): Part[] {
-  const { batch, ends } = fullBatch
-  const blockedGroups = new Array<boolean>(ends.length).fill(blocked.size > 0)
-  if (blocked.size > 0 && ends.length > 1) {
-    const keys = new Set(blocked)
-    for (const i of ends.keys()) blockedGroups[i] = touches(fullBatch, i, keys)
-    for (let i = ends.length - 1; i > 0; i--) if (blockedGroups[i] && ends[i - 1]?.leads) blockedGroups[i - 1] = true
+/** Across regions, the own unexecuted instances are limited to this many windows. */
+export const WIDE_WINDOWS = 4
+
+/** A paced window lasts for this many flights, so that it is not full before its first batch has executed. */
+const PACE_MARGIN = 1.15
+
+/** Spreads a large window over the time of a flight. Otherwise a burst would fill it, and the next batch would wait. */
+export class Pacer {
+  readonly #options: Pick<PartOptions, 'clock' | 'arm'>
+  #nextMs = 0
+  #isArmed = false
+
+  constructor(options: Pick<PartOptions, 'clock' | 'arm'>) {
+    this.#options = options
   }
-  const [isBlocked] = blockedGroups
-  if (isBlocked !== undefined && !blockedGroups.includes(!isBlocked)) {
-    return [{ batch, groups: [...ends.keys()], isBlocked, work: before(ends, ends.length).work }]
+
+  /**
+   * Returns whether one more batch may leave now. If it is only too early, schedules a turn.
+   *
+   * @param count the batches in flight
+   * @param flightMs the shortest flight; 0 on a LAN, where a small window is enough and nothing is allowed
+   */
+  allows(count: number, size: number, flightMs: number, nowMs: number): boolean {
+    if (flightMs === 0 || count >= size) return false
+    const isDue = nowMs >= this.#nextMs
+    if (isDue) this.#nextMs = nowMs + (PACE_MARGIN * flightMs) / size
+    else if (!this.#isArmed) {
+      this.#isArmed = true
+      this.#options.clock.after(Math.ceil(this.#nextMs - nowMs), () => {
+        this.#isArmed = false
+        this.#options.arm()
+      })
+    }
+    return isDue
   }
-  return [false, true].map((which) => ({ ...select(fullBatch, blockedGroups, which), isBlocked: which }))
-}
-
-/** Whether the group accesses one of the keys. If it does, all its keys are added to the set. */
-function touches(fullBatch: FullBatch, group: number, keys: Set<number>): boolean {
-  const { footprint } = fullBatch.batch
-  const [written, read] = rangesOf(fullBatch, group, group + 1)
-  const isBlocked = hasOne(footprint, written, keys) || hasOne(footprint, read, keys)
-  if (!isBlocked) return false
-  for (const [start, end] of [written, read]) {
-    for (let at = start; at < end; at += 2) keys.add(footprint[at] as number)
-  }
-  return true
-}
-
-function hasOne(footprint: Footprint, [start, end]: Range, keys: ReadonlySet<number>): boolean {
-  for (let at = start; at < end; at += 2) if (keys.has(footprint[at] as number)) return true
-  return false
-}
-
-/** Builds a batch from the blocked groups, or from the others. Adjacent groups are copied together. */
-function select(fullBatch: FullBatch, blockedGroups: readonly boolean[], which: boolean): Omit<Part, 'isBlocked'> {
-  const { batch, ends } = fullBatch
-  const groups: number[] = []
-  const [commands, writes, reads]: [Uint8Array[], Uint32Array[], Uint32Array[]] = [[], [], []]
-  let work = 0
-  for (let first = blockedGroups.indexOf(which); first >= 0; ) {
-    const other = blockedGroups.indexOf(!which, first)
-    const end = other < 0 ? ends.length : other
-    for (let i = first; i < end; i++) groups.push(i)
-    const [written, read] = rangesOf(fullBatch, first, end)
-    commands.push(batch.commands.subarray(before(ends, first).bytes, before(ends, end).bytes))
-    writes.push(batch.footprint.subarray(...written))
-    reads.push(batch.footprint.subarray(...read))
-    work += before(ends, end).work - before(ends, first).work
-    first = other < 0 ? -1 : blockedGroups.indexOf(which, other)
-  }
-  const words = [Uint32Array.of(sizeOf(writes) / 2), ...writes, ...reads]
-  const footprint = joined(new Uint32Array(sizeOf(words)), words)
-  return { batch: { footprint, commands: joined(new Uint8Array(sizeOf(commands)), commands) }, groups, work }
-}
-
-function sizeOf(parts: readonly { readonly length: number }[]): number {
-  return parts.reduce((sum, { length }) => sum + length, 0)
-}
-
-function joined<T extends Uint8Array | Uint32Array>(all: T, parts: readonly T[]): T {
-  let at = 0
-  for (const part of parts) {
-    all.set(part, at)
-    at += part.length
-  }
-  return all
-}
-
-/** Where group `i` begins. */
-function before(ends: readonly GroupEnd[], i: number): GroupEnd {
-  return ends[i - 1] ?? BEGINNING
-}
-
-type Range = readonly [start: number, end: number]
-
-/** The footprint ranges of the written and the read-only keys of the groups `[first, end)`. */
-function rangesOf({ batch, ends }: FullBatch, first: number, end: number): readonly [written: Range, read: Range] {
-  const [from, to] = [before(ends, first), before(ends, end)]
-  const reads = 1 + 2 * (batch.footprint[0] as number)
-  return [
-    [1 + from.writes, 1 + to.writes],
-    [reads + from.reads, reads + to.reads],
-  ]
 }
 
 /** Queued work below this amount, in the units of `Budget`, never causes a refusal. */

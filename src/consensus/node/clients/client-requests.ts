@@ -9,8 +9,17 @@ import { DurationHistogram } from '../../metrics/durations.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { Core } from '../../protocol/core.ts'
 import { type Clock, realClock } from '../clock.ts'
-import { ANY_REQUESTER, type Consistency, type ReadMode, type Requester, type Respond, refusalBy } from '../requests.ts'
+import {
+  ANY_REQUESTER,
+  type Chain,
+  type Consistency,
+  type ReadMode,
+  type Requester,
+  type Respond,
+  refusalBy,
+} from '../requests.ts'
 import type { AgreedTime } from './agreed-time.ts'
+import { ChainPool } from './chain-pool.ts'
 import type { Expiries } from './expiries.ts'
 import type { Proposals } from './proposals.ts'
 import type { Freshness } from './readiness.ts'
@@ -22,7 +31,7 @@ import type { Watches } from './watches.ts'
 /** The parts of a member that serve client requests in one epoch. */
 export interface ServingParts {
   readonly options: { readonly machine: Pick<StateMachine, 'queries'> }
-  readonly core: Pick<Core, 'executed' | 'quorums'>
+  readonly core: Pick<Core, 'executed' | 'quorums' | 'peers'>
   readonly executor: Pick<Executor, 'unfinished'>
   readonly expiries: Pick<Expiries, 'before'>
   readonly proposals: Proposals
@@ -39,6 +48,8 @@ export interface ServingParts {
   readonly suspended: boolean
   /** Schedules a turn. */
   arm(): void
+  /** Returns the id of a chain that no replica has used before. */
+  newChain(): number
 }
 
 /** Why the replica cannot serve clients, in any epoch. Each field is null if it can. */
@@ -63,6 +74,7 @@ export class ClientRequests {
   readonly responses = new ResponseMetrics()
   readonly #replica: Availability
   readonly #clock: Clock
+  readonly #chains = new ChainPool(() => (this.#serving as ServingParts).newChain())
   #serving: ServingParts | null = null
 
   constructor(replica: Availability, clock: Clock) {
@@ -77,6 +89,10 @@ export class ClientRequests {
 
   submit(group: Uint8Array, respond: Respond, requester?: Requester): void {
     this.read(group, 'log', respond, '', requester)
+  }
+
+  openChain(): Chain | null {
+    return this.#serving === null || this.#serving.core.peers.floorMs === 0 ? null : this.#chains.open()
   }
 
   read(group: Uint8Array, mode: ReadMode, respond: Respond, min = '', requester = ANY_REQUESTER): void {

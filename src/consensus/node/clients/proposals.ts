@@ -12,7 +12,9 @@ import { ANY_REQUESTER, type GroupResponse, type LateListener, type Requester, t
 import type { PartOptions, TurnPart } from '../turn-part.ts'
 import { AttemptAllowances, type GrowthGrants, MaxAllowances } from './allowances.ts'
 import { BatchQueue, type BatchQueueOptions, Entry, type QueuedBatch } from './batch-queue.ts'
-import { Admission } from './batching.ts'
+import { Admission, Pacer, WIDE_WINDOWS } from './batching.ts'
+import { Forwarder, type ForwardingOptions } from './forwarder.ts'
+import { HeldBatches } from './held-batches.ts'
 import { mustBeLast, Resends } from './resends.ts'
 import type { WriteLimits } from './write-limits.ts'
 
@@ -34,13 +36,22 @@ interface Executed {
 
 export type Load = Pick<
   Metrics,
-  'running' | 'runningWork' | 'runningLimit' | 'flightMs' | 'waiting' | 'waitingBytes' | 'resends'
+  | 'running'
+  | 'runningWork'
+  | 'runningLimit'
+  | 'flightMs'
+  | 'waiting'
+  | 'waitingBytes'
+  | 'resends'
+  | 'forwardedCommands'
+  | 'forwardingFallbacks'
 >
 
 export interface ProposalsOptions extends BatchQueueOptions, Pick<PartOptions, 'clock' | 'arm' | 'requestTimeoutMs'> {
   readonly core: Pick<Core, 'id' | 'bootstrapped' | 'propose' | 'unexecutedWriters'>
-  /** The maximum number of own unexecuted instances. */
+  /** The number of own unexecuted instances that are proposed without pacing: of free batches, and of held ones. */
   readonly window: number
+  readonly forwarding: ForwardingOptions
   readonly limits: WriteLimits
   /** By default the standard limits apply, and growth is not limited. */
   readonly maxAllowances?: MaxAllowances
@@ -48,15 +59,18 @@ export interface ProposalsOptions extends BatchQueueOptions, Pick<PartOptions, '
 }
 
 /**
- * Batches the groups of clients, and responds when their instances have executed. While `window` own instances are
- * unexecuted, or {@link Admission} allows no more work, new groups accumulate in the next batch (protocol.md §6,
+ * Batches the groups of clients, and responds when their instances have executed. While the window of own instances
+ * is full, or {@link Admission} allows no more work, new groups accumulate in the next batch (protocol.md §6,
  * bounded tails). A group that would wait there too long, or has done so, is refused: it is certainly not applied.
  */
 export class Proposals implements TurnPart {
   /** Whether executed groups are waiting for their response, so that {@link run} has work to do. */
   pending = false
+  readonly forwarder: Forwarder
+  readonly held: HeldBatches
   readonly #options: ProposalsOptions
   readonly #admission: Admission
+  readonly #pacer: Pacer
   readonly #group = new GroupReader()
   readonly #queue: BatchQueue
   /** The batches in flight, by own slot. */
@@ -70,9 +84,28 @@ export class Proposals implements TurnPart {
 
   constructor(options: ProposalsOptions) {
     this.#options = options
-    this.#admission = new Admission(options.requestTimeoutMs)
-    this.#queue = new BatchQueue(options, this.#admission, (slot) => this.#running.get(slot)?.isBlocked === true)
-    const { requestTimeoutMs, maxAllowances = new MaxAllowances(), grants } = options
+    const { requestTimeoutMs, maxAllowances = new MaxAllowances(), grants, forwarding, clock } = options
+    const { steering } = forwarding
+    this.#admission = new Admission(requestTimeoutMs)
+    this.#pacer = new Pacer(options)
+    this.forwarder = new Forwarder({
+      ...forwarding,
+      exceeded: maxAllowances.exceeded,
+      executed: (queued, results, reports) => this.#finish(queued, results, clock.now(), reports),
+    })
+    this.held = new HeldBatches({
+      ...options,
+      steering,
+      forwarder: this.forwarder,
+      running: this.#running,
+      propose: (queued, nowMs) => this.#propose(queued, nowMs),
+    })
+    this.#queue = new BatchQueue(options, {
+      admission: this.#admission,
+      held: this.held,
+      contention: steering.contention,
+      isHeld: (slot) => (this.#running.get(slot)?.route ?? 'free') !== 'free',
+    })
     this.#allowances = new AttemptAllowances(maxAllowances, grants)
     this.#resends = new Resends({
       requestTimeoutMs,
@@ -169,9 +202,9 @@ export class Proposals implements TurnPart {
     this.#alone(EVERYTHING, commands, respond, true)
   }
 
-  /** Whether anything is waiting to be proposed or resent. */
+  /** Whether anything is forwarded, or is waiting to be proposed or resent. */
   get hasWork(): boolean {
-    return !this.#queue.isEmpty || !this.#resends.isEmpty
+    return !this.#queue.isEmpty || !this.#resends.isEmpty || !this.held.isEmpty
   }
 
   turn(nowMs: number): void {
@@ -179,12 +212,34 @@ export class Proposals implements TurnPart {
     if (!core.bootstrapped) return
     if (!this.#resends.isEmpty) this.#resends.turn(nowMs)
     this.#shed(nowMs)
-    for (; this.#mayPropose; this.#shed(nowMs)) {
+    for (; !this.#queue.isEmpty && this.#mayPropose(nowMs); this.#shed(nowMs)) {
       const queued = this.#queue.take()
-      queued.proposedMs = nowMs
+      if (queued === null) break
       this.#admission.proposed(queued.work)
-      this.#running.set(core.propose(queued.batch).slot, queued)
+      this.#propose(queued, nowMs)
     }
+    if (!this.held.isEmpty) this.held.turn(nowMs, this.#queue.firstOrder)
+  }
+
+  #propose(queued: QueuedBatch, nowMs: number): void {
+    const { core, forwarding } = this.#options
+    const { batch, route } = queued
+    // Across regions, a thrifty instance is slow if a chosen member fails. Only likely conflicts justify that risk.
+    const mayBeThrifty = route !== 'free' || forwarding.steering.peers.floorMs === 0
+    queued.proposedMs = nowMs
+    this.#running.set(core.propose(batch, mayBeThrifty).slot, queued)
+  }
+
+  /** Removes and returns the batch of an own instance; undefined if this process did not propose it. */
+  #takeRunning(slot: number): QueuedBatch | undefined {
+    const queued = this.#running.get(slot)
+    if (this.#running.delete(slot) && queued?.route !== 'free') this.held.running--
+    return queued
+  }
+
+  /** Ends the flight of a batch that did not execute here. */
+  #release({ route, work }: QueuedBatch): void {
+    ;(route === 'free' ? this.#admission : this.held.admission).rejected(work)
   }
 
   /** Whether the batch of an own instance was built here, and so consists of validated groups. */
@@ -196,12 +251,17 @@ export class Proposals implements TurnPart {
    * Called when an own instance has executed, with the results of its groups in order. Clients get their responses from
    * {@link run}; internal commands get theirs immediately.
    */
-  executed(slot: number, results: Uint8Array, nowMs: number, { growths, halts } = NO_REPORTS): void {
-    const queued = this.#running.get(slot)
-    if (queued === undefined) return
-    this.#running.delete(slot)
-    this.#admission.executed(queued.work, queued.proposedMs as number, nowMs)
-    const { entries, batch, ofClients } = queued
+  executed(slot: number, results: Uint8Array, nowMs: number, reports = NO_REPORTS): void {
+    const queued = this.#takeRunning(slot)
+    if (queued !== undefined && queued.route !== 'copies') this.#finish(queued, results, nowMs, reports)
+  }
+
+  #finish(queued: QueuedBatch, results: Uint8Array, nowMs: number, { growths, halts }: GroupReports): void {
+    const { entries, batch, ofClients, route, work } = queued
+    const { contention } = this.#options.forwarding.steering
+    const admission = route === 'free' ? this.#admission : this.held.admission
+    admission.executed(work, queued.proposedMs as number, nowMs)
+    if (contention.isTracking) contention.executedOwn(batch.footprint, queued.proposedMs as number, nowMs)
     if (!ofClients) return entries[0]?.respondAll({ outcome: 'done', results })
     for (let i = 0, at = 0, groupAt = 0; i < entries.length; i++) {
       const entry = entries[i] as Entry
@@ -210,7 +270,8 @@ export class Proposals implements TurnPart {
       const growth = growths[i] ?? 0
       const halt = halts.size === 0 ? undefined : halts.get(i)
       this.#allowances.release(entry, growth)
-      if (entry.remainder === null && (halt === undefined || halt.reason === 'machine')) this.#done(entry, own)
+      const isFinal = halt === undefined || halt.reason === 'machine' || halt.reason === 'chain'
+      if (entry.remainder === null && isFinal) this.#done(entry, own)
       else this.#resends.executed(entry, batch.commands.subarray(groupAt, groupAt + size), own, { growth, halt }, nowMs)
       at += own.length
       groupAt += size
@@ -236,21 +297,22 @@ export class Proposals implements TurnPart {
 
   /** Called when an own instance became a no-op. Its batch did not execute, and is proposed again before newer ones. */
   rejected(slot: number): void {
-    const queued = this.#running.get(slot)
+    const queued = this.#takeRunning(slot)
     if (queued === undefined) return
-    this.#running.delete(slot)
-    this.#admission.rejected(queued.work)
+    this.#release(queued)
     this.#queue.addAgain(queued)
   }
 
-  /** Called when an own instance has executed only on other replicas, so that its results are unknown here. */
-  executedElsewhere(slot: number): void {
-    const queued = this.#running.get(slot)
-    if (queued === undefined) return
-    this.#running.delete(slot)
-    this.#admission.rejected(queued.work)
-    const message = 'the request was applied while this replica was lagging, so its result is not available here'
-    for (const entry of queued.entries) this.#lose(entry, { outcome: 'unknown', code: ErrorCode.timeout, message })
+  /**
+   * Called when instances have executed only on other replicas, so that their results are unknown here: these own ones,
+   * and possibly copies of forwarded batches.
+   */
+  executedElsewhere(slots: Iterable<number>): void {
+    const own = [...slots].flatMap((slot) => this.#takeRunning(slot) ?? [])
+    for (const queued of [...own, ...this.forwarder.takeAll()]) {
+      this.#release(queued)
+      for (const entry of queued.entries) this.#lose(entry, LAGGED)
+    }
   }
 
   /**
@@ -261,7 +323,7 @@ export class Proposals implements TurnPart {
    * flight may have executed elsewhere, and their outcome is reported as unknown.
    */
   handOver(here: boolean): UnexecutedGroup[] {
-    if (!here) for (const slot of [...this.#running.keys()]) this.executedElsewhere(slot)
+    if (!here) this.executedElsewhere(this.#running.keys())
     for (const entry of [...this.#unexecutedEntries()]) {
       const { remainder } = entry
       if (remainder !== null && remainder.results.count > 0) this.#done(entry, remainder.finish(Status.deferred))
@@ -269,7 +331,8 @@ export class Proposals implements TurnPart {
     // No later turn will send these responses. What the clients submit in return is handed over too.
     this.run(UNLIMITED)
     const batches = [...this.#running.values()]
-    while (!this.#queue.isEmpty) batches.push(this.#queue.take())
+    for (let queued = this.#queue.take(); queued !== null; queued = this.#queue.take()) batches.push(queued)
+    batches.push(...this.held.takeAll())
     const groups: UnexecutedGroup[] = []
     const carry = (entry: Entry, group: Uint8Array) => {
       const { waiters, deadlineMs, requester, remainder } = entry
@@ -309,6 +372,7 @@ export class Proposals implements TurnPart {
     for (const entry of this.#allEntries()) entry.deadlineMs += ms
     this.#resends.discount(ms)
     this.#queue.discount(ms)
+    this.held.discount(ms)
     for (const queued of this.#running.values()) (queued.proposedMs as number) += ms
   }
 
@@ -323,12 +387,14 @@ export class Proposals implements TurnPart {
     const { work, limit, flightMs } = this.#admission.load
     return {
       running: this.#running.size,
-      runningWork: work,
+      runningWork: work + this.held.admission.load.work,
       runningLimit: limit,
       flightMs,
       waiting: this.waiting,
       waitingBytes: this.#waitingBytes,
       resends: { ...this.#resends.counts },
+      forwardedCommands: this.forwarder.counts.commands,
+      forwardingFallbacks: this.forwarder.counts.fallbacks,
     }
   }
 
@@ -344,12 +410,17 @@ export class Proposals implements TurnPart {
   }
 
   get #waitingBytes(): number {
-    return this.#queue.bytes + this.#resends.parkedBytes
+    return this.#queue.bytes + this.held.bytes + this.#resends.parkedBytes
   }
 
-  get #mayPropose(): boolean {
-    const { window } = this.#options
-    return this.#running.size < window && this.#admission.open && !this.#queue.isEmpty
+  /** Whether a free batch may be proposed. One window always remains for held batches. */
+  #mayPropose(nowMs: number): boolean {
+    if (!this.#admission.open) return false
+    const { window, forwarding } = this.#options
+    const count = this.#running.size - this.held.running
+    if (count < window) return true
+    const size = WIDE_WINDOWS * window - Math.max(this.held.running, window)
+    return this.#pacer.allows(count, size, forwarding.steering.peers.floorMs, nowMs)
   }
 
   *#allEntries(): Generator<Entry> {
@@ -359,6 +430,7 @@ export class Proposals implements TurnPart {
 
   *#unexecutedEntries(): Generator<Entry> {
     for (const { entries } of this.#running.values()) yield* entries
+    for (const { entries } of this.held.batches) yield* entries
     yield* this.#queue.entries()
     yield* this.#resends.parked
   }
@@ -409,8 +481,9 @@ export class Proposals implements TurnPart {
 
   /** Refuses the batches that have been queued for too long. */
   #shed(nowMs: number): void {
-    if (this.#queue.isEmpty) return
-    for (let overdue = this.#queue.takeOverdue(nowMs); overdue !== null; overdue = this.#queue.takeOverdue(nowMs)) {
+    while (!this.#queue.isEmpty || !this.held.isEmpty) {
+      const overdue = this.#queue.takeOverdue(nowMs) ?? (this.held.isEmpty ? null : this.held.takeOverdue(nowMs))
+      if (overdue === null) return
       for (const entry of overdue.entries) this.#lose(entry, BUSY)
     }
   }
@@ -432,6 +505,12 @@ export class Proposals implements TurnPart {
 const NO_REPORTS: GroupReports = { growths: [], halts: new Map() }
 
 const BUSY = { outcome: 'refused', code: ErrorCode.busy, message: 'too many commands are waiting' } as const
+
+const LAGGED = {
+  outcome: 'unknown',
+  code: ErrorCode.timeout,
+  message: 'the request may have been applied while this replica was lagging, so its result is not available here',
+} as const
 
 const CLOSED = { outcome: 'refused', code: ErrorCode.notReady, message: 'the cluster membership has changed' } as const
 

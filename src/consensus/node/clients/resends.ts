@@ -119,7 +119,7 @@ export class Resends {
     if (!isFirst) lane.running--
     const hasAdvanced = remainder.advance(results, growth, halt)
     if (halt?.reason === 'machine') return this.#finish(entry, Status.refused)
-    if (halt !== undefined) {
+    if (halt !== undefined && halt.reason !== 'chain') {
       this.counts[halt.reason]++
       lane.width = 1
     }

@@ -147,7 +147,7 @@ export class OtherEpochLinks {
     const frame = unsealed(bytes)
     if (frame === null) return false
     decodeFrame(frame.content, PLACEHOLDER_MEMBERS, (message) => {
-      if (isCoreMessage(message) || message.type === MessageType.notice) return
+      if (isCoreMessage(message) || message.type === MessageType.notice || message.type === MessageType.forward) return
       this.#options.heard(from, message)
       if (isLogMessage(message) || message.type === MessageType.versionRequired) return
       if (message.type !== MessageType.checkpointAsk) return this.#later?.fetcher.receive(from, message)

@@ -15,6 +15,7 @@ import type { MemberIdentity, MemberTransport } from '../../transport/transport.
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import type { CheckpointLimits } from '../checkpoints/write-checkpoint.ts'
 import type { AgreedTime } from '../clients/agreed-time.ts'
+import { WIDE_WINDOWS } from '../clients/batching.ts'
 import type { MemoryLimit } from '../clients/memory-limit.ts'
 import type { Clock } from '../clock.ts'
 import type { BootstrapRules } from '../identity/bootstrap-guard.ts'
@@ -65,8 +66,10 @@ export interface MemberOptions {
   /** The limits on each command that this member accepts; `COMMAND_LIMITS` by default. */
   readonly commandLimits?: CommandLimits
   readonly timing?: Timing
-  /** The maximum number of own unexecuted instances; {@link WINDOW} by default. */
+  /** See {@link WINDOW}, which is the default. */
   readonly window?: number
+  /** Whether contended keys are steered to one member across regions; true by default. */
+  readonly forwarding?: boolean
   /** See {@link CoreOptions.slotsAhead}. */
   readonly slotsAhead?: number
   /** See {@link CoreOptions.isThrifty}. */
@@ -98,14 +101,15 @@ export interface MemberOptions {
 }
 
 /**
- * The maximum number of own unexecuted instances; further commands wait for the next batch (protocol.md §6, bounded
- * tails).
+ * The maximum number of own unexecuted instances on a LAN, of free batches and separately of held ones; further
+ * commands wait for the next batch (protocol.md §6, bounded tails). Across regions, both share {@link WIDE_WINDOWS}.
  */
 export const WINDOW = 16
 
 // Peers check only `OPEN_PER_ROW` open instances of a row at a time. That must cover every instance that a replica
 // leaves open, even across several restarts.
-if (4 * WINDOW > OPEN_PER_ROW) throw new RangeError('WINDOW must be at most a quarter of OPEN_PER_ROW')
+if (4 * WIDE_WINDOWS * WINDOW > OPEN_PER_ROW)
+  throw new RangeError('the window must be a quarter of OPEN_PER_ROW or less')
 
 /** A slow network sends this much in a few ms. */
 export const BEHIND_BYTES = 64 << 10

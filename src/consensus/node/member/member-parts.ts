@@ -4,7 +4,7 @@ import type { LongCommandListener } from '../../execution/batch-execution.ts'
 import { Executor } from '../../execution/executor.ts'
 import { Core } from '../../protocol/core.ts'
 import { type MemberInfo, rowOf } from '../../protocol/membership.ts'
-import { Refuses } from '../../protocol/messages.ts'
+import { MessageType, Refuses } from '../../protocol/messages.ts'
 import { DEFAULT_TIMING } from '../../protocol/timing.ts'
 import { CatchUp } from '../checkpoints/catch-up.ts'
 import { Checkpointer } from '../checkpoints/checkpointer.ts'
@@ -20,6 +20,7 @@ import { Proposals } from '../clients/proposals.ts'
 import { Freshness, Readiness } from '../clients/readiness.ts'
 import { Reads } from '../clients/reads.ts'
 import { StaleReads } from '../clients/stale-reads.ts'
+import { Steering } from '../clients/steering.ts'
 import { Sweeper } from '../clients/sweeper.ts'
 import { TimeHold } from '../clients/time-hold.ts'
 import { WATCHED, Watches } from '../clients/watches.ts'
@@ -49,6 +50,7 @@ export abstract class MemberParts implements LongCommandListener {
   readonly limits: WriteLimits
   readonly memoryLimit: MemoryLimit
   readonly maxAllowances: MaxAllowances
+  readonly steering: Steering
   readonly proposals: Proposals
   readonly reads: Reads
   readonly staleReads: StaleReads
@@ -76,6 +78,7 @@ export abstract class MemberParts implements LongCommandListener {
   isFrozen = false
   /** True after journal replay, until the member ends or fails. */
   isRunning = false
+  #chains = 0
 
   /** Schedules a turn. */
   abstract arm(): void
@@ -112,7 +115,7 @@ export abstract class MemberParts implements LongCommandListener {
       engine,
       random,
       timing: options.timing ?? DEFAULT_TIMING,
-      start: startOf(options.startNonce),
+      start: integerOf(options.startNonce),
       readBatch,
       stateHash: () => this.executor.quickHash(),
       refuses: () => {
@@ -123,6 +126,13 @@ export abstract class MemberParts implements LongCommandListener {
       differs: machine.stateHash === undefined ? warnOnce(logger) : undefined,
       slotsAhead: options.slotsAhead,
       isThrifty: options.isThrifty,
+      forwardingCost: () => this.steering.announceCost(),
+    })
+    this.steering = new Steering({
+      row,
+      peers: this.core.peers,
+      isEnabled: options.forwarding ?? true,
+      acceptsWrites: () => this.core.refuses(row) === Refuses.nothing && !this.core.isDiskHung,
     })
     this.maxAllowances = new MaxAllowances(options.commandLimits)
     this.executor = new Executor({
@@ -143,9 +153,11 @@ export abstract class MemberParts implements LongCommandListener {
       },
       isChecked: (slot, batch) => this.proposals.isOwn(slot, batch),
       onExecuted: (row, slot, results, change) => {
+        const batch = this.steering.contention.isTracking ? this.core.instance(row, slot)?.batch : null
         this.core.markExecuted(row, slot, change)
         this.watches.executed(row, slot)
         if (results !== null) this.proposals.executed(slot, results, clock.now(), this.executor.reports)
+        if (batch) this.steering.executed(row, batch.footprint, clock.now())
       },
       reconfigure: (membership) => this.closesEpoch(membership),
       onSnapshotError: ({ message }) => {
@@ -192,6 +204,14 @@ export abstract class MemberParts implements LongCommandListener {
     this.proposals = new Proposals({
       ...parts,
       window: options.window ?? WINDOW,
+      forwarding: {
+        steering: this.steering,
+        send: (to, batch) => {
+          this.frames.add([{ to, message: { type: MessageType.forward, epoch: members.epoch, batch } }])
+        },
+        newChain: () => this.newChain(),
+        ticks: () => this.executor.sessions.ticks,
+      },
       limits: this.limits,
       grants: new Reservations(this.memoryLimit, members.members.length),
       before: (group) => this.expiries.before(group),
@@ -202,6 +222,7 @@ export abstract class MemberParts implements LongCommandListener {
         return { row, slot, count, epoch: members.epoch, tail }
       },
     })
+    this.executor.respondThrough(this.proposals.forwarder)
     this.reads = new Reads(parts)
     this.staleReads = new StaleReads({ ...parts, budget: turnBudget(clock, options.workPerTurn, this) })
     this.watches = new Watches({
@@ -297,6 +318,13 @@ export abstract class MemberParts implements LongCommandListener {
           })
   }
 
+  /** Returns the id of a chain that no replica has used before. */
+  newChain(): number {
+    const { startNonce, identity } = this.options
+    const context = `chain ${identity.id} ${identity.members.epoch} ${this.#chains++}`
+    return integerOf(createHmac('sha256', startNonce).update(context).digest())
+  }
+
   /** Whether this many bytes fit on the disk, in addition to the reserve. */
   hasSpace(bytes: number): boolean {
     return this.space?.has(bytes) ?? true
@@ -312,8 +340,8 @@ function warnOnce(logger: Logger): (why: string) => void {
   }
 }
 
-/** Derives a number below 2^53 that identifies the start. */
-function startOf(nonce: Uint8Array): number {
-  const view = new DataView(nonce.buffer, nonce.byteOffset)
+/** Derives an integer below 2^53 from random bytes. */
+function integerOf(bytes: Uint8Array): number {
+  const view = new DataView(bytes.buffer, bytes.byteOffset)
   return (view.getUint32(0, true) >>> 11) * 2 ** 32 + view.getUint32(4, true)
 }

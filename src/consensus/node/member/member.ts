@@ -101,6 +101,7 @@ export class Member extends MemberParts implements ServingParts {
     const idleWork = new IdleWork(options.machine)
     // The checkpointer must run after the other work of a turn.
     const others = [
+      this.steering,
       handshakes,
       sweeper,
       expiries,
@@ -404,7 +405,9 @@ export class Member extends MemberParts implements ServingParts {
     // Anything that this message produces for clients is sent at the end of a turn.
     this.#turns.arm()
     if (message.type === MessageType.notice) this.#onNotice(row, message)
-    else if (isLogMessage(message) || message.type === MessageType.versionRequired) {
+    else if (message.type === MessageType.forward) {
+      if (!this.proposals.held.receive(message.batch)) drops.add('malformed', 'invalid forwarded batch')
+    } else if (isLogMessage(message) || message.type === MessageType.versionRequired) {
       drops.add('malformed', 'cross-epoch message on a link within one epoch')
     } else if (catchUp === null) drops.add('malformed', 'checkpoint message, but this replica keeps no checkpoints')
     else catchUp.receive(row, message)

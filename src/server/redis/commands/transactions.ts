@@ -77,8 +77,8 @@ function watch(call: RedisCall): Plan {
   checkKeys(plan, session)
   session.watched = watched
   watched.pending++
-  // The watch starts when the reply is written, so no later command may run before that.
-  return { ...plan, isAlone: true }
+  // The watch starts when the reply is written, so no later write may run before that.
+  return { ...plan, leadsReads: true }
 }
 
 function exec(call: RedisCall): Plan | null {

@@ -1,0 +1,71 @@
+/**
+ * A chain is a sequence of numbered links that take effect in order, each at most once (protocol.md §8). Chains order
+ * the batches that a replica forwards, and the groups that one connection has in flight.
+ *
+ * The state of a chain is the number of its last completed link. It is kept as a session without results, so it is
+ * hashed, stored and expired like one. All links write the pseudo-key of their chain, so they interfere.
+ */
+import { TTL_TICKS } from './age.ts'
+import type { Link } from './allowance.ts'
+import { readU64, writeU64 } from './bytes.ts'
+import { encodeHeader, FORWARDED_ID_BYTES, GroupKind, type GroupReader, MAX_SESSION_ID_BYTES } from './groups.ts'
+import type { SessionTable } from './sessions.ts'
+
+/**
+ * Where a link stands in its chain. Only the `next` one takes effect. A `past` link has completed or was abandoned, and
+ * an `early` one lacks its predecessor. If it is `closed`, neither it nor any later link will ever take effect.
+ */
+export type LinkPosition = 'next' | 'past' | 'early' | 'closed'
+
+/** The name is longer than any that a client may choose. */
+function sessionOf(chain: number): string {
+  return String(chain).padStart(MAX_SESSION_ID_BYTES + 1, '0')
+}
+
+/** Returns the pseudo-key that every link of the chain writes. */
+export function chainKey(chain: number): Uint8Array {
+  return new TextEncoder().encode(`chain:${chain}`)
+}
+
+/** Returns the position of a link that is about to execute, and abandons the links up to `link.after`. */
+export function positionOf(sessions: SessionTable, { chain, number, after }: Link): LinkPosition {
+  const session = sessions.open(sessionOf(chain))
+  if (session === null) return 'closed'
+  session.trim(after)
+  if (number <= session.acknowledged) return 'past'
+  return number === session.acknowledged + 1 ? 'next' : 'early'
+}
+
+/** Records that the link has completed, so that its successor may take effect. */
+export function complete(sessions: SessionTable, { chain, number }: Link): void {
+  sessions.open(sessionOf(chain))?.trim(number)
+}
+
+/**
+ * Encodes the header of a forwarded batch. It covers the groups after it, up to the next such header.
+ *
+ * @param ticks the session clock of the replica that forwards the batch
+ */
+export function encodeForwarded({ chain, number, after }: Link, ticks: number): Uint8Array {
+  const session = new Uint8Array(FORWARDED_ID_BYTES)
+  writeU64(session, 0, chain)
+  writeU64(session, 8, ticks)
+  return encodeHeader(GroupKind.forwarded, 0, 0, { session, first: number, acknowledged: after })
+}
+
+/**
+ * Executes the header of a forwarded batch, at which `group` stands. The first copy consumes the link, whatever happens
+ * to its commands, so no later copy has any effect.
+ */
+export function consumeForwarded(
+  sessions: SessionTable,
+  bytes: Uint8Array,
+  group: GroupReader,
+): { readonly link: Link; readonly position: LinkPosition } {
+  const link = { chain: readU64(bytes, group.sessionStart), number: group.first, after: group.acknowledged }
+  // The chain of an older copy may have expired, and with it the record of an earlier copy.
+  const isStale = sessions.ticks - readU64(bytes, group.sessionStart + 8) >= TTL_TICKS
+  const position = isStale ? 'closed' : positionOf(sessions, link)
+  if (position === 'next') complete(sessions, link)
+  return { link, position }
+}

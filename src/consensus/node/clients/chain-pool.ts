@@ -1,0 +1,52 @@
+import { onlyStatus, Status } from '../../execution/results.ts'
+import type { Chain } from '../requests.ts'
+
+/** Each chain occupies a session on every replica, so few are open at a time. */
+const MAX_OPEN_CHAINS = 4096
+
+/** The id of a chain, and the number of its last link. */
+interface ChainState {
+  readonly id: number
+  last: number
+}
+
+/** Lends chains (execution/chains.ts) to clients while they have groups in flight, and then reuses them. */
+export class ChainPool {
+  readonly #newChain: () => number
+  readonly #idle: ChainState[] = []
+  #open = 0
+
+  constructor(newChain: () => number) {
+    this.#newChain = newChain
+  }
+
+  /** Returns null if too many chains are open. */
+  open(): Chain | null {
+    if (this.#open >= MAX_OPEN_CHAINS) return null
+    this.#open++
+    const state = this.#idle.pop() ?? { id: this.#newChain(), last: 0 }
+    // The links of the previous client are abandoned. Some may still be in flight, with an unknown outcome.
+    const after = state.last
+    let [inFlight, isReusable] = [0, true]
+    const chain = {
+      isOpen: true,
+      add: ((requester, respond) => {
+        const link = { chain: state.id, number: ++state.last, after }
+        inFlight++
+        return {
+          requester: { ...requester, link },
+          respond: (response) => {
+            // The first link has no predecessor to wait for, so a sweep may have closed the chain.
+            const isFirst = link.number === after + 1
+            if (isFirst && response.outcome === 'done') isReusable = onlyStatus(response.results) !== Status.deferred
+            chain.isOpen = --inFlight > 0
+            if (!chain.isOpen) this.#open--
+            if (!chain.isOpen && isReusable) this.#idle.push(state)
+            respond(response)
+          },
+        }
+      }) satisfies Chain['add'],
+    }
+    return chain
+  }
+}

@@ -1,0 +1,100 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
+import { TTL_TICKS } from '../../../src/consensus/execution/age.ts'
+import { type Link, NO_LIMITS } from '../../../src/consensus/execution/allowance.ts'
+import { encodeForwarded } from '../../../src/consensus/execution/chains.ts'
+import { appendAllowance, MAX_ALLOWANCE_BYTES } from '../../../src/consensus/execution/group-allowance.ts'
+import { areGroups, encodeGroup, GroupReader, prepareGroup } from '../../../src/consensus/execution/groups.ts'
+import { ResultWriter } from '../../../src/consensus/execution/results.ts'
+import { MeteredMachine, type Needs, needing, statusesOf } from '../../support/metered-machine.ts'
+import { throws } from '../../support/throws.ts'
+import { Replica } from './support.ts'
+
+const test = suite('chains')
+
+const link = (number: number, after = 0): Link => ({ chain: 7, number, after })
+
+/** Returns a group that may grow the state by 100 bytes. */
+function groupOf(needs: readonly Needs[], link?: Link): Uint8Array {
+  const group = encodeGroup(needs.map(needing))
+  prepareGroup(group, new MeteredMachine(), new FootprintBuilder())
+  const bytes = new Uint8Array(group.length + MAX_ALLOWANCE_BYTES)
+  bytes.set(group)
+  const allowance = { ...NO_LIMITS, growth: 100, isReplyFinal: true, isGrowthFinal: false, overtakes: false, link }
+  return bytes.subarray(0, appendAllowance(bytes, 0, group.length, allowance))
+}
+
+/** A replica that has forwarded the batches of every chain. */
+class Forwarding {
+  readonly machine = new MeteredMachine()
+  readonly replica = new Replica(this.machine, 0)
+  #seen: string[] = []
+
+  constructor() {
+    const results = new ResultWriter()
+    this.replica.executor.respondThrough({
+      beforeCopy: (_, position) => {
+        if (position === 'next') return results
+        this.#seen.push(position)
+        return null
+      },
+      afterCopy: () => this.#seen.push(statusesOf(results.take())),
+    })
+  }
+
+  /** Executes the groups as one batch. Returns the statuses of its only group, or what has happened to each copy. */
+  run(...groups: Uint8Array[]): string {
+    this.#seen = []
+    const results = this.replica.resultsOf({ footprint: Uint32Array.of(0), commands: Buffer.concat(groups) })
+    return this.#seen.length > 0 ? this.#seen.join(' | ') : statusesOf(results as Uint8Array)
+  }
+}
+
+const copy = (link: Link, needs: readonly Needs[] = [{ growth: 1 }]) => [encodeForwarded(link, 0), groupOf(needs)]
+
+test('forwarded batches execute in order, and each at most once', () => {
+  const forwarding = new Forwarding()
+  const copies = [2, 1, 1, 2, 3, 2].flatMap((number) => copy(link(number)))
+  assert.is(forwarding.run(...copies), 'early | applied | past | applied | applied | past')
+  assert.is(forwarding.machine.liveBytes, 3)
+})
+
+test('a late copy does not run the commands at which the first copy halted', () => {
+  const forwarding = new Forwarding()
+  const halting = copy(link(1), [{ growth: 100 }, { growth: 1 }])
+  assert.is(forwarding.run(...halting), 'applied deferred')
+  assert.is(forwarding.run(...halting), 'past')
+  assert.is(forwarding.machine.liveBytes, 100)
+})
+
+test('a copy has no effect once its chain may have expired', () => {
+  const forwarding = new Forwarding()
+  const { sessions } = forwarding.replica.executor
+  assert.is(forwarding.run(...copy(link(1))), 'applied')
+  for (let i = 0; i <= TTL_TICKS; i++) sessions.tick(sessions.ticks, 0, 0, 1)
+  assert.is(sessions.size, 0)
+  assert.is(forwarding.run(...copy(link(1))), 'closed')
+  assert.is(forwarding.run(encodeForwarded(link(2, 1), sessions.ticks), groupOf([{}])), 'applied')
+})
+
+test('a group takes effect only after its predecessor has completed, or was abandoned', () => {
+  const forwarding = new Forwarding()
+  assert.is(forwarding.run(groupOf([{}, { reads: true }], link(2))), 'deferred deferred')
+  assert.is(forwarding.run(groupOf([{}], link(1))), 'applied')
+  assert.is(forwarding.run(groupOf([{ growth: 100 }, { growth: 1 }], link(2))), 'applied deferred')
+  assert.is(forwarding.run(groupOf([{}], link(3))), 'deferred')
+  assert.is(forwarding.run(groupOf([{}], link(5, 4))), 'applied')
+  assert.is(forwarding.run(groupOf([{}], link(4))), 'deferred')
+})
+
+test('a client can send no link, and a link must come after what it abandons', () => {
+  for (const group of [encodeForwarded(link(1), 0), groupOf([{}], link(1))]) {
+    throws(() => prepareGroup(group, new MeteredMachine(), new FootprintBuilder()), 'malformed')
+  }
+  for (const group of [encodeForwarded(link(1, 1), 0), groupOf([{}], link(1, 1))]) {
+    assert.not.ok(areGroups(group, new GroupReader()))
+  }
+})
+
+test.run()
