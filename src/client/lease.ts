@@ -6,6 +6,7 @@ import type { Watch } from '../consensus/execution/watch.ts'
 import type { Runtime, Timer } from '../consensus/runtime.ts'
 import type { TransactionResponse } from '../store/calls.ts'
 import type { Transaction } from '../store/commands.ts'
+import type { ReadOptions } from './reads.ts'
 
 /**
  * A stopwatch that errs on the high side. The monotonic clock stops while some machines sleep, and the wall clock may
@@ -35,7 +36,7 @@ export function keyOf(kind: 'locks' | 'leaders' | 'limits', name: string): strin
 
 /** The part of the client that locks use. */
 export interface LeaseStore {
-  get(key: string): Promise<string | null>
+  get(key: string, options: ReadOptions): Promise<string | null>
   ttl(key: string): Promise<number | null>
   transaction(transaction: Transaction): Promise<TransactionResponse>
   watch(prefix: string): Watch

@@ -78,7 +78,7 @@ export class Waiter {
         throw this.#held
       }
       this.#ahead = textOf(results[0])
-      if (this.#ahead !== '') this.#renew()
+      if (this.#ahead !== '') this.#renewEntry()
       this.throwIfGivenUp()
       renewal = runtime.every(ttlMs / 3, () => this.#renew())
       if (waitMs !== undefined) limit = runtime.after(Math.max(waitMs - since.ms, 0), () => this.giveUp(this.#held))
@@ -130,17 +130,19 @@ export class Waiter {
     return { put: key, value, ttlMs: this.#options.ttlMs }
   }
 
-  /** Renews the queue entry. Failures are ignored, since the next renewal follows soon. */
+  /** Renews this waiter's keys. Failures are ignored, since the next renewal follows soon. */
   #renew(): void {
     const { store, keys, id } = this.#options
-    const ahead = this.#ahead
-    for (const [key, value] of [
-      [this.#mine, ahead],
-      [keys.last, id],
-    ] as const) {
-      const condition = key === this.#mine ? { key, present: true as const } : { key, equals: value }
-      store.transaction({ if: [condition], then: [this.#stay(key, value)] }).catch(() => {})
-    }
+    this.#renewEntry()
+    store.transaction({ if: [{ key: keys.last, equals: id }], then: [this.#stay(keys.last, id)] }).catch(() => {})
+  }
+
+  /** Renews the queue entry, and records the predecessor in it. */
+  #renewEntry(): void {
+    const key = this.#mine
+    this.#options.store
+      .transaction({ if: [{ key, present: true }], then: [this.#stay(key, this.#ahead)] })
+      .catch(() => {})
   }
 
   /** Leaves the queue. The successor then follows this waiter's predecessor. */
@@ -160,14 +162,18 @@ export class Waiter {
     void free(store, keys.holder, value)
   }
 
-  /** Waits until there is no such key, and resolves with the last value that was seen; empty for none. */
+  /**
+   * Waits until there is no such key, and resolves with the last value that was seen; empty for none. A handover passes
+   * through here, so nothing that can report the deletion waits for a quorum read.
+   */
   async #gone(key: string): Promise<string> {
     this.throwIfGivenUp()
     const { store } = this.#options
     const watch = store.watch(key)
     this.#watch = watch
-    const stopChecking = expireWhenDue(this.#options, key)
     const { length } = new TextEncoder().encode(key)
+    let stopChecking: (() => void) | undefined
+    let isGone = false
     let value = ''
     try {
       // No change is missed after the first batch. An empty batch arrives every few seconds.
@@ -178,32 +184,40 @@ export class Waiter {
           if (type === 'delete') return value
           value = utf8(valueBytes)
         }
-        const now = await store.get(key)
+        // This read sees the transaction that queued this waiter, so an entry ahead of it that is absent has left.
+        const now = await store.get(key, { consistency: 'min' })
         if (now === null) return value
-        value = now
+        value ||= now
+        // The replica that was read may lag behind the one that is watched, and lack a deletion from before the watch.
+        stopChecking ??= checkUntilGone(this.#options, key, () => {
+          isGone = true
+          watch.close()
+        })
       }
     } finally {
-      stopChecking()
+      stopChecking?.()
       watch.close()
     }
     this.throwIfGivenUp()
+    if (isGone) return value
     throw new CommandError(ErrorCode.closed, 'refused', 'the client is closed')
   }
 }
 
 /**
- * Reads the key's TTL when it is due to expire, which expires it immediately even if many other keys are due. Returns a
- * function that stops this.
+ * Reads the key's TTL from a quorum: now, and whenever the key is due to expire, which expires it immediately even if
+ * many other keys are due. Calls `onGone` if there is no such key. Returns a function that stops the checks.
  */
-function expireWhenDue({ store, runtime }: Claim, key: string): () => void {
+function checkUntilGone({ store, runtime }: Claim, key: string, onGone: () => void): () => void {
   let timer: Timer | undefined
   let isStopped = false
-  const checkExpiry = async () => {
+  const check = async () => {
     const leftMs = await store.ttl(key).catch(() => MIN_CHECK_MS)
-    if (leftMs === null || isStopped) return
-    timer = runtime.after(Math.min(Math.max(leftMs, MIN_CHECK_MS), MAX_TIMER_MS), checkExpiry)
+    if (isStopped) return
+    if (leftMs === null) return onGone()
+    timer = runtime.after(Math.min(Math.max(leftMs, MIN_CHECK_MS), MAX_TIMER_MS), check)
   }
-  void checkExpiry()
+  void check()
   return () => {
     isStopped = true
     timer?.cancel()

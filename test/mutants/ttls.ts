@@ -145,4 +145,14 @@ export const TTLS: readonly Mutant[] = [
     ],
     hunter: { by: 'test', file: 'client/locks.slow.test.ts' },
   },
+  {
+    name: 'a handover waits for quorum reads',
+    patches: [{ file: 'client/waiter.ts', from: "{ consistency: 'min' }", to: '{}' }],
+    hunter: { by: 'test', file: 'client/handover.test.ts' },
+  },
+  {
+    name: 'a waiter relies on a replica that lags behind its watch',
+    patches: [{ file: 'client/waiter.ts', from: 'return onGone()', to: 'return' }],
+    hunter: { by: 'test', file: 'client/handover.test.ts' },
+  },
 ]

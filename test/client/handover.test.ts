@@ -1,0 +1,108 @@
+import * as assert from 'uvu/assert'
+import { type Client, connect } from '../../src/client/index.ts'
+import type { LeaseStore } from '../../src/client/lease.ts'
+import { Leases } from '../../src/client/leases.ts'
+import type { ReadOptions } from '../../src/client/reads.ts'
+import type { Transaction } from '../../src/store/commands.ts'
+import { Replicas } from '../support/replicas.ts'
+import { serverSuite } from '../support/servers.ts'
+import { until } from '../support/until.ts'
+
+const test = serverSuite('the handover of a lock')
+
+/** No key is renewed or expires during a test. */
+const OPTIONS = { ttlMs: 600_000 }
+
+/**
+ * Counts the quorum round trips that a client has made in sequence: a request that starts after another one has
+ * returned is one round trip later. All stores of a test share `trips`.
+ */
+class CountingStore implements LeaseStore {
+  readonly #db: Client
+  readonly #trips: { done: number }
+  /** The keys that the client has begun to wait for. */
+  readonly awaited: string[] = []
+
+  constructor(db: Client, trips: { done: number }) {
+    this.#db = db
+    this.#trips = trips
+  }
+
+  get(key: string, options: ReadOptions) {
+    const read = this.#db.get(key, options)
+    return options.consistency === 'min' ? read : this.#counted(read)
+  }
+
+  transaction(transaction: Transaction) {
+    return this.#counted(this.#db.transaction(transaction))
+  }
+
+  /** Never responds, so a handover that needed this read would hang. */
+  ttl(key: string) {
+    this.awaited.push(key)
+    return new Promise<null>(() => {})
+  }
+
+  watch(prefix: string) {
+    return this.#db.watch(prefix)
+  }
+
+  async #counted<T>(request: Promise<T>): Promise<T> {
+    const before = this.#trips.done
+    const response = await request
+    this.#trips.done = Math.max(this.#trips.done, before + 1)
+    return response
+  }
+}
+
+test('each handover in a queue takes two quorum round trips: the release and the acquisition', async () => {
+  const replicas = await Replicas.open()
+  const dbs = await Promise.all([0, 1, 2, 0].map((id) => connect(replicas.url(id))))
+  const [first, ...others] = dbs as [Client, ...Client[]]
+  const trips = { done: 0 }
+  const holder = await new Leases(new CountingStore(first, trips)).lock('x', OPTIONS)
+  const tokens: Promise<number>[] = []
+  let tripsAtLast = 0
+  for (const db of others) {
+    const store = new CountingStore(db, trips)
+    tokens.push(
+      new Leases(store).lock('x', OPTIONS).then(async (lease) => {
+        tripsAtLast = trips.done
+        await lease.release()
+        return lease.token
+      }),
+    )
+    await until(() => store.awaited.length > 0, 'the client to wait')
+    // This write follows the client's requests, so none of them is in flight afterwards.
+    await db.put('barrier', '')
+  }
+  const before = trips.done
+  await holder.release()
+  assert.equal(await Promise.all(tokens), [2, 3, 4])
+  assert.ok(tripsAtLast - before <= 2 * others.length, `${tripsAtLast - before} round trips`)
+  await Promise.all(dbs.map((db) => db.close()))
+  await replicas.close()
+})
+
+test('a waiter finds a release that precedes its watch, even if it reads from a lagging replica', async () => {
+  const replicas = await Replicas.open({ count: 1 })
+  const db = await connect(replicas.urls)
+  const holder = await db.lock('x', OPTIONS)
+  const lagging: LeaseStore = {
+    get: async () => 'the former holder',
+    ttl: (key) => db.ttl(key),
+    watch: (prefix) => db.watch(prefix),
+    async transaction(transaction) {
+      const response = await db.transaction(transaction)
+      await holder.release()
+      return response
+    },
+  }
+  const next = await new Leases(lagging).lock('x', { ...OPTIONS, waitMs: 20_000 })
+  assert.is(next.token, 2)
+  await next.release()
+  await db.close()
+  await replicas.close()
+})
+
+test.run()
