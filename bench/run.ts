@@ -10,7 +10,19 @@ import { parseArgs } from 'node:util'
 import { partFlags } from './part.ts'
 
 /** The parts of the report, in order. The others are standalone measurements, which run only by name. */
-const REPORTED = ['engine', 'codec', 'storage', 'core', 'cluster', 'rates', 'failure', 'peers', 'redis', 'wan']
+const REPORTED = [
+  'engine',
+  'codec',
+  'storage',
+  'core',
+  'cluster',
+  'rates',
+  'failure',
+  'peers',
+  'redis',
+  'wan',
+  'regions',
+]
 
 const { values, positionals: words } = parseArgs({ allowPositionals: true, options: partFlags })
 const flags = Object.keys(partFlags).filter((name) => values[name as keyof typeof partFlags])

@@ -60,6 +60,12 @@ const expected: Readonly<Record<string, Readonly<Record<string, readonly string[
   ...(canBuildLoad() && {
     rates: { rates: ['system', 'replicas', 'load', 'writesPerSecond', 'p50Ms', 'p99Ms'] },
   }),
+  ...(process.platform === 'linux' && {
+    regions: {
+      latencies: ['system', 'keys', 'site', 'floorMs', 'writes', 'p50Ms', 'p99Ms'],
+      pauses: ['system', 'frozen', 'times', 'pauseMs', 'failed'],
+    },
+  }),
   failure: {
     gaps: ['scenario', 'times', 'medianMs', 'longestMs', 'cpuMicrosPerCommand', 'fastPathRatio'],
     events: ['scenario', 'seconds', 'event'],
