@@ -371,6 +371,7 @@ export const plan = {
       'mean',
     ),
     flushMs: decimal('MS', 'latency of a durable disk write; 0 for --durability memory', [0, 100], 0.5),
+    forwarding: toggle('assume that replicas forward the writes of a contended key to one member', true),
     json: toggle('print one JSON object instead of text'),
   },
   notes: [

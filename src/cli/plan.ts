@@ -19,7 +19,7 @@ export async function runPlan(given: ParsedInput<typeof plan.flags>): Promise<nu
 }
 
 async function resultOf({ settings, positionals: [cloud], origins }: ParsedInput<typeof plan.flags>) {
-  const { by, flushMs, replicas } = settings
+  const { by, flushMs, forwarding, replicas } = settings
   const written = (name: keyof typeof plan.flags) => origins.get(name)?.written
   if (cloud !== undefined && settings.regions !== undefined)
     throw configurationError(`${cloud} and ${written('regions')} are mutually exclusive`)
@@ -38,10 +38,10 @@ async function resultOf({ settings, positionals: [cloud], origins }: ParsedInput
   const usual = table.regions.length < 5 ? [3] : [3, 5]
   const plans = []
   for (const chosen of sites.length > 0 ? [sites] : replicas === undefined ? usual : [replicas]) {
-    plans.push(await planOf(chosen, { table, clients, by, flushMs }))
+    plans.push(await planOf(chosen, { table, clients, by, flushMs, forwarding }))
   }
   // Per-client arrays in the plans follow the order of `clients`.
-  return { by, flushMs, clients: clients.map((client) => table.regions[client] as string), plans }
+  return { by, flushMs, forwarding, clients: clients.map((client) => table.regions[client] as string), plans }
 }
 
 function tableOf(cloud: string | undefined): RegionTable {
@@ -78,7 +78,7 @@ function adviceOf({ sites, mayFail, mean, worst, medians, clients, leaders }: Si
   ]
 }
 
-function writesOf({ clients }: SitePlan): string[] {
+function writesOf({ clients, forwardsTo }: SitePlan): string[] {
   return [
     'Median write latency in ms, by the share of writes that conflict on one key:',
     ...aligned([
@@ -89,6 +89,7 @@ function writesOf({ clients }: SitePlan): string[] {
         ...writes.map(({ acknowledged }) => ms(acknowledged.median)),
       ]),
     ]),
+    ...(forwardsTo === null ? [] : [`While that key is contended, its writes are forwarded to ${forwardsTo}.`]),
   ]
 }
 

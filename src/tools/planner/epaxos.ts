@@ -2,7 +2,7 @@ import type { Engine } from '../../consensus/engine/engine.ts'
 import { Core } from '../../consensus/protocol/core.ts'
 import type { Effects } from '../../consensus/protocol/effects.ts'
 import { initialMembership, type Membership } from '../../consensus/protocol/membership.ts'
-import { CommandKind, type Message } from '../../consensus/protocol/messages.ts'
+import { type Batch, CommandKind, type Message } from '../../consensus/protocol/messages.ts'
 import { DEFAULT_TIMING, type Timing } from '../../consensus/protocol/timing.ts'
 import type { Protocol, World, Write } from './world.ts'
 
@@ -54,6 +54,10 @@ class Replica {
   readonly #core: Core
   /** Pending writes by slot. */
   readonly #writes = new Map<number, Write>()
+  /** The records of each journal value, by its number. */
+  readonly #journal = new Map<number, Effects['records']>()
+  /** The time of the last turn that was scheduled for a brief wait. */
+  #briefMs = 0
 
   constructor(options: ReplicaOptions) {
     const { world, members, site, engine, timing = DEFAULT_TIMING, isThrifty } = options
@@ -67,8 +71,14 @@ class Replica {
       isThrifty,
       random: world.random,
       start: 1 + site,
-      readBatch: null,
+      // With a journal, a fast commit without a wide quorum waits for its commit record (protocol.md §9).
+      readBatch: world.flushMs === 0 ? null : (number, index) => this.#readBatch(number, index),
     })
+  }
+
+  #readBatch(number: number, index: number): Batch | null {
+    const record = this.#journal.get(number)?.[index]
+    return record !== undefined && 'batch' in record ? record.batch : null
   }
 
   start(peers: readonly number[]): void {
@@ -101,19 +111,21 @@ class Replica {
 
   #turn(): void {
     while (this.#handle(this.#core.take()));
+    const { world } = this.#options
+    const { briefMs } = this.#core
+    // The wait for a wide quorum ends before the next regular turn. Without a journal there is no such wait.
+    if (world.flushMs === 0 || briefMs <= world.nowMs || briefMs === this.#briefMs) return
+    this.#briefMs = briefMs
+    world.after(briefMs - world.nowMs, () => {
+      this.#core.tick(Math.max(world.nowMs, briefMs))
+      this.#turn()
+    })
   }
 
   /** Handles the effects of the core, as a node's driver does. Returns whether there may be more. */
   #handle({ records, number, messages, commits, rejected }: Effects): boolean {
-    const { world, site, send } = this.#options
-    if (records.length > 0) {
-      const durable = () => {
-        this.#core.durable(number)
-        if (world.flushMs > 0) this.#turn()
-      }
-      if (world.flushMs === 0) durable()
-      else world.after(world.flushMs, durable)
-    }
+    const { site, send } = this.#options
+    if (records.length > 0) this.#append(records, number)
     for (const { to, message } of messages) send(site, to, message)
     for (const { slot } of rejected) this.#proposeAgain(slot)
     for (const { row, slot, command, deps } of commits) {
@@ -121,6 +133,17 @@ class Replica {
       if (row === site && command !== CommandKind.noop) this.#writes.get(slot)?.committed()
     }
     return records.length + commits.length + rejected.length + this.#execute() > 0
+  }
+
+  #append(records: Effects['records'], number: number): void {
+    const { world, site } = this.#options
+    if (world.flushMs === 0) return this.#core.durable(number)
+    this.#journal.set(number, records)
+    world.flush(site, () => {
+      this.#core.tick(world.nowMs)
+      this.#core.durable(number)
+      this.#turn()
+    })
   }
 
   #execute(): number {

@@ -11,6 +11,9 @@ const MEASURED_TRIPS = 12
 const WARM_UP_MS = 600
 const MEASURED_MS = 1500
 
+/** The key that all conflicting writes share. */
+export const CONTENDED_KEY = 0
+
 /** A client location: the replica that it uses, and the round-trip time to it. */
 export interface ClientLocation {
   readonly site: number
@@ -40,7 +43,7 @@ export function measure(world: World, protocol: Protocol, { locations, clients, 
     const note = (what: 'committed' | 'acknowledged') => {
       if (world.nowMs >= beginMs) samples[location]?.[what].push(world.nowMs + roundTripToSiteMs / 2 - sentMs)
     }
-    const key = 100 * world.random() < conflicts ? 0 : ++keys
+    const key = 100 * world.random() < conflicts ? CONTENDED_KEY : ++keys
     const executed = () => {
       note('acknowledged')
       world.after(roundTripToSiteMs / 2 + PAUSE_MS * world.random(), () => write(location))

@@ -13,7 +13,7 @@ export function multiPaxos(world: World): Protocol {
       write.executed()
     }
     for (let site = 0; site < world.sites; site++) {
-      world.send(leader, site, () => world.after(world.flushMs, () => world.send(site, leader, vote)))
+      world.send(leader, site, () => world.flush(site, () => world.send(site, leader, vote)))
     }
   }
   return { write }
@@ -64,12 +64,13 @@ class Replica {
   }
 
   #accept(from: number, slot: number): void {
-    const { sites, flushMs } = this.#world
+    const { sites } = this.#world
     this.#used.set(slot, false)
     this.#announced[from] = slot + 1
     while (this.#next < slot) this.#next += sites
     const next = this.#next
-    this.#world.after(flushMs, () => this.#toAll(this.#site, (replica) => replica.#onAccepted(this.#site, next, slot)))
+    const announce = () => this.#toAll(this.#site, (replica) => replica.#onAccepted(this.#site, next, slot))
+    this.#world.flush(this.#site, announce)
   }
 
   /** Handles a site's acceptance of the slot; it has used or skipped its own slots before `next`. */

@@ -1,10 +1,10 @@
 import { loadEngine } from '../../consensus/engine/load.ts'
 import { quorums } from '../../consensus/protocol/quorums.ts'
 import { Epaxos } from './epaxos.ts'
-import { type Latencies, type Load, measure } from './load.ts'
+import { forwarding, forwardingTarget } from './forwarding.ts'
+import { CONTENDED_KEY, type Latencies, type Load, measure } from './load.ts'
 import { mencius, multiPaxos } from './other-protocols.ts'
-import type { RegionTable } from './regions.ts'
-import { bestSites, type Criterion, judge, lowerBounds } from './sites.ts'
+import { bestSites, type Criterion, type Environment, judge, lowerBounds } from './sites.ts'
 import { type Protocol, World } from './world.ts'
 
 /** Percentages of writes that conflict. */
@@ -16,12 +16,10 @@ const IN_FLIGHT = 30
 /** The number of alternative placements that are listed. */
 const OTHERS = 3
 
-export interface PlanOptions {
-  readonly table: RegionTable
-  /** Where clients are: positions in the table. */
-  readonly clients: readonly number[]
+export interface PlanOptions extends Environment {
   readonly by: Criterion
-  readonly flushMs: number
+  /** Whether replicas forward the writes of a contended key. Default true. */
+  readonly forwarding?: boolean
 }
 
 /** All times are client-observed, in ms. Writes are acknowledged after execution. */
@@ -40,9 +38,12 @@ export async function planOf(chosen: readonly number[] | number, options: PlanOp
   const nameOf = (position: number) => table.regions[position] as string
   const here = clusterAt(sites, options)
   const nearest = here.nearest()
+  const target = options.forwarding === false ? null : forwardingTarget(here.newWorld(), nearest)
+  const contended = (world: World) =>
+    target === null ? epaxos(world) : forwarding(world, epaxos(world), CONTENDED_KEY, target)
   const runs = CONFLICTS.map((conflicts) => {
     const many = Math.max(1, Math.floor(IN_FLIGHT / clients.length))
-    return here.run(epaxos, nearest, { clients: conflicts === 0 ? 1 : many, conflicts })
+    return here.run(contended, nearest, { clients: conflicts === 0 ? 1 : many, conflicts })
   })
   const leaders = sites.map((site, leader) => {
     const all = clients.map(() => leader)
@@ -52,6 +53,8 @@ export async function planOf(chosen: readonly number[] | number, options: PlanOp
     sites: sites.map(nameOf),
     mayFail: quorums(sites.length).crashes,
     ...summaryOf(runs[0] as Latencies[]),
+    /** The region that proposes the writes of a contended key; null if they are not forwarded. */
+    forwardsTo: target === null ? null : nameOf(sites[target] as number),
     /** Each client, with its fastest replica and its write latencies by {@link CONFLICTS}. */
     clients: clients.map((client, i) => ({
       region: nameOf(client),
@@ -76,13 +79,15 @@ export async function planOf(chosen: readonly number[] | number, options: PlanOp
 }
 
 /** Replicas at these positions of the table, and the clients. */
-function clusterAt(sites: readonly number[], { table, clients, flushMs }: PlanOptions) {
+function clusterAt(sites: readonly number[], environment: Environment) {
+  const { table, clients, flushMs } = environment
   const tripMs = (from: number, to: number) => table.roundTripMs[from]?.[to] as number
+  const newWorld = () => new World({ flushMs, roundTripMs: sites.map((from) => sites.map((to) => tripMs(from, to))) })
   /** The fastest replica for each client. */
-  const nearest = (down: number | null = null) => lowerBounds(table, sites, clients, down).map(({ site }) => site)
+  const nearest = (down: number | null = null) => lowerBounds(environment, sites, down).map(({ site }) => site)
   /** Runs a load in which each client writes to its entry of `replicas`. */
   const run = (make: (world: World) => Protocol, replicas: readonly number[], load: Omit<Load, 'locations'>) => {
-    const world = new World({ flushMs, roundTripMs: sites.map((from) => sites.map((to) => tripMs(from, to))) })
+    const world = newWorld()
     const roundTripToSiteMs = (site: number, client: number) => tripMs(clients[client] as number, sites[site] as number)
     return measure(world, make(world), {
       ...load,
@@ -93,7 +98,7 @@ function clusterAt(sites: readonly number[], { table, clients, flushMs }: PlanOp
   const summarize = (make: (world: World) => Protocol, replicas: readonly number[]) => {
     return summaryOf(run(make, replicas, { clients: 1, conflicts: 0 }))
   }
-  return { nearest, run, summarize }
+  return { newWorld, nearest, run, summarize }
 }
 
 /** The median time of a write without conflicts: of each client, and over all of them. */

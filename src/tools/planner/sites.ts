@@ -8,22 +8,32 @@ export type Criterion = 'mean' | 'worst'
 /** Placements within this factor are tied, and are ranked by their latency with one replica down. */
 const EQUAL = 1.01
 
+/** The network, the clients and the disks that replicas are placed for. */
+export interface Environment {
+  readonly table: RegionTable
+  /** Where clients are: positions in the table. */
+  readonly clients: readonly number[]
+  /** The latency of a durable disk write; 0 for durability `memory`. */
+  readonly flushMs: number
+}
+
 /**
  * The lower bound on each client's latency: one round trip to a replica, plus one from there to the nearest fast quorum
- * of running replicas (protocol.md §1). Sites and clients are positions in the table; the result identifies the fastest
- * replica by its index in `sites`.
+ * of running replicas (protocol.md §1) and two disk writes, or to the nearest wide quorum and one disk write (§9).
+ * Sites and clients are positions in the table; the result identifies the fastest replica by its index in `sites`.
  */
 export function lowerBounds(
-  { roundTripMs }: RegionTable,
+  { table: { roundTripMs }, clients, flushMs }: Environment,
   sites: readonly number[],
-  clients: readonly number[],
   down: number | null = null,
 ) {
-  const others = quorums(sites.length).fast - 2
+  const { fast, wide } = quorums(sites.length)
   const quorumMs = sites.map((site, i) => {
     if (i === down) return Number.POSITIVE_INFINITY
     const trips = sites.flatMap((to, j) => (j === i || j === down ? [] : [roundTripMs[site]?.[to] as number]))
-    return trips.sort((a, b) => a - b)[others] as number
+    trips.sort((a, b) => a - b)
+    const tripMs = (quorum: number) => trips[quorum - 2] ?? Number.POSITIVE_INFINITY
+    return Math.min(tripMs(fast) + 2 * flushMs, tripMs(wide) + flushMs)
   })
   return clients.map((client) => {
     const totals = sites.map((site, i) => (roundTripMs[client]?.[site] as number) + (quorumMs[i] as number))
@@ -37,10 +47,7 @@ export function judge(by: Criterion, latencies: readonly number[]): number {
   return latencies.reduce((sum, ms) => sum + ms, 0) / latencies.length
 }
 
-interface Search {
-  readonly table: RegionTable
-  /** Positions in the table. */
-  readonly clients: readonly number[]
+interface Search extends Environment {
   readonly replicas: number
   readonly by: Criterion
 }
@@ -50,14 +57,15 @@ interface Search {
  * makes the single move that helps most. Throws an `EpaxosError` with code `configuration` if the table has too few
  * regions.
  */
-export function bestSites({ table, clients, replicas, by }: Search, count: number): number[][] {
+export function bestSites(search: Search, count: number): number[][] {
+  const { table, replicas, by } = search
   const { length } = table.regions
   if (length < replicas) {
     const why = `${replicas} replicas need ${replicas} regions, but the table has ${length}`
     throw new EpaxosError(ErrorCode.configuration, why)
   }
   const costOf = (sites: readonly number[], down: number | null = null) => {
-    const latencies = lowerBounds(table, sites, clients, down).map(({ ms }) => ms)
+    const latencies = lowerBounds(search, sites, down).map(({ ms }) => ms)
     // The mean breaks ties, so that the search progresses while the worst latency is unchanged.
     return judge(by, latencies) + judge('mean', latencies) / 1000
   }

@@ -61,29 +61,51 @@ export class VirtualTime {
 
 /** Sites on virtual time; only links and disks add delay. */
 export class World extends VirtualTime {
-  /** The latency of a durable disk write. */
+  /** The latency of a durable disk write; 0 for durability `memory`. */
   readonly flushMs: number
-  readonly #roundTripMs: readonly (readonly number[])[]
+  readonly roundTripMs: readonly (readonly number[])[]
+  /** By site, while its disk is writing: the callbacks that wait for its next write. */
+  readonly #queued = new Map<number, (() => void)[]>()
 
   /** @param roundTripMs between the sites, there and back, in ms: by the position of each */
   constructor({ roundTripMs, flushMs }: { roundTripMs: readonly (readonly number[])[]; flushMs: number }) {
     super()
-    this.#roundTripMs = roundTripMs
+    this.roundTripMs = roundTripMs
     this.flushMs = flushMs
   }
 
   get sites(): number {
-    return this.#roundTripMs.length
+    return this.roundTripMs.length
   }
 
   /** The longest round trip. */
   get longestMs(): number {
-    return Math.max(...this.#roundTripMs.flat())
+    return Math.max(...this.roundTripMs.flat())
   }
 
   /** Calls `arrives` after the one-way delay between the sites, which is 0 within a site. */
   send(from: number, to: number, arrives: () => void): void {
-    this.after(from === to ? 0 : (this.#roundTripMs[from]?.[to] as number) / 2, arrives)
+    this.after(from === to ? 0 : (this.roundTripMs[from]?.[to] as number) / 2, arrives)
+  }
+
+  /**
+   * Calls `durable` after a write to the site's disk. As in the journal, one write runs at a time, and everything that
+   * arrives meanwhile shares the next one.
+   */
+  flush(site: number, durable: () => void): void {
+    const queued = this.#queued.get(site)
+    if (queued === undefined) this.#writeGroup(site, [durable])
+    else queued.push(durable)
+  }
+
+  #writeGroup(site: number, group: readonly (() => void)[]): void {
+    const next: (() => void)[] = []
+    this.#queued.set(site, next)
+    this.after(this.flushMs, () => {
+      if (next.length > 0) this.#writeGroup(site, next)
+      else this.#queued.delete(site)
+      for (const durable of group) durable()
+    })
   }
 }
 

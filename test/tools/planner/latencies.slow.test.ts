@@ -59,7 +59,7 @@ test('the simulation agrees with the formula of the search, also while a replica
   const sites = someSites(table, 5, new Random(1))
   const plan = await planOf(sites, { table, clients, by: 'mean', flushMs: 0 })
   const isNear = (medians: readonly number[], down: number | null) => {
-    for (const [i, { ms }] of lowerBounds(table, sites, clients, down).entries()) {
+    for (const [i, { ms }] of lowerBounds({ table, clients, flushMs: 0 }, sites, down).entries()) {
       assert.ok(Math.abs((medians[i] as number) - ms) <= 0.1, `${table.regions[i]}, ${down} down: ${medians[i]}, ${ms}`)
     }
   }

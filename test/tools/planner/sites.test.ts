@@ -38,7 +38,7 @@ for (const [by, judge] of [
     for (let i = 0; i < 20; i++) {
       const table = randomTable(random, REGIONS)
       const clients = [0, 3, 4, 8, 11].slice(0, 1 + random.below(5))
-      const [best] = bestSites({ table, clients, replicas: 5, by }, 3)
+      const [best] = bestSites({ table, clients, replicas: 5, by, flushMs: 0 }, 3)
       const min = Math.min(...choicesOfFive(REGIONS).map((sites) => judge(timesOf(table, sites, clients))))
       const found = judge(timesOf(table, best as number[], clients))
       assert.ok(found <= 1.01 * min + 1e-9, `${found} and ${min}`)
@@ -54,7 +54,7 @@ test('of equal choices, the one that is best while a replica is down comes first
     [30, 30, 200, 0],
   ]
   const table = regionTable({ regions: ['a', 'b', 'far', 'near'], roundTripMs })
-  assert.equal(bestSites({ table, clients: [0, 1], replicas: 3, by: 'mean' }, 2), [
+  assert.equal(bestSites({ table, clients: [0, 1], replicas: 3, by: 'mean', flushMs: 0 }, 2), [
     [0, 1, 3],
     [0, 1, 2],
   ])
@@ -102,7 +102,8 @@ test('an unknown region is refused with the nearest names, and one that is named
 })
 
 test('a table with too few regions is refused', () => {
-  const search = () => bestSites({ table: randomTable(new Random(1), 4), clients: [0], replicas: 5, by: 'mean' }, 1)
+  const search = () =>
+    bestSites({ table: randomTable(new Random(1), 4), clients: [0], replicas: 5, by: 'mean', flushMs: 0 }, 1)
   throws(search, ['configuration', /^5 replicas need 5 regions, but the table has 4$/])
 })
 

@@ -154,6 +154,7 @@ export const ONE_SYNC: Chapter = {
         world,
       ) => results(world) === 'done' && world.nowMs === 2 * LINK_MS + DISK_MS,
       [`Three sequential writes (proposer, peers, commit record) would take ${2 * LINK_MS + 3 * DISK_MS} ms.`]: null,
+      'If one peer were down or far away, as across regions, replica 0 would also wait for its commit record.': null,
     }),
     beat(
       (script) => {
