@@ -153,10 +153,12 @@ export function retire(x: Instance): void {
   if (!(x.flags & (EVERYTHING | READS))) return
   if (x.flags & EVERYTHING) remove(barriersCell(x.row), x)
   const details = x.details
-  for (let i: u32 = 0; i < details.keyCount; ++i) {
+  // The read keys come last. Many instances write many keys and read one namespace, so the written ones are not loaded.
+  let first = details.keyCount
+  while (first && !(<usize>load<u32>(details.keys + (<usize>(first - 1) << 2)) & WRITES)) --first
+  for (let i = first; i < details.keyCount; ++i) {
     loadKeysAt(x, i)
-    const reference = <usize>load<u32>(details.keys + (<usize>i << 2))
-    if (!(reference & WRITES)) unlist(reference, x, false)
+    unlist(<usize>load<u32>(details.keys + (<usize>i << 2)), x, false)
   }
 }
 
