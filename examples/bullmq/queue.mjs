@@ -29,7 +29,7 @@ async function runQueue(replicas) {
   // Every replica also acts as a Redis Sentinel and names itself as the master, so clients fail over by themselves.
   const sentinels = replicas.map(({ host, port }) => ({ host, port }))
   const connection = { name: 'mymaster', sentinels, maxRetriesPerRequest: null }
-  // With a hash tag as the prefix, the scripts of this queue do not delay commands on other keys.
+  // With a prefix of its own, the scripts of this queue do not delay commands on other keys.
   const options = { connection, prefix: '{mail}' }
 
   const queue = new Queue('mail', options).on('error', () => {})

@@ -15,6 +15,9 @@ import type { Table } from './table.ts'
  * - transaction or sequence: `u8 succeeded`, and `u32 size, result` per operation
  *
  * A failed transaction has a `u16` payload instead: the index of the failed operation in its branch.
+ *
+ * A result with the outcome `undeclared` ends with the namespaces that the script lacked, or with none if it needs all
+ * keys (`missingScope` in script-command.ts).
  */
 export const ResultOutcome = {
   done: 0,

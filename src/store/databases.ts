@@ -1,7 +1,8 @@
+import { DATABASE_MARK } from '../consensus/engine/footprint.ts'
 import { isReserved } from './reserved-keys.ts'
 
 /** Keys of the databases 1 to 15 start with this byte and the database number. */
-const MARK = 0xff
+const MARK = DATABASE_MARK
 
 export const DATABASES = 16
 

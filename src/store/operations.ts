@@ -27,7 +27,7 @@ import {
   TtlKind,
 } from './commands.ts'
 import { type DataKeys, readDataKeys } from './redis/decoding.ts'
-import { isReserved, RESERVED_PREFIXES, reservedPrefixOf } from './reserved-keys.ts'
+import { isReserved, RESERVED_FIRST_BYTE, RESERVED_PREFIXES, reservedPrefixOf } from './reserved-keys.ts'
 import { declaredKeys, readScript, type SentScript, TextForm } from './script-command.ts'
 import { add, increment, readStep } from './strings.ts'
 import type { Table } from './table.ts'
@@ -260,8 +260,12 @@ function checkItem(bytes: Uint8Array, start: number, end: number, keys: Footprin
     keys?.write(USERS_KEY)
   } else if (code === Code.script) checkScript(readScript(bytes, keyEnd, end), keys)
   else if (code === Code.data) checkDataCommand(readDataKeys(bytes, keyStart, keyEnd, end), keys)
-  else if (known.reads) keys?.read(bytes, keyStart, keyEnd)
-  else keys?.write(bytes, keyStart, keyEnd)
+  else {
+    // No script can access a reserved key, so locks need not wait for scripts.
+    const hasNamespace = bytes[keyStart] !== RESERVED_FIRST_BYTE || !isReserved(bytes, keyStart, keyEnd)
+    if (known.reads) keys?.read(bytes, keyStart, keyEnd, hasNamespace)
+    else keys?.write(bytes, keyStart, keyEnd, hasNamespace)
+  }
   const floorKey = code === Code.increment ? reservedPrefixOf(bytes, keyStart, keyEnd) : null
   if (floorKey !== null) keys?.read(floorKey)
 }
@@ -276,14 +280,14 @@ function checkDataCommand(command: DataKeys | null, footprint: FootprintBuilder 
   for (let at = 0; at < keys.length; at++) {
     const key = keys[at] as Uint8Array
     if (isReserved(key)) throw reserved()
-    if (row.keys.isWritten(at, keys.length)) footprint?.write(key)
-    else footprint?.read(key)
+    if (row.keys.isWritten(at, keys.length)) footprint?.write(key, 0, key.length, true)
+    else footprint?.read(key, 0, key.length, true)
   }
 }
 
 /**
- * A script counts as writing all its keys; a script without keys writes a key derived from its seed. This includes
- * read-only scripts: they may have to be resent, and then the commands pipelined after them must wait.
+ * A script counts as writing all its keys and namespaces; a script without keys writes a key derived from its seed.
+ * This includes read-only scripts: they may have to be resent, and then the commands pipelined after them must wait.
  */
 function checkScript(script: SentScript | null, keys: FootprintBuilder | null): void {
   if (script === null) throw bad('malformed payload')
@@ -294,7 +298,8 @@ function checkScript(script: SentScript | null, keys: FootprintBuilder | null): 
   else if (script.form === TextForm.name) keys.read(SCRIPTS_KEY)
   if (script.isWide) keys.everything()
   else if (declared.length === 0) keys.write(Buffer.from(String(script.seed)))
-  else for (const key of declared) keys.write(key)
+  else for (const key of declared) keys.write(key, 0, key.length, true)
+  for (const namespace of script.namespaces) keys.writeNamespace(namespace)
   if (script.isReadOnly) keys.unchanging += keys.writes - writes
 }
 

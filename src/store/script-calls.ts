@@ -1,4 +1,4 @@
-import { hashed, hashOrder } from '../consensus/engine/footprint.ts'
+import { hashed, hashOrder, type KeyHash, namespaceOf } from '../consensus/engine/footprint.ts'
 import { runCommand } from './collections/apply.ts'
 import { ResultOutcome } from './command-results.ts'
 import { MAX_KEY_BYTES } from './commands.ts'
@@ -6,7 +6,7 @@ import { mayAccess } from './permission.ts'
 import { type Arguments, ReplyError } from './redis/arguments.ts'
 import type { BoundArguments } from './redis/key-specs.ts'
 import { type Row, timeoutOf } from './redis/row.ts'
-import { declaredKeys, type SentScript } from './script-command.ts'
+import { addNamespace, declaredKeys, MAX_NAMESPACES, type SentScript } from './script-command.ts'
 import type { Table } from './table.ts'
 
 export const READ_ONLY = 'ERR Write commands are not allowed from read-only scripts.'
@@ -16,28 +16,31 @@ const NO_ACCESS =
 /** Unwinds a script that cannot run as it was sent. It is rolled back, and its client sends it again. */
 export class ScriptRefused extends Error {
   readonly outcome: typeof ResultOutcome.undeclared | typeof ResultOutcome.noTime
+  /** For `undeclared`: the namespaces that the script lacks; empty if it needs all keys. */
+  readonly missing: readonly KeyHash[]
 
-  constructor(outcome: ScriptRefused['outcome']) {
+  constructor(outcome: ScriptRefused['outcome'], missing: readonly KeyHash[] = []) {
     super('the script needs an undeclared key, or the agreed time')
     this.outcome = outcome
+    this.missing = missing
   }
 }
 
-/** Runs the data commands of one script, by calling their handlers within the script's keys and roles. */
+/** Runs the data commands of one script, by calling their handlers within the script's keys, namespaces and roles. */
 export class ScriptCalls {
   /** The selected database. */
   database: number
   readonly #table: Table
   readonly #script: SentScript
-  /** The two words of the hashes by which the replicas order the declared keys; null if the script may access any. */
-  readonly #declared: Map<number, number> | null
+  /** Null if the script may access any key. */
+  readonly #footprint: ScriptFootprint | null
   #count = 0
 
   constructor(table: Table, script: SentScript) {
     this.database = script.database
     this.#table = table
     this.#script = script
-    this.#declared = script.isWide ? null : hashesOf(declaredKeys(script))
+    this.#footprint = script.isWide ? null : new ScriptFootprint(script)
   }
 
   /** The time of the script in ms since 1970. Throws a {@link ScriptRefused} if it has none. */
@@ -61,7 +64,7 @@ export class ScriptCalls {
     checkKeys(bound)
     if (row.blocks !== null && row.blocks.type !== 'stream') timeoutOf(call, row.blocks.timeoutAt)
     if (!this.#isAuthorized(row, bound)) throw new ReplyError(NO_ACCESS)
-    if (!this.#isDeclared(bound)) throw new ScriptRefused(ResultOutcome.undeclared)
+    this.#footprint?.check(bound)
     // The replica increments the first word for its next commands, so the script increments the other one.
     const seed = [(ownSeed[1] + ++this.#count) >>> 0, ownSeed[0]] as const
     const { keys, args, isWide } = bound
@@ -81,27 +84,48 @@ export class ScriptCalls {
     const { roles } = this.#script
     return roles === null || row.isFiltered || mayAccess(roles, row, bound)
   }
+}
 
-  #isDeclared({ keys, isWide }: BoundArguments): boolean {
-    const declared = this.#declared
-    if (declared === null) return true
-    if (isWide) return false
-    for (const key of keys) {
-      hashOrder(key)
-      if (declared.get(hashed.lo | 0) !== (hashed.hi | 0)) return false
+/**
+ * The hashes that a script writes and reads in its footprint, each as a map from the lower lane to the higher one. If
+ * two share the lower lane, one is missing here. That is safe: in the end, the script is retried with all keys.
+ */
+class ScriptFootprint {
+  readonly #written = new Map<number, number>()
+  readonly #read = new Map<number, number>()
+
+  constructor(script: SentScript) {
+    for (const key of declaredKeys(script)) {
+      const hasTag = hashOrder(key)
+      add(this.#written, hashed)
+      if (!hasTag) add(this.#read, namespaceOf(key))
     }
-    return true
+    for (const namespace of script.namespaces) add(this.#written, namespace)
+  }
+
+  /** Throws a {@link ScriptRefused} unless the script interferes with every other command that accesses these keys. */
+  check({ keys, isWide }: BoundArguments): void {
+    if (isWide) throw new ScriptRefused(ResultOutcome.undeclared)
+    const missing: KeyHash[] = []
+    for (const key of keys) {
+      const namespace = namespaceOf(key)
+      if (has(this.#written, namespace)) continue
+      // The hash of the key is not sufficient: `a` has that of `{a}b`, but belongs to another namespace.
+      hashOrder(key)
+      if (has(this.#written, hashed) && has(this.#read, namespace)) continue
+      addNamespace(missing, namespace)
+      if (missing.length > MAX_NAMESPACES) throw new ScriptRefused(ResultOutcome.undeclared)
+    }
+    if (missing.length > 0) throw new ScriptRefused(ResultOutcome.undeclared, missing)
   }
 }
 
-/** If two keys share the low word, one counts as undeclared. That is safe: the script runs again with all keys. */
-function hashesOf(keys: readonly Uint8Array[]): Map<number, number> {
-  const hashes = new Map<number, number>()
-  for (const key of keys) {
-    hashOrder(key)
-    hashes.set(hashed.lo | 0, hashed.hi | 0)
-  }
-  return hashes
+function add(hashes: Map<number, number>, { lo, hi }: KeyHash): void {
+  hashes.set(lo | 0, hi | 0)
+}
+
+function has(hashes: Map<number, number>, { lo, hi }: KeyHash): boolean {
+  return hashes.get(lo | 0) === (hi | 0)
 }
 
 /** Enforces the limit that the encoding of a command enforces outside scripts. */

@@ -1,9 +1,9 @@
 import { readU16 } from '../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
 import { ResultOutcome, writeOutcome } from './command-results.ts'
-import { ITEM_HEADER_BYTES } from './commands.ts'
+import { EMPTY, ITEM_HEADER_BYTES } from './commands.ts'
 import { ScriptCalls, ScriptRefused } from './script-calls.ts'
-import { readScript, type SentScript, TextForm } from './script-command.ts'
+import { encodeNamespaces, readScript, type SentScript, TextForm } from './script-command.ts'
 import type { ScriptTexts } from './script-texts.ts'
 import type { Table } from './table.ts'
 
@@ -55,8 +55,20 @@ export function applyScript(
     return ResultOutcome.done
   } catch (error) {
     if (!(error instanceof ScriptRefused)) throw error
-    // The client resends the script, and the commands pipelined after it must not overtake it.
-    if (error.outcome === ResultOutcome.undeclared) result.halt()
-    return writeOutcome(error.outcome, result)
+    writeOutcome(error.outcome, result)
+    if (error.outcome === ResultOutcome.undeclared) {
+      // The client resends the script, and the commands pipelined after it must not overtake it.
+      result.halt()
+      missing = encodeNamespaces(error.missing)
+      writeMissingScope(result)
+    }
+    return error.outcome
   }
+}
+
+let missing = EMPTY
+
+/** Writes what the last script with the outcome `undeclared` lacked. A transaction repeats that in its own result. */
+export function writeMissingScope(result: ResultBuffer): void {
+  result.bytes(missing)
 }

@@ -4,6 +4,7 @@ import { isFailure, isHalted, ResultOutcome, writeFailedTransaction } from './co
 import { Code, ITEM_HEADER_BYTES, TRANSACTION_HEADER_BYTES } from './commands.ts'
 import { meter } from './meter.ts'
 import { hasValue, isCommand } from './operations.ts'
+import { writeMissingScope } from './script.ts'
 import type { Table } from './table.ts'
 import { isUnchanged } from './ttl.ts'
 
@@ -46,7 +47,7 @@ export function applyTransaction(
     for (; operations > 0; operations--) at = itemEnd(bytes, at)
     operations = readU16(bytes, start + 6)
   }
-  let outcome: ResultOutcome = ResultOutcome.done
+  let outcome = ResultOutcome.done as ResultOutcome
   let failedAt = 0
   result.restart()
   result.u8(ResultOutcome.done)
@@ -65,6 +66,7 @@ export function applyTransaction(
   if (isDone) return
   result.restart()
   writeFailedTransaction(outcome, failedAt, result)
+  if (outcome === ResultOutcome.undeclared) writeMissingScope(result)
 }
 
 /** The end of the item whose size is at `at`. */

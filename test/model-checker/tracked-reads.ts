@@ -29,6 +29,7 @@ export class TrackedReads {
     const read: TrackedRead = {
       lo,
       hi,
+      namespace: null,
       everything: false,
       wanted: true,
       mustSee,

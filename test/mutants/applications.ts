@@ -33,6 +33,16 @@ export const APPLICATIONS: readonly Mutant[] = [
     from: "this.#isSlow ? 'log' : 'ordered'",
     to: "this.#isSlow ? 'log' : 'linearizable'",
   }),
+  mutant('application: a script misses a namespace', 'writes', {
+    file: 'store/script-calls.ts',
+    from: 'this.#footprint = script.isWide ? null',
+    to: 'this.#footprint = script.isWide || script.namespaces.length > 0 ? null',
+  }),
+  mutant('application: a quorum read ignores the namespace of its key', 'reads', {
+    file: 'consensus/node/clients/reads.ts',
+    from: '[reader.index] = keys.namespace\n',
+    to: '[reader.index] = null\n',
+  }),
   mutant('application: a Redis connection has several groups in flight', 'writes', {
     file: 'server/redis/connection.ts',
     from: 'while (!this.#isInFlight && this.#socket.writable',

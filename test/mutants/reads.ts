@@ -159,11 +159,16 @@ export const READ_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/engine/footprint.ts',
-        from: '    if (this.#readWords !== 2 || this.#writeWords > 0',
-        to: '    if (this.#readWords < 2 || this.#writeWords > 0',
+        from: '    if (keyWords !== 2 || this.#writeWords > 0',
+        to: '    if (keyWords < 2 || this.#writeWords > 0',
       },
     ],
     hunter: { by: 'test', file: 'consensus/node/quorum-reads.test.ts' },
+  },
+  {
+    name: 'ordered reads overlook a write of their namespace',
+    patches: [{ file: READS, from: ' || written.has(namespace))', to: ')' }],
+    hunter: { by: 'test', file: 'consensus/protocol/namespace-reads.test.ts' },
   },
   {
     name: 'a min read is served from the current state',

@@ -56,11 +56,27 @@ export const SCRIPTS: readonly Mutant[] = [
     patches: [
       {
         file: 'store/script-calls.ts',
-        from: '!== (hashed.hi | 0)) return false\n    }\n    return true',
-        to: '=== (hashed.hi | 0)) return true\n    }\n    return false',
+        from: 'if (missing.length > 0) throw',
+        to: 'if (missing.length > 0 && missing.length === keys.length) throw',
       },
     ],
     hunter: { by: 'test', file: 'server/redis/script-runner.slow.test.ts' },
+  },
+  {
+    name: 'a script may touch a key of another namespace that has the hash of a declared key',
+    patches: [{ file: 'store/script-calls.ts', from: ' && has(this.#read, namespace)', to: '' }],
+    hunter: { by: 'test', file: 'store/namespaces.test.ts' },
+  },
+  {
+    name: 'a group relies on a namespace that the group before it has read',
+    patches: [
+      {
+        file: 'consensus/engine/footprint.ts',
+        from: '    this.#namespaceAt = -1\n    return [',
+        to: '    return [',
+      },
+    ],
+    hunter: { by: 'test', file: 'store/namespaces.test.ts' },
   },
   {
     name: 'a script that is cut off keeps what it did',
@@ -69,7 +85,13 @@ export const SCRIPTS: readonly Mutant[] = [
   },
   {
     name: 'a script that declares keys may use a command on all keys',
-    patches: [{ file: 'store/script-calls.ts', from: '    if (isWide) return false\n', to: '' }],
+    patches: [
+      {
+        file: 'store/script-calls.ts',
+        from: '    if (isWide) throw new ScriptRefused(ResultOutcome.undeclared)\n',
+        to: '',
+      },
+    ],
     hunter: { by: 'test', file: 'server/redis/script-runner.slow.test.ts' },
   },
   {

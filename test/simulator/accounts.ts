@@ -1,6 +1,6 @@
 import { NO_TAG, ResultOutcome, readResult, readStat, readTransactionResult } from '../../src/store/command-results.ts'
 import { getCommand, incrementCommand, putCommand, sequenceCommand, statCommand } from '../../src/store/commands.ts'
-import { wideScript } from '../../src/store/script-command.ts'
+import { missingScope, wideScript, withScope } from '../../src/store/script-command.ts'
 import { wideDeleteCommand } from '../support/data-commands.ts'
 import type { Random } from '../support/random.ts'
 import { replyOf, script } from './scripts.ts'
@@ -52,14 +52,14 @@ export class Accounts implements KeyWorkload {
     return this.#transfer(script(TRANSFER, random.chance(0.5) ? [from, to] : [from], [String(by), to]))
   }
 
-  /** A script that touches an undeclared key is rolled back, and is sent again as a script that may touch any key. */
+  /** A script that touches an undeclared key is rolled back, and is sent again with the namespace of that key. */
   #transfer(command: Uint8Array): Step {
     return {
       command,
       onResult: (result) => {
         if (readResult(result).outcome === ResultOutcome.undeclared) {
           this.#world.counters.add('scripts rolled back')
-          return this.#transfer(wideScript(command))
+          return this.#transfer(withScope(command, missingScope(result)))
         }
         if (replyOf(result) !== ':1') throw new Violation('Scripts', `a transfer returns ${replyOf(result)}`)
         this.#world.counters.add('scripts done')

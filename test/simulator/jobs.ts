@@ -1,6 +1,6 @@
 import { ResultOutcome, readResult } from '../../src/store/command-results.ts'
 import { dataCommand } from '../../src/store/data-command.ts'
-import { wideScript } from '../../src/store/script-command.ts'
+import { missingScope, withScope } from '../../src/store/script-command.ts'
 import type { Random } from '../support/random.ts'
 import { replyOf, script } from './scripts.ts'
 import type { KeyWorkload, Step } from './string-clients.ts'
@@ -43,7 +43,9 @@ export class Jobs implements KeyWorkload {
         this.#open -= count
       },
       onResult: (result) => {
-        if (readResult(result).outcome === ResultOutcome.undeclared) return this.#take(wideScript(command), count)
+        if (readResult(result).outcome === ResultOutcome.undeclared) {
+          return this.#take(withScope(command, missingScope(result)), count)
+        }
         this.#open -= count
         for (const job of jobsIn(result)) {
           if (this.#taken.has(job)) throw new Violation('Jobs', `${job} was taken twice`)

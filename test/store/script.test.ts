@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EVERYTHING, FootprintBuilder, hashed, hashKey } from '../../src/consensus/engine/footprint.ts'
+import { EVERYTHING, FootprintBuilder, hashed, hashKey, namespaceOf } from '../../src/consensus/engine/footprint.ts'
 import { NO_LIMITS } from '../../src/consensus/execution/allowance.ts'
 import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
 import { readResult, readTransactionResult } from '../../src/store/command-results.ts'
@@ -11,7 +11,7 @@ import { Arguments } from '../../src/store/redis/arguments.ts'
 import type { Row } from '../../src/store/redis/row.ts'
 import { ROWS_BY_NAME } from '../../src/store/redis/table.ts'
 import type { ScriptRunner } from '../../src/store/script.ts'
-import { readScript, type Script, scriptCommand, wideScript } from '../../src/store/script-command.ts'
+import { encodeNamespaces, readScript, type Script, scriptCommand, wideScript } from '../../src/store/script-command.ts'
 import { deleteExpiredCommand, setCommand } from '../../src/store/string-commands.ts'
 import { Replica } from '../consensus/execution/support.ts'
 import { apply, footprint } from '../support/apply.ts'
@@ -43,6 +43,10 @@ const NONE: Script = { text: utf8(''), keys: [], args: [], database: 0, seed: 7,
 const script = (names: string, keys: string, value: string) =>
   scriptCommand({ ...NONE, text: utf8(names), keys: keys.split(' ').map(utf8), args: [utf8(value)] })
 
+/** The payload of the outcome `undeclared` for the key `c`. */
+const MISSING = encodeNamespaces([namespaceOf(utf8('c'))])
+const UNDECLARED = `applied 7${Buffer.from(MISSING).toString('latin1')}`
+
 const store = () => new KeyValueMachine(undefined, runner)
 const get = (machine: KeyValueMachine, key: string) => text(readResult(apply(machine, getCommand(key))).value)
 
@@ -57,7 +61,7 @@ test('a script that accesses an undeclared key, or is aborted, changes nothing',
   const machine = store()
   apply(machine, putCommand('a', '0'))
   const before = machine.stateHash()
-  assert.equal([...apply(machine, script('a c', 'a', '1'))], [7])
+  assert.equal([...apply(machine, script('a c', 'a', '1'))], [7, ...MISSING])
   assert.equal(text(apply(machine, script('a b!', 'a b', '1'))), '\0' + '0')
   assert.is(machine.stateHash(), before)
   assert.equal(text(apply(machine, wideScript(script('a c', 'a', '1')))), '\0' + '0')
@@ -80,7 +84,7 @@ test('the rest of its group is refused, at every replica', () => {
   const commands = [putCommand('x', '1'), script('a c', 'a', '1'), incrementCommand('n'), getCommand('n')]
   const [own, other] = [new Replica(store()), new Replica(store(), 1)]
   assert.equal(own.run({ commands }, { commands: [incrementCommand('n')] }), [
-    ['applied 0', 'applied 7', 'refused', 'refused'],
+    ['applied 0', UNDECLARED, 'refused', 'refused'],
     ['applied 01'],
   ])
   assert.is(other.run({ commands }, { commands: [incrementCommand('n')] }), null)
@@ -94,7 +98,7 @@ test('in a session, too, and again when the group is repeated', () => {
     options: { session: 's', first: 1, acknowledged: 0 },
   }
   for (const status of ['applied', 'kept']) {
-    assert.equal(session.run(group), [[`${status} 0`, 'applied 7', 'refused']])
+    assert.equal(session.run(group), [[`${status} 0`, UNDECLARED, 'refused']])
     other.run(group)
   }
   assert.is((other.machine as KeyValueMachine).stateHash(), (session.machine as KeyValueMachine).stateHash())

@@ -25,7 +25,8 @@ test('reads are named as read, everything that may change a key as written, both
   const count = (command: Uint8Array) => {
     const keys = new FootprintBuilder()
     footprint(machine, command, keys)
-    return [keys.writes, keys.keys - keys.writes]
+    // All these keys share one namespace, which is read once.
+    return [keys.writes, keys.keys - keys.writes - 1]
   }
   assert.equal(count(getCommand('k')), [0, 1])
   for (const command of [

@@ -1,6 +1,8 @@
-import { FootprintBuilder, hashed, hashOrder } from '../../src/consensus/engine/footprint.ts'
+import { FootprintBuilder, hashed, hashOrder, namespaceOf } from '../../src/consensus/engine/footprint.ts'
 import type { StateMachine } from '../../src/consensus/execution/machine.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
+import { isReserved } from '../../src/store/reserved-keys.ts'
+import type { ScriptRunner } from '../../src/store/script.ts'
 import { Table } from '../../src/store/table.ts'
 
 /** Called for every key that a state machine touches: a range of a larger array. */
@@ -12,14 +14,22 @@ export interface Access {
 /**
  * A state machine whose `apply` may touch only the keys that its `footprint` names, and write only those that it names
  * as written; anything else throws. `make` gets the hook that the machine must call for its accesses.
+ *
+ * @param hasNamespace selects the keys whose namespace the footprint must also read, or else write instead of the key
  */
-export function checkedMachine(make: (access: Access) => StateMachine): StateMachine {
+export function checkedMachine(
+  make: (access: Access) => StateMachine,
+  hasNamespace: (bytes: Uint8Array, start: number, end: number) => boolean = () => false,
+): StateMachine {
   /** The hashes that the current command may read and write; null between commands. */
   let allowed: { readonly read: Set<string>; readonly write: Set<string>; readonly everything: boolean } | null = null
   const check = (kind: 'read' | 'write', bytes: Uint8Array, start: number, end: number) => {
     if (allowed === null || allowed.everything) return
+    const { lo, hi } = namespaceOf(bytes, start, end)
+    const namespace = hasNamespace(bytes, start, end) ? `${lo},${hi}` : null
+    if (namespace !== null && allowed.write.has(namespace)) return
     hashOrder(bytes, start, end)
-    if (allowed[kind].has(`${hashed.lo},${hashed.hi}`)) return
+    if (allowed[kind].has(`${hashed.lo},${hashed.hi}`) && (namespace === null || allowed.read.has(namespace))) return
     const key = JSON.stringify(String.fromCharCode(...bytes.subarray(start, end)))
     throw new Error(`apply would ${kind} the key ${key}, which its footprint does not name so`)
   }
@@ -105,6 +115,9 @@ export class WatchedTable extends Table {
 }
 
 /** The key-value store under {@link checkedMachine}. */
-export function checkedKeyValueStore(): StateMachine {
-  return checkedMachine((access) => new KeyValueMachine(() => new WatchedTable(access)))
+export function checkedKeyValueStore(scripts: ScriptRunner | null = null): StateMachine {
+  return checkedMachine(
+    (access) => new KeyValueMachine(() => new WatchedTable(access), scripts),
+    (bytes, start, end) => !isReserved(bytes, start, end),
+  )
 }

@@ -26,7 +26,7 @@ export interface TestRead extends Read {
 
 function testRead(key: string, mustSee: readonly string[]): TestRead {
   hashKey(new TextEncoder().encode(key))
-  return { ...hashed, everything: key === '*', wanted: true, key, mustSee, done: false }
+  return { ...hashed, namespace: null, everything: key === '*', wanted: true, key, mustSee, done: false }
 }
 
 /**

@@ -46,6 +46,16 @@ export const NEXT: readonly Patch[] = [
   },
   {
     file: 'consensus/engine/footprint.ts',
+    from: '    this.#writes[this.#writeWords++] = lo\n',
+    to: '    this.#writes[this.#writeWords++] = lo ^ (present.isNext ? 1 : 0)\n',
+  },
+  {
+    file: 'consensus/engine/footprint.ts',
+    from: '    this.#reads[this.#readWords++] = lo\n',
+    to: '    this.#reads[this.#readWords++] = lo ^ (present.isNext ? 1 : 0)\n',
+  },
+  {
+    file: 'consensus/engine/footprint.ts',
     from: 'const SEED_LO = ',
     to: "import { present } from '../protocol/cluster-version.ts'\nconst SEED_LO = ",
   },

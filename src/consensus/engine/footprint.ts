@@ -16,6 +16,12 @@ export const EVERYTHING = 0x8000_0000
 /** The maximum number of keys in a footprint; larger batches are refused before they are proposed. */
 export const MAX_FOOTPRINT_KEYS = 1 << 19
 
+/** The two unsigned 32-bit lanes by which a footprint names a key or a namespace. */
+export interface KeyHash {
+  readonly lo: number
+  readonly hi: number
+}
+
 /** The two lanes of the last key hashed by {@link hashKey}. The next call overwrites them. */
 export const hashed = { lo: 0, hi: 0 }
 
@@ -91,17 +97,57 @@ const CLOSE = 0x7d
 /**
  * Hashes the part of a key that determines its ordering into {@link hashed}: the hash tag in its first pair of braces,
  * as in Redis Cluster, or else the whole key. Commands on `{cart7}:items` and `{cart7}:total` are therefore ordered
- * with each other, and a script that declares one of these keys may access both.
+ * with each other, and a script that declares one of these keys may access both. Returns whether the key has a tag.
  */
-export function hashOrder(key: Uint8Array, start = 0, end = key.length): void {
+export function hashOrder(key: Uint8Array, start = 0, end = key.length): boolean {
   for (let open = start; open < end; open++) {
     if (key[open] !== OPEN) continue
     let close = open + 1
     while (close < end && key[close] !== CLOSE) close++
-    if (close < end && close > open + 1) return hashKey(key, open + 1, close)
-    break
+    if (close === end || close === open + 1) break
+    hashKey(key, open + 1, close)
+    return true
   }
   hashKey(key, start, end)
+  return false
+}
+
+/**
+ * Returns the hash of the namespace of a key (protocol.md §7), and overwrites {@link hashed}. The keys with one hash
+ * tag already count as one key, which is also their namespace.
+ */
+export function namespaceOf(key: Uint8Array, start = 0, end = key.length): KeyHash {
+  if (!hashOrder(key, start, end)) hashPrefix(key, start, end)
+  return { lo: hashed.lo, hi: hashed.hi }
+}
+
+export function isSameHash(a: KeyHash | null, b: KeyHash | null): boolean {
+  return a === b || (a !== null && b !== null && a.lo === b.lo && a.hi === b.hi)
+}
+
+const COLON = 0x3a
+
+/** In the key-value store, a key outside the default database starts with this byte and the database number. */
+export const DATABASE_MARK = 0xff
+
+/**
+ * Hashes the namespace of a key without a hash tag into {@link hashed}: its bytes up to the first colon, or only its
+ * database if it has no colon. The function differs from {@link hashKey}, so no key is confused with a namespace.
+ */
+function hashPrefix(key: Uint8Array, start: number, end: number): void {
+  let last = start
+  while (last < end && key[last] !== COLON) last++
+  if (last === end) last = end - start >= 2 && key[start] === DATABASE_MARK ? start + 1 : start - 1
+  let lo = SEED_HI
+  let hi = SEED_LO | 0
+  for (let i = start; i <= last; i++) {
+    lo = Math.imul(lo ^ (key[i] as number), 0xcc9e2d51)
+    lo ^= lo >>> 15
+    hi = Math.imul(hi ^ lo, 0x1b873593)
+    hi ^= hi >>> 13
+  }
+  hashed.lo = lo >>> 0
+  hashed.hi = hi >>> 0
 }
 
 /** Builds the footprint of one batch. A builder is reused for every batch, so that a command allocates nothing. */
@@ -110,6 +156,10 @@ export class FootprintBuilder {
   #writeWords = 0
   #reads = new Uint32Array(256)
   #readWords = 0
+  /** The position in `#reads` of the last namespace that was read since the last {@link mark}; -1 if there is none. */
+  #namespaceAt = -1
+  /** The last value of {@link namespace}. It is reused, because consecutive keys usually share their namespace. */
+  #namespace: KeyHash = { lo: 0, hi: 0 }
   /** The number of {@link everything} calls. They are counted so that each such command shows up in {@link writes}. */
   #everything = 0
   /** The number of {@link writes} that modify nothing and are declared only to order a command. */
@@ -125,18 +175,40 @@ export class FootprintBuilder {
     return (this.#writeWords >>> 1) + this.#everything
   }
 
-  write(key: Uint8Array, start = 0, end = key.length): void {
-    hashOrder(key, start, end)
+  /** @param hasNamespace also reads the namespace of the key, as every key must that {@link writeNamespace} covers */
+  write(key: Uint8Array, start = 0, end = key.length, hasNamespace = false): void {
+    const hasTag = hashOrder(key, start, end)
     if (this.#writeWords + 2 > this.#writes.length) this.#writes = grown(this.#writes)
     this.#writes[this.#writeWords++] = hashed.lo
     this.#writes[this.#writeWords++] = hashed.hi
+    if (hasNamespace && !hasTag) this.#readNamespace(key, start, end)
   }
 
-  read(key: Uint8Array, start = 0, end = key.length): void {
-    hashOrder(key, start, end)
+  /** @param hasNamespace as for {@link write} */
+  read(key: Uint8Array, start = 0, end = key.length, hasNamespace = false): void {
+    const hasTag = hashOrder(key, start, end)
     if (this.#readWords + 2 > this.#reads.length) this.#reads = grown(this.#reads)
     this.#reads[this.#readWords++] = hashed.lo
     this.#reads[this.#readWords++] = hashed.hi
+    if (hasNamespace && !hasTag) this.#readNamespace(key, start, end)
+  }
+
+  #readNamespace(key: Uint8Array, start: number, end: number): void {
+    hashPrefix(key, start, end)
+    const { lo, hi } = hashed
+    const last = this.#namespaceAt
+    if (last >= 0 && this.#reads[last] === lo && this.#reads[last + 1] === hi) return
+    if (this.#readWords + 2 > this.#reads.length) this.#reads = grown(this.#reads)
+    this.#namespaceAt = this.#readWords
+    this.#reads[this.#readWords++] = lo
+    this.#reads[this.#readWords++] = hi
+  }
+
+  /** Writes a namespace, so that the batch interferes with every batch that accesses one of its keys. */
+  writeNamespace({ lo, hi }: KeyHash): void {
+    if (this.#writeWords + 2 > this.#writes.length) this.#writes = grown(this.#writes)
+    this.#writes[this.#writeWords++] = lo
+    this.#writes[this.#writeWords++] = hi
   }
 
   /** Marks the batch as interfering with every other batch. */
@@ -144,8 +216,12 @@ export class FootprintBuilder {
     this.#everything++
   }
 
-  /** Returns the current position. Pass it to {@link rewind} to remove a command that turns out to be malformed. */
+  /**
+   * Returns the current position. Pass it to {@link rewind} to remove a command that turns out to be malformed. What is
+   * added between two marks is a complete footprint by itself: it does not rely on a namespace that was read earlier.
+   */
   mark(): readonly [number, number, number] {
+    this.#namespaceAt = -1
     return [this.#writeWords, this.#readWords, this.#everything]
   }
 
@@ -153,20 +229,32 @@ export class FootprintBuilder {
     this.#writeWords = writeWords
     this.#readWords = readWords
     this.#everything = everything
+    this.#namespaceAt = -1
   }
 
   clear(): void {
     this.#writeWords = 0
     this.#readWords = 0
     this.#everything = 0
+    this.#namespaceAt = -1
   }
 
-  /** Whether the footprint consists of exactly one read key. If so, stores its hash in {@link hashed}. */
+  /** Whether the footprint is one read key, apart from its namespace. If so, stores its hash in {@link hashed}. */
   isOneRead(): boolean {
-    if (this.#readWords !== 2 || this.#writeWords > 0 || this.#everything > 0) return false
+    const keyWords = this.#namespaceAt < 0 ? this.#readWords : this.#readWords - 2
+    if (keyWords !== 2 || this.#writeWords > 0 || this.#everything > 0) return false
     hashed.lo = this.#reads[0] as number
     hashed.hi = this.#reads[1] as number
     return true
+  }
+
+  /** The last namespace that was read since the last {@link mark}; null if there is none. */
+  get namespace(): KeyHash | null {
+    if (this.#namespaceAt < 0) return null
+    const lo = this.#reads[this.#namespaceAt] as number
+    const hi = this.#reads[this.#namespaceAt + 1] as number
+    if (lo !== this.#namespace.lo || hi !== this.#namespace.hi) this.#namespace = { lo, hi }
+    return this.#namespace
   }
 
   /** Returns the footprint and resets the builder. */
@@ -185,6 +273,33 @@ function grown(words: Uint32Array): Uint32Array<ArrayBuffer> {
   larger.set(words)
   return larger
 }
+
+/** Where {@link withoutRepeatedReads} last kept a key, indexed by part of its hash. Entries may be outdated. */
+const KEPT_AT = new Uint32Array(256)
+
+/**
+ * Returns an equivalent footprint in which few read keys are repeated. Most groups of a batch read the same few
+ * namespaces, and every replica would otherwise receive, store and index them once per group.
+ */
+export function withoutRepeatedReads(footprint: Footprint): Footprint {
+  const first = 1 + 2 * ((footprint[0] as number) % EVERYTHING)
+  if (footprint.length - first < MIN_READ_WORDS) return footprint
+  const words = footprint.slice()
+  let end = first
+  for (let at = first; at < footprint.length; at += 2) {
+    const lo = footprint[at] as number
+    const hi = footprint[at + 1] as number
+    const kept = KEPT_AT[lo & (KEPT_AT.length - 1)] as number
+    if (kept >= first && kept < end && words[kept] === lo && words[kept + 1] === hi) continue
+    KEPT_AT[lo & (KEPT_AT.length - 1)] = end
+    words[end++] = lo
+    words[end++] = hi
+  }
+  return end === footprint.length ? footprint : words.slice(0, end)
+}
+
+/** With fewer words of read keys, copying the footprint costs more than its repeated keys do. */
+const MIN_READ_WORDS = 2 * 16
 
 /** Whether `words` has the shape of a footprint: whole keys, and not more writes than keys. */
 export function isFootprint(words: Uint32Array): boolean {

@@ -91,7 +91,7 @@ export const METRICS = {
   ),
   undeclaredScripts: counter(
     'epaxos_undeclared_key_scripts_total',
-    'Scripts from clients of this replica that accessed undeclared keys. They rerun and block all other commands.',
+    'Script runs from clients of this replica that were rolled back and retried because of an undeclared key.',
   ),
   resends: counter(
     'epaxos_halted_groups_total',

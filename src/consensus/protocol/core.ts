@@ -1,4 +1,5 @@
 import type { InstanceId, Vector } from '../engine/engine.ts'
+import { withoutRepeatedReads } from '../engine/footprint.ts'
 import { onAccept, onAcceptOk } from './accept.ts'
 import { lackingFrom, onTruncated } from './allowance.ts'
 import { assert } from './assert.ts'
@@ -233,11 +234,15 @@ export class Core extends Context {
     return this.engine.writersBeyond(keys, this.executed.vector)
   }
 
-  /** Proposes a batch as one instance. {@link take} eventually returns the instance as committed or as rejected. */
+  /**
+   * Proposes a batch as one instance, whose footprint may omit repeated keys. {@link take} eventually returns the
+   * instance as committed or as rejected.
+   */
   propose(batch: Batch): Instance {
     assert(this.#started, 'nothing is proposed before the start')
     assert(this.bootstrapped, 'nothing is proposed before bootstrap')
-    return propose(this, batch)
+    const footprint = withoutRepeatedReads(batch.footprint)
+    return propose(this, footprint === batch.footprint ? batch : { footprint, commands: batch.commands })
   }
 
   /**

@@ -1,4 +1,5 @@
 import type { Vector } from '../engine/engine.ts'
+import type { KeyHash } from '../engine/footprint.ts'
 import type { Probe, Writer } from './messages.ts'
 import type { Votes } from './quorums.ts'
 
@@ -7,6 +8,8 @@ export interface Read {
   /** The hash of the key, as in footprints. */
   readonly lo: number
   readonly hi: number
+  /** The namespace of the key, whose writers may write the key too; null if the key has none. */
+  readonly namespace: KeyHash | null
   /** Whether the read covers all keys, and so waits for every instance. `lo` and `hi` are then ignored. */
   readonly everything: boolean
   /** False once the caller no longer needs the read, which the core then discards. */
@@ -18,6 +21,8 @@ export interface OpenProbe {
   readonly probe: Probe
   /** The reads, by key index. All arrived before the probe was sent: a later read could miss an acknowledged write. */
   readonly reads: readonly Read[]
+  /** Per read, the key index of its namespace in the probe; -1 for none. */
+  readonly namespaces: readonly number[]
   readonly writers: Writer[]
   floor: Vector
   responded: Votes

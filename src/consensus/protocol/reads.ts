@@ -1,5 +1,5 @@
 import type { Vector } from '../engine/engine.ts'
-import { EVERYTHING, type Footprint } from '../engine/footprint.ts'
+import { EVERYTHING, type Footprint, isSameHash, type KeyHash } from '../engine/footprint.ts'
 import { mayRespondToProbe } from './allowance.ts'
 import type { Context } from './context.ts'
 import { union, zeros } from './executed.ts'
@@ -13,25 +13,29 @@ import { reachOf } from './ranges.ts'
  * no writer. The reader asks all replicas which instances write the key. It takes the highest slot of each row over
  * n − f responses, including its own, and waits until it has executed every instance up to there that writes the key.
  * Its local state is then recent enough: any write acknowledged before the read started is known to n − f replicas, so
- * one of the responses includes it.
+ * one of the responses includes it. An instance that writes the namespace of the key counts as a writer of the key.
  */
+
+/** Each read may add its key and its namespace to a probe. */
+export const MAX_PROBE_READS = MAX_PROBE_KEYS / 2
 
 /** Starts reads of one key each, or one read of everything. They share one probe, or several if there are too many. */
 export function beginReads(context: Context, reads: readonly Read[]): void {
-  for (let from = 0; from < reads.length; from += MAX_PROBE_KEYS) {
-    beginProbe(context, reads.slice(from, from + MAX_PROBE_KEYS))
+  for (let from = 0; from < reads.length; from += MAX_PROBE_READS) {
+    beginProbe(context, reads.slice(from, from + MAX_PROBE_READS))
   }
 }
 
 function beginProbe(context: Context, reads: readonly Read[]): void {
   const { epoch, options } = context
   const number = ++context.reads.number
-  const keys = reads[0]?.everything ? NO_KEYS : keysOf(reads)
+  const { keys, namespaces } = reads[0]?.everything ? NO_KEYS : keysOf(reads)
   const executed = context.executed.vector
   const probe: Probe = { type: MessageType.probe, epoch, start: options.start, number, keys, executed }
   const open: OpenProbe = {
     probe,
     reads,
+    namespaces,
     writers: writersBeyond(context, keys, executed),
     floor: context.truncated,
     responded: addVote(0, context.id),
@@ -42,15 +46,42 @@ function beginProbe(context: Context, reads: readonly Read[]): void {
   for (const { id } of context.peers.others) context.sendNow(id, probe)
 }
 
-const NO_KEYS = new Uint32Array(0)
+interface ProbedKeys {
+  /** The lanes of the key of each read, followed by those of their namespaces. */
+  readonly keys: Uint32Array
+  /** See `OpenProbe.namespaces`. */
+  readonly namespaces: readonly number[]
+}
 
-function keysOf(reads: readonly Read[]): Uint32Array {
-  const keys = new Uint32Array(2 * reads.length)
-  for (const [i, { lo, hi }] of reads.entries()) {
-    keys[2 * i] = lo
-    keys[2 * i + 1] = hi
+const NO_KEYS: ProbedKeys = { keys: new Uint32Array(0), namespaces: [-1] }
+
+function keysOf(reads: readonly Read[]): ProbedKeys {
+  const distinct: KeyHash[] = []
+  /** The position in `distinct` by the lower lane. A collision only repeats a namespace. */
+  const positions = new Map<number, number>()
+  let last = -1
+  const namespaces = reads.map(({ namespace }) => {
+    if (namespace === null) return -1
+    if (last < 0 || distinct[last] !== namespace) {
+      last = positions.get(namespace.lo | 0) ?? -1
+      if (last < 0 || !isSameHash(distinct[last] as KeyHash, namespace)) {
+        last = distinct.push(namespace) - 1
+        positions.set(namespace.lo | 0, last)
+      }
+    }
+    return reads.length + last
+  })
+  const keys = new Uint32Array(2 * (reads.length + distinct.length))
+  let at = 0
+  for (const { lo, hi } of reads) {
+    keys[at++] = lo
+    keys[at++] = hi
   }
-  return keys
+  for (const { lo, hi } of distinct) {
+    keys[at++] = lo
+    keys[at++] = hi
+  }
+  return { keys, namespaces }
 }
 
 /**
@@ -92,7 +123,8 @@ export function onProbeOk(context: Context, from: number, message: ProbeOk): voi
   }
   const open = message.start === context.options.start ? context.reads.probes.get(message.number) : undefined
   if (open === undefined || hasVote(open.responded, from)) return
-  const keys = open.reads.length
+  // A read of everything has no key, and its writers have the key index 0.
+  const keys = Math.max(open.probe.keys.length >>> 1, 1)
   const max = keys * context.quorums.replicas
   if (message.writers.length > max || message.writers.some(({ key }) => key >= keys)) {
     context.counts.drops.field++
@@ -119,7 +151,7 @@ function hasQuorum(context: Context, { responded }: OpenProbe): boolean {
   return countVotes(responded) >= context.quorums.slow
 }
 
-function finishProbe(context: Context, { reads, writers, floor }: OpenProbe): void {
+function finishProbe(context: Context, { reads, namespaces, writers, floor }: OpenProbe): void {
   const upTo = new Map<number, number[]>()
   for (const { key, row, slot } of writers) {
     let vector = upTo.get(key)
@@ -134,13 +166,17 @@ function finishProbe(context: Context, { reads, writers, floor }: OpenProbe): vo
   const isCovered = floor.every((slot, row) => slot <= context.executed.prefix(row))
   for (let key = 0; key < reads.length; key++) {
     const read = reads[key] as Read
-    const vector = upTo.size === 0 ? undefined : upTo.get(key)
+    const vector = upTo.size === 0 ? undefined : unionOf(upTo.get(key), upTo.get(namespaces[key] as number))
     if (vector !== undefined || !isCovered) settle(context, read, vector ?? floor)
     else {
       context.counts.reads++
       context.markReadReady(read)
     }
   }
+}
+
+function unionOf(a: Vector | undefined, b: Vector | undefined): Vector | undefined {
+  return a === undefined || b === undefined ? (a ?? b) : union(a, b)
 }
 
 /** Makes the read wait until every instance up to `upTo` that writes its key has executed. */
@@ -177,12 +213,18 @@ function seesAll(context: Context, waiting: WaitingRead): boolean {
     const last = upTo[waiting.row] as number
     const executed = context.executed.prefix(waiting.row)
     for (waiting.slot = Math.max(waiting.slot, executed + 1); waiting.slot <= last; waiting.slot++) {
-      known ??= read.everything ? zeros(upTo.length) : context.engine.writers(read.lo, read.hi)
+      known ??= read.everything ? zeros(upTo.length) : knownWriters(context, read)
       const isBeyond = waiting.slot > (known[waiting.row] as number)
       if (!isSettled(context, waiting, isBeyond)) return false
     }
   }
   return true
+}
+
+/** Returns, per row, the highest slot in the local index that writes the key or its namespace. */
+function knownWriters({ engine }: Context, { lo, hi, namespace }: Read): Vector {
+  const writers = engine.writers(lo, hi)
+  return namespace === null ? writers : union(writers, engine.writers(namespace.lo, namespace.hi))
 }
 
 /**
@@ -200,7 +242,11 @@ function isSettled(context: Context, { read, row, slot }: WaitingRead, beyond: b
   return beyond || !writes(instance.batch?.footprint as Footprint, read)
 }
 
-function writes(footprint: Footprint, { lo, hi }: Read): boolean {
+function writes(footprint: Footprint, read: Read): boolean {
+  return writesHash(footprint, read) || (read.namespace !== null && writesHash(footprint, read.namespace))
+}
+
+function writesHash(footprint: Footprint, { lo, hi }: KeyHash): boolean {
   const header = footprint[0] as number
   if (header >= EVERYTHING) return true
   for (let i = 1; i <= 2 * header; i += 2) if (footprint[i] === lo && footprint[i + 1] === hi) return true
@@ -214,7 +260,12 @@ function writes(footprint: Footprint, { lo, hi }: Read): boolean {
 export function countUnwritten(context: Context, reads: readonly Read[], executed: Vector): number {
   // The index no longer holds the writes of truncated instances.
   if (context.rows.some(({ row, truncated }) => truncated > (executed[row] as number))) return 0
-  return context.engine.writersBeyond(keysOf(reads), executed)[0] ?? reads.length
+  const { keys, namespaces } = keysOf(reads)
+  const found = context.engine.writersBeyond(keys, executed)
+  if (found.length === 0) return reads.length
+  const written = new Set<number>()
+  for (let at = 0; at < found.length; at += 3) written.add(found[at] as number)
+  return namespaces.findIndex((namespace, key) => written.has(key) || written.has(namespace))
 }
 
 /** Resumes the reads that wait for an instance, after it has executed, become a no-op, or had its payload learned. */

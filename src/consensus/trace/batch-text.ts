@@ -38,6 +38,10 @@ class KeyTexts extends FootprintBuilder {
     this.#add(key, start, end)
   }
 
+  override writeNamespace(): void {
+    if (this.texts.size < MAX_KEYS) this.texts.add('(undeclared keys)')
+  }
+
   override everything(): void {
     if (this.texts.size < MAX_KEYS) this.texts.add('(every key)')
   }

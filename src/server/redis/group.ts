@@ -6,10 +6,10 @@ import type { GroupResponse, Requester } from '../../consensus/node/requests.ts'
 import { type CommandResult, ResultOutcome, readResult, readTransactionResult } from '../../store/command-results.ts'
 import { Code, MAX_VALUE_BYTES } from '../../store/commands.ts'
 import type { StoreRequests } from '../../store/requests.ts'
-import { wideScript, withText } from '../../store/script-command.ts'
+import { missingScope, type Scope, withScope, withText } from '../../store/script-command.ts'
 import type { Principal } from '../auth/accounts.ts'
 import { discarded, failed, missing, NO_TIME, notDone, OUT_OF_MEMORY } from './errors.ts'
-import { asOne, type Plan, replyOf } from './plan.ts'
+import { asOne, type Plan, RedisError, replyOf } from './plan.ts'
 import type { PutBacks } from './put-backs.ts'
 import type { RespWriter } from './reply.ts'
 
@@ -22,6 +22,9 @@ const MAX_BYTES = 1 << 20
  * group after this many string reads, whose values always fit into half of the largest response.
  */
 const MAX_GETS_BEFORE_WRITE = COMMAND_LIMITS.maxReplyBytes / 2 / MAX_VALUE_BYTES - 1
+
+/** This retry of a script with undeclared keys may access all keys, so it is the last one. */
+const LAST_RETRY = 3
 
 const NONE: readonly CommandResult[] = []
 
@@ -156,7 +159,8 @@ export class PlanGroup {
         }
         const next = write(plan, result, out)
         if (next !== null) {
-          return new PlanGroup([next, ...this.#plans.slice(at + 1), ...this.#later].map(asWide), this.#principal)
+          const rest = [...this.#plans.slice(at + 1), ...this.#later].map((later) => widened(later, []))
+          return new PlanGroup([asOne(next), ...rest], this.#principal)
         }
       }
       if (plan.rest !== undefined) yield* plan.rest(out)
@@ -166,9 +170,24 @@ export class PlanGroup {
   }
 }
 
-/** Widens a plan to all keys if its script has meanwhile touched undeclared keys, which saves a failed attempt. */
-function asWide(plan: Plan): Plan {
-  return asOne(plan.isWide?.() ? { ...plan, operations: plan.operations.map(wideScript) } : plan)
+/**
+ * Adds a scope to the scripts of a plan, and also what the port has learned about each since the plan was made, which
+ * saves failed attempts. Takes and returns a plan as returned by {@link asOne}.
+ */
+function widened(plan: Plan, scope: Scope): Plan {
+  const { scripts } = plan
+  if (scripts === undefined) return plan
+  const operations = plan.operations.map((command, at) => {
+    const script = scripts[at]
+    return script ? withScope(withScope(command, scope), script.scopes.predict(script.input)) : command
+  })
+  try {
+    return asOne({ ...plan, operations })
+  } catch (error) {
+    if (!(error instanceof RedisError)) throw error
+    // The namespaces made the command too large. Access to all keys takes no space.
+    return asOne({ ...plan, operations: plan.operations.map((command) => withScope(command, 'everything')) })
+  }
 }
 
 /** The plan's store command; undefined if it has none. */
@@ -180,8 +199,11 @@ export function commandOf({ command, operations }: Plan): Uint8Array | undefined
 export function write(plan: Plan, result: Uint8Array, out: RespWriter): Plan | null {
   const isOne = plan.command === undefined
   if (result[0] === ResultOutcome.undeclared) {
-    plan.repeated?.(isOne ? 0 : readTransactionResult(result).failedAt)
-    return { ...plan, operations: plan.operations.map(wideScript) }
+    const missing = missingScope(result, !isOne)
+    const retries = (plan.retries ?? 0) + 1
+    const script = plan.scripts?.[isOne ? 0 : readTransactionResult(result).failedAt]
+    script?.scopes.learn(script.input, missing, retries === LAST_RETRY)
+    return widened({ ...plan, retries }, retries < LAST_RETRY ? missing : 'everything')
   }
   if (result[0] === ResultOutcome.unknownScript) {
     const brought = new Set<string>()

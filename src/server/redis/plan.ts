@@ -2,6 +2,7 @@ import { GROUP_HEADER_BYTES, MAX_GROUP_BYTES } from '../../consensus/execution/g
 import type { CommandResult } from '../../store/command-results.ts'
 import { type Condition, sequenceCommand } from '../../store/commands.ts'
 import { NO_INTEGER, ReplyError, SYNTAX } from '../../store/redis/arguments.ts'
+import type { ScriptCall } from '../../store/script-scopes.ts'
 import type { RespWriter } from './reply.ts'
 
 /**
@@ -38,12 +39,12 @@ export interface Plan {
   readonly isPop?: boolean
   /** Returns the follow-up plan to run before replying, or null. Only for plans with {@link isAlone}. */
   more?(result: Uint8Array, results: readonly CommandResult[]): Plan | null
-  /** Whether one of the plan's scripts has touched an undeclared key since the plan was made. */
-  readonly isWide?: () => boolean
+  /** Per operation, the call of a script; null for other operations. */
+  readonly scripts?: readonly (ScriptCall | null)[]
+  /** How often the plan was retried because a script accessed an undeclared key. */
+  readonly retries?: number
   /** Looks up the text of a script that an operation refers to by name. */
   readonly textOf?: (name: Uint8Array) => Uint8Array | undefined
-  /** Called when the script in operation `at` touched an undeclared key; it is retried with access to all keys. */
-  repeated?(at: number): void
   /**
    * @param results one per operation; valid only during the call
    * @param result the encoded result, if there is exactly one operation

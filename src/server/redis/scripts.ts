@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto'
+import { ScriptScopes } from '../../store/script-scopes.ts'
 import { SCRIPT_ENTRY_BYTES } from '../../store/script-texts.ts'
 import { RedisError } from './plan.ts'
 
@@ -15,8 +16,8 @@ export class CachedScript {
   readonly isReadOnly: boolean
   /** The script may publish, which can make writing its reply slow. */
   readonly mayPublish: boolean
-  /** The script has touched an undeclared key; from then on it runs with access to all keys. */
-  isWide = false
+  /** What the script has needed in order to access undeclared keys. */
+  readonly scopes: ScriptScopes = new ScriptScopes()
   /** A command has carried the text to the store; later commands send only the SHA-1. */
   isKept = false
 

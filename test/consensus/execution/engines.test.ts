@@ -109,7 +109,8 @@ class Follower {
   }
 
   #note(id: string, batch: Batch): void {
-    for (let at = 1; at < batch.footprint.length; at += 2) {
+    // The commands write all their keys. They only read namespaces, which gives them no order.
+    for (let at = 1; at < 2 * (batch.footprint[0] as number); at += 2) {
       const key = `${batch.footprint[at]},${batch.footprint[at + 1]}`
       const order = this.ordersOfKeys.get(key) ?? []
       if (order.at(-1) !== id) order.push(id)

@@ -37,7 +37,7 @@ import { Replica } from './support.ts'
 const test = suite('the effect of commands')
 
 /** For each format version, a digest of the effects of a few thousand commands. */
-const KNOWN: Readonly<Record<number, string>> = { 11: '20f7bab05c25e0c2b5de9310539e05a9' }
+const KNOWN: Readonly<Record<number, string>> = { 11: '5ccdd4e4cf40aff6107fcd442687f8fa' }
 
 const CHANGED =
   'Commands do something else than before (a result, a state, a footprint, a sweep of sessions), or one is new'

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { FootprintBuilder, hashed, hashKey } from '../../../src/consensus/engine/footprint.ts'
+import { FootprintBuilder, hashed, hashKey, namespaceOf } from '../../../src/consensus/engine/footprint.ts'
 import { InstanceObservers, KeyTrail, type Recorded, Recorder } from '../../../src/consensus/node/member/recorder.ts'
 import type { Instance } from '../../../src/consensus/protocol/instance.ts'
 
@@ -14,8 +14,9 @@ function footprintOf(...keys: string[]) {
 }
 
 function touches(trail: KeyTrail, at: number, key: string): boolean {
+  const namespace = namespaceOf(bytes(key))
   hashKey(bytes(key))
-  return trail.touches(at, hashed.lo, hashed.hi)
+  return trail.touches(at, hashed.lo, hashed.hi, namespace)
 }
 
 test('the trail finds keys in the last footprints, and evicts the oldest', () => {
@@ -30,6 +31,17 @@ test('the trail finds keys in the last footprints, and evicts the oldest', () =>
   assert.equal([trail.has(first), touches(trail, first, 'a')], [false, false])
   const places = Array.from({ length: 1000 }, (_, i) => trail.add(footprintOf(`k${i}`, `l${i}`)))
   for (const [i, place] of places.entries()) assert.is(touches(trail, place, `l${i}`), true)
+})
+
+test('a writer of a namespace touches its keys, and a command on another of its keys does not', () => {
+  const [trail, builder] = [new KeyTrail(), new FootprintBuilder()]
+  builder.write(bytes('a:1'), 0, 3, true)
+  builder.writeNamespace(namespaceOf(bytes('b:1')))
+  const at = trail.add(builder.take())
+  assert.equal(
+    ['a:1', 'a:2', 'b:2', 'b'].map((key) => touches(trail, at, key)),
+    [true, false, true, false],
+  )
 })
 
 test('a footprint that is too large is cut, and everything touches every key', () => {

@@ -9,6 +9,7 @@ import {
   type ProbeOk,
 } from '../../../src/consensus/protocol/messages.ts'
 import { quorums } from '../../../src/consensus/protocol/quorums.ts'
+import { MAX_PROBE_READS } from '../../../src/consensus/protocol/reads.ts'
 import { DEFAULT_TIMING } from '../../../src/consensus/protocol/timing.ts'
 import { batch } from '../../support/batches.ts'
 import type { Sent } from '../../support/cluster.ts'
@@ -320,10 +321,10 @@ test('a read that is no longer wanted is discarded', () => {
 
 test('more keys than a probe holds go in several', () => {
   const story = new Story(3, wasmEngine)
-  const keys = Array.from({ length: MAX_PROBE_KEYS + 1 }, (_, i) => `${i}`)
+  const keys = Array.from({ length: MAX_PROBE_READS + 1 }, (_, i) => `${i}`)
   const reads = story.at(0).read(...keys)
   const sent = story.cluster.find({ type: probe, to: 1 }).map(({ message }) => (message as Probe).keys.length)
-  assert.equal(sent, [2 * MAX_PROBE_KEYS, 2])
+  assert.equal(sent, [2 * MAX_PROBE_READS, 2])
   deliverResponses(story, 0, 1)
   assert.ok(reads.every(({ done }) => done))
 })

@@ -5,6 +5,9 @@ import { APP, type Scenario } from './scenario.ts'
 const ROUNDS = 3
 const MAX_READS = 8
 
+/** This script does not declare its key, so a read finds it only as a writer of the namespace. */
+const INCREMENT = "return redis.call('incr', ARGV[1])"
+
 /**
  * A writer increments `data`, waits for the reply, and then copies it to `flag`. So `flag` is never ahead of `data`,
  * and a pipeline that reads `flag` first must not see it ahead. Pipelines go to any replica while the writer works.
@@ -21,7 +24,9 @@ export class ReadOrder implements Scenario {
       // A reader may learn of the second write first if the two have different coordinators.
       const other = new RedisClient(host, random.pick(world.members), world.options.requestTimeoutMs)
       for (let round = 0; round < ROUNDS; round++) {
-        const reply = await writer.call('INCR', keys.data)
+        const reply = await (random.chance(0.3)
+          ? writer.call('EVAL', INCREMENT, 0, keys.data)
+          : writer.call('INCR', keys.data))
         if (typeof reply !== 'number') break
         written = reply
         await other.call('SET', keys.flag, written)

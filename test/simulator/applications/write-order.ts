@@ -10,6 +10,8 @@ const INCREMENT = "return redis.call('incr', KEYS[1])"
 const INCREMENT_SHA = createHash('sha1').update(INCREMENT).digest('hex')
 /** Its first run is rolled back because of the undeclared key, and the commands behind it must wait for the second. */
 const UNDECLARED = "return redis.call('incr', ARGV[1])"
+/** This script first reads in other namespaces, and finds one per run. With three of them, it uses up its retries. */
+const WANDERING = `for i = 2, #ARGV do redis.call('get', ARGV[i]) end ${UNDECLARED}`
 
 const TTL_MS = 500
 
@@ -31,7 +33,7 @@ interface Write {
  * commands of one connection take effect in the order in which they were sent. Some of them need the agreed time.
  */
 export class WriteOrder implements Scenario {
-  readonly #counters = [0, 1, 2].map((i) => new Counter(`${APP}counter${i}`))
+  readonly #counters = ['', 'other:', '{tag}'].map((namespace) => new Counter(`${namespace}${APP}counter`))
 
   async redis(client: RedisClient): Promise<void> {
     const { random, world } = client.host
@@ -126,6 +128,8 @@ function operationsOn(key: string): readonly Operation[] {
     { commands: [['EVAL', INCREMENT, 1, key]] },
     { commands: [['EVALSHA', INCREMENT_SHA, 1, key]] },
     { commands: [['EVAL', UNDECLARED, 0, key]] },
+    { commands: [['EVAL', WANDERING, 0, key, 'a:1']] },
+    { commands: [['MULTI'], ['EVAL', WANDERING, 0, key, 'a:1', 'b:1', 'c:1'], ['EXEC']] },
   ]
 }
 

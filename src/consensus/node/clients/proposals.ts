@@ -189,7 +189,7 @@ export class Proposals implements TurnPart {
 
   /** Whether the batch of an own instance was built here, and so consists of validated groups. */
   isOwn(slot: number, batch: Batch): boolean {
-    return this.#running.get(slot)?.batch === batch
+    return this.#running.get(slot)?.batch.commands === batch.commands
   }
 
   /**

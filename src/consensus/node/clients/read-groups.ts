@@ -1,4 +1,5 @@
 import type { Vector } from '../../engine/engine.ts'
+import type { KeyHash } from '../../engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import { Prefetcher } from '../../execution/batch-execution.ts'
 import { GroupKind, GroupReader } from '../../execution/groups.ts'
@@ -51,6 +52,7 @@ export interface ReadGroup {
 export class StateRead implements OwnedRead {
   readonly lo: number
   readonly hi: number
+  readonly namespace: KeyHash | null
   /** The turn in which the read arrived. */
   readonly turn: number
   readonly everything: boolean
@@ -59,9 +61,18 @@ export class StateRead implements OwnedRead {
   #others: ReadGroup[] | null = null
   readonly #ready: ReadGroup[]
 
-  constructor(lo: number, hi: number, everything: boolean, turn: number, group: ReadGroup, ready: ReadGroup[]) {
+  constructor(
+    lo: number,
+    hi: number,
+    namespace: KeyHash | null,
+    everything: boolean,
+    turn: number,
+    group: ReadGroup,
+    ready: ReadGroup[],
+  ) {
     this.lo = lo
     this.hi = hi
+    this.namespace = namespace
     this.everything = everything
     this.turn = turn
     this.#group = group

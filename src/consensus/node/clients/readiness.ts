@@ -18,6 +18,7 @@ const ASKED_MS = 100
 export class ReadOfAll implements OwnedRead {
   readonly lo = 0
   readonly hi = 0
+  readonly namespace = null
   readonly everything = true
   wanted = true
   readonly #ended: () => void

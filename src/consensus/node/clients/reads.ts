@@ -1,5 +1,5 @@
 import type { Vector } from '../../engine/engine.ts'
-import { FootprintBuilder, hashed } from '../../engine/footprint.ts'
+import { FootprintBuilder, hashed, isSameHash, type KeyHash } from '../../engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import { type Budget, COMMAND_WORK } from '../../execution/batch-execution.ts'
 import { GroupReader } from '../../execution/groups.ts'
@@ -57,8 +57,9 @@ export class Reads implements TurnPart {
   readonly #reader = new GroupReader()
   readonly #footprint = new FootprintBuilder()
   readonly #applied: AppliedReads
-  /** The lanes of the keys of one group. */
+  /** The lanes of the keys of one group, and their namespaces. */
   #lanes = new Uint32Array(64)
+  readonly #namespaces: (KeyHash | null)[] = []
   #turn = 0
   /** The reads without a probe so far: the key reads of this turn, and its queries. */
   #unprobed: StateRead[] = []
@@ -149,13 +150,16 @@ export class Reads implements TurnPart {
     for (let i = 0; i < count; i++) {
       const lo = this.#lanes[2 * i] as number
       const hi = this.#lanes[2 * i + 1] as number
-      group.reads.push(upTo === null ? this.#keyRead(lo, hi, group) : this.#readUpTo(lo, hi, group, upTo))
+      const namespace = this.#namespaces[i] as KeyHash | null
+      group.reads.push(
+        upTo === null ? this.#keyRead(lo, hi, namespace, group) : this.#readUpTo(lo, hi, namespace, group, upTo),
+      )
     }
     this.hasWork = true
     if (count === 0) this.#ready.push(group)
   }
 
-  /** Opens the group, and puts the hashes of its keys into `#lanes`. Stamps it unless `time` is null. */
+  /** Opens the group, and fills `#lanes` and `#namespaces`. Stamps it unless `time` is null. */
   #readsSingleKeys(bytes: Uint8Array, time: PartOptions['time'] | null): boolean {
     const reader = this.#reader
     if (!isOneGroup(reader, bytes)) return false
@@ -170,25 +174,30 @@ export class Reads implements TurnPart {
       if (time !== null) addTime(machine, bytes, reader.commandStart, reader.commandEnd, time)
       this.#lanes[2 * reader.index] = hashed.lo
       this.#lanes[2 * reader.index + 1] = hashed.hi
+      this.#namespaces[reader.index] = keys.namespace
     }
     return true
   }
 
-  /** Reads of the same key in one turn share a `StateRead`, unless a cache collision separates them. */
-  #keyRead(lo: number, hi: number, group: ReadGroup): StateRead {
+  /**
+   * Reads of the same key in one turn share a `StateRead`, unless a cache collision separates them. Keys with the same
+   * hash, such as `a` and `{a}b`, may differ in their namespace.
+   */
+  #keyRead(lo: number, hi: number, namespace: KeyHash | null, group: ReadGroup): StateRead {
     const known = this.#recent[lo % RECENT_KEYS]
-    if (known !== undefined && known.turn === this.#turn && known.lo === lo && known.hi === hi) {
+    const isKnown = known !== undefined && known.turn === this.#turn && known.lo === lo && known.hi === hi
+    if (isKnown && isSameHash(known.namespace, namespace)) {
       known.add(group)
       return known
     }
-    const read = new StateRead(lo, hi, false, this.#turn, group, this.#ready)
+    const read = new StateRead(lo, hi, namespace, false, this.#turn, group, this.#ready)
     this.#recent[lo % RECENT_KEYS] = read
     this.#unprobed.push(read)
     return read
   }
 
-  #readUpTo(lo: number, hi: number, group: ReadGroup, vector: Vector): StateRead {
-    const read = new StateRead(lo, hi, false, this.#turn, group, this.#ready)
+  #readUpTo(lo: number, hi: number, namespace: KeyHash | null, group: ReadGroup, vector: Vector): StateRead {
+    const read = new StateRead(lo, hi, namespace, false, this.#turn, group, this.#ready)
     this.#upTo.push({ read, vector })
     return read
   }
@@ -206,7 +215,7 @@ export class Reads implements TurnPart {
       this.#readyQueries.push(group)
     } else if (needed === 'linearizable' && this.#all !== null) this.#all.add(group)
     else {
-      const read = new StateRead(0, 0, true, this.#turn, group, this.#readyQueries)
+      const read = new StateRead(0, 0, null, true, this.#turn, group, this.#readyQueries)
       if (needed === 'linearizable') this.#all = read
       else this.#upTo.push({ read, vector: needed })
     }

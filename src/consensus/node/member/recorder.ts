@@ -1,5 +1,5 @@
 import type { Engine, InstanceId } from '../../engine/engine.ts'
-import { EVERYTHING, type Footprint, hashed, hashOrder } from '../../engine/footprint.ts'
+import { EVERYTHING, type Footprint, hashed, hashOrder, type KeyHash, namespaceOf } from '../../engine/footprint.ts'
 import { EpaxosError } from '../../errors.ts'
 import { readU32 } from '../../execution/bytes.ts'
 import type { Executor } from '../../execution/executor.ts'
@@ -255,14 +255,15 @@ export class Recorder {
     return last
   }
 
-  /** Returns the most recent recorded instances that touch the key, newest first. */
+  /** Returns the most recent recorded instances that touch the key or write its namespace, newest first. */
   touching(key: Uint8Array, max: number): InstanceId[] {
+    const namespace = namespaceOf(key)
     hashOrder(key)
     const { lo, hi } = hashed
     const found: { readonly row: number; readonly slot: number; readonly begunMs: number }[] = []
     for (let at = 0; at < this.#entries.length; at += this.#fields) {
       const trail = this.#entries[at + At.trail] as number
-      if (this.#entries[at + At.slot] === 0 || trail < 0 || !this.#trail.touches(trail, lo, hi)) continue
+      if (this.#entries[at + At.slot] === 0 || trail < 0 || !this.#trail.touches(trail, lo, hi, namespace)) continue
       const [row, slot] = this.#entries.subarray(at, at + 2) as unknown as [number, number]
       found.push({ row, slot, begunMs: this.#entries[at + At.begun] as number })
     }
@@ -346,13 +347,17 @@ export class KeyTrail {
     return this.#written - at <= WORDS
   }
 
-  /** Whether the footprint at the position touches the key; false if it is gone. */
-  touches(at: number, lo: number, hi: number): boolean {
+  /** Whether the footprint at the position touches the key, or writes its namespace; false if it is gone. */
+  touches(at: number, lo: number, hi: number, namespace: KeyHash): boolean {
     if (!this.has(at)) return false
     const start = (at % WORDS) + 1
     const end = start + (this.#words[start - 1] as number)
-    if ((this.#words[start] as number) >= EVERYTHING) return true
-    for (let i = start + 1; i < end; i += 2) if (this.#words[i] === lo && this.#words[i + 1] === hi) return true
+    const header = this.#words[start] as number
+    if (header >= EVERYTHING) return true
+    for (let i = start + 1; i < end; i += 2) {
+      if (this.#words[i] === lo && this.#words[i + 1] === hi) return true
+      if (i < start + 2 * header && this.#words[i] === namespace.lo && this.#words[i + 1] === namespace.hi) return true
+    }
     return false
   }
 }

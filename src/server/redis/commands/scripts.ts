@@ -67,30 +67,35 @@ function evaluate(call: RedisCall, find: (call: RedisCall) => CachedScript, isRe
   const { session } = call
   const { roles } = session.principal
   const script = find(call)
-  const { name, isWide, isKept } = script
+  const { name, scopes, isKept } = script
   // Later commands will find the text in the store.
   script.isKept = true
-  const operation = scriptCommand({
-    text: isKept ? name : script.text,
-    form: isKept ? TextForm.name : TextForm.kept,
+  const input = {
     keys: call.args.slice(3, 3 + count).map((_, at) => call.key(at + 3)),
     args: call.args.slice(3 + count),
     database: session.database,
+  }
+  scopes.called()
+  const scope = scopes.predict(input)
+  const operation = scriptCommand({
+    text: isKept ? name : script.text,
+    form: isKept ? TextForm.name : TextForm.kept,
+    keys: input.keys,
+    args: input.args,
+    namespaces: scope === 'everything' ? [] : scope,
+    database: input.database,
     seed: Math.floor(call.port.runtime.random() * 2 ** 32),
     version: session.version,
     isReadOnly: isReadOnly || script.isReadOnly,
     roles: roles.has(Role.write) ? null : roles,
   })
   return {
-    operations: [isWide ? wideScript(operation) : operation],
-    isWide: () => script.isWide !== isWide,
+    operations: [scope === 'everything' ? wideScript(operation) : operation],
+    scripts: [{ input, scopes }],
     reads: false,
     isLong: script.mayPublish,
     // The port's cache may evict the script in the meantime.
     textOf: (other) => (name.equals(other) ? script.text : undefined),
-    repeated() {
-      script.isWide = true
-    },
     reply(out, [result]) {
       if (result?.outcome !== ResultOutcome.done) return out.error(failed(result?.outcome ?? ResultOutcome.invalid))
       const send = ({ kind, channel, message }: ScriptMessage) => void call.port.publish(kind, channel, message)

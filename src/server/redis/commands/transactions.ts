@@ -114,14 +114,7 @@ function exec(call: RedisCall): Plan | null {
     ...(conditions.length > 0 && { conditions }),
     isExec: true,
     unmet: (out) => out.noArray(),
-    repeated(at) {
-      let left = at
-      const plan = plans.find(({ operations }) => {
-        left -= operations.length
-        return left < 0
-      })
-      plan?.repeated?.(0)
-    },
+    scripts: plans.flatMap(({ operations, scripts }) => scripts ?? operations.map(() => null)),
     reply(out, results) {
       // Without a change of database this plan is not alone, and a later SELECT may already have taken effect.
       if (selected !== database) session.database = selected
