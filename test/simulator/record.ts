@@ -74,6 +74,10 @@ interface Attempt {
   isApplied: boolean
 }
 
+interface Copy {
+  isFirst: boolean
+}
+
 /** All that clients saw, and when their commands were first executed anywhere. */
 export class Record {
   readonly operations: Recorded[] = []
@@ -86,7 +90,9 @@ export class Record {
   readonly #markers = new Set<string>()
   readonly #refused: Recorded[] = []
   /** By session: the attempts of its writes, in order. */
-  readonly #sessionWrites = new Map<string, SessionWrite[]>()
+  readonly #sessionWrites = new Map<string, (SessionWrite & { readonly copy: Copy })[]>()
+  /** The copies of forwarded batches, by their instance and their index in it. Only a first copy counts as an attempt. */
+  readonly #copies = new Map<string, Copy>()
   readonly #reader = new GroupReader()
   readonly #unstamped: (command: string) => string
   #moment = 0
@@ -182,16 +188,27 @@ export class Record {
   /** A batch is executed, for the first time at any replica. */
   executed(commands: Uint8Array, instance: Slot): void {
     const reader = this.#reader
+    let [copy, copies]: [Copy, number] = [{ isFirst: true }, 0]
     for (let at = 0; at < commands.length; at = reader.end) {
       reader.open(commands, at)
+      if (reader.kind === GroupKind.forwarded) {
+        copy = { isFirst: false }
+        this.#copies.set(positionOf(instance, copies++), copy)
+      }
       if (reader.kind !== GroupKind.commands) continue
       this.onExecuted?.(latin1(commands, at, reader.end))
-      if (reader.hasSession) this.#addSessionGroup(instance)
+      if (reader.hasSession) this.#addSessionGroup(instance, copy)
       else this.#addMarkedGroup(commands, instance)
     }
   }
 
-  #addSessionGroup(instance: Slot): void {
+  /** The copy with this index in the instance is the first of its forwarded batch. */
+  firstCopy(instance: Slot, index: number): void {
+    const copy = this.#copies.get(positionOf(instance, index))
+    if (copy !== undefined) copy.isFirst = true
+  }
+
+  #addSessionGroup(instance: Slot, copy: Copy): void {
     const reader = this.#reader
     const { first, acknowledged } = reader
     const session = reader.session()
@@ -201,7 +218,7 @@ export class Record {
     while (reader.next()) {
       const number = first + reader.index
       const attempt = this.#add(sessionName(session, number), instance, reader.commandStart, reader.onlyReads)
-      if (!reader.onlyReads) writes.push({ number, acknowledged, overtakes, attempt })
+      if (!reader.onlyReads) writes.push({ number, acknowledged, overtakes, attempt, copy })
     }
   }
 
@@ -255,7 +272,10 @@ export class Record {
       if (this.#appliedAttempts(operation).length === 0) continue
       throw new Violation('Responses', `${operation.input.text} was refused, but was applied`)
     }
-    for (const [session, writes] of this.#sessionWrites) checkSessionOrder(session, writes)
+    for (const [session, writes] of this.#sessionWrites) {
+      const attempts = writes.filter(({ copy }) => copy.isFirst)
+      checkSessionOrder(session, attempts)
+    }
     const executed: Executed[] = []
     for (const operation of this.operations.filter(({ unlogged }) => !unlogged)) {
       const attempts = this.#appliedAttempts(operation)

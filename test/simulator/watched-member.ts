@@ -65,8 +65,18 @@ export class WatchedMember {
     this.#watchState(core, this.#watched)
     liftWhenHealed(this.#world, this.#parts)
     const batchToExecute = core.batchToExecute.bind(core)
+    let [instance, copies] = [{ epoch: this.members.epoch, row: 0, slot: 0 }, 0]
+    const { forwarder } = this.#parts.proposals
+    const beforeCopy = forwarder.beforeCopy.bind(forwarder)
+    forwarder.beforeCopy = (link, position) => {
+      if (position === 'next' && !this.#of.isOvertaken()) this.#world.record.firstCopy(instance, copies)
+      copies++
+      return beforeCopy(link, position)
+    }
     // An instance executes when its batch is asked for.
     core.batchToExecute = (row, slot) => {
+      instance = { ...instance, row, slot }
+      copies = 0
       this.#executes(core, row, slot)
       return batchToExecute(row, slot)
     }

@@ -1,4 +1,5 @@
 import type { InstanceId, Vector } from '../engine/engine.ts'
+import { withoutRepeatedReads } from '../engine/footprint.ts'
 import { onAccept, onAcceptOk } from './accept.ts'
 import { lackingFrom, onTruncated } from './allowance.ts'
 import { assert } from './assert.ts'
@@ -234,14 +235,16 @@ export class Core extends Context {
   }
 
   /**
-   * Proposes a batch as one instance. {@link take} eventually returns the instance as committed or as rejected.
+   * Proposes a batch as one instance, whose footprint may omit repeated keys. {@link take} eventually returns the
+   * instance as committed or as rejected.
    *
    * @param mayBeThrifty whether to use the thrifty mode while conflicts are frequent (protocol.md §12)
    */
   propose(batch: Batch, mayBeThrifty = true): Instance {
     assert(this.#started, 'nothing is proposed before the start')
     assert(this.bootstrapped, 'nothing is proposed before bootstrap')
-    return propose(this, batch, mayBeThrifty)
+    const footprint = withoutRepeatedReads(batch.footprint)
+    return propose(this, footprint === batch.footprint ? batch : { footprint, commands: batch.commands }, mayBeThrifty)
   }
 
   /**

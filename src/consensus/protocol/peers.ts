@@ -119,7 +119,7 @@ export interface Peer {
 }
 
 /** A cluster spans regions if the round trip to the nearest majority takes at least this many ms. */
-const WIDE_AREA_MS = 5
+export const WIDE_AREA_MS = 5
 
 /** The shortest of fewer round trips may be that of a busy process. */
 const MIN_ROUND_TRIPS = 8

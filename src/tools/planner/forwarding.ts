@@ -1,7 +1,5 @@
+import { WIDE_AREA_MS } from '../../consensus/protocol/peers.ts'
 import type { Protocol, World } from './world.ts'
-
-/** A replica forwards writes only if its round trip to the nearest majority takes at least this long, in ms. */
-const WAN_MS = 5
 
 /** The site's round trip to the nearest majority, in ms. */
 function floorMs({ roundTripMs, sites }: World, site: number): number {
@@ -26,7 +24,7 @@ export function forwardingTarget(world: World, writers: readonly number[]): numb
 }
 
 function forwards(world: World, site: number, target: number): boolean {
-  return site !== target && floorMs(world, site) >= WAN_MS
+  return site !== target && floorMs(world, site) >= WIDE_AREA_MS
 }
 
 /**
