@@ -110,11 +110,10 @@ for (const [clients, restMs] of [
   test(`a key that ${clients} clients per site write is as fast as with a leader, and slows no other key`, () =>
     withLoad(async (load) => {
       const warmMs = load.nowMs + 5000
-      for (const site of SITES) {
-        for (let i = 0; i < clients; i++) load.client(site, 'hot', restMs, 10_000)
-        load.client(site, `own${site}`, 20, 10_000)
-      }
-      await load.cluster.wait(11_000)
+      for (const site of SITES) for (let i = 0; i < clients; i++) load.client(site, 'hot', restMs, 10_000)
+      await load.cluster.wait(4000)
+      for (const site of SITES) load.client(site, `own${site}`, 20, 6000)
+      await load.cluster.wait(7000)
       for (const site of SITES) {
         const hot = load.latencies((write) => write.site === site && write.key === 'hot' && write.sentMs > warmMs)
         assertAtMost(hot, 0.99, 1.1 * (VIA_LEADER_MS[site] as number), `the contended key at ${site}`)

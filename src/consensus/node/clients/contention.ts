@@ -18,17 +18,19 @@ interface TrackedKey {
   foreignMs: number
   /** The own writes in the instance that is executing. Its other writes of the key are those of other replicas. */
   ownWrites: number
+  /** The flight of the last own batch, in ms, while no concurrent write is known; otherwise null. */
+  lone: { readonly sentMs: number; readonly endedMs: number } | null
   trackedUntilMs: number
   contendedUntilMs: number
 }
 
 /**
  * Finds the keys that several sites write concurrently. A batch is concurrent with another replica's write if that
- * write was committed after the batch was sent. That holds whoever proposes the two, so it also shows when contention
+ * write was committed while the batch was in flight. That holds whoever proposes the two, so it also shows when contention
  * has ended. It never holds for sites that use a key in turn, or for this replica's own forwarded writes.
  */
 export class Contention {
-  /** Whether any key is tracked. If not, no method but {@link track} needs to be called. */
+  /** Whether any key is tracked. If not, no method but {@link track} and {@link add} needs to be called. */
   isTracking = false
   /** The contended keys. */
   keys = new KeyCounts()
@@ -41,38 +43,54 @@ export class Contention {
    */
   track(footprint: Footprint, blocked: ReadonlySet<number>, nowMs: number): number[] {
     const tracked: number[] = []
-    const trackedUntilMs = nowMs + TRACKED_MS
     const [start, end] = allKeysOf(footprint).written
     for (let at = start; at < end; at += 2) {
       const key = footprint[at] as number
       if (this.#tracked.has(key)) tracked.push(key)
-      else if (blocked.has(key) && this.#tracked.size < MAX_TRACKED_KEYS) {
-        this.#tracked.set(key, { score: 0, foreignMs: 0, ownWrites: 0, trackedUntilMs, contendedUntilMs: 0 })
-        this.isTracking = true
-      }
+      else if (blocked.has(key)) this.add(key, nowMs)
     }
     return tracked
+  }
+
+  /** Tracks a key that has had a conflict, unless too many keys are tracked. */
+  add(key: number, nowMs: number): void {
+    if (this.#tracked.has(key) || this.#tracked.size >= MAX_TRACKED_KEYS) return
+    const trackedUntilMs = nowMs + TRACKED_MS
+    this.#tracked.set(key, { score: 0, foreignMs: 0, ownWrites: 0, lone: null, trackedUntilMs, contendedUntilMs: 0 })
+    this.isTracking = true
   }
 
   /** Called when a batch of this replica's clients has executed, before {@link executed} for its instance. */
   executedOwn(footprint: Footprint, sentMs: number, nowMs: number): void {
     for (const key of this.#writtenBy(footprint)) {
       if (key.ownWrites++ > 0) continue
-      const isConcurrent = key.foreignMs > sentMs
-      key.score = Math.max(0, Math.min(key.score + (isConcurrent ? 1 : -1), MAX_SCORE))
-      if (!isConcurrent) continue
-      key.trackedUntilMs = nowMs + TRACKED_MS
-      if (key.score < CONTENDED_SCORE) continue
-      this.#hasChanged ||= key.contendedUntilMs === 0
-      key.contendedUntilMs = nowMs + CONTENDED_MS
+      if (key.lone !== null) key.score = Math.max(0, key.score - 1)
+      key.lone = { sentMs, endedMs: nowMs }
+      if (key.foreignMs > sentMs) this.#countConcurrent(key, nowMs)
     }
+  }
+
+  #countConcurrent(key: TrackedKey, nowMs: number): void {
+    key.lone = null
+    key.score = Math.min(key.score + 1, MAX_SCORE)
+    key.trackedUntilMs = nowMs + TRACKED_MS
+    if (key.score < CONTENDED_SCORE) return
+    this.#hasChanged ||= key.contendedUntilMs === 0
+    key.contendedUntilMs = nowMs + CONTENDED_MS
   }
 
   /** Called when any instance has executed, with an estimate of when its coordinator committed it. */
   executed(footprint: Footprint, committedMs: number): void {
     for (const key of this.#writtenBy(footprint)) {
-      if (key.ownWrites > 0) key.ownWrites--
-      else key.foreignMs = Math.max(key.foreignMs, committedMs)
+      if (key.ownWrites > 0) {
+        key.ownWrites--
+        continue
+      }
+      const { lone } = key
+      key.foreignMs = Math.max(key.foreignMs, committedMs)
+      // Within a component, a concurrent write may execute after the own one.
+      if (lone !== null && lone.sentMs < committedMs && committedMs < lone.endedMs)
+        this.#countConcurrent(key, lone.endedMs)
     }
   }
 

@@ -1,7 +1,11 @@
+import type { Engine, Vector } from '../../engine/engine.ts'
 import type { Footprint } from '../../engine/footprint.ts'
+import { equal } from '../../protocol/executed.ts'
+import type { Instance } from '../../protocol/instance.ts'
 import type { Peers } from '../../protocol/peers.ts'
 import type { TurnPart } from '../turn-part.ts'
 import { Contention } from './contention.ts'
+import { allKeysOf } from './key-counts.ts'
 
 /** The announced cost changes only by more than this fraction, so that jitter does not move the best member. */
 const HYSTERESIS = 0.05
@@ -12,12 +16,16 @@ const AVOID_MS = 5000
 /** A commit may take this fraction of a floor longer to arrive and execute than the distance explains. */
 const SLACK = 1 / 8
 
+/** After a conflict, this many keys of a batch are examined. */
+const EXAMINED_KEYS = 1024
+
 /** The interval between two updates of the contended keys. */
 const POLL_MS = 100
 
 export interface SteeringOptions {
   readonly row: number
   readonly peers: Peers
+  readonly engine: Pick<Engine, 'writersBeyond'>
   /** Whether this replica forwards batches, and proposes those of others. */
   readonly isEnabled: boolean
   /** Whether this replica accepts writes now. */
@@ -82,10 +90,24 @@ export class Steering implements TurnPart {
     this.#avoided = { row, untilMs: nowMs + AVOID_MS }
   }
 
-  /** Called when an instance of the member in `row` has executed, while any key is tracked. */
-  executed(row: number, footprint: Footprint, nowMs: number): void {
-    const { peers } = this
-    this.contention.executed(footprint, nowMs - peers.of(row).distanceMs / 2 - SLACK * peers.floorMs)
+  /** Called across regions when an instance has executed, after the clients of this replica have their results. */
+  executed({ row, batch, deps, initDeps }: Instance, nowMs: number): void {
+    if (batch === null) return
+    const { peers, contention } = this
+    const committedMs = nowMs - peers.of(row).distanceMs / 2 - SLACK * peers.floorMs
+    if (contention.isTracking) contention.executed(batch.footprint, committedMs)
+    if (row !== this.#options.row || deps === null || initDeps === null || equal(deps, initDeps)) return
+    this.#trackConflicts(batch.footprint, initDeps, nowMs)
+  }
+
+  /** Tracks the keys for which an own instance has met writes that were unknown when it was proposed. */
+  #trackConflicts(footprint: Footprint, initDeps: Vector, nowMs: number): void {
+    const [start, end] = allKeysOf(footprint).written
+    const keys = footprint.subarray(start, Math.min(end, start + 2 * EXAMINED_KEYS))
+    const writers = this.#options.engine.writersBeyond(keys, initDeps)
+    for (let at = 0; at < writers.length; at += 3) {
+      if (writers[at + 1] !== this.#options.row) this.contention.add(keys[2 * (writers[at] as number)] as number, nowMs)
+    }
   }
 
   poll(nowMs: number): void {

@@ -131,6 +131,7 @@ export abstract class MemberParts implements LongCommandListener {
     this.steering = new Steering({
       row,
       peers: this.core.peers,
+      engine,
       isEnabled: options.forwarding ?? true,
       acceptsWrites: () => this.core.refuses(row) === Refuses.nothing && !this.core.isDiskHung,
     })
@@ -153,11 +154,11 @@ export abstract class MemberParts implements LongCommandListener {
       },
       isChecked: (slot, batch) => this.proposals.isOwn(slot, batch),
       onExecuted: (row, slot, results, change) => {
-        const batch = this.steering.contention.isTracking ? this.core.instance(row, slot)?.batch : null
+        const instance = this.core.peers.floorMs > 0 ? this.core.instance(row, slot) : undefined
         this.core.markExecuted(row, slot, change)
         this.watches.executed(row, slot)
         if (results !== null) this.proposals.executed(slot, results, clock.now(), this.executor.reports)
-        if (batch) this.steering.executed(row, batch.footprint, clock.now())
+        if (instance !== undefined) this.steering.executed(instance, clock.now())
       },
       reconfigure: (membership) => this.closesEpoch(membership),
       onSnapshotError: ({ message }) => {
