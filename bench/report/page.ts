@@ -9,7 +9,7 @@ font:15px/1.5 system-ui,sans-serif}
 h1{font-size:24px;margin:0 0 4px}h2{font-size:19px;margin:48px 0 4px}
 ul{margin:4px 0 12px;padding-left:20px}p,li{max-width:75ch;margin:4px 0 12px}.about{color:var(--faint);font-size:13px}
 .charts{display:grid;grid-template-columns:repeat(auto-fill,minmax(min(100%,400px),1fr));gap:28px 36px;margin:16px 0}
-.charts svg{display:block;width:100%;max-width:620px}
+.charts svg{display:block;width:100%;max-width:620px}.figure{max-width:900px;margin:16px 0}
 .wide{overflow-x:auto}table{border-collapse:collapse;font-size:13px;font-variant-numeric:tabular-nums}
 th,td{padding:4px 12px 4px 0;border-bottom:1px solid var(--rule);text-align:right;white-space:nowrap}
 th{color:var(--faint);font-weight:500}.text{text-align:left}
@@ -36,13 +36,14 @@ ${inOrder(results).map(sectionHtml).join('\n')}
 }
 
 function sectionHtml(result: PartResult): string {
-  const { title, text, charts } = sectionOf(result)
+  const { title, text, charts, figure } = sectionOf(result)
   const drawn = charts.filter(({ series }) => series.some(({ points }) => points.length > 0)).map(drawChart)
   return `<section id="${escaped(result.part)}">
 <h2>${escaped(title)}</h2>
 ${text === '' ? '' : `<p>${escaped(text)}</p>`}
 <p class="about">${escaped(aboutText(result))}<br><code>${escaped(result.command)}</code></p>
 ${result.notes.length === 0 ? '' : `<ul>${result.notes.map((note) => `<li>${escaped(note)}</li>`).join('')}</ul>`}
+${figure === undefined ? '' : `<div class="figure">${figure}</div>`}
 ${drawn.length === 0 ? '' : `<div class="charts">${drawn.join('\n')}</div>`}
 ${Object.entries(result.tables)
   .filter(([, rows]) => rows.length > 0)

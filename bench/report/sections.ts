@@ -1,15 +1,24 @@
 import type { PartResult, Row } from '../result.ts'
 import type { Chart, Series } from './chart.ts'
+import { drawRegions } from './regions-chart.ts'
 
 /** The text and charts of one part in the report, in addition to its tables. */
 export interface Section {
   readonly title: string
   readonly text: string
   readonly charts: readonly Chart[]
+  /** An SVG drawing that is not a line chart. */
+  readonly figure?: string
 }
 
 /** The sections by part, in report order. A part that is not listed is shown with its tables only. */
 const SECTIONS: Readonly<Record<string, (tables: PartResult['tables']) => Section>> = {
+  regions: (tables) => ({
+    title: 'Three regions',
+    text: 'Real processes behind delayed links, beside etcd.',
+    charts: [],
+    figure: drawRegions(tables),
+  }),
   cluster: ({ cases = [], rates = [], conflicts = [] }) => ({
     title: 'Latency and throughput of a cluster',
     text:
@@ -80,7 +89,7 @@ export function inOrder(results: readonly PartResult[]): PartResult[] {
 const MS = { label: 'ms', log: true }
 
 /** Charts latency against the request rate. */
-export function ratesChart(rates: readonly Row[]): Chart {
+function ratesChart(rates: readonly Row[]): Chart {
   const subjects = new Set(rates.map(({ system, replicas }) => `${system}, ${replicas} replicas`))
   const series = [...subjects].flatMap((name) => {
     const rows = rates.filter(({ system, replicas }) => `${system}, ${replicas} replicas` === name)

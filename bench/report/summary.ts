@@ -1,9 +1,9 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type PartResult, RESULTS, ROOT, type Row } from '../result.ts'
-import { CHART_STYLE, drawChart } from './chart.ts'
+import { CHART_STYLE } from './chart.ts'
 import { aboutText, cellText, words } from './page.ts'
-import { ratesChart } from './sections.ts'
+import { drawRegions } from './regions-chart.ts'
 
 const CHART = 'latency.svg'
 
@@ -11,31 +11,30 @@ const CHART = 'latency.svg'
 const BEGIN = '<!-- results -->'
 const END = '<!-- end of results -->'
 
-const MORE = 'The replicas and the load generator shared two cores ([details](bench/README.md)).'
+const SETUP = 'All processes shared one machine, with the round trips of AWS regions ([details](bench/README.md)).'
 
 /** Writes the results into the two READMEs. */
 export function publish(results: readonly PartResult[]): void {
-  const measured = results.find(({ part }) => part === 'rates')
-  const rates = measured?.tables.rates ?? []
-  // If the required tools were missing, nothing was measured, so the previous chart stays.
-  if (measured !== undefined && rates.length > 0) {
-    const chart = drawChart(ratesChart(rates))
-    writeFileSync(join(RESULTS, CHART), `${chart.replace('>', ` width="640"><style>${CHART_STYLE}</style>`)}\n`)
-    const picture = `![Write latency against request rate](bench/results/${CHART})`
-    replaceIn('README.md', `## Speed\n\n${picture}\n\n${wrapped(`${meaningOf(rates)} ${MORE}`)}`)
-  }
+  const tablesOf = (name: string) => results.find(({ part }) => part === name)?.tables ?? {}
+  const [regions, { rates = [] }] = [tablesOf('regions'), tablesOf('rates')]
+  if (regions.latencies?.some(({ system }) => system === 'etcd') && rates.length > 0) {
+    const chart = drawRegions(regions).replace('>', ` width="750"><style>${CHART_STYLE}</style>`)
+    writeFileSync(join(RESULTS, CHART), `${chart}\n`)
+    const picture = `![Write latency by region, and the pause after a failure](bench/results/${CHART})`
+    replaceIn('README.md', `## Speed\n\n${picture}\n\n${wrapped(`${SETUP} ${meaningOf(rates)}`)}`)
+  } else console.error('README.md is unchanged: it needs saved results of regions and rates, both with etcd')
   replaceIn('bench/README.md', results.map(summaryOf).filter(Boolean).join('\n\n') || 'No results have been saved yet.')
 }
 
-/** Summarizes the chart in a sentence. */
+/** Summarizes the latency and throughput without delayed links. */
 function meaningOf(rates: readonly Row[]): string {
   const [ours, theirs] = ['epaxos', 'etcd'].map((system) => {
     const rows = rates.filter((row) => row.system === system && row.replicas === 3)
     return { median: cellText(rows[0]?.p50Ms), max: cellText(rows.at(-1)?.writesPerSecond) }
   }) as [Reached, Reached]
   return (
-    `Median write latency at low load is ${ours.median} ms (etcd: ${theirs.median} ms). Peak throughput of three ` +
-    `replicas is ${ours.max} writes per second (etcd: ${theirs.max}).`
+    `On loopback, median write latency is ${ours.median} ms (etcd: ${theirs.median} ms), and peak throughput is ` +
+    `${ours.max} writes per second (etcd: ${theirs.max}).`
   )
 }
 
@@ -50,6 +49,10 @@ const SHOWN: Readonly<Record<string, Readonly<Record<string, readonly string[]>>
     cases: ['case', 'load', 'commandsPerSecond', 'p50Ms', 'p99Ms', 'p999Ms', 'cpuMicrosPerCommand', 'fastPathRatio'],
   },
   failure: { gaps: ['scenario', 'times', 'medianMs', 'longestMs'] },
+  regions: {
+    latencies: ['system', 'keys', 'site', 'floorMs', 'p50Ms', 'p99Ms'],
+    pauses: ['system', 'frozen', 'times', 'pauseMs', 'failed'],
+  },
   peers: {
     peers: ['system', 'durability', 'work', 'inFlight', 'commandsPerSecond', 'p50Ms', 'p99Ms', 'cpuMicrosPerCommand'],
   },

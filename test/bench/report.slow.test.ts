@@ -1,8 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { edgesOf } from '../../bench/engine-work.ts'
+import { longestGap } from '../../bench/regions/loads.ts'
 import { drawChart, scaleOf, shown } from '../../bench/report/chart.ts'
 import { reportPage, words } from '../../bench/report/page.ts'
+import { drawRegions } from '../../bench/report/regions-chart.ts'
 import { median, type PartResult } from '../../bench/result.ts'
 
 const test = suite('the report of the benchmarks')
@@ -58,6 +60,29 @@ test('points of a chart lie where their values are, and a null interrupts the li
   const [, mark] = /class="mark" x1="([\d.]+)"/.exec(svg) ?? []
   assert.is(Number(mark), (left + right) / 2)
   assert.match(svg, '<title>p99: 1000 ms at 10 x</title>')
+})
+
+test('the latency bars of the regions share one scale, and the pauses have their own', () => {
+  const svg = drawRegions({
+    latencies: [
+      { system: 'epaxos', keys: 'own', site: 'A', p50Ms: 20 },
+      { system: 'etcd', keys: 'own', site: 'A', p50Ms: 100 },
+      { system: 'epaxos', keys: 'contended', site: 'A', p50Ms: 200 },
+    ],
+    pauses: [
+      { system: 'epaxos', frozen: 'A', pauseMs: 200 },
+      { system: 'etcd', frozen: 'A', pauseMs: 2000 },
+    ],
+  })
+  const bars = [...svg.matchAll(/class="(s\d)"[^>]* width="(\d+)"[^>]*\/><text[^>]*>(\d+) ms/g)]
+  assert.equal(
+    bars.map((bar) => bar.slice(1).join(' ')),
+    ['s0 13 20', 's1 65 100', 's0 130 200', 's0 13 200', 's1 130 2000'],
+  )
+})
+
+test('a pause counts from the failure, and until the end if no write follows', () => {
+  assert.equal([longestGap([1, 17, 18], 10, 20), longestGap([11, 12, 50], 10, 20), longestGap([], 10, 20)], [7, 8, 10])
 })
 
 test('axes have round numbers around the values', () => {
