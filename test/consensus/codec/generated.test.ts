@@ -106,6 +106,7 @@ const messages: readonly [AnyMessage, string, object][] = [
       sums: [...wholes(0, 1), { lo: 0, hi: 1 }],
       refuses: 1,
       memory_limit: { lo: 1, hi: 0 },
+      forwarding_cost: { lo: 1, hi: 0 },
     },
   ],
   [
