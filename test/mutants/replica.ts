@@ -119,7 +119,7 @@ export const REPLICA: readonly Mutant[] = [
   },
   {
     name: 'work that is not metered counts as a pause',
-    patches: [{ file: 'consensus/node/member/long-commands.ts', from: 'gapMs < LONG_GAP_MS', to: 'true' }],
+    patches: [{ file: 'consensus/node/member/long-commands.ts', from: 'if (creditMs > 0)', to: 'if (false)' }],
     hunter: { by: 'test', file: 'consensus/node/long-commands.slow.test.ts' },
   },
   {

@@ -102,7 +102,7 @@ async function serve(
       const at = { client: replica.clientUrl, ...(redis !== undefined && { redis }) }
       logger.info({ id: replica.id, ...at, maxConnections }, 'started')
       if (warmUpMs > 0) {
-        warmingUp = warmUp(options, warmUpMs, warmUpControl).catch(({ message: error }: Error) => {
+        warmingUp = warmUp(options, warmUpMs, warmUpControl, redis !== undefined).catch(({ message: error }: Error) => {
           logger.warn({ error }, 'warm-up failed; initial write latency will be higher')
         })
       }

@@ -3,9 +3,12 @@ import { once } from 'node:events'
 import { rm } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { join } from 'node:path'
+import { setTimeout as pause } from 'node:timers/promises'
+import { connect as connectClient } from '../../client/index.ts'
 import type { ReplicaOptions } from '../../consensus/node/options.ts'
 import { sizes } from '../../consensus/storage/space.ts'
 import { type ClientServer, serveClients } from '../../server/http/server.ts'
+import { type RedisServer, serveRedis } from '../../server/redis/server.ts'
 import { KeyValueStore } from '../../server/redis/store.ts'
 import { Replica } from '../../store/replica.ts'
 import { freePortRange } from '../ports.ts'
@@ -17,6 +20,9 @@ const REPLICAS = 3
 
 /** The number of client connections. Each has one write in flight. */
 const LINKS = 30
+
+/** Every this many connections, one uses the client library, and one the Redis port. */
+const KINDS = 3
 
 /** The file descriptors that a warm-up needs: both ends of each connection, and three replicas. About 100 are used. */
 export const WARM_UP_DESCRIPTORS = 2 * LINKS + 24 * REPLICAS
@@ -33,17 +39,22 @@ const MIN_FREE_BYTES = 1 << 30
 /** Bounds how long requests in flight can delay the end of the warm-up. */
 const REQUEST_TIMEOUT_MS = 200
 
+const RETRY_MS = 20
+
 /**
  * Warms up the JIT. V8 optimizes only hot code, and at a few writes per second nothing gets hot: writes would be 50 %
  * slower for hours. So the process runs a private cluster with everything that a real one has: servers, links, journals
  * and clients. It listens on loopback and has a random secret.
  *
  * Resolves after `ms`, or when `finished` is aborted. Rejects if the warm-up fails.
+ *
+ * @param hasRedis the replica serves Redis clients, so that path is warmed up as well as HTTP and WebSocket
  */
 export async function warmUp(
   { data, durability = 'fsync', journal, engine, server }: ReplicaOptions,
   ms: number,
   finished: AbortController,
+  hasRedis = false,
 ): Promise<void> {
   const timer = setTimeout(() => finished.abort(), ms)
   const secret = randomUUID()
@@ -57,6 +68,8 @@ export async function warmUp(
   const directory = data === undefined || durability === 'memory' ? null : join(data, 'warm-up')
   const replicas: Replica[] = []
   const servers: ClientServer[] = []
+  const redisServers: RedisServer[] = []
+  const libraryLoads: Promise<void>[] = []
   try {
     if (directory !== null) await rm(directory, { recursive: true, force: true })
     const hasSpace = directory !== null && (await sizes(data as string)).free >= MIN_FREE_BYTES
@@ -67,31 +80,67 @@ export async function warmUp(
       const replica = await Replica.create({ ...options, ...storage, id, peers, machine: new KeyValueStore() })
       replicas.push(replica)
       servers.push(await serveClients(replica, { host: HOST, port: firstPort + REPLICAS + id, secret }))
+      if (hasRedis) redisServers.push(await serveRedis(replica, { host: HOST, port: 0, secret }))
     }
     const runLoad = async () => {
       await Promise.all(replicas.map((replica) => replica.start()))
       await Promise.all(replicas.map((replica) => replica.ready()))
-      const ports = Array.from({ length: LINKS }, (_, link) => (servers[link % REPLICAS] as ClientServer).port)
-      await Promise.all(ports.map((port, link) => write(port, link, secret, finished.signal)))
+      if (finished.signal.aborted) return
+      const loads = Array.from({ length: LINKS }, (_, link) => {
+        const [id, kind] = [link % REPLICAS, Math.floor(link / REPLICAS) % KINDS]
+        const load = { port: (servers[id] as ClientServer).port, link, secret, finished: finished.signal }
+        const redis = redisServers[id]
+        if (kind === 1 && redis !== undefined) return writeRedis({ ...load, port: redis.port })
+        if (kind !== 2) return writeHttp(load)
+        libraryLoads.push(writeWithLibrary(load))
+        return libraryLoads.at(-1)
+      })
+      await Promise.all(loads)
     }
     await Promise.race([untilAborted(finished.signal), runLoad()])
   } finally {
     clearTimeout(timer)
     finished.abort()
+    await Promise.all(libraryLoads)
     await Promise.all(replicas.map((replica) => replica.close()))
-    await Promise.all(servers.map((server) => server.close()))
+    await Promise.all([...servers, ...redisServers].map((server) => server.close()))
     if (directory !== null) await rm(directory, { recursive: true, force: true })
   }
 }
 
-/** Sends sequential writes on one connection. */
-async function write(port: number, link: number, secret: string, finished: AbortSignal): Promise<void> {
+/** The sequential writes of one connection. */
+interface Load {
+  readonly port: number
+  readonly link: number
+  readonly secret: string
+  readonly finished: AbortSignal
+}
+
+function writeHttp(load: Load): Promise<void> {
+  const head = `Host: ${HOST}\r\nAuthorization: Bearer ${load.secret}\r\nContent-Length: 5`
+  return write(load, (key) => `PUT /kv/${key} HTTP/1.1\r\n${head}\r\n\r\nvalue`)
+}
+
+function writeRedis(load: Load): Promise<void> {
+  const encode = (...words: string[]) => `*${words.length}\r\n${words.map((w) => `$${w.length}\r\n${w}\r\n`).join('')}`
+  return write(load, (key, i) => (i === 0 ? encode('AUTH', load.secret) : encode('SET', key, 'value')))
+}
+
+async function write({ port, link, finished }: Load, request: (key: string, i: number) => string): Promise<void> {
   const socket = connect(port, HOST)
   // The server may close the socket between two writes, and an unhandled error would crash the process.
   socket.on('error', () => {})
-  const head = `Host: ${HOST}\r\nAuthorization: Bearer ${secret}\r\nContent-Length: 5`
   for (let i = 0; !finished.aborted; i++) {
-    socket.write(`PUT /kv/${link}-${i % KEYS} HTTP/1.1\r\n${head}\r\n\r\nvalue`)
+    socket.write(request(`${link}-${i % KEYS}`, i))
     await once(socket, 'data')
   }
+}
+
+/** Never rejects: a cold process may exceed the short timeouts, and the other connections go on. */
+async function writeWithLibrary({ port, link, secret, finished }: Load): Promise<void> {
+  const options = { secret, learn: false, requestTimeoutMs: 2 * REQUEST_TIMEOUT_MS }
+  const db = await connectClient(`http://${HOST}:${port}`, options).catch(() => null)
+  if (db === null) return
+  for (let i = 0; !finished.aborted; i++) await db.put(`${link}-${i % KEYS}`, 'value').catch(() => pause(RETRY_MS))
+  await db.close()
 }

@@ -249,7 +249,7 @@ export class GroupReader {
       throw malformed('invalid session id')
     }
     if (this.count > MAX_GROUP_COMMANDS) throw tooManyCommands()
-    const link = this.readAllowance()?.link
+    const link = hasAllowance ? this.readAllowance()?.link : undefined
     if (link !== undefined && !areValidRequestNumbers(link.number, link.after, 0)) throw malformed('invalid link')
     this.#checkNumbers()
     this.#checkCommands()

@@ -64,7 +64,7 @@ export class LongCommands {
   /** The time before the first long command of the gap, in ms. The CPU time of that command does not explain it. */
   #idleMs = 0
   /** When the CPU time was last sampled, and its value, in ms. */
-  #sampledMs = Number.NEGATIVE_INFINITY
+  #sampledMs = 0
   #sampledCpuMs = 0
 
   constructor(options: LongCommandsOptions) {
@@ -73,36 +73,36 @@ export class LongCommands {
 
   /** Begins the first gap. */
   start(nowMs: number): void {
-    this.#beginGap(nowMs)
+    this.#awakeMs = nowMs
+    this.#sample(nowMs)
   }
 
   /** The time since the last activity that no work explains, in ms. */
   pausedMs(nowMs: number): number {
     const gapMs = nowMs - this.#awakeMs
-    return gapMs - Math.max(this.#discountedMs, Math.min(gapMs - this.#idleMs, this.#cpuCreditMs(gapMs)))
+    const explainedMs = gapMs < LONG_GAP_MS ? 0 : Math.min(gapMs - this.#idleMs, this.#cpuCreditMs)
+    return gapMs - Math.max(this.#discountedMs, explainedMs)
   }
 
   /** Called before each activity. Discounts the gap as far as CPU time explains it, and returns {@link pausedMs}. */
   wake(nowMs: number): number {
     const gapMs = nowMs - this.#awakeMs
-    const creditMs = this.#cpuCreditMs(gapMs) - this.#discountedMs
+    const creditMs = gapMs < LONG_GAP_MS ? 0 : this.#cpuCreditMs - this.#discountedMs
     if (creditMs > 0) this.#discount(gapMs - this.#idleMs - this.#discountedMs, creditMs, nowMs)
     const pausedMs = gapMs - this.#discountedMs
-    this.#beginGap(nowMs)
+    this.#awakeMs = nowMs
+    this.#discountedMs = this.#idleMs = 0
+    if (nowMs - this.#sampledMs >= SAMPLE_MS) this.#sample(nowMs)
     return pausedMs
   }
 
-  #beginGap(nowMs: number): void {
-    this.#awakeMs = nowMs
-    this.#discountedMs = this.#idleMs = 0
-    if (nowMs - this.#sampledMs < SAMPLE_MS) return
+  #sample(nowMs: number): void {
     this.#sampledMs = nowMs
     this.#sampledCpuMs = this.#options.clock.cpu()
   }
 
   /** The longest gap that the CPU time of the current one explains, in ms. */
-  #cpuCreditMs(gapMs: number): number {
-    if (gapMs < LONG_GAP_MS) return 0
+  get #cpuCreditMs(): number {
     // The sample is a little older than the gap, and the process may have been busy in between.
     const cpuMs = this.#options.clock.cpu() - this.#sampledCpuMs - (this.#awakeMs - this.#sampledMs)
     return MAX_SLOWDOWN * Math.min(cpuMs, MAX_CPU_MS)

@@ -98,11 +98,6 @@ export class Turns {
     this.#member.core.start(this.#member.options.journal?.last ?? 0, nowMs)
   }
 
-  /** The time since the last activity that no work explains. */
-  get stalledMs(): number {
-    return this.longCommands.pausedMs(this.#clock.now())
-  }
-
   /**
    * Detects a process pause. During the pause, the peers may have accepted a copy of this data directory instead
    * (protocol.md §9), so their earlier messages no longer count: the links are reopened, and nothing that was decided
