@@ -1,7 +1,8 @@
 /**
  * Measures single durable writes at the low rates typical of coordination services, compared with etcd: `npm run bench
- * -- low-rate`. There are three servers with one writer each. It measures right after startup, then at up to 300 writes
- * per second, and both again after an idle period. The systems alternate, and the samples of all rounds are pooled.
+ * -- low-rate`. Each cluster has three servers. It measures right after startup, then at a higher rate, and both again
+ * after an idle period. The writes are paired: one goes to each cluster in turn, so that all meet the same noise. The
+ * samples of all rounds are pooled.
  *
  * `ROUNDS` (5) and `REST_MINUTES` (10) shorten it; `BENCH_PROGRAM` adds another build. It needs `apt-get install
  * golang-go golang-etcd-server-dev etcd-server`.
@@ -10,7 +11,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import { buildLoad, runLoad } from './load/load.ts'
+import { buildLoad, runPaired } from './load/load.ts'
 import { epaxos } from './peers/epaxos.ts'
 import { etcd } from './peers/etcd.ts'
 import type { Peer, PeerSystem } from './peers/server.ts'
@@ -26,9 +27,9 @@ const SYSTEMS: readonly (readonly [name: string, protocol: 'epaxos' | 'etcd', sy
   ['etcd', 'etcd', etcd],
 ]
 
-/** `gap` is a writer's pause between a response and its next write, in ms. */
-const LOW = { gap: 200, seconds: 10 }
-const HIGHER = { gap: 7, seconds: 10 }
+/** `gap` is the rest between two writes to the same cluster, in ms. */
+const LOW = { gap: 66, seconds: 10 }
+const HIGHER = { gap: 2, seconds: 10 }
 
 buildLoad()
 
@@ -45,17 +46,16 @@ for (let i = 0; i < rounds; i++) {
   const folder = mkdtempSync(join(tmpdir(), 'epaxos-low-rate-'))
   const subjects: Subject[] = []
   try {
-    // The system that goes first gets a machine that has been idle.
+    // The system that starts first is idle for longer.
     for (const [name, protocol, { start }] of i % 2 === 0 ? SYSTEMS : SYSTEMS.toReversed()) {
-      const subject = { name, protocol, peer: await start(join(folder, name), 'fsync') }
-      subjects.push(subject)
-      await measure(subject, 'after startup: 15/s', LOW)
-      await measure(subject, 'after startup: up to 300/s', HIGHER)
+      subjects.push({ name, protocol, peer: await start(join(folder, name), 'fsync') })
     }
+    await measure(subjects, 'after startup: 15/s', LOW)
+    await measure(subjects, 'after startup: 2 ms apart', HIGHER)
     if (restMinutes > 0) {
       await pause(restMinutes * 60_000)
-      for (const subject of subjects) await measure(subject, 'after idling: 15/s', LOW)
-      for (const subject of subjects) await measure(subject, 'after idling: up to 300/s', HIGHER)
+      await measure(subjects, 'after idling: 15/s', LOW)
+      await measure(subjects, 'after idling: 2 ms apart', HIGHER)
     }
   } finally {
     for (const { peer } of subjects) await peer.end()
@@ -65,12 +65,12 @@ for (let i = 0; i < rounds; i++) {
   console.table(rows())
 }
 
-async function measure(subject: Subject, load: string, flags: Readonly<Record<string, number>>): Promise<void> {
-  const { name, protocol, peer } = subject
-  const found = await runLoad(protocol, peer.at, flags)
+async function measure(subjects: readonly Subject[], load: string, flags: typeof LOW): Promise<void> {
+  const clusters = subjects.map(({ protocol, peer }) => ({ system: protocol, at: peer.at }))
+  const found = await runPaired(clusters, flags)
   const ofLoad = samples.get(load) ?? new Map<string, number[]>()
   samples.set(load, ofLoad)
-  ofLoad.set(name, [...(ofLoad.get(name) ?? []), ...found])
+  for (const [i, { name }] of subjects.entries()) ofLoad.set(name, [...(ofLoad.get(name) ?? []), ...(found[i] ?? [])])
 }
 
 /** The quantiles of all samples so far. */

@@ -3,9 +3,13 @@
 //
 //	load -system epaxos -at HOST:PORT,HOST:PORT -links 3 -gap 200 -seconds 10
 //	load -system etcd   -at HOST:PORT,HOST:PORT -links 64 -rate 3000 -seconds 10
+//	load -gap 66 -seconds 10 epaxos=HOST:PORT,HOST:PORT etcd=HOST:PORT,HOST:PORT
 //
 // With -gap each link waits for its response, and then pauses. With -rate writes are sent at random times in an open
 // loop; waiting for a free link counts as latency. With neither, each link writes in a closed loop.
+//
+// The last form is paired: it sends one write to each cluster in turn, so that all meet the same noise. A round takes
+// -gap ms of rest in all. It prints one array for each cluster.
 package main
 
 import (
@@ -66,6 +70,8 @@ func linkToEtcd(at string) (link, error) {
 	}, nil
 }
 
+var dials = map[string]func(string) (link, error){"epaxos": linkToEpaxos, "etcd": linkToEtcd}
+
 func main() {
 	system := flag.String("system", "epaxos", "epaxos or etcd")
 	at := flag.String("at", "", "HOST:PORT of each server")
@@ -74,10 +80,13 @@ func main() {
 	rate := flag.Float64("rate", 0, "writes a second over all links")
 	seconds := flag.Float64("seconds", 10, "for how long writes are sent")
 	flag.Parse()
-	dial := map[string]func(string) (link, error){"epaxos": linkToEpaxos, "etcd": linkToEtcd}[*system]
-	servers := strings.Split(*at, ",")
-
 	end := time.Now().Add(time.Duration(*seconds * float64(time.Second)))
+	if flag.NArg() > 0 {
+		check(json.NewEncoder(os.Stdout).Encode(paired(flag.Args(), time.Duration(*gap*float64(time.Millisecond)), end)))
+		return
+	}
+	dial, servers := dials[*system], strings.Split(*at, ",")
+
 	var due chan time.Time
 	if *rate > 0 {
 		due = make(chan time.Time, int(*rate**seconds*2)+1000)
@@ -118,6 +127,28 @@ func main() {
 	}
 	running.Wait()
 	check(json.NewEncoder(os.Stdout).Encode(latencies))
+}
+
+// Writes to the clusters in a new random order in each round, and to the servers of a cluster in turn.
+func paired(clusters []string, gap time.Duration, end time.Time) [][]float64 {
+	links, latencies := make([][]link, len(clusters)), make([][]float64, len(clusters))
+	for i, cluster := range clusters {
+		system, servers, _ := strings.Cut(cluster, "=")
+		for _, server := range strings.Split(servers, ",") {
+			write, err := dials[system](server)
+			check(err)
+			links[i] = append(links[i], write)
+		}
+	}
+	for round := 0; time.Now().Before(end); round++ {
+		for _, i := range rand.Perm(len(clusters)) {
+			time.Sleep(gap / time.Duration(len(clusters)))
+			began := time.Now()
+			check(links[i][round%len(links[i])](fmt.Sprintf("%08d", round%10000)))
+			latencies[i] = append(latencies[i], time.Since(began).Seconds()*1000)
+		}
+	}
+	return latencies
 }
 
 // Says when each write is due: at random moments, so many a second on average.

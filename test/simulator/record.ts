@@ -91,7 +91,7 @@ export class Record {
   readonly #refused: Recorded[] = []
   /** By session: the attempts of its writes, in order. */
   readonly #sessionWrites = new Map<string, (SessionWrite & { readonly copy: Copy })[]>()
-  /** The copies of forwarded batches, by their instance and their index in it. Only a first copy counts as an attempt. */
+  /** The copies of forwarded batches, by their instance and their index in it. Only a first copy is an attempt. */
   readonly #copies = new Map<string, Copy>()
   readonly #reader = new GroupReader()
   readonly #unstamped: (command: string) => string

@@ -44,7 +44,7 @@ export function complete(sessions: SessionTable, { chain, number }: Link): void 
 /**
  * Encodes the header of a forwarded batch. It covers the groups after it, up to the next such header.
  *
- * @param ticks the session clock of the replica that forwards the batch
+ * @param ticks a tick of the session clock in which the chain was new, or was open
  */
 export function encodeForwarded({ chain, number, after }: Link, ticks: number): Uint8Array {
   const session = new Uint8Array(FORWARDED_ID_BYTES)
@@ -63,7 +63,7 @@ export function consumeForwarded(
   group: GroupReader,
 ): { readonly link: Link; readonly position: LinkPosition } {
   const link = { chain: readU64(bytes, group.sessionStart), number: group.first, after: group.acknowledged }
-  // The chain of an older copy may have expired, and with it the record of an earlier copy.
+  // The chain of an older copy may have expired, and with it the record of an earlier copy or of its closing.
   const isStale = sessions.ticks - readU64(bytes, group.sessionStart + 8) >= TTL_TICKS
   const position = isStale ? 'closed' : positionOf(sessions, link)
   if (position === 'next') complete(sessions, link)

@@ -50,6 +50,9 @@ export const MAX_GROUP_BYTES = 4 << 20
 
 export const MAX_GROUP_COMMANDS = 1 << 16
 
+/** A footprint must have room for the keys of two chains: that of a connection, and that of a forwarder. */
+export const MAX_GROUP_KEYS: number = MAX_FOOTPRINT_KEYS - 2
+
 export const MAX_SESSION_ID_BYTES = 64
 
 /** The header of a forwarded batch has two u64 in the place of a session id. */
@@ -443,8 +446,8 @@ export function prepareGroup(
     const [writeCommands, changes] = prepareCommands(group, reader, machine, keys, now)
     if (reader.hasSession && (writeCommands > 0 || reader.kind !== GroupKind.commands))
       writeSessionKey(group, reader, keys)
-    if (keys.keys > MAX_FOOTPRINT_KEYS) {
-      throw new EpaxosError(ErrorCode.tooLarge, `too many keys in a command group: at most ${MAX_FOOTPRINT_KEYS}`)
+    if (keys.keys > MAX_GROUP_KEYS) {
+      throw new EpaxosError(ErrorCode.tooLarge, `too many keys in a command group: at most ${MAX_GROUP_KEYS}`)
     }
     return {
       kind: reader.kind,

@@ -70,10 +70,9 @@ export interface Requester {
  * all later groups, and the client must submit them again in another chain.
  */
 export interface Chain {
-  /** Whether more groups may join. That ends when all groups have their response. */
-  readonly isOpen: boolean
   /**
-   * Adds a group, which must be submitted at once, through the log, with the returned requester and callback.
+   * Adds a group, which must be submitted at once, through the log, with the returned requester and callback. No group
+   * may be added once all groups have their response.
    */
   add(requester: Requester, respond: Respond): { readonly requester: Requester; readonly respond: Respond }
 }

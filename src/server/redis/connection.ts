@@ -117,7 +117,7 @@ export class RedisConnection implements Wire {
     socket.on('data', (chunk) => {
       if (this.session.isClosing) return
       this.session.lastMs = this.#runtime.now()
-      if (this.#isInFlight) this.#successors ??= new Successors(port.replica)
+      if (this.#isInFlight) this.#successors ??= new Successors(port.replica, () => this.#checkBuffered())
       this.#parser.push(chunk)
       this.#advance()
     })
@@ -136,7 +136,8 @@ export class RedisConnection implements Wire {
 
   /** The memory held for this client, in bytes: unread output, unprocessed input, and the state of its session. */
   get bufferedBytes(): number {
-    return this.#socket.writableLength + this.#begunBytes + this.#parser.heldBytes + this.session.heldBytes
+    const output = this.#socket.writableLength + this.#begunBytes + (this.#successors?.heldBytes ?? 0)
+    return output + this.#parser.heldBytes + this.session.heldBytes
   }
 
   /** Writes the pending output to the socket. */
@@ -228,7 +229,7 @@ export class RedisConnection implements Wire {
       const { out, failed } = this.#options
       failed(error as Error)
       this.#isInFlight = false
-      this.#successors?.takeAll()
+      this.#successors = null
       this.session.isClosing = true
       out.rewind(0)
       out.error(`ERR internal: ${(error as Error).message}`)
@@ -399,7 +400,7 @@ export class RedisConnection implements Wire {
     this.#begunBytes = 0
     for (const bytes of this.#begun.splice(0)) this.#send(bytes)
     this.#pendingGroup = next.value
-    if (this.#successors !== null) next.value?.append(this.#successors.takeAll())
+    if (this.#successors !== null) next.value?.append(this.#successors.takeSubmitted())
   }
 }
 

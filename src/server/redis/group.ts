@@ -30,8 +30,8 @@ const NONE: readonly CommandResult[] = []
 
 /** Commands of one client that are submitted to the replica together, and whose replies are written in order. */
 export class PlanGroup {
-  /** A later group is in flight. It may have been applied, so no read of this one can be repeated. */
-  hasSuccessor = false
+  /** A later group that writes is in flight. It may have been applied, so no read of this one can be repeated. */
+  hasLaterWrite = false
   readonly #plans: Plan[] = []
   readonly #commands: Uint8Array[] = []
   #bytes = 0
@@ -95,12 +95,10 @@ export class PlanGroup {
     return !this.isFull && this.#later.length === 0 && this.#plans[0]?.leadsReads !== true
   }
 
-  /** Appends the plans of later groups, which have had no effect. */
+  /** Appends the plans of later groups of the same principal, which have had no effect. */
   append(groups: readonly PlanGroup[]): void {
     const plans = [...this.#later, ...groups.flatMap((group) => group.#plans)]
-    const principal = [this, ...groups].map((group) => group.#principal).find((each) => each !== null) ?? null
-    const end = plans.findIndex((plan) => this.isFull || !this.add(plan, principal))
-    this.#principal = principal
+    const end = plans.findIndex((plan) => this.isFull || !this.add(plan, this.#principal))
     this.#later = end < 0 ? [] : plans.slice(end)
   }
 
@@ -188,7 +186,7 @@ export class PlanGroup {
         if (status !== Status.applied && status !== Status.kept) {
           const rest = this.#plans.slice(at)
           if (status === Status.deferred) return new PlanGroup([...rest, ...this.#later], this.#principal)
-          const mayRepeat = !this.hasSuccessor && rest.every(({ reads }) => reads)
+          const mayRepeat = !this.hasLaterWrite && rest.every(({ reads }) => reads)
           if (status !== Status.exceeded && mayRepeat && (at > 0 || !this.#isSlow)) {
             return new PlanGroup([...rest, ...this.#later], this.#principal, true)
           }

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
+import { FootprintBuilder, MAX_FOOTPRINT_KEYS } from '../../../src/consensus/engine/footprint.ts'
 import { TTL_TICKS } from '../../../src/consensus/execution/age.ts'
 import { type Link, NO_LIMITS } from '../../../src/consensus/execution/allowance.ts'
 import { encodeForwarded } from '../../../src/consensus/execution/chains.ts'
@@ -95,6 +95,18 @@ test('a client can send no link, and a link must come after what it abandons', (
   for (const group of [encodeForwarded(link(1, 1), 0), groupOf([{}], link(1, 1))]) {
     assert.not.ok(areGroups(group, new GroupReader()))
   }
+})
+
+test('the largest group leaves room for the keys of its chains', () => {
+  const machine = new MeteredMachine()
+  const prepare = (count: number) => {
+    machine.footprint = (_bytes, _start, _end, keys) => {
+      for (let i = 0; i < count; i++) keys.write(Uint8Array.of(1))
+    }
+    prepareGroup(encodeGroup([needing({})]), machine, new FootprintBuilder())
+  }
+  prepare(MAX_FOOTPRINT_KEYS - 2)
+  throws(() => prepare(MAX_FOOTPRINT_KEYS - 1), 'too_large')
 })
 
 test.run()

@@ -1,4 +1,4 @@
-import { EVERYTHING, FootprintBuilder, MAX_FOOTPRINT_KEYS } from '../../engine/footprint.ts'
+import { EVERYTHING, FootprintBuilder, hashed, MAX_FOOTPRINT_KEYS } from '../../engine/footprint.ts'
 import type { GroupAllowance } from '../../execution/allowance.ts'
 import { COMMAND_WORK } from '../../execution/batch-execution.ts'
 import { chainKey } from '../../execution/chains.ts'
@@ -42,6 +42,7 @@ export class BatchBuilder {
   #mark: readonly [number, number, number] = [0, 0, 0]
   #commands = new Uint8Array(1 << 16)
   #ends: GroupEnd[] = []
+  #chainKeys: number[] = []
 
   constructor(options: BatchBuilderOptions) {
     this.#options = options
@@ -82,7 +83,10 @@ export class BatchBuilder {
   add({ count }: PreparedGroup, bytes: number, allowance: GroupAllowance | null, leads = false): void {
     const end = this.length + bytes
     this.length = allowance === null ? end : appendAllowance(this.#commands, this.length, end, allowance)
-    if (allowance?.link) this.#keys.write(chainKey(allowance.link.chain))
+    if (allowance?.link) {
+      this.#keys.write(chainKey(allowance.link.chain))
+      this.#chainKeys.push(hashed.lo)
+    }
     this.work += bytes + count * COMMAND_WORK
     const [writes, reads] = this.#keys.mark()
     this.#ends.push({ bytes: this.length, writes, reads, work: this.work, leads })
@@ -101,11 +105,12 @@ export class BatchBuilder {
   /** Returns the batch with its group boundaries, and starts the next one. */
   take(): FullBatch {
     const batch = { footprint: this.#keys.take(), commands: this.#commands.slice(0, this.length) }
-    const ends = this.#ends
+    const [ends, chainKeys] = [this.#ends, this.#chainKeys]
     this.length = 0
     this.work = 0
     this.#ends = []
-    return { batch, ends }
+    this.#chainKeys = []
+    return { batch, ends, chainKeys }
   }
 }
 
@@ -126,11 +131,13 @@ export interface GroupEnd {
 const KEYS_PER_CALL = 1024
 
 /** A single group is never split, so checking all keys of a large one is not worth the time. */
-const LARGE_GROUP_WORDS = 1 + 2 * 64
+const LARGE_GROUP_WORDS = 1 + 2 * 128
 
 export interface FullBatch {
   readonly batch: Batch
   readonly ends: readonly GroupEnd[]
+  /** The pseudo-keys of the chains of its groups, as the lower lanes of their hashes. */
+  readonly chainKeys?: readonly number[]
 }
 
 /**

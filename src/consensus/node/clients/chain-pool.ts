@@ -28,9 +28,8 @@ export class ChainPool {
     // The links of the previous client are abandoned. Some may still be in flight, with an unknown outcome.
     const after = state.last
     let [inFlight, isReusable] = [0, true]
-    const chain = {
-      isOpen: true,
-      add: ((requester, respond) => {
+    return {
+      add: (requester, respond) => {
         const link = { chain: state.id, number: ++state.last, after }
         inFlight++
         return {
@@ -39,14 +38,12 @@ export class ChainPool {
             // The first link has no predecessor to wait for, so a sweep may have closed the chain.
             const isFirst = link.number === after + 1
             if (isFirst && response.outcome === 'done') isReusable = onlyStatus(response.results) !== Status.deferred
-            chain.isOpen = --inFlight > 0
-            if (!chain.isOpen) this.#open--
-            if (!chain.isOpen && isReusable) this.#idle.push(state)
+            if (--inFlight === 0) this.#open--
+            if (inFlight === 0 && isReusable) this.#idle.push(state)
             respond(response)
           },
         }
-      }) satisfies Chain['add'],
+      },
     }
-    return chain
   }
 }

@@ -1,4 +1,5 @@
 import type { Footprint } from '../../engine/footprint.ts'
+import type { FullBatch } from './batching.ts'
 import { allKeysOf, KeyCounts } from './key-counts.ts'
 
 /** A key is contended from this score on. The score of a key stays between 0 and {@link MAX_SCORE}. */
@@ -26,8 +27,9 @@ interface TrackedKey {
 
 /**
  * Finds the keys that several sites write concurrently. A batch is concurrent with another replica's write if that
- * write was committed while the batch was in flight. That holds whoever proposes the two, so it also shows when contention
- * has ended. It never holds for sites that use a key in turn, or for this replica's own forwarded writes.
+ * write was committed while the batch was in flight. That does not depend on where the two are proposed, so it also
+ * shows when contention has ended. It does not hold for sites that use a key in turn, or for the first copies of this
+ * replica's own forwarded writes.
  */
 export class Contention {
   /** Whether any key is tracked. If not, no method but {@link track} and {@link add} needs to be called. */
@@ -41,13 +43,14 @@ export class Contention {
    * Tracks the keys that a new batch writes and has to wait for. Returns the tracked keys that it writes, because they
    * are likely to conflict again. Keys are the lower lanes of their hashes.
    */
-  track(footprint: Footprint, blocked: ReadonlySet<number>, nowMs: number): number[] {
+  track({ batch: { footprint }, chainKeys }: FullBatch, blocked: ReadonlySet<number>, nowMs: number): number[] {
     const tracked: number[] = []
     const [start, end] = allKeysOf(footprint).written
     for (let at = start; at < end; at += 2) {
       const key = footprint[at] as number
       if (this.#tracked.has(key)) tracked.push(key)
-      else if (blocked.has(key)) this.add(key, nowMs)
+      // A chain passes to another client, whose writes must not be held because of this one.
+      else if (blocked.has(key) && !chainKeys?.includes(key)) this.add(key, nowMs)
     }
     return tracked
   }

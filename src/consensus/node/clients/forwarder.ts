@@ -55,6 +55,8 @@ export class Forwarder implements ForwardListener {
   #target: number | null = null
   /** The last link that was sent; null before the first link of a chain. */
   #last: Link | null = null
+  /** The tick of the session clock in which the chain was last known to be open. */
+  #openTicks = 0
 
   constructor(options: ForwarderOptions) {
     this.#options = options
@@ -87,12 +89,14 @@ export class Forwarder implements ForwardListener {
   /** @param oldest the first link that has not executed; undefined if all have */
   #nextLink({ batch }: QueuedBatch, oldest: Link | undefined): Omit<Forwarded, 'queued'> {
     const { newChain, ticks } = this.#options
+    if (this.#last === null) this.#openTicks = ticks()
     const number = (this.#last?.number ?? 0) + 1
     const link = { chain: this.#last?.chain ?? newChain(), number, after: (oldest?.number ?? number) - 1 }
     this.#last = link
     const keys = new FootprintBuilder()
     keys.write(chainKey(link.chain))
-    return { link, copy: joinBatches([{ commands: encodeForwarded(link, ticks()), footprint: keys.take() }, batch]) }
+    const header = { commands: encodeForwarded(link, this.#openTicks), footprint: keys.take() }
+    return { link, copy: joinBatches([header, batch]) }
   }
 
   /** Whether this replica must propose the batches in flight itself, because their target has failed. */
@@ -144,6 +148,7 @@ export class Forwarder implements ForwardListener {
 
   afterCopy(reports: GroupReports): void {
     const { queued } = this.#inFlight.shift() as Forwarded
+    this.#openTicks = this.#options.ticks()
     this.keys.count(queued.batch.footprint, -1)
     this.#options.executed(queued, this.#results.take(), reports)
   }

@@ -27,8 +27,8 @@ export interface HeldBatchesOptions extends Pick<PartOptions, 'clock' | 'arm' | 
 
 /**
  * The batches that depend on other replicas: all but the free ones (`Route`). They have their own queue, window and
- * admission control, so a key that is contended, or waits for a recovery, does not stall other keys. Waiting batches are
- * merged when they leave.
+ * admission control, so a key that is contended, or waits for a recovery, does not stall free batches. Waiting batches
+ * are merged when they leave.
  *
  * Batches that interfere execute in the order of their arrival. Slots ensure that within one row, and the chain ensures
  * it for forwarded batches. So a batch waits while one that interferes with it is in flight the other way.
@@ -73,7 +73,7 @@ export class HeldBatches {
     const { steering, forwarder, clock } = this.#options
     const { contention, peers } = steering
     const nowMs = clock.now()
-    const likely = peers.floorMs > 0 ? contention.track(fullBatch.batch.footprint, blocked, nowMs) : []
+    const likely = peers.floorMs > 0 ? contention.track(fullBatch, blocked, nowMs) : []
     this.#countKeys()
     const local = [new KeyCounts([...blocked, ...likely]), this.#keys.blocked]
     const forwarded = [this.#keys.steered, forwarder.keys]
@@ -145,7 +145,7 @@ export class HeldBatches {
     if (first === undefined || first.order > freeOrder || !this.admission.open) return false
     const { steering, forwarder } = this.#options
     const target = steering.target(nowMs)
-    const isForwarded = ({ route, batch }: QueuedBatch) => route === 'steered' && target !== null && canForward(batch)
+    const isForwarded = ({ route }: QueuedBatch) => route === 'steered' && target !== null
     const isLocal = (queued: QueuedBatch) => !isForwarded(queued) && !forwarder.keys.interferes(queued.batch.footprint)
     const row = isForwarded(first) ? target : null
     if (row === null ? !isLocal(first) || !this.#mayPropose(nowMs) : !this.#mayForward(row, nowMs)) return false
@@ -235,11 +235,6 @@ export class HeldBatches {
   #keysOf({ route }: QueuedBatch): KeyCounts {
     return route === 'steered' ? this.#keys.steered : this.#keys.blocked
   }
-}
-
-/** A batch that is full already may have no room for the key of the chain. */
-function canForward({ footprint }: Batch): boolean {
-  return !isFullBatch(0, footprint.length >>> 2, 0)
 }
 
 function insertByOrder(batches: QueuedBatch[], queued: QueuedBatch): void {
