@@ -178,6 +178,24 @@ test('the writes of a site keep their order while forwarding starts and ends', (
     }
   }))
 
+test('a write does not overtake a forwarded one that its target has yet to propose', () =>
+  withLoad(async (load) => {
+    const { processes, members, wait } = load.cluster
+    for (const site of SITES) load.stream(30, 3000, () => load.increment(site, 'hot'))
+    await wait(3500)
+    processes[0]?.pause()
+    const forwarded = load.forwarded(1)
+    const group = encodeGroup([incrementCommand('hot', 1), incrementCommand('x', 1)])
+    processes[1]?.run(() => members[1]?.requests.submit(group, () => {}))
+    await wait(10)
+    assert.is(load.forwarded(1), forwarded + 2)
+    load.increment(1, 'x')
+    await wait(100)
+    processes[0]?.resume()
+    await wait(500)
+    assert.is(load.writes.at(-1)?.result, 2)
+  }))
+
 for (const forwarding of [true, false]) {
   test(`a frozen site stalls only the shared key, with forwarding ${forwarding ? 'on' : 'off'}`, () =>
     withLoad(async (load) => {

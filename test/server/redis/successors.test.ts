@@ -1,5 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { ResultWriter, Status } from '../../../src/consensus/execution/results.ts'
 import { ChainPool } from '../../../src/consensus/node/clients/chain-pool.ts'
 import { ANY_REQUESTER, type ReadMode, type Respond } from '../../../src/consensus/node/requests.ts'
 import type { Principal } from '../../../src/server/auth/accounts.ts'
@@ -43,8 +44,12 @@ class Connection {
     return group
   }
 
-  respond(index: number, bytes = 16): void {
-    this.submitted[index]?.respond({ outcome: 'done', results: new Uint8Array(bytes) })
+  respond(index: number, bytes = 1): void {
+    const results = new ResultWriter()
+    results.beginGroup()
+    results.add(Status.applied, new Uint8Array(bytes))
+    results.endGroup()
+    this.submitted[index]?.respond({ outcome: 'done', results: results.take() })
   }
 }
 
