@@ -87,7 +87,7 @@ export class Aftermath {
   /** Restarts the replicas that were down and crashes others. A majority is up, and must respond. */
   async #continueWithout(away: readonly SimulatedReplica[]): Promise<void> {
     const world = this.#world
-    const { counters, record } = world
+    const { counters, record, epochs } = world
     await world.run(this.#random.next() * 1000)
     const present = world.members.filter((replica) => !away.includes(replica))
     const down = this.#some(present, 1)
@@ -101,6 +101,9 @@ export class Aftermath {
       if (await world.until(() => record.responses > responses, TRY_MS)) return
       if (world.failure !== null) return
     }
+    // An earlier change may have completed first, so that the requested one has removed a member only now.
+    const { quorums } = epochs.membersOf(epochs.latest) ?? world.initialMembers
+    if (world.members.filter((replica) => down.includes(replica)).length > quorums.replicas - quorums.slow) return
     throw new Violation('Liveness', `a majority responds to no client: ${world.state}`)
   }
 }
