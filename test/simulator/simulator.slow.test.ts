@@ -60,7 +60,7 @@ const LONG_SEEDS = [850000417, 1400001252, 1400002353]
 const STRING_SEEDS = [94, 108, 136, 178, 2011, 3086, 748, 1593]
 
 /** These have membership changes, and reach all paths that need them. */
-const CHANGE_SEEDS = [15, 25, 37, 38, 51, 61, 81]
+const CHANGE_SEEDS = [15, 25, 37, 38, 51, 61, 81, 206]
 
 /** Members run two binaries, some roll back to the earlier one, and the cluster version is raised. */
 const UPGRADE_SEEDS = [15, 6, 19]
