@@ -241,7 +241,7 @@ export class BatchExecution {
     if (group.kind === GroupKind.forwarded && !this.#skipToFirstCopy()) return
     this.commands += group.count
     this.#session = undefined
-    this.#account.beginGroup(group.readAllowance(), this.#liveBytes)
+    this.#account.beginGroup(group.readAllowance(), this.#machine.liveBytes ?? 0)
     this.#halt = this.#isOutOfOrder() ? OUT_OF_ORDER : null
     const { link } = this.#account.total
     if (link !== undefined && positionOf(this.#sessions, link) !== 'next') this.#halt = NOT_NEXT
@@ -297,12 +297,8 @@ export class BatchExecution {
   #endGroup(results: ResultWriter): void {
     results.endGroup()
     const index = this.#groupIndex++
-    this.#reports.growths[index] = this.#account.growthAt(this.#liveBytes)
+    this.#reports.growths[index] = this.#account.growthAt(this.#machine.liveBytes ?? 0)
     if (this.#halt !== null) this.#reports.halts.set(index, this.#halt)
-  }
-
-  get #liveBytes(): number {
-    return this.#machine.liveBytes ?? 0
   }
 
   #openSession(): void {
@@ -430,7 +426,7 @@ export class BatchExecution {
   /** Returns false if the write was rolled back. It has then either halted the group or set {@link #exceeded}. */
   #applyTo(result: ResultBuffer): boolean {
     const account = this.#account
-    result.allow(account.forWrite(this.#liveBytes))
+    result.allow(account.forWrite(this.#machine.liveBytes ?? 0))
     this.#machine.apply(this.#bytes, this.#group.commandStart, this.#group.commandEnd, result)
     const { work, excess } = result
     this.#work += work

@@ -52,14 +52,17 @@ export class LongCommands {
   isYielding = false
   /** Until when the peers may be executing a long command, in ms; 0 once that time has passed. */
   waitsUntilMs = 0
+  /** When the current gap began, in ms. */
+  awakeMs = 0
+  /** Before this time in ms, {@link wake} would only set {@link awakeMs}, so a caller may do that instead. */
+  quietUntilMs = 0
   readonly #options: LongCommandsOptions
   /** The time up to here is accounted for, in ms. */
   #accountedMs = 0
   /** When a quorum was last heard, in ms, and the peers that were heard since. */
   #quorumMs = 0
   readonly #heard = new Set<number>()
-  /** When the current gap began, and how much of it has been discounted, in ms. */
-  #awakeMs = 0
+  /** How much of the current gap has been discounted, in ms. */
   #discountedMs = 0
   /** The time before the first long command of the gap, in ms. The CPU time of that command does not explain it. */
   #idleMs = 0
@@ -73,24 +76,24 @@ export class LongCommands {
 
   /** Begins the first gap. */
   start(nowMs: number): void {
-    this.#awakeMs = nowMs
+    this.awakeMs = nowMs
     this.#sample(nowMs)
   }
 
   /** The time since the last activity that no work explains, in ms. */
   pausedMs(nowMs: number): number {
-    const gapMs = nowMs - this.#awakeMs
+    const gapMs = nowMs - this.awakeMs
     const explainedMs = gapMs < LONG_GAP_MS ? 0 : Math.min(gapMs - this.#idleMs, this.#cpuCreditMs)
     return gapMs - Math.max(this.#discountedMs, explainedMs)
   }
 
   /** Called before each activity. Discounts the gap as far as CPU time explains it, and returns {@link pausedMs}. */
   wake(nowMs: number): number {
-    const gapMs = nowMs - this.#awakeMs
+    const gapMs = nowMs - this.awakeMs
     const creditMs = gapMs < LONG_GAP_MS ? 0 : this.#cpuCreditMs - this.#discountedMs
     if (creditMs > 0) this.#discount(gapMs - this.#idleMs - this.#discountedMs, creditMs, nowMs)
     const pausedMs = gapMs - this.#discountedMs
-    this.#awakeMs = nowMs
+    this.awakeMs = nowMs
     this.#discountedMs = this.#idleMs = 0
     if (nowMs - this.#sampledMs >= SAMPLE_MS) this.#sample(nowMs)
     return pausedMs
@@ -98,13 +101,14 @@ export class LongCommands {
 
   #sample(nowMs: number): void {
     this.#sampledMs = nowMs
+    this.quietUntilMs = nowMs + SAMPLE_MS
     this.#sampledCpuMs = this.#options.clock.cpu()
   }
 
   /** The longest gap that the CPU time of the current one explains, in ms. */
   get #cpuCreditMs(): number {
     // The sample is a little older than the gap, and the process may have been busy in between.
-    const cpuMs = this.#options.clock.cpu() - this.#sampledCpuMs - (this.#awakeMs - this.#sampledMs)
+    const cpuMs = this.#options.clock.cpu() - this.#sampledCpuMs - (this.awakeMs - this.#sampledMs)
     return MAX_SLOWDOWN * Math.min(cpuMs, MAX_CPU_MS)
   }
 
@@ -128,8 +132,9 @@ export class LongCommands {
   ended(work: number, startMs: number): void {
     const { clock, arm } = this.#options
     const nowMs = clock.now()
-    if (this.#discountedMs === 0) this.#idleMs = Math.max(0, startMs - this.#awakeMs)
+    if (this.#discountedMs === 0) this.#idleMs = Math.max(0, startMs - this.awakeMs)
     this.#discount(nowMs - Math.max(startMs, this.#accountedMs), (MAX_SLOWDOWN * work) / WORK_PER_MS, nowMs)
+    this.quietUntilMs = 0
     this.isYielding = true
     // If the command ran in an I/O callback, the first action runs before the next poll.
     clock.soon(() =>

@@ -138,7 +138,10 @@ export class Member extends MemberParts implements ServingParts {
     if (this.#notRunning !== null) return this.#notRunning
     if (this.suspended) return 'the disk is full'
     // No turn has handled the pause yet, and that turn would abandon any request accepted now.
-    if (this.#turns.longCommands.pausedMs(this.options.clock.now()) > STALL_MS) return 'the process was paused'
+    const { longCommands } = this.#turns
+    const nowMs = this.options.clock.now()
+    if (nowMs - longCommands.awakeMs > STALL_MS && longCommands.pausedMs(nowMs) > STALL_MS)
+      return 'the process was paused'
     if (!this.options.epochs.isOpen) return CHANGING
     const { handshakes, readiness, executor, catchUp } = this
     const reason = this.incarnations.bootstrapped

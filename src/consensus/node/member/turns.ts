@@ -104,8 +104,12 @@ export class Turns {
    * before the pause is acknowledged. Returns whether there was a pause; queued frames are then ignored.
    */
   noticeStall(nowMs: number): boolean {
-    if (!this.#member.isRunning) return false
-    const stalledMs = this.longCommands.wake(nowMs)
+    const { longCommands } = this
+    if (nowMs < longCommands.quietUntilMs || !this.#member.isRunning) {
+      longCommands.awakeMs = nowMs
+      return false
+    }
+    const stalledMs = longCommands.wake(nowMs)
     if (stalledMs <= STALL_MS) return false
     const { identity, transport, logger } = this.#member.options
     logger.warn({ stalledMs: Math.round(stalledMs) }, 'process pause detected; reconnecting to peers')
