@@ -166,6 +166,8 @@ export class ReplicaRun {
       workPerTurn: options.workPerTurn,
       window: options.window,
       slotsAhead: options.slotsAhead,
+      // The threshold is lower than the shipped one, so that many ordinary runs forward batches too.
+      wideAreaMs: 5,
       ...(options.thrifty !== null && { isThrifty: this.#isThrifty(options.thrifty) }),
       behindBytes: options.network.behindBytes,
       ...limitsOf(world, id),

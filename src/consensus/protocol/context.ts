@@ -57,6 +57,8 @@ export interface CoreOptions {
   readonly isThrifty?: ((isFrequent: boolean) => boolean) | undefined
   /** The core does not use wall clocks itself; it only carries their readings in heartbeats. */
   readonly wallClocks?: WallClocks
+  /** See `WIDE_AREA_MS`, which is the default; less in simulations. */
+  readonly wideAreaMs?: number | undefined
   /** Returns `Heartbeat.forwardingCost`, which the core only carries. Default: 0. */
   readonly forwardingCost?: () => number
   readonly progress?: Progress | undefined

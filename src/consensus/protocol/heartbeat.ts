@@ -29,7 +29,7 @@ export function sendHeartbeats(context: Context): void {
   context.afterDurable(context.lastNumber, () => {
     context.announcedFloor = next
   })
-  context.peers.updateFloor(context.quorums.slow)
+  context.peers.updateFloor(context.quorums.slow, context.options.wideAreaMs)
   const forwardingCost = context.options.forwardingCost?.() ?? 0
   for (const peer of context.peers.others) {
     const echoMs = peer.sentMs === 0 ? 0 : peer.sentMs + (context.nowMs - peer.heartbeatMs)

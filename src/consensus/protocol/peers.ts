@@ -118,8 +118,11 @@ export interface Peer {
   readonly pendingSums: Map<number, { readonly slot: number; readonly sum: number }>
 }
 
-/** A cluster spans regions if the round trip to the nearest majority takes at least this many ms. */
-export const WIDE_AREA_MS = 5
+/**
+ * A cluster spans regions if the round trip to the nearest majority takes at least this many ms. On a busy machine,
+ * every round trip over loopback can take several ms for a while.
+ */
+export const WIDE_AREA_MS = 20
 
 /** The shortest of fewer round trips may be that of a busy process. */
 const MIN_ROUND_TRIPS = 8
@@ -195,10 +198,10 @@ export class Peers {
   }
 
   /** Recomputes {@link floorMs} for quorums of this size. It keeps its value while too few peers are up. */
-  updateFloor(quorum: number): void {
+  updateFloor(quorum: number, wideAreaMs = WIDE_AREA_MS): void {
     const measured = this.others.filter(({ alive, roundTrips }) => alive && roundTrips >= MIN_ROUND_TRIPS)
     const floorMs = measured.map(({ distanceMs }) => distanceMs).sort((a, b) => a - b)[quorum - 2]
-    if (floorMs !== undefined) this.floorMs = floorMs < WIDE_AREA_MS ? 0 : floorMs
+    if (floorMs !== undefined) this.floorMs = floorMs < wideAreaMs ? 0 : floorMs
   }
 
   /** The number of members that this replica considers up, including itself. */

@@ -72,6 +72,8 @@ export interface MemberOptions {
   readonly forwarding?: boolean
   /** See {@link CoreOptions.slotsAhead}. */
   readonly slotsAhead?: number
+  /** See {@link CoreOptions.wideAreaMs}. */
+  readonly wideAreaMs?: number
   /** See {@link CoreOptions.isThrifty}. */
   readonly isThrifty?: (isFrequent: boolean) => boolean
   /** A link with this many unsent bytes is behind; {@link BEHIND_BYTES} by default. */

@@ -125,6 +125,7 @@ export abstract class MemberParts implements LongCommandListener {
       // Without `stateHash` this only warns: equal states can have different snapshots if their order differs.
       differs: machine.stateHash === undefined ? warnOnce(logger) : undefined,
       slotsAhead: options.slotsAhead,
+      wideAreaMs: options.wideAreaMs,
       isThrifty: options.isThrifty,
       forwardingCost: () => this.steering.announceCost(),
     })
