@@ -62,9 +62,9 @@ test('a contended key takes a round trip to the best member, and one from there 
 test('nothing is forwarded on a LAN, or if all clients use one replica', () => {
   const worldOf = (ms: number) =>
     new World({ roundTripMs: [0, 1, 2].map((a) => [0, 1, 2].map((b) => ms * Math.abs(a - b))), flushMs: 0 })
-  assert.is(forwardingTarget(worldOf(5), [0, 1, 2]), 1)
-  assert.is(forwardingTarget(worldOf(4.9), [0, 1, 2]), null)
-  assert.is(forwardingTarget(worldOf(5), [0, 0]), null)
+  assert.is(forwardingTarget(worldOf(20), [0, 1, 2]), 1)
+  assert.is(forwardingTarget(worldOf(19.9), [0, 1, 2]), null)
+  assert.is(forwardingTarget(worldOf(20), [0, 0]), null)
 })
 
 test.run()
