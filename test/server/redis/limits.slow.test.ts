@@ -128,10 +128,11 @@ test('a client that has half-closed its connection still gets its replies', asyn
 
 test('a pipeline of slow commands yields to the event loop', async () => {
   const [one, other] = [client(), client()]
-  await one.ask(`mset a ${'ab'.repeat(255)} b ${'ba'.repeat(255)}`)
+  // A turn is limited by time, so the work must fill many turns on a fast machine too.
+  await one.ask(`mset a ${'ab'.repeat(600)} b ${'ba'.repeat(600)}`)
   one.write('lcs a b len\r\n'.repeat(200))
   let turns = 0
-  for (; !one.received.endsWith(':509'); turns++) await other.ask('ping')
+  for (; !one.received.endsWith(':1199'); turns++) await other.ask('ping')
   assert.ok(turns > 10, `${turns} turns`)
 })
 
