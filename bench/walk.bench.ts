@@ -82,6 +82,9 @@ const port = await freePortRange(REPLICAS + 1)
 const peers = Array.from({ length: REPLICAS }, (_, id) => `127.0.0.1:${port + id}`)
 const library = async (from: string) => (await import(pathToFileURL(join(from, 'index.js')).href)) as Library
 const [ours, walked] = await Promise.all([library(dist), library(logged)])
+// Otherwise it depends on the load of the machine whether a PUT waits for the second PreAcceptOk or for the disk.
+const timing = await import(pathToFileURL(join(logged, 'consensus', 'protocol', 'timing.js')).href)
+timing.DEFAULT_TIMING.recordMs = 1000
 const open = async ({ Replica, KeyValueStore }: Library, id: number) =>
   await Replica.open({ id, peers, data: join(folder, `${id}`), machine: new KeyValueStore() })
 const replicas = await Promise.all(peers.map((_, id) => open(id === 0 ? walked : ours, id)))

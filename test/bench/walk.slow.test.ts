@@ -11,18 +11,18 @@ const WALK = [process.execPath, ...process.execArgv, join(import.meta.dirname, '
 
 /**
  * A single write runs in cold code, where every call is expensive. Lower these limits when the path gets shorter. The
- * same code varies by about 20 entries between runs, depending on whether messages arrive in the same turn.
+ * walk includes the responses of both peers, and varies by about 20 entries with the messages that share a turn.
  */
 const MAX_ENTRIES = {
-  'a PUT over HTTP': 820,
-  'a PUT over WebSocket': 850,
+  'a PUT over HTTP': 900,
+  'a PUT over WebSocket': 935,
   'a PreAccept with its Commit': 620,
 }
 const MAX_FILES = 79
 
 /**
- * A run reports the shortest of its walks. On a busy machine, all walks of a run may need one more turn, or a second
- * journal write. That only ever adds entries, so the shortest walk of several runs counts.
+ * A run reports the shortest of its walks. On a busy machine, all walks of a run may need one more turn. That only
+ * ever adds entries, so the shortest walk of several runs counts.
  */
 const MAX_RUNS = 5
 
