@@ -233,8 +233,8 @@ export function childEnvironment(secret: string | undefined): Environment {
 const POLL_MS = 50
 
 /**
- * A not-ready reason is reported once it has lasted this long, which exceeds the warm-up. An unreachable replica gets
- * `STARTING_MS`, because it may still be starting.
+ * A not-ready reason is reported once it has lasted this long. An unreachable replica gets `STARTING_MS`, because it
+ * may still be starting.
  */
 const LASTING_MS = 4000
 const STARTING_MS = 20_000

@@ -79,9 +79,9 @@ export const commonFlags = {
   ),
   warmUpMs: integer(
     'MS',
-    'duration of the JIT warm-up at startup, which speeds up the first writes; /readyz waits for it; 0: off',
+    'time limit of the JIT warm-up at startup, which speeds up the first writes; /readyz waits for it; 0: off',
     [0, 60_000],
-    2500,
+    10_000,
   ),
   allowedOrigins: list('ORIGIN,…', 'additional origins allowed to make browser requests (CORS)'),
 } as const

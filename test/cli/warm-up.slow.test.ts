@@ -85,6 +85,11 @@ test('connection resets at the end of the warm-up are harmless', async () => {
   }
 })
 
+test('it ends after enough writes, without a time limit', async () => {
+  const maxTimerMs = 2 ** 31 - 1
+  await warmUp({ durability: 'memory', machine: new KeyValueMachine() }, maxTimerMs, new AbortController())
+})
+
 test('it ends in time, whatever is collected meanwhile', async () => {
   setFlagsFromString('--expose-gc')
   const collect = runInNewContext('gc') as () => void

@@ -27,6 +27,12 @@ const KINDS = 3
 /** The file descriptors that a warm-up needs: both ends of each connection, and three replicas. About 100 are used. */
 export const WARM_UP_DESCRIPTORS = 2 * LINKS + 24 * REPLICAS
 
+/**
+ * The warm-up ends after this many writes. V8 counts calls, not time, and the functions that run once per turn are
+ * optimized last.
+ */
+const WRITES = 10_000
+
 /** Keys per connection: a few writes create a key, and most overwrite one. */
 const KEYS = 50
 
@@ -46,7 +52,7 @@ const RETRY_MS = 20
  * slower for hours. So the process runs a private cluster with everything that a real one has: servers, links, journals
  * and clients. It listens on loopback and has a random secret.
  *
- * Resolves after `ms`, or when `finished` is aborted. Rejects if the warm-up fails.
+ * Resolves after {@link WRITES} writes, after `ms`, or when `finished` is aborted. Rejects if the warm-up fails.
  *
  * @param hasRedis the replica serves Redis clients, so that path is warmed up as well as HTTP and WebSocket
  */
@@ -86,9 +92,13 @@ export async function warmUp(
       await Promise.all(replicas.map((replica) => replica.start()))
       await Promise.all(replicas.map((replica) => replica.ready()))
       if (finished.signal.aborted) return
+      let writes = 0
+      const wrote = () => {
+        if (++writes === WRITES) finished.abort()
+      }
       const loads = Array.from({ length: LINKS }, (_, link) => {
         const [id, kind] = [link % REPLICAS, Math.floor(link / REPLICAS) % KINDS]
-        const load = { port: (servers[id] as ClientServer).port, link, secret, finished: finished.signal }
+        const load = { port: (servers[id] as ClientServer).port, link, secret, finished: finished.signal, wrote }
         const redis = redisServers[id]
         if (kind === 1 && redis !== undefined) return writeRedis({ ...load, port: redis.port })
         if (kind !== 2) return writeHttp(load)
@@ -114,6 +124,8 @@ interface Load {
   readonly link: number
   readonly secret: string
   readonly finished: AbortSignal
+  /** Called after each response. */
+  readonly wrote: () => void
 }
 
 function writeHttp(load: Load): Promise<void> {
@@ -126,21 +138,25 @@ function writeRedis(load: Load): Promise<void> {
   return write(load, (key, i) => (i === 0 ? encode('AUTH', load.secret) : encode('SET', key, 'value')))
 }
 
-async function write({ port, link, finished }: Load, request: (key: string, i: number) => string): Promise<void> {
+async function write(load: Load, request: (key: string, i: number) => string): Promise<void> {
+  const { port, link, finished, wrote } = load
   const socket = connect(port, HOST)
   // The server may close the socket between two writes, and an unhandled error would crash the process.
   socket.on('error', () => {})
   for (let i = 0; !finished.aborted; i++) {
     socket.write(request(`${link}-${i % KEYS}`, i))
     await once(socket, 'data')
+    wrote()
   }
 }
 
 /** Never rejects: a cold process may exceed the short timeouts, and the other connections go on. */
-async function writeWithLibrary({ port, link, secret, finished }: Load): Promise<void> {
+async function writeWithLibrary({ port, link, secret, finished, wrote }: Load): Promise<void> {
   const options = { secret, learn: false, requestTimeoutMs: 2 * REQUEST_TIMEOUT_MS }
   const db = await connectClient(`http://${HOST}:${port}`, options).catch(() => null)
   if (db === null) return
-  for (let i = 0; !finished.aborted; i++) await db.put(`${link}-${i % KEYS}`, 'value').catch(() => pause(RETRY_MS))
+  for (let i = 0; !finished.aborted; i++) {
+    await db.put(`${link}-${i % KEYS}`, 'value').then(wrote, () => pause(RETRY_MS))
+  }
   await db.close()
 }
