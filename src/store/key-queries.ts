@@ -1,4 +1,5 @@
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { NO_LIMITS } from '../consensus/execution/allowance.ts'
 import { compareBytes, equalBytes, readU16, readU32 } from '../consensus/execution/bytes.ts'
 import type { EntryListener, Queries } from '../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
@@ -7,6 +8,7 @@ import { MAX_KEY_BYTES } from './commands.ts'
 import { POSITIONS, reversed } from './hash-index.ts'
 import { KeyOrder } from './key-order.ts'
 import { meter } from './meter.ts'
+import { Profiler } from './profiler.ts'
 import {
   MAX_PAGE_KEYS,
   PAGE_HEADER_BYTES,
@@ -27,9 +29,11 @@ const HOMES_PER_SCAN = 1 << 13
 /** Executes the queries of queries.ts on a table. Only a page with a reserved prefix shows reserved keys. */
 export class KeyQueries implements Queries {
   readonly #table: Table
+  readonly #profiler: Profiler
 
-  constructor(table: Table) {
+  constructor(table: Table, profiler: Profiler = new Profiler()) {
     this.#table = table
+    this.#profiler = profiler
   }
 
   has(bytes: Uint8Array, start: number): boolean {
@@ -43,10 +47,16 @@ export class KeyQueries implements Queries {
 
   evaluate(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
     const table = this.#table
-    result.u8(ResultOutcome.done)
-    if (bytes[start] === Query.page) this.#page(bytes, start, end, result)
-    else if (bytes[start] === Query.scan) scan(table, bytes, start, end, result)
-    else writeSizes(table, result)
+    const isProfiled = result.acceptsProfile && this.#profiler.now !== null
+    if (isProfiled) this.#profiler.begin()
+    try {
+      result.u8(ResultOutcome.done)
+      if (bytes[start] === Query.page) this.#page(bytes, start, end, result)
+      else if (bytes[start] === Query.scan) scan(table, bytes, start, end, result)
+      else writeSizes(table, result)
+    } finally {
+      if (isProfiled) this.#profiler.end(result, NO_LIMITS)
+    }
   }
 
   order(): Iterable<unknown> | null {

@@ -36,6 +36,8 @@ class Meter {
   work = 0
   /** The transient memory that is reserved now, in bytes. */
   memory = 0
+  /** The highest value of {@link memory} during the command. It is only reported, never enforced. */
+  peakMemory = 0
   /** The part of {@link memory} that {@link releaseScratch} returns. */
   #scratch = 0
   #allowance: Allowance = NO_LIMITS
@@ -50,7 +52,7 @@ class Meter {
     this.#allowance = allowance
     this.#isSingle = isSingle
     this.work = 0
-    this.memory = 0
+    this.memory = this.peakMemory = 0
     this.#scratch = 0
   }
 
@@ -79,6 +81,7 @@ class Meter {
   /** Charges for allocating and filling transient memory. Call it before the allocation. */
   reserve(bytes: number): void {
     this.memory += bytes
+    if (this.memory > this.peakMemory) this.peakMemory = this.memory
     if (this.memory > this.#allowance.memory) throw new AllowanceExceeded('memory', this.memory)
     this.spend(BYTE_WORK * bytes)
   }

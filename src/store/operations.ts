@@ -26,6 +26,7 @@ import {
   TTL_BYTES,
   TtlKind,
 } from './commands.ts'
+import { executing } from './profiler.ts'
 import { type DataKeys, readDataKeys } from './redis/decoding.ts'
 import { isReserved, RESERVED_FIRST_BYTE, RESERVED_PREFIXES, reservedPrefixOf } from './reserved-keys.ts'
 import { declaredKeys, readScript, type SentScript, TextForm } from './script-command.ts'
@@ -175,7 +176,11 @@ export function applyOperation(
     table.put(bytes, keyStart, keyEnd, bytes, keyEnd, end)
     return writeOutcome(ResultOutcome.done, result)
   }
-  if (code === Code.get) return writeValueResult(table, table.find(bytes, keyStart, keyEnd), result)
+  if (code === Code.get) {
+    const found = table.find(bytes, keyStart, keyEnd)
+    executing.profile?.addLookup(found >= 0)
+    return writeValueResult(table, found, result)
+  }
   if (code === Code.delete)
     return writeOutcome(table.remove(bytes, keyStart, keyEnd) ? ResultOutcome.done : ResultOutcome.absent, result)
   const known = KINDS[code]

@@ -1,5 +1,6 @@
 import { compareBytes, copyBytes, equalBytes } from '../consensus/execution/bytes.ts'
 import { ExpiryHeap } from './expiry-heap.ts'
+import { ExpiryTotals } from './expiry-totals.ts'
 import { type BlockOwner, Slab, UNIT_BITS, unitsOf } from './slab.ts'
 
 // The header words of a record. The key and the value follow them.
@@ -40,6 +41,7 @@ export const ENTRY_BYTES = 80
 export class Records implements BlockOwner {
   /** The expiry times of the records that have a TTL. */
   readonly expiries: ExpiryHeap = new ExpiryHeap(this)
+  readonly expiryTotals: ExpiryTotals = new ExpiryTotals()
   readonly #slab: Slab = new Slab(this)
 
   /** Creates a record: copies the key, and reserves space for the value. `expiresAt` is 0 for a key without a TTL. */
@@ -93,6 +95,11 @@ export class Records implements BlockOwner {
   setExpiry(record: number, timeMs: number): void {
     this.#setWord(record, VALUE, this.#slab.word(record, VALUE) | TIMED)
     this.expiries.add(record, timeMs)
+    this.#countExpiry(record, timeMs, 1)
+  }
+
+  #countExpiry(record: number, timeMs: number, sign: 1 | -1): void {
+    this.expiryTotals.change(this.bytes(record), this.keyStart(record), this.valueStart(record), timeMs, sign)
   }
 
   /**
@@ -117,6 +124,7 @@ export class Records implements BlockOwner {
   clearExpiry(record: number): void {
     const position = this.#position(record)
     if (position < 0) return
+    this.#countExpiry(record, this.expiries.at(position), -1)
     this.expiries.remove(position)
     this.setPosition(record, NOT_IN_HEAP)
   }

@@ -12,7 +12,18 @@ export interface StoreRequests extends Requests {
   /** Inspects and watches keys in the local state; null if the state machine is not a key-value store. */
   readonly keys: Pick<
     KeyValueMachine,
-    'has' | 'progressOf' | 'sizeOf' | 'texts' | 'typeOf' | 'undeliveredOf' | 'watch' | 'unwatch'
+    | 'databases'
+    | 'expiredKeys'
+    | 'has'
+    | 'liveBytes'
+    | 'profiler'
+    | 'progressOf'
+    | 'sizeOf'
+    | 'texts'
+    | 'typeOf'
+    | 'undeliveredOf'
+    | 'watch'
+    | 'unwatch'
   > | null
 }
 

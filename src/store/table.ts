@@ -58,6 +58,8 @@ export class Table implements KeyedHashing {
   #sumHi = 0
   /** The logical size of all entries, in bytes. Only the table changes it. */
   liveBytes = 0
+  /** The number of keys that this process has removed because they expired. It is not part of the state. */
+  expiredKeys = 0
   #reserved: Table | null = null
   readonly #changes = new RecordChanges({
     rollBack: (change) => this.#rollBack(change),
@@ -250,6 +252,7 @@ export class Table implements KeyedHashing {
   /** Returns whether the key existed. */
   remove(bytes: Uint8Array, start: number, end: number, hasExpired = false): boolean {
     if (!this.#take(bytes, start, end, true)) return false
+    if (hasExpired) this.expiredKeys++
     if (this.#hasListeners && !this.undo.isOpen) notify(this, bytes, start, end, null, 0, 0, hasExpired)
     return true
   }

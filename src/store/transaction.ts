@@ -4,6 +4,7 @@ import { isFailure, isHalted, ResultOutcome, writeFailedTransaction } from './co
 import { Code, ITEM_HEADER_BYTES, TRANSACTION_HEADER_BYTES } from './commands.ts'
 import { meter } from './meter.ts'
 import { hasValue, isCommand } from './operations.ts'
+import { executing } from './profiler.ts'
 import { writeMissingScope } from './script.ts'
 import type { Table } from './table.ts'
 import { isUnchanged } from './ttl.ts'
@@ -56,7 +57,9 @@ export function applyTransaction(
     for (; failedAt < operations; failedAt++, at = itemEnd(bytes, at)) {
       const size = result.written
       result.u32(0)
+      const startMs = executing.profile?.now() ?? 0
       outcome = apply(table, bytes, at + 4, itemEnd(bytes, at), result)
+      executing.profile?.addOperation(startMs)
       if (isHalted(outcome) || outcome === ResultOutcome.noTime || (isFailure(outcome) && !isSequence)) return false
       result.patchU32(size, result.written - size - 4)
       meter.check('reply', result.written)

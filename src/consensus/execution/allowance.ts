@@ -92,4 +92,6 @@ export interface GroupReports {
   /** The net change of `StateMachine.liveBytes`. */
   readonly growths: readonly number[]
   readonly halts: ReadonlyMap<number, Halt>
+  /** See `ResultWriter.profiles`. */
+  readonly profiles: readonly (readonly unknown[] | null)[]
 }

@@ -155,7 +155,7 @@ export class BatchExecution {
   #halt: Halt | null = null
   /** The resource of which the last write needed more than it can ever get; null if it did not. */
   #exceeded: Resource | null = null
-  readonly #reports = { growths: [] as number[], halts: new Map<number, Halt>() }
+  readonly #reports = { growths: [] as number[], halts: new Map<number, Halt>(), profiles: [] as (unknown[] | null)[] }
   /** The index of the current group in the batch. */
   #groupIndex = 0
   /** Receives results that no client is waiting for. */
@@ -198,6 +198,7 @@ export class BatchExecution {
     this.#groupIndex = 0
     this.#account.beginInstance()
     if (this.#reports.halts.size > 0) this.#reports.halts.clear()
+    this.#reports.profiles.length = 0
     if (bytes.length === 0) return
     this.#open(0)
     this.#isLone = this.#group.count < 2 && this.#group.end === bytes.length
@@ -298,6 +299,7 @@ export class BatchExecution {
     results.endGroup()
     const index = this.#groupIndex++
     this.#reports.growths[index] = this.#account.growthAt(this.#machine.liveBytes ?? 0)
+    this.#reports.profiles[index] = results.profiles
     if (this.#halt !== null) this.#reports.halts.set(index, this.#halt)
   }
 

@@ -114,6 +114,12 @@ export class ResultBuffer {
     this.excess = { resource, needed }
   }
 
+  /** Whether {@link profile} can reach a client of this replica. It differs between replicas. */
+  acceptsProfile = false
+
+  /** Diagnostics of the command for `Requester.profiles`. They are not replicated, and need not be deterministic. */
+  profile: unknown = null
+
   // The members below are for the caller of the state machine.
 
   /** Reserves `size` bytes for the caller to fill in later. Until then their contents are undefined. */

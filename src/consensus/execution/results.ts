@@ -83,6 +83,8 @@ export function noneExceeded(): ExceededCounts {
 
 /** Collects the results of one instance at a time, in a reused buffer. */
 export class ResultWriter {
+  /** The `ResultBuffer.profile` of the commands of the current group, by index; null while there is none. */
+  profiles: unknown[] | null = null
   readonly #out = new ResultBuffer()
   #groupStart = 0
   #resultStart = 0
@@ -92,11 +94,16 @@ export class ResultWriter {
 
   constructor(exceeded = noneExceeded()) {
     this.#exceeded = exceeded
+    this.#out.acceptsProfile = true
   }
 
-  /** @param maxBytes the limit on the results of the group; the results of writes may exceed it */
-  beginGroup(maxBytes = MAX_GROUP_RESULT_BYTES): void {
+  /**
+   * @param maxBytes the limit on the results of the group; the results of writes may exceed it
+   * @param profiles the array to use for {@link profiles}
+   */
+  beginGroup(maxBytes = MAX_GROUP_RESULT_BYTES, profiles: unknown[] | null = null): void {
     const out = this.#out
+    this.profiles = profiles
     this.#maxGroupBytes = maxBytes
     out.begin()
     this.#groupStart = out.end
@@ -123,6 +130,7 @@ export class ResultWriter {
   end(status: Status): number {
     const out = this.#out
     const { length, fits } = out
+    if (out.profile !== null) this.#takeProfile()
     if (!fits) {
       out.clear(this.#resultStart)
       this.#addMissing()
@@ -136,7 +144,14 @@ export class ResultWriter {
 
   /** Discards the result that {@link begin} has started. */
   cancel(): void {
+    if (this.#out.profile !== null) this.#takeProfile()
     this.#out.clear(this.#resultStart)
+  }
+
+  #takeProfile(): void {
+    this.profiles ??= []
+    this.profiles[this.#count] = this.#out.profile
+    this.#out.profile = null
   }
 
   /**

@@ -54,14 +54,19 @@ export interface Requester {
    * Lets the client write into the reserve above the memory limit. The replica records in `owedBytes`, initially 0, how
    * much of the reserve the client uses. `unlimited` is for writes that restore what was just removed.
    */
-  readonly credit?: { owedBytes: number } | 'unlimited'
+  readonly credit?: { owedBytes: number } | 'unlimited' | undefined
   /**
    * The client has many groups of one command in flight, without a session. The replica then holds later groups while
    * an earlier one is short of growth, so that they do not overtake it. Use the same object for all of them.
    */
   readonly keepsOrder?: boolean
   /** The place of the group in a {@link Chain}. */
-  readonly link?: Link
+  readonly link?: Link | undefined
+  /**
+   * Receives the `ResultBuffer.profile` of each command at its index in the group, before the response. A command that
+   * executes several times leaves that of its last attempt. Writes of a session have none.
+   */
+  readonly profiles?: unknown[]
 }
 
 /**

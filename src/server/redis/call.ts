@@ -7,13 +7,14 @@ import { checkedName, checkedPattern } from '../../store/redis/keyspace.ts'
 import type { Row } from '../../store/redis/row.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import type { Accounts, Principal } from '../auth/accounts.ts'
-import type { Channels, SubscriptionKind } from './channels.ts'
+import type { Channels } from './channels.ts'
 import type { Args } from './parser.ts'
 import { NO_INTEGER, type Plan, RedisError } from './plan.ts'
 import type { PutBacks } from './put-backs.ts'
-import type { RespWriter } from './reply.ts'
 import type { ScriptCache } from './scripts.ts'
 import type { RedisSession } from './session.ts'
+import type { SlowLog } from './slow-log.ts'
+import type { Statistics } from './statistics.ts'
 import type { BlockedClients } from './waiting.ts'
 
 /** Plans a command. Returns null if it cannot be planned until all earlier commands have their replies. */
@@ -41,6 +42,7 @@ export interface RedisCommand {
    * The {@link REPORTED_FLAGS}, and those of the port:
    * - `any_user`: needs no role, because it reveals nothing secret, affects only its connection, or checks by itself
    * - `not_queued`: runs immediately between `MULTI` and `EXEC`
+   * - `sensitive`: its arguments may contain a password, so the slow log omits them
    * - `while_subscribed`: a RESP2 subscriber may send it, although it is no `pubsub` command
    */
   readonly flags: readonly string[]
@@ -98,30 +100,20 @@ export interface Port {
   readonly masterNames: Set<string>
   readonly host: string
   readonly port: number
-  readonly counts: Counts
+  /** When the port was created, by the monotonic clock of {@link runtime}. */
+  readonly sinceMs: number
+  /** The connection limit; infinite if there is none. */
+  readonly maxConnections: number
+  statistics: Statistics
+  readonly slowLog: SlowLog
   /** What clients have set by `CONFIG SET`. */
   readonly settings: Map<string, string>
   /** Sets the identity of a client; the anonymous principal logs it out. */
   admitted(session: RedisSession, principal: Principal): void
   /** Sends a message to the subscribers on all replicas; returns the number of local receivers. */
   publish(kind: 'channels' | 'shardChannels', channel: Buffer, message: Buffer): number
-  /** Returns a plan that replies once all reachable replicas have reported their subscriber counts. */
-  ask(question: CountQuery, reply: (counted: ReadonlyMap<string, number>, out: RespWriter) => void): Plan
-}
-
-/** A query for the subscriber count of each name; with `names` null, of all names that have subscribers. */
-export interface CountQuery {
-  readonly kind: SubscriptionKind
-  readonly names: readonly string[] | null
-}
-
-/** Counters since the server started. */
-export interface Counts {
-  connections: number
-  /** Connections refused at the connection limit. */
-  refused: number
-  commands: number
-  readonly sinceMs: number
+  /** Queries the Redis ports of some of the {@link others}: see `Notices.query`. */
+  query(members: readonly number[], words: readonly string[], done: (responses: string[][]) => void): void
 }
 
 /** The context in which a command is planned. */

@@ -5,6 +5,7 @@ import { plainHost } from '../../consensus/node/identity/addresses.ts'
 import type { GroupResponse } from '../../consensus/node/requests.ts'
 import type { Runtime, Timer } from '../../consensus/runtime.ts'
 import type { CallContext, Port } from './call.ts'
+import { CallRecorder, PendingCall } from './call-recorder.ts'
 import { planOf } from './execute.ts'
 import { PlanGroup } from './group.ts'
 import { type Args, Parser, RespProtocolError, SKIPPED } from './parser.ts'
@@ -53,7 +54,8 @@ export type ClientSocket = Duplex & Pick<Socket, 'localAddress' | 'remoteAddress
 export interface RedisConnectionOptions {
   readonly port: Port
   readonly requesters: Requesters
-  readonly id: number
+  /** See {@link RedisSession.number}. */
+  readonly number: number
   /** The client's address, `HOST:PORT`. */
   readonly address: string
   /** The shared reply buffer; it is empty between calls. */
@@ -80,6 +82,7 @@ export class RedisConnection implements Wire {
   readonly #options: RedisConnectionOptions
   readonly #runtime: Runtime
   readonly #parser = new Parser()
+  readonly #recorder: CallRecorder
   /** The contexts for the first command of a group, and for the others. */
   readonly #first: CallContext
   readonly #other: CallContext
@@ -108,13 +111,15 @@ export class RedisConnection implements Wire {
     this.#socket = socket
     this.#options = options
     this.#runtime = options.port.runtime
-    this.session = new RedisSession(options.id, options.address, this, options.port.accounts.anonymous)
+    this.session = new RedisSession(options.number, options.address, this, options.port.accounts.anonymous)
     this.session.host = plainHost(socket.localAddress ?? '')
     this.session.sinceMs = this.session.lastMs = this.#runtime.now()
     const { port } = options
+    this.#recorder = new CallRecorder(port, this.session, options.out)
     this.#first = { session: this.session, port, isFirst: true, isQueued: false }
     this.#other = { ...this.#first, isFirst: false }
     socket.on('data', (chunk) => {
+      port.statistics.inputBytes += chunk.length
       if (this.session.isClosing) return
       this.session.lastMs = this.#runtime.now()
       if (this.#isInFlight) this.#successors ??= new Successors(port.replica, () => this.#checkBuffered())
@@ -146,7 +151,9 @@ export class RedisConnection implements Wire {
     this.#unsent = []
     this.#unsentBytes = 0
     if (this.#socket.destroyed || this.#socket.writableEnded) return
-    this.#socket.write(unsent.length === 1 ? (unsent[0] as Buffer) : Buffer.concat(unsent))
+    const bytes = unsent.length === 1 ? (unsent[0] as Buffer) : Buffer.concat(unsent)
+    this.#options.port.statistics.outputBytes += bytes.length
+    this.#socket.write(bytes)
     if (this.session.isClosing && !this.#isBusy) this.leave()
   }
 
@@ -329,6 +336,7 @@ export class RedisConnection implements Wire {
     } catch (error) {
       if (!(error instanceof RespProtocolError)) throw error
       session.isClosing = true
+      this.#recorder.enqueue(new PendingCall())
       group.add(refused(`ERR ${error.message}`), session.principal)
     }
     return group
@@ -342,8 +350,10 @@ export class RedisConnection implements Wire {
     this.#parser.isUnauthenticated = !session.isAdmitted
     const args = this.#pendingArgs ?? this.#parser.next()
     if (args === null) return null
-    if (args === SKIPPED) return NO_REPLY
-    const plan = planOf(args, this.#parser.isTooLong, isFirst ? this.#first : this.#other)
+    const call = new PendingCall()
+    const context = isFirst ? this.#first : this.#other
+    const plan = args === SKIPPED ? NO_REPLY : planOf(args, this.#parser.isTooLong, context, call)
+    if (plan !== null) this.#recorder.enqueue(call)
     this.#pendingArgs = plan === null ? args : null
     return plan
   }
@@ -375,7 +385,7 @@ export class RedisConnection implements Wire {
     // Copy the results: their buffer is reused in later turns.
     const isKept = group.isLong && response?.outcome === 'done'
     const kept = isKept ? { ...response, results: response.results.slice() } : response
-    this.#write(group.reply(kept, this.#options.out), group, kept)
+    this.#write(group.reply(kept, this.#options.out, this.#recorder), group, kept)
   }
 
   /** The connection has closed before any reply of the group was sent. */
@@ -388,6 +398,7 @@ export class RedisConnection implements Wire {
     if (!this.#socket.writable) return this.#discard(group, response)
     const { out } = this.#options
     out.version = this.session.version
+    this.#recorder.resume()
     let next = replies.next()
     if (next.done !== true) {
       const end = this.#runtime.now() + TURN_MS
@@ -400,6 +411,7 @@ export class RedisConnection implements Wire {
     this.#begunBytes = 0
     for (const bytes of this.#begun.splice(0)) this.#send(bytes)
     this.#pendingGroup = next.value
+    if (next.value !== null) this.#recorder.lap()
     if (this.#successors !== null) next.value?.append(this.#successors.takeSubmitted())
   }
 }

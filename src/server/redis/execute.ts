@@ -2,6 +2,7 @@ import { EpaxosError } from '../../consensus/errors.ts'
 import { ReplyError } from '../../store/redis/arguments.ts'
 import { takes } from '../../store/redis/row.ts'
 import { type CallContext, RedisCall, type RedisCommand } from './call.ts'
+import { PendingCall } from './call-recorder.ts'
 import { errorText } from './errors.ts'
 import { type Args, COST_BYTES, MAX_COMMAND_BYTES, MAX_KEPT_ARGUMENTS } from './parser.ts'
 import { checkKeys, checkRun } from './permission.ts'
@@ -18,11 +19,11 @@ const TOO_MANY = `ERR transaction too large: queued commands must use at most ${
  * Plans a command. Returns null if it cannot be planned until all earlier commands have their replies. Never throws:
  * invalid input gets a plan that replies with an error.
  * @param isTooLong the command exceeded the size limit, and `args` is truncated
+ * @param pending is filled in for the statistics
  */
-export function planOf(args: Args, isTooLong: boolean, context: CallContext): Plan | null {
+export function planOf(args: Args, isTooLong: boolean, context: CallContext, pending = new PendingCall()): Plan | null {
   const { session, port } = context
   const { queue } = session
-  port.counts.commands++
   try {
     if (isWebPage(args)) {
       session.isClosing = true
@@ -31,10 +32,12 @@ export function planOf(args: Args, isTooLong: boolean, context: CallContext): Pl
     // Even the command name was too long.
     if (args.length === 0) throw new RedisError(TOO_LONG)
     const command = port.table.find(args)
+    pending.command = command
     session.lastCommand = command.name
     if (isTooLong) throw new RedisError(TOO_LONG)
     check(command, args, context)
     if (queue === null || command.flags.includes('not_queued')) {
+      pending.args = args
       const plan = run(command, args, context)
       return plan === null ? null : asOne(plan)
     }
@@ -43,6 +46,7 @@ export function planOf(args: Args, isTooLong: boolean, context: CallContext): Pl
     if (queue.bytes > MAX_QUEUED_BYTES) throw new RedisError(TOO_MANY)
     // Copy the arguments: views would retain the whole receive buffer.
     queue.commands.push(args.map((arg) => Buffer.from(arg)))
+    pending.command = null
     return QUEUED
   } catch (error) {
     if (queue !== null) queue.isBroken = true

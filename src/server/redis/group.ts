@@ -5,9 +5,11 @@ import { ResultReader, Status } from '../../consensus/execution/results.ts'
 import type { GroupResponse, Requester } from '../../consensus/node/requests.ts'
 import { type CommandResult, ResultOutcome, readResult, readTransactionResult } from '../../store/command-results.ts'
 import { Code, MAX_VALUE_BYTES } from '../../store/commands.ts'
+import type { CommandProfile } from '../../store/profiler.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import { missingScope, type Scope, withScope, withText } from '../../store/script-command.ts'
 import type { Principal } from '../auth/accounts.ts'
+import type { CallRecorder } from './call-recorder.ts'
 import { discarded, failed, missing, NO_TIME, notDone, OUT_OF_MEMORY } from './errors.ts'
 import { asOne, type Plan, RedisError, replyOf } from './plan.ts'
 import type { PutBacks } from './put-backs.ts'
@@ -34,6 +36,8 @@ export class PlanGroup {
   hasLaterWrite = false
   readonly #plans: Plan[] = []
   readonly #commands: Uint8Array[] = []
+  /** The replica fills in the profile of each store command that it executes. */
+  readonly #profiles: (CommandProfile | undefined)[] = []
   #bytes = 0
   /** The number of strings that the read-only plans get. */
   #gets = 0
@@ -142,8 +146,10 @@ export class PlanGroup {
     const isFiltered = this.#plans[0]?.isFiltered === true
     const asked = isFiltered ? replica : (this.#principal as Principal)
     const mode = this.#isSlow || requester.link !== undefined ? 'log' : 'ordered'
-    if (this.#reads) asked.read(group, mode, respond, '', requester)
-    else asked.submit(group, respond, requester)
+    const { acceptsLargeReplies, credit, link } = requester
+    const profiled = { acceptsLargeReplies, credit, link, profiles: this.#profiles }
+    if (this.#reads) asked.read(group, mode, respond, '', profiled)
+    else asked.submit(group, respond, profiled)
   }
 
   /** The client never gets these results of the group: puts back what its pops have removed. */
@@ -163,46 +169,55 @@ export class PlanGroup {
    * retried (their results did not fit, took too long, or would be out of order), or with a script that must be retried
    * in another form. It includes all later plans; after such a script, the replicas have refused them.
    */
-  *reply(response: GroupResponse | null, out: RespWriter): Generator<void, PlanGroup | null> {
+  *reply(response: GroupResponse | null, out: RespWriter, recorder: CallRecorder): Generator<void, PlanGroup | null> {
     const isBegun = this.#plans[0]?.isBegun === true
     const error =
       response === null || response.outcome === 'done'
         ? ''
         : notDone(isBegun ? { ...response, outcome: 'unknown' } : response)
     const results = response?.outcome === 'done' ? new ResultReader(response.results) : null
-    for (let at = 0; at < this.#plans.length; at++) {
+    for (let at = 0, executed = 0; at < this.#plans.length; at++) {
       const plan = this.#plans[at] as Plan
+      const replyStart = out.length
       if (commandOf(plan) === undefined) {
         const next = plan.next?.() ?? null
         if (next !== null)
           return new PlanGroup([asOne(next), ...this.#plans.slice(at + 1), ...this.#later], this.#principal)
         replyOf(plan, NONE, out)
       } else if (results === null) {
+        recorder.executed(null)
         fail(plan, error, out)
-        continue
       } else {
         results.next()
-        const { status, result } = results
-        if (status !== Status.applied && status !== Status.kept) {
-          const rest = this.#plans.slice(at)
-          if (status === Status.deferred) return new PlanGroup([...rest, ...this.#later], this.#principal)
-          const mayRepeat = !this.hasLaterWrite && rest.every(({ reads }) => reads)
-          if (status !== Status.exceeded && mayRepeat && (at > 0 || !this.#isSlow)) {
-            return new PlanGroup([...rest, ...this.#later], this.#principal, true)
-          }
-          fail(plan, missing(status, plan.reads, result), out)
-          continue
-        }
-        const next = write(plan, result, out)
-        if (next !== null) {
-          const rest = [...this.#plans.slice(at + 1), ...this.#later].map((later) => widened(later, []))
-          return new PlanGroup([asOne(next), ...rest], this.#principal)
-        }
+        recorder.executed(this.#profiles[executed++] ?? null)
+        const followUp = this.#writeResult(at, results, out)
+        if (followUp !== null) return followUp
       }
-      if (plan.rest !== undefined) yield* plan.rest(out)
-      else if (plan.isLong) yield
+      const errorPrefix = out.errorPrefixAt(replyStart)
+      if (plan.rest !== undefined) yield* plan.rest(out, recorder)
+      recorder.replied(errorPrefix)
+      if (plan.isLong) yield
     }
     return this.#later.length === 0 ? null : new PlanGroup(this.#later, this.#principal)
+  }
+
+  /** Writes the reply of the plan at an index, or returns the follow-up group that starts with that plan. */
+  #writeResult(at: number, { status, result }: ResultReader, out: RespWriter): PlanGroup | null {
+    const plan = this.#plans[at] as Plan
+    if (status === Status.applied || status === Status.kept) {
+      const next = write(plan, result, out)
+      if (next === null) return null
+      const rest = [...this.#plans.slice(at + 1), ...this.#later].map((later) => widened(later, []))
+      return new PlanGroup([asOne(next), ...rest], this.#principal)
+    }
+    const rest = this.#plans.slice(at)
+    if (status === Status.deferred) return new PlanGroup([...rest, ...this.#later], this.#principal)
+    const mayRepeat = !this.hasLaterWrite && rest.every(({ reads }) => reads)
+    if (status !== Status.exceeded && mayRepeat && (at > 0 || !this.#isSlow)) {
+      return new PlanGroup([...rest, ...this.#later], this.#principal, true)
+    }
+    fail(plan, missing(status, plan.reads, result), out)
+    return null
   }
 }
 

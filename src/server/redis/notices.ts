@@ -2,7 +2,6 @@ import { formatAddress, isAnyHost, isLoopback } from '../../consensus/node/ident
 import { MAX_NOTICE_BYTES, type Members } from '../../consensus/node/requests.ts'
 import { type Runtime, systemRuntime, type Timer } from '../../consensus/runtime.ts'
 import type { StoreRequests } from '../../store/requests.ts'
-import type { CountQuery } from './call.ts'
 import { type Channels, KINDS, type SubscriptionKind } from './channels.ts'
 import { partsOf } from './commands/sentinel.ts'
 import { type Args, Parser } from './parser.ts'
@@ -26,22 +25,25 @@ export const MAX_NOTICE_PAYLOAD_BYTES = MAX_NOTICE_BYTES - 128
 /** The first byte of every notice of this port, which is a RESP array. */
 const STAR = 0x2a
 
+/** Returns the response to the query of another member. If it throws, there is none. */
+type Responder = (words: readonly string[]) => readonly string[]
+
 /** A pending query to the other ports. */
 interface PendingQuery {
-  readonly counted: Map<string, number>
-  /** The ids of the members that have not responded. */
-  readonly missing: Set<number>
+  /** The chunks so far of each member whose response is not complete, by id. */
+  readonly missing: Map<number, string[][]>
+  readonly responses: string[][]
   readonly done: () => void
 }
 
 /**
- * The broadcasts between the members' Redis ports (`Requests.broadcast`): published messages, subscriber counts and
- * addresses. Like a command, a notice is a RESP array:
+ * The broadcasts between the members' Redis ports (`Requests.broadcast`): published messages, addresses and
+ * queries. Like a command, a notice is a RESP array:
  *
  * - `publish KIND CHANNEL MESSAGE`
  * - `here HOST:PORT [ask]`: the sender's address; with `ask`, the others respond with theirs
- * - `count NUMBER KIND [all | of NAME…]`: a query for the subscriber count of each name
- * - `counted NUMBER more|last [NAME COUNT]…`
+ * - `query ID WORD…`
+ * - `response ID INDEX more|last WORD…`: one chunk of the response to a query
  */
 export class Notices {
   /**
@@ -51,6 +53,7 @@ export class Notices {
   readonly addresses = new Map<number, string>()
   readonly #replica: StoreRequests
   readonly #channels: Channels
+  readonly #respond: Responder
   readonly #runtime: Runtime
   readonly #out = new RespWriter()
   readonly #open = new Map<string, PendingQuery>()
@@ -64,9 +67,10 @@ export class Notices {
   #pause = 1
   #end: () => void = () => {}
 
-  constructor(replica: StoreRequests, channels: Channels, runtime: Runtime = systemRuntime) {
+  constructor(replica: StoreRequests, channels: Channels, respond: Responder, runtime: Runtime = systemRuntime) {
     this.#replica = replica
     this.#channels = channels
+    this.#respond = respond
     this.#runtime = runtime
   }
 
@@ -87,22 +91,26 @@ export class Notices {
     this.#broadcast(['publish', kind, channel, message])
   }
 
-  /** Adds the other members' subscriber counts to `counted`, then calls `done`. */
-  count({ kind, names }: CountQuery, counted: Map<string, number>, done: () => void): void {
-    const missing = new Set(this.#others().filter((id) => this.addresses.has(id)))
-    if (missing.size === 0) return done()
-    const number = String(++this.#asked)
+  /**
+   * Sends a query to the other members, and calls `done` with the responses of the given ones. It omits a member that
+   * is down, or does not respond completely within {@link QUERY_TIMEOUT_MS}. All words have one character per byte.
+   */
+  query(members: readonly number[], words: readonly string[], done: (responses: string[][]) => void): void {
+    const awaited = this.#others().filter((member) => members.includes(member))
+    if (awaited.length === 0) return done([])
+    // Responses are broadcast, so the ID must differ from those of other members, and from those before a restart.
+    const id = `${this.#replica.id}.${this.#runtime.wall()}.${++this.#asked}`
     const timer = this.#runtime.after(QUERY_TIMEOUT_MS, () => open.done())
     const open: PendingQuery = {
-      counted,
-      missing,
+      missing: new Map(awaited.map((member) => [member, []])),
+      responses: [],
       done: () => {
         timer.cancel()
-        if (this.#open.delete(number)) done()
+        if (this.#open.delete(id)) done(open.responses)
       },
     }
-    this.#open.set(number, open)
-    this.#broadcast(['count', number, kind, ...(names === null ? ['all'] : ['of', ...names.map(bytesOf)])])
+    this.#open.set(id, open)
+    this.#broadcast(['query', id, ...words.map(bytesOf)])
   }
 
   /** The ids of the other members that are up. */
@@ -156,8 +164,8 @@ export class Notices {
       const member = this.#replica.members().members.find(({ id }) => id === from)
       this.addresses.set(from, atHostOf(first.toString(), member))
       if (args.length > 2) this.#broadcast(['here', this.#address])
-    } else if (word === 'count') this.#onCountQuery(args)
-    else if (word === 'counted') this.#onCounts(from, args)
+    } else if (word === 'query') this.#onQuery(args.map(textOf))
+    else if (word === 'response') this.#onResponse(from, args)
   }
 
   #published([, kindName, channel, message]: Args): void {
@@ -166,33 +174,29 @@ export class Notices {
     this.#channels.publish(kind, channel, message)
   }
 
-  #onCountQuery([, number, kind, which, ...names]: Args): void {
-    const asked = kindOf(kind)
-    if (asked === null) return
-    const wanted =
-      which?.toString() === 'all' ? this.#channels.names(asked) : names.map((name) => name.toString('latin1'))
-    let words: (string | Buffer)[] = []
-    let bytes = 0
-    for (const name of wanted) {
-      words.push(bytesOf(name), String(this.#channels.count(asked, name)))
-      bytes += name.length + 16
+  #onQuery([, id = '', ...words]: readonly string[]): void {
+    let chunk: Buffer[] = []
+    let [index, bytes] = [0, 0]
+    for (const word of this.#respond(words)) {
+      chunk.push(bytesOf(word))
+      bytes += word.length + 16
       if (bytes < PIECE_BYTES) continue
-      this.#broadcast(['counted', number as Buffer, 'more', ...words])
-      words = []
+      this.#broadcast(['response', id, String(index++), 'more', ...chunk])
+      chunk = []
       bytes = 0
     }
-    this.#broadcast(['counted', number as Buffer, 'last', ...words])
+    this.#broadcast(['response', id, String(index), 'last', ...chunk])
   }
 
-  #onCounts(from: number, [, number, end, ...pairs]: Args): void {
-    const open = this.#open.get(String(number))
-    if (open === undefined) return
-    for (let at = 0; at + 1 < pairs.length; at += 2) {
-      const name = (pairs[at] as Buffer).toString('latin1')
-      const count = Number(pairs[at + 1])
-      if (Number.isSafeInteger(count)) open.counted.set(name, (open.counted.get(name) ?? 0) + count)
-    }
-    if (end?.toString() === 'last') open.missing.delete(from)
+  #onResponse(from: number, [, id, index, end, ...words]: Args): void {
+    const open = this.#open.get(String(id))
+    const chunks = open?.missing.get(from)
+    // Notices can be lost. After a gap, the response never completes.
+    if (open === undefined || chunks === undefined || Number(index) !== chunks.length) return
+    chunks.push(words.map(textOf))
+    if (end?.toString() !== 'last') return
+    open.missing.delete(from)
+    open.responses.push(chunks.flat())
     if (open.missing.size === 0) open.done()
   }
 }
@@ -219,7 +223,10 @@ function kindOf(word: Buffer | undefined): SubscriptionKind | null {
   return KINDS.find((kind) => kind === word?.toString()) ?? null
 }
 
-/** Names have one character per byte. */
-function bytesOf(name: string): Buffer {
-  return Buffer.from(name, 'latin1')
+function bytesOf(word: string): Buffer {
+  return Buffer.from(word, 'latin1')
+}
+
+function textOf(word: Buffer): string {
+  return word.toString('latin1')
 }

@@ -3,6 +3,7 @@ import type { CommandResult } from '../../store/command-results.ts'
 import { type Condition, sequenceCommand } from '../../store/commands.ts'
 import { NO_INTEGER, ReplyError, SYNTAX } from '../../store/redis/arguments.ts'
 import type { ScriptCall } from '../../store/script-scopes.ts'
+import type { Args } from './parser.ts'
 import type { RespWriter } from './reply.ts'
 
 /**
@@ -53,7 +54,13 @@ export interface Plan {
    */
   reply(out: RespWriter, results: readonly CommandResult[], result: Uint8Array): void
   /** Continues the reply, yielding after each part that {@link isLong}. */
-  rest?(out: RespWriter): Iterable<void>
+  rest?(out: RespWriter, observer?: TransactionObserver): Iterable<void>
+}
+
+/** Observes the commands that `EXEC` has run. */
+export interface TransactionObserver {
+  /** Called after each reply, with the command's range in {@link Plan.operations} and the offset of its reply. */
+  repliedQueued(args: Args, firstOperation: number, endOperation: number, replyStart: number): void
 }
 
 /** The port refuses a command. */

@@ -7,6 +7,12 @@ const SHORT = 24
 const CR = 0x0d
 const LF = 0x0a
 
+/** The first byte of an error reply. */
+export const ERROR_MARK = 0x2d
+
+/** The prefix of an error is searched for in this many bytes. */
+const MAX_PREFIX_BYTES = 32
+
 export type RespVersion = 2 | 3
 
 /** Encodes a sequence of replies in RESP2 or RESP3. */
@@ -31,6 +37,12 @@ export class RespWriter {
   /** Discards everything after the first `length` bytes. */
   rewind(length: number): void {
     this.#end = length
+  }
+
+  /** The prefix of the error that starts at an offset, or `ERR` if it has none. Null for any other reply, or none. */
+  errorPrefixAt(start: number): string | null {
+    if (start >= this.#end || this.#bytes[start] !== ERROR_MARK) return null
+    return /^\w+(?= )/.exec(this.#bytes.toString('latin1', start + 1, start + 1 + MAX_PREFIX_BYTES))?.[0] ?? 'ERR'
   }
 
   ok(): void {

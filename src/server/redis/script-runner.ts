@@ -4,6 +4,7 @@ import { MAX_VALUE_BYTES } from '../../store/commands.ts'
 import { shownKey } from '../../store/databases.ts'
 import { MAY_RUN } from '../../store/lua/prelude.ts'
 import { meter } from '../../store/meter.ts'
+import { executing } from '../../store/profiler.ts'
 import { Arguments, ReplyError } from '../../store/redis/arguments.ts'
 import { databaseAt } from '../../store/redis/keys.ts'
 import { takes } from '../../store/redis/row.ts'
@@ -15,7 +16,7 @@ import { TABLE } from './commands/index.ts'
 import { checkMessage } from './commands/pubsub.ts'
 import { lua } from './lua.ts'
 import { checkRun, Forbidden } from './permission.ts'
-import type { RespVersion } from './reply.ts'
+import { ERROR_MARK, type RespVersion } from './reply.ts'
 import { type ScriptMessage, withMessages } from './script-messages.ts'
 
 const TOO_LARGE = `ERR argument too large: must be at most ${MAX_VALUE_BYTES} bytes`
@@ -59,9 +60,22 @@ const out = new ReplyWriter()
 
 /** Runs a command for a script, and returns its reply. Anything that it throws ends the script. */
 function call(run: Run, args: readonly Uint8Array[], version: RespVersion): Uint8Array {
+  const command = TABLE.lookUp(args)
+  const { profile } = executing
+  const startMs = profile?.now() ?? 0
+  const reply = dispatch(run, command, args, version)
+  if (command !== undefined) profile?.addScriptCall(command.name, startMs, reply[0] === ERROR_MARK)
+  return reply
+}
+
+function dispatch(
+  run: Run,
+  command: RedisCommand | undefined,
+  args: readonly Uint8Array[],
+  version: RespVersion,
+): Uint8Array {
   try {
     for (const { length } of args) if (length > MAX_VALUE_BYTES) throw new ReplyError(TOO_LARGE)
-    const command = TABLE.lookUp(args)
     if (command !== undefined && command.data !== null && takes(command, args.length)) {
       return run.calls.run(command.data, ownArguments(command, args), version)
     }

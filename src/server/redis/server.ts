@@ -11,21 +11,24 @@ import { UnauthenticatedConnections, watchHandshakes } from '../../consensus/tra
 import { assertKeyValueStore, assertServable, type StoreRequests } from '../../store/requests.ts'
 import type { Principal } from '../auth/accounts.ts'
 import { Accounts } from '../auth/accounts.ts'
-import type { CountQuery, Counts, Port } from './call.ts'
+import type { Port } from './call.ts'
 import { Channels } from './channels.ts'
+import { applyToClients } from './clients.ts'
 import { TABLE } from './commands/index.ts'
+import { subscriberCounts } from './commands/pubsub.ts'
 import { partsOf } from './commands/sentinel.ts'
 import { endWatch } from './commands/transactions.ts'
 import { CLOSE_MS, type ClientSocket, closeGracefully, RedisConnection } from './connection.ts'
 import { KeyspaceEvents } from './keyspace.ts'
 import { prepareLua } from './lua.ts'
 import { atHost, atHostOf, Notices } from './notices.ts'
-import { type Plan, replying } from './plan.ts'
 import { PutBacks } from './put-backs.ts'
 import { RespWriter } from './reply.ts'
 import { Requesters } from './requesters.ts'
 import { ScriptCache } from './scripts.ts'
 import type { RedisSession } from './session.ts'
+import { SlowLog } from './slow-log.ts'
+import { Statistics } from './statistics.ts'
 import { MasterSwitches } from './switches.ts'
 import { BlockedClients } from './waiting.ts'
 
@@ -105,7 +108,10 @@ export class RedisPort implements Port, RedisServer {
   readonly waiters: BlockedClients
   readonly putBacks: PutBacks
   readonly host: string
-  readonly counts: Counts
+  readonly sinceMs: number
+  readonly maxConnections: number
+  statistics = new Statistics()
+  readonly slowLog = new SlowLog()
   readonly settings = new Map<string, string>()
   readonly masterNames = new Set(['mymaster'])
   readonly listeners: Subscribers
@@ -115,7 +121,6 @@ export class RedisPort implements Port, RedisServer {
   readonly #keyspace: KeyspaceEvents
   readonly #switches = new MasterSwitches(this)
   readonly #connections = new Map<RedisSession, RedisConnection>()
-  readonly #maxConnections: number
   readonly #logger: Logger
   readonly #requesters = new Requesters()
   readonly #out = new RespWriter()
@@ -130,6 +135,7 @@ export class RedisPort implements Port, RedisServer {
   })
   /** Connections that have something to send. */
   #written: RedisConnection[] = []
+  #accepted = 0
   #warnedAtMs = Number.NEGATIVE_INFINITY
   #endFlush: () => void = () => {}
 
@@ -141,18 +147,18 @@ export class RedisPort implements Port, RedisServer {
     const { host, port, advertise, secret, maxConnections, logger = SILENT } = options
     this.replica = replica
     this.runtime = runtime
-    this.counts = { connections: 0, refused: 0, commands: 0, sinceMs: runtime.now() }
+    this.sinceMs = runtime.now()
     this.channels = new Channels(runtime, () => this.#flush())
     this.listeners = new Subscribers(replica, runtime)
     this.waiters = new BlockedClients(replica, runtime)
     this.putBacks = new PutBacks(replica, runtime, logger)
     this.#advertise = advertise
-    this.#notices = new Notices(replica, this.channels, runtime)
+    this.#notices = new Notices(replica, this.channels, (words) => this.#respond(words), runtime)
     this.host = host
     this.port = port
     // Log only errors: the HTTP port already logs user changes.
     this.accounts = new Accounts(replica, secret, { ...SILENT, error: (...line) => logger.error(...line) })
-    this.#maxConnections = maxConnections ?? Number.POSITIVE_INFINITY
+    this.maxConnections = maxConnections ?? Number.POSITIVE_INFINITY
     this.#logger = logger
     this.#keyspace = new KeyspaceEvents(replica, this.channels, () => this.#flush(), logger, runtime)
     this.#unauthenticated = new UnauthenticatedConnections({
@@ -182,7 +188,7 @@ export class RedisPort implements Port, RedisServer {
   }
 
   #isFull(more: number): boolean {
-    return this.#connections.size + more >= this.#maxConnections
+    return this.#connections.size + more >= this.maxConnections
   }
 
   get sessions(): ReadonlySet<RedisSession> {
@@ -225,7 +231,12 @@ export class RedisPort implements Port, RedisServer {
 
   /** Subscribes to the turns of the replica, and announces this port to the other members. */
   start(): void {
-    this.#endFlush = this.replica.onTurn(() => this.#flush())
+    const { replica } = this
+    if (replica.keys !== null) replica.keys.profiler.now = () => this.runtime.now()
+    this.#endFlush = replica.onTurn(() => {
+      this.#flush()
+      this.statistics.sample(replica)
+    })
     this.#notices.start(this.#address)
   }
 
@@ -259,22 +270,19 @@ export class RedisPort implements Port, RedisServer {
     return this.channels.publish(kind, channel, message)
   }
 
-  ask(question: CountQuery, reply: (counted: ReadonlyMap<string, number>, out: RespWriter) => void): Plan {
-    const { kind, names } = question
-    const counted = new Map<string, number>()
-    return {
-      ...replying((out) => reply(counted, out)),
-      isAlone: true,
-      wait: (done) => {
-        for (const name of names ?? this.channels.names(kind)) counted.set(name, this.channels.count(kind, name))
-        this.#notices.count(question, counted, done)
-      },
-    }
+  query(members: readonly number[], words: readonly string[], done: (responses: string[][]) => void): void {
+    this.#notices.query(members, words, done)
+  }
+
+  /** Responds to the {@link query} of another member. */
+  #respond([topic, ...words]: readonly string[]): readonly string[] {
+    if (topic === 'clients') return applyToClients(this, JSON.parse(words[0] ?? ''), null)
+    return topic === 'subscribers' ? subscriberCounts(this.channels, words) : []
   }
 
   /** Serves a new connection, or refuses it if there are too many. */
   accept(socket: ClientSocket): void {
-    this.counts.connections++
+    this.statistics.connections++
     socket.on('error', () => {})
     if (this.#isFull(0) && !this.#unauthenticated.evictOne()) return this.#refuse(socket)
     const { remoteAddress: host = '', remotePort: port = 0 } = socket
@@ -282,7 +290,7 @@ export class RedisPort implements Port, RedisServer {
       port: this,
       requesters: this.#requesters,
       out: this.#out,
-      id: this.counts.connections,
+      number: ++this.#accepted,
       address: formatAddress({ host, port }),
       wrote: () => this.#written.push(connection),
       flush: () => this.#flush(),
@@ -326,8 +334,8 @@ export class RedisPort implements Port, RedisServer {
   }
 
   #refused(): void {
-    this.counts.refused++
-    const fields = { maxConnections: this.#maxConnections, refused: this.counts.refused }
+    this.statistics.refusedConnections++
+    const fields = { maxConnections: this.maxConnections, refused: this.statistics.refusedConnections }
     this.#warn(fields, 'Redis connection limit reached; refusing new connections')
   }
 

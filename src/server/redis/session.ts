@@ -37,7 +37,8 @@ export interface Wire {
 
 /** What a server knows about one of its clients, besides the socket. */
 export class RedisSession {
-  readonly id: number
+  /** The number of the connection at this port, from 1. The client ID is derived from it. */
+  readonly number: number
   /** `HOST:PORT`. */
   readonly address: string
   readonly wire: Wire
@@ -73,8 +74,8 @@ export class RedisSession {
   /** The memory that a command of several steps holds between them, in bytes. The connection resets it. */
   commandBytes = 0
 
-  constructor(id: number, address: string, wire: Wire, principal: Principal) {
-    this.id = id
+  constructor(number: number, address: string, wire: Wire, principal: Principal) {
+    this.number = number
     this.address = address
     this.wire = wire
     this.principal = principal

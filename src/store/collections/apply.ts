@@ -1,6 +1,7 @@
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { type ItemRange, ResultOutcome, writeOutcome } from '../command-results.ts'
 import { meter } from '../meter.ts'
+import { type CommandProfile, executing } from '../profiler.ts'
 import { ReplyError } from '../redis/arguments.ts'
 import { readDataCommand } from '../redis/decoding.ts'
 import type { DataCommand } from '../redis/row.ts'
@@ -45,6 +46,7 @@ function call(table: Table, command: DataCommand): boolean {
   scratch.clear()
   charge(command)
   const context = new CommandContext(table, command, reply)
+  if (executing.profile !== null) countLookups(executing.profile, command, context)
   // A write may find an error, or read the time, after its first change. A deletion does not, and its undo log would
   // have no limit.
   if (command.row.isWrite && !command.row.onlyDeletes) runAtomically(table, command, context)
@@ -60,6 +62,18 @@ function charge({ keys, args }: DataCommand): void {
   for (const arg of args) bytes += arg.length
   meter.spend(CALL_WORK)
   meter.reserveScratch(ARGUMENT_BYTES * (keys.length + args.length) + bytes)
+}
+
+/** Counts keyspace hits and misses. Only one replica does so, and therefore it must not charge the meter. */
+function countLookups(profile: CommandProfile, { row, keys }: DataCommand, context: CommandContext): void {
+  for (let at = 0; at < keys.length; at++) {
+    const isRead = !row.keys.isWritten(at, keys.length)
+    if (!isRead && row.countsHitsIf === undefined) continue
+    const key = keys[at] as Uint8Array
+    meter.unmetered(() => {
+      if (isRead || row.countsHitsIf?.(context)) profile.addLookup(context.table.find(key, 0, key.length) >= 0)
+    })
+  }
 }
 
 function runAtomically({ undo }: Table, command: DataCommand, context: CommandContext): void {

@@ -1,4 +1,5 @@
 import { databaseOf } from '../databases.ts'
+import { executing } from '../profiler.ts'
 import { Arguments, NO_INTEGER, parseInteger, ReplyError, SYNTAX } from '../redis/arguments.ts'
 import type { BoundArguments } from '../redis/key-specs.ts'
 import type { Roles } from '../roles.ts'
@@ -129,7 +130,9 @@ export class CommandContext extends Arguments {
   /** Like {@link look}, for a key that the command does not name. The command must interfere with all others. */
   other(key: Uint8Array): Collection | Uint8Array | null {
     if (!this.#isWide) throw new ReplyError('ERR the command reads keys that it does not name')
-    return this.look(key)
+    const found = this.look(key)
+    executing.profile?.addLookup(found !== null)
+    return found
   }
 
   /** Returns the collection at a key, or a view of its string; null if there is no such key. */

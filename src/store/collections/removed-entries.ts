@@ -34,6 +34,7 @@ export const REMOVED_ENTRIES: Rows = {
   xackdel: {
     spec: [-6, writes(1), 'write fast'],
     help: ['key group [KEEPREF | DELREF | ACKED] IDS numids id [id …]', 'Acknowledges and deletes entries.'],
+    countsHitsIf: () => true,
     run: (context) => {
       const { stream, group } = findGroup(context, context.keys[0], context.args[0])
       const { ids, mode } = idsOf(context, 1)

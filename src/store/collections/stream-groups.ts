@@ -95,11 +95,13 @@ export const STREAM_GROUPS: Rows = {
       'Reads entries as a consumer of a group.',
     ],
     blocks: { type: 'stream', hasGroup: true },
+    countsHitsIf: () => true,
     run: read,
   },
   xack: {
     spec: [-4, writes(1), 'write fast'],
     help: ['key group id [id …]', 'Acknowledges entries.'],
+    countsHitsIf: () => true,
     run: (context) => {
       const { stream, group } = findGroup(context, context.keys[0], context.args[0])
       if (group === null) return context.out.integer(0)
@@ -120,6 +122,7 @@ export const STREAM_GROUPS: Rows = {
       'key group consumer min-idle-time id [id …] [IDLE ms] [TIME ms] [RETRYCOUNT count] [FORCE] [JUSTID]',
       'Transfers pending entries to a consumer.',
     ],
+    countsHitsIf: () => true,
     run: claim,
   },
   xautoclaim: {
@@ -128,6 +131,7 @@ export const STREAM_GROUPS: Rows = {
       'key group consumer min-idle-time start [COUNT count] [JUSTID]',
       'Scans for idle pending entries and transfers them to a consumer.',
     ],
+    countsHitsIf: () => true,
     run: claimSome,
   },
 }

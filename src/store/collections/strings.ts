@@ -55,6 +55,7 @@ export const STRINGS: Rows = {
       'key [GET type offset | SET type offset value | INCRBY type offset increment | OVERFLOW how …]',
       'Reads and writes integer bit fields in a string.',
     ],
+    countsHitsIf: (call) => !call.args.some((_, at) => ['SET', 'INCRBY'].includes(call.word(at))),
     run: (context) => bitfield(context, false),
   },
   bitfield_ro: {

@@ -39,6 +39,8 @@ export interface RowDeclaration {
   readonly pops?: Pop
   /** Restricts the flag `deletes` to some calls, because the others can cost more than writing their data did. */
   readonly deletesIf?: (call: Arguments) => boolean
+  /** Whether the keys that a call writes count as keyspace hits or misses. Keys that it only reads always do. */
+  readonly countsHitsIf?: (call: Arguments) => boolean
   /** Without optional arguments, the Redis port sends this compact opcode instead, which is faster. */
   readonly opcode?: typeof Code.get | typeof Code.put | typeof Code.delete
   /** Runs the command and writes its reply. A {@link ReplyError} rolls its changes back, and becomes the reply. */
@@ -68,8 +70,10 @@ export class Row {
   readonly isFiltered: boolean
   readonly onlyDeletes: boolean
   readonly deletesIf: RowDeclaration['deletesIf']
+  readonly countsHitsIf: RowDeclaration['countsHitsIf']
 
-  constructor(name: string, group: string, { spec, help, blocks, pops, deletesIf, opcode, run }: RowDeclaration) {
+  constructor(name: string, group: string, declaration: RowDeclaration) {
+    const { spec, help, blocks, pops, deletesIf, countsHitsIf, opcode, run } = declaration
     this.name = name
     this.container = name.includes('|') ? name.slice(0, name.indexOf('|')) : null
     this.group = group
@@ -81,6 +85,7 @@ export class Row {
     this.blocks = blocks ?? null
     this.pops = pops ?? null
     this.deletesIf = deletesIf
+    this.countsHitsIf = countsHitsIf
     this.opcode = opcode
     this.run = run
     this.isWrite = this.flags.includes('write')

@@ -24,6 +24,7 @@ export const STRINGS: Rows = {
     spec: [-3, writes(1), 'write denyoom'],
     help: [`key value [NX | XX] [GET] [${TTL} | KEEPTTL]`, 'Sets a value.'],
     opcode: Code.put,
+    countsHitsIf: (call) => call.args.some((_, at) => at > 0 && call.word(at) === 'GET'),
     run: set,
   },
   setnx: {
@@ -44,6 +45,7 @@ export const STRINGS: Rows = {
   getset: {
     spec: [3, writes(1), 'write denyoom fast'],
     help: ['key value', 'Sets a value, and returns the old one.'],
+    countsHitsIf: () => true,
     run: (context) => {
       replyWithValue(context, findString(context))
       putAll(context)
@@ -52,6 +54,7 @@ export const STRINGS: Rows = {
   getdel: {
     spec: [2, writes(1), 'write fast'],
     help: ['key', 'Deletes a key, and returns its value.'],
+    countsHitsIf: () => true,
     run: (context) => {
       const key = findString(context)
       replyWithValue(context, key)
@@ -62,6 +65,7 @@ export const STRINGS: Rows = {
     spec: [-2, writes(1), 'write fast'],
     help: [`key [${TTL} | PERSIST]`, 'Returns a value and optionally changes its TTL.'],
     opcode: Code.get,
+    countsHitsIf: () => true,
     run: getEx,
   },
   mget: {

@@ -36,7 +36,6 @@ export class Alone {
     const port = {
       table: TABLE,
       runtime: systemRuntime,
-      counts: { commands: 0 },
       replica: { keys: store },
       scripts: new ScriptCache(),
     }

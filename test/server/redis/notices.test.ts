@@ -30,7 +30,9 @@ function open(up: Set<number>, hosts = '127.0.0.') {
       return () => {}
     },
   }
-  const notices = new Notices(replica as StoreRequests, new Channels(systemRuntime, () => {}))
+  const notices = new Notices(replica as StoreRequests, new Channels(systemRuntime, () => {}), ([word]) =>
+    JSON.parse(word ?? ''),
+  )
   const deliver = (from: number, ...words: readonly string[]) => {
     const parts = words.map((word) => `$${word.length}\r\n${word}\r\n`)
     onBroadcast(from, Buffer.from(`*${words.length}\r\n${parts.join('')}`, 'latin1'))
@@ -79,25 +81,52 @@ test('a port with a wildcard address is known to others by its peer host', () =>
 test('a malformed notice does no harm', () => {
   const { notices, told: broadcasts, say: deliver } = open(new Set([0, 1, 2]))
   notices.start('here:1')
-  deliver(1, 'here', 'there:1')
-  const counted = new Map<string, number>()
-  let isDone = false
-  notices.count({ kind: 'channels', names: ['a'] }, counted, () => {
-    isDone = true
-  })
   const { length } = broadcasts
-  deliver(1, 'count', '1', 'nothing', 'all')
-  deliver(1, 'count', '1')
+  deliver(1, 'query', '1', 'no JSON')
+  deliver(1, 'query', '1')
   deliver(1, 'publish', 'patterns', 'a', 'b')
   deliver(1, 'publish', 'a')
   deliver(1, 'nothing', 'a')
-  deliver(1, 'count')
+  deliver(1, 'query')
+  deliver(1, 'response', '1')
   assert.is(broadcasts.length, length)
-  deliver(1, 'counted', '1', 'more', 'a', 'many', 'a')
-  deliver(1, 'counted', '1', 'last', 'a', '2')
-  assert.ok(isDone)
-  assert.equal([...counted], [['a', 2]])
   notices.close()
+})
+
+/** Queries the members 1 and 2. */
+function query() {
+  const { notices, told: broadcasts, say: deliver } = open(new Set([0, 1, 2]))
+  notices.start('here:1')
+  const results: string[][][] = []
+  notices.query([1, 2], ['topic'], (responses) => results.push(responses))
+  return { notices, deliver, results, id: broadcasts.at(-1)?.split(' ')[4] as string }
+}
+
+test('a query ignores the responses to a simultaneous query of another member', () => {
+  const { notices, deliver, results, id } = query()
+  deliver(1, 'response', id.replace(/^0\./, '2.'), '0', 'last', 'other')
+  deliver(1, 'response', id, '0', 'more', 'a')
+  deliver(2, 'response', id, '0', 'last', 'c')
+  deliver(1, 'response', id, '1', 'last', 'b')
+  assert.equal(results, [[['c'], ['a', 'b']]])
+  notices.close()
+})
+
+test('a query omits a member whose response is not complete after 500 ms', () => {
+  mock.timers.enable({ apis: ['setTimeout'] })
+  try {
+    const { notices, deliver, results, id } = query()
+    deliver(1, 'response', id, '0', 'more', 'a')
+    deliver(1, 'response', id, '2', 'last', 'b')
+    deliver(2, 'response', id, '0', 'last', 'c')
+    mock.timers.tick(499)
+    assert.equal(results, [])
+    mock.timers.tick(1)
+    assert.equal(results, [[['c']]])
+    notices.close()
+  } finally {
+    mock.timers.reset()
+  }
 })
 
 test.run()

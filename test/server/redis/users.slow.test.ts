@@ -172,7 +172,7 @@ test('every command is free, or goes through the store, or is for administrators
   const expected = [
     ...['acl|list', 'acl|users', 'client|kill', 'client|list', 'config|resetstat', 'config|rewrite', 'config|set'],
     ...['function|flush', 'monitor', 'pubsub|channels', 'pubsub|numpat', 'pubsub|numsub', 'pubsub|shardchannels'],
-    ...['pubsub|shardnumsub', 'script|flush', 'script|kill', 'shutdown', 'slowlog|reset'],
+    ...['pubsub|shardnumsub', 'script|flush', 'script|kill', 'shutdown', 'slowlog|get', 'slowlog|len', 'slowlog|reset'],
   ]
   assert.equal(admins.sort(), expected.sort())
   assert.match(await root.ask('acl list'), /user default on .*user ann on %R~r\/\* &r\/\* ~w\/\* &w\/\* \+@all -@admin/)

@@ -289,4 +289,11 @@ export class Entry {
     this.waiters = []
     for (const respond of waiters) respond(response)
   }
+
+  /** Passes the profiles of an attempt to a requester that wants them. Call it before the remainder advances. */
+  addProfiles(profiles: readonly unknown[]): void {
+    const all = this.requester.profiles as unknown[]
+    const first = this.remainder?.results.count ?? 0
+    for (let at = 0; at < profiles.length; at++) all[first + at] = profiles[at]
+  }
 }

@@ -256,7 +256,7 @@ export class Proposals implements TurnPart {
     if (queued !== undefined && queued.route !== 'copies') this.#finish(queued, results, nowMs, reports)
   }
 
-  #finish(queued: QueuedBatch, results: Uint8Array, nowMs: number, { growths, halts }: GroupReports): void {
+  #finish(queued: QueuedBatch, results: Uint8Array, nowMs: number, { growths, halts, profiles }: GroupReports): void {
     const { entries, batch, ofClients, route, work } = queued
     const { contention } = this.#options.forwarding.steering
     const admission = route === 'free' ? this.#admission : this.held.admission
@@ -270,6 +270,7 @@ export class Proposals implements TurnPart {
       const growth = growths[i] ?? 0
       const halt = halts.size === 0 ? undefined : halts.get(i)
       this.#allowances.release(entry, growth)
+      if (entry.requester.profiles !== undefined) entry.addProfiles(profiles[i] ?? [])
       const isFinal = halt === undefined || halt.reason === 'machine' || halt.reason === 'chain'
       if (entry.remainder === null && isFinal) this.#done(entry, own)
       else this.#resends.executed(entry, batch.commands.subarray(groupAt, groupAt + size), own, { growth, halt }, nowMs)
@@ -502,7 +503,7 @@ export class Proposals implements TurnPart {
   }
 }
 
-const NO_REPORTS: GroupReports = { growths: [], halts: new Map() }
+const NO_REPORTS: GroupReports = { growths: [], halts: new Map(), profiles: [] }
 
 const BUSY = { outcome: 'refused', code: ErrorCode.busy, message: 'too many commands are waiting' } as const
 

@@ -175,7 +175,7 @@ export class AppliedReads {
     reader.reopen(bytes, 0)
     this.#prefetcher.begin(bytes)
     const allowance = this.#maxAllowances.of(requester)
-    results.beginGroup(allowance.reply)
+    results.beginGroup(allowance.reply, requester.profiles)
     this.work = 0
     while (reader.next()) {
       this.#prefetcher.step()

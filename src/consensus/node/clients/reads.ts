@@ -308,7 +308,7 @@ export class Reads implements TurnPart {
       this.#currentQueries = group
       reader.reopen(bytes, 0)
       results.take()
-      results.beginGroup(allowance.reply)
+      results.beginGroup(allowance.reply, requester.profiles)
       reader.next()
     }
     while (reader.index < reader.count) {

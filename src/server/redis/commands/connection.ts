@@ -3,11 +3,12 @@ import { Arguments } from '../../../store/redis/arguments.ts'
 import { databaseAt } from '../../../store/redis/keys.ts'
 import { DEFAULT_USER } from '../../../store/users.ts'
 import type { CommandGroup, RedisCall } from '../call.ts'
+import { clientId, clientLine } from '../clients.ts'
 import { alone, OK, type Plan, RedisError, refused, replying, SYNTAX } from '../plan.ts'
 import type { RespVersion } from '../reply.ts'
-import type { RedisSession } from '../session.ts'
 import { container, row } from '../table.ts'
 import { REDIS_VERSION } from '../version.ts'
+import { CLUSTER_CLIENTS } from './clients.ts'
 import { partsOf } from './sentinel.ts'
 import { endWatch } from './transactions.ts'
 
@@ -19,11 +20,11 @@ export const CONNECTION: CommandGroup = {
       replying((out) => out.bytes(call.bytes(1))),
     ),
     row(
-      ['hello', -1, 'fast no_auth'],
+      ['hello', -1, 'fast no_auth sensitive'],
       ['[2 | 3] [AUTH username password] [SETNAME name]', 'Selects the RESP version.'],
       hello,
     ),
-    row(['auth', -2, 'fast no_auth'], ['[username] password', 'Authenticates the connection.'], auth),
+    row(['auth', -2, 'fast no_auth sensitive'], ['[username] password', 'Authenticates the connection.'], auth),
     row(['select', 2, 'fast any_user'], ['index', 'Selects one of 16 databases.'], select),
     row(
       ['reset', 1, 'fast no_auth not_queued while_subscribed'],
@@ -31,9 +32,9 @@ export const CONNECTION: CommandGroup = {
       reset,
     ),
     row(['quit', 1, 'fast no_auth not_queued while_subscribed'], ['', 'Closes the connection.'], quit),
-    container('client', 'Manages the connections to this replica.', [
-      row(['id', 1, 'any_user'], ['', 'Returns the ID of this connection.'], ({ session }) =>
-        replying((out) => out.integer(session.id)),
+    container('client', 'Manages client connections.', [
+      row(['id', 1, 'any_user'], ['', 'Returns the ID of this connection.'], ({ session, port }) =>
+        replying((out) => out.integer(clientId(port, session))),
       ),
       row(['getname', 1, 'any_user'], ['', 'Returns the name of this connection.'], ({ session }) =>
         textOrNothing(session.name),
@@ -45,11 +46,9 @@ export const CONNECTION: CommandGroup = {
         setInfo,
       ),
       row(['info', 1, 'any_user'], ['', 'Describes this connection in one line.'], ({ session, port }) =>
-        replying((out) => out.verbatim(line(session, port.runtime.now()))),
+        replying((out) => out.verbatim(clientLine(port, session))),
       ),
-      row(['list', -1], ['[TYPE type | ID id …]', 'Lists the connections to this replica, one per line.'], list),
-      row(['kill', -1], ['[address] [ID id] [ADDR address] [TYPE type] [SKIPME yes|no]', 'Closes connections.'], kill),
-      row(['unblock', -2, 'any_user'], ['client-id [TIMEOUT | ERROR]', 'Unblocks a blocked client.'], unblock),
+      ...CLUSTER_CLIENTS,
       row(['no-evict', 2, 'any_user'], ['ON|OFF', 'No-op, accepted for compatibility.'], () => OK),
     ]),
   ],
@@ -108,7 +107,7 @@ function hello(call: RedisCall): Plan {
     out.text('proto')
     out.integer(version)
     out.text('id')
-    out.integer(session.id)
+    out.integer(clientId(call.port, session))
     for (const text of ['mode', 'standalone', 'role', 'master']) out.text(text)
     out.text('modules')
     out.array(0)
@@ -218,95 +217,4 @@ function setInfo(call: RedisCall): Plan {
   else if (what === 'LIB-VER') session.libraryVersion = nameOf(call, 2)
   else return refused(`ERR Unrecognized option '${call.text(1)}'`)
   return OK
-}
-
-function list(call: RedisCall): Plan {
-  let chosen = [...call.port.sessions]
-  if (call.word(1) === 'ID') {
-    const ids = new Set(
-      call.args.slice(2).map((_, at) => call.number(at + 2, 1, Number.MAX_SAFE_INTEGER, 'ERR Invalid client ID')),
-    )
-    chosen = chosen.filter(({ id }) => ids.has(id))
-  } else if (call.count === 3 && call.word(1) === 'TYPE') chosen = chosen.filter(ofType(call, 2))
-  else if (call.count > 1) throw new RedisError(SYNTAX)
-  return replying((out) => out.verbatim(chosen.map((session) => line(session, call.port.runtime.now())).join('')))
-}
-
-const TYPES: readonly string[] = ['normal', 'pubsub', 'master', 'replica', 'slave']
-
-/** Whether a client is of the type that an argument names. Replicas do not connect here. */
-function ofType(call: RedisCall, at: number): (session: RedisSession) => boolean {
-  const type = call.text(at).toLowerCase()
-  if (!TYPES.includes(type)) throw new RedisError(`ERR Unknown client type '${call.text(at)}'`)
-  return ({ subscriptions, shardChannels }) => type === (subscriptions + shardChannels.size > 0 ? 'pubsub' : 'normal')
-}
-
-function line(session: RedisSession, nowMs: number): string {
-  const { id, address, name, sinceMs, lastMs, database, queue, version, lastCommand } = session
-  const seconds = (ms: number) => Math.floor((nowMs - ms) / 1000)
-  const { channels, patterns, shardChannels } = session
-  const fields = {
-    id,
-    addr: address,
-    name,
-    age: seconds(sinceMs),
-    idle: seconds(lastMs),
-    flags: channels.size + patterns.size > 0 ? 'P' : queue === null ? 'N' : 'x',
-    db: database,
-    sub: channels.size,
-    psub: patterns.size,
-    ssub: shardChannels.size,
-    multi: queue?.commands.length ?? -1,
-    cmd: lastCommand,
-    user: session.principal.name,
-    resp: version,
-    'lib-name': session.library,
-    'lib-ver': session.libraryVersion,
-  }
-  const texts = Object.entries(fields).map(([field, value]) => `${field}=${value}`)
-  return `${texts.join(' ')}\n`
-}
-
-function kill(call: RedisCall): Plan {
-  const isOld = call.count === 2
-  let [id, address, skipsMe] = [0, isOld ? call.text(1) : '', !isOld]
-  let isOfType = (_: RedisSession) => true
-  for (let at = 1; at < call.count && !isOld; at += 2) {
-    const option = call.word(at)
-    if (at + 1 === call.count) throw new RedisError(SYNTAX)
-    if (option === 'ID') id = call.number(at + 1, 1, Number.MAX_SAFE_INTEGER, 'ERR client-id should be greater than 0')
-    else if (option === 'ADDR') address = call.text(at + 1)
-    else if (option === 'TYPE') isOfType = ofType(call, at + 1)
-    else if (option === 'SKIPME') skipsMe = call.word(at + 1) !== 'NO'
-    else throw new RedisError(SYNTAX)
-  }
-  const meant = [...call.port.sessions].filter(
-    (session) =>
-      (id === 0 || session.id === id) &&
-      (address === '' || session.address === address) &&
-      isOfType(session) &&
-      !(skipsMe && session === call.session),
-  )
-  return replying((out) => {
-    for (const session of meant) {
-      // The calling client gets its replies first.
-      if (session === call.session) session.isClosing = true
-      else session.wire.close()
-    }
-    if (!isOld) out.integer(meant.length)
-    else if (meant.length > 0) out.ok()
-    else out.error('ERR No such client')
-  })
-}
-
-function unblock(call: RedisCall): Plan {
-  const id = call.number(1, -Infinity, Infinity)
-  const how = call.count > 2 ? call.word(2) : 'TIMEOUT'
-  if (call.count > 3 || (how !== 'TIMEOUT' && how !== 'ERROR'))
-    throw new RedisError('ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR')
-  const waiting = [...call.port.sessions].find((session) => session.id === id && session.endWait !== null)
-  return replying((out) => {
-    waiting?.endWait?.(how === 'ERROR' ? 'unblocked' : 'timeout')
-    out.integer(waiting === undefined ? 0 : 1)
-  })
 }

@@ -2,7 +2,7 @@ import { effortOf, matches } from '../../../store/glob.ts'
 import { checkedName } from '../../../store/redis/keyspace.ts'
 import { Role, type Roles } from '../../../store/roles.ts'
 import type { CommandGroup, RedisCall } from '../call.ts'
-import { costOf, type SubscriptionKind } from '../channels.ts'
+import { type Channels, costOf, KINDS, type SubscriptionKind } from '../channels.ts'
 import { MAX_NOTICE_PAYLOAD_BYTES } from '../notices.ts'
 import { checkChannel } from '../permission.ts'
 import { alone, type Plan, RedisError, replying } from '../plan.ts'
@@ -143,7 +143,7 @@ const MAX_STEPS = 1 << 24
 
 function names(call: RedisCall, kind: SubscriptionKind): Plan {
   const pattern = call.count > 1 ? call.pattern(1) : Buffer.from('*')
-  return call.port.ask({ kind, names: null }, (counted, out) => {
+  return counting(call, kind, null, (counted, out) => {
     const bytes = [...counted.keys()].reduce((sum, { length }) => sum + length, 0)
     if (bytes * effortOf(pattern) > MAX_STEPS)
       throw new RedisError('ERR too many channels to match against this pattern')
@@ -160,7 +160,7 @@ function counts(call: RedisCall, kind: SubscriptionKind): Plan {
   const names = call.args.slice(1).map((_, at) => nameOf(call, at + 1))
   const bytes = names.reduce((sum, { length }) => sum + length + LENGTH_BYTES, 0)
   if (bytes > MAX_NOTICE_PAYLOAD_BYTES) throw new RedisError('ERR too many channels in one command')
-  return call.port.ask({ kind, names }, (counted, out) => {
+  return counting(call, kind, names, (counted, out) => {
     out.array(2 * names.length)
     for (const name of names) {
       out.bytes(Buffer.from(name, 'latin1'))
@@ -170,5 +170,39 @@ function counts(call: RedisCall, kind: SubscriptionKind): Plan {
 }
 
 function numPat(call: RedisCall): Plan {
-  return call.port.ask({ kind: 'patterns', names: null }, (counted, out) => out.integer(counted.size))
+  return counting(call, 'patterns', null, (counted, out) => out.integer(counted.size))
+}
+
+/** Replies with the subscriber counts of all replicas: for each name, or with null for all that have subscribers. */
+function counting(
+  { port }: RedisCall,
+  kind: SubscriptionKind,
+  wanted: readonly string[] | null,
+  reply: (counted: ReadonlyMap<string, number>, out: RespWriter) => void,
+): Plan {
+  const query = wanted === null ? [kind, 'all'] : [kind, 'of', ...new Set(wanted)]
+  const counted = new Map<string, number>()
+  const add = (pairs: readonly string[]) => {
+    for (let at = 0; at + 1 < pairs.length; at += 2) {
+      const [name, count] = [pairs[at] as string, Number(pairs[at + 1])]
+      if (Number.isSafeInteger(count)) counted.set(name, (counted.get(name) ?? 0) + count)
+    }
+  }
+  return {
+    ...replying((out) => reply(counted, out)),
+    isAlone: true,
+    wait: (done) =>
+      port.query(port.others, ['subscribers', ...query], (responses) => {
+        for (const pairs of [subscriberCounts(port.channels, query), ...responses]) add(pairs)
+        done()
+      }),
+  }
+}
+
+/** Returns `NAME COUNT` pairs of this replica, for the query `KIND all` or `KIND of NAME…`. */
+export function subscriberCounts(channels: Channels, [kindName, which, ...wanted]: readonly string[]): string[] {
+  const kind = KINDS.find((known) => known === kindName)
+  if (kind === undefined) return []
+  const chosen = which === 'all' ? [...channels.names(kind)] : wanted
+  return chosen.flatMap((name) => [name, String(channels.count(kind, name))])
 }

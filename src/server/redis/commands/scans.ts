@@ -119,7 +119,7 @@ export function dbSize(call: RedisCall): Plan {
 }
 
 /** The number of keys in each database, from the result of a sizes query. */
-export function sizesOf(result: Uint8Array): number[] {
+function sizesOf(result: Uint8Array): number[] {
   const { all, marked } = readSizes(result)
   return databaseSizes(all, marked)
 }

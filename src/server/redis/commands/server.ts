@@ -1,9 +1,6 @@
-import { encodeGroup } from '../../../consensus/execution/groups.ts'
-import { onlyResult } from '../../../consensus/execution/results.ts'
 import { timeOfStat } from '../../../store/command-results.ts'
 import { statCommand } from '../../../store/commands.ts'
 import { matches } from '../../../store/glob.ts'
-import { sizesCommand } from '../../../store/queries.ts'
 import { Arguments } from '../../../store/redis/arguments.ts'
 import { takes } from '../../../store/redis/row.ts'
 import { EVERYTHING, Role } from '../../../store/roles.ts'
@@ -12,9 +9,10 @@ import { NO_TIME } from '../errors.ts'
 import { infoOf } from '../info.ts'
 import { OK, type Plan, RedisError, reading, refused, replying } from '../plan.ts'
 import type { RespWriter } from '../reply.ts'
+import { Statistics } from '../statistics.ts'
 import { container, row } from '../table.ts'
-import { sizesOf } from './scans.ts'
 import { changeSetting, settingsOf } from './settings.ts'
+import { SLOWLOG } from './slow-log.ts'
 
 /** The errors for unsupported commands. */
 const NO_MONITOR = 'ERR MONITOR is not supported: other replicas also accept commands. See INFO and GET /metrics'
@@ -40,8 +38,8 @@ export const SERVER: CommandGroup = {
     row(['shutdown', -1, 'no_multi'], ['[NOSAVE | SAVE]', 'Not supported.'], () => refused(NO_SHUTDOWN)),
     container('config', 'Reads and changes Redis settings.', [
       row(['get', -2, 'any_user'], ['pattern [pattern …]', 'Returns the settings that match.'], configGet),
-      row(['set', -3], ['name value [name value …]', 'Changes settings; only maxmemory has an effect.'], configSet),
-      row(['resetstat', 1], ['', 'No-op.'], () => OK),
+      row(['set', -3, 'sensitive'], ['name value [name value …]', 'Changes maxmemory or the slow log.'], configSet),
+      row(['resetstat', 1], ['', 'Resets the counters of INFO on this replica.'], resetStatistics),
       row(['rewrite', 1], ['', 'No-op: there is no Redis configuration file.'], () => OK),
     ]),
     container(
@@ -59,7 +57,7 @@ export const SERVER: CommandGroup = {
         ),
         row(['docs', -1, 'any_user'], ['[command …]', 'Returns summaries and syntax.'], docs),
         row(
-          ['getkeys', -3, 'any_user'],
+          ['getkeys', -3, 'any_user sensitive'],
           ['command argument [argument …]', 'Extracts the keys from a command.'],
           getKeys,
         ),
@@ -70,11 +68,15 @@ export const SERVER: CommandGroup = {
       row(['flush', -1], ['[ASYNC | SYNC]', 'No-op.'], () => OK),
       row(['list', 1, 'any_user'], ['', 'Returns an empty list.'], () => replying((out) => out.array(0))),
     ]),
-    container('slowlog', 'The slow log is always empty.', [
-      row(['get', -1, 'any_user'], ['[count]', 'Returns an empty list.'], () => replying((out) => out.array(0))),
-      row(['len', 1, 'any_user'], ['', 'Returns 0.'], () => replying((out) => out.integer(0))),
-      row(['reset', 1], ['', 'No-op.'], () => OK),
+    // Exporters send these with every scrape, so errors would fill `INFO errorstats`.
+    container('latency', 'The latency monitor is always off: see SLOWLOG and GET /metrics.', [
+      row(['latest', 1, 'any_user'], ['', 'Returns an empty list.'], () => replying((out) => out.array(0))),
+      row(['histogram', -1, 'any_user'], ['[command …]', 'Returns an empty map.'], () => replying((out) => out.map(0))),
     ]),
+    container('module', 'Redis modules are not supported.', [
+      row(['list', 1, 'any_user'], ['', 'Returns an empty list.'], () => replying((out) => out.array(0))),
+    ]),
+    SLOWLOG,
   ],
 }
 
@@ -86,18 +88,16 @@ function info(call: RedisCall): Plan {
   const { port } = call
   const sections = call.args.slice(1).map((_, at) => call.text(at + 1).toLowerCase())
   const isLimited = !call.session.principal.roles.has(Role.read)
-  let sizes: readonly number[] = []
-  return {
-    ...replying((out) => out.verbatim(infoOf(port, sections, sizes, isLimited))),
-    isAlone: true,
-    // INFO works on a replica that is not ready, because clients use it to check readiness.
-    wait(done) {
-      port.replica.read(encodeGroup([sizesCommand()]), 'stale', (response) => {
-        if (response.outcome === 'done') sizes = sizesOf(onlyResult(response.results))
-        done()
-      })
-    },
-  }
+  // INFO reads the local state, so it works on a replica that is not ready: clients use it to check readiness.
+  return { ...replying((out) => out.verbatim(infoOf(port, sections, isLimited))), isAlone: true }
+}
+
+function resetStatistics({ port }: RedisCall): Plan {
+  return replying((out) => {
+    port.statistics = new Statistics()
+    port.statistics.sample(port.replica)
+    out.ok()
+  })
 }
 
 /** Replies with the agreed time, which the result of every stat command includes. */

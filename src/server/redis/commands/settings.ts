@@ -2,6 +2,7 @@ import { DATABASES } from '../../../store/databases.ts'
 import type { Port } from '../call.ts'
 import { MAX_COMMAND_BYTES } from '../parser.ts'
 import { RedisError } from '../plan.ts'
+import { MAX_SLOW_LOG_LENGTH } from '../slow-log.ts'
 
 /** Settings that are fixed on every replica. `CONFIG SET` accepts only the current value. */
 const FIXED: Readonly<Record<string, string>> = {
@@ -33,8 +34,6 @@ const WITHOUT_EFFECT: Readonly<Record<string, string>> = {
   'notify-keyspace-events': '',
   'rdb-key-save-delay': '0',
   'set-max-intset-entries': '512',
-  'slowlog-log-slower-than': '10000',
-  'slowlog-max-len': '128',
   'stream-node-max-bytes': '4096',
   'stream-node-max-entries': '100',
   'tcp-keepalive': '300',
@@ -48,29 +47,40 @@ const WITHOUT_EFFECT: Readonly<Record<string, string>> = {
 const UNITS: Readonly<Record<string, number>> = { k: 1e3, kb: 1024, m: 1e6, mb: 1 << 20, g: 1e9, gb: 1 << 30 }
 
 /** The settings of `CONFIG GET`, by name. */
-export function settingsOf({ host, port, settings, replica }: Port): Map<string, string> {
-  const own = { bind: host, port: String(port), maxmemory: String(replica.metrics().memoryLimitBytes ?? 0) }
+export function settingsOf({ host, port, settings, replica, slowLog, maxConnections }: Port): Map<string, string> {
+  const own = {
+    bind: host,
+    port: String(port),
+    maxmemory: String(replica.metrics().memoryLimitBytes ?? 0),
+    'slowlog-log-slower-than': String(slowLog.thresholdUs),
+    'slowlog-max-len': String(slowLog.maxLength),
+    ...(Number.isFinite(maxConnections) && { maxclients: String(maxConnections) }),
+  }
   return new Map([...Object.entries({ ...FIXED, ...WITHOUT_EFFECT, ...own }), ...settings])
 }
 
 /** Applies `CONFIG SET`. Throws for an unknown setting, an invalid value, or a change to a fixed setting. */
 export function changeSetting(port: Port, name: string, value: string): void {
   const known = name.toLowerCase()
-  if (known in WITHOUT_EFFECT) {
-    port.settings.set(known, value)
-    return
+  const failure = (why: string) =>
+    new RedisError(`ERR CONFIG SET failed (possibly related to argument '${name}') - ${why}`)
+  const integer = (min: number, max: number) => {
+    if (/^-?\d+$/.test(value) && Number(value) >= min && Number(value) <= max) return Number(value)
+    throw failure(`argument must be between ${min} and ${max} inclusive`)
   }
-  const failure = `ERR CONFIG SET failed (possibly related to argument '${name}') -`
-  if (known === 'maxmemory') {
+  if (Object.hasOwn(WITHOUT_EFFECT, known)) port.settings.set(known, value)
+  else if (known === 'slowlog-log-slower-than') port.slowLog.thresholdUs = integer(-1, Number.MAX_SAFE_INTEGER)
+  else if (known === 'slowlog-max-len') port.slowLog.maxLength = integer(0, MAX_SLOW_LOG_LENGTH)
+  else if (known === 'maxmemory') {
     const [, digits, unit = ''] = /^(\d+)(b|kb?|mb?|gb?)?$/i.exec(value) ?? []
-    if (digits === undefined) throw new RedisError(`${failure} argument must be a memory value`)
+    if (digits === undefined) throw failure('argument must be a memory value')
     const bytes = Math.min(Number(digits) * (UNITS[unit.toLowerCase()] ?? 1), Number.MAX_SAFE_INTEGER)
     // In Redis, 0 removes the limit. Here it restores the configured one.
     port.replica.setMemoryLimit(bytes === 0 ? null : bytes)
-    return
+  } else {
+    const fixed = settingsOf(port).get(known)
+    if (fixed === undefined)
+      throw new RedisError(`ERR Unknown option or number of arguments for CONFIG SET - '${name}'`)
+    if (fixed !== value.toLowerCase()) throw failure(`the value is fixed at '${fixed}'`)
   }
-  const fixed = settingsOf(port).get(known)
-  if (fixed === undefined) throw new RedisError(`ERR Unknown option or number of arguments for CONFIG SET - '${name}'`)
-  if (fixed === value.toLowerCase()) return
-  throw new RedisError(`${failure} the value is fixed at '${fixed}'`)
 }

@@ -121,12 +121,14 @@ function exec(call: RedisCall): Plan | null {
       out.array(plans.length)
       applied = results
     },
-    *rest(out) {
+    *rest(out, observer) {
       if (applied === null) return
       let at = 0
-      for (const plan of plans) {
-        replyOf(plan, applied.slice(at, at + plan.operations.length), out)
-        at += plan.operations.length
+      for (const [index, plan] of plans.entries()) {
+        const [end, replyStart] = [at + plan.operations.length, out.length]
+        replyOf(plan, applied.slice(at, end), out)
+        observer?.repliedQueued(queue.commands[index] as Args, at, end, replyStart)
+        at = end
         if (plan.isLong) yield
       }
     },

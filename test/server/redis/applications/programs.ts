@@ -71,7 +71,8 @@ export function clientsOf(cluster: LiveCluster): Promise<number[]> {
       const client = new Client(cluster.redisPort(id))
       const clients = await client.ask('client list')
       client.close()
-      return clients.match(/cmd=(?!sentinel|client)/g)?.length ?? 0
+      const own = clients.split('\\x0a').filter((line) => line.endsWith(`replica=${id}`))
+      return own.filter((line) => /cmd=(?!sentinel|client)/.test(line)).length
     }),
   )
 }
