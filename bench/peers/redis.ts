@@ -91,6 +91,7 @@ export class RedisClient implements Client {
   #lines = 0
   #mayFail = false
   #resolveReply: (reply: string) => void = () => {}
+  #rejectReply: (error: Error) => void = () => {}
 
   /** @param waits the server replies before a replica has the writes, so the client must send WAIT */
   static async open(port: number, waits: boolean, write = put): Promise<RedisClient> {
@@ -107,6 +108,8 @@ export class RedisClient implements Client {
     this.#socket = socket
     this.#waits = waits
     this.#write = write
+    // An error that is thrown in a listener would end the benchmark, and leave its servers running.
+    socket.on('error', (error) => this.#rejectReply(error))
     socket.setEncoding('latin1').on('data', (text: string) => this.#onReply(text))
   }
 
@@ -147,14 +150,15 @@ export class RedisClient implements Client {
     this.#lines = lines
     this.#mayFail = mayFail
     this.#socket.write(commands)
-    return new Promise((resolve) => {
+    return new Promise((resolve, reject) => {
       this.#resolveReply = resolve
+      this.#rejectReply = reject
     })
   }
 
   #onReply(text: string): void {
     this.#reply += text
-    if (!this.#mayFail && /^-/m.test(text)) throw new Error(`unexpected reply: ${this.#reply}`)
+    if (!this.#mayFail && /^-/m.test(text)) return this.#rejectReply(new Error(`unexpected reply: ${this.#reply}`))
     for (let at = text.indexOf('\n'); at >= 0; at = text.indexOf('\n', at + 1)) this.#lines--
     if (this.#lines > 0) return
     const reply = this.#reply
