@@ -47,7 +47,7 @@ const GROUPS: Readonly<Record<string, readonly CliCommand[]>> = {
     command(commands.resume, async (given) => (await import('./backup.ts')).runResume(given)),
     command(commands.restore, async (given) => (await import('./restore.ts')).runRestore(given)),
     command(raiseTokens, async (given) => (await import('./raise-tokens.ts')).runRaiseTokens(given)),
-    command(commands.importing, async (given) => (await import('./import/run.ts')).runImport(given)),
+    command(commands.importing, async (given) => (await import('./migrate/run.ts')).runImport(given)),
     command(upgrade, runUpgrade),
   ],
   'Diagnostics:': [
