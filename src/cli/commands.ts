@@ -232,36 +232,6 @@ export const backup = {
   ],
 } as const
 
-export const importing = {
-  name: 'import',
-  args: ['<URL>'],
-  usage: '<redis://HOST:PORT> [--to URL] [--replace] [--delete]',
-  summary: 'Copies the keys of a running Redis server into a running cluster.',
-  flags: {
-    to: text('URL', 'Redis address of a replica of the target cluster', 'redis://127.0.0.1:6401'),
-    replace: toggle('overwrite keys that differ in the target'),
-    delete: toggle('delete keys that exist only in the target'),
-    ...secretFlags,
-    user: text('NAME', 'user in the target cluster; the secret is the password'),
-    tlsCa: tlsFlags.tlsCa,
-  },
-  notes: [
-    'Each run reports differences and copies missing keys, including TTLs, consumer groups and pending entries. To',
-    'migrate, run it with --replace --delete until few keys differ, stop the applications, run it once more, and',
-    "restart them with the cluster's addresses. With redis://HOST:PORT/N only database N is copied. Pass the Redis",
-    'password in the URL or in REDISCLI_AUTH. Users and functions are not copied.',
-    '',
-    'Given any node of a Redis Cluster, it copies from all primaries. It rejects a source that may be incomplete: a',
-    'replica that is not in sync, a server that is loading, a Sentinel, or a Redis Cluster that is resharding.',
-    'Exit codes: 0 the target matches the source, 1 some keys differ or were refused, 2 usage error, 4 the source or',
-    'the target is unreachable or unusable.',
-  ].join('\n'),
-  examples: [
-    ['epaxos import redis://10.0.0.9:6379', 'copy missing keys into the local cluster'],
-    ['epaxos import redis://10.0.0.9:6379 --to redis://b:6400 --replace --delete', 'make an exact copy'],
-  ],
-} as const
-
 export const resume = {
   name: 'resume',
   args: [],

@@ -41,12 +41,16 @@ export function reportFailure(error: unknown): number {
   return replicaExit(error)
 }
 
+/** Formats a size in MiB with one decimal, without the unit. */
+export function mebibytes(bytes: number): string {
+  return (bytes / (1 << 20)).toFixed(1)
+}
+
 const INTERVAL_MS = 1000
 
 /** Returns a callback that reports progress on standard error, at most once per second. */
 export function progressOf(what: string): Progress {
   let reportedMs = performance.now()
-  const mebibytes = (bytes: number) => (bytes / (1 << 20)).toFixed(1)
   return (bytes, ofBytes) => {
     const nowMs = performance.now()
     if (nowMs - reportedMs < INTERVAL_MS) return

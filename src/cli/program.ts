@@ -9,6 +9,7 @@ import * as commands from './commands.ts'
 import { explain, runExplain } from './explain.ts'
 import { KEY_COMMANDS, keys } from './keys.ts'
 import { members, runMembers } from './members.ts'
+import { exporting, importing } from './migrate-commands.ts'
 import { Exit, exitCodeAfterOutput, watchOutput } from './output.ts'
 import { printError } from './print-error.ts'
 import {
@@ -47,7 +48,8 @@ const GROUPS: Readonly<Record<string, readonly CliCommand[]>> = {
     command(commands.resume, async (given) => (await import('./backup.ts')).runResume(given)),
     command(commands.restore, async (given) => (await import('./restore.ts')).runRestore(given)),
     command(raiseTokens, async (given) => (await import('./raise-tokens.ts')).runRaiseTokens(given)),
-    command(commands.importing, async (given) => (await import('./migrate/run.ts')).runImport(given)),
+    command(importing, async (given) => (await import('./migrate/run.ts')).runImport(given)),
+    command(exporting, async (given) => (await import('./migrate/run.ts')).runExport(given)),
     command(upgrade, runUpgrade),
   ],
   'Diagnostics:': [

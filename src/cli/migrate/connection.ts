@@ -16,6 +16,15 @@ export type Reply = Buffer | number | null | readonly Reply[]
 /** An error reply from the server. */
 export class ReplyError extends Error {}
 
+/** Sends a command to one server. Rejects with its error reply. */
+export type Ask = (line: Line) => Promise<Reply>
+
+/** Returns an error reply, which concerns one command. Rethrows any other error, such as a lost connection. */
+export function refusalOf(error: unknown): ReplyError {
+  if (error instanceof ReplyError) return error
+  throw error
+}
+
 interface OpenArray {
   readonly count: number
   readonly items: (Reply | ReplyError)[]
@@ -60,7 +69,7 @@ export class RespConnection {
     const socket = isSecure ? connectTls(tls) : connect(where)
     socket.setTimeout(CONNECT_MS, () => socket.destroy(new Error(`no response within ${CONNECT_MS / 1000} s`)))
     await once(socket, isSecure ? 'secureConnect' : 'connect')
-    socket.setTimeout(0)
+    socket.setTimeout(0).setNoDelay(true)
     const connection = new RespConnection(socket)
     socket.on('error', (error) => connection.#end(error))
     try {
@@ -81,8 +90,17 @@ export class RespConnection {
       this.#pending.push({ resolve, reject })
       this.#writer.array(line.length)
       for (const arg of line) this.#writer.bytes(Buffer.from(arg))
+      // The commands of one turn of the event loop share a system call.
+      if (this.#socket.writableCorked === 0) {
+        this.#socket.cork()
+        process.nextTick(() => this.#socket.uncork())
+      }
       this.#socket.write(this.#writer.take())
     })
+
+  get bytesWritten(): number {
+    return this.#socket.bytesWritten
+  }
 
   close(): void {
     this.#socket.destroy()

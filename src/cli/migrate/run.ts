@@ -1,74 +1,128 @@
 import { readPem } from '../../consensus/tls/certificate.ts'
-import type { importing } from '../commands.ts'
-import { Exit, listed } from '../output.ts'
+import type { exporting, importing } from '../migrate-commands.ts'
+import { Exit, listed, mebibytes } from '../output.ts'
 import { printError } from '../print-error.ts'
 import { configurationError, defined, type ParsedInput, readSecret } from '../settings.ts'
 import { stopSignal } from '../stop.ts'
-import { ReplyError } from './connection.ts'
-import type { Ask } from './contents.ts'
-import { copyKey, UNFINISHED } from './copy.ts'
-import { Server, type ServerInfo } from './server.ts'
+import { checkSource, type Findings } from './check.ts'
+import type { Login } from './connection.ts'
+import { Migration } from './migration.ts'
 import { Source } from './source.ts'
-
-/** Keys per SCAN batch. */
-const SCAN_COUNT = 100
-
-/** At most this many problem keys are listed; the rest are only counted. */
-const MAX_LISTED = 100
+import { Target } from './target.ts'
 
 const PROGRESS_INTERVAL_MS = 1000
 
-/** What happened to a key, in the order of the report. */
-const OUTCOMES = {
-  copied: 'copied',
-  same: 'equal',
-  replaced: 'replaced',
-  differs: 'differ; --replace overwrites them',
-  large: 'too large to compare; --replace overwrites them',
-  inexact: 'written, but read back differently',
-  removed: 'deleted from the target',
-  extra: 'only in the target; --delete removes them',
-  failed: 'refused',
-} as const
-type Outcome = keyof typeof OUTCOMES
+type ImportInput = ParsedInput<typeof importing.flags>
+type ExportInput = ParsedInput<typeof exporting.flags>
 
-/** Outcomes that leave the target different from the source. */
-const LEFT: readonly Outcome[] = ['differs', 'large', 'inexact', 'extra', 'failed']
+interface Endpoint {
+  readonly url: URL
+  readonly login: Login
+}
+
+/** What the command line asks for. */
+interface Job {
+  readonly name: 'import' | 'export'
+  readonly from: Endpoint
+  readonly to: Endpoint
+  /** The only database to copy; null for all. */
+  readonly only: number | null
+  readonly replace: boolean
+  readonly delete: boolean
+}
 
 /** Resolves with the exit code. Rejects with an `EpaxosError` with code `configuration` if an argument is wrong. */
-export async function runImport(given: ParsedInput<typeof importing.flags>): Promise<number> {
-  const { to, user, tlsCa } = given.settings
-  const [from, toUrl] = [given.positionals[0] as string, to].map(urlOf) as [URL, URL]
-  const only = databaseOf(from)
-  if ((databaseOf(toUrl) ?? only) !== only) {
+export async function runImport(given: ImportInput): Promise<number> {
+  return await withSource(jobOf('import', given, given.settings.to), given.settings.check ? check : migrate)
+}
+
+/** Resolves with the exit code. Rejects with an `EpaxosError` with code `configuration` if an argument is wrong. */
+export async function runExport(given: ExportInput): Promise<number> {
+  return await withSource(jobOf('export', given, given.settings.from), migrate)
+}
+
+function jobOf(name: Job['name'], given: ImportInput | ExportInput, clusterUrl: string): Job {
+  const { settings, positionals } = given
+  const redis = { url: urlOf(positionals[0] as string), login: defined({ password: process.env.REDISCLI_AUTH }) }
+  const ca = settings.tlsCa === undefined ? undefined : readPem(settings.tlsCa, 'CA certificate')
+  const login = defined({ ca, username: settings.user, password: readSecret(given) })
+  const cluster = { url: urlOf(clusterUrl), login }
+  const [from, to] = name === 'import' ? [redis, cluster] : [cluster, redis]
+  const only = databaseOf(from.url)
+  if ((databaseOf(to.url) ?? only) !== only) {
     throw configurationError(
-      `cannot import into another database: if --to ends with ${toUrl.pathname}, so must the source`,
+      `cannot ${name} into another database: if the target URL ends with ${to.url.pathname}, so must the source URL`,
     )
   }
-  const password = readSecret(given)
-  const ca = tlsCa === undefined ? {} : { ca: readPem(tlsCa, 'CA certificate') }
+  return { name, from, to, only, replace: settings.replace, delete: settings.delete }
+}
+
+/** Connects to the source, runs an action that resolves with whether it succeeded, and resolves with the exit code. */
+async function withSource(job: Job, action: typeof migrate): Promise<number> {
+  const { name, from, only } = job
   const signal = stopSignal()
   const source = new Source()
-  let target: Server | undefined
   try {
-    await source.connect(from, defined({ password: process.env.REDISCLI_AUTH }))
-    target = await Server.open(toUrl, { ...ca, ...defined({ username: user, password }) })
-    const info = await target.inspect()
-    if (source.shards.some(({ info: { replicationId } }) => replicationId && replicationId === info.replicationId)) {
-      throw new Error(`the source and the target are the same: ${from.host} and ${toUrl.host} serve one data set`)
-    }
-    if (only !== null && !(await source.select(only))) throw new Error(`${from.host} has no database ${only}`)
-    const copy = new Import(source, target.ask, given.settings, signal)
-    for (const database of only === null ? databasesOf(source, info) : [only]) await copy.database(database)
-    await source.verify()
-    process.stdout.write(copy.report())
-    return signal.aborted || copy.isIncomplete ? Exit.failed : Exit.done
+    await source.connect(from.url, from.login)
+    if (only !== null && !(await source.select(only))) throw new Error(`${from.url.host} has no database ${only}`)
+    const isSuccess = await action(job, source, signal)
+    if (signal.aborted) printError(`${name}: interrupted, so the result is incomplete: run it again`)
+    return isSuccess && !signal.aborted ? Exit.done : Exit.failed
   } catch (error) {
-    printError(`import: ${(error as Error).message}`)
+    printError(`${name}: ${(error as Error).message}`)
     return Exit.unreachable
   } finally {
     source.close()
-    target?.close()
+  }
+}
+
+async function check(job: Job, source: Source, signal: AbortSignal): Promise<boolean> {
+  const { warnings, notes, types, bytes } = await findingsOf(job, source, signal)
+  await source.verify()
+  process.stdout.write(
+    listed([
+      ['keys', ...[...types.keys()].sort().map((type) => `${types.get(type)} of type ${type}`)],
+      ['data', `${mebibytes(bytes)} MiB, without overhead`],
+      ['warnings', ...warnings],
+      ['notes', ...notes],
+    ]),
+  )
+  return warnings.length === 0
+}
+
+function findingsOf({ only }: Job, source: Source, signal: AbortSignal): Promise<Findings> {
+  return checkSource(source, only === null ? source.databases : [only], signal)
+}
+
+async function migrate(job: Job, source: Source, signal: AbortSignal): Promise<boolean> {
+  const { name, from, to, only } = job
+  const target = await Target.open(to.url, to.login)
+  let progress = () => 'checking the source'
+  const timer = setInterval(() => printError(`${name}: ${progress()}`), PROGRESS_INTERVAL_MS)
+  try {
+    const { replicationId, databases, fields } = target.info
+    if (replicationId && source.shards.some(({ info }) => info.replicationId === replicationId)) {
+      throw new Error(`the source and the target are the same: ${from.url.host} and ${to.url.host} serve one data set`)
+    }
+    if (name === 'import') warn(await findingsOf(job, source, signal), Number(fields.maxmemory ?? 0))
+    const migration = new Migration(source, target, job, signal)
+    progress = () => migration.progress()
+    const used = [...new Set([...source.databases, ...(databases ?? [])])].sort((a, b) => a - b)
+    for (const database of only === null ? used : [only]) await migration.database(database)
+    await Promise.all([source.verify(), target.verify()])
+    process.stdout.write(migration.report())
+    return !migration.isIncomplete
+  } finally {
+    clearInterval(timer)
+    target.close()
+  }
+}
+
+/** @param limitBytes the memory limit of the target; 0 if it is unknown */
+function warn({ warnings, bytes }: Findings, limitBytes: number): void {
+  for (const warning of warnings) printError(`warning: ${warning}`)
+  if (limitBytes > 0 && bytes > limitBytes) {
+    printError(`warning: ${mebibytes(bytes)} MiB of data exceed the memory limit of ${mebibytes(limitBytes)} MiB`)
   }
 }
 
@@ -83,113 +137,4 @@ function urlOf(text: string): URL {
 /** The database that a URL names; null for none. */
 function databaseOf({ pathname }: URL): number | null {
   return pathname.length > 1 ? Number(pathname.slice(1)) : null
-}
-
-/** The databases that have keys on either side. */
-function databasesOf(source: Source, target: ServerInfo): readonly number[] {
-  const theirs = source.shards.flatMap(({ info }) => info.databases ?? [])
-  return [...new Set([...theirs, ...(target.databases ?? [])])].sort((a, b) => a - b)
-}
-
-interface ImportOptions {
-  readonly replace: boolean
-  readonly delete: boolean
-}
-
-class Import {
-  readonly #source: Source
-  readonly #target: Ask
-  readonly #options: ImportOptions
-  readonly #signal: AbortSignal
-  readonly #counts = new Map<Outcome, number>()
-  #named = 0
-  #reportedMs = performance.now()
-
-  constructor(source: Source, target: Ask, options: ImportOptions, signal: AbortSignal) {
-    this.#source = source
-    this.#target = target
-    this.#options = options
-    this.#signal = signal
-  }
-
-  get isIncomplete(): boolean {
-    return LEFT.some((outcome) => this.#counts.has(outcome))
-  }
-
-  report(): string {
-    const names = Object.keys(OUTCOMES) as Outcome[]
-    const rows = names.filter((name) => this.#counts.has(name))
-    return listed(rows.map((name) => [`${this.#counts.get(name)} keys`, OUTCOMES[name]]))
-  }
-
-  async database(number: number): Promise<void> {
-    const [isInSource] = await Promise.all([this.#source.select(number), this.#target(['SELECT', String(number)])])
-    const shards = isInSource ? this.#source.shards.map(({ server }) => server.ask) : []
-    for (const shard of shards) {
-      for await (const keys of this.#scan(shard)) {
-        await this.#each(number, keys, (key) => copyKey(shard, this.#target, key, this.#options.replace))
-      }
-    }
-    for await (const keys of this.#scan(this.#target)) {
-      await this.#removeExtra(number, isInSource ? await this.#missingInSource(number, keys) : keys)
-    }
-  }
-
-  /** The keys of the selected database in batches, until the import is asked to stop. */
-  async *#scan(ask: Ask): AsyncGenerator<Buffer[]> {
-    let cursor = '0'
-    while (!this.#signal.aborted) {
-      const [next, keys] = (await ask(['SCAN', cursor, 'COUNT', String(SCAN_COUNT)])) as [Buffer, Buffer[]]
-      yield keys.filter((key) => !String(key).startsWith(UNFINISHED))
-      cursor = String(next)
-      if (cursor === '0') return
-    }
-  }
-
-  /** Handles the keys concurrently, and counts their outcomes. */
-  async #each(database: number, keys: readonly Buffer[], handle: (key: Buffer) => Promise<Outcome | null>) {
-    await Promise.all(
-      keys.map(async (key) => {
-        const outcome = await handle(key).catch((error) => {
-          // A refusal concerns one key; a lost connection ends the import.
-          if (error instanceof ReplyError) return error
-          throw error
-        })
-        if (outcome !== null) this.#count(`${database}: ${JSON.stringify(String(key))}`, outcome)
-      }),
-    )
-  }
-
-  async #missingInSource(database: number, keys: readonly Buffer[]): Promise<Buffer[]> {
-    const missing: Buffer[] = []
-    await this.#each(database, keys, async (key) => {
-      const owner = await this.#source.ownerOf(key)
-      if ((await owner(['EXISTS', key])) === 0) missing.push(key)
-      return null
-    })
-    return missing
-  }
-
-  /** Reports or deletes target keys that the source lacks, such as a queue that has been drained. */
-  async #removeExtra(database: number, extra: readonly Buffer[]): Promise<void> {
-    if (extra.length === 0) return
-    // A missing key means something only if the source was complete when it said so.
-    await this.#source.verify()
-    await this.#each(database, extra, async (key) => {
-      if (!this.#options.delete) return 'extra'
-      return (await this.#target(['DEL', key])) === 1 ? 'removed' : null
-    })
-  }
-
-  #count(key: string, outcome: Outcome | ReplyError): void {
-    const name = outcome instanceof ReplyError ? 'failed' : outcome
-    this.#counts.set(name, (this.#counts.get(name) ?? 0) + 1)
-    if (LEFT.includes(name) && this.#named++ < MAX_LISTED) {
-      printError(`${outcome instanceof ReplyError ? outcome.message : OUTCOMES[name]}: database ${key}`)
-    }
-    const nowMs = performance.now()
-    if (nowMs - this.#reportedMs < PROGRESS_INTERVAL_MS) return
-    this.#reportedMs = nowMs
-    printError(`import: ${[...this.#counts].map(([name, count]) => `${count} ${name}`).join(', ')}`)
-  }
 }

@@ -1,5 +1,4 @@
-import { type Login, type Reply, ReplyError } from './connection.ts'
-import type { Ask } from './contents.ts'
+import { type Ask, type Login, type Reply, ReplyError } from './connection.ts'
 import { Server, type ServerInfo } from './server.ts'
 
 const SLOTS = 16_384
@@ -17,14 +16,14 @@ interface SlotRange {
   readonly id: string
 }
 
-/** A server that holds a part of the keys, and its `INFO` at the start of the import. */
+/** A server that holds a part of the keys, and its `INFO` at the start of the run. */
 interface Shard {
   readonly server: Server
   readonly info: ServerInfo
 }
 
 /**
- * The Redis that is imported: one server, or all primaries of a Redis Cluster. An import deletes what the source lacks
+ * The side that is read: one server, or all primaries of a Redis Cluster. A migration deletes what the source lacks
  * and reports success if nothing differs, so the source must be complete from the first key to the last.
  */
 export class Source {
@@ -53,13 +52,18 @@ export class Source {
     return [...this.#shards.values()]
   }
 
+  /** The databases that had keys at the start, ascending. */
+  get databases(): readonly number[] {
+    return [...new Set(this.shards.flatMap(({ info }) => info.databases ?? []))].sort((a, b) => a - b)
+  }
+
   /** Selects a database at all servers. Resolves with false if the source has no such database. */
   async select(database: number): Promise<boolean> {
     try {
       await Promise.all(this.shards.map(({ server }) => server.ask(['SELECT', String(database)])))
       return true
     } catch (error) {
-      const hasKeys = this.shards.some(({ info }) => info.databases?.includes(database))
+      const hasKeys = this.databases.includes(database)
       if (!hasKeys && error instanceof ReplyError && NO_DATABASE.test(error.message)) return false
       throw error
     }
@@ -86,7 +90,7 @@ export class Source {
   async #open(url: URL, login: Login): Promise<Shard> {
     const server = await Server.open(url, login)
     this.#servers.push(server)
-    const info = await server.inspect()
+    const info = await server.survey()
     if (info.databases === null) throw new Error(`${server.name} does not show all its keys to this user`)
     return { server, info }
   }

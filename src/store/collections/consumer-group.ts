@@ -40,7 +40,7 @@ export const UNKNOWN = -1
 export const MAX_DELIVERIES = 0xffff_ffff
 
 /** Each pending entry stores the names of its group and its consumer, so they must be short. */
-const MAX_NAME_BYTES = 256
+export const MAX_NAME_BYTES = 256
 
 /** Returns the name of a group or a consumer that may be new. Throws a {@link ReplyError} if it is too long. */
 export function newName({ args }: CommandContext, at: number): Uint8Array {

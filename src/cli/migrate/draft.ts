@@ -1,0 +1,84 @@
+import { randomUUID } from 'node:crypto'
+import type { Ask, Line, Reply } from './connection.ts'
+import { commandsOf, type Item } from './pieces.ts'
+
+/** The name of a temporary key is this prefix and a UUID. */
+export const DRAFT_PREFIX = 'epaxos:unfinished:'
+const DRAFT_NAME = new RegExp(`^${DRAFT_PREFIX}[\\da-f-]{36}$`)
+
+/** The TTL of a temporary key, which removes what a killed run has left if no other run follows. */
+const DRAFT_TTL_MS = 3_600_000
+
+/** Whether this is the temporary key of a {@link Draft}. */
+export function isDraft(key: Buffer): boolean {
+  return DRAFT_NAME.test(key.toString('latin1'))
+}
+
+/**
+ * The unfinished copy of one key. A collection is built under a temporary name in the target, and then renamed, so
+ * clients never see a part of it. The methods reject with a `ReplyError` if the target refuses a command.
+ */
+export class Draft {
+  readonly #target: Ask
+  readonly #name = Buffer.from(DRAFT_PREFIX + randomUUID())
+  /** The value of a string, which needs no temporary key. */
+  #value: Buffer | null = null
+  #exists = false
+  /** Whether the hash has an extra field, which keeps it in existence if all the fields written so far expire. */
+  #isPinned = false
+
+  constructor(target: Ask) {
+    this.#target = target
+  }
+
+  /** Adds the next piece, which must not be empty. */
+  async append(items: readonly Item[]): Promise<void> {
+    const first = items[0] as Item
+    if (first.command === 'SET') {
+      this.#value = first.args[0] as Buffer
+      return
+    }
+    const lines = commandsOf(items, this.#name)
+    if (!this.#exists) {
+      this.#exists = true
+      this.#isPinned = first.expiryMs !== undefined
+      if (this.#isPinned) lines.unshift(['HSET', this.#name, this.#name, ''])
+      lines.splice(1, 0, ['PEXPIRE', this.#name, String(DRAFT_TTL_MS)])
+    }
+    await this.#send(lines)
+  }
+
+  /** Call this after the last piece. Resolves with false if the temporary key was deleted, or has expired. */
+  async finish(): Promise<boolean> {
+    if (this.#value !== null) return true
+    if (this.#isPinned) await this.#target(['HDEL', this.#name, this.#name])
+    // If the key was deleted between two pieces, the later one has created it again, without the TTL.
+    return ((await this.#target(['PTTL', this.#name])) as number) > 0
+  }
+
+  /**
+   * Gives the copy its name and TTL atomically. Resolves with false if the key exists and `replace` is not set.
+   * @param ttlMs infinite for no TTL
+   */
+  async publish(key: Buffer, ttlMs: number, replace: boolean): Promise<boolean> {
+    const hasTtl = Number.isFinite(ttlMs)
+    if (this.#value !== null) {
+      const options = [...(hasTtl ? ['PX', String(ttlMs)] : []), ...(replace ? [] : ['NX'])]
+      return (await this.#target(['SET', key, this.#value, ...options])) !== null
+    }
+    const ttl = hasTtl ? ['PEXPIRE', this.#name, String(ttlMs)] : ['PERSIST', this.#name]
+    const replies = await this.#send([['MULTI'], ttl, [replace ? 'RENAME' : 'RENAMENX', this.#name, key], ['EXEC']])
+    const isRenamed = (replies.at(-1) as Reply[])[1] !== 0
+    this.#exists = !isRenamed
+    return isRenamed
+  }
+
+  /** Deletes the temporary key, unless it was published. */
+  async discard(): Promise<void> {
+    if (this.#exists) await this.#target(['DEL', this.#name])
+  }
+
+  #send(lines: readonly Line[]): Promise<Reply[]> {
+    return Promise.all(lines.map((line) => this.#target(line)))
+  }
+}
