@@ -1,7 +1,5 @@
-import { once } from 'node:events'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { type AddressInfo, connect as connectTcp, createServer } from 'node:net'
-import { tmpdir } from 'node:os'
+import { writeFileSync } from 'node:fs'
+import { connect as connectTcp } from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
@@ -10,11 +8,12 @@ import { connect } from '../../src/client/index.ts'
 import { type RedisServer, serveRedis } from '../../src/server/redis/index.ts'
 import { KeyValueStore } from '../../src/server/redis/store.ts'
 import { converse } from '../server/redis/conversation.ts'
-import { RealRedis, redisBinary } from '../server/redis/real-redis.ts'
+import { type RealRedis, redisBinary } from '../server/redis/real-redis.ts'
 import { type CliResult, killAllCli, runCli } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
 import { Replicas } from '../support/replicas.ts'
 import { rejects } from '../support/throws.ts'
+import { ask, before, cleanUp, cleanups, newFolder, startProxy, startRedis, untilReply } from './redis-servers.ts'
 
 const test = suite('epaxos import checks its source and its copies')
 
@@ -23,7 +22,6 @@ const program = redisBinary()
 let replicas: Replicas
 /** The Redis ports of two replicas of the target cluster. */
 let servers: [RedisServer, RedisServer]
-const cleanups: (() => void)[] = []
 
 test.before(async () => {
   replicas = await Replicas.open({ machine: () => new KeyValueStore() })
@@ -31,9 +29,7 @@ test.before(async () => {
   servers = [await serve(0), await serve(1)]
 })
 test.before.each(async () => void (await target('flushall')))
-test.after.each(() => {
-  for (const cleanup of cleanups.splice(0).reverse()) cleanup()
-})
+test.after.each(cleanUp)
 test.after(async () => {
   await killAllCli()
   await replicas.close()
@@ -47,57 +43,6 @@ function target(...lines: string[]): Promise<string[]> {
 
 function runImport(from: number, flags: readonly string[] = [], to = servers[0].port): Promise<CliResult> {
   return runCli(['import', `redis://127.0.0.1:${from}`, '--to', `redis://127.0.0.1:${to}`, ...flags])
-}
-
-function newFolder(): string {
-  const folder = mkdtempSync(join(tmpdir(), 'epaxos-redis-'))
-  cleanups.push(() => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }))
-  return folder
-}
-
-async function startRedis(...options: string[]): Promise<RealRedis> {
-  const redis = await RealRedis.start(program as string, [...options, '--dir', newFolder()])
-  cleanups.push(() => redis.stop())
-  return redis
-}
-
-/** Sends commands whose arguments are separated by blanks, and resolves with the last reply. */
-async function ask(redis: RealRedis, ...lines: string[]): Promise<string> {
-  return (await redis.ask(lines.map((line) => line.split(' ')))).at(-1) as string
-}
-
-async function untilReply(redis: RealRedis, line: string, pattern: RegExp): Promise<void> {
-  while (!pattern.test(await ask(redis, line))) await pause(50)
-}
-
-/**
- * Starts a proxy to the port, and resolves with its own port. The first request that contains `word` is passed to
- * `intercept`, and what that resolves with is sent in its place.
- */
-async function startProxy(port: number, word: string, intercept: (request: string) => Promise<string>) {
-  let hasIntercepted = false
-  const proxy = createServer(async (client) => {
-    const server = connectTcp(port, '127.0.0.1')
-    server.on('error', () => client.destroy()).pipe(client)
-    try {
-      for await (const request of client.setEncoding('latin1')) {
-        const isFirst = !hasIntercepted && request.includes(word)
-        hasIntercepted ||= isFirst
-        server.write(isFirst ? await intercept(request) : request, 'latin1')
-      }
-    } catch {
-      // The import has reset the connection.
-    }
-    server.destroy()
-  }).listen(0, '127.0.0.1')
-  await once(proxy, 'listening')
-  cleanups.push(() => proxy.close())
-  return (proxy.address() as AddressInfo).port
-}
-
-/** A proxy that runs `action` once, before the first request that contains `word` reaches the server. */
-function before(port: number, word: string, action: () => Promise<unknown>): Promise<number> {
-  return startProxy(port, word, (request) => action().then(() => request))
 }
 
 /** Checks that `import --delete` from the port fails with the message, and deletes nothing. */
@@ -139,6 +84,14 @@ test('copies all of a Redis Cluster from any node, and deletes only what no node
   assert.equal([code, ...(await target('dbsize'))], [0, ':300'])
   assert.match(stdout, /^300 keys +copied\n1 keys +deleted from the target\n$/)
   assert.match((await runImport((nodes[2] as RealRedis).port, ['--delete'])).stdout, /^300 keys +equal\n$/)
+})
+
+test('a Redis Cluster gets one warning from --check, and is refused as the target of an export', async () => {
+  const [node] = (await startRedisCluster(['0 16383'])) as [RealRedis]
+  const url = `redis://127.0.0.1:${node.port}`
+  assert.match((await runCli(['import', url, '--check'])).stdout, /\nwarnings +the source is a Redis Cluster.*\nnotes/)
+  const { code, stderr } = await runCli(['export', url, '--from', `redis://127.0.0.1:${servers[0].port}`])
+  assert.equal([code, stderr.includes('the target must be a single server')], [4, true])
 })
 
 test('refuses a Redis Cluster that moves a slot, also during the import, or that has lost a primary', async () => {

@@ -94,12 +94,12 @@ else {
   }
   const copies = (count: number, bytes: number) => Array.from({ length: count }, () => 'v'.repeat(bytes))
 
-  test('copies long elements in pieces that a command holds, and replaces what is too large to compare', async () => {
+  test('copies long elements in pieces that a command holds, and compares more than a reply holds', async () => {
     await begin([['rpush', 'long', ...copies(1000, 35_000)]])
     assert.match((await run()).stdout, /^1 keys +copied\n$/)
     assert.equal(await converse(server.port, ['llen long']), [':1000'])
     await redis.ask([['lpop', 'long']])
-    assert.match((await run()).stdout, /^1 keys +too large to compare/)
+    assert.match((await run()).stdout, /^1 keys +differ/)
     assert.match((await run('--replace')).stdout, /^1 keys +replaced\n$/)
     assert.equal(await converse(server.port, ['llen long']), [':999'])
   })
@@ -115,7 +115,7 @@ else {
 test('a key that expires while it is read is not copied without its TTL', async () => {
   const INFO = '$16\r\n# Keyspace\r\ndb0:'
   const responses = { INFO, SELECT: '+OK', SCAN: '*2\r\n$1\r\n0\r\n*1\r\n$4\r\nlock', TYPE: '+string' }
-  const ending = { ...responses, PTTL: ':0', GET: '$1\r\nv', EXISTS: ':1' }
+  const ending = { ...responses, PTTL: ':0', GET: '$1\r\nv', STRLEN: ':1', EXISTS: ':1' }
   const source = createServer((socket) => {
     socket.on('error', () => {})
     socket.on('data', (asked) => {
