@@ -3,6 +3,9 @@ import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { type Line, RespConnection } from '../../src/cli/migrate/connection.ts'
+import { Draft } from '../../src/cli/migrate/draft.ts'
+import { scanBySize } from '../../src/cli/migrate/keys.ts'
 import { type RedisServer, serveRedis } from '../../src/server/redis/index.ts'
 import { KeyValueStore } from '../../src/server/redis/store.ts'
 import { Client, converse } from '../server/redis/conversation.ts'
@@ -88,7 +91,7 @@ withRedis('a round trip through a cluster that is at its memory limit reproduces
   await assertRun(importing(source.port), 0, /^14 keys +copied\n$/)
   const client = new Client(server.port)
   await client.ask('config set maxmemory 1mb')
-  await client.untilReply('eval "redis.call(\'set\', KEYS[1], 1)" 1 probe', /OOM/)
+  await client.untilReply(`append probe ${'v'.repeat(1000)}`, /OOM/)
   await client.ask('del probe')
   client.close()
   await assertRun(exporting(copy.port), 0, /^14 keys +copied\n$/)
@@ -164,6 +167,30 @@ withRedis('after the program or a replica is killed halfway, in either direction
     assert.is(await ask(copy, 'debug digest'), await ask(source, 'debug digest'))
   }),
 )
+
+withRedis('a hash is copied although all fields of its first piece expire on the way', async () => {
+  const copy = await startRedis()
+  const connection = await RespConnection.open(new URL(urlOf(copy.port)), {})
+  const draft = new Draft(connection.ask)
+  await draft.append([{ command: 'HSET', args: ['gone', '1'], expiryMs: 1 }])
+  await draft.append([{ command: 'HSET', args: ['kept', '1'] }])
+  assert.ok(await draft.finish())
+  await draft.publish(Buffer.from('hash'), Number.POSITIVE_INFINITY, false)
+  connection.close()
+  assert.equal(await converse(copy.port, ['hkeys hash', 'pttl hash']), ['*1 $4 kept', ':-1'])
+})
+
+test('small keys are read together, and a key that is large on either side alone', async () => {
+  const keys = [...'abcdef'].map((name) => Buffer.from(name))
+  const withLarge = (large: string) => async (line: Line) => {
+    if (line[0] === 'SCAN') return [Buffer.from('0'), keys]
+    return String(line[2]) === large ? 8e6 : 100
+  }
+  const batches: string[] = []
+  const { signal } = new AbortController()
+  for await (const batch of scanBySize([withLarge('c'), withLarge('f')], signal)) batches.push(batch.join(''))
+  assert.equal(batches, ['ab', 'c', 'de', 'f'])
+})
 
 withRedis('a list that changes between two pieces is reported, and one that is deleted is not copied', async () => {
   const copy = await startRedis()

@@ -5,7 +5,7 @@ import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../../store/commands.ts'
 import { DATABASES, storedKey } from '../../store/databases.ts'
 import { type Ask, type Reply, ReplyError, refusalOf } from './connection.ts'
 import { READERS } from './contents.ts'
-import { keyText, scanKeys } from './keys.ts'
+import { keyText, scanBySize } from './keys.ts'
 import { type Item, sizeOf } from './pieces.ts'
 import type { Server } from './server.ts'
 import type { Source } from './source.ts'
@@ -38,7 +38,7 @@ export async function checkSource(
   for (const database of databases) {
     await source.select(database)
     for (const { server } of source.shards) {
-      for await (const keys of scanKeys(server.ask, signal)) {
+      for await (const keys of scanBySize([server.ask], signal)) {
         await Promise.all(keys.map((key) => census.add(server.ask, database, key)))
       }
     }

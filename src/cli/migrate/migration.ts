@@ -3,7 +3,7 @@ import { printError } from '../print-error.ts'
 import { ReplyError, refusalOf } from './connection.ts'
 import { copyKey } from './copy.ts'
 import { DRAFT_PREFIX, isDraft } from './draft.ts'
-import { keyText, scanKeys } from './keys.ts'
+import { keyText, scanBySize, scanKeys } from './keys.ts'
 import type { Source } from './source.ts'
 import type { Target } from './target.ts'
 
@@ -70,7 +70,7 @@ export class Migration {
     await this.#removeDrafts()
     const shards = isInSource ? this.#source.shards.map(({ server }) => server.ask) : []
     for (const shard of shards) {
-      for await (const keys of scanKeys(shard, this.#signal)) {
+      for await (const keys of scanBySize([shard, this.#target.read], this.#signal)) {
         await this.#each(number, keys, (key) => copyKey(shard, this.#target, key, this.#options.replace))
       }
     }
