@@ -1,0 +1,90 @@
+import type { Ask } from './connection.ts'
+import { batchesOf, type Item, Pager, type Pieces, pairs } from './pieces.ts'
+import { readStream } from './streams.ts'
+
+type Reader = (ask: Ask, key: Buffer) => Pieces
+
+/** The reader for each reply of `TYPE`. Module types have none. A reader rejects on an error reply. */
+export const READERS: ReadonlyMap<string, Reader> = new Map([
+  ['string', readString],
+  ['list', readList],
+  ['set', readSet],
+  ['zset', readSortedSet],
+  ['hash', readHash],
+  ['stream', readStream],
+])
+
+/** The reply of `PTTL` and `HPEXPIRETIME` if there is no TTL. That for a missing key or field is negative, too. */
+export const NO_TTL = -1
+
+async function* readString(ask: Ask, key: Buffer): Pieces {
+  const value = (await ask(['GET', key])) as Buffer | null
+  if (value !== null) yield [{ command: 'SET', args: [value] }]
+}
+
+async function* readList(ask: Ask, key: Buffer): Pieces {
+  for await (const elements of byRank(ask, 'LRANGE', key)) {
+    yield elements.map((element) => ({ command: 'RPUSH', args: [element] }))
+  }
+}
+
+async function* readSet(ask: Ask, key: Buffer): Pieces {
+  for await (const members of byCursor(ask, 'SSCAN', key)) {
+    yield members.map((member) => ({ command: 'SADD', args: [member] }))
+  }
+}
+
+async function* readSortedSet(ask: Ask, key: Buffer): Pieces {
+  // Versions of Redis write the same number in different ways.
+  const normalized = (score: Buffer) => String(Number(score)).replace('NaN', String(score))
+  for await (const flat of byRank(ask, 'ZRANGE', key)) {
+    yield pairs(flat).map(([member, score]) => ({ command: 'ZADD', args: [normalized(score), member] }))
+  }
+}
+
+async function* readHash(ask: Ask, key: Buffer): Pieces {
+  for await (const flat of byCursor(ask, 'HSCAN', key)) yield pairs(flat).map((args) => ({ command: 'HSET', args }))
+}
+
+async function* byRank(ask: Ask, command: 'LRANGE' | 'ZRANGE', key: Buffer): AsyncGenerator<Buffer[]> {
+  const [options, width] = command === 'ZRANGE' ? [['WITHSCORES'], 2] : [[], 1]
+  const pager = new Pager(ask)
+  let start = 0
+  const lineOf = (count: number) => [command, key, String(start), String(start + count - 1), ...options]
+  while (true) {
+    const { reply, count } = await pager.next<Buffer[]>(lineOf)
+    yield reply
+    if (reply.length < count * width) return
+    start += count
+  }
+}
+
+async function* byCursor(ask: Ask, command: 'SSCAN' | 'HSCAN', key: Buffer): AsyncGenerator<Buffer[]> {
+  const pager = new Pager(ask)
+  let cursor = '0'
+  do {
+    const { reply } = await pager.next<[Buffer, Buffer[]]>((count) => [command, key, cursor, 'COUNT', String(count)])
+    cursor = String(reply[0])
+    yield reply[1]
+  } while (cursor !== '0')
+}
+
+/** Adds the expiry times to a piece of a hash, and drops the fields that have expired since it was read. */
+export async function withFieldTtls(ask: Ask, key: Buffer, items: readonly Item[]): Promise<readonly Item[]> {
+  const times: number[] = []
+  try {
+    for (const batch of batchesOf(items)) {
+      const fields = batch.map(({ args }) => args[0] as Buffer)
+      times.push(...((await ask(['HPEXPIRETIME', key, 'FIELDS', String(fields.length), ...fields])) as number[]))
+    }
+  } catch (error) {
+    // Fields have no TTLs before Redis 7.4 and Valkey 9.
+    if (/unknown command/i.test((error as Error).message)) return items
+    throw error
+  }
+  return items.flatMap((item, i) => {
+    const expiryMs = times[i] as number
+    if (expiryMs === NO_TTL) return item
+    return expiryMs > 0 ? { ...item, expiryMs } : []
+  })
+}

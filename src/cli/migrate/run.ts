@@ -1,0 +1,140 @@
+import { readPem } from '../../consensus/tls/certificate.ts'
+import type { exporting, importing } from '../migrate-commands.ts'
+import { Exit, listed, mebibytes } from '../output.ts'
+import { printError } from '../print-error.ts'
+import { configurationError, defined, type ParsedInput, readSecret } from '../settings.ts'
+import { stopSignal } from '../stop.ts'
+import { checkSource, type Findings } from './check.ts'
+import type { Login } from './connection.ts'
+import { Migration } from './migration.ts'
+import { Source } from './source.ts'
+import { Target } from './target.ts'
+
+const PROGRESS_INTERVAL_MS = 1000
+
+type ImportInput = ParsedInput<typeof importing.flags>
+type ExportInput = ParsedInput<typeof exporting.flags>
+
+interface Endpoint {
+  readonly url: URL
+  readonly login: Login
+}
+
+/** What the command line asks for. */
+interface Job {
+  readonly name: 'import' | 'export'
+  readonly from: Endpoint
+  readonly to: Endpoint
+  /** The only database to copy; null for all. */
+  readonly only: number | null
+  readonly replace: boolean
+  readonly delete: boolean
+}
+
+/** Resolves with the exit code. Rejects with an `EpaxosError` with code `configuration` if an argument is wrong. */
+export async function runImport(given: ImportInput): Promise<number> {
+  return await withSource(jobOf('import', given, given.settings.to), given.settings.check ? check : migrate)
+}
+
+/** Resolves with the exit code. Rejects with an `EpaxosError` with code `configuration` if an argument is wrong. */
+export async function runExport(given: ExportInput): Promise<number> {
+  return await withSource(jobOf('export', given, given.settings.from), migrate)
+}
+
+function jobOf(name: Job['name'], given: ImportInput | ExportInput, clusterUrl: string): Job {
+  const { settings, positionals } = given
+  const redis = { url: urlOf(positionals[0] as string), login: defined({ password: process.env.REDISCLI_AUTH }) }
+  const ca = settings.tlsCa === undefined ? undefined : readPem(settings.tlsCa, 'CA certificate')
+  const login = defined({ ca, username: settings.user, password: readSecret(given) })
+  const cluster = { url: urlOf(clusterUrl), login }
+  const [from, to] = name === 'import' ? [redis, cluster] : [cluster, redis]
+  const only = databaseOf(from.url)
+  if ((databaseOf(to.url) ?? only) !== only) {
+    throw configurationError(
+      `cannot ${name} into another database: if the target URL ends with ${to.url.pathname}, so must the source URL`,
+    )
+  }
+  return { name, from, to, only, replace: settings.replace, delete: settings.delete }
+}
+
+/** Connects to the source, runs an action that resolves with whether it succeeded, and resolves with the exit code. */
+async function withSource(job: Job, action: typeof migrate): Promise<number> {
+  const { name, from, only } = job
+  const signal = stopSignal()
+  const source = new Source()
+  try {
+    await source.connect(from.url, from.login)
+    if (only !== null && !(await source.select(only))) throw new Error(`${from.url.host} has no database ${only}`)
+    const isSuccess = await action(job, source, signal)
+    if (signal.aborted) printError(`${name}: interrupted, so the result is incomplete: run it again`)
+    return isSuccess && !signal.aborted ? Exit.done : Exit.failed
+  } catch (error) {
+    printError(`${name}: ${(error as Error).message}`)
+    return Exit.unreachable
+  } finally {
+    source.close()
+  }
+}
+
+async function check(job: Job, source: Source, signal: AbortSignal): Promise<boolean> {
+  const { warnings, notes, types, bytes } = await findingsOf(job, source, signal)
+  await source.verify()
+  process.stdout.write(
+    listed([
+      ['keys', ...[...types.keys()].sort().map((type) => `${types.get(type)} of type ${type}`)],
+      ['data', `${mebibytes(bytes)} MiB, without overhead`],
+      ['warnings', ...warnings],
+      ['notes', ...notes],
+    ]),
+  )
+  return warnings.length === 0
+}
+
+function findingsOf({ only }: Job, source: Source, signal: AbortSignal): Promise<Findings> {
+  return checkSource(source, only === null ? source.databases : [only], signal)
+}
+
+async function migrate(job: Job, source: Source, signal: AbortSignal): Promise<boolean> {
+  const { name, from, to, only } = job
+  const target = await Target.open(to.url, to.login)
+  let progress = () => 'checking the source'
+  const timer = setInterval(() => printError(`${name}: ${progress()}`), PROGRESS_INTERVAL_MS)
+  try {
+    const { replicationId, databases, fields } = target.info
+    if (replicationId && source.shards.some(({ info }) => info.replicationId === replicationId)) {
+      throw new Error(`the source and the target are the same: ${from.url.host} and ${to.url.host} serve one data set`)
+    }
+    if (name === 'import') warn(await findingsOf(job, source, signal), Number(fields.maxmemory ?? 0))
+    const migration = new Migration(source, target, job, signal)
+    progress = () => migration.progress()
+    const used = [...new Set([...source.databases, ...(databases ?? [])])].sort((a, b) => a - b)
+    for (const database of only === null ? used : [only]) await migration.database(database)
+    await Promise.all([source.verify(), target.verify()])
+    process.stdout.write(migration.report())
+    return !migration.isIncomplete
+  } finally {
+    clearInterval(timer)
+    target.close()
+  }
+}
+
+/** @param limitBytes the memory limit of the target; 0 if it is unknown */
+function warn({ warnings, bytes }: Findings, limitBytes: number): void {
+  for (const warning of warnings) printError(`warning: ${warning}`)
+  if (limitBytes > 0 && bytes > limitBytes) {
+    printError(`warning: ${mebibytes(bytes)} MiB of data exceed the memory limit of ${mebibytes(limitBytes)} MiB`)
+  }
+}
+
+function urlOf(text: string): URL {
+  if (!/^rediss?:\/\/[^/?#]+(\/\d*)?$/.test(text) || !URL.canParse(text)) {
+    throw configurationError(`invalid URL: must be redis://HOST:PORT, got ${text.replace(/\/\/.*@/, '//…@')}`)
+  }
+  if (/%(?![\da-f]{2})/i.test(text)) throw configurationError('a percent sign in a URL must be written as %25')
+  return new URL(text)
+}
+
+/** The database that a URL names; null for none. */
+function databaseOf({ pathname }: URL): number | null {
+  return pathname.length > 1 ? Number(pathname.slice(1)) : null
+}
