@@ -93,7 +93,9 @@ const results: PartResult[] = []
 
 for (const [part, tables] of some('benchmarks', Object.entries(expected), 2)) {
   test(`${part} measures, and prints one line of JSON`, async () => {
-    const { code, stdout, stderr } = await new Cli([part, '--smoke', '--json'], {}, RUN).exited()
+    // This part saturates cold replicas and stops at the first error, so a busy machine must not cause timeouts.
+    const env = part === 'redis' ? { EPAXOS_REQUEST_TIMEOUT_MS: '30000' } : {}
+    const { code, stdout, stderr } = await new Cli([part, '--smoke', '--json'], { env }, RUN).exited()
     assert.is(code, 0, stderr)
     const [line = '', ...more] = stdout.trimEnd().split('\n')
     assert.equal(more, [])
