@@ -64,6 +64,13 @@ test('a command with fewer keys or arguments than its row needs is refused', () 
   for (const command of commands) throws(() => footprint(new KeyValueMachine(), command), 'bad_command')
 })
 
+test('an encoded MSETEX with fewer values than keys changes nothing', () => {
+  const store = new KeyValueMachine()
+  const result = apply(store, dataCommand('msetex', ['a', 'b'], ['1', 'v']))
+  assert.match(String(Buffer.from(result)), '-ERR wrong number of key-value pairs')
+  assert.is(store.size, 0)
+})
+
 test('a data command with an overlong or a reserved key changes nothing if a faulty replica proposed it', () => {
   const valid = dataCommand('set', ['k'], ['v'])
   const overlong = Buffer.concat([valid.subarray(0, 4), Buffer.alloc(MAX_KEY_BYTES, 'k'), valid.subarray(4)])

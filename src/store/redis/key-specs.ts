@@ -117,6 +117,20 @@ export function inputs(at: number): KeyPositions {
   return counted(at, { invalid: NO_INTEGER, tooFew })
 }
 
+export const MISSING_PAIRS = 'ERR wrong number of key-value pairs'
+
+/** The first argument is the number of pairs that follow it, each of a key and its value. */
+export const COUNTED_PAIRS: KeyPositions = {
+  range: MOVABLE,
+  min: 1,
+  max: ANY,
+  find(call) {
+    const count = call.between(1, 1, 2 ** 31 - 1, 'ERR invalid numkeys value')
+    if (2 + 2 * count > call.args.length) throw new ReplyError(MISSING_PAIRS)
+    return between(2, 2 * count, 2)
+  },
+}
+
 /** The first argument is a key too. */
 export function withDestination(others: KeyPositions): KeyPositions {
   return { ...others, find: (call) => [1, ...others.find(call)] }

@@ -1,11 +1,12 @@
 import { fromLatin1, latin1 } from '../../consensus/execution/bytes.ts'
 import { type CommandContext, NO_FLOAT } from '../collections/command-context.ts'
-import { ResultOutcome } from '../command-results.ts'
+import { type FoundKey, ResultOutcome } from '../command-results.ts'
 import { Code } from '../commands.ts'
+import { compareMetered } from '../scratch.ts'
 import { addDecimals, addInteger, INFINITE, MAX_NUMBER_LENGTH, replaceValue } from '../strings.ts'
 import { changeTtl, KEEP_TTL, NO_TTL, putWithTtl, type TtlChange } from '../ttl.ts'
 import { NO_INTEGER, ReplyError, SYNTAX } from './arguments.ts'
-import { reads, writes } from './key-specs.ts'
+import { COUNTED_PAIRS, MISSING_PAIRS, reads, writes } from './key-specs.ts'
 import type { Rows } from './row.ts'
 import { EX, PX, positiveTtlAt, TTL_OPTIONS, type TtlUnit } from './ttls.ts'
 import { findKey, findString, padded, replyWithValue, valueAt } from './values.ts'
@@ -22,7 +23,7 @@ export const STRINGS: Rows = {
   },
   set: {
     spec: [-3, writes(1), 'write denyoom'],
-    help: [`key value [NX | XX] [GET] [${TTL} | KEEPTTL]`, 'Sets a value.'],
+    help: [`key value [NX | XX | IFEQ value] [GET] [${TTL} | KEEPTTL]`, 'Sets a value.'],
     opcode: Code.put,
     run: set,
   },
@@ -89,6 +90,14 @@ export const STRINGS: Rows = {
       context.out.integer(putAllIfAbsent(context) ? 1 : 0)
     },
   },
+  msetex: {
+    spec: [-4, writes(COUNTED_PAIRS), 'write denyoom'],
+    help: [
+      `numkeys key value [key value …] [NX | XX] [${TTL} | KEEPTTL]`,
+      'Atomically sets several values with the same TTL.',
+    ],
+    run: mSetEx,
+  },
   append: {
     spec: [3, writes(1), 'write denyoom fast'],
     help: ['key value', 'Appends to a value.'],
@@ -153,31 +162,77 @@ export const STRINGS: Rows = {
 
 const MIN_INT64 = -(2n ** 63n)
 
+interface SetOptions {
+  /** `NX`, `XX` or `IFEQ`; empty if the write is unconditional. */
+  readonly onlyIf: string
+  /** The operand of `IFEQ`; null without that option. */
+  readonly expected: Uint8Array | null
+  readonly returnsOld: boolean
+  readonly ttl: TtlChange
+}
+
+const MSETEX_OPTIONS: ReadonlySet<string> = new Set(['NX', 'XX', 'KEEPTTL', ...TTL_OPTIONS.keys()])
+const SET_OPTIONS: ReadonlySet<string> = new Set([...MSETEX_OPTIONS, 'IFEQ', 'GET'])
+
+/** Parses the arguments from `first` on. As in Redis, an option may be repeated, and its last operand counts. */
+function setOptionsOf(context: CommandContext, first: number, allowed: ReadonlySet<string>): SetOptions {
+  const { args } = context
+  let onlyIf = ''
+  let expected: Uint8Array | null = null
+  let returnsOld = false
+  let expiry = ''
+  let ttlAt = 0
+  let at = first
+  while (at < args.length) {
+    const option = context.word(at++)
+    if (!allowed.has(option)) throw new ReplyError(SYNTAX)
+    if (option === 'GET') returnsOld = true
+    else if (option === 'NX' || option === 'XX' || option === 'IFEQ') onlyIf = exclusive(onlyIf, option)
+    else expiry = exclusive(expiry, option)
+    if (option === 'IFEQ') expected = args[at++] ?? null
+    else if (TTL_OPTIONS.has(option)) ttlAt = at++
+  }
+  // The last option lacks its operand.
+  if (at > args.length) throw new ReplyError(SYNTAX)
+  const unit = TTL_OPTIONS.get(expiry)
+  const ttl = unit !== undefined ? positiveTtlAt(context, ttlAt, unit) : expiry === 'KEEPTTL' ? KEEP_TTL : NO_TTL
+  return { onlyIf, expected, returnsOld, ttl }
+}
+
+/** Returns `option`. Throws a {@link ReplyError} if one of its alternatives was chosen before. */
+function exclusive(chosen: string, option: string): string {
+  if (chosen !== '' && chosen !== option) throw new ReplyError(SYNTAX)
+  return option
+}
+
+function meetsCondition(context: CommandContext, key: FoundKey, { onlyIf, expected }: SetOptions): boolean {
+  if (key.entry < 0) return onlyIf === '' || onlyIf === 'NX'
+  if (expected === null) return onlyIf !== 'NX'
+  const value = valueAt(context, key)
+  return compareMetered(value, 0, value.length, expected, 0, expected.length) === 0
+}
+
 function set(context: CommandContext): void {
   const { args, out } = context
-  let onlyIf = ''
-  let returnsOld = false
-  let keepsTtl = false
-  let unit: TtlUnit | undefined
-  let ttlAt = 0
-  for (let at = 1; at < args.length; at++) {
-    const option = context.word(at)
-    const hasTtl = keepsTtl || unit !== undefined
-    if ((option === 'NX' || option === 'XX') && onlyIf === '') onlyIf = option
-    else if (option === 'GET') returnsOld = true
-    else if (option === 'KEEPTTL' && !hasTtl) keepsTtl = true
-    else if (TTL_OPTIONS.has(option) && !hasTtl && at + 1 < args.length) {
-      unit = TTL_OPTIONS.get(option)
-      ttlAt = ++at
-    } else throw new ReplyError(SYNTAX)
-  }
-  const ttl = unit !== undefined ? positiveTtlAt(context, ttlAt, unit) : keepsTtl ? KEEP_TTL : NO_TTL
-  const key = returnsOld ? findString(context) : findKey(context)
-  const isMet = onlyIf === '' || key.entry < 0 === (onlyIf === 'NX')
+  const options = setOptionsOf(context, 1, SET_OPTIONS)
+  const { returnsOld, expected, ttl } = options
+  const key = returnsOld || expected !== null ? findString(context) : findKey(context)
+  const isMet = meetsCondition(context, key, options)
   if (returnsOld) replyWithValue(context, key)
   else if (isMet) out.ok()
   else out.nothing()
   if (isMet) putWithTtl(context.table, key, ttl, args[0] as Uint8Array)
+}
+
+/** The arguments are the number of keys, their values, and the options. */
+function mSetEx(context: CommandContext): void {
+  const { table, keys, args, out } = context
+  // The Redis port has checked this, but other clients can send any encoded command.
+  if (args.length <= keys.length) throw new ReplyError(MISSING_PAIRS)
+  const options = setOptionsOf(context, 1 + keys.length, MSETEX_OPTIONS)
+  if (!keys.every((_, at) => meetsCondition(context, findKey(context, at), options))) return out.integer(0)
+  for (const at of keys.keys()) putWithTtl(table, findKey(context, at), options.ttl, args[1 + at] as Uint8Array)
+  out.integer(1)
 }
 
 function setEx(context: CommandContext, unit: TtlUnit): void {

@@ -78,6 +78,12 @@ const CASES: readonly (readonly [title: string, commands: string, reply: string]
     ':9',
   ],
   ['SMOVE of the only member to the same set keeps the TTL', 'sadd k m; expire k 9; smove k k m; ttl k', ':9'],
+  ['SET IFEQ replaces only an equal value', 'set k a; set k b IFEQ a; set k c IFEQ a; set k d IFEQ bb; get k', '$1 b'],
+  ['SET IFEQ does not take a missing key for an empty one', 'set k v IFEQ ; exists k', ':0'],
+  ['SET IFEQ refuses a collection', 'rpush k a; set k b IFEQ a', '-WRONGTYPE'],
+  ['the last operand of a repeated option of SET counts', 'set k v NX EX x NX EX 9; ttl k', ':9'],
+  ['MSETEX gives every key the TTL', 'msetex 2 a 1 b 2 EX 9; multi; ttl a; ttl b; get b; exec', ':9 :9 $1 2'],
+  ['MSETEX XX sets no key if one is missing', 'set a 0; msetex 2 a 1 b 2 XX; mget a b', '$1 0 $-1'],
 ]
 
 for (const [title, commands, reply] of CASES) test(title, () => assert.match(new Alone().say(commands), reply))
