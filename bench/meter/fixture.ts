@@ -29,6 +29,8 @@ const FILLS: { readonly [type: string]: (run: Run, key: string, shape: Shape, in
     if (at % 500 === 0) run('xgroup|create', key, at === 0 ? 'group' : `group${at}`, '0')
     if (at % 2 === 1) run('xreadgroup', key, 'GROUP', 'group', 'consumer', 'COUNT', '1', 'STREAMS', '>')
   },
+  // Only the largest shape is dense. The elements differ from those of the calls, so that `PFADD` has to write.
+  hyperloglog: (run, key, _shape, at) => run('pfadd', key, `${key}${at}`),
   // A string is as long as all elements together.
   string: (run, key, shape, at) => {
     if (at === 0) run('append', key, '1'.repeat(Math.min(MAX_VALUE_BYTES >>> 1, shape.count * shape.bytes)))

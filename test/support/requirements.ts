@@ -6,6 +6,7 @@ import { spawnSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
+import { redisBinary } from '../server/redis/real-redis.ts'
 
 type Define = (title: string, body: () => Promise<void> | void) => void
 
@@ -17,6 +18,7 @@ export const IN_PID_NAMESPACE = ['unshare', '--pid', '--fork', '--kill-child', '
 /** Requirements that are more than a program on `PATH`. */
 const PROBES: Readonly<Record<string, () => boolean>> = {
   '/proc': () => existsSync('/proc/self/stat'),
+  'Redis 8': () => redisBinary() !== null,
   strace: () => succeeds('strace', '-f', '-o', '/dev/null', 'true'),
   'strace --attach': () => isAvailable('strace') && (process.getuid?.() === 0 || mayTraceSiblings()),
   // The program of the same name on BSD and macOS has other options.

@@ -13,6 +13,7 @@ import { STREAM_GROUPS } from '../collections/stream-groups.ts'
 import { STREAM_INFO } from '../collections/stream-info.ts'
 import { STRINGS as BIT_FIELDS } from '../collections/strings.ts'
 import { BITS } from './bits.ts'
+import { HYPERLOGLOGS } from './hyperloglogs.ts'
 import { KEYS } from './keys.ts'
 import { KEYSPACE } from './keyspace.ts'
 import { LCS } from './lcs.ts'
@@ -25,6 +26,7 @@ import { TTLS } from './ttls.ts'
 const GROUPS: { readonly [group: string]: readonly Rows[] } = {
   string: [STRINGS, LCS],
   bitmap: [BITS, BIT_FIELDS],
+  hyperloglog: [HYPERLOGLOGS],
   hash: [HASHES, FIELD_TTLS],
   list: [LISTS],
   set: [SETS],

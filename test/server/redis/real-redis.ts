@@ -62,10 +62,10 @@ export class RealRedis {
   }
 
   /** Sends commands at once; resolves with the bytes of their replies, one character each. */
-  async ask(commands: readonly (readonly string[])[]): Promise<string[]> {
+  async ask(commands: readonly (readonly (string | Uint8Array)[])[]): Promise<string[]> {
     const parts = commands.flatMap((args) => [
       Buffer.from(`*${args.length}\r\n`),
-      ...args.flatMap((arg) => [Buffer.from(`$${Buffer.byteLength(arg)}\r\n`), Buffer.from(`${arg}\r\n`)]),
+      ...args.flatMap((arg) => [Buffer.from(`$${Buffer.byteLength(arg)}\r\n`), Buffer.from(arg), Buffer.from('\r\n')]),
     ])
     this.#received = ''
     this.#socket.write(Buffer.concat(parts))

@@ -22,6 +22,7 @@ const WITHOUT_EFFECT: Readonly<Record<string, string>> = {
   'hash-max-listpack-value': '64',
   'hash-max-ziplist-entries': '512',
   'hash-max-ziplist-value': '64',
+  'hll-sparse-max-bytes': '3000',
   hz: '10',
   'latency-monitor-threshold': '0',
   'list-compress-depth': '0',
