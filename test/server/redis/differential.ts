@@ -94,7 +94,8 @@ export class Differential {
   /** The deliberate differences of docs/redis.md: here `WATCH` follows whether the key has changed, and there not. */
   #differsForWatch([name]: Command, watched: string, reply: string): boolean {
     if (name === 'bitfield') return /^(\$-1|_)\r$/m.test(reply)
-    return name === 'xsetid' || (name === 'hsetex' && this.#ask(['type', watched]) === '+none\r\n')
+    if (name === 'hsetex') return this.#ask(['type', watched]) === '+none\r\n'
+    return name === 'xsetid' || name === 'pfcount'
   }
 
   #inspect(key: string): Command[] {
@@ -136,8 +137,12 @@ function comparable(name: string, reply: string): string {
     text = reply.slice(0, reply.indexOf('\r\n') + 2) + elementsOf(reply, parts).sort().join('')
   }
   if (name === 'xinfo') text = withoutInternals(text)
+  if (name === 'get') text = text.replace(CACHED_CARDINALITY, '')
   return text.replaceAll('\r\n', ' ')
 }
+
+/** Only Redis updates these bytes in the header of a HyperLogLog. */
+const CACHED_CARDINALITY = /(?<=^\$\d+\r\nHYLL.{4}).{8}/s
 
 /** These fields of `XINFO STREAM` describe how Redis stores a stream, or belong to commands that the store lacks. */
 const INTERNALS = /\$\d+\r\n(radix-tree-\w+|idmp-\w+|[pi]ids-\w+|nacked-count)\r\n:\d+\r\n/g

@@ -3,6 +3,8 @@ import type { Random } from '../../support/random.ts'
 /** Commands on collections, drawn with their edge cases: few keys of all types, few members, and wrong arguments. */
 
 const KEYS = ['h', 'l', 's', 'z', 'x', 'a', 'b', 'c']
+/** No string command gets these keys, because it would see the cardinality that only Redis caches in them. */
+const HYPERLOGLOGS = ['p', 'q', 'r']
 export const MEMBERS = ['a', 'b', 'c', 'd', 'e', 'foo', '', '1', '-1', '10', 'a b', 'é']
 const NUMBERS = ['0', '1', '2', '3', '-1', '-2', '5', '10', '-10', '100', '1.5', 'x', '', '9223372036854775807']
 const SCORES = ['0', '1', '2', '3', '-1', '1.5', '2.25', 'inf', '-inf', '+inf', '1e3', 'x', '(1', 'nan']
@@ -83,6 +85,13 @@ const expiry = one(all('EX', ttl), all('PX', ttl), all('EXAT', atSeconds), all('
 const onlyIf = maybe(one('NX', 'XX', 'GT', 'LT'))
 
 const string = one('a', 'b', 'c', key)
+const hyperLogLog = one(...HYPERLOGLOGS)
+const mostlyHyperLogLog = one(hyperLogLog, hyperLogLog, hyperLogLog, key)
+const pairs: Draw = (random) => {
+  const found = some(string, member)(random)
+  return [random.chance(0.9) ? String(found.length / 2) : random.pick(NUMBERS), ...found]
+}
+const setTtl = maybe(one(expiry, 'KEEPTTL'), maybe(one(expiry, 'KEEPTTL')))
 const group = one('g', 'g', 'k')
 const consumer = one('u', 'v')
 const idle = one('0', '0', '0', '500000', '-1')
@@ -234,17 +243,24 @@ const COMMANDS: { readonly [name: string]: readonly (Draw | string)[] } = {
   get: [key],
   strlen: [key],
   append: [key, member],
-  set: [string, member, maybe(one('NX', 'XX')), maybe('GET'), maybe(one(expiry, 'KEEPTTL'))],
+  set: [string, member, maybe(one('NX', 'XX')), maybe('GET'), setTtl],
+  // With few values, the condition often holds.
+  'set a': [one('', '1'), maybe(maybe(one('NX', 'XX'))), 'IFEQ', one('', '1', member), maybe('GET'), setTtl],
   setnx: [string, member],
   setex: [string, ttl, member],
   getset: [string, member],
   getdel: [string],
   getex: [string, maybe(one(all('PX', '7000000'), all('PXAT', atMs), 'PERSIST'))],
   mset: [some(string, member)],
+  msetex: [pairs, maybe(one('NX', 'XX')), setTtl, maybe(maybe(one('NX', 'GET', all('IFEQ', member))))],
   setrange: [string, one('0', '1', '3', '-1'), member],
   setbit: [string, one('0', '1', '9', '30'), one('0', '1')],
   incrby: [string, number],
   incrbyfloat: [string, one('0', '1.5', '-2')],
+  pfadd: [hyperLogLog, maybe(some(number)), maybe(some(member))],
+  pfcount: [some(mostlyHyperLogLog)],
+  pfmerge: [hyperLogLog, maybe(some(mostlyHyperLogLog))],
+  'pexpire p': [ttl],
   type: [key],
   del: [key],
   exists: [key],
@@ -275,6 +291,7 @@ const FAMILIES = [
   /^(s(?!et|ort|tr)|pexpire s)/,
   /^(z|sort z|pexpire z)/,
   /^(set|get|bit|incr|append|mset|strlen)/,
+  /^(pf|pexpire p|setnx|lpush$)/,
   /^/,
   STREAMS,
   STREAMS,
@@ -314,7 +331,8 @@ export function mayRound(command: readonly string[], ask: (read: readonly string
 
 /** The arguments of a command that may be keys. */
 export function keysIn(command: readonly string[]): string[] {
-  return [...new Set(command.filter((arg) => KEYS.includes(arg) || arg.startsWith('w_') || arg === 'e'))]
+  const names = [...KEYS, ...HYPERLOGLOGS, 'e']
+  return [...new Set(command.filter((arg) => names.includes(arg) || arg.startsWith('w_')))]
 }
 
 /** Replies without an order: sorted before they are compared. Of pairs, each is one. */

@@ -19,7 +19,7 @@ const test = suite('the effect of scripts')
 
 /** By the format version: a digest of Lua, and of all that some thousand scripts did. */
 const KNOWN: Readonly<Record<number, string>> = {
-  11: 'fbe4038c572de398011d85a06907cf14',
+  11: '67f6daad02e4c31988640cc383a58d6c',
 }
 
 const CHANGED =
