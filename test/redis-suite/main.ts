@@ -23,7 +23,7 @@ const SOURCES = 'deb-src [signed-by=/usr/share/keyrings/debian-archive-keyring.g
 const FOLDER = fileURLToPath(new URL('../../build/redis-suite', import.meta.url))
 
 const TYPES = ['string', 'incr', 'list', 'list-3', 'set', 'hash', 'zset', 'stream', 'stream-cgroups']
-const OTHERS = ['bitops', 'bitfield', 'sort', 'scan', 'expire', 'keyspace', 'multi', 'scripting']
+const OTHERS = ['bitops', 'bitfield', 'hyperloglog', 'sort', 'scan', 'expire', 'keyspace', 'multi', 'scripting']
 const FILES = [...TYPES.map((name) => `unit/type/${name}`), ...OTHERS.map((name) => `unit/${name}`)]
 
 /**
@@ -91,6 +91,10 @@ function runFile(suite: string, program: string, replicas: string, file: string)
     const { stderr } = await cluster.kill('SIGTERM')
     if (!stdout.includes('[ready]')) throw new Error(`failed to start the suite:\n${run.stderr}`)
     writeFileSync(join(FOLDER, `${file.replaceAll('/', '-')}.log`), stdout + stderr)
+    if (stdout.includes('[TIMEOUT]')) {
+      console.log(`${file}: a test timed out after ${TIMEOUT_S} s, so the counts are incomplete`)
+      process.exitCode = 1
+    }
     const names = (pattern: RegExp) => [...stdout.matchAll(pattern)].map(([, name]) => name as string)
     return { passed: names(/^\[ok\]: (.*) \(\d+ ms\)$/gm), failed: names(/^\[err\]: (.*?)(?: in tests\/\S+)?$/gm) }
   })
