@@ -94,7 +94,7 @@ export class Differential {
   /** The deliberate differences of docs/redis.md: here `WATCH` follows whether the key has changed, and there not. */
   #differsForWatch([name]: Command, watched: string, reply: string): boolean {
     if (name === 'bitfield') return /^(\$-1|_)\r$/m.test(reply)
-    if (name === 'hsetex') return this.#ask(['type', watched]) === '+none\r\n'
+    if (name === 'hsetex' || name === 'msetex') return this.#ask(['type', watched]) === '+none\r\n'
     return name === 'xsetid' || name === 'pfcount'
   }
 
