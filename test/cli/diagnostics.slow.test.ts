@@ -41,6 +41,7 @@ test('explain shows which replica proposed a write, and when it reached each rep
   assert.is(code, 0)
   assert.match(stdout, /^2\.\d+\nReplica 2 proposed 1 command, for greeting\.\n/)
   assert.match(stdout, / {2}replica 2 +0\.0 ms/)
+  assert.match(stdout, 'No conflict with concurrent commands of other replicas was found.')
 })
 
 test('an unknown or truncated instance gets a clear message', async () => {

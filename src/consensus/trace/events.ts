@@ -61,6 +61,12 @@ export interface InstanceReport {
   readonly events: readonly InstanceEvent[]
   /** The instance that blocks this one here, or blocked it longest; empty if there is none or it is unknown. */
   readonly waitsFor: string
+  /**
+   * The instances of other rows, as `ROW.SLOT`, that `deps` names and whose commands are known to interfere with this
+   * one's. A dependency alone does not show a conflict: every instance also depends on barriers, and on the instances
+   * that all members have executed. Absent if the instance is older than the recorded history.
+   */
+  readonly conflicts?: readonly string[]
 }
 
 /** How complete a replica's record of the keys of recent instances is. */

@@ -18,7 +18,7 @@ const WORTH_MS = 2
 
 const PATHS = {
   fast: 'It committed on the fast path, in one round trip.',
-  slow: 'It took the slow path (two round trips), usually a sign of concurrent writes to the same keys.',
+  slow: 'It took the slow path (two round trips): too few replicas agreed on its dependencies in time.',
   recovered: 'Another replica recovered it, because its proposer did not commit it in time.',
 } as const
 
@@ -50,7 +50,8 @@ export function explainInstance(title: string, accounts: readonly InstanceReport
   })
   if (events.length === 0) return { title, sentences: [whyNothing(accounts)], replicas }
   const waits = accounts.flatMap((account) => waitOf(account, idOf(account.replica)))
-  return { title, sentences: [...summaryOf(events, idOf), ...waits], replicas }
+  const conflicts = [...new Set(accounts.flatMap(({ conflicts = [] }) => conflicts))]
+  return { title, sentences: [...summaryOf(events, conflicts, idOf), ...waits], replicas }
 }
 
 function whyNothing(accounts: readonly InstanceReport[]): string {
@@ -59,7 +60,11 @@ function whyNothing(accounts: readonly InstanceReport[]): string {
     : 'No replica knows this instance.'
 }
 
-function summaryOf(events: readonly InstanceEvent[], idOf: (row: number) => number): string[] {
+function summaryOf(
+  events: readonly InstanceEvent[],
+  conflicts: readonly string[],
+  idOf: (row: number) => number,
+): string[] {
   const [{ row }] = events as [InstanceEvent]
   const commands = Math.max(...events.map((event) => event.commands))
   const keys = events.find((event) => event.keys.length > 0)?.keys ?? []
@@ -69,25 +74,27 @@ function summaryOf(events: readonly InstanceEvent[], idOf: (row: number) => numb
   const decided = events.find(({ phase }) => phase === 'committed' || phase === 'executed')
   const how = path === null ? [] : [PATHS[path]]
   const why = events.some(({ isForwarded }) => isForwarded) ? [FORWARDED] : []
-  return [proposed, ...why, ...how, decided === undefined ? 'It is not committed yet.' : dependenciesOf(decided)]
+  const outcome = decided === undefined ? 'It is not committed yet.' : dependenciesOf(decided, conflicts)
+  return [proposed, ...why, ...how, outcome]
 }
 
-function dependenciesOf({ row: own, deps }: InstanceEvent): string {
+function dependenciesOf({ deps }: InstanceEvent, conflicts: readonly string[]): string {
   if (deps.length === 0) return 'It was committed as a no-op.'
-  const named = deps.flatMap((slot, row) => (slot === 0 || row === own ? [] : [`${row}.${slot}`]))
-  if (named.length === 0) return 'It has no dependencies on instances of other replicas.'
-  return `It depends on earlier commands for the same keys, up to ${named.join(' and ')}.`
+  if (conflicts.length === 0) return 'No conflict with concurrent commands of other replicas was found.'
+  return `Its batch conflicts with commands of other replicas, in ${conflicts.join(' and ')}.`
 }
 
 function waitOf({ events, state, waitsFor }: InstanceReport, id: number): string[] {
   const timeOf = (phase: Phase) => events.find((event) => event.phase === phase)?.atMs ?? 0
   const [committedMs, executedMs] = [timeOf('committed'), timeOf('executed')]
-  const what = waitsFor === '' ? 'its dependencies' : waitsFor
   if (state === 'open') {
+    const what = waitsFor === '' ? 'its dependencies' : waitsFor
     return events.some(({ phase }) => phase === 'committed') ? [`At replica ${id} it waits for ${what}.`] : []
   }
   if (committedMs === 0 || executedMs - committedMs < WORTH_MS) return []
-  return [`At replica ${id} it waited ${msText(executedMs - committedMs)} for ${what}.`]
+  const delay = msText(executedMs - committedMs)
+  if (waitsFor === '') return [`At replica ${id} it executed ${delay} after its commit.`]
+  return [`At replica ${id} it waited ${delay} for ${waitsFor}.`]
 }
 
 export function reachText({ lastMs, isTruncated }: KeyCoverage): string {

@@ -1,7 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FootprintBuilder, hashed, hashKey, namespaceOf } from '../../../src/consensus/engine/footprint.ts'
-import { InstanceObservers, KeyTrail, type Recorded, Recorder } from '../../../src/consensus/node/member/recorder.ts'
+import { KeyTrail } from '../../../src/consensus/node/member/key-trail.ts'
+import { InstanceObservers, type Recorded, Recorder } from '../../../src/consensus/node/member/recorder.ts'
 import type { Instance } from '../../../src/consensus/protocol/instance.ts'
 
 const test = suite('the instance recorder')
@@ -52,6 +53,28 @@ test('a footprint that is too large is cut, and everything touches every key', (
   const builder = new FootprintBuilder()
   builder.everything()
   assert.is(touches(trail, trail.add(builder.take()), 'whatever'), true)
+})
+
+test('a dependency is a conflict only if one of the two instances writes a key that the other accesses', () => {
+  const options = { engine: { replicas: 6 }, clock: { now: () => 1 } }
+  const core = { executed: { has: () => true }, instance: () => undefined }
+  const recorder = new Recorder({ options, core, time: { now: () => 1 } } as unknown as Recorded)
+  const propose = (row: number, written: string, read: string, commands = new Uint8Array(64)) => {
+    const builder = new FootprintBuilder()
+    if (written === '*') builder.everything()
+    else builder.write(bytes(written))
+    builder.read(bytes(read))
+    const instance = { row, slot: 1, deps: [1, 1, 1, 1, 1, 1], batch: { commands, footprint: builder.take() } }
+    recorder.step(instance as unknown as Instance, 'committed', null)
+  }
+  propose(0, 'a', 'b')
+  propose(1, 'x', 'b')
+  propose(2, 'x', 'a')
+  propose(3, 'b', 'x')
+  propose(4, '*', 'x')
+  // A barrier has no commands.
+  propose(5, '*', 'x', new Uint8Array(0))
+  assert.equal(recorder.account(0, 1).conflicts, ['2.1', '3.1', '4.1'])
 })
 
 test('a replica reports how far back it knows the keys of all instances', () => {

@@ -22,15 +22,26 @@ test('names the proposer, the commit path, and each wait for a dependency', () =
   const events = decider.events.map((event) =>
     event.phase === 'committed' ? { ...event, path: 'fast' as const } : event,
   )
-  const other = account(0, { preaccepted: 1010, committed: 1030, executed: 1065 }, { waitsFor: '0.5' })
+  const blocked = { waitsFor: '0.5', conflicts: ['0.5'] }
+  const other = account(0, { preaccepted: 1010, committed: 1030, executed: 1065 }, blocked)
   const { sentences, replicas } = explainInstance('1.8', [other, { ...decider, events }])
   assert.equal(sentences, [
     'Replica 1 proposed 2 commands, for x.',
     'It committed on the fast path, in one round trip.',
-    'It depends on earlier commands for the same keys, up to 0.5.',
+    'Its batch conflicts with commands of other replicas, in 0.5.',
     'At replica 0 it waited 35 ms for 0.5.',
   ])
   assert.equal(replicas[0], { replica: 0, afterMs: { preaccepted: 10, committed: 30, executed: 65 } })
+})
+
+test('a dependency, a delay or the slow path alone is not blamed on a conflict', () => {
+  const report = account(1, { preaccepted: 1000, committed: 1020, executed: 1026 }, { conflicts: [] })
+  const events = report.events.map((event) => ({ ...event, path: 'slow' as const }))
+  assert.equal(explainInstance('1.8', [{ ...report, events }]).sentences.slice(1), [
+    'It took the slow path (two round trips): too few replicas agreed on its dependencies in time.',
+    'No conflict with concurrent commands of other replicas was found.',
+    'At replica 1 it executed 6 ms after its commit.',
+  ])
 })
 
 test('an open instance shows what it waits for', () => {
