@@ -173,7 +173,7 @@ export interface Status extends StatusMetrics {
   readonly engine: EngineKind
   /** The server of the peer port. */
   readonly server: ServerKind
-  /** The measured round-trip time by peer id; 0 if unknown. */
+  /** The measured round-trip time by peer id; 0 if it is unknown or the peer is down. */
   readonly roundTripMs: Readonly<Record<string, number>>
   /** Equal on replicas that have executed the same commands; empty if the state cannot be hashed. */
   readonly stateHash: string

@@ -155,7 +155,7 @@ export class Diagnostics {
 export function shownStatus(replica: StoreRequests): ReplicaStatus {
   const { id, ready, reason, epoch, replicas, roundTripMs, counts, ...others } = replica.quickStatus()
   const { fast, slow, recovered, commands } = counts
-  const { journalWriteMs, oldestUncommittedMs, executed, warnings } = others
+  const { journalWriteMs, oldestUncommittedMs, executed, memory, warnings } = others
   return {
     id,
     ready,
@@ -167,6 +167,7 @@ export function shownStatus(replica: StoreRequests): ReplicaStatus {
     journalWriteMs,
     oldestUncommittedMs,
     executed,
+    memory,
     warnings,
     readOnly: replica.members().readOnly,
   }

@@ -13,6 +13,12 @@ const OLD_MS = 1000
 const SLOW_RATIO = 0.1
 const MIN_DECIDED = 10
 
+/**
+ * A disk is a bottleneck only if commands together wait this long for it per second, in ms. The write latency of an
+ * idle replica is that of its last few writes, which may date from its startup.
+ */
+const MIN_DISK_WAIT_MS = 100
+
 /** A human-readable summary of cluster health. */
 export type Health = ReturnType<HealthMeter['take']>
 type ReplicaHealth = ReturnType<typeof healthOf>
@@ -23,7 +29,7 @@ export class HealthMeter {
 
   /** @param hotKeys keys with concurrent writes, if known */
   take(vitals: Vitals, hotKeys: readonly string[] = []) {
-    const [{ epoch }] = vitals.replicas as [ReplicaStatus]
+    const [{ epoch, memory }] = vitals.replicas as [ReplicaStatus]
     // Slots and counters restart in each epoch.
     if (this.#kept.at(-1)?.replicas[0]?.epoch !== epoch) this.#kept = []
     this.#kept.push(vitals)
@@ -38,6 +44,8 @@ export class HealthMeter {
       replicas: replicas as readonly ReplicaHealth[],
       fastRatio: ratioOf(decided),
       commandsPerSecond: Math.max(0, ...replicas.map((replica) => replica.commandsPerSecond ?? 0)),
+      /** The size of the data and its limit, in bytes; null if no limit applies. */
+      memory,
       verdict: verdictOf(replicas, vitals.replicas),
       /** Sentences that describe what is slow and why; empty if nothing is. */
       slow: [...latencyProblems(replicas, vitals), ...conflictsOf(decided, hotKeys)],
@@ -119,12 +127,12 @@ function behindOf({ epoch, executed }: ReplicaStatus, all: readonly ReplicaStatu
 function latencyProblems(replicas: readonly ReplicaHealth[], { by, replicas: statuses }: Vitals): string[] {
   const own = replicas.find(({ id }) => id === by)
   const far = Object.entries(own?.roundTripMs ?? {}).filter(([, ms]) => ms >= FAR_MS)
-  const disks = replicas.map(({ id, journalWriteMs }) => [id, journalWriteMs ?? 0] as const)
+  const disks = replicas.map((each) => [each.id, each.journalWriteMs ?? 0, each.commandsPerSecond ?? 0] as const)
   const oldMs = Math.max(0, ...statuses.map(({ oldestUncommittedMs }) => oldestUncommittedMs))
   return [
     ...far.map(([id, ms]) => `The round trip to replica ${id} takes ${msText(ms)}: it is far away or short of CPU.`),
     ...disks
-      .filter(([, ms]) => ms >= SLOW_DISK_MS)
+      .filter(([, ms, perSecond]) => ms >= SLOW_DISK_MS && ms * perSecond >= MIN_DISK_WAIT_MS)
       .map(([id, ms]) => `Disk writes on replica ${id} take ${msText(ms)}: consider a faster disk.`),
     ...(oldMs >= OLD_MS ? [`Some commands are uncommitted after ${msText(oldMs)}: too few replicas respond.`] : []),
   ]

@@ -66,6 +66,8 @@ export interface ReplicaStatus {
   readonly journalWriteMs: number
   readonly oldestUncommittedMs: number
   readonly executed: readonly number[]
+  /** The logical size of the data, and the memory limit of the cluster; null if no limit applies. */
+  readonly memory: { readonly usedBytes: number; readonly limitBytes: number } | null
   /** Warnings for the operator, and whether the cluster is read-only. Other versions may omit them. */
   readonly warnings?: readonly string[]
   readonly readOnly?: boolean

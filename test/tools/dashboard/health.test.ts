@@ -26,13 +26,24 @@ test('a healthy cluster has nothing that is slow', () => {
 test('bottlenecks are described in sentences', () => {
   const slow = [
     status(0, { roundTripMs: { 1: 1, 2: 180 }, oldestUncommittedMs: 3000 }),
-    status(1, { journalWriteMs: 40 }),
+    status(1, { journalWriteMs: 40, counts: { ...NONE, commands: 20 } }),
   ]
-  assert.equal(new HealthMeter().take(vitals(1000, [...slow, status(2)])).slow, [
+  const meter = new HealthMeter()
+  meter.take(vitals(0, [status(0), status(1), status(2)]))
+  assert.equal(meter.take(vitals(1000, [...slow, status(2)])).slow, [
     'The round trip to replica 2 takes 180 ms: it is far away or short of CPU.',
     'Disk writes on replica 1 take 40 ms: consider a faster disk.',
     'Some commands are uncommitted after 3000 ms: too few replicas respond.',
   ])
+})
+
+test('a disk is not blamed while the cluster is idle, but a very slow one is after a single write', () => {
+  const adviceAfter = (commands: number, journalWriteMs: number) => {
+    const meter = new HealthMeter()
+    meter.take(vitals(0, [status(0, { journalWriteMs })]))
+    return meter.take(vitals(5000, [status(0, { journalWriteMs, counts: { ...NONE, commands } })])).slow.length
+  }
+  assert.equal([adviceAfter(0, 900), adviceAfter(1, 40), adviceAfter(1, 900)], [0, 0, 1])
 })
 
 test('a replica that is up but reports no status raises no alarm, and its metrics are null', () => {

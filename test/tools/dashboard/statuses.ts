@@ -16,6 +16,7 @@ export function status(id: number, given: Partial<ReplicaStatus> = {}): ReplicaS
     journalWriteMs: 1,
     oldestUncommittedMs: 0,
     executed: [0, 0, 0],
+    memory: null,
     ...given,
     counts: { ...NONE, ...given.counts },
   }

@@ -35,15 +35,17 @@ export function metricsOf(
   const { sessions, numbers: sessionRequests, bytes: sessionBytes, tombstones } = executor.sessions.kept
   const { members } = identity.members
   const up = members.map(({ id }, row) => [id, Number(core.alive(row))] as const)
+  // The core keeps its last measurement of a peer that is down.
+  const trips = members.map(
+    ({ id }, row) => [id, core.alive(row) ? tenths(core.peers.of(row).roundTripMs) : 0] as const,
+  )
   return {
     ...own,
     epoch: identity.members.epoch,
     format: identity.members.clusterVersion.format,
     machineVersion: identity.members.clusterVersion.machine,
     up: Object.fromEntries(up.filter(([id]) => id !== identity.id)),
-    roundTripMs: Object.fromEntries(
-      members.flatMap(({ id }, row) => (id === identity.id ? [] : [[id, tenths(core.peers.of(row).roundTripMs)]])),
-    ),
+    roundTripMs: Object.fromEntries(trips.filter(([id]) => id !== identity.id)),
     fast,
     slow,
     recovered,

@@ -1,9 +1,10 @@
 import { msText } from '../explanation.ts'
 import type { Health } from '../health.ts'
+import { bytesText } from '../units.ts'
 import { type Cell, element, fillTable, the } from './elements.ts'
 
 /** Shows the metrics of the cluster and of each replica, and what is slow. */
-export function showHealth({ replicas, commandsPerSecond, fastRatio, slow }: Health): void {
+export function showHealth({ replicas, commandsPerSecond, fastRatio, memory, slow }: Health): void {
   const metrics = [
     ['commands per second', figure(commandsPerSecond)],
     ['fast path (one round trip)', percent(fastRatio)],
@@ -16,6 +17,17 @@ export function showHealth({ replicas, commandsPerSecond, fastRatio, slow }: Hea
   the('metrics').replaceChildren(...pairs)
   showSlow(slow.length === 0 ? ['None detected.'] : slow)
   showReplicas(replicas)
+  showMemory(memory)
+}
+
+function showMemory(memory: Health['memory']): void {
+  the('memory').hidden = memory === null
+  if (memory === null) return
+  const { usedBytes, limitBytes } = memory
+  // Rounding down reserves 100 % for a cluster that is full.
+  const share = Math.floor((100 * usedBytes) / limitBytes)
+  the('memory-text').textContent = `Memory: ${bytesText(usedBytes)} of ${bytesText(limitBytes)} (${share} %)`
+  the<HTMLMeterElement>('memory-meter').value = share
 }
 
 /** Replaces the list only when more than its numbers changed, because screen readers announce replacements. */
