@@ -194,7 +194,7 @@ function parseResponse(status: number, body: Uint8Array) {
   const text = error === null ? `HTTP status ${status}` : `${error.message} (${error.code})`
   /** The human-readable error message. */
   const message = isRefusal ? text : `${text}: the response is not from a replica's client port`
-  return { status, body, isRefusal, message }
+  return { status, body, isRefusal, code: error?.code, message }
 }
 
 /** Errors are JSON, `{"error": {"code", "message"}}`; null if it is something else. */
@@ -204,6 +204,12 @@ function errorIn(body: Uint8Array): { readonly code: string; readonly message: s
   } catch {
     return null
   }
+}
+
+/** The path of a key under a route. Throws an `EpaxosError` with code `configuration` if the key is empty. */
+export function keyPath(route: 'kv' | 'browse', key = ''): string {
+  if (key === '') throw configurationError('invalid KEY: must not be empty')
+  return `/${route}/${encodeURIComponent(key)}`
 }
 
 const DEFAULT_HOST = '127.0.0.1:7001'

@@ -2,13 +2,24 @@ import { createReadStream } from 'node:fs'
 import { CommandExit } from '../server/outcomes.ts'
 import { MAX_VALUE_BYTES } from '../store/commands.ts'
 import { type CliCommand, command } from './command.ts'
-import { ask, clientFlags, type HttpResponse, jsonOf, refused, reported, type Target, targetOf } from './http.ts'
+import { get } from './get.ts'
+import {
+  ask,
+  clientFlags,
+  type HttpResponse,
+  jsonOf,
+  keyPath,
+  refused,
+  reported,
+  type Target,
+  targetOf,
+} from './http.ts'
 import { shownText } from './output.ts'
 import { printError } from './print-error.ts'
 import { configurationError, duration, type Settings, text, toggle } from './settings.ts'
 import { wasAskedToStop } from './stop.ts'
 
-/** A command that is one request to one replica, over HTTP. */
+/** A command that is one write request to one replica, over HTTP. */
 interface KeyCommand<F extends typeof clientFlags> {
   readonly name: string
   readonly alias?: string
@@ -21,8 +32,8 @@ interface KeyCommand<F extends typeof clientFlags> {
   readonly done: RegExp
   /** Matches the response when the condition was not met. */
   readonly unmet?: RegExp
-  /** Returns the suffix to print after the body. If absent, nothing is printed. */
-  readonly prints?: (settings: Settings<F>) => string
+  /** Whether the body of the response is printed. */
+  readonly prints?: boolean
 }
 
 const put = keyCommand({
@@ -41,25 +52,11 @@ const put = keyCommand({
     ['epaxos put logo < logo.png', 'binary values up to 1 MiB'],
   ],
   request: async (target, [key, value], { ttl, file }) => {
-    const path = `${pathOf(key)}${ttl === undefined ? '' : `?ttl=${ttl / 1000}`}`
+    const path = `${keyPath('kv', key)}${ttl === undefined ? '' : `?ttl=${ttl / 1000}`}`
     if (value !== undefined && file !== undefined) throw configurationError('VALUE and --file are mutually exclusive')
     return await ask(target, 'PUT', path, value ?? (await valueIn(file)))
   },
   done: /^204 /,
-})
-
-const get = keyCommand({
-  name: 'get',
-  args: ['<KEY>'],
-  summary: 'Prints the value of a key.',
-  flags: { ...clientFlags, newline: toggle('print a newline after the value', true) },
-  examples: [
-    ['epaxos get greeting --url http://127.0.0.1:7002', 'the latest value, from another replica'],
-    ['epaxos get logo --no-newline > logo.png', 'exactly the stored bytes'],
-  ],
-  request: (target, [key]) => ask(target, 'GET', pathOf(key)),
-  done: /^200 /,
-  prints: ({ newline }) => (newline ? '\n' : ''),
 })
 
 const del = keyCommand({
@@ -69,7 +66,7 @@ const del = keyCommand({
   summary: 'Deletes a key.',
   flags: clientFlags,
   examples: [['epaxos del greeting', 'exits with 1 if the key did not exist']],
-  request: (target, [key]) => ask(target, 'DELETE', pathOf(key)),
+  request: (target, [key]) => ask(target, 'DELETE', keyPath('kv', key)),
   done: /^204 /,
 })
 
@@ -79,9 +76,9 @@ const incr = keyCommand({
   summary: 'Adds STEP (default 1) to a counter and prints the result; a missing key counts as 0.',
   flags: clientFlags,
   examples: [['epaxos incr visits -5', 'subtract 5']],
-  request: (target, [key, step = '1']) => ask(target, 'POST', `${pathOf(key)}/increment`, checkedStep(step)),
+  request: (target, [key, step = '1']) => ask(target, 'POST', `${keyPath('kv', key)}/increment`, checkedStep(step)),
   done: /^200 -?\d+$/,
-  prints: () => '\n',
+  prints: true,
 })
 
 const cas = keyCommand({
@@ -110,10 +107,10 @@ const call = keyCommand({
   request: (target, [name = '', ...args]) =>
     ask(target, 'POST', `/call/${encodeURIComponent(name)}`, `[${args.map(asJson).join()}]`),
   done: /^200 /,
-  prints: () => '\n',
+  prints: true,
 })
 
-/** The commands that consist of a single request. */
+/** The commands that finish quickly, so that the prompt runs them in its own process. */
 export const KEY_COMMANDS = [put, get, del, incr, cas, call]
 
 export const keys = command(
@@ -187,16 +184,11 @@ function keyCommand<F extends typeof clientFlags>(definition: KeyCommand<F>): Cl
         printError(`${name}: the condition is not met`)
         return CommandExit.unmet
       }
-      if (!done.test(text)) return refused(name, response, name !== 'get')
-      if (prints) process.stdout.write(Buffer.concat([response.body, Buffer.from(prints(given.settings))]))
+      if (!done.test(text)) return refused(name, response, true)
+      if (prints) process.stdout.write(Buffer.concat([response.body, Buffer.from('\n')]))
       return CommandExit.done
     })
   })
-}
-
-function pathOf(key = ''): string {
-  if (key === '') throw configurationError('invalid KEY: must not be empty')
-  return `/kv/${encodeURIComponent(key)}`
 }
 
 function asJson(argument: string): string {

@@ -1,21 +1,14 @@
-import { CommandError, EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { CommandError, ErrorCode } from '../consensus/errors.ts'
 import { built } from '../consensus/execution/arguments.ts'
 import { done, utf8 } from '../store/calls.ts'
 import type { Bytes } from '../store/commands.ts'
 import { dataCommand } from '../store/data-command.ts'
+import { pairsOf, type Reply, ReplyReader } from './reply-reader.ts'
 
 /** The part of the client that collections use. */
 interface Store {
   execute(command: Uint8Array, options?: { readonly reads?: boolean }): Promise<Uint8Array>
 }
-
-/** A decoded RESP reply. Strings are decoded as UTF-8. */
-type Reply = number | string | null | readonly Reply[]
-
-/** Maps RESP error prefixes to error codes. */
-const CODES: { readonly [word: string]: ErrorCode } = { WRONGTYPE: ErrorCode.wrongType }
-
-const OTHER_TYPE = 'the key holds a value of another type; `epaxos keys KEY --values` shows which'
 
 /**
  * Base class of the Redis data types; Redis clients see the same data. All strings are UTF-8. Each method is one atomic
@@ -41,7 +34,7 @@ abstract class Collection {
   async #ask(name: string, args: readonly (Bytes | number)[], reads: boolean): Promise<Reply> {
     const given = args.map((arg) => (typeof arg === 'number' ? numberText(arg) : arg))
     const command = built(() => dataCommand(name, [this.#key], given))
-    return new ReplyReader(done(await this.#store.execute(command, { reads })).value).next()
+    return new ReplyReader(done(await this.#store.execute(command, { reads })).value, utf8).next()
   }
 }
 
@@ -213,45 +206,4 @@ export class Stream extends Collection {
   async length(): Promise<number> {
     return Number(await this.read('xlen'))
   }
-}
-
-function pairsOf(flat: readonly string[]): (readonly [string, string])[] {
-  return Array.from({ length: flat.length / 2 }, (_, i) => [flat[2 * i] as string, flat[2 * i + 1] as string])
-}
-
-/** Parses RESP3. A map is returned as a flat list of keys and values. */
-class ReplyReader {
-  readonly #bytes: Uint8Array
-  #at = 0
-
-  constructor(bytes: Uint8Array) {
-    this.#bytes = bytes
-  }
-
-  /** Reads the next reply. Throws a `CommandError` for an error reply. */
-  next(): Reply {
-    const kind = String.fromCharCode(this.#bytes[this.#at++] ?? 0)
-    const end = this.#bytes.indexOf(0x0d, this.#at)
-    const line = utf8(this.#bytes.subarray(this.#at, end))
-    this.#at = end + 2
-    if (kind === ':' || kind === ',') return numberOf(line)
-    if (kind === '+') return line
-    if (kind === '_') return null
-    if (kind === '-') {
-      const code = CODES[line.split(' ')[0] as string] ?? ErrorCode.badCommand
-      throw new CommandError(code, 'refused', code === ErrorCode.wrongType ? OTHER_TYPE : line.replace(/^[A-Z]+ /, ''))
-    }
-    const count = Number(line)
-    if (kind === '$') {
-      const start = this.#at
-      this.#at = start + count + 2
-      return utf8(this.#bytes.subarray(start, start + count))
-    }
-    if (!'*~%'.includes(kind)) throw new EpaxosError(ErrorCode.malformed, 'unknown RESP reply type')
-    return Array.from({ length: kind === '%' ? 2 * count : count }, () => this.next())
-  }
-}
-
-function numberOf(text: string): number {
-  return text.endsWith('inf') ? (text.startsWith('-') ? -Infinity : Infinity) : Number(text)
 }

@@ -57,7 +57,7 @@ export function callCollection({ type, key, method }: CollectionTarget, call: Ht
 }
 
 /** Converts what JSON cannot represent: maps, sets and infinite scores. */
-function jsonOf(result: unknown): unknown {
+export function jsonOf(result: unknown): unknown {
   if (result instanceof Map) return Object.fromEntries(result)
   if (result instanceof Set) return [...result]
   if (Array.isArray(result)) return result.map(jsonOf)

@@ -40,6 +40,7 @@ import {
   type Head,
   headersOf,
   keyPart,
+  limitOf,
   malformed,
   matchesEtag,
   ttlOf,
@@ -65,11 +66,14 @@ export function submit(command: Uint8Array, call: HttpCall, onResult: (result: U
  * Returns the callback for a group with one command. If the command was applied, passes its result to `onResult`, which
  * must send the HTTP response; otherwise sends the error. A read whose result exceeded the reply budget is refused,
  * because it is safe to retry.
+ *
+ * @param onTooLarge is called instead of sending the error `too_large`; it must not throw
  */
 export function responding(
   { replica, reply, token }: HttpCall,
   onlyReads: boolean,
   onResult: (result: Uint8Array) => void,
+  onTooLarge?: () => void,
 ): Respond {
   return (response: GroupResponse) => {
     if (!reply.open) return
@@ -82,13 +86,14 @@ export function responding(
     } catch (error) {
       const isUnknown = error instanceof CommandError && error.outcome === 'unknown'
       if (isUnknown) return reply.unknown(error.code, error.message)
+      if (onTooLarge && error instanceof CommandError && error.code === ErrorCode.tooLarge) return onTooLarge()
       // Nothing may throw within the replica's turn. An undecodable result comes from a different state machine.
       reply.refuse(error instanceof EpaxosError ? error.code : ErrorCode.malformed, (error as Error).message)
     }
   }
 }
 
-const NO_KEY = new EpaxosError(ErrorCode.notFound, 'key not found')
+export const NO_KEY = new EpaxosError(ErrorCode.notFound, 'key not found')
 
 function refuseOutcome(reply: HttpReply, outcome: ResultOutcome, where = ''): void {
   const { code, message } = failureOf(outcome, where) ?? NO_KEY
@@ -120,20 +125,22 @@ export function listKeys(call: HttpCall): void {
   read(pageCommand(range, range.values, true), range.consistency, call, onResult)
 }
 
+/** Runs one read-only command. See {@link responding} for the callbacks. */
 export function read(
   command: Uint8Array,
   consistency: Consistency,
   call: HttpCall,
   onResult: (result: Uint8Array) => void,
+  onTooLarge?: () => void,
 ): void {
   const { replica, reply, principal, token } = call
   if (token === '' && consistency === 'min') throw malformed('consistency=min requires the Epaxos-Token header')
-  const respond = responding(call, true, (result) => {
+  const onRead = (result: Uint8Array) => {
     const { ageMs } = replica
     if (consistency === 'stale') reply.setHeader('Epaxos-Age-Ms', ageMs === null ? 'unknown' : String(Math.ceil(ageMs)))
     onResult(result)
-  })
-  principal.read(encodeGroup([command]), consistency, respond, token)
+  }
+  principal.read(encodeGroup([command]), consistency, responding(call, true, onRead, onTooLarge), token)
 }
 
 export function putValue(key: Uint8Array, call: HttpCall): void {
@@ -224,15 +231,12 @@ interface RangeRequest extends KeyRange {
 function rangeOf(query: string): RangeRequest {
   const fields = fieldsOf(query, ['prefix', 'after', 'limit', 'values', 'consistency'])
   const { prefix, after, limit = String(MAX_PAGE_KEYS), values = 'false', consistency } = fields
-  if (!/^[1-9]\d{0,3}$/.test(limit) || Number(limit) > MAX_PAGE_KEYS) {
-    throw malformed(`invalid limit: must be an integer from 1 to ${MAX_PAGE_KEYS}`)
-  }
   if (values !== 'true' && values !== 'false') throw malformed('invalid values parameter: must be true or false')
   if (consistency === 'log') throw malformed('consistency=log is not supported for listing keys')
   return {
     ...(prefix !== undefined && { prefix: keyPart('prefix', prefix) }),
     ...(after !== undefined && { after: keyPart('after', after) }),
-    limit: Number(limit),
+    limit: limitOf(limit, MAX_PAGE_KEYS),
     values: values === 'true',
     consistency: consistencyOf(consistency === undefined ? '' : `consistency=${consistency}`),
   }

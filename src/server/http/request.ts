@@ -177,9 +177,9 @@ export interface CollectionTarget {
   readonly method: string | null
 }
 
-/** What a path names; `key` holds all bytes that follow `/kv/`, percent-decoded. */
+/** What a path names; `key` holds all bytes that follow `/kv/` or `/browse/`, percent-decoded. */
 export type RouteTarget =
-  | { readonly name: 'value' | 'increment'; readonly key: Uint8Array }
+  | { readonly name: 'value' | 'increment' | 'browse'; readonly key: Uint8Array }
   | CollectionTarget
   | { readonly name: 'user'; readonly user: string }
   /** `command` is the name of a command of a `jsonMachine`. */
@@ -210,6 +210,7 @@ export const RULES: Readonly<Record<RouteTarget['name'], Rules>> = {
   value: { methods: [...READ, 'put', 'delete'], role: null, isOfStore: true },
   increment: { methods: ['post'], role: null, isOfStore: true },
   collection: { methods: [...READ, 'post'], role: null, isOfStore: true },
+  browse: { methods: READ, role: null, isOfStore: true },
   keys: { methods: READ, role: null, isOfStore: true },
   watch: { methods: ['get'], role: null },
   transaction: { methods: ['post'], role: null, isOfStore: true },
@@ -229,6 +230,7 @@ export const RULES: Readonly<Record<RouteTarget['name'], Rules>> = {
 
 const KV = '/kv/'
 const INCREMENT = '/increment'
+const BROWSE = '/browse/'
 const CALL = '/call/'
 const USERS = '/users/'
 const INSTANCES = '/instances/'
@@ -242,6 +244,7 @@ const INSTANCES = '/instances/'
  */
 export function targetOf(method: string, path: string): RouteTarget {
   if (path.startsWith(KV)) return keyTarget(method, path.slice(KV.length))
+  if (path.startsWith(BROWSE)) return { name: 'browse', key: decodeKey(path.slice(BROWSE.length)) }
   if (path === '/') return { name: 'page' }
   if (path === '/instances') return { name: 'instances', instance: '' }
   if (path.startsWith(INSTANCES)) return { name: 'instances', instance: path.slice(INSTANCES.length) }
@@ -379,6 +382,12 @@ export function fieldsOf<Name extends string>(query: string, names: readonly Nam
     fields[name] = part.slice(at + 1)
   }
   return fields
+}
+
+/** Parses the `limit` parameter of a paged request. Throws `malformed`. */
+export function limitOf(text: string, max: number): number {
+  if (/^[1-9]\d*$/.test(text) && Number(text) <= max) return Number(text)
+  throw malformed(`invalid limit: must be an integer from 1 to ${max}`)
 }
 
 /** Decodes a query parameter to bytes. Browsers encode a space as `+`, and a plus as `%2B`. */

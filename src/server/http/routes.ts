@@ -7,6 +7,7 @@ import type { StoreRequests } from '../../store/requests.ts'
 import { Role } from '../../store/roles.ts'
 import { type Accounts, Principal } from '../auth/accounts.ts'
 import { type Access, handleCors } from './access.ts'
+import { browseKey } from './browse-route.ts'
 import { callCollection } from './collection-routes.ts'
 import type { Diagnostics } from './diagnostics.ts'
 import { ContentType, type HttpReply } from './exchange.ts'
@@ -147,6 +148,7 @@ export class Routes {
     const hasCondition = method === 'post' && (head.header('if-match') !== '' || head.header('if-none-match') !== '')
     if (hasCondition) throw malformed('If-Match and If-None-Match are only valid for PUT and DELETE of /kv/KEY')
     if (target.name === 'collection') return callCollection(target, call)
+    if (target.name === 'browse') return browseKey(target.key, call)
     if (target.name === 'keys') return listKeys(call)
     if (target.name === 'watch') return this.#watch(call)
     if (target.name === 'instances')

@@ -53,6 +53,7 @@ test('a user can do exactly what its roles allow, on every replica', async () =>
     ['POST', '/kv/r/1/increment'],
     ['GET', '/list/x/list'],
     ['POST', '/list/r/list/push', '["v"]'],
+    ['GET', '/browse/x/a'],
     ['GET', '/keys'],
     ['GET', '/keys?prefix=r'],
     ['GET', '/keys?prefix=x/&values=true'],

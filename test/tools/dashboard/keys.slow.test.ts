@@ -1,9 +1,12 @@
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { chromium, hasChromium } from '../../support/chromium.ts'
 import { Browser } from '../../support/devtools.ts'
 import { faultsOf } from '../../support/page-faults.ts'
 import { Replicas } from '../../support/replicas.ts'
+import { createSamples, runOnKey } from '../../support/sample-collections.ts'
 import { addUser } from '../../support/users.ts'
 
 const test = suite('the keys on the page of a replica')
@@ -45,6 +48,20 @@ class Reader {
 
   value(id: string): Promise<unknown> {
     return this.browser.value(`document.getElementById('${id}').value`)
+  }
+}
+
+/** Checks the open dialog at phone and desktop width. `SCREENSHOTS=DIR` also saves pictures of it. */
+async function checkDialog(browser: Browser, name: string): Promise<void> {
+  assert.equal(await faultsOf(browser), [], name)
+  for (const width of [390, 1280]) {
+    await browser.show(width, 'light')
+    const overflowing = await browser.value(`[...document.querySelectorAll('#editor, #elements-box, #elements tr > *')]
+      .filter((box) => box.scrollWidth > box.clientWidth + 1).length`)
+    assert.is(overflowing, 0, `${name} overflows at ${width} px`)
+    if (process.env.SCREENSHOTS === undefined) continue
+    const { data } = await browser.ask('Page.captureScreenshot')
+    await writeFile(join(process.env.SCREENSHOTS, `${name}-${width}.png`), String(data), 'base64')
   }
 }
 
@@ -130,6 +147,62 @@ if (!hasChromium) {
       await reader.clicks('#save')
       await reader.sees('Saved.', 'editor')
       assert.is(await replica.get('lines'), 'a\r\nc\r\n')
+    })
+  })
+
+  test('a user pages through each type of collection, on a phone and on a desktop', async () => {
+    const replicas = await Replicas.open({ count: 1 })
+    const items = await createSamples(replicas.replica(0), 70)
+    const summaries = {
+      list: 'list, 70 elements',
+      hash: 'hash, 70 fields',
+      set: 'set, 70 members',
+      zset: 'sorted set, 70 members',
+      stream: 'stream, 70 entries',
+    }
+    await withReader(replicas, async (reader) => {
+      const { browser } = reader
+      const itemsOn = async (page: number) => {
+        await reader.sees(`Page ${page}`, 'editor')
+        return (await browser.value(`document.getElementById('elements').innerText.match(/item-\\d+/g)`)) as string[]
+      }
+      await reader.sees('(sorted set)')
+      for (const [key, summary] of Object.entries(summaries)) {
+        await reader.opens(key)
+        await reader.sees(summary, 'key-summary')
+        const first = await itemsOn(1)
+        await checkDialog(browser, key)
+        await reader.clicks('#next-elements')
+        assert.equal([...first, ...(await itemsOn(2))].sort(), [...items].sort())
+        assert.is(await browser.value(`document.getElementById('next-elements').disabled`), true)
+        await reader.clicks('#previous-elements')
+        assert.equal(await itemsOn(1), first)
+        await reader.clicks('#close')
+      }
+    })
+  })
+
+  test('a collection with markup, long and binary elements is shown as text, reloaded and deleted', async () => {
+    const replicas = await Replicas.open({ count: 1 })
+    const replica = replicas.replica(0)
+    await runOnKey(replica, 'hset', 'odd', HTML, HTML, 'f'.repeat(40), 'x'.repeat(5000), 'raw', Uint8Array.of(0xff, 0))
+    await replica.put('text', 'hello')
+    await withReader(replicas, async (reader) => {
+      await reader.sees('(hash)')
+      await reader.opens('odd')
+      for (const text of [HTML, 'xxx…', '%FF%00', 'no TTL']) await reader.sees(text, 'editor')
+      await runOnKey(replica, 'expire', 'odd', '3600')
+      await reader.clicks('#reload')
+      await reader.sees('TTL 3,', 'key-summary')
+      await checkDialog(reader.browser, 'odd')
+      await reader.clicks('#delete')
+      await reader.clicks('#delete')
+      await reader.sees('No keys with this prefix.')
+      await reader.browser.until(`!document.getElementById('editor').open`)
+      await reader.opens('text')
+      await reader.sees('string, 5 bytes', 'key-summary')
+      await reader.sees('Save', 'editor')
+      await checkDialog(reader.browser, 'string')
     })
   })
 

@@ -44,7 +44,7 @@ if (!hasChromium) {
       const db = await connect(replicas.urls, { secret: SECRET })
       await db.list('jobs').push('mail')
       await db.close()
-      await browser.until(`document.getElementById('keys').innerText.includes('(list: read it with redis-cli)')`)
+      await browser.until(`document.getElementById('keys').innerText.includes('(list)')`)
       assert.is(await browser.value(`document.querySelectorAll('img').length`), 0)
       assert.is(await browser.value(`document.querySelectorAll('#replicas tbody tr').length`), 3)
       assert.equal(await faultsOf(browser), [])

@@ -1,5 +1,7 @@
 import { keyText } from '../../../consensus/trace/key-text.ts'
 import { the } from './elements.ts'
+import { pathOf } from './key-encoding.ts'
+import { KeyPager } from './key-pager.ts'
 import { ask, Refusal } from './stream.ts'
 
 /** Longer values are truncated and read-only. */
@@ -18,6 +20,7 @@ const [DELETE, SURE] = ['Delete', 'Yes, delete it']
 interface Opened {
   /** Null for a new key. */
   readonly key: Uint8Array | null
+  readonly pager: KeyPager | null
   /** The ETag of the displayed value; empty if there is none. */
   etag: string
   /** The content of the value field before the user edited it. */
@@ -47,7 +50,15 @@ export function startEditor(): void {
     else button.textContent = SURE
   })
   the('close').addEventListener('click', () => dialog().close())
-  dialog().addEventListener('close', () => (opened = null))
+  the('previous-elements').addEventListener('click', () => void turnPage(-1))
+  the('reload').addEventListener('click', () => void turnPage(0))
+  the('next-elements').addEventListener('click', () => void turnPage(1))
+  dialog().addEventListener('close', () => {
+    // The event is asynchronous, so another key may be open by now.
+    if (dialog().open) return
+    opened?.pager?.close()
+    opened = null
+  })
 }
 
 export function editNewKey(begin: string): void {
@@ -64,7 +75,8 @@ export async function editKey(key: Uint8Array): Promise<void> {
 }
 
 function open(key: Uint8Array | null): void {
-  opened = { key, etag: '', text: '', ttl: '', lineEnd: '\n' }
+  opened?.pager?.close()
+  opened = { key, pager: key && new KeyPager(key), etag: '', text: '', ttl: '', lineEnd: '\n' }
   const isNew = key === null
   the('key-name').textContent = isNew ? 'New key' : keyText(key, MAX_KEY_CHARACTERS)
   the('name-it').hidden = !isNew
@@ -76,13 +88,26 @@ function open(key: Uint8Array | null): void {
   if (!dialog().open) dialog().showModal()
 }
 
-/** Reloads the value if it has changed. */
+async function turnPage(by: -1 | 0 | 1): Promise<void> {
+  const own = opened
+  try {
+    await own?.pager?.turn(by)
+    if (own === opened) showMessage('')
+  } catch (error) {
+    if (own === opened) showMessage(whyNotRead(error as Error))
+  }
+}
+
+/** Reloads a string if it has changed. A collection is loaded once, so that its rows stay put while they are read. */
 export async function refreshEditor(): Promise<void> {
   const own = opened
-  if (own === null || own.key === null || isChanging) return
+  if (own === null || own.key === null || own.pager?.isCollection || isChanging) return
   try {
+    await own.pager?.turn(0)
+    if (own !== opened) return
+    if (own.pager?.isCollection) return showMessage('')
     const headers: HeadersInit = own.etag === '' ? {} : { 'If-None-Match': own.etag }
-    const response = await ask(`${pathOf(own.key)}?consistency=stale`, { headers })
+    const response = await ask(`${pathOf('kv', own.key)}?consistency=stale`, { headers })
     const bytes = new Uint8Array(await response.arrayBuffer())
     if (own !== opened || isChanging) return
     if (document.activeElement !== ttl()) showTtl(response.headers.get('Epaxos-Ttl'))
@@ -93,9 +118,7 @@ export async function refreshEditor(): Promise<void> {
     own.etag = etag
     showBytes(bytes)
   } catch (error) {
-    if (own !== opened) return
-    showMessage(whyNot(error as Error))
-    save().disabled = error instanceof Refusal && error.code === 'wrong_type'
+    if (own === opened) showMessage(whyNotRead(error as Error))
   }
 }
 
@@ -156,7 +179,7 @@ async function change(method: 'PUT' | 'DELETE'): Promise<void> {
   const seconds = isPut && ttl().value !== '' ? `?ttl=${ttl().value}` : ''
   try {
     const body = isPut ? { body: textToWrite() } : {}
-    await ask(`${pathOf(named)}${seconds}`, { method, headers: condition, ...body })
+    await ask(`${pathOf('kv', named)}${seconds}`, { method, headers: condition, ...body })
     if (method === 'DELETE') return dialog().close()
     open(named)
     isChanging = false
@@ -170,6 +193,10 @@ async function change(method: 'PUT' | 'DELETE'): Promise<void> {
   }
 }
 
+function whyNotRead(error: Error): string {
+  return error instanceof TypeError ? 'The replica is not responding.' : whyNot(error)
+}
+
 function whyNot(error: Error): string {
   if (!(error instanceof Refusal)) {
     return error instanceof TypeError
@@ -178,17 +205,9 @@ function whyNot(error: Error): string {
   }
   if (error.code === 'changed') return CHANGED
   if (error.code === 'not_found') return 'This key no longer exists.'
-  if (error.code === 'wrong_type') return 'This key holds a list, a hash or another collection: open it with redis-cli.'
   if (error.isUnknown) return 'Outcome unknown: the write may have been applied. Check again in a moment.'
   if (error.code === 'forbidden') return `Not allowed: ${error.message}.`
   return `Request refused: ${error.message}.`
-}
-
-/** Throws an `Error` for keys that a browser would normalize as path segments. */
-function pathOf(key: Uint8Array): string {
-  const codes = Array.from(key, (byte) => `%${byte.toString(16).padStart(2, '0')}`).join('')
-  if (/^(%2e){1,2}$/.test(codes)) throw new Error('A browser cannot open the keys “.” and “..”: use epaxos get.')
-  return `/kv/${codes}`
 }
 
 function showMessage(text: string): void {

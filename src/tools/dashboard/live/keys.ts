@@ -1,7 +1,9 @@
 import { keyText } from '../../../consensus/trace/key-text.ts'
+import { KEY_TYPES, type KeyPage } from '../key-page.ts'
 import { editKey, editNewKey, refreshEditor } from './editor.ts'
 import { element, the } from './elements.ts'
 import { isOld } from './headline.ts'
+import { bytesOf } from './key-encoding.ts'
 import { ask, Refusal } from './stream.ts'
 
 /** The page size of the key list. */
@@ -26,10 +28,8 @@ interface Entry {
   readonly value?: string
   readonly value64?: string
   /** Present only for Redis collections. */
-  readonly type?: string
+  readonly type?: KeyPage['type']
 }
-
-const TYPES: Readonly<Record<string, string>> = { zset: 'sorted set' }
 
 interface Row {
   readonly item: HTMLElement
@@ -158,14 +158,9 @@ function newRow(key: Uint8Array, isFirst: boolean): Row {
 }
 
 function previewOf({ value, value64, type }: Entry): string {
-  if (type !== undefined) return `(${TYPES[type] ?? type}: read it with redis-cli)`
+  if (type !== undefined) return `(${KEY_TYPES[type].name})`
   if (value === undefined) return keyText(bytesOf(undefined, value64), MAX_VALUE_CHARACTERS)
   return value.slice(0, MAX_VALUE_CHARACTERS).replaceAll(/\s+/g, ' ')
-}
-
-function bytesOf(text: string | undefined, base64 = ''): Uint8Array {
-  if (text !== undefined) return new TextEncoder().encode(text)
-  return Uint8Array.from(atob(base64), (character) => character.charCodeAt(0))
 }
 
 /** Explains why the keys cannot be listed, and what to do. */

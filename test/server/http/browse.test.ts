@@ -1,0 +1,107 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { TYPES } from '../../../src/store/collections/root.ts'
+import type { Bytes } from '../../../src/store/commands.ts'
+import type { KeyPage } from '../../../src/tools/dashboard/key-page.ts'
+import { Replicas } from '../../support/replicas.ts'
+import { createSamples, runOnKey } from '../../support/sample-collections.ts'
+import { ask, codeOf } from './ask.ts'
+
+const test = suite('GET /browse/KEY')
+let replicas: Replicas
+let items: string[]
+
+test.before(async () => {
+  replicas = await Replicas.open()
+  items = await createSamples(replicas.replica(0), 12)
+})
+test.after(() => replicas.close())
+
+const run = (name: string, key: string, ...args: Bytes[]) => runOnKey(replicas.replica(0), name, key, ...args)
+
+async function browse(path: string, url = replicas.url(0)): Promise<KeyPage> {
+  const { status, text } = await ask(url, 'GET', `/browse/${path}`)
+  assert.is(status, 200, text)
+  return JSON.parse(text)
+}
+
+/** Reads all pages, each from another replica. */
+async function pagesOf(key: string, limit: number): Promise<KeyPage[]> {
+  const pages = [await browse(`${key}?limit=${limit}`)]
+  for (const { next } of pages) {
+    if (next !== null) pages.push(await browse(`${key}?limit=${limit}&cursor=${next}`, replicas.url(pages.length % 3)))
+  }
+  return pages
+}
+
+test('the pages of each type contain every element once, and no page is empty', async () => {
+  for (const type of TYPES) {
+    for (const limit of [4, 5, 12]) {
+      const pages = await pagesOf(type, limit)
+      assert.is(pages.length, Math.ceil(12 / limit), type)
+      for (const page of pages) assert.equal([page.type, page.length, page.ttlMs], [type, 12, null])
+      const found = [...JSON.stringify(pages).match(/item-\d+/g)!]
+      if (type === 'hash' || type === 'set') assert.equal(found.sort(), [...items].sort())
+      else assert.equal(found, items)
+    }
+  }
+})
+
+test('binary data, infinite scores and repeated stream fields are preserved', async () => {
+  const binary = Uint8Array.of(0xff)
+  const repeated = [
+    { field: 'a', value: '1' },
+    { field: 'a', value64: '/w==' },
+  ]
+  for (const [name, args, element] of [
+    ['rpush', [binary], { index: 0, value64: '/w==' }],
+    ['hset', [binary, ''], { field64: '/w==', value: '' }],
+    ['sadd', [binary], { member64: '/w==' }],
+    ['zadd', ['-inf', 'é'], { score: '-inf', member: 'é' }],
+    ['xadd', ['1-1', 'a', '1', 'a', binary], { id: '1-1', fields: repeated }],
+  ] as const) {
+    await run(name, `odd/${name}`, ...args)
+    assert.equal((await browse(`odd/${name}`)).elements, [element])
+  }
+  await run('xdel', 'odd/xadd', '1-1')
+  assert.equal((await browse('odd/xadd')).elements, [])
+})
+
+test('a string has a length and a TTL, at every consistency', async () => {
+  // A single replica always knows the agreed time, however busy the machine is.
+  const single = await Replicas.open({ count: 1 })
+  try {
+    await single.replica(0).put('text', 'héllo', { ttlMs: 3_600_000 })
+    for (const consistency of ['linearizable', 'log', 'stale']) {
+      const { ttlMs, memoryBytes, ...rest } = await browse(`text?consistency=${consistency}`, single.url(0))
+      assert.equal(rest, { type: 'string', length: 6, elements: [], next: null })
+      assert.is(Math.round(Number(ttlMs) / 3_600_000), 1)
+      assert.ok(memoryBytes > 6)
+    }
+  } finally {
+    await single.close()
+  }
+})
+
+test('pages of large elements are shorter, even if the average element is small', async () => {
+  for (let i = 0; i < 9; i++) await run('rpush', 'large', 'x'.repeat(1 << 20))
+  assert.is((await browse('large')).next, '1')
+  await run('rpush', 'large', ...Array.from({ length: 200 }, () => 'y'))
+  const indexes = (await pagesOf('large', 100)).flatMap(({ elements }) => elements.map(({ index }) => index))
+  assert.equal(indexes, [...Array(209).keys()])
+})
+
+test('a missing key and an invalid query are refused', async () => {
+  const refusal = async (path: string) => codeOf(await ask(replicas.url(0), 'GET', `/browse/${path}`))
+  assert.is(await refusal('missing'), 'not_found')
+  for (const query of ['limit=0', 'limit=1001', 'cursor=-1', 'cursor=1-1', 'cursor=', 'consistency=min', 'x=1']) {
+    assert.is(await refusal(`list?${query}`), 'malformed', query)
+  }
+})
+
+test('stale pages are served without a quorum', async () => {
+  await Promise.all([replicas.stop(1), replicas.stop(2)])
+  for (const type of TYPES) assert.is((await browse(`${type}?consistency=stale`)).elements.length, 12)
+})
+
+test.run()
