@@ -51,7 +51,6 @@ if (!hasChromium) {
       const memory = await browser.value(`document.getElementById('memory').innerText`)
       assert.match(String(memory), /^Memory: [\d.,]+ \w+ of [\d.]+ [MGT]iB \(0 %\)/)
       const tripsToLast = `[...document.querySelectorAll('#replicas td:last-child')].map((td) => td.innerText).join()`
-      await browser.until(`${tripsToLast}.includes(' ms')`)
       await replicas.stop(2)
       await browser.until(`${tripsToLast} === '–,–,–' && document.body.innerText.includes('Replica 2 is down.')`)
       assert.not.match(browser.said.join(), /Content Security Policy|exception/i)

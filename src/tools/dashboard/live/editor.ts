@@ -118,7 +118,8 @@ export async function refreshEditor(): Promise<void> {
     own.etag = etag
     showBytes(bytes)
   } catch (error) {
-    if (own === opened) showMessage(whyNotRead(error as Error))
+    // A concurrent refresh may have found a collection, which cannot be read as a string.
+    if (own === opened && !own.pager?.isCollection) showMessage(whyNotRead(error as Error))
   }
 }
 
