@@ -21,6 +21,7 @@ export const HYPERLOGLOGS: Rows = {
   pfmerge: {
     spec: [-2, { ...stores(1, -1), min: 1 }, 'write denyoom'],
     help: ['key [key …]', 'Merges HyperLogLogs into the first one.'],
+    countsHitsIf: () => true,
     run: (context) => {
       context.putString(context.keys[0] as Uint8Array, unionOf(context).encode())
       context.out.ok()

@@ -20,6 +20,7 @@ const WORKLOAD = `
   hset hash f v; hget hash f; hget hash other; hgetall none; expire hash 20000
   sadd set m; sismember set m; sunionstore union set none; zadd zset 1 m; zscore zset m; zrange none 0 -1
   xadd stream 1 f v; xgroup create stream g 0; xrange stream - +; xack stream g 1
+  pfadd visitors ada; pfcount visitors; pfmerge all visitors none
   watch a; multi; get a; get none; incr list; set c 1; exec; multi; get a; discard; multi; get a; exec
   eval "redis.call('get', KEYS[1]) return redis.call('hget', 'undeclared:key', 'f')" 1 a
   get; get list; incrby a x; nonsense; evalsha ${'0'.repeat(40)} 0; publish channel message; module list
