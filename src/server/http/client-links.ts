@@ -136,7 +136,7 @@ export class ClientLinks {
 
   /** Sends the responses of this turn, and the members' URLs if they have changed. */
   flush(): void {
-    if (this.#links.size > 0 && this.#sentUrls !== this.#replica.clientUrls) this.#sendWelcomes()
+    if (this.#sentUrls !== this.#replica.clientUrls) this.#sendWelcomes()
     const linksToFlush = this.#linksToFlush
     if (linksToFlush.length === 0) return
     this.#linksToFlush = []
@@ -165,8 +165,6 @@ export class ClientLinks {
 
   opened(socket: LinkSocket): LinkEvents {
     const link = new ClientLink(socket, this.#accounts.anonymous)
-    // Without connections, `flush` does not follow the URLs.
-    if (this.#links.size === 0) this.#sentUrls = this.#replica.clientUrls
     this.#links.add(link)
     this.#waitFor(link, 'timed out waiting for the client hello', HANDSHAKE_TIMEOUT_MS)
     socket.send(encodeChallenge({ nonce: link.nonce, needsSecret: !this.#accounts.isOpen }))
