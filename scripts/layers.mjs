@@ -88,7 +88,7 @@ const LAYERS = {
 
   server: [[]],
   'server/auth': [SERVER, NODE],
-  'server/redis': [[...SERVER, 'store/lua'], NODE],
+  'server/redis': [[...SERVER, 'consensus/system', 'store/lua'], NODE],
   'server/redis/commands': [[...SERVER, 'store/lua', 'server/redis']],
   'server/http': [[...HTTP, 'server/json.ts', 'server/outcomes.ts'], NODE],
 }

@@ -1,4 +1,4 @@
-import type { FootprintBuilder } from '../consensus/engine/footprint.ts'
+import { type FootprintBuilder, hashed, hashKey } from '../consensus/engine/footprint.ts'
 import { type Allowance, NO_LIMITS } from '../consensus/execution/allowance.ts'
 import { readU16 } from '../consensus/execution/bytes.ts'
 import { ChunkReader, hex } from '../consensus/execution/chunks.ts'
@@ -13,23 +13,35 @@ import type {
 } from '../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
 import { COMMAND_KEYS, COMMAND_NAME, IS_KEY_VALUE_STORE } from '../consensus/execution/traits.ts'
-import { progressOf, sizeOf, type TypeName, typeAt } from './collections/collection.ts'
+import { fieldsDue, progressOf, sizeOf, type TypeName, typeAt } from './collections/collection.ts'
 import { undeliveredOf } from './collections/consumer-group.ts'
+import { MAX_REMOVED } from './collections/field-ttls.ts'
 import { useHashKey } from './collections/members.ts'
+import { nextFieldExpiry } from './collections/storage.ts'
 import { Code, ITEM_HEADER_BYTES, isList, isUserCommand } from './commands.ts'
+import { dataCommand } from './data-command.ts'
 import { databaseSizes } from './databases.ts'
-import { KeyExpiries } from './key-expiries.ts'
 import { KeyQueries } from './key-queries.ts'
 import { KeyWatch, type WatchedKey } from './key-watches.ts'
 import { AllowanceExceeded, meter } from './meter.ts'
-import { applyOperation, checkCommand, Seeds, stampCommand } from './operations.ts'
+import {
+  applyOperation,
+  type CheckedItem,
+  checkCommand,
+  isCommand,
+  itemsOf,
+  keysOf,
+  Seeds,
+  stampCommand,
+} from './operations.ts'
 import { Profiler } from './profiler.ts'
 import { ENTRY_BYTES } from './records.ts'
 import { Arguments } from './redis/arguments.ts'
 import { readDataCommand, rowAt } from './redis/decoding.ts'
 import { applyScript, type ScriptRunner } from './script.ts'
-import { readScript } from './script-command.ts'
+import { declaredKeys, readScript, type SentScript } from './script-command.ts'
 import { ScriptTexts } from './script-texts.ts'
+import { deleteExpiredCommand } from './string-commands.ts'
 import { Table } from './table.ts'
 import { TableMaintenance } from './table-maintenance.ts'
 import { readTable, writeTable } from './table-snapshot.ts'
@@ -384,3 +396,90 @@ const MORE = new Uint8Array(4).fill(0xff)
 /** This marker precedes the reserved keys in a snapshot. That section is optional, and follows the other keys. */
 const HAS_RESERVED = 0xffff_fffe
 const RESERVED = Uint8Array.of(0xfe, 0xff, 0xff, 0xff)
+
+/** The command that deletes the expired fields of a hash. Its name is part of the journal format. */
+const EXPIRE_FIELDS = 'hlapse'
+
+function expireFieldsCommand(key: Uint8Array, timeMs: number, ...options: readonly string[]): Uint8Array {
+  return dataCommand(EXPIRE_FIELDS, [key], [String(Math.floor(timeMs)), ...options])
+}
+
+/** Builds the commands that delete expired keys and hash fields. */
+class KeyExpiries implements MachineExpiries {
+  readonly #table: Table
+  readonly #reserved: Table
+
+  constructor(table: Table, reserved: Table) {
+    this.#table = table
+    this.#reserved = reserved
+  }
+
+  get nextMs(): number {
+    const keysMs = Math.min(this.#table.records.expiries.nextMs, this.#reserved.records.expiries.nextMs)
+    return Math.min(keysMs, this.#table.collections.nextExpiryMs)
+  }
+
+  *due(timeMs: number, isWanted: (hash: number, expiresAt: number) => boolean): Iterable<Uint8Array | null> {
+    yield* this.#dueIn(this.#reserved, timeMs, isWanted)
+    yield* this.#dueIn(this.#table, timeMs, isWanted)
+    for (const { key, expiresAt } of this.#table.collections.due(timeMs)) {
+      hashKey(key)
+      if (isWanted(hashed.lo, expiresAt)) yield* this.#purge(key, timeMs)
+      else yield null
+    }
+  }
+
+  /** Each field takes a step, as each key does: so a round of expiries stays short, however many fields are due. */
+  *#purge(key: Uint8Array, timeMs: number): Iterable<Uint8Array | null> {
+    const count = Math.min(fieldsDue(this.#table, key, Math.floor(timeMs)), MAX_REMOVED)
+    yield expireFieldsCommand(key, timeMs, 'PURGE')
+    for (let step = 1; step < count; step++) yield null
+  }
+
+  *#dueIn(
+    table: Table,
+    timeMs: number,
+    isWanted: (hash: number, expiresAt: number) => boolean,
+  ): Iterable<Uint8Array | null> {
+    const open = [0]
+    for (;;) {
+      // `table.records` may be replaced between two steps.
+      const { records } = table
+      const position = records.expiries.next(open, timeMs)
+      if (position < 0) return
+      const [record, expiresAt] = [records.expiries.recordAt(position), records.expiries.at(position)]
+      if (isWanted(records.shareLo(record) >>> 0, expiresAt)) {
+        const key = records.bytes(record).subarray(records.keyStart(record), records.valueStart(record))
+        yield deleteExpiredCommand(key, expiresAt)
+      } else yield null
+    }
+  }
+
+  isExpireCommand(bytes: Uint8Array, start: number): boolean {
+    if (bytes[start] !== Code.data) return bytes[start] === Code.deleteExpired
+    return rowAt(bytes, start)?.name === EXPIRE_FIELDS
+  }
+
+  before(bytes: Uint8Array, start: number, end: number, timeMs: number): Uint8Array[] {
+    const commands: Uint8Array[] = []
+    for (const item of isCommand(bytes, start, end) ? itemsOf(bytes, start, end) : []) {
+      for (const key of touchedKeys(item)) {
+        const table = this.#table.tableFor(key)
+        const record = table.find(key, 0, key.length)
+        const expiresAt = table.records.expiresAt(record)
+        if (expiresAt > 0 && expiresAt <= timeMs) commands.push(deleteExpiredCommand(key, expiresAt))
+        const fieldsMs = nextFieldExpiry(table.records, record)
+        if (fieldsMs > 0 && fieldsMs <= timeMs) commands.push(expireFieldsCommand(key, timeMs))
+      }
+    }
+    return commands
+  }
+}
+
+/** The keys that an item accesses; none for deleteExpired, which only deletes. */
+function touchedKeys(item: CheckedItem): readonly Uint8Array[] {
+  const { code, bytes, keyEnd, end } = item
+  if (code === Code.deleteExpired) return []
+  if (code === Code.script) return declaredKeys(readScript(bytes, keyEnd, end) as SentScript)
+  return keysOf(item).map(({ key }) => key)
+}
