@@ -31,8 +31,8 @@ export const get = command(
       'A string is printed as it is stored. A collection is printed as lines of tab-separated columns: text with',
       'control characters as a JSON string, and data that is not UTF-8 as its length; --json prints everything.',
       'On a terminal, the type, size and TTL follow on standard error.',
-      'Exit codes: 0 success, 1 not found, or the type changed during the read, 2 usage error, 3 output not writable,',
-      '4 no replica reachable, or request refused.',
+      'Exit codes: 0 success, 1 not found, or the type changed during the read, 2 usage error, 3 no response, or',
+      'output not writable, 4 no replica reachable, or request refused.',
     ].join('\n'),
     examples: [
       ['epaxos get greeting --url http://127.0.0.1:7002', 'the latest value, from another replica'],
@@ -45,7 +45,8 @@ export const get = command(
   async (given) => {
     const { settings, positionals } = given
     const [target, key] = [targetOf(given), positionals[0] as string]
-    return await reported(false, () => (settings.info ? printInfo : printValue)(target, key, settings))
+    // A lost response has the same exit code as for the commands that write a key.
+    return await reported(true, () => (settings.info ? printInfo : printValue)(target, key, settings))
   },
 )
 
