@@ -23,6 +23,7 @@ import { REPLICA } from './replica.ts'
 import { SCRIPTS } from './scripts.ts'
 import { SIMULATED_LIMITS } from './simulated-limits.ts'
 import { STATE_TRANSFER } from './state-transfer.ts'
+import { STATISTICS } from './statistics.ts'
 import { THRIFTY } from './thrifty.ts'
 import { TIME } from './time.ts'
 import { TRUNCATION } from './truncation.ts'
@@ -59,4 +60,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...TTLS,
   ...APPLICATIONS,
   ...REGIONS,
+  ...STATISTICS,
 ]

@@ -1,9 +1,13 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import type { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
+import { meter } from '../../../src/store/meter.ts'
+import { Random } from '../../support/random.ts'
 import { Alone } from './alone.ts'
 import type { Client } from './conversation.ts'
 import { RedisPorts } from './ports.ts'
+import { randomCommand } from './random-commands.ts'
 
 const test = suite('INFO and SLOWLOG')
 
@@ -105,6 +109,23 @@ test('the totals of TTLs follow renewals, moves, rollbacks and a restore', () =>
   for (const { databases } of [alone.store, restored]) {
     assert.equal(databases[0], { keys: 3, expiring: 2, meanExpiryMs: alone.nowMs + 2000 })
     assert.equal(databases[3], { keys: 1, expiring: 1, meanExpiryMs: alone.nowMs + 500 })
+  }
+})
+
+test('profiling changes neither the reply of a command nor its metered work', () => {
+  class ProfiledStore extends KeyValueStore {
+    override apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
+      result.acceptsProfile = true
+      super.apply(bytes, start, end, result)
+    }
+  }
+  const [plain, profiled] = [new Alone(new KeyValueStore(() => 0.5)), new Alone(new ProfiledStore(() => 0.5))]
+  profiled.store.profiler.now = () => 0
+  const random = new Random(1)
+  for (let count = 0; count < 5000; count++) {
+    const command = randomCommand(random)
+    const [one, other] = [plain, profiled].map((alone) => `${alone.ask(command)} ${meter.work}`)
+    assert.is(other, one, command.join(' '))
   }
 })
 
