@@ -65,12 +65,11 @@ async function printValue(target: Target, key: string, settings: GetSettings): P
   const response = await ask(target, 'GET', keyPath('kv', key))
   if (response.code === ErrorCode.wrongType) return await printElements(target, key, settings)
   if (response.status !== 200) return refused('get', response, false)
+  const hasSummary = process.stdout.isTTY && settings.newline
+  // The value has been read, so the command succeeds even if the key or the replica is gone by now.
+  const described = hasSummary ? await askForPage(target, key, 1).catch(() => null) : null
   await write(Buffer.concat([response.body, Buffer.from(settings.newline ? '\n' : '')]))
-  if (process.stdout.isTTY && settings.newline) {
-    // The value has been printed, so the command succeeds even if the key or the replica is gone by now.
-    const described = await askForPage(target, key, 1).catch(() => null)
-    if (described?.status === 200) printSummary(jsonOf(target, described) as KeyPage)
-  }
+  if (described?.status === 200) printSummary(jsonOf(target, described) as KeyPage)
   return CommandExit.done
 }
 
