@@ -49,6 +49,10 @@ export async function runPrompt(given: ParsedInput<typeof prompt.flags>, command
     },
   })
   lines.on('history', keep)
+  let isClosed = false
+  lines.once('close', () => {
+    isClosed = true
+  })
   let isBusy = false
   lines.on('SIGINT', () => {
     if (isBusy || lines.line === '') process.exit(isBusy ? 130 : 0)
@@ -66,9 +70,10 @@ export async function runPrompt(given: ParsedInput<typeof prompt.flags>, command
     if (words[0] === 'epaxos') words.shift()
     if (ENDS.includes(words[0] ?? '')) break
     isBusy = true
-    if (words.length > 0) await run(words, lines, commands)
+    if (words.length > 0) await run(words, lines, commands, () => isClosed)
     isBusy = false
-    lines.prompt()
+    // After Ctrl-D, a prompt would resume the input, and the process would never exit.
+    if (!isClosed) lines.prompt()
   }
   lines.close()
   return 0
@@ -84,12 +89,18 @@ function exportSettings(given: ParsedInput<typeof prompt.flags>): void {
   }
 }
 
-async function run(words: readonly string[], lines: Interface, { all, quick, run }: Commands): Promise<void> {
+async function run(
+  words: readonly string[],
+  lines: Interface,
+  { all, quick, run }: Commands,
+  isClosed: () => boolean,
+): Promise<void> {
   const command = commandOf(words[0], all)
   if (command === undefined || quick.includes(command)) return void (await run(words))
-  lines.pause()
+  if (!isClosed()) lines.pause()
   process.stdin.setRawMode(false)
   await once(spawn(process.execPath, [PROGRAM, ...words], { stdio: 'inherit' }), 'exit')
+  if (isClosed()) return
   process.stdin.setRawMode(true)
   lines.resume()
 }

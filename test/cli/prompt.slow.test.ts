@@ -70,6 +70,10 @@ inTerminal('opens a prompt, which completes commands and keys, and remembers its
   }),
 )
 
+inTerminal('Ctrl-D during a command ends the prompt after that command', () =>
+  withFolder(async (home) => assert.match(await type(home, [['> ', 'get nothing\r\x04']]), '(not_found)')),
+)
+
 inTerminal('the log of a replica is text in a terminal, with control characters escaped', async () => {
   const line = `'${process.execPath}' '${PROGRAM}' replica --id 0 --client 127.0.0.1:1`
   const terminal = spawnSync('script', ['-qec', line, '/dev/null'], { env: plainEnvironment(), encoding: 'utf8' })
