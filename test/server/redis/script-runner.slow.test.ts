@@ -152,6 +152,8 @@ test('whatever the commands of a script cost, it takes at most ten times its all
   for (const key of ['a', 'b']) apply(store, putCommand(key, LARGE))
   for (let i = 0; i < 100_000; i++) apply(store, putCommand(`key${i}`.repeat(20), LARGE.subarray(0, 1)))
   const before = store.stateHash()
+  // The first tight loop makes V8 compile the path of a call. That costs up to 0.5 s, but only once per process.
+  run(store, "while true do redis.pcall('expire', 'b', 9) end", { isWide: true })
   for (const worst of WORST) {
     const text = `local keys = {} for i = 1, 1000 do keys[i] = 'k' .. i end while true do redis.pcall(${worst}) end`
     const start = process.cpuUsage()
