@@ -118,13 +118,14 @@ async function pageOf(request: BrowseRequest, call: HttpCall): Promise<object> {
   if (type === 'string') return { ...first.metadata, elements: [], next: null }
   const pager = PAGERS[type]
   const fitting = Math.max(1, Math.floor((PAGE_BYTES * length) / memoryBytes))
-  // Elements that are much larger than the average can still exceed the limit on a reply.
+  // Elements that are much larger than the average can still make the page too large.
   for (let limit = Math.min(request.limit, fitting); limit > 0; limit >>= 1) {
     const sized = { ...request, limit }
     const found = await readKey(request, call, pager.command(sized))
     if (found === null) continue
     const { metadata, last } = found
     if (metadata.type !== type) throw TYPE_CHANGED
+    if (limit > 1 && (last as CommandResult).value.length > 2 * PAGE_BYTES) continue
     return { ...metadata, ...pager.page(replyOf(last), sized, metadata.length) }
   }
   throw TOO_LARGE

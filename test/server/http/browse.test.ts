@@ -87,6 +87,7 @@ test('pages of large elements are shorter, even if the average element is small'
   for (let i = 0; i < 9; i++) await run('rpush', 'large', 'x'.repeat(1 << 20))
   assert.is((await browse('large')).next, '1')
   await run('rpush', 'large', ...Array.from({ length: 200 }, () => 'y'))
+  assert.is((await browse('large')).next, '1')
   const indexes = (await pagesOf('large', 100)).flatMap(({ elements }) => elements.map(({ index }) => index))
   assert.equal(indexes, [...Array(209).keys()])
 })
