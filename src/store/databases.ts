@@ -25,6 +25,14 @@ export function nameStart(bytes: Uint8Array, start: number, end: number): number
   return bytes[start] === MARK && bytes[start + 1] === 0 && isReserved(bytes, start + 2, end) ? start + 2 : start
 }
 
+/** Whether {@link storedKey} maps some Redis key to `bytes[start, end)`. HTTP and the library can write any key. */
+export function hasRedisName(bytes: Uint8Array, start: number, end: number): boolean {
+  if (bytes[start] !== MARK) return true
+  const [database, name] = [bytes[start + 1] as number, start + 2]
+  if (name > end || database >= DATABASES) return false
+  return database > 0 || name === end || bytes[name] === MARK || isReserved(bytes, name, end)
+}
+
 /** The prefix of the marked keys of a database, or of all marked keys if `database` is null. */
 export function databasePrefix(database: number | null): Uint8Array {
   return database === null ? Uint8Array.of(MARK) : Uint8Array.of(MARK, database)

@@ -131,6 +131,11 @@ export class KeyValueMachine implements StateMachine {
     }))
   }
 
+  /** The number of keys that no Redis client can name, other than reserved ones. */
+  get unnamedKeys(): number {
+    return this.#table.unnamed
+  }
+
   /** The number of keys, other than reserved ones, whose expiry this process has executed. */
   get expiredKeys(): number {
     return this.#table.expiredKeys

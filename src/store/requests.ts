@@ -22,6 +22,7 @@ export interface StoreRequests extends Requests {
     | 'texts'
     | 'typeOf'
     | 'undeliveredOf'
+    | 'unnamedKeys'
     | 'watch'
     | 'unwatch'
   > | null

@@ -15,6 +15,7 @@ export interface Contents {
   readonly collections: CollectionStorage
   readonly index: GrowingHashIndex
   readonly marked: Uint32Array
+  readonly unnamed: number
   readonly order: KeyOrder | null
   readonly totals: TableTotals
   readonly liveBytes: number
@@ -32,6 +33,7 @@ export function emptied({ hashKey, order: previousOrder }: Contents): Contents {
     collections: new CollectionStorage(),
     index: new GrowingHashIndex(FIRST_HOMES),
     marked: new Uint32Array(256),
+    unnamed: 0,
     order,
     totals: { count: 0, lo: 0, hi: 0 },
     liveBytes: 0,

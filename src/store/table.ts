@@ -5,6 +5,7 @@ import { assert } from '../consensus/protocol/assert.ts'
 import { logicalSize } from './collections/root.ts'
 import type { Span } from './collections/spans.ts'
 import { CollectionStorage } from './collections/storage.ts'
+import { hasRedisName } from './databases.ts'
 import { GrowingHashIndex, type HashKey, keyedHash, NO_HASH_KEY, PrefetchedKeys } from './hash-index.ts'
 import { IncrementalTableSnapshot, type TableTotals } from './incremental-snapshot.ts'
 import type { KeyOrder } from './key-order.ts'
@@ -48,6 +49,8 @@ export class Table implements KeyedHashing {
    * The number of keys that start with the bytes FF n, for each n. The Redis server uses these prefixes for databases.
    */
   marked: Uint32Array = new Uint32Array(256)
+  /** The number of keys that no Redis client can name. */
+  unnamed = 0
   /** The keys that are likely to be used next; see {@link prefetch}. */
   readonly prefetched = new PrefetchedKeys()
   index = new GrowingHashIndex(FIRST_HOMES)
@@ -239,9 +242,10 @@ export class Table implements KeyedHashing {
   #retime(record: number, expiresAt: number, stampMs: number): void {
     const { records } = this
     hashKey(records.bytes(record), records.keyStart(record), records.valueStart(record))
-    const change = (key: number) =>
-      (ttlShare(key, expiresAt, stampMs) - ttlShare(key, records.expiresAt(record), records.stamp(record))) | 0
-    const [lo, hi] = [change(hashed.lo), change(hashed.hi)]
+    const beforeMs = records.expiresAt(record)
+    const beforeStampMs = records.stamp(record)
+    const lo = (ttlShare(hashed.lo, expiresAt, stampMs) - ttlShare(hashed.lo, beforeMs, beforeStampMs)) | 0
+    const hi = (ttlShare(hashed.hi, expiresAt, stampMs) - ttlShare(hashed.hi, beforeMs, beforeStampMs)) | 0
     records.setShare(record, records.shareLo(record) + lo, records.shareHi(record) + hi)
     records.clearExpiry(record)
     records.setExpiry(record, expiresAt)
@@ -411,7 +415,9 @@ export class Table implements KeyedHashing {
     const { records } = this
     const start = records.keyStart(record)
     const bytes = records.bytes(record)
-    if (bytes[start] !== MARK || records.keyLength(record) === 1) return
+    if (bytes[start] !== MARK) return
+    if (!hasRedisName(bytes, start, records.valueStart(record))) this.unnamed += change
+    if (records.keyLength(record) === 1) return
     const second = bytes[start + 1] as number
     this.marked[second] = (this.marked[second] as number) + change
   }
@@ -452,17 +458,29 @@ export class Table implements KeyedHashing {
   }
 
   get #contents(): Contents {
-    const { hashKey, records, collections, index, marked, order, totals, liveBytes } = this
-    return { hashKey, records, collections, index, marked, order, totals, liveBytes, snapshot: this.#snapshot }
+    const { hashKey, records, collections, index, marked, unnamed, order, totals, liveBytes } = this
+    return { hashKey, records, collections, index, marked, unnamed, order, totals, liveBytes, snapshot: this.#snapshot }
   }
 
-  set #contents({ hashKey, records, collections, index, marked, order, totals, liveBytes, snapshot }: Contents) {
+  set #contents({
+    hashKey,
+    records,
+    collections,
+    index,
+    marked,
+    unnamed,
+    order,
+    totals,
+    liveBytes,
+    snapshot,
+  }: Contents) {
     this.hashKey = hashKey
     this.liveBytes = liveBytes
     this.records = records
     this.collections = collections
     this.index = index
     this.marked = marked
+    this.unnamed = unnamed
     this.order = order
     this.sumLo = totals.lo
     this.#sumHi = totals.hi

@@ -202,6 +202,18 @@ withRedis('a list that changes between two pieces is reported, and one that is d
   assert.is(await ask(copy, 'dbsize'), ':0\r\n')
 })
 
+withRedis('keys without a Redis name, and pending entries beyond the last ID, are not dropped silently', async () => {
+  const copy = await startRedis()
+  await converse(server.port, ['set "" 1', 'set "\\xffa" 1', 'set locks/a 1'])
+  await assertRun(exporting(copy.port), 0, /^3 keys +copied/)
+  for (const key of [[0xff], [0xff, 0, 1], [0xff, 16, 1]]) await replicas.replica(0).put(Uint8Array.from(key), '1')
+  await assertRun(exporting(copy.port), 1, /3 keys +not copied/)
+
+  const delivered = ['xadd s 1 f v', 'xadd s 2 f v', 'xgroup create s g 0', 'xreadgroup group g c streams s >']
+  await converse(server.port, ['flushall', ...delivered, 'xtrim s maxlen 0', 'xsetid s 1'])
+  await assertRun(exporting(copy.port), 1, /1 keys +refused/)
+})
+
 withRedis('fails if the target lacks a database, evicts keys, or is a replica', async () => {
   const copy = await startRedis('--databases', '2', '--maxmemory-policy', 'allkeys-random')
   await converse(server.port, ['set a 1', 'select 2', 'set b 1'])

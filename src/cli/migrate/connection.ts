@@ -5,6 +5,9 @@ import { RespWriter as Writer } from '../../server/redis/reply.ts'
 
 const CONNECT_MS = 5000
 
+/** A server that owes a reply and is silent for this long counts as failed. */
+const SILENCE_MS = 60_000
+
 const NEWLINE = Buffer.from('\r\n')
 
 /** A Redis command with its arguments. */
@@ -69,8 +72,11 @@ export class RespConnection {
     const socket = isSecure ? connectTls(tls) : connect(where)
     socket.setTimeout(CONNECT_MS, () => socket.destroy(new Error(`no response within ${CONNECT_MS / 1000} s`)))
     await once(socket, isSecure ? 'secureConnect' : 'connect')
-    socket.setTimeout(0).setNoDelay(true)
+    socket.removeAllListeners('timeout').setTimeout(SILENCE_MS).setNoDelay(true)
     const connection = new RespConnection(socket)
+    socket.on('timeout', () => {
+      if (connection.#pending.length > 0) socket.destroy(new Error(`no response within ${SILENCE_MS / 1000} s`))
+    })
     socket.on('error', (error) => connection.#end(error))
     try {
       const name = decodeURIComponent(url.username) || (url.password === '' ? username : undefined)

@@ -111,7 +111,9 @@ async function migrate(job: Job, source: Source, signal: AbortSignal): Promise<b
     for (const database of only === null ? used : [only]) await migration.database(database)
     await Promise.all([source.verify(), target.verify()])
     process.stdout.write(migration.report())
-    return !migration.isIncomplete
+    const unnamed = only === null ? Number(source.shards[0]?.info.fields.keys_without_redis_name ?? 0) : 0
+    if (unnamed > 0) process.stdout.write(listed([[`${unnamed} keys`, 'not copied: they have no Redis name']]))
+    return !migration.isIncomplete && unnamed === 0
   } finally {
     clearInterval(timer)
     target.close()

@@ -101,9 +101,11 @@ async function readPending(ask: Ask, key: Buffer, group: Fields, lastId: string)
   const pager = new Pager(ask)
   // The local clock is used only if the first entry is acknowledged meanwhile.
   let nowMs = Date.now()
+  // After XSETID, entries beyond the last ID may be pending. The target then refuses the stream, which is reported.
+  const endId = compareIds(String(group['last-delivered-id']), lastId) > 0 ? '+' : lastId
   while (true) {
     const known = all.at(-1) as Pending
-    const lineOf = (count: number) => ['XPENDING', key, group.name as Buffer, known.id, lastId, String(count + 1)]
+    const lineOf = (count: number) => ['XPENDING', key, group.name as Buffer, known.id, endId, String(count + 1)]
     const { reply, count } = await pager.next<PendingReply[]>(lineOf)
     for (const entry of reply) {
       const [id, , idleMs] = entry

@@ -34,6 +34,8 @@ export class CallRecorder implements TransactionObserver {
   #ms = 0
   /** The profile of the latest step of the first call. Earlier attempts add only their time. */
   #profile: CommandProfile | null = null
+  /** Whether that step was applied. Its error is then no refusal, whatever prefix a script has chosen. */
+  #isApplied = false
   /** When the clock was last read, in ms. */
   #lapMs = 0
 
@@ -63,8 +65,9 @@ export class CallRecorder implements TransactionObserver {
     return this.#lapMs - startMs
   }
 
-  /** Records that the store has executed a step of the first call. */
-  executed(profile: CommandProfile | null): void {
+  /** Records the response to a step of the first call. */
+  executed(profile: CommandProfile | null, isApplied: boolean): void {
+    this.#isApplied = isApplied
     this.#profile = profile
     this.#ms += profile?.ms ?? 0
   }
@@ -89,6 +92,7 @@ export class CallRecorder implements TransactionObserver {
     this.#record(command, args, error, this.#ms, this.#profile)
     this.#ms = 0
     this.#profile = null
+    this.#isApplied = false
   }
 
   #record(
@@ -102,7 +106,7 @@ export class CallRecorder implements TransactionObserver {
     if (error !== null) statistics.addError(error)
     if (command === null) return
     const totals = statistics.totalsOf(command.name)
-    if (args === null || (error !== null && REFUSALS.includes(error))) totals.rejected++
+    if (args === null || (error !== null && !this.#isApplied && REFUSALS.includes(error))) totals.rejected++
     else {
       totals.add(1, error === null ? 0 : 1, durationMs)
       if (profile !== null) statistics.addProfile(profile)

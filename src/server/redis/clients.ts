@@ -17,6 +17,7 @@ export interface ClientRequest {
   address?: string
   /** The lower-case argument of `TYPE`. */
   type?: string
+  user?: string
   /** The ID of a client that never matches. */
   except?: number
 }
@@ -50,11 +51,16 @@ export function applyToClients(port: Port, request: ClientRequest, caller: Redis
   return lines
 }
 
-function matches({ id, address, type, except }: ClientRequest, sessionId: number, session: RedisSession): boolean {
+function matches(
+  { id, address, type, user, except }: ClientRequest,
+  sessionId: number,
+  session: RedisSession,
+): boolean {
   return (
     sessionId !== except &&
     (id === undefined || id === sessionId) &&
     (address === undefined || address === session.address) &&
+    (user === undefined || user === session.principal.name) &&
     (type === undefined || type === (isSubscriber(session) ? 'pubsub' : 'normal'))
   )
 }

@@ -185,11 +185,11 @@ export class PlanGroup {
           return new PlanGroup([asOne(next), ...this.#plans.slice(at + 1), ...this.#later], this.#principal)
         replyOf(plan, NONE, out)
       } else if (results === null) {
-        recorder.executed(null)
+        recorder.executed(null, false)
         fail(plan, error, out)
       } else {
         results.next()
-        recorder.executed(this.#profiles[executed++] ?? null)
+        recorder.executed(this.#profiles[executed++] ?? null, results.status === Status.applied)
         const followUp = this.#writeResult(at, results, out)
         if (followUp !== null) return followUp
       }

@@ -100,6 +100,7 @@ const SECTIONS: Readonly<Record<string, (port: Port) => Section>> = {
       epoch,
       ready: ready ? 1 : 0,
       ...(reason !== '' && { reason }),
+      keys_without_redis_name: replica.keys?.unnamedKeys ?? 0,
       scripts_with_undeclared_keys: replica.metrics().undeclaredScripts,
     }
   },

@@ -71,6 +71,8 @@ test('a write beyond the memory limit counts as rejected', async () => {
   await pipeline('config set maxmemory 0')
   assert.match(await field('cmdstat_setbit'), /^calls=0,.*rejected_calls=1,failed_calls=0/)
   assert.is(await field('errorstat_OOM'), 'count=1')
+  await client.ask(`eval "return {err = 'OOM of its own'}" 0`)
+  assert.match(await field('cmdstat_eval'), /^calls=1,.*rejected_calls=0,failed_calls=1/)
 })
 
 test('scripts cannot create an unlimited number of error counters', async () => {

@@ -46,6 +46,21 @@ test.after(async () => {
   await server.close()
 })
 
+test('a user can unblock only its own connections', async () => {
+  for (const [login, expected] of [
+    [`"${SECRET}"`, ':0'],
+    ['ann horse', ':1'],
+  ]) {
+    const blocked = open()
+    await blocked.ask(`auth ${login}`)
+    const id = (await blocked.ask('client id')).slice(1)
+    blocked.write('blpop w/nothing 0\r\n')
+    await root.untilReply(`client list id ${id}`, /flags=b/)
+    assert.is(await ann.ask(`client unblock ${id}`), expected)
+    blocked.close()
+  }
+})
+
 test('a password is hashed only once, and later commands wait for the check', async () => {
   const client = open()
   client.write('auth ann wrong\r\nget r/1\r\nauth absent horse\r\nhello 3 auth ann horse setname app\r\nget r/1\r\n')

@@ -1,3 +1,4 @@
+import { Role } from '../../../store/roles.ts'
 import type { RedisCall, RedisCommand } from '../call.ts'
 import { applyToClients, type ClientRequest, clientId, concerns } from '../clients.ts'
 import { type Plan, RedisError, replying, SYNTAX } from '../plan.ts'
@@ -80,6 +81,8 @@ function unblock(call: RedisCall): Plan {
   const how = call.count > 2 ? call.word(2) : 'TIMEOUT'
   if (call.count > 3 || (how !== 'TIMEOUT' && how !== 'ERROR'))
     throw new RedisError('ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR')
-  const action = how === 'ERROR' ? 'unblocked' : 'timeout'
-  return everywhere(call, { action, id }, ({ length }, out) => out.integer(length))
+  const request: ClientRequest = { action: how === 'ERROR' ? 'unblocked' : 'timeout', id }
+  const { principal } = call.session
+  if (!principal.roles.has(Role.admin)) request.user = principal.name
+  return everywhere(call, request, ({ length }, out) => out.integer(length))
 }
