@@ -1,6 +1,6 @@
 /**
  * Compares the CPU time per `SET` of this build with that of another: `BENCH_PROGRAM=OTHER/dist/cli/main.js npm run
- * bench -- builds`. Both clusters are up throughout and take short turns, so that a drift in the speed of the machine
+ * bench -- builds`. Both clusters are under load at the same time, so that a drift in the speed of the machine
  * cancels out. Without the variable, the build is compared with itself, which shows the noise.
  */
 import { RedisClient } from './peers/redis.ts'
@@ -9,8 +9,8 @@ import { PROGRAM, type Replicas, startReplicas, THIS_BUILD } from './replicas.ts
 
 const CLIENTS = 50
 const PAIRS = 41
-const WARM_UP_SECONDS = 6
-const TURN_SECONDS = 0.5
+const WARM_UP_SECONDS = 12
+const PAIR_SECONDS = 1
 
 /** Returns the CPU time of all replicas per command, in µs. */
 async function measure({ redisPorts, pids }: Replicas, pipeline: number, seconds: number): Promise<number> {
@@ -24,12 +24,13 @@ async function measure({ redisPorts, pids }: Replicas, pipeline: number, seconds
 const clusters: Replicas[] = []
 try {
   for (const program of [THIS_BUILD, PROGRAM]) clusters.push(await startReplicas({}, { program, redis: true }))
-  const [own, other] = clusters as [Replicas, Replicas]
   for (const pipeline of [1, 16]) {
-    for (const cluster of clusters) await measure(cluster, pipeline, WARM_UP_SECONDS)
+    const measureBoth = (seconds: number) => Promise.all(clusters.map((one) => measure(one, pipeline, seconds)))
+    await measureBoth(WARM_UP_SECONDS)
     const ratios: number[] = []
     while (ratios.length < PAIRS) {
-      ratios.push((await measure(own, pipeline, TURN_SECONDS)) / (await measure(other, pipeline, TURN_SECONDS)))
+      const [own, other] = await measureBoth(PAIR_SECONDS)
+      ratios.push((own as number) / (other as number))
     }
     ratios.sort((a, b) => a - b)
     const [low, median, high] = [0.25, 0.5, 0.75].map((share) => ratios[share * (PAIRS - 1)]?.toFixed(3))

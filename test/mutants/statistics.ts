@@ -31,7 +31,7 @@ export const STATISTICS: readonly Mutant[] = [
   ),
   mutant(
     'a queued command counts as rejected',
-    'exporter.slow',
+    'statistics.slow',
     'server/redis/execute.ts',
     'pending.command = null',
     '',

@@ -43,6 +43,11 @@ test('a script that is retried with its undeclared keys counts once, like the co
   assert.equal([await field('keyspace_hits'), await field('keyspace_misses')], ['1', '1'])
 })
 
+test('a queued command counts only when EXEC runs it', async () => {
+  await pipeline('multi', 'get a', 'discard', 'multi', 'get a', 'exec')
+  assert.match(await field('cmdstat_get'), /^calls=1,.*rejected_calls=0/)
+})
+
 test('each command of a group that halts keeps its own profile', async () => {
   const keys = Array.from({ length: 20 }, (_, at) => `bits${at}`)
   const halts = () => ports.replicas.replica(0).metrics().resends.growth ?? 0
