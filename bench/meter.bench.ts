@@ -49,6 +49,9 @@ const rows = ROWS.filter(({ name }) => filter.test(name))
 if (rows.length === 0) throw new Error(`no row matches ${filter}`)
 const failures: string[] = []
 
+// The first write would otherwise pay for compiling the code that all writes share.
+measureTimes(ROWS.find(({ name }) => name === 'set') as Row, new Findings())
+
 const findings = new Map(rows.map((row) => [row, new Findings()]))
 const heavy = [...findings].map(([row, found]) => [found, measureTimes(row, found)] as const)
 const plantedLoop = planted((context) => {
