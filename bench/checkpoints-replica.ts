@@ -5,7 +5,7 @@
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { serveClients } from '../src/server/http/server.ts'
-import { KeyValueMachine } from '../src/store/key-value.ts'
+import { KeyValueMachine } from '../src/store/key-value/machine.ts'
 import { Replica } from '../src/store/replica.ts'
 
 const [data, peerPort, clientPort] = process.argv.slice(2)

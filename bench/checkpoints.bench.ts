@@ -13,7 +13,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { freePortRange } from '../src/cli/ports.ts'
 import { Connection } from '../src/client/connection.ts'
 import { encodeGroup } from '../src/consensus/execution/groups.ts'
-import { putCommand } from '../src/store/commands.ts'
+import { putCommand } from '../src/store/encoding/commands.ts'
 
 const KEYS = Number(process.env.BENCH_KEYS ?? 100_000)
 const RATE = Number(process.env.BENCH_RATE ?? 2000)

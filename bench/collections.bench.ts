@@ -3,8 +3,8 @@
  * million small entries while a checkpoint is being written: `npm run bench -- collections`.
  */
 import { ResultBuffer } from '../src/consensus/execution/result-buffer.ts'
-import { dataCommand } from '../src/store/data-command.ts'
-import { KeyValueMachine } from '../src/store/key-value.ts'
+import { dataCommand } from '../src/store/encoding/data-command.ts'
+import { KeyValueMachine } from '../src/store/key-value/machine.ts'
 import { Alone } from '../test/server/redis/alone.ts'
 import { type Run, runPart, type Step } from './part.ts'
 import { type Row, round, type Tables } from './result.ts'

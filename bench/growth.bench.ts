@@ -7,7 +7,7 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { encodeGroup } from '../src/consensus/execution/groups.ts'
 import type { EpochRunner } from '../src/consensus/node/epochs/epoch-runner.ts'
-import { putCommand } from '../src/store/commands.ts'
+import { putCommand } from '../src/store/encoding/commands.ts'
 import { VirtualCluster } from './virtual-cluster.ts'
 
 const RATE = Number(process.env.BENCH_RATE ?? 5000)

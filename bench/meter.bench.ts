@@ -5,9 +5,10 @@
  *
  * All calls that meter/cases.ts derives for a row are tried briefly, and the worst one is measured for 50 ms.
  */
-import type { CommandContext } from '../src/store/collections/command-context.ts'
-import type { Row } from '../src/store/redis/row.ts'
-import { ROWS } from '../src/store/redis/table.ts'
+
+import { ROWS } from '../src/store/commands/command-table.ts'
+import type { CommandContext } from '../src/store/commands/handler/command-context.ts'
+import type { Row } from '../src/store/commands/handler/definition.ts'
 import { ALWAYS_FAIL, callsOf, type Shape } from './meter/cases.ts'
 import { Fixture, typesFor } from './meter/fixture.ts'
 import { heapRatio, time } from './meter/measure.ts'

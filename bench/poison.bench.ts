@@ -7,7 +7,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { ask } from '../src/cli/http.ts'
 import { Connection } from '../src/client/connection.ts'
 import { encodeGroup } from '../src/consensus/execution/groups.ts'
-import { getCommand, MAX_VALUE_BYTES, putCommand, transactionCommand } from '../src/store/commands.ts'
+import { getCommand, MAX_VALUE_BYTES, putCommand, transactionCommand } from '../src/store/encoding/commands.ts'
 import { startReplicas } from './replicas.ts'
 
 /** Longer than the worst that was ever seen. */

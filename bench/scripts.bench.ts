@@ -1,7 +1,7 @@
 /** Measures the CPU time of a script on a replica, excluding replication: `npm run bench -- scripts`. */
 import { ResultBuffer } from '../src/consensus/execution/result-buffer.ts'
 import { KeyValueStore } from '../src/server/redis/store.ts'
-import { scriptCommand } from '../src/store/script-command.ts'
+import { scriptCommand } from '../src/store/encoding/script-command.ts'
 import { meanMs } from './mean.ts'
 import { type Run, runPart, type Step } from './part.ts'
 import { type Row, round, type Tables } from './result.ts'

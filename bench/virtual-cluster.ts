@@ -1,7 +1,7 @@
 import { EpochRunner } from '../src/consensus/node/epochs/epoch-runner.ts'
 import { SILENT } from '../src/consensus/node/logger.ts'
 import type { Respond } from '../src/consensus/node/requests.ts'
-import { KeyValueMachine } from '../src/store/key-value.ts'
+import { KeyValueMachine } from '../src/store/key-value/machine.ts'
 import { SimulatedProcess } from '../test/simulator/process.ts'
 import { VirtualTime } from '../test/simulator/time.ts'
 import { wasmEngine } from '../test/support/engine-makers.ts'

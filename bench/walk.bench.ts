@@ -17,7 +17,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url'
 import ts from 'typescript-5.6'
 import { freePortRange } from '../src/cli/ports.ts'
 import { encodeGroup } from '../src/consensus/execution/groups.ts'
-import { getCommand, putCommand } from '../src/store/commands.ts'
+import { getCommand, putCommand } from '../src/store/encoding/commands.ts'
 import { PROGRAM } from './replicas.ts'
 
 type Library = typeof import('../src/index.ts')

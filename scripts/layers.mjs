@@ -69,7 +69,7 @@ const LAYERS = {
   // The command table collects the rows of the collection handlers, which use its declarations.
   'store/collections': [[...STORE, 'store/redis']],
   'store/redis': [[...STORE, ...within('store', 'collections', 'hyperloglog')]],
-  'store/hyperloglog': [[...STORE, 'store/redis/arguments.ts']],
+  'store/hyperloglog': [[...STORE, 'store/commands/handler/arguments.ts']],
   'store/json': [STORE],
   'store/lua': [[...consensus('execution/bytes.ts'), ...within('store', 'meter.ts', 'script-texts.ts')], NODE],
   'store/requests.ts': [['consensus/node']],

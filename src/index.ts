@@ -6,7 +6,7 @@ export * from './consensus/index.ts'
 export { type ClientServer, type ServeOptions, serveClients } from './server/http/server.ts'
 export { type RedisOptions, type RedisServer, serveRedis } from './server/redis/server.ts'
 export { KeyValueStore } from './server/redis/store.ts'
-export type { OperationResult, PutOptions, TransactionResponse } from './store/calls.ts'
+export type { OperationResult, PutOptions, TransactionResponse } from './store/encoding/calls.ts'
 export {
   type CommandResult,
   oldValue,
@@ -14,7 +14,7 @@ export {
   readResult,
   readTransactionResult,
   type TransactionResult,
-} from './store/command-results.ts'
+} from './store/encoding/command-results.ts'
 export {
   type Bytes,
   type Condition,
@@ -26,10 +26,10 @@ export {
   putCommand,
   type Transaction,
   transactionCommand,
-} from './store/commands.ts'
+} from './store/encoding/commands.ts'
+export { type SetOptions, setCommand, type Ttl } from './store/encoding/string-commands.ts'
 export { type JsonMachine, jsonMachine } from './store/json/machine.ts'
 export { agreedTime } from './store/json/run.ts'
 export type { JsonCommands, JsonRead, JsonWrite } from './store/json/types.ts'
 export { Replica } from './store/replica.ts'
 export type { StoreRequests } from './store/requests.ts'
-export { type SetOptions, setCommand, type Ttl } from './store/string-commands.ts'

@@ -80,7 +80,7 @@ test('epaxos/consensus loads no module of the store, the server or Lua', async (
   assert.equal(outside(library), [])
   // The same check finds all three in the main entry point.
   const rest = outside(await modulesOf('index.js'))
-  for (const path of ['store/key-value.js', 'server/http/server.js', 'store/lua/interpreter.js']) {
+  for (const path of ['store/key-value/machine.js', 'server/http/server.js', 'store/scripting/lua/interpreter.js']) {
     assert.ok(rest.includes(`dist/${path}`), path)
   }
 })

@@ -1,4 +1,4 @@
-import type { Row } from '../../src/store/redis/row.ts'
+import type { Row } from '../../src/store/commands/handler/definition.ts'
 
 // Derives calls of a command from the syntax in its row. A new command needs an entry here only if its syntax has a new
 // placeholder, or if none of the derived calls does real work.

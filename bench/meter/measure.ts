@@ -1,7 +1,7 @@
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { NO_LIMITS } from '../../src/consensus/execution/allowance.ts'
-import { meter } from '../../src/store/meter.ts'
+import { meter } from '../../src/store/base/meter.ts'
 import type { Fixture } from './fixture.ts'
 
 setFlagsFromString('--expose-gc')

@@ -3,7 +3,7 @@ import { BACKLOG_LIMIT_BYTES, MIN_SESSION_TTL_MS, SESSION_TTL_MS } from '../cons
 import { MAX_REPLICAS } from '../consensus/protocol/quorums.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS } from '../consensus/storage/journal.ts'
 import { MAX_MEMORY_LIMIT_BYTES } from '../consensus/system/memory.ts'
-import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../store/commands.ts'
+import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../store/encoding/commands.ts'
 import { clientFlags } from './http.ts'
 import { choice, decimal, integer, list, secretFlags, text, tlsFlags, toggle } from './settings.ts'
 

@@ -1,6 +1,6 @@
 import { createReadStream } from 'node:fs'
 import { CommandExit } from '../server/outcomes.ts'
-import { MAX_VALUE_BYTES } from '../store/commands.ts'
+import { MAX_VALUE_BYTES } from '../store/encoding/commands.ts'
 import { type CliCommand, command } from './command.ts'
 import { get } from './get.ts'
 import {

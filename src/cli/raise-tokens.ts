@@ -1,5 +1,5 @@
 import type { Client } from '../client/index.ts'
-import { RESERVED_PREFIXES } from '../store/reserved-keys.ts'
+import { RESERVED_PREFIXES } from '../store/encoding/reserved-keys.ts'
 import type { raiseTokens } from './client-commands.ts'
 import { clientOf } from './connect.ts'
 import { reported } from './http.ts'

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { CommandExit } from '../server/outcomes.ts'
-import { credentialsOf } from '../store/credentials.ts'
+import { credentialsOf } from '../store/users/credentials.ts'
 import { ask, clientFlags, refused, reported, requestAndPrint, targetOf } from './http.ts'
 import { aligned } from './output.ts'
 import type { ParsedInput } from './settings.ts'

@@ -1,9 +1,9 @@
 import { CommandError, ErrorCode } from '../consensus/errors.ts'
 import { assertBytes, assertNames, built } from '../consensus/execution/arguments.ts'
 import type { Watch, WatchOptions } from '../consensus/execution/watch.ts'
-import * as calls from '../store/calls.ts'
-import { done, type PutOptions, type TransactionResponse, utf8 } from '../store/calls.ts'
-import { ResultOutcome, readResult, remainingMs } from '../store/command-results.ts'
+import * as calls from '../store/encoding/calls.ts'
+import { done, type PutOptions, type TransactionResponse, utf8 } from '../store/encoding/calls.ts'
+import { ResultOutcome, readResult, remainingMs } from '../store/encoding/command-results.ts'
 import {
   type Bytes,
   compareAndSetCommand,
@@ -11,11 +11,11 @@ import {
   type Operation,
   statCommand,
   type Transaction,
-} from '../store/commands.ts'
+} from '../store/encoding/commands.ts'
+import { MAX_PAGE_KEYS, type PageEntry, pageCommand, readPage } from '../store/encoding/queries.ts'
+import { expireCommand } from '../store/encoding/string-commands.ts'
 import { isReadResult, jsonCall } from '../store/json/call.ts'
 import type { JsonArguments, JsonName, JsonResult } from '../store/json/types.ts'
-import { MAX_PAGE_KEYS, type PageEntry, pageCommand, readPage } from '../store/queries.ts'
-import { expireCommand } from '../store/string-commands.ts'
 import { Hash, List, MemberSet, SortedSet, Stream } from './collections.ts'
 import { LOG, type RequestMode } from './group.ts'
 import { type ElectOptions, type Leader, type Leadership, type Lease, Leases, type LockOptions } from './leases.ts'

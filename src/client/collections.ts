@@ -1,8 +1,8 @@
 import { CommandError, ErrorCode } from '../consensus/errors.ts'
 import { built } from '../consensus/execution/arguments.ts'
-import { done, utf8 } from '../store/calls.ts'
-import type { Bytes } from '../store/commands.ts'
-import { dataCommand } from '../store/data-command.ts'
+import { done, utf8 } from '../store/encoding/calls.ts'
+import type { Bytes } from '../store/encoding/commands.ts'
+import { dataCommand } from '../store/encoding/data-command.ts'
 import { pairsOf, type Reply, ReplyReader } from './reply-reader.ts'
 
 /** The part of the client that collections use. */

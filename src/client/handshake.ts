@@ -1,7 +1,14 @@
 import { type Challenge, encodeHello, type Welcome } from '../consensus/codec/client.ts'
 import { CLIENT_VERSION, NONCE_BYTES, OLDEST_CLIENT_VERSION } from '../consensus/codec/limits.ts'
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
-import { areEqual, MAX_ITERATIONS, MIN_ITERATIONS, proofOf, proveUser, saltedPassword } from '../store/credentials.ts'
+import {
+  areEqual,
+  MAX_ITERATIONS,
+  MIN_ITERATIONS,
+  proofOf,
+  proveUser,
+  saltedPassword,
+} from '../store/users/credentials.ts'
 
 /** The credentials of a client, and the cluster that it expects. */
 export interface ClientCredentials {

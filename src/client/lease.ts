@@ -4,8 +4,8 @@ import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { built } from '../consensus/execution/arguments.ts'
 import type { Watch } from '../consensus/execution/watch.ts'
 import type { Runtime, Timer } from '../consensus/runtime.ts'
-import type { TransactionResponse } from '../store/calls.ts'
-import type { Transaction } from '../store/commands.ts'
+import type { TransactionResponse } from '../store/encoding/calls.ts'
+import type { Transaction } from '../store/encoding/commands.ts'
 import type { ReadOptions } from './reads.ts'
 
 /**

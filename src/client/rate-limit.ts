@@ -1,7 +1,7 @@
 import { CommandError, ErrorCode } from '../consensus/errors.ts'
 import { assertNames, built } from '../consensus/execution/arguments.ts'
-import type { TransactionResponse } from '../store/calls.ts'
-import type { Transaction } from '../store/commands.ts'
+import type { TransactionResponse } from '../store/encoding/calls.ts'
+import type { Transaction } from '../store/encoding/commands.ts'
 import { keyOf } from './lease.ts'
 
 /** Allows `limit` requests per window. */

@@ -2,8 +2,8 @@ import { CONSISTENCIES } from '../consensus/codec/client-messages.ts'
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { assertNames } from '../consensus/execution/arguments.ts'
 import { isBytes } from '../consensus/execution/bytes.ts'
-import type { Bytes } from '../store/commands.ts'
-import { assertPrefix, type KeyRange, type PageEntry } from '../store/queries.ts'
+import type { Bytes } from '../store/encoding/commands.ts'
+import { assertPrefix, type KeyRange, type PageEntry } from '../store/encoding/queries.ts'
 
 // Options and results of reads.
 

@@ -1,5 +1,5 @@
 import { CommandError, EpaxosError, ErrorCode } from '../consensus/errors.ts'
-import { utf8 } from '../store/calls.ts'
+import { utf8 } from '../store/encoding/calls.ts'
 
 /** A decoded RESP reply. `Bulk` is the type of its bulk strings. */
 export type Reply<Bulk = string> = number | string | Bulk | null | readonly Reply<Bulk>[]

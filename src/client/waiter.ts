@@ -1,8 +1,8 @@
 import { CommandError, ErrorCode } from '../consensus/errors.ts'
 import type { Watch } from '../consensus/execution/watch.ts'
 import type { Timer } from '../consensus/runtime.ts'
-import { type OperationResult, utf8 } from '../store/calls.ts'
-import type { Operation } from '../store/commands.ts'
+import { type OperationResult, utf8 } from '../store/encoding/calls.ts'
+import type { Operation } from '../store/encoding/commands.ts'
 import { type Acquisition, type Claim, Elapsed, free } from './lease.ts'
 
 /** The minimum interval between two checks of an expiring key. */

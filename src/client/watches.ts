@@ -1,7 +1,7 @@
 import { CommandError, ErrorCode } from '../consensus/errors.ts'
 import { onlyResult } from '../consensus/execution/results.ts'
 import { Watch, type WatchOptions, type WatchPoll } from '../consensus/execution/watch.ts'
-import type { Bytes } from '../store/commands.ts'
+import type { Bytes } from '../store/encoding/commands.ts'
 import type { Connection, ConnectionResponse } from './connection.ts'
 import { Links, type LinksOptions } from './links.ts'
 import type { Platform } from './platform.ts'

@@ -2,7 +2,7 @@ import type { ErrorCode } from '../consensus/errors.ts'
 
 /**
  * How an error code maps to an HTTP status and to the exit codes of a CLI command and of a replica. Command results map
- * to error codes in `errorOf` (consensus/execution/results.ts) and `failureOf` (store/command-results.ts).
+ * to error codes in `errorOf` (consensus/execution/results.ts) and `failureOf` (store/encoding/command-results.ts).
  */
 export interface ErrorMapping {
   /** The HTTP status if the request was definitely not applied; otherwise it is {@link UNKNOWN_STATUS}. */

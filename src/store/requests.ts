@@ -1,8 +1,8 @@
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { LocalCalls } from '../consensus/node/local-calls.ts'
 import type { Requests } from '../consensus/node/requests.ts'
-import type { KeyValueMachine } from './key-value.ts'
-import type { Users } from './users.ts'
+import type { KeyValueMachine } from './key-value/machine.ts'
+import type { Users } from './users/users.ts'
 
 /** What the servers need from a replica: its requests, and read access to the local state of the store. */
 export interface StoreRequests extends Requests {

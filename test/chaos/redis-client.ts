@@ -1,6 +1,6 @@
 import { connect, type Socket } from 'node:net'
 import { CommandError } from '../../src/consensus/errors.ts'
-import { ResultOutcome } from '../../src/store/command-results.ts'
+import { ResultOutcome } from '../../src/store/encoding/command-results.ts'
 import { endOf } from '../server/redis/conversation.ts'
 import type { KeyValueClientInput } from '../simulator/workload-key-value.ts'
 

@@ -6,7 +6,7 @@ import { CommandMaker, Lane, Latencies, zipfian } from '../../src/cli/bench/load
 import type { BenchResult } from '../../src/cli/bench/run.ts'
 import type { Connection } from '../../src/client/connection.ts'
 import { GroupReader } from '../../src/consensus/execution/groups.ts'
-import { checkCommand } from '../../src/store/operations.ts'
+import { checkCommand } from '../../src/store/commands/operations.ts'
 import { killAllCli, runCli, withFolder } from '../support/cli.ts'
 import { freshSeed, Random } from '../support/random.ts'
 import { until } from '../support/until.ts'

@@ -11,7 +11,7 @@ import { type MemberRecord, RecordType } from '../../src/consensus/protocol/reco
 import { DataDirectory, LEARNER_ID } from '../../src/consensus/storage/directory.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS, type Journal, type JournalKind } from '../../src/consensus/storage/journal.ts'
 import { openCheckpoints } from '../../src/consensus/storage/lmdb-checkpoints.ts'
-import { KeyValueMachine } from '../../src/store/key-value.ts'
+import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 import { Replica } from '../../src/store/replica.ts'
 import { Cli, killAllCli, PROGRAM, runCli, withFolder } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'

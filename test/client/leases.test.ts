@@ -4,8 +4,8 @@ import * as assert from 'uvu/assert'
 import { Elapsed, Lease, type LeaseStore, leaseKeys } from '../../src/client/lease.ts'
 import { Leases } from '../../src/client/leases.ts'
 import { systemRuntime } from '../../src/consensus/runtime.ts'
-import type { TransactionResponse } from '../../src/store/calls.ts'
-import type { Transaction } from '../../src/store/commands.ts'
+import type { TransactionResponse } from '../../src/store/encoding/calls.ts'
+import type { Transaction } from '../../src/store/encoding/commands.ts'
 import { until } from '../support/until.ts'
 
 /** A lock that was just acquired. */

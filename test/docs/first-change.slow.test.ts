@@ -18,7 +18,7 @@ withGit('it changes one source file, and its test passes', () => {
   inCopy([], (cwd) => {
     const applied = spawnSync('git', ['apply', '-'], { cwd, input: diff.text, encoding: 'utf8' })
     assert.is(applied.status, 0, applied.stderr)
-    const file = 'test/store/command-table.test.ts'
+    const file = 'test/store/commands/command-table.test.ts'
     const run = spawnSync(process.execPath, [...process.execArgv, file], { cwd, encoding: 'utf8' })
     assert.is(run.status, 0, run.stdout + run.stderr)
   })

@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { RedisClient } from '../../bench/peers/redis.ts'
 import { type Client, connect } from '../../src/client/index.ts'
-import { setCommand } from '../../src/store/string-commands.ts'
+import { setCommand } from '../../src/store/encoding/string-commands.ts'
 import { volume } from '../support/volumes.ts'
 import { LiveCluster } from './cluster.ts'
 

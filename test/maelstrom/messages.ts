@@ -4,8 +4,14 @@ import {
   ResultOutcome,
   readResult,
   readTransactionResult,
-} from '../../src/store/command-results.ts'
-import { deleteCommand, getCommand, putCommand, sequenceCommand, transactionCommand } from '../../src/store/commands.ts'
+} from '../../src/store/encoding/command-results.ts'
+import {
+  deleteCommand,
+  getCommand,
+  putCommand,
+  sequenceCommand,
+  transactionCommand,
+} from '../../src/store/encoding/commands.ts'
 import { appendCommand } from '../support/data-commands.ts'
 
 export type Json = null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json }

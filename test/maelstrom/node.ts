@@ -20,7 +20,7 @@ import {
 } from '../../src/consensus/transport/handshake.ts'
 import { claimOf, refusalOfDialled, refusalOfDialler } from '../../src/consensus/transport/handshake-rules.ts'
 import type { Claim, Identity, Transport, TransportHandlers } from '../../src/consensus/transport/transport.ts'
-import { KeyValueMachine } from '../../src/store/key-value.ts'
+import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 import {
   type Body,
   MaelstromCode,

@@ -7,7 +7,7 @@ function mutant(name: string, variant: Variant, ...patches: Patch[]): Mutant {
 /** Defects of the Redis port and of the client library. Each check of `../simulator/applications` finds one. */
 export const APPLICATIONS: readonly Mutant[] = [
   mutant('application: a MULTI continues after a command that lacks the time', 'no time', {
-    file: 'store/collections/apply.ts',
+    file: 'store/commands/apply.ts',
     from: 'return !context.lacksTime',
     to: 'return true',
   }),
@@ -34,7 +34,7 @@ export const APPLICATIONS: readonly Mutant[] = [
     to: "? 'log' : 'linearizable'",
   }),
   mutant('application: a script misses a namespace', 'writes', {
-    file: 'store/script-calls.ts',
+    file: 'store/scripting/script-calls.ts',
     from: 'this.#footprint = script.isWide ? null',
     to: 'this.#footprint = script.isWide || script.namespaces.length > 0 ? null',
   }),

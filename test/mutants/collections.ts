@@ -2,8 +2,8 @@ import type { Mutant } from './mutant.ts'
 
 const LIKE_REDIS = { by: 'test', file: 'server/redis/like-redis.test.ts' } as const
 const FIELD_TTL = { by: 'test', file: 'server/redis/field-ttl.test.ts' } as const
-const TREE = { by: 'test', file: 'store/tree.slow.test.ts' } as const
-const TWINS = { by: 'test', file: 'store/collection-twins.slow.test.ts' } as const
+const TREE = { by: 'test', file: 'store/tree/tree.slow.test.ts' } as const
+const TWINS = { by: 'test', file: 'store/commands/collection-twins.slow.test.ts' } as const
 
 /**
  * Defects by which replicas would keep the same collection in different ways, lose or repeat what it had, or
@@ -14,7 +14,7 @@ export const COLLECTIONS: readonly Mutant[] = [
     name: 'the charge for an entry depends on the size of its leaf',
     patches: [
       {
-        file: 'store/collections/tree.ts',
+        file: 'store/tree/tree.ts',
         from: 'meter.visit(entry.end - start)',
         to: 'meter.visit(entry.end - start + leaf.count)',
       },
@@ -23,13 +23,15 @@ export const COLLECTIONS: readonly Mutant[] = [
   },
   {
     name: 'the trees of a collection stay when it is deleted',
-    patches: [{ file: 'store/collections/storage.ts', from: 'this.#stored.delete(id)', to: 'this.#stored.has(id)' }],
+    patches: [
+      { file: 'store/keyspace/collection-storage.ts', from: 'this.#stored.delete(id)', to: 'this.#stored.has(id)' },
+    ],
     hunter: TWINS,
   },
   {
     name: 'a collection changes before the snapshot has frozen it',
     patches: [
-      { file: 'store/collections/command-context.ts', from: 'if (this.#isWrite) table.preserve(record)', to: '' },
+      { file: 'store/commands/handler/command-context.ts', from: 'if (this.#isWrite) table.preserve(record)', to: '' },
     ],
     hunter: TWINS,
   },
@@ -37,7 +39,7 @@ export const COLLECTIONS: readonly Mutant[] = [
     name: 'a snapshot thaws a leaf that a copy shares',
     patches: [
       {
-        file: 'store/collections/btree.ts',
+        file: 'store/tree/btree.ts',
         from: 'if (leaf.stamp >= this.#sharedBefore) leaf.stamp',
         to: 'leaf.stamp',
       },
@@ -48,7 +50,7 @@ export const COLLECTIONS: readonly Mutant[] = [
     name: 'a rollback puts a leaf back beyond the next separator',
     patches: [
       {
-        file: 'store/collections/btree.ts',
+        file: 'store/tree/btree.ts',
         from: 'if (this.isKeyed && added.count > 1) this.#raiseSeparators(added)',
         to: '',
       },
@@ -57,14 +59,14 @@ export const COLLECTIONS: readonly Mutant[] = [
   },
   {
     name: 'changes of a collection are merged across the start of an attempt',
-    patches: [{ file: 'store/undo-log.ts', from: 'if (first < start && start <= second) return false', to: '' }],
+    patches: [{ file: 'store/base/undo-log.ts', from: 'if (first < start && start <= second) return false', to: '' }],
     hunter: TWINS,
   },
   {
     name: 'of many elements that are popped, the last one stays, and is popped again',
     patches: [
       {
-        file: 'store/collections/list.ts',
+        file: 'store/commands/lists/lists.ts',
         from: '  elements.splice(from, from + taken)\n',
         to: '  elements.splice(from, from + taken - (taken > 40 ? 1 : 0))\n',
       },
@@ -73,13 +75,13 @@ export const COLLECTIONS: readonly Mutant[] = [
   },
   {
     name: 'a list that is rotated loses its TTL',
-    patches: [{ file: 'store/collections/list.ts', from: 'if (!isRotation) list.save()', to: 'list.save()' }],
+    patches: [{ file: 'store/commands/lists/lists.ts', from: 'if (!isRotation) list.save()', to: 'list.save()' }],
     hunter: LIKE_REDIS,
   },
   {
     name: 'HINCRBY removes the TTL of its field',
     patches: [
-      { file: 'store/collections/hash.ts', from: 'fromLatin1(next(text)), true)', to: 'fromLatin1(next(text)))' },
+      { file: 'store/commands/hashes/hashes.ts', from: 'fromLatin1(next(text)), true)', to: 'fromLatin1(next(text)))' },
     ],
     hunter: FIELD_TTL,
   },
@@ -87,7 +89,7 @@ export const COLLECTIONS: readonly Mutant[] = [
     name: 'reading pending entries again does not reset their idle time',
     patches: [
       {
-        file: 'store/collections/stream-groups.ts',
+        file: 'store/commands/streams/stream-groups.ts',
         from: 'deliveredMs: context.nowMs, deliveries: deliveries + 1 })',
         to: 'deliveredMs: 1, deliveries: deliveries + 1 })',
       },
@@ -96,16 +98,14 @@ export const COLLECTIONS: readonly Mutant[] = [
   },
   {
     name: 'a change of a consumer group aborts a WATCH',
-    patches: [
-      { file: 'store/collections/collection.ts', from: 'value, this.#hasOnlyGroupChanges)', to: 'value, false)' },
-    ],
+    patches: [{ file: 'store/keyspace/collection.ts', from: 'value, this.#hasOnlyGroupChanges)', to: 'value, false)' }],
     hunter: LIKE_REDIS,
   },
   {
     name: 'a delayed command counts the TTL of a field from its own time',
     patches: [
       {
-        file: 'store/collections/field-ttls.ts',
+        file: 'store/commands/hashes/field-ttls.ts',
         from: 'Math.max(context.nowMs, stampOf(hash, key))',
         to: 'context.nowMs',
       },
@@ -116,7 +116,7 @@ export const COLLECTIONS: readonly Mutant[] = [
     name: 'a write keeps the TTL of a field that has expired',
     patches: [
       {
-        file: 'store/collections/hash.ts',
+        file: 'store/commands/hashes/hashes.ts',
         from: 'if (isExpired(hash, key)) removeField(hash, key)',
         to: 'if (isExpired(hash, key) && !keepsTtl) removeField(hash, key)',
       },

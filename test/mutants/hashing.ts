@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts'
 
-const COMPACTION = { by: 'test', file: 'store/compaction.slow.test.ts' } as const
+const COMPACTION = { by: 'test', file: 'store/keyspace/compaction.slow.test.ts' } as const
 
 /** Defects in the keyed placement of keys and members, and in the compaction of records. */
 export const HASHING: readonly Mutant[] = [
@@ -13,7 +13,7 @@ export const HASHING: readonly Mutant[] = [
         to: 'this.#machine.hashing !== undefined',
       },
     ],
-    hunter: { by: 'test', file: 'store/keyed-hash.test.ts' },
+    hunter: { by: 'test', file: 'store/keyspace/keyed-hash.test.ts' },
   },
   {
     name: 'hashing: a candidate for the hash key does not interfere with other commands',
@@ -30,31 +30,37 @@ export const HASHING: readonly Mutant[] = [
     name: 'hashing: keys are placed by the unkeyed hash',
     patches: [
       {
-        file: 'store/hash-index.ts',
+        file: 'store/keyspace/records/hash-index.ts',
         from: '  let v0 = key.lo | 0\n',
         to: '  hashKey(bytes, start, end)\n  if (end > start) return hashed.lo | 0\n  let v0 = key.lo | 0\n',
       },
       {
-        file: 'store/hash-index.ts',
+        file: 'store/keyspace/records/hash-index.ts',
         from: '/** The 64 secret bits',
         to: "import { hashed, hashKey } from '../consensus/engine/footprint.ts'\n/** The 64 secret bits",
       },
     ],
-    hunter: { by: 'test', file: 'store/collisions.slow.test.ts' },
+    hunter: { by: 'test', file: 'store/keyspace/collisions.slow.test.ts' },
   },
   {
     name: 'compaction: a record moves behind a snapshot that has not written it',
-    patches: [{ file: 'store/table.ts', from: 'this.#snapshot?.save(to)', to: '' }],
+    patches: [{ file: 'store/keyspace/keyspace.ts', from: 'this.#snapshot?.save(to)', to: '' }],
     hunter: COMPACTION,
   },
   {
     name: 'compaction: the expiry heap keeps the old handle of a record',
-    patches: [{ file: 'store/records.ts', from: 'this.expiries.replace(position, to)', to: ';' }],
+    patches: [{ file: 'store/keyspace/records/records.ts', from: 'this.expiries.replace(position, to)', to: ';' }],
     hunter: COMPACTION,
   },
   {
     name: 'compaction: nothing is reclaimed without an idle turn',
-    patches: [{ file: 'store/slab.ts', from: 'const EVACUATED_PER_FREED = 6', to: 'const EVACUATED_PER_FREED = 0' }],
+    patches: [
+      {
+        file: 'store/keyspace/records/slab.ts',
+        from: 'const EVACUATED_PER_FREED = 6',
+        to: 'const EVACUATED_PER_FREED = 0',
+      },
+    ],
     hunter: COMPACTION,
   },
 ]

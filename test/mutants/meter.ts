@@ -1,10 +1,14 @@
 import type { Mutant } from './mutant.ts'
 
 function mutant(name: string, file: string, from: string, to: string): Mutant {
-  return { name: `meter: ${name}`, patches: [{ file, from, to }], hunter: { by: 'test', file: 'store/meter.test.ts' } }
+  return {
+    name: `meter: ${name}`,
+    patches: [{ file, from, to }],
+    hunter: { by: 'test', file: 'store/base/meter.test.ts' },
+  }
 }
 
-const MACHINE = 'store/key-value.ts'
+const MACHINE = 'store/key-value/machine.ts'
 
 /** Defects by which a command would exceed its allowance, leave a trace of a rollback, or be charged unequally. */
 export const METER: readonly Mutant[] = [
@@ -22,5 +26,5 @@ export const METER: readonly Mutant[] = [
     '    } catch (error) {\n      this.texts.rollBack()\n',
     '    } catch (error) {\n',
   ),
-  mutant('the reads of a listener are charged to the command', 'store/meter.ts', '      this.work = work\n', ''),
+  mutant('the reads of a listener are charged to the command', 'store/base/meter.ts', '      this.work = work\n', ''),
 ]

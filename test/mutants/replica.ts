@@ -164,7 +164,7 @@ export const REPLICA: readonly Mutant[] = [
     name: 'a change of users is done also if others have changed them meanwhile',
     patches: [
       {
-        file: 'store/users.ts',
+        file: 'store/users/users.ts',
         from: 'isChecked(bytes, keyEnd) && !isCheckedFor(this.hash, bytes, keyEnd)',
         to: 'false',
       },

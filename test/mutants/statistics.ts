@@ -17,7 +17,7 @@ export const STATISTICS: readonly Mutant[] = [
   mutant(
     'counting a hit charges the meter',
     'statistics.slow',
-    'store/collections/apply.ts',
+    'store/commands/apply.ts',
     'meter.unmetered(() => {',
     ';[0].forEach(() => {',
   ),
@@ -25,7 +25,7 @@ export const STATISTICS: readonly Mutant[] = [
   mutant(
     'a removed TTL is still counted',
     'statistics.slow',
-    'store/records.ts',
+    'store/keyspace/records/records.ts',
     'this.#countExpiry(record, this.expiries.at(position), -1)',
     '',
   ),

@@ -16,25 +16,25 @@ export const TTLS: readonly Mutant[] = [
     name: 'an expiry does not compare the expiry time',
     patches: [
       {
-        file: 'store/ttl.ts',
+        file: 'store/commands/keys/ttl-operations.ts',
         from:
           '  if (expiresAt === 0 || expiresAt !== readU64(bytes, keyEnd)) ' +
           'return writeOutcome(ResultOutcome.unmet, result)\n',
         to: '',
       },
     ],
-    hunter: { by: 'test', file: 'store/strings.test.ts' },
+    hunter: { by: 'test', file: 'store/commands/strings.test.ts' },
   },
   {
     name: 'a late command counts TTLs from its own time',
     patches: [
       {
-        file: 'store/ttl.ts',
+        file: 'store/commands/keys/ttl-operations.ts',
         from: 'isAfter ? Math.max(sentMs, table.records.stamp(entry)) : sentMs',
         to: 'sentMs',
       },
     ],
-    hunter: { by: 'test', file: 'store/strings.test.ts' },
+    hunter: { by: 'test', file: 'store/commands/strings.test.ts' },
   },
   {
     name: 'a command that meets an overdue key does not wait for its expiry',

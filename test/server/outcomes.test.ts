@@ -10,7 +10,7 @@ import {
   replicaExit,
   UNKNOWN_STATUS,
 } from '../../src/server/outcomes.ts'
-import { failureOf, ResultOutcome } from '../../src/store/command-results.ts'
+import { failureOf, ResultOutcome } from '../../src/store/encoding/command-results.ts'
 
 const test = suite('HTTP statuses and exit codes')
 

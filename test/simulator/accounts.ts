@@ -1,6 +1,18 @@
-import { NO_TAG, ResultOutcome, readResult, readStat, readTransactionResult } from '../../src/store/command-results.ts'
-import { getCommand, incrementCommand, putCommand, sequenceCommand, statCommand } from '../../src/store/commands.ts'
-import { missingScope, wideScript, withScope } from '../../src/store/script-command.ts'
+import {
+  NO_TAG,
+  ResultOutcome,
+  readResult,
+  readStat,
+  readTransactionResult,
+} from '../../src/store/encoding/command-results.ts'
+import {
+  getCommand,
+  incrementCommand,
+  putCommand,
+  sequenceCommand,
+  statCommand,
+} from '../../src/store/encoding/commands.ts'
+import { missingScope, wideScript, withScope } from '../../src/store/encoding/script-command.ts'
 import { wideDeleteCommand } from '../support/data-commands.ts'
 import type { Random } from '../support/random.ts'
 import { replyOf, script } from './scripts.ts'

@@ -1,5 +1,5 @@
-import { ResultOutcome } from '../../src/store/command-results.ts'
-import type { Condition, Operation, Transaction } from '../../src/store/commands.ts'
+import { ResultOutcome } from '../../src/store/encoding/command-results.ts'
+import type { Condition, Operation, Transaction } from '../../src/store/encoding/commands.ts'
 import type { Model } from '../linearizability/history.ts'
 import type { KeyValueClientInput, KeyValueInput } from './workload-key-value.ts'
 

@@ -1,7 +1,7 @@
-import { readStat, readTransactionResult } from '../../src/store/command-results.ts'
-import { incrementCommand, putCommand, sequenceCommand, statCommand } from '../../src/store/commands.ts'
-import { dataCommand } from '../../src/store/data-command.ts'
-import { expireCommand, setCommand } from '../../src/store/string-commands.ts'
+import { readStat, readTransactionResult } from '../../src/store/encoding/command-results.ts'
+import { incrementCommand, putCommand, sequenceCommand, statCommand } from '../../src/store/encoding/commands.ts'
+import { dataCommand } from '../../src/store/encoding/data-command.ts'
+import { expireCommand, setCommand } from '../../src/store/encoding/string-commands.ts'
 import {
   appendCommand,
   copyCommand,

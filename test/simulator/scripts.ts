@@ -1,5 +1,5 @@
-import { readResult } from '../../src/store/command-results.ts'
-import { scriptCommand } from '../../src/store/script-command.ts'
+import { readResult } from '../../src/store/encoding/command-results.ts'
+import { scriptCommand } from '../../src/store/encoding/script-command.ts'
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()

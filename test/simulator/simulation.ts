@@ -1,6 +1,6 @@
 import { SESSION_TTL_MS } from '../../src/consensus/node/requests.ts'
-import { KeyValueMachine } from '../../src/store/key-value.ts'
-import type { Table } from '../../src/store/table.ts'
+import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
+import type { Table } from '../../src/store/keyspace/keyspace.ts'
 import type { EngineMaker } from '../support/engine-makers.ts'
 import { strayTrees } from '../support/stray-trees.ts'
 import { Aftermath } from './aftermath.ts'

@@ -1,5 +1,5 @@
 import { KeyValueStore } from '../../src/server/redis/store.ts'
-import { ResultOutcome, readResult, readTransactionResult } from '../../src/store/command-results.ts'
+import { ResultOutcome, readResult, readTransactionResult } from '../../src/store/encoding/command-results.ts'
 import {
   type Condition,
   compareAndSetCommand,
@@ -10,7 +10,7 @@ import {
   putCommand,
   type Transaction,
   transactionCommand,
-} from '../../src/store/commands.ts'
+} from '../../src/store/encoding/commands.ts'
 import { Random } from '../support/random.ts'
 import { keyValueModel } from './key-value-model.ts'
 import type { KeyOptions } from './options.ts'

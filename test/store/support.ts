@@ -1,5 +1,5 @@
 // biome-ignore-all lint/suspicious/noThenProperty: the branch of a transaction is named so
-import type { Condition, Operation, Transaction } from '../../src/store/commands.ts'
+import type { Condition, Operation, Transaction } from '../../src/store/encoding/commands.ts'
 import {
   compareAndSetCommand,
   deleteCommand,
@@ -8,7 +8,7 @@ import {
   putCommand,
   statCommand,
   transactionCommand,
-} from '../../src/store/commands.ts'
+} from '../../src/store/encoding/commands.ts'
 import type { Random } from '../support/random.ts'
 
 export const text = (bytes: Uint8Array) => new TextDecoder().decode(bytes)

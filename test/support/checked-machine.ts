@@ -1,9 +1,9 @@
 import { FootprintBuilder, hashed, hashOrder, namespaceOf } from '../../src/consensus/engine/footprint.ts'
 import type { StateMachine } from '../../src/consensus/execution/machine.ts'
-import { KeyValueMachine } from '../../src/store/key-value.ts'
-import { isReserved } from '../../src/store/reserved-keys.ts'
-import type { ScriptRunner } from '../../src/store/script.ts'
-import { Table } from '../../src/store/table.ts'
+import { isReserved } from '../../src/store/encoding/reserved-keys.ts'
+import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
+import { Table } from '../../src/store/keyspace/keyspace.ts'
+import type { ScriptRunner } from '../../src/store/scripting/script.ts'
 
 /** Called for every key that a state machine touches: a range of a larger array. */
 export interface Access {

@@ -1,5 +1,5 @@
-import type { Bytes, Ttl } from '../../src/store/commands.ts'
-import { dataCommand } from '../../src/store/data-command.ts'
+import type { Bytes, Ttl } from '../../src/store/encoding/commands.ts'
+import { dataCommand } from '../../src/store/encoding/data-command.ts'
 
 // Builders for Redis commands on strings and keys, for tests that work below the Redis port. The results are RESP3.
 

@@ -17,7 +17,7 @@ import type {
 import { Security } from '../../src/consensus/node/security.ts'
 import { OWN_CLUSTER_VERSION } from '../../src/consensus/protocol/cluster-version.ts'
 import type { StoreRequests } from '../../src/store/requests.ts'
-import { Users } from '../../src/store/users.ts'
+import { Users } from '../../src/store/users/users.ts'
 
 const PUT_DONE = Uint8Array.of(0)
 

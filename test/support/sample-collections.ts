@@ -1,5 +1,5 @@
-import type { Bytes } from '../../src/store/commands.ts'
-import { dataCommand } from '../../src/store/data-command.ts'
+import type { Bytes } from '../../src/store/encoding/commands.ts'
+import { dataCommand } from '../../src/store/encoding/data-command.ts'
 import type { Replica } from '../../src/store/replica.ts'
 
 /** Runs a Redis command that has one key. */

@@ -1,4 +1,4 @@
-import { KeyValueMachine } from '../../src/store/key-value.ts'
+import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 
 /**
  * Counts the large collections that a store keeps although no key holds them. They would leak on all replicas alike, so

@@ -1,7 +1,7 @@
-import { type Credentials, credentialsOf } from '../../src/store/credentials.ts'
+import { parseGrant, Roles } from '../../src/store/encoding/roles.ts'
 import type { Replica } from '../../src/store/replica.ts'
-import { parseGrant, Roles } from '../../src/store/roles.ts'
-import { deleteUserCommand, putUserCommand } from '../../src/store/users.ts'
+import { type Credentials, credentialsOf } from '../../src/store/users/credentials.ts'
+import { deleteUserCommand, putUserCommand } from '../../src/store/users/users.ts'
 
 /** Each password is hashed once. */
 const hashed = new Map<string, Promise<Credentials>>()

@@ -15,7 +15,7 @@ export const NEXT: readonly Patch[] = [
   },
   // A state machine that changes follows the cluster version.
   {
-    file: 'store/key-value.ts',
+    file: 'store/key-value/machine.ts',
     from: '  get changed(): ChangeListener | null {\n',
     to: `  useVersion({ format }: { format: number }): void {
     present.isNext = format >= ${NEXT_FORMAT}
@@ -24,12 +24,12 @@ export const NEXT: readonly Patch[] = [
   get changed(): ChangeListener | null {\n`,
   },
   {
-    file: 'store/key-value.ts',
+    file: 'store/key-value/machine.ts',
     from: "import { Users } from './users.ts'\n",
     to: "import { Users } from './users.ts'\nimport { present } from '../consensus/protocol/cluster-version.ts'\n",
   },
   {
-    file: 'store/key-value.ts',
+    file: 'store/key-value/machine.ts',
     from: 'return hex(parts.reduce(',
     to: "return (present.isNext ? 'next' : '') + hex(parts.reduce(",
   },
@@ -107,18 +107,18 @@ function areSame(`,
   },
   // Replies in scripts.
   {
-    file: 'store/script.ts',
+    file: 'store/scripting/script.ts',
     from: '      result.bytes(reply)\n',
     to: '      result.bytes(present.isNext ? reply.map((byte) => (byte === 0x61 ? 0x41 : byte)) : reply)\n',
   },
   {
-    file: 'store/script.ts',
+    file: 'store/scripting/script.ts',
     from: "import type { Table } from './table.ts'\n",
     to: "import type { Table } from './table.ts'\nimport { present } from '../consensus/protocol/cluster-version.ts'\n",
   },
   // A new command: ATTACH key value.
   {
-    file: 'store/operations.ts',
+    file: 'store/commands/operations.ts',
     from: '  const { row, keys, isWide } = command\n',
     to: `  const { row, keys, isWide } = command
   if (row.name === 'attach' && !present.isNext) {
@@ -126,12 +126,12 @@ function areSame(`,
   }\n`,
   },
   {
-    file: 'store/operations.ts',
+    file: 'store/commands/operations.ts',
     from: "import type { Table } from './table.ts'\n",
     to: "import type { Table } from './table.ts'\nimport { present } from '../consensus/protocol/cluster-version.ts'\n",
   },
   {
-    file: 'store/redis/strings.ts',
+    file: 'store/commands/strings/strings.ts',
     from: '  append: {\n',
     to: `  attach: {
     spec: [3, writes(1), 'write denyoom fast'],

@@ -1,4 +1,4 @@
-import { DATABASES } from '../../store/databases.ts'
+import { DATABASES } from '../../store/encoding/databases.ts'
 import { type Ask, type Login, ReplyError, RespConnection, refusalOf } from './connection.ts'
 
 /** The `INFO` fields of a server whose keys can be trusted. */

@@ -5,6 +5,9 @@ import { GROUP_HEADER_BYTES, GroupKind, GroupReader, OPENED_MARK } from '../../c
 import { decodeWatch, isWatch } from '../../consensus/execution/watch.ts'
 import { type Logger, SILENT } from '../../consensus/node/logger.ts'
 import { type ReadMode, type Requester, type Respond, refusalBy } from '../../consensus/node/requests.ts'
+import { mayDo } from '../../store/commands/permission.ts'
+import { ALL_ROLES, grantText, NO_ROLES, Role, type Roles } from '../../store/encoding/roles.ts'
+import type { StoreRequests } from '../../store/requests.ts'
 import {
   type Credentials,
   type Exchange,
@@ -12,11 +15,8 @@ import {
   KEY_BYTES,
   SALT_BYTES,
   verifyProof,
-} from '../../store/credentials.ts'
-import { mayDo } from '../../store/permission.ts'
-import type { StoreRequests } from '../../store/requests.ts'
-import { ALL_ROLES, grantText, NO_ROLES, Role, type Roles } from '../../store/roles.ts'
-import { DEFAULT_USER, type User } from '../../store/users.ts'
+} from '../../store/users/credentials.ts'
+import { DEFAULT_USER, type User } from '../../store/users/users.ts'
 import { LoginThrottle, Passwords } from './passwords.ts'
 
 const ZERO_KEY = new Uint8Array(KEY_BYTES)

@@ -28,9 +28,9 @@ import type { Logger } from '../../consensus/node/logger.ts'
 import type { GroupResponse } from '../../consensus/node/requests.ts'
 import { type Runtime, systemRuntime, type Timer } from '../../consensus/runtime.ts'
 import type { LinkEvents, LinkOptions, LinkSocket } from '../../consensus/transport/link-server.ts'
-import type { Exchange } from '../../store/credentials.ts'
-import { proofOf } from '../../store/credentials.ts'
 import type { StoreRequests } from '../../store/requests.ts'
+import type { Exchange } from '../../store/users/credentials.ts'
+import { proofOf } from '../../store/users/credentials.ts'
 import type { Accounts, Principal } from '../auth/accounts.ts'
 
 /** A link is closed if its client does not send its part of the handshake in this time. */

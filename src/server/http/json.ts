@@ -2,8 +2,13 @@ import { EpaxosError } from '../../consensus/errors.ts'
 import type { Change } from '../../consensus/execution/watch.ts'
 import { peerAddress } from '../../consensus/node/identity/addresses.ts'
 import { type ChangeRequest, MAX_MEMBER_ID } from '../../consensus/node/requests.ts'
-import { type CommandResult, ResultOutcome, remainingMs, type TransactionResult } from '../../store/command-results.ts'
-import type { Condition, Operation, Transaction } from '../../store/commands.ts'
+import {
+  type CommandResult,
+  ResultOutcome,
+  remainingMs,
+  type TransactionResult,
+} from '../../store/encoding/command-results.ts'
+import type { Condition, Operation, Transaction } from '../../store/encoding/commands.ts'
 import { repeatedName } from '../json.ts'
 import { checkedKey, malformed } from './request.ts'
 

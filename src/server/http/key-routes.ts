@@ -6,7 +6,6 @@ import { type ChangeBatch, Watch } from '../../consensus/execution/watch.ts'
 import { askReplica } from '../../consensus/node/local-calls.ts'
 import type { Consistency, GroupResponse, Respond } from '../../consensus/node/requests.ts'
 import { jitteredDelayMs, type Subscribers } from '../../consensus/node/subscribers.ts'
-import { TYPES } from '../../store/collections/collection.ts'
 import {
   type CommandResult,
   failureOf,
@@ -15,7 +14,7 @@ import {
   readResult,
   readStat,
   readTransactionResult,
-} from '../../store/command-results.ts'
+} from '../../store/encoding/command-results.ts'
 import {
   type Condition,
   deleteCommand,
@@ -25,9 +24,17 @@ import {
   putCommand,
   statCommand,
   transactionCommand,
-} from '../../store/commands.ts'
+} from '../../store/encoding/commands.ts'
+import {
+  type KeyRange,
+  MAX_PAGE_KEYS,
+  type PageEntry,
+  pageCommand,
+  readPage,
+  ScanType,
+} from '../../store/encoding/queries.ts'
 import { jsonCall } from '../../store/json/call.ts'
-import { type KeyRange, MAX_PAGE_KEYS, type PageEntry, pageCommand, readPage, ScanType } from '../../store/queries.ts'
+import { TYPES } from '../../store/keyspace/collection.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import type { Principal } from '../auth/accounts.ts'
 import { ContentType, type HttpReply } from './exchange.ts'

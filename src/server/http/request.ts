@@ -2,9 +2,9 @@ import type { IncomingMessage } from 'node:http'
 import { CONSISTENCIES, type Consistency } from '../../consensus/codec/client-messages.ts'
 import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import type { GroupOptions } from '../../consensus/execution/groups.ts'
-import type { KeyStat } from '../../store/command-results.ts'
-import { type Condition, TAG_BYTES } from '../../store/commands.ts'
-import { Role } from '../../store/roles.ts'
+import type { KeyStat } from '../../store/encoding/command-results.ts'
+import { type Condition, TAG_BYTES } from '../../store/encoding/commands.ts'
+import { Role } from '../../store/encoding/roles.ts'
 
 /** More header lines than any client sends; the parser limits their total size. */
 const MAX_HEADER_LINES = 100

@@ -1,4 +1,4 @@
-import type { CommandProfile } from '../../store/profiler.ts'
+import type { CommandProfile } from '../../store/base/profiler.ts'
 import type { Port, RedisCommand } from './call.ts'
 import type { Args } from './parser.ts'
 import type { TransactionObserver } from './plan.ts'

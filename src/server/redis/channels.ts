@@ -1,6 +1,6 @@
 import type { Runtime } from '../../consensus/runtime.ts'
-import { effortOf, matches } from '../../store/glob.ts'
-import { Role } from '../../store/roles.ts'
+import { effortOf, matches } from '../../store/base/glob.ts'
+import { Role } from '../../store/encoding/roles.ts'
 import { COST_BYTES, MAX_NAME_BYTES } from './parser.ts'
 import { type RespVersion, RespWriter } from './reply.ts'
 import type { RedisSession } from './session.ts'

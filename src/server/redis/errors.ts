@@ -1,7 +1,7 @@
 import { type EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import { errorOf, type Status } from '../../consensus/execution/results.ts'
 import type { GroupResponse } from '../../consensus/node/requests.ts'
-import { failureOf, ResultOutcome } from '../../store/command-results.ts'
+import { failureOf, ResultOutcome } from '../../store/encoding/command-results.ts'
 
 /** The RESP error prefixes that Redis clients act on; all other codes use `ERR`. */
 const PREFIXES: { readonly [code in ErrorCode]?: string } = {

@@ -1,6 +1,6 @@
 import { EpaxosError } from '../../consensus/errors.ts'
-import { ReplyError } from '../../store/redis/arguments.ts'
-import { takes } from '../../store/redis/row.ts'
+import { ReplyError } from '../../store/commands/handler/arguments.ts'
+import { takes } from '../../store/commands/handler/definition.ts'
 import { type CallContext, RedisCall, type RedisCommand } from './call.ts'
 import { PendingCall } from './call-recorder.ts'
 import { errorText } from './errors.ts'

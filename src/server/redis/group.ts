@@ -3,11 +3,16 @@ import { latin1 } from '../../consensus/execution/bytes.ts'
 import { encodeGroup } from '../../consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../consensus/execution/results.ts'
 import type { GroupResponse, Requester } from '../../consensus/node/requests.ts'
-import { type CommandResult, ResultOutcome, readResult, readTransactionResult } from '../../store/command-results.ts'
-import { Code, MAX_VALUE_BYTES } from '../../store/commands.ts'
-import type { CommandProfile } from '../../store/profiler.ts'
+import type { CommandProfile } from '../../store/base/profiler.ts'
+import {
+  type CommandResult,
+  ResultOutcome,
+  readResult,
+  readTransactionResult,
+} from '../../store/encoding/command-results.ts'
+import { Code, MAX_VALUE_BYTES } from '../../store/encoding/commands.ts'
+import { missingScope, type Scope, withScope, withText } from '../../store/encoding/script-command.ts'
 import type { StoreRequests } from '../../store/requests.ts'
-import { missingScope, type Scope, withScope, withText } from '../../store/script-command.ts'
 import type { Principal } from '../auth/accounts.ts'
 import type { CallRecorder } from './call-recorder.ts'
 import { discarded, failed, missing, NO_TIME, notDone, OUT_OF_MEMORY } from './errors.ts'

@@ -2,7 +2,7 @@ import { type Change, Watch } from '../../consensus/execution/watch.ts'
 import { askReplica } from '../../consensus/node/local-calls.ts'
 import type { Logger } from '../../consensus/node/logger.ts'
 import type { Runtime } from '../../consensus/runtime.ts'
-import { databaseOf } from '../../store/databases.ts'
+import { databaseOf } from '../../store/encoding/databases.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import type { Channels } from './channels.ts'
 

@@ -1,5 +1,5 @@
-import { Interpreter } from '../../store/lua/interpreter.ts'
-import { compileLua } from '../../store/lua/memory.ts'
+import { Interpreter } from '../../store/scripting/lua/interpreter.ts'
+import { compileLua } from '../../store/scripting/lua/memory.ts'
 
 let interpreter: Interpreter | null = null
 

@@ -1,4 +1,4 @@
-import { ALL_ROLES, Role, type Roles } from '../../store/roles.ts'
+import { ALL_ROLES, Role, type Roles } from '../../store/encoding/roles.ts'
 import type { RedisCommand } from './call.ts'
 import { KEYSPACE_PREFIX, SWITCHED } from './channels.ts'
 import { commandOf } from './group.ts'

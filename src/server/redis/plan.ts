@@ -1,8 +1,8 @@
 import { GROUP_HEADER_BYTES, MAX_GROUP_BYTES } from '../../consensus/execution/groups.ts'
-import type { CommandResult } from '../../store/command-results.ts'
-import { type Condition, sequenceCommand } from '../../store/commands.ts'
-import { NO_INTEGER, ReplyError, SYNTAX } from '../../store/redis/arguments.ts'
-import type { ScriptCall } from '../../store/script-scopes.ts'
+import { NO_INTEGER, ReplyError, SYNTAX } from '../../store/commands/handler/arguments.ts'
+import type { CommandResult } from '../../store/encoding/command-results.ts'
+import { type Condition, sequenceCommand } from '../../store/encoding/commands.ts'
+import type { ScriptCall } from '../../store/scripting/script-scopes.ts'
 import type { Args } from './parser.ts'
 import type { RespWriter } from './reply.ts'
 
@@ -11,7 +11,7 @@ import type { RespWriter } from './reply.ts'
  * the order in which commands arrive. Side effects outside the store happen when the reply is written.
  */
 export interface Plan {
-  /** The store commands (store/commands.ts), applied atomically; empty if the port can reply by itself. */
+  /** The store commands (store/encoding/commands.ts), applied atomically; empty if the port can reply by itself. */
   readonly operations: readonly Uint8Array[]
   /** Unless all conditions hold, nothing is applied, and {@link unmet} writes the reply. */
   readonly conditions?: readonly Condition[]

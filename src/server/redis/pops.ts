@@ -1,10 +1,10 @@
 import { latin1, readU16 } from '../../consensus/execution/bytes.ts'
-import { shown } from '../../store/collections/command-context.ts'
-import { ResultOutcome } from '../../store/command-results.ts'
-import { ITEM_HEADER_BYTES, MAX_VALUE_BYTES } from '../../store/commands.ts'
-import { dataCommand } from '../../store/data-command.ts'
-import { readDataCommand } from '../../store/redis/decoding.ts'
-import type { DataCommand, Pop } from '../../store/redis/row.ts'
+import { readDataCommand } from '../../store/commands/decoding.ts'
+import { shown } from '../../store/commands/handler/command-context.ts'
+import type { DataCommand, Pop } from '../../store/commands/handler/definition.ts'
+import { ResultOutcome } from '../../store/encoding/command-results.ts'
+import { ITEM_HEADER_BYTES, MAX_VALUE_BYTES } from '../../store/encoding/commands.ts'
+import { dataCommand } from '../../store/encoding/data-command.ts'
 import { textsOf } from './reply.ts'
 
 /**

@@ -4,7 +4,7 @@ import { onlyResult, ResultReader, Status } from '../../consensus/execution/resu
 import type { Logger } from '../../consensus/node/logger.ts'
 import type { GroupResponse, Requester } from '../../consensus/node/requests.ts'
 import type { Runtime, Timer } from '../../consensus/runtime.ts'
-import { ResultOutcome } from '../../store/command-results.ts'
+import { ResultOutcome } from '../../store/encoding/command-results.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import { inverseOf } from './pops.ts'
 

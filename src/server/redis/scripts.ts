@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
-import { ScriptScopes } from '../../store/script-scopes.ts'
-import { SCRIPT_ENTRY_BYTES } from '../../store/script-texts.ts'
+import { ScriptScopes } from '../../store/scripting/script-scopes.ts'
+import { SCRIPT_ENTRY_BYTES } from '../../store/scripting/script-texts.ts'
 import { RedisError } from './plan.ts'
 
 /** The size limit of the script cache, in bytes. Clients send the text again after `NOSCRIPT`. */

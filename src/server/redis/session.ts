@@ -1,4 +1,4 @@
-import type { KeyWatch, WatchedKey } from '../../store/key-watches.ts'
+import type { KeyWatch, WatchedKey } from '../../store/keyspace/key-watches.ts'
 import type { Principal } from '../auth/accounts.ts'
 import { type Args, COST_BYTES, MAX_NAME_BYTES } from './parser.ts'
 import type { RespVersion } from './reply.ts'

@@ -1,4 +1,4 @@
-import type { CommandProfile } from '../../store/profiler.ts'
+import type { CommandProfile } from '../../store/base/profiler.ts'
 import type { Args } from './parser.ts'
 
 /** An entry is shortened to this many arguments of this many bytes, as in Redis. */

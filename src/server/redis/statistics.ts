@@ -1,4 +1,4 @@
-import { CallTotals, type CommandProfile } from '../../store/profiler.ts'
+import { CallTotals, type CommandProfile } from '../../store/base/profiler.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 
 /** Scripts can invent error prefixes, so only this many are counted separately. */

@@ -1,4 +1,4 @@
-import { KeyValueMachine } from '../../store/key-value.ts'
+import { KeyValueMachine } from '../../store/key-value/machine.ts'
 import { RedisScripts } from './script-runner.ts'
 
 /** The key-value store with Redis scripting. All replicas need it, even those that serve no Redis clients. */

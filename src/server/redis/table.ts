@@ -1,5 +1,5 @@
-import { type KeyPositions, NO_KEYS } from '../../store/redis/key-specs.ts'
-import type { Row } from '../../store/redis/row.ts'
+import type { Row } from '../../store/commands/handler/definition.ts'
+import { type KeyPositions, NO_KEYS } from '../../store/commands/handler/key-specs.ts'
 import type { CommandHandler, RedisCommand } from './call.ts'
 import { replying } from './plan.ts'
 

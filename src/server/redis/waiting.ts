@@ -2,8 +2,8 @@ import { fromLatin1, latin1 } from '../../consensus/execution/bytes.ts'
 import { encodeGroup } from '../../consensus/execution/groups.ts'
 import type { GroupResponse } from '../../consensus/node/requests.ts'
 import { type Runtime, systemRuntime } from '../../consensus/runtime.ts'
-import type { KeyWatch } from '../../store/key-watches.ts'
-import { sizesCommand } from '../../store/queries.ts'
+import { sizesCommand } from '../../store/encoding/queries.ts'
+import type { KeyWatch } from '../../store/keyspace/key-watches.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 
 /**

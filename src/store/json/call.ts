@@ -1,7 +1,7 @@
 import { CommandError, EpaxosError, ErrorCode, isOutOfMemory } from '../../consensus/errors.ts'
 import { readU64, writeU64 } from '../../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
-import type { Call } from '../calls.ts'
+import type { Call } from '../encoding/calls.ts'
 import { jsonText } from './text.ts'
 
 // The encoding of the calls of a `jsonMachine`, for replicas and clients.

@@ -1,7 +1,7 @@
 import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import { assertNames } from '../../consensus/execution/arguments.ts'
 import { NOTHING } from '../../consensus/execution/result-buffer.ts'
-import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../commands.ts'
+import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../encoding/commands.ts'
 import { isPromise, jsonText } from './text.ts'
 import type { JsonRead, JsonWrite } from './types.ts'
 

@@ -1,4 +1,4 @@
-import type { TypeName } from '../../store/collections/root.ts'
+import type { TypeName } from '../../store/keyspace/collection-root.ts'
 import { bytesText, countText } from './units.ts'
 
 /** The response to `GET /browse/KEY`: the metadata of a key, and one page of its elements. */

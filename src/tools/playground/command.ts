@@ -3,9 +3,9 @@ import { encodeGroup, prepareGroup } from '../../consensus/execution/groups.ts'
 import { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { onlyResult } from '../../consensus/execution/results.ts'
 import type { Batch } from '../../consensus/protocol/messages.ts'
-import { ResultOutcome, readResult } from '../../store/command-results.ts'
-import { getCommand, incrementCommand, putCommand } from '../../store/commands.ts'
-import type { KeyValueMachine } from '../../store/key-value.ts'
+import { ResultOutcome, readResult } from '../../store/encoding/command-results.ts'
+import { getCommand, incrementCommand, putCommand } from '../../store/encoding/commands.ts'
+import type { KeyValueMachine } from '../../store/key-value/machine.ts'
 
 /** A command that the user can propose. */
 export type PlaygroundCommand =

@@ -8,7 +8,7 @@ import { type Batch, type Message, CommandKind as Outcome } from '../../consensu
 import { type InstanceRecord, type JournalRecord, RecordType } from '../../consensus/protocol/records.ts'
 import { DEFAULT_TIMING } from '../../consensus/protocol/timing.ts'
 import { type CommitPath, eventOf, type InstanceEvent, type Phase } from '../../consensus/trace/events.ts'
-import { KeyValueMachine } from '../../store/key-value.ts'
+import { KeyValueMachine } from '../../store/key-value/machine.ts'
 import type { VirtualTime } from '../planner/world.ts'
 import { batchOf, type PlaygroundCommand, resultOf } from './command.ts'
 import type { History } from './history.ts'

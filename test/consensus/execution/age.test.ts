@@ -14,7 +14,7 @@ import { type ExpiredSessions, SessionTable } from '../../../src/consensus/execu
 import { isCrowded, SESSION_LIMITS } from '../../../src/consensus/execution/sweep.ts'
 import { Sweeper } from '../../../src/consensus/node/clients/sweeper.ts'
 import { WriteLimits } from '../../../src/consensus/node/clients/write-limits.ts'
-import { KeyValueMachine } from '../../../src/store/key-value.ts'
+import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { restore } from '../../support/sessions.ts'
 import { throws } from '../../support/throws.ts'

@@ -12,12 +12,12 @@ import {
 } from '../../../src/consensus/execution/groups.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import type { ClusterVersion } from '../../../src/consensus/protocol/cluster-version.ts'
-import * as commands from '../../../src/store/commands.ts'
-import { Code } from '../../../src/store/commands.ts'
-import { KeyValueMachine } from '../../../src/store/key-value.ts'
-import { parseGrant, Roles } from '../../../src/store/roles.ts'
-import * as strings from '../../../src/store/string-commands.ts'
-import { deleteUserCommand, putUserCommand } from '../../../src/store/users.ts'
+import * as commands from '../../../src/store/encoding/commands.ts'
+import { Code } from '../../../src/store/encoding/commands.ts'
+import { parseGrant, Roles } from '../../../src/store/encoding/roles.ts'
+import * as strings from '../../../src/store/encoding/string-commands.ts'
+import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
+import { deleteUserCommand, putUserCommand } from '../../../src/store/users/users.ts'
 import {
   appendCommand,
   copyCommand,

@@ -11,8 +11,8 @@ import {
   MAX_VALUE_BYTES,
   putCommand,
   transactionCommand,
-} from '../../../src/store/commands.ts'
-import { KeyValueMachine } from '../../../src/store/key-value.ts'
+} from '../../../src/store/encoding/commands.ts'
+import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { apply } from '../../support/apply.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { volume } from '../../support/volumes.ts'

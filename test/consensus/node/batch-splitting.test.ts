@@ -5,7 +5,7 @@ import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import type { GroupEnd } from '../../../src/consensus/node/clients/batching.ts'
 import { KeyCounts } from '../../../src/consensus/node/clients/key-counts.ts'
 import { splitBatch } from '../../../src/consensus/node/clients/splitting.ts'
-import { putCommand } from '../../../src/store/commands.ts'
+import { putCommand } from '../../../src/store/encoding/commands.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 
 const test = suite('batches by keys')

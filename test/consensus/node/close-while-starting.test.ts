@@ -8,7 +8,7 @@ import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-ver
 import { CommandKind } from '../../../src/consensus/protocol/messages.ts'
 import { type ComRecord, RecordType } from '../../../src/consensus/protocol/records.ts'
 import { LmdbJournal } from '../../../src/consensus/storage/lmdb.ts'
-import { KeyValueMachine } from '../../../src/store/key-value.ts'
+import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { Replica } from '../../../src/store/replica.ts'
 import { freePorts, isFree } from '../../support/ports.ts'
 

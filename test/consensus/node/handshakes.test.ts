@@ -7,7 +7,7 @@ import type { Incarnations } from '../../../src/consensus/node/identity/incarnat
 import type { Logger } from '../../../src/consensus/node/logger.ts'
 import { membership } from '../../../src/consensus/protocol/membership.ts'
 import type { Transport, TransportHandlers } from '../../../src/consensus/transport/transport.ts'
-import { KeyValueMachine } from '../../../src/store/key-value.ts'
+import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { wasmEngine } from '../../support/engine-makers.ts'
 import { claimOf, learnerAt } from '../transport/observer.ts'
 

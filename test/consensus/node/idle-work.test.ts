@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { KeyValueMachine } from '../../../src/store/key-value.ts'
+import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { Replicas } from '../../support/replicas.ts'
 import { until } from '../../support/until.ts'
 

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import { type ReplicaOptions, resolveOptions } from '../../../src/consensus/node/options.ts'
-import { KeyValueMachine } from '../../../src/store/key-value.ts'
+import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { PrintingMachine } from '../../../src/store/printing.ts'
 import { throws } from '../../support/throws.ts'
 

@@ -13,9 +13,9 @@ import {
   restoreBackup,
   type StateMachine,
 } from '../../../src/index.ts'
-import { dataCommand } from '../../../src/store/data-command.ts'
+import { dataCommand } from '../../../src/store/encoding/data-command.ts'
+import { scriptCommand, TextForm } from '../../../src/store/encoding/script-command.ts'
 import { jsonCall } from '../../../src/store/json/call.ts'
-import { scriptCommand, TextForm } from '../../../src/store/script-command.ts'
 import { withFolder } from '../../support/cli.ts'
 import { freePorts } from '../../support/ports.ts'
 import { sideBySide } from '../../support/side-by-side.ts'

@@ -10,8 +10,8 @@ import type { OwnedRead } from '../../../src/consensus/node/clients/read-groups.
 import { Reads } from '../../../src/consensus/node/clients/reads.ts'
 import { realClock } from '../../../src/consensus/node/clock.ts'
 import type { Respond } from '../../../src/consensus/node/requests.ts'
-import { getCommand } from '../../../src/store/commands.ts'
-import { KeyValueMachine } from '../../../src/store/key-value.ts'
+import { getCommand } from '../../../src/store/encoding/commands.ts'
+import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { suite } from '../../support/suite.ts'
 
 const test = suite('groups of reads')

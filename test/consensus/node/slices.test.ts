@@ -15,8 +15,8 @@ import {
   putCommand,
   sequenceCommand,
   transactionCommand,
-} from '../../../src/store/commands.ts'
-import { KeyValueMachine } from '../../../src/store/key-value.ts'
+} from '../../../src/store/encoding/commands.ts'
+import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { copyCommand, setRangeCommand } from '../../support/data-commands.ts'
 import { wasmEngine } from '../../support/engine-makers.ts'
 import { memberAddress, members } from '../../support/members.ts'

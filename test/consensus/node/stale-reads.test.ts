@@ -4,7 +4,7 @@ import { INCARNATION_BYTES, START_NONCE_BYTES } from '../../../src/consensus/cod
 import { realClock } from '../../../src/consensus/node/clock.ts'
 import { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
 import { SILENT } from '../../../src/consensus/node/logger.ts'
-import { KeyValueMachine } from '../../../src/store/key-value.ts'
+import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { wasmEngine } from '../../support/engine-makers.ts'
 import { memberAddress, members } from '../../support/members.ts'
 import { MemoryNetwork, MemoryTransport } from '../../support/memory-links.ts'

@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
-import { putCommand } from '../../../src/store/commands.ts'
-import { KeyValueMachine } from '../../../src/store/key-value.ts'
+import { putCommand } from '../../../src/store/encoding/commands.ts'
+import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { withPausableCluster } from './pausable-cluster.ts'
 
 const test = suite('a paused process')

@@ -3,8 +3,8 @@ import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { batchText } from '../../../src/consensus/trace/batch-text.ts'
 import { keyText } from '../../../src/consensus/trace/key-text.ts'
-import { getCommand, putCommand, transactionCommand } from '../../../src/store/commands.ts'
-import { KeyValueMachine } from '../../../src/store/key-value.ts'
+import { getCommand, putCommand, transactionCommand } from '../../../src/store/encoding/commands.ts'
+import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 
 const test = suite('the text of a batch')
 

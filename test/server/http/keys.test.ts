@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
-import { MAX_PAGE_KEYS } from '../../../src/store/queries.ts'
+import { MAX_PAGE_KEYS } from '../../../src/store/encoding/queries.ts'
 import { Replicas } from '../../support/replicas.ts'
 import { serverSuite } from '../../support/servers.ts'
 import { rejects } from '../../support/throws.ts'

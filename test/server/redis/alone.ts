@@ -11,8 +11,8 @@ import { type RespVersion, RespWriter } from '../../../src/server/redis/reply.ts
 import { ScriptCache } from '../../../src/server/redis/scripts.ts'
 import { RedisSession } from '../../../src/server/redis/session.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
-import type { KeyValueMachine } from '../../../src/store/key-value.ts'
-import { ALL_ROLES } from '../../../src/store/roles.ts'
+import { ALL_ROLES } from '../../../src/store/encoding/roles.ts'
+import type { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 
 const NO_WIRE = { push() {}, close() {}, leave() {} }
 

@@ -1,5 +1,5 @@
 import type { RespVersion } from '../../../src/server/redis/reply.ts'
-import type { KeyValueMachine } from '../../../src/store/key-value.ts'
+import type { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { Alone } from './alone.ts'
 import { endOf } from './conversation.ts'
 import { keysIn, MEMBERS, UNORDERED } from './random-commands.ts'

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
-import { dataCommand } from '../../../src/store/data-command.ts'
+import { dataCommand } from '../../../src/store/encoding/data-command.ts'
 import { apply } from '../../support/apply.ts'
 import { Alone } from './alone.ts'
 

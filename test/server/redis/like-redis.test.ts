@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { readResult, readStat } from '../../../src/store/command-results.ts'
-import { statCommand } from '../../../src/store/commands.ts'
+import { readResult, readStat } from '../../../src/store/encoding/command-results.ts'
+import { statCommand } from '../../../src/store/encoding/commands.ts'
 import { apply } from '../../support/apply.ts'
 import { Alone } from './alone.ts'
 

@@ -10,10 +10,10 @@ import type { Respond } from '../../../src/consensus/node/requests.ts'
 import { type Runtime, systemRuntime } from '../../../src/consensus/runtime.ts'
 import { PutBacks } from '../../../src/server/redis/put-backs.ts'
 import { textsOf } from '../../../src/server/redis/reply.ts'
-import { deleteCommand, MAX_VALUE_BYTES, putCommand } from '../../../src/store/commands.ts'
-import { dataCommand } from '../../../src/store/data-command.ts'
-import { storedKey } from '../../../src/store/databases.ts'
-import { KeyValueMachine } from '../../../src/store/key-value.ts'
+import { deleteCommand, MAX_VALUE_BYTES, putCommand } from '../../../src/store/encoding/commands.ts'
+import { dataCommand } from '../../../src/store/encoding/data-command.ts'
+import { storedKey } from '../../../src/store/encoding/databases.ts'
+import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 
 const test = suite('putting back popped elements')
 

@@ -5,16 +5,16 @@ import { NO_LIMITS } from '../../../src/consensus/execution/allowance.ts'
 import { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
 import { RedisScripts } from '../../../src/server/redis/script-runner.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
-import { ResultOutcome } from '../../../src/store/command-results.ts'
-import { deleteCommand, ITEM_HEADER_BYTES, putCommand } from '../../../src/store/commands.ts'
-import { Role, Roles } from '../../../src/store/roles.ts'
+import { ResultOutcome } from '../../../src/store/encoding/command-results.ts'
+import { deleteCommand, ITEM_HEADER_BYTES, putCommand } from '../../../src/store/encoding/commands.ts'
+import { Role, Roles } from '../../../src/store/encoding/roles.ts'
 import {
   readScript,
   type Script,
   type SentScript,
   scriptCommand,
   wideScript,
-} from '../../../src/store/script-command.ts'
+} from '../../../src/store/encoding/script-command.ts'
 import { apply } from '../../support/apply.ts'
 import { throws } from '../../support/throws.ts'
 

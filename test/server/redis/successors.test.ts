@@ -7,7 +7,7 @@ import type { Principal } from '../../../src/server/auth/accounts.ts'
 import { PlanGroup } from '../../../src/server/redis/group.ts'
 import { reading, writing } from '../../../src/server/redis/plan.ts'
 import { Successors } from '../../../src/server/redis/successors.ts'
-import { getCommand, putCommand } from '../../../src/store/commands.ts'
+import { getCommand, putCommand } from '../../../src/store/encoding/commands.ts'
 import type { StoreRequests } from '../../../src/store/requests.ts'
 
 const test = suite('the groups that a Redis connection has in flight')

@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { type BlockedClient, BlockedClients, type Woken } from '../../../src/server/redis/waiting.ts'
-import { sizesCommand } from '../../../src/store/queries.ts'
+import { sizesCommand } from '../../../src/store/encoding/queries.ts'
 import type { StoreRequests } from '../../../src/store/requests.ts'
 import { until } from '../../support/until.ts'
 

@@ -1,5 +1,5 @@
-import { Role } from '../../../store/roles.ts'
-import { DEFAULT_USER, type User } from '../../../store/users.ts'
+import { Role } from '../../../store/encoding/roles.ts'
+import { DEFAULT_USER, type User } from '../../../store/users/users.ts'
 import type { CommandGroup, Port, RedisCall } from '../call.ts'
 import { type Plan, replying } from '../plan.ts'
 import { container, row } from '../table.ts'

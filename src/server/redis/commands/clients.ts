@@ -1,4 +1,4 @@
-import { Role } from '../../../store/roles.ts'
+import { Role } from '../../../store/encoding/roles.ts'
 import type { RedisCall, RedisCommand } from '../call.ts'
 import { applyToClients, type ClientRequest, clientId, concerns } from '../clients.ts'
 import { type Plan, RedisError, replying, SYNTAX } from '../plan.ts'

@@ -1,4 +1,4 @@
-import { DATABASES } from '../../../store/databases.ts'
+import { DATABASES } from '../../../store/encoding/databases.ts'
 import type { Port } from '../call.ts'
 import { MAX_COMMAND_BYTES } from '../parser.ts'
 import { RedisError } from '../plan.ts'

@@ -1,6 +1,6 @@
-import { type CommandResult, NO_TAG, readStat } from '../../../store/command-results.ts'
-import { statCommand } from '../../../store/commands.ts'
-import { reads } from '../../../store/redis/key-specs.ts'
+import { reads } from '../../../store/commands/handler/key-specs.ts'
+import { type CommandResult, NO_TAG, readStat } from '../../../store/encoding/command-results.ts'
+import { statCommand } from '../../../store/encoding/commands.ts'
 
 import type { CommandGroup, Port, RedisCall } from '../call.ts'
 import { discarded } from '../errors.ts'

@@ -1,0 +1,102 @@
+import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import { meter } from '../base/meter.ts'
+import { type CommandProfile, executing } from '../base/profiler.ts'
+import { scratch } from '../base/spans.ts'
+import { type ItemRange, ResultOutcome, writeOutcome } from '../encoding/command-results.ts'
+import { isReserved } from '../encoding/reserved-keys.ts'
+import type { Table } from '../keyspace/keyspace.ts'
+import { readDataCommand } from './decoding.ts'
+import { ReplyError } from './handler/arguments.ts'
+import { CommandContext } from './handler/command-context.ts'
+import type { DataCommand } from './handler/definition.ts'
+import { ReplyWriter } from './handler/reply-writer.ts'
+
+/** The cost of a data command that does nothing, in ns. */
+const CALL_WORK = 1000
+/** The cost of throwing and catching a {@link ReplyError}, in ns. */
+const ERROR_WORK = 3000
+/** The memory of the view of one key or argument. */
+const ARGUMENT_BYTES = 128
+
+const reply = new ReplyWriter()
+
+const isReservedKey = (key: Uint8Array) => isReserved(key)
+
+/** Applies an encoded data command. Its result is the reply that Redis would send. */
+export function applyDataCommand(table: Table, item: ItemRange, result: ResultBuffer): ResultOutcome {
+  const command = readDataCommand(item.bytes, item.keyStart, item.keyEnd, item.end)
+  // Only a faulty replica proposes a reserved key. In this table, it would make every snapshot unreadable.
+  if (command === null || command.keys.some(isReservedKey)) return writeOutcome(ResultOutcome.invalid, result)
+  if (!call(table, command)) return writeOutcome(ResultOutcome.noTime, result)
+  result.u8(ResultOutcome.done)
+  reply.copyTo(result)
+  return ResultOutcome.done
+}
+
+/**
+ * Calls the handler of a data command. Returns its RESP reply, which is valid until the next command; or null if it
+ * needs the agreed time and has none. After null or an error reply, nothing has changed.
+ */
+export function runCommand(table: Table, command: DataCommand): Uint8Array | null {
+  return call(table, command) ? reply.written : null
+}
+
+/** Writes the reply. Returns false if the command lacks the time. */
+function call(table: Table, command: DataCommand): boolean {
+  scratch.clear()
+  charge(command)
+  const context = new CommandContext(table, command, reply)
+  if (executing.profile !== null) countLookups(executing.profile, command, context)
+  // A write may find an error, or read the time, after its first change. A deletion does not, and its undo log would
+  // have no limit.
+  if (command.row.isWrite && !command.row.onlyDeletes) runAtomically(table, command, context)
+  else run(command, context)
+  meter.releaseScratch()
+  return !context.lacksTime
+}
+
+/** Charges for the call itself, and for decoding and hashing each argument once. */
+function charge({ keys, args }: DataCommand): void {
+  let bytes = 0
+  for (const key of keys) bytes += key.length
+  for (const arg of args) bytes += arg.length
+  meter.spend(CALL_WORK)
+  meter.reserveScratch(ARGUMENT_BYTES * (keys.length + args.length) + bytes)
+}
+
+/** Counts keyspace hits and misses. Only one replica does so, and therefore it must not charge the meter. */
+function countLookups(profile: CommandProfile, { row, keys }: DataCommand, context: CommandContext): void {
+  for (let at = 0; at < keys.length; at++) {
+    const isRead = !row.keys.isWritten(at, keys.length)
+    if (!isRead && row.countsHitsIf === undefined) continue
+    const key = keys[at] as Uint8Array
+    meter.unmetered(() => {
+      if (isRead || row.countsHitsIf?.(context)) profile.addLookup(context.table.find(key, 0, key.length) >= 0)
+    })
+  }
+}
+
+function runAtomically({ undo }: Table, command: DataCommand, context: CommandContext): void {
+  let isDone = false
+  undo.begin()
+  try {
+    isDone = run(command, context)
+  } finally {
+    undo.end(isDone)
+  }
+}
+
+/** Returns whether the command succeeded; otherwise the reply is its error. */
+function run({ row, version }: DataCommand, context: CommandContext): boolean {
+  reply.begin(version)
+  try {
+    row.run(context)
+    return true
+  } catch (error) {
+    if (!(error instanceof ReplyError)) throw error
+    meter.spend(ERROR_WORK)
+    reply.begin(version)
+    reply.error(error.message)
+    return false
+  }
+}

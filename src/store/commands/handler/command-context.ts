@@ -1,0 +1,178 @@
+import { executing } from '../../base/profiler.ts'
+import { databaseOf } from '../../encoding/databases.ts'
+import type { Roles } from '../../encoding/roles.ts'
+import { Collection, type TypeName } from '../../keyspace/collection.ts'
+import type { Table } from '../../keyspace/keyspace.ts'
+import { Arguments, NO_INTEGER, parseInteger, ReplyError, SYNTAX } from './arguments.ts'
+import type { BoundArguments } from './key-specs.ts'
+import type { ReplyWriter } from './reply-writer.ts'
+import { readScore } from './scores.ts'
+
+export { NO_INTEGER, ReplyError, SYNTAX }
+
+export const NO_FLOAT = 'ERR value is not a valid float'
+export const WRONG_TYPE = 'WRONGTYPE Operation against a key holding the wrong kind of value'
+
+/** The decoded command from which a {@link CommandContext} is built. */
+export interface CommandInput extends BoundArguments {
+  readonly row: { readonly name: string; readonly isWrite: boolean }
+  readonly database: number
+  /** The RESP version of the reply. */
+  readonly version: 2 | 3
+  /** The roles by which a `filtered` command omits keys; null to omit none. */
+  readonly roles: Roles | null
+  /** The time in ms since 1970; 0 if the receiving replica did not know the agreed time. */
+  readonly nowMs: number
+  /** Two random 32-bit words, which no other command has. */
+  readonly seed: readonly [number, number]
+}
+
+/** The context of one command: its keys and its other arguments, in the order in which they were sent. */
+export class CommandContext extends Arguments {
+  readonly keys: readonly Uint8Array[]
+  readonly database: number
+  /** See {@link CommandInput.roles}. */
+  readonly roles: Roles | null
+  readonly out: ReplyWriter
+  /** The command has read {@link nowMs}, and was stamped without a time: its outcome is `noTime`. */
+  lacksTime = false
+  readonly #table: Table
+  readonly #moment: Pick<CommandInput, 'nowMs' | 'seed'>
+  readonly #isWide: boolean
+  readonly #isWrite: boolean
+  #random = 0
+
+  constructor(table: Table, command: CommandInput, out: ReplyWriter) {
+    super(command.row.name, command.args)
+    this.#table = table
+    this.#moment = command
+    this.#isWide = command.isWide
+    this.#isWrite = command.row.isWrite
+    this.keys = command.keys
+    this.database = command.database
+    this.roles = command.roles
+    this.out = out
+  }
+
+  /** The table of all keys. A handler may access only {@link keys}, unless its row covers all keys. */
+  get table(): Table {
+    return this.#table
+  }
+
+  /** The agreed time of the command, in ms since 1970. Throws a {@link ReplyError} if it has none. */
+  get nowMs(): number {
+    const { nowMs } = this.#moment
+    if (nowMs !== 0) return nowMs
+    this.lacksTime = true
+    throw new ReplyError('TRYAGAIN the time is not known')
+  }
+
+  /** Returns the next pseudo-random integer in `[0, below)`. */
+  random(below: number): number {
+    const [lo, hi] = this.#moment.seed
+    let word = (lo + Math.imul(++this.#random, 0x9e3779b1)) ^ hi
+    word = Math.imul(word ^ (word >>> 16), 0x85ebca6b)
+    word = Math.imul(word ^ (word >>> 13), 0xc2b2ae35)
+    return Math.floor((((word ^ (word >>> 16)) >>> 0) / 2 ** 32) * below)
+  }
+
+  /** The collection at a key; null if there is no such key. Throws a {@link ReplyError} if it has another type. */
+  find(key: Uint8Array | undefined, type: TypeName): Collection | null {
+    const found = this.look(key as Uint8Array)
+    if (found === null) return null
+    if (found instanceof Uint8Array || found.type !== type) throw new ReplyError(WRONG_TYPE)
+    return found
+  }
+
+  /** Like {@link find}, but returns a new collection if the key does not exist. */
+  open(key: Uint8Array | undefined, type: TypeName): Collection {
+    return this.find(key, type) ?? this.make(key as Uint8Array, type)
+  }
+
+  /** Creates an empty collection. The key holds it only after it is saved. */
+  make(key: Uint8Array, type: TypeName): Collection {
+    return Collection.make(this.#table, key, type)
+  }
+
+  /** Stores a result at the first key, without a TTL, and replies with its size. An empty result deletes the key. */
+  store(made: Collection | Uint8Array): void {
+    const key = this.keys[0] as Uint8Array
+    const size = made instanceof Uint8Array ? made.length : made.count
+    this.out.integer(size)
+    if (size === 0) return void this.#table.remove(key, 0, key.length)
+    this.#table.removeSilently(key, 0, key.length)
+    if (made instanceof Uint8Array) this.putString(key, made)
+    else made.save()
+  }
+
+  /** Like {@link find}, but accepts both a set and a sorted set. */
+  findSet(key: Uint8Array): Collection | null {
+    const found = this.look(key)
+    if (found === null) return null
+    if (found instanceof Uint8Array || (found.type !== 'set' && found.type !== 'zset')) throw new ReplyError(WRONG_TYPE)
+    return found
+  }
+
+  /** Like {@link find}, but returns a view of a string. */
+  string(key: Uint8Array): Uint8Array | null {
+    const found = this.look(key)
+    if (found === null || found instanceof Uint8Array) return found
+    throw new ReplyError(WRONG_TYPE)
+  }
+
+  /** Stores a string. An existing key keeps its TTL. */
+  putString(key: Uint8Array, value: Uint8Array): void {
+    const table = this.#table
+    const expiresAt = table.records.expiresAt(table.find(key, 0, key.length))
+    table.put(key, 0, key.length, value, 0, value.length, expiresAt)
+  }
+
+  /** Like {@link look}, for a key that the command does not name. The command must interfere with all others. */
+  other(key: Uint8Array): Collection | Uint8Array | null {
+    if (!this.#isWide) throw new ReplyError('ERR the command reads keys that it does not name')
+    const found = this.look(key)
+    executing.profile?.addLookup(found !== null)
+    return found
+  }
+
+  /** Returns the collection at a key, or a view of its string; null if there is no such key. */
+  look(key: Uint8Array): Collection | Uint8Array | null {
+    const table = this.#table
+    const { records } = table
+    const record = table.find(key, 0, key.length)
+    if (record < 0) return null
+    if (!records.isCollection(record)) {
+      return records.bytes(record).subarray(records.valueStart(record), records.valueEnd(record))
+    }
+    if (this.#isWrite) table.preserve(record)
+    return Collection.of(table, key, record)
+  }
+
+  score(at: number, problem = NO_FLOAT): number {
+    const arg = this.args[at]
+    const integer = arg === undefined ? null : parseInteger(arg)
+    const score = typeof integer === 'number' ? integer : readScore(this.text(at))
+    if (score === null) throw new ReplyError(problem)
+    return score
+  }
+}
+
+/** The error for options that a subcommand such as `XINFO STREAM` does not have. */
+export function badOptions({ name }: CommandContext): ReplyError {
+  const [container = '', subcommand] = name.split('|')
+  return new ReplyError(
+    `ERR unknown subcommand or wrong number of arguments for '${subcommand}'. Try ${container.toUpperCase()} HELP.`,
+  )
+}
+
+/** A key of the store as its client names it. */
+export function shown(key: Uint8Array): Uint8Array {
+  return databaseOf(key)[1]
+}
+
+/** The ranks `[from, to)` for an inclusive range of indexes, which count from the end if they are negative. */
+export function rangeOf(start: number, end: number, count: number): readonly [from: number, to: number] {
+  const from = Math.max(0, start < 0 ? count + start : start)
+  const to = Math.min(count, (end < 0 ? count + end : end) + 1)
+  return from < to ? [from, to] : [0, 0]
+}

@@ -1,0 +1,51 @@
+import { copyBytes } from '../../../consensus/execution/bytes.ts'
+import { meter } from '../../base/meter.ts'
+import { allocateBytes } from '../../base/scratch.ts'
+import type { FoundKey } from '../../encoding/command-results.ts'
+import { EMPTY, MAX_VALUE_BYTES } from '../../encoding/commands.ts'
+import { ReplyError } from './arguments.ts'
+import { type CommandContext, WRONG_TYPE } from './command-context.ts'
+
+// What the handlers of strings, bits and keys share.
+
+/** Looks up one of the keys of a command, whatever it holds. */
+export function findKey({ table, keys }: CommandContext, index = 0): FoundKey {
+  const bytes = keys[index] as Uint8Array
+  return { bytes, keyStart: 0, keyEnd: bytes.length, entry: table.find(bytes, 0, bytes.length) }
+}
+
+/** Looks up the first key of a command. Throws a {@link ReplyError} if it holds a collection. */
+export function findString(context: CommandContext): FoundKey {
+  const key = findKey(context)
+  if (key.entry >= 0 && context.table.records.isCollection(key.entry)) throw new ReplyError(WRONG_TYPE)
+  return key
+}
+
+/** A view of the string at a key, valid until the next change; empty if the key does not exist. */
+export function valueAt({ table: { records } }: CommandContext, { entry }: FoundKey): Uint8Array {
+  return entry < 0 ? EMPTY : records.bytes(entry).subarray(records.valueStart(entry), records.valueEnd(entry))
+}
+
+/** Replies with the string at a key; with null if the key does not exist or holds a collection. */
+export function replyWithValue({ table: { records }, out }: CommandContext, { entry }: FoundKey): void {
+  if (entry < 0 || records.isCollection(entry)) out.nothing()
+  else out.bytes(records.bytes(entry), records.valueStart(entry), records.valueEnd(entry))
+}
+
+/** Throws a {@link ReplyError} if a string cannot have this length. */
+export function checkLength(length: number): void {
+  if (length > MAX_VALUE_BYTES)
+    throw new ReplyError(`ERR string exceeds maximum allowed size (${MAX_VALUE_BYTES} bytes)`)
+}
+
+/**
+ * Returns a copy of a value, padded with zeros to at least `length` bytes, which is to replace the value. Throws like
+ * {@link checkLength}.
+ */
+export function padded(value: Uint8Array, length: number): Uint8Array {
+  checkLength(length)
+  meter.willGrow(length - value.length)
+  const copy = allocateBytes(Math.max(value.length, length))
+  copyBytes(value, 0, value.length, copy, 0)
+  return copy
+}

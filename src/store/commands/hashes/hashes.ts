@@ -1,0 +1,329 @@
+import { fromLatin1, latin1 } from '../../../consensus/execution/bytes.ts'
+import { allocateRanks, sortRanks } from '../../base/scratch.ts'
+import type { Collection } from '../../keyspace/collection.ts'
+import { expiredUntil } from '../../keyspace/collection-root.ts'
+import { type Entry, entryOf } from '../../tree/entries.ts'
+import { type CommandContext, NO_FLOAT, ReplyError, SYNTAX } from '../handler/command-context.ts'
+import { addDecimals, INFINITE, MAX_NUMBER_LENGTH } from '../handler/counters.ts'
+import type { Rows } from '../handler/definition.ts'
+import { reads, writes } from '../handler/key-specs.ts'
+import { entriesAt, memberKey, randomRanks, scan, writeMember } from '../handler/members.ts'
+import {
+  expiryOf,
+  fieldExpiry,
+  fieldOptions,
+  fieldsOf,
+  isExpired,
+  isLive,
+  liveRanks,
+  liveValue,
+  PASSED,
+  removeField,
+  setFieldExpiry,
+} from './field-ttls.ts'
+
+const INTEGER = /^(0|-?[1-9]\d{0,18})$/
+
+/** The commands on hashes. The first tree of a hash maps the member key of each field to its value. */
+export const HASHES: Rows = {
+  hset: {
+    spec: [-4, writes(1), 'write denyoom fast'],
+    help: ['key field value [field value …]', 'Sets fields of a hash.'],
+    run: (context) => context.out.integer(setAll(context, 'hset')),
+  },
+  hmset: {
+    spec: [-4, writes(1), 'write denyoom fast'],
+    help: ['key field value [field value …]', 'Legacy form of HSET.'],
+    run: (context) => {
+      setAll(context, 'hmset')
+      context.out.ok()
+    },
+  },
+  hsetnx: {
+    spec: [4, writes(1), 'write denyoom fast'],
+    help: ['key field value', 'Sets a field if it does not exist.'],
+    run: (context) => {
+      const hash = context.open(context.keys[0], 'hash')
+      const [field, value] = context.args as [Uint8Array, Uint8Array]
+      const isNew = fieldOf(hash, field) === null
+      if (isNew) {
+        put(hash, field, value)
+        hash.save()
+      }
+      context.out.integer(isNew ? 1 : 0)
+    },
+  },
+  hget: {
+    spec: [3, reads(1), 'readonly fast'],
+    help: ['key field', 'Returns the value of a field.'],
+    run: (context) => writeValue(context, context.find(context.keys[0], 'hash'), context.args[0]),
+  },
+  hmget: {
+    spec: [-3, reads(1), 'readonly fast'],
+    help: ['key field [field …]', 'Returns the values of several fields.'],
+    run: (context) => {
+      const hash = context.find(context.keys[0], 'hash')
+      context.out.array(context.args.length)
+      for (const field of context.args) writeValue(context, hash, field)
+    },
+  },
+  hdel: {
+    spec: [-3, writes(1), 'write fast'],
+    help: ['key field [field …]', 'Deletes fields.'],
+    run: (context) => {
+      const hash = context.find(context.keys[0], 'hash')
+      let count = 0
+      for (const field of context.args) if (remove(hash, field)) count++
+      if (count > 0) hash?.save()
+      context.out.integer(count)
+    },
+  },
+  hexists: {
+    spec: [3, reads(1), 'readonly fast'],
+    help: ['key field', 'Checks whether a field exists.'],
+    run: (context) =>
+      context.out.integer(fieldOf(context.find(context.keys[0], 'hash'), context.args[0]) === null ? 0 : 1),
+  },
+  hlen: {
+    spec: [2, reads(1), 'readonly fast'],
+    help: ['key', 'Counts the fields of a hash.'],
+    run: (context) => context.out.integer(context.find(context.keys[0], 'hash')?.count ?? 0),
+  },
+  hstrlen: {
+    spec: [3, reads(1), 'readonly fast'],
+    help: ['key field', 'Returns the length of a field value.'],
+    run: (context) => {
+      context.out.integer(fieldOf(context.find(context.keys[0], 'hash'), context.args[0])?.length ?? 0)
+    },
+  },
+  hgetall: {
+    spec: [2, reads(1), 'readonly'],
+    help: ['key', 'Returns all fields and values.'],
+    run: (context) => {
+      const hash = context.find(context.keys[0], 'hash')
+      context.out.map(hash?.count ?? 0)
+      for (const entry of liveEntries(hash)) {
+        writeMember(context, entry)
+        context.out.bytes(entry.bytes, entry.valueStart, entry.end)
+      }
+    },
+  },
+  hkeys: {
+    spec: [2, reads(1), 'readonly'],
+    help: ['key', 'Returns all field names.'],
+    run: (context) => {
+      const hash = context.find(context.keys[0], 'hash')
+      context.out.array(hash?.count ?? 0)
+      for (const entry of liveEntries(hash)) writeMember(context, entry)
+    },
+  },
+  hvals: {
+    spec: [2, reads(1), 'readonly'],
+    help: ['key', 'Returns all field values.'],
+    run: (context) => {
+      const hash = context.find(context.keys[0], 'hash')
+      context.out.array(hash?.count ?? 0)
+      for (const entry of liveEntries(hash)) context.out.bytes(entry.bytes, entry.valueStart, entry.end)
+    },
+  },
+  hincrby: {
+    spec: [4, writes(1), 'write denyoom fast'],
+    help: ['key field increment', 'Increments a field by an integer.'],
+    run: (context) => {
+      const step = context.integer(1)
+      change(context, (text) => {
+        if (!INTEGER.test(text)) throw new ReplyError('ERR hash value is not an integer')
+        const sum = BigInt(text) + step
+        if (sum !== BigInt.asIntN(64, sum)) throw new ReplyError('ERR increment or decrement would overflow')
+        context.out.integer(sum)
+        return String(sum)
+      })
+    },
+  },
+  hincrbyfloat: {
+    spec: [4, writes(1), 'write denyoom fast'],
+    help: ['key field increment', 'Increments a field by a float.'],
+    run: (context) => {
+      const step = context.text(1)
+      if (/inf/i.test(step)) throw new ReplyError('ERR value is NaN or Infinity')
+      if (addDecimals(step, '0') === null) throw new ReplyError(NO_FLOAT)
+      change(context, (text) => {
+        const sum = addDecimals(text, step)
+        if (sum === null) throw new ReplyError('ERR hash value is not a float')
+        if (sum === INFINITE) throw new ReplyError('ERR increment would produce NaN or Infinity')
+        context.out.text(sum)
+        return sum
+      })
+    },
+  },
+  hrandfield: {
+    spec: [-2, reads(1), 'readonly'],
+    help: ['key [count [WITHVALUES]]', 'Returns random fields.'],
+    run: random,
+  },
+  hscan: {
+    spec: [-3, reads(1), 'readonly'],
+    help: ['key cursor [MATCH pattern] [COUNT count] [NOVALUES]', 'Iterates over the fields.'],
+    run: (context) => {
+      const hash = context.find(context.keys[0], 'hash')
+      scan(
+        context,
+        hash?.elements,
+        2,
+        (entry) => context.out.bytes(entry.bytes, entry.valueStart, entry.end),
+        (entry) => isLive(hash as Collection, entry),
+      )
+    },
+  },
+  hgetex: {
+    spec: [-5, writes(1), 'write fast'],
+    help: [
+      'key [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | PERSIST] FIELDS numfields ' +
+        'field [field …]',
+      'Returns field values and optionally changes their TTLs.',
+    ],
+    run: getEx,
+  },
+  hsetex: {
+    spec: [-6, writes(1), 'write denyoom fast'],
+    help: [
+      'key [FNX | FXX] [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | KEEPTTL] FIELDS ' +
+        'numfields field value [field value …]',
+      'Sets fields, optionally with a TTL.',
+    ],
+    run: setEx,
+  },
+  hgetdel: {
+    spec: [-5, writes(1), 'write fast'],
+    help: ['key FIELDS numfields field [field …]', 'Deletes fields, and returns their values.'],
+    run: (context) => {
+      const hash = context.find(context.keys[0], 'hash')
+      const fields = fieldsOf(context, 0)
+      context.out.array(fields.length)
+      let hasChanged = false
+      for (const field of fields) {
+        writeValue(context, hash, field)
+        hasChanged = remove(hash, field) || hasChanged
+      }
+      if (hasChanged) hash?.save()
+    },
+  },
+}
+
+/** `HGETEX`: reads fields, and changes their TTLs. */
+function getEx(context: CommandContext): void {
+  const hash = context.find(context.keys[0], 'hash')
+  const { fields, ttl, stays: persists } = fieldOptions(context, [], 'PERSIST')
+  context.out.array(fields.length)
+  let hasChanged = false
+  for (const field of fields) {
+    writeValue(context, hash, field)
+    const key = memberKey(field)
+    if (hash === null || liveValue(hash, key) === null) continue
+    if (ttl === null && (!persists || fieldExpiry(hash, key) === 0)) continue
+    hasChanged = true
+    const expiresAt = ttl === null ? 0 : expiryOf(context, hash, key, ttl)
+    if (expiresAt === PASSED) removeField(hash, key)
+    else setFieldExpiry(hash, key, expiresAt, ttl === null ? 0 : context.nowMs)
+  }
+  if (hasChanged) hash?.save()
+}
+
+/** `HSETEX`: sets fields together with their TTLs. */
+function setEx(context: CommandContext): void {
+  const { fields: given, condition, ttl, stays: keeps } = fieldOptions(context, ['FNX', 'FXX'], 'KEEPTTL')
+  const hash = context.open(context.keys[0], 'hash')
+  const fields = given.filter((_, i) => i % 2 === 0)
+  const isMet = (field: Uint8Array) => (fieldOf(hash, field) !== null) === (condition === 'FXX')
+  if (condition !== '' && !fields.every(isMet)) return context.out.integer(0)
+  for (const [i, field] of fields.entries()) {
+    const key = memberKey(field)
+    const expiresAt = ttl === null ? 0 : expiryOf(context, hash, key, ttl)
+    if (expiresAt === PASSED) removeField(hash, key)
+    else {
+      put(hash, field, given[2 * i + 1] as Uint8Array, keeps || ttl !== null)
+      if (ttl !== null) setFieldExpiry(hash, key, expiresAt, context.nowMs)
+    }
+  }
+  hash.save()
+  context.out.integer(1)
+}
+
+/** The value of a field as a view, valid until the hash changes; null if there is no such field. */
+function fieldOf(hash: Collection | null, field: Uint8Array | undefined): Uint8Array | null {
+  return liveValue(hash, memberKey(field as Uint8Array))
+}
+
+/** The entries of the fields that have not expired, in the order of the first tree. */
+function liveEntries(hash: Collection | null): Iterable<Entry> {
+  if (hash === null) return []
+  if (expiredUntil(hash) === 0) return hash.elements.entries()
+  const numbers = allocateRanks(hash.count).map((_, n) => n)
+  return entriesAt(hash.elements, sortRanks(liveRanks(hash, numbers)))
+}
+
+function writeValue({ out }: CommandContext, hash: Collection | null, field: Uint8Array | undefined): void {
+  const value = fieldOf(hash, field)
+  if (value === null) out.nothing()
+  else out.bytes(value)
+}
+
+/** Sets a field, and returns whether it is new. Its TTL is removed unless `keepsTtl` is true. */
+function put(hash: Collection, field: Uint8Array, value: Uint8Array, keepsTtl = false): boolean {
+  const key = memberKey(field)
+  if (isExpired(hash, key)) removeField(hash, key)
+  else if (hash.extra.length > 0 && !keepsTtl) setFieldExpiry(hash, key, 0)
+  return hash.elements.put(key, entryOf(key, value))
+}
+
+/** Returns whether there was such a field. */
+function remove(hash: Collection | null, field: Uint8Array): boolean {
+  const key = memberKey(field)
+  return hash !== null && !isExpired(hash, key) && removeField(hash, key)
+}
+
+/** Returns how many fields are new. */
+function setAll(context: CommandContext, name: string): number {
+  const { args } = context
+  if (args.length % 2 === 1) throw new ReplyError(`ERR wrong number of arguments for '${name}' command`)
+  const hash = context.open(context.keys[0], 'hash')
+  let count = 0
+  for (let at = 0; at < args.length; at += 2) {
+    if (put(hash, args[at] as Uint8Array, args[at + 1] as Uint8Array)) count++
+  }
+  hash.save()
+  return count
+}
+
+/** Replaces the value of the field in the first argument. A missing field counts as 0. */
+function change(context: CommandContext, next: (text: string) => string): void {
+  const hash = context.open(context.keys[0], 'hash')
+  const field = context.args[0] as Uint8Array
+  const value = fieldOf(hash, field)
+  const text = value === null ? '0' : latin1(value.subarray(0, MAX_NUMBER_LENGTH + 1))
+  put(hash, field, fromLatin1(next(text)), true)
+  hash.save()
+}
+
+const NO_RANGE = 'ERR value is out of range'
+
+function random(context: CommandContext): void {
+  const { out, args } = context
+  const count = args.length > 0 ? context.number(0) : null
+  const hasValues = args.length > 1
+  if (args.length > 2 || (hasValues && context.word(1) !== 'WITHVALUES')) throw new ReplyError(SYNTAX)
+  if (count !== null && Math.abs(count) > 2 ** 31) throw new ReplyError(NO_RANGE)
+  const hash = context.find(context.keys[0], 'hash')
+  if (hash === null) return count === null ? out.nothing() : out.array(0)
+  const drawn = randomRanks(context, count ?? -1, hash.count)
+  const ranks = liveRanks(hash, drawn)
+  if (count === null) return writeMember(context, hash.elements.at(ranks[0] as number))
+  if (hasValues) out.pairs(ranks.length)
+  else out.array(ranks.length)
+  for (const rank of ranks) {
+    const entry = hash.elements.at(rank)
+    if (hasValues) out.pair()
+    writeMember(context, entry)
+    if (hasValues) out.bytes(entry.value)
+  }
+}

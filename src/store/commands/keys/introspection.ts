@@ -1,0 +1,90 @@
+import { latin1 } from '../../../consensus/execution/bytes.ts'
+import type { Collection } from '../../keyspace/collection.ts'
+import { type CommandContext, ReplyError } from '../handler/command-context.ts'
+import type { Rows } from '../handler/definition.ts'
+import { reads } from '../handler/key-specs.ts'
+
+/** The longest string for which Redis reports the encoding `embstr`. */
+const EMBEDDED_BYTES = 44
+/** Redis uses its compact encodings up to this many entries, each of at most {@link SHORT_BYTES}. */
+const FEW = { hash: 512, set: 512, zset: 128 } as const
+const SHORT_BYTES = 64
+
+const INTEGER = /^(0|-?[1-9]\d{0,18})$/
+const isInteger = (text: string) => INTEGER.test(text) && BigInt(text) === BigInt.asIntN(64, BigInt(text))
+
+/** The commands that describe a key of any type. */
+export const KEYS: Rows = {
+  type: {
+    spec: [2, reads(1), 'readonly fast'],
+    help: ['key', 'Returns the type of a key, or none.'],
+    run: (context) => {
+      const found = context.look(context.keys[0] as Uint8Array)
+      context.out.status(found === null ? 'none' : found instanceof Uint8Array ? 'string' : found.type)
+    },
+  },
+  'memory|usage': {
+    spec: [-2, reads(1), 'readonly'],
+    help: ['key [SAMPLES count]', 'Returns the logical size of a key in bytes.'],
+    run: ({ table, keys, out }) => {
+      const key = keys[0] as Uint8Array
+      const entry = table.find(key, 0, key.length)
+      if (entry < 0) out.nothing()
+      else out.integer(table.sizeOf(entry))
+    },
+  },
+  'object|encoding': {
+    spec: [2, reads(1), 'readonly'],
+    help: ['key', 'Returns the encoding that Redis would use.'],
+    run: (context) => {
+      const found = context.look(context.keys[0] as Uint8Array)
+      if (found === null) context.out.nothing()
+      else context.out.text(found instanceof Uint8Array ? formOfString(found) : formOf(found))
+    },
+  },
+  'object|refcount': {
+    spec: [2, reads(1), 'readonly'],
+    help: ['key', 'Always returns 1.'],
+    run: (context) => replyIfExists(context, 1),
+  },
+  'object|idletime': {
+    spec: [2, reads(1), 'readonly'],
+    help: ['key', 'Always returns 0: access times are not tracked.'],
+    run: (context) => replyIfExists(context, 0),
+  },
+  'object|freq': {
+    spec: [2, reads(1), 'readonly'],
+    help: ['key', 'Not supported: access frequency is not tracked.'],
+    run: () => {
+      throw new ReplyError(
+        'ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching ' +
+          'between policies at runtime LRU and LFU data will take some time to adjust.',
+      )
+    },
+  },
+}
+
+function replyIfExists(context: CommandContext, number: number): void {
+  if (context.look(context.keys[0] as Uint8Array) === null) context.out.nothing()
+  else context.out.integer(number)
+}
+
+function formOfString(value: Uint8Array): string {
+  if (value.length <= 20 && isInteger(latin1(value))) return 'int'
+  return value.length <= EMBEDDED_BYTES ? 'embstr' : 'raw'
+}
+
+/** Returns the encoding that Redis 7.0 would report. */
+function formOf({ type, elements }: Collection): string {
+  if (type === 'stream') return 'stream'
+  if (type === 'list') return 'quicklist'
+  const isSmall =
+    elements.count <= FEW[type] &&
+    Array.from(elements.entries(), ({ bytes, keyStart, keyEnd, valueStart, end }) => {
+      if (type === 'set') return isInteger(latin1(bytes, keyStart + 4, keyEnd))
+      return keyEnd - keyStart - 4 <= SHORT_BYTES && end - valueStart <= SHORT_BYTES
+    }).every((one) => one)
+  if (type === 'set') return isSmall ? 'intset' : 'hashtable'
+  if (isSmall) return 'listpack'
+  return type === 'zset' ? 'skiplist' : 'hashtable'
+}

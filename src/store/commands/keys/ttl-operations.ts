@@ -1,0 +1,159 @@
+import { equalBytes, readU64, writeU32, writeU64 } from '../../../consensus/execution/bytes.ts'
+import type { ResultBuffer } from '../../../consensus/execution/result-buffer.ts'
+import {
+  type FoundKey,
+  type Item,
+  type ItemRange,
+  NO_STRING,
+  ResultOutcome,
+  writeOutcome,
+  writeValue,
+} from '../../encoding/command-results.ts'
+import { OnlyIf, OnlyIfExpiry, StatFlag, TAG_BYTES, TIME_BYTES, TTL_BYTES, TtlKind } from '../../encoding/commands.ts'
+import { contentHash } from '../../keyspace/collection.ts'
+import type { Table } from '../../keyspace/keyspace.ts'
+
+// The operations that read or change the expiry time of a key.
+
+/** Represents an expiry time that has already passed when it is set: the key is deleted immediately. */
+const PASSED = -1
+
+/** How a command sets the expiry time of a key. */
+export interface TtlChange {
+  /** A {@link TtlKind}. */
+  readonly kind: number
+  /** The duration, or the time since 1970. */
+  readonly ms: number
+  /** The time of the command; only the kinds `after` and `at` need it. */
+  readonly sentMs: number
+}
+
+export const NO_TTL: TtlChange = { kind: TtlKind.none, ms: 0, sentMs: 0 }
+export const KEEP_TTL: TtlChange = { kind: TtlKind.keep, ms: 0, sentMs: 0 }
+
+function ttlOf({ bytes, keyEnd: at }: ItemRange): TtlChange {
+  return { kind: bytes[at + TIME_BYTES] as number, ms: readU64(bytes, at + TIME_BYTES + 1), sentMs: readU64(bytes, at) }
+}
+
+/**
+ * The expiry time that a command gives to a key; 0 for none.
+ *
+ * A command may be applied long after it was stamped: its replica was partitioned, and later commands arrived through
+ * other replicas. The delayed command must not undo their renewals. So time never goes backwards for a key with a TTL:
+ * a relative TTL counts from the latest command that set one.
+ */
+function expiryFrom(table: Table, entry: number, { kind, ms, sentMs }: TtlChange): number {
+  if (kind === TtlKind.none) return 0
+  if (kind === TtlKind.keep) return table.records.expiresAt(entry)
+  const isAfter = kind === TtlKind.after
+  const nowMs = isAfter ? Math.max(sentMs, table.records.stamp(entry)) : sentMs
+  const expiresAt = Math.min(isAfter ? nowMs + ms : ms, Number.MAX_SAFE_INTEGER)
+  return expiresAt > nowMs ? expiresAt : PASSED
+}
+
+/** Sets a key to `value[start, end)`. An expiry time in the past deletes it instead. */
+export function putWithTtl(
+  table: Table,
+  { bytes, keyStart, keyEnd, entry }: FoundKey,
+  ttl: TtlChange,
+  value: Uint8Array,
+  start = 0,
+  end: number = value.length,
+): void {
+  const expiresAt = expiryFrom(table, entry, ttl)
+  if (expiresAt === PASSED) table.remove(bytes, keyStart, keyEnd)
+  else table.put(bytes, keyStart, keyEnd, value, start, end, expiresAt, ttl.kind === TtlKind.keep ? 0 : ttl.sentMs)
+}
+
+/**
+ * Changes the TTL of a key. An expiry time in the past deletes it. Returns false if the key does not exist, the {@link
+ * OnlyIfExpiry} does not hold, or there is no TTL to remove.
+ */
+export function changeTtl(table: Table, key: FoundKey, ttl: TtlChange, onlyIf: number = OnlyIfExpiry.always): boolean {
+  const { bytes, keyStart, keyEnd, entry } = key
+  if (entry < 0) return false
+  const presentMs = table.records.expiresAt(entry)
+  const expiresAt = expiryFrom(table, entry, ttl)
+  if ((expiresAt === 0 && presentMs === 0) || !allows(onlyIf, presentMs, expiresAt)) return false
+  if (expiresAt === PASSED) table.remove(bytes, keyStart, keyEnd)
+  else table.expire(bytes, keyStart, keyEnd, expiresAt, ttl.sentMs)
+  return true
+}
+
+export function set(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
+  const { bytes, keyEnd, end, entry } = item
+  const onlyIf = bytes[keyEnd + TTL_BYTES]
+  const isMet = onlyIf === OnlyIf.always || entry < 0 === (onlyIf === OnlyIf.absent)
+  const outcome = isMet ? ResultOutcome.done : ResultOutcome.unmet
+  const returnsOld = entry >= 0 && bytes[keyEnd + TTL_BYTES + 1] === 1
+  if (returnsOld && table.records.isCollection(entry)) return writeOutcome(ResultOutcome.wrongType, result)
+  result.u8(outcome)
+  if (returnsOld) {
+    result.u8(1)
+    writeValue(table, entry, result)
+  }
+  if (isMet) putWithTtl(table, item, ttlOf(item), bytes, keyEnd + TTL_BYTES + 2, end)
+  return outcome
+}
+
+export function expire(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
+  if (item.entry < 0) return writeOutcome(ResultOutcome.absent, result)
+  const isChanged = changeTtl(table, item, ttlOf(item), item.bytes[item.keyEnd + TTL_BYTES] as number)
+  return writeOutcome(isChanged ? ResultOutcome.done : ResultOutcome.unmet, result)
+}
+
+function allows(onlyIf: number, presentMs: number, expiresAt: number): boolean {
+  if (onlyIf === OnlyIfExpiry.none) return presentMs === 0
+  if (onlyIf === OnlyIfExpiry.some) return presentMs !== 0
+  // A key without a TTL counts as expiring infinitely late.
+  if (onlyIf === OnlyIfExpiry.someEarlier) return presentMs !== 0 && expiresAt < presentMs
+  const present = presentMs || Number.POSITIVE_INFINITY
+  if (onlyIf === OnlyIfExpiry.later) return expiresAt > present
+  return onlyIf !== OnlyIfExpiry.earlier || expiresAt < present
+}
+
+/** Deletes the key if its expiry time is still the one in the command. */
+export function deleteExpired(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
+  const { bytes, keyStart, keyEnd, entry } = item
+  if (entry < 0) return writeOutcome(ResultOutcome.absent, result)
+  const expiresAt = table.records.expiresAt(entry)
+  if (expiresAt === 0 || expiresAt !== readU64(bytes, keyEnd)) return writeOutcome(ResultOutcome.unmet, result)
+  table.remove(bytes, keyStart, keyEnd, true)
+  return writeOutcome(ResultOutcome.done, result)
+}
+
+const tag = new Uint8Array(TAG_BYTES)
+const time = new Uint8Array(TIME_BYTES)
+
+function tagOf(table: Table, entry: number): Uint8Array {
+  const { records } = table
+  writeU64(tag, 0, records.expiresAt(entry))
+  const [lo, hi] = contentHash(table, entry)
+  writeU32(tag, 8, lo)
+  writeU32(tag, 12, hi)
+  writeU32(tag, 16, records.isCollection(entry) ? NO_STRING : records.valueEnd(entry) - records.valueStart(entry))
+  return tag
+}
+
+export function stat(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
+  const { bytes, keyEnd, entry } = item
+  const outcome = entry < 0 ? ResultOutcome.absent : ResultOutcome.done
+  const isWanted = ((bytes[keyEnd + TIME_BYTES] as number) & StatFlag.value) !== 0
+  if (isWanted && entry >= 0 && table.records.isCollection(entry)) return writeOutcome(ResultOutcome.wrongType, result)
+  result.u8(outcome)
+  const sentMs = readU64(bytes, keyEnd)
+  // Without the agreed time, the result must not suggest a remaining TTL.
+  writeU64(time, 0, sentMs === 0 ? 0 : Math.max(sentMs, table.records.stamp(entry)))
+  result.bytes(time)
+  if (entry < 0) return outcome
+  result.bytes(tagOf(table, entry))
+  if (isWanted) writeValue(table, entry, result)
+  return outcome
+}
+
+/** Whether the key still has the tag `bytes[keyEnd, end)`. */
+export function isUnchanged(table: Table, { bytes, keyStart, keyEnd, end }: ItemRange): boolean {
+  const entry = table.find(bytes, keyStart, keyEnd)
+  if (entry < 0 || keyEnd === end) return entry < 0 && keyEnd === end
+  return equalBytes(tagOf(table, entry), 0, TAG_BYTES, bytes, keyEnd, end)
+}

@@ -1,0 +1,398 @@
+import type { FootprintBuilder } from '../../consensus/engine/footprint.ts'
+import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { equalBytes, latin1, readU16, readU32, writeU32, writeU64 } from '../../consensus/execution/bytes.ts'
+import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import { executing } from '../base/profiler.ts'
+import {
+  type Item,
+  type ItemRange,
+  ResultOutcome,
+  writeOutcome,
+  writeValueResult,
+} from '../encoding/command-results.ts'
+import {
+  ABSENT,
+  Code,
+  EXPECTED_BYTES,
+  hasKey,
+  ITEM_HEADER_BYTES,
+  isCondition,
+  isList,
+  isSeeded,
+  isTimed,
+  isUserCommand,
+  MAX_KEY_BYTES,
+  MAX_VALUE_BYTES,
+  maxItems,
+  STEP_BYTES,
+  StatFlag,
+  TAG_BYTES,
+  TIME_BYTES,
+  TRANSACTION_HEADER_BYTES,
+  TTL_BYTES,
+  TtlKind,
+} from '../encoding/commands.ts'
+import { isReserved, RESERVED_FIRST_BYTE, RESERVED_PREFIXES, reservedPrefixOf } from '../encoding/reserved-keys.ts'
+import { declaredKeys, readScript, type SentScript, TextForm } from '../encoding/script-command.ts'
+import type { Table } from '../keyspace/keyspace.ts'
+import { isUserName, readGivenUser } from '../users/users.ts'
+import { applyDataCommand } from './apply.ts'
+import { type DataKeys, readDataKeys } from './decoding.ts'
+import { add, increment, readStep } from './handler/counters.ts'
+import { deleteExpired, expire, set, stat } from './keys/ttl-operations.ts'
+
+/** Describes an operation or a condition: its valid payloads, how it accesses its key, and how it is applied. */
+interface Kind {
+  /** The minimum payload size, and the maximum number of additional bytes. */
+  readonly minBytes: number
+  readonly extraBytes: number
+  /** Whether the operation only reads its key. */
+  readonly reads: boolean
+  /** Validates the payload `bytes[start, end)` after the size check; null if every payload is valid. */
+  readonly isValid: ((bytes: Uint8Array, start: number, end: number) => boolean) | null
+  /** Writes the result, and returns the outcome. */
+  readonly apply: (table: Table, item: Item, result: ResultBuffer) => ResultOutcome
+}
+
+const invalid: Kind['apply'] = (_table, _item, result) => writeOutcome(ResultOutcome.invalid, result)
+/** Most timed payloads have a TTL after the time. */
+const hasValidTtl: Kind['isValid'] = (bytes, start) => (bytes[start + TIME_BYTES] as number) <= TtlKind.at
+
+function kind({ minBytes = 0, extraBytes = 0, reads = false, ...rest }: Partial<Kind>): Kind {
+  return { minBytes, extraBytes, reads, isValid: rest.isValid ?? null, apply: rest.apply ?? invalid }
+}
+
+const ANY = Number.POSITIVE_INFINITY
+
+/** Kinds without `apply` are applied elsewhere. */
+const KINDS: { readonly [code: number]: Kind } = {
+  [Code.put]: kind({ extraBytes: MAX_VALUE_BYTES }),
+  [Code.get]: kind({ reads: true }),
+  [Code.delete]: kind({}),
+  [Code.increment]: kind({
+    minBytes: STEP_BYTES,
+    isValid: (bytes, start) => Number.isSafeInteger(readStep(bytes, start)),
+    apply: increment,
+  }),
+  [Code.compareAndSet]: kind({ minBytes: 4, extraBytes: ANY, isValid: isComparison, apply: compareAndSet }),
+  [Code.equals]: kind({ extraBytes: MAX_VALUE_BYTES, reads: true }),
+  [Code.absent]: kind({ reads: true }),
+  [Code.present]: kind({ reads: true }),
+  [Code.unchanged]: kind({
+    extraBytes: ANY,
+    reads: true,
+    isValid: (_, start, end) => start === end || end - start === TAG_BYTES,
+  }),
+  [Code.add]: kind({ minBytes: STEP_BYTES, apply: add }),
+  [Code.deleteExpired]: kind({ minBytes: TIME_BYTES, apply: deleteExpired }),
+  [Code.putUser]: kind({
+    extraBytes: ANY,
+    isValid: (bytes, start, end) => readGivenUser(bytes, start + EXPECTED_BYTES, end) !== null,
+  }),
+  [Code.deleteUser]: kind({ minBytes: EXPECTED_BYTES }),
+  [Code.set]: kind({ minBytes: TTL_BYTES + 2, extraBytes: MAX_VALUE_BYTES, isValid: hasValidTtl, apply: set }),
+  [Code.expire]: kind({ minBytes: TTL_BYTES + 1, isValid: hasValidTtl, apply: expire }),
+  [Code.stat]: kind({ minBytes: TIME_BYTES + 1, reads: true, apply: stat }),
+  [Code.script]: kind({ extraBytes: ANY }),
+  [Code.data]: kind({ extraBytes: ANY }),
+}
+
+function isComparison(bytes: Uint8Array, start: number, end: number): boolean {
+  const length = expectedLength(bytes, start)
+  const rest = end - start - 4 - length
+  if (Math.max(length, rest) > MAX_VALUE_BYTES && rest >= 0) throw tooLarge('one of the two values is too large')
+  return rest >= 0
+}
+
+function expectedLength(bytes: Uint8Array, at: number): number {
+  const length = readU32(bytes, at)
+  return length === ABSENT ? 0 : length
+}
+
+function compareAndSet(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
+  const { bytes, keyStart, keyEnd, end, entry } = item
+  const expectedStart = keyEnd + 4
+  const expectedEnd = expectedStart + expectedLength(bytes, keyEnd)
+  if (expectedEnd > end) return writeOutcome(ResultOutcome.invalid, result)
+  const isMet =
+    readU32(bytes, keyEnd) === ABSENT ? entry < 0 : hasValue(table, entry, bytes, expectedStart, expectedEnd)
+  if (!isMet) return writeOutcome(ResultOutcome.unmet, result)
+  table.put(bytes, keyStart, keyEnd, bytes, expectedEnd, end)
+  return writeOutcome(ResultOutcome.done, result)
+}
+
+/** Whether there is an entry, and its value is `bytes[start, end)`. */
+export function hasValue({ records }: Table, entry: number, bytes: Uint8Array, start: number, end: number): boolean {
+  if (entry < 0 || records.isCollection(entry)) return false
+  return equalBytes(records.bytes(entry), records.valueStart(entry), records.valueEnd(entry), bytes, start, end)
+}
+
+/** An item of a validated command. */
+export interface CheckedItem extends ItemRange {
+  readonly code: Code
+}
+
+/** Yields the command itself, or the conditions and operations of a transaction. */
+export function* itemsOf(bytes: Uint8Array, start: number, end: number): Iterable<CheckedItem> {
+  const isSingle = !isList(bytes[start] as number)
+  for (let at = isSingle ? start : start + TRANSACTION_HEADER_BYTES + 4; at < end; ) {
+    const itemEnd = isSingle ? end : at + readU32(bytes, at - 4)
+    const keyStart = at + ITEM_HEADER_BYTES
+    yield { code: bytes[at] as Code, bytes, keyStart, keyEnd: keyStart + readU16(bytes, at + 2), end: itemEnd }
+    at = itemEnd + 4
+  }
+}
+
+/** A view of a key that an item names. */
+interface NamedKey {
+  readonly key: Uint8Array
+  readonly isWritten: boolean
+}
+
+/** The keys that an item names. Not for scripts, which list their keys separately. */
+export function keysOf({ code, bytes, keyStart, keyEnd, end }: CheckedItem): readonly NamedKey[] {
+  if (code === Code.data) {
+    const { row, keys } = readDataKeys(bytes, keyStart, keyEnd, end) as DataKeys
+    return keys.map((key, at) => ({ key, isWritten: row.keys.isWritten(at, keys.length) }))
+  }
+  return [{ key: bytes.subarray(keyStart, keyEnd), isWritten: !(KINDS[code] as Kind).reads }]
+}
+
+/**
+ * Applies the operation `bytes[start, end)`, writes its result, and returns the outcome. The receiving replica has
+ * validated it; if a faulty replica proposed an invalid one, the outcome is `invalid`.
+ */
+export function applyOperation(
+  keys: Table,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  result: ResultBuffer,
+): ResultOutcome {
+  const code = bytes[start] as number
+  const keyStart = start + ITEM_HEADER_BYTES
+  const keyLength = readU16(bytes, start + 2)
+  const keyEnd = keyStart + keyLength
+  if (code === Code.data) return applyDataCommand(keys, { bytes, keyStart, keyEnd, end }, result)
+  const isKey = keyLength > 0 && keyLength <= MAX_KEY_BYTES
+  if (keyEnd > end || !isKey) return writeOutcome(ResultOutcome.invalid, result)
+  const table = keys.tableFor(bytes, keyStart, keyEnd)
+  // Fast path for the most frequent operations.
+  if (code === Code.put) {
+    table.put(bytes, keyStart, keyEnd, bytes, keyEnd, end)
+    return writeOutcome(ResultOutcome.done, result)
+  }
+  if (code === Code.get) {
+    const found = table.find(bytes, keyStart, keyEnd)
+    executing.profile?.addLookup(found >= 0)
+    return writeValueResult(table, found, result)
+  }
+  if (code === Code.delete)
+    return writeOutcome(table.remove(bytes, keyStart, keyEnd) ? ResultOutcome.done : ResultOutcome.absent, result)
+  const known = KINDS[code]
+  if (known === undefined || end - keyEnd < known.minBytes) return writeOutcome(ResultOutcome.invalid, result)
+  const entry = table.find(bytes, keyStart, keyEnd)
+  if (entry >= 0 && table.records.isCollection(entry) && !OF_ANY_TYPE.has(code))
+    return writeOutcome(ResultOutcome.wrongType, result)
+  return known.apply(table, { bytes, keyStart, keyEnd, end, entry }, result)
+}
+
+/** The operations that also accept a key that holds a collection. */
+const OF_ANY_TYPE: ReadonlySet<number> = new Set([Code.deleteExpired, Code.set, Code.expire, Code.stat])
+
+/** All changes of users write this key, so that they are totally ordered: the number of users is limited. */
+const USERS_KEY = new TextEncoder().encode('users')
+
+/** Commands that store a script source write this key, and commands that name one by its SHA-1 read it. */
+const SCRIPTS_KEY = new TextEncoder().encode('scripts')
+
+/**
+ * Validates the command `bytes[start, end)`, so that applying it cannot fail, and adds its keys to `keys` unless that
+ * is null. The keys of a transaction are those of both branches.
+ *
+ * @throws EpaxosError with code `bad_command` or `too_large`
+ */
+export function checkCommand(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder | null): void {
+  if (start === end) throw bad('empty command')
+  if (isList(bytes[start] as number)) checkTransaction(bytes, start, end, keys)
+  else if (isCondition(bytes[start] as number)) throw bad('condition outside a transaction')
+  else checkItem(bytes, start, end, keys)
+}
+
+/** Whether {@link checkCommand} accepts the command. */
+export function isCommand(bytes: Uint8Array, start: number, end: number): boolean {
+  try {
+    checkCommand(bytes, start, end, null)
+    return true
+  } catch (error) {
+    if (error instanceof EpaxosError) return false
+    throw error
+  }
+}
+
+function checkTransaction(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder | null): void {
+  if (end - start < TRANSACTION_HEADER_BYTES || bytes[start + 1] !== 0) throw bad('malformed transaction header')
+  const conditions = readU16(bytes, start + 2)
+  const items = conditions + readU16(bytes, start + 4) + readU16(bytes, start + 6)
+  if (items > maxItems(bytes[start] as number)) {
+    throw tooLarge(`a transaction of ${items} conditions and operations is too large`)
+  }
+  let at = start + TRANSACTION_HEADER_BYTES
+  for (let i = 0; i < items; i++) {
+    const itemStart = at + 4
+    const itemEnd = itemStart <= end ? itemStart + readU32(bytes, at) : ANY
+    if (itemEnd > end) throw bad('item exceeds the transaction')
+    const code = bytes[itemStart] as number
+    const isOperation = !isCondition(code) && !isList(code) && code !== Code.compareAndSet && !isUserCommand(code)
+    if (i < conditions ? !isCondition(code) : !isOperation) throw bad('item not allowed at this position')
+    checkItem(bytes, itemStart, itemEnd, keys)
+    at = itemEnd
+  }
+  if (at !== end || (bytes[start] === Code.sequence && readU16(bytes, start + 6) > 0))
+    throw bad('wrong transaction size')
+}
+
+function checkItem(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder | null): void {
+  const keyStart = start + ITEM_HEADER_BYTES
+  if (keyStart > end || bytes[start + 1] !== 0) throw bad('malformed item header')
+  const keyLength = readU16(bytes, start + 2)
+  if (keyLength > MAX_KEY_BYTES) throw tooLarge(`a key of ${keyLength} bytes is too large`)
+  const keyEnd = keyStart + keyLength
+  const code = bytes[start] as Code
+  if ((keyLength === 0 && hasKey(code)) || keyEnd > end) throw bad('wrong key length')
+  const known = KINDS[code]
+  if (known === undefined) throw bad('unknown code')
+  const rest = end - keyEnd - known.minBytes
+  if (rest < 0 || (rest > 0 && known.extraBytes === 0)) throw bad('wrong payload length')
+  if (rest > known.extraBytes) throw tooLarge(`a value of ${rest} bytes is too large`)
+  if (known.isValid?.(bytes, keyEnd, end) === false) throw bad('malformed payload')
+  if (isUserCommand(code)) {
+    if (!isUserName(latin1(bytes, keyStart, keyEnd))) throw bad('malformed user name')
+    keys?.write(USERS_KEY)
+  } else if (code === Code.script) checkScript(readScript(bytes, keyEnd, end), keys)
+  else if (code === Code.data) checkDataCommand(readDataKeys(bytes, keyStart, keyEnd, end), keys)
+  else {
+    // No script can access a reserved key, so locks need not wait for scripts.
+    const hasNamespace = bytes[keyStart] !== RESERVED_FIRST_BYTE || !isReserved(bytes, keyStart, keyEnd)
+    if (known.reads) keys?.read(bytes, keyStart, keyEnd, hasNamespace)
+    else keys?.write(bytes, keyStart, keyEnd, hasNamespace)
+  }
+  const floorKey = code === Code.increment ? reservedPrefixOf(bytes, keyStart, keyEnd) : null
+  if (floorKey !== null) keys?.read(floorKey)
+}
+
+function checkDataCommand(command: DataKeys | null, footprint: FootprintBuilder | null): void {
+  if (command === null) throw bad('malformed payload')
+  const { row, keys, isWide } = command
+  if (isWide && footprint !== null) {
+    footprint.everything()
+    if (row.keys.all !== 'writes') footprint.unchanging++
+  }
+  for (let at = 0; at < keys.length; at++) {
+    const key = keys[at] as Uint8Array
+    if (isReserved(key)) throw reserved()
+    if (row.keys.isWritten(at, keys.length)) footprint?.write(key, 0, key.length, true)
+    else footprint?.read(key, 0, key.length, true)
+  }
+}
+
+/**
+ * A script counts as writing all its keys and namespaces; a script without keys writes a key derived from its seed.
+ * This includes read-only scripts: they may have to be resent, and then the commands pipelined after them must wait.
+ */
+function checkScript(script: SentScript | null, keys: FootprintBuilder | null): void {
+  if (script === null) throw bad('malformed payload')
+  if (keys === null) return
+  const declared = declaredKeys(script)
+  const { writes } = keys
+  if (script.form === TextForm.kept) keys.write(SCRIPTS_KEY)
+  else if (script.form === TextForm.name) keys.read(SCRIPTS_KEY)
+  if (script.isWide) keys.everything()
+  else if (declared.length === 0) keys.write(Buffer.from(String(script.seed)))
+  else for (const key of declared) keys.write(key, 0, key.length, true)
+  for (const namespace of script.namespaces) keys.writeNamespace(namespace)
+  if (script.isReadOnly) keys.unchanging += keys.writes - writes
+}
+
+function bad(what: string): EpaxosError {
+  return new EpaxosError(ErrorCode.badCommand, `invalid key-value command: ${what}`)
+}
+
+function reserved(): EpaxosError {
+  const prefixes = RESERVED_PREFIXES.join(' and ')
+  const message = `keys under ${prefixes} are reserved for locks: Redis commands cannot use them`
+  return new EpaxosError(ErrorCode.badCommand, message)
+}
+
+function tooLarge(what: string): EpaxosError {
+  return new EpaxosError(ErrorCode.tooLarge, what)
+}
+
+/** Generates a different seed for each command, by counting up from a random number. */
+export class Seeds {
+  #lo: number
+  #hi: number
+
+  /** @param lo 32 random bits, like `hi` */
+  constructor(lo: number, hi: number) {
+    this.#lo = lo >>> 0
+    this.#hi = hi >>> 0
+  }
+
+  write(bytes: Uint8Array, at: number): void {
+    this.#lo = (this.#lo + 1) >>> 0
+    if (this.#lo === 0) this.#hi = (this.#hi + 1) >>> 0
+    writeU32(bytes, at, this.#lo)
+    writeU32(bytes, at + 4, this.#hi)
+  }
+}
+
+/**
+ * Writes the time into the timed items of the command `bytes[start, end)`, and a seed into those that need one. Throws
+ * an `EpaxosError` with code `clock` if an item needs the agreed time and it is unknown.
+ */
+export function stampCommand(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  now: () => number | null,
+  seeds: Seeds,
+): void {
+  const outerCode = bytes[start] as number
+  if (isTimed(outerCode))
+    stampItem(bytes, outerCode, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2), now(), seeds)
+  if (!isList(outerCode)) return
+  for (const { code, keyEnd } of itemsOf(bytes, start, end)) {
+    if (isTimed(code)) stampItem(bytes, code, keyEnd, now(), seeds, true)
+  }
+}
+
+/** @param at the start of the payload */
+function stampItem(
+  bytes: Uint8Array,
+  code: number,
+  at: number,
+  nowMs: number | null,
+  seeds: Seeds,
+  isInList = false,
+): void {
+  if (isSeeded(code)) seeds.write(bytes, at + TIME_BYTES)
+  if (nowMs === null && needsTime(code, bytes[at + TIME_BYTES] as number, isInList)) {
+    const why = 'agreed time is unknown on this replica: check the clocks of all replicas for skew'
+    throw new EpaxosError(ErrorCode.clock, why)
+  }
+  writeU64(bytes, at, nowMs ?? 0)
+}
+
+/**
+ * Whether a timed item is known to need the time before it runs. Scripts and data commands find that out when
+ * they are applied (`ResultOutcome.noTime`).
+ *
+ * @param first the byte of its payload that follows the time
+ */
+function needsTime(code: number, first: number, isInList: boolean): boolean {
+  if (isSeeded(code)) return false
+  // The parser of a single stat reports the missing time. In a transaction, the other operations would be applied.
+  if (code === Code.stat) return isInList && (first & StatFlag.withoutTime) === 0
+  return first >= TtlKind.after
+}

@@ -1,0 +1,63 @@
+import { latin1, readU16 } from '../../consensus/execution/bytes.ts'
+import { Code, EXPECTED_BYTES, isUserCommand } from '../encoding/commands.ts'
+import { PAGE_HEADER_BYTES, Query, SCAN_HEADER_BYTES } from '../encoding/queries.ts'
+import { Role, type Roles } from '../encoding/roles.ts'
+import { readScript } from '../encoding/script-command.ts'
+import { isCheckedFor, readUser, type Users } from '../users/users.ts'
+import { readDataCommand } from './decoding.ts'
+import type { DataCommand, Row } from './handler/definition.ts'
+import type { BoundArguments } from './handler/key-specs.ts'
+import { type CheckedItem, checkCommand, itemsOf, keysOf } from './operations.ts'
+
+/**
+ * Whether a user with these roles may run the command or query `bytes[start, end)`. All authorization of store commands
+ * is decided here. Unknown commands require unrestricted access.
+ *
+ * @param users the current users: changing a user requires managing all of that user's roles
+ * @throws EpaxosError with code `bad_command` or `too_large` for an invalid command
+ */
+export function mayDo(roles: Roles, bytes: Uint8Array, start: number, end: number, users: Users | null): boolean {
+  const code = bytes[start] as number
+  if (code >= Query.page) return mayQuery(roles, bytes, start, end)
+  checkCommand(bytes, start, end, null)
+  for (const item of itemsOf(bytes, start, end)) if (!mayDoItem(roles, item, users)) return false
+  return true
+}
+
+/** A page or a scan step returns only keys with its prefix. The sizes query covers all keys. */
+function mayQuery(roles: Roles, bytes: Uint8Array, start: number, end: number): boolean {
+  const code = bytes[start]
+  const from = start + (code === Query.page ? PAGE_HEADER_BYTES : SCAN_HEADER_BYTES)
+  const to = from + readU16(bytes, start + 2)
+  const hasPrefix = (code === Query.page || code === Query.scan) && to <= end
+  return hasPrefix ? roles.has(Role.read, bytes, from, to) : roles.has(Role.read)
+}
+
+function mayDoItem(roles: Roles, item: CheckedItem, users: Users | null): boolean {
+  const { code, bytes, keyStart, keyEnd, end } = item
+  if (code === Code.script) return mayRun(roles, readScript(bytes, keyEnd, end)?.roles ?? null)
+  if (isUserCommand(code)) {
+    // If the users have changed by the time the command executes, this check is stale, and the command has no effect.
+    if (!roles.has(Role.admin) && !(users !== null && isCheckedFor(users.hash, bytes, keyEnd))) return false
+    const present = users?.find(latin1(bytes, keyStart, keyEnd))
+    const given = code === Code.putUser ? readUser(bytes, keyEnd + EXPECTED_BYTES, end)?.roles : undefined
+    return [present?.roles, given].every((others) => others === undefined || roles.manages(others))
+  }
+  if (code === Code.data) {
+    const command = readDataCommand(bytes, keyStart, keyEnd, end) as DataCommand
+    return mayAccess(roles, command.row, command)
+  }
+  return keysOf(item).every(({ key, isWritten }) => roles.has(isWritten ? Role.write : Role.read, key))
+}
+
+/** Whether a user with these roles may access the keys of a data command. */
+export function mayAccess(roles: Roles, row: Row, { keys, isWide }: BoundArguments): boolean {
+  if (isWide && !roles.has(row.keys.all === 'writes' ? Role.write : Role.read)) return false
+  return keys.every((key, at) => roles.has(row.keys.isWritten(at, keys.length) ? Role.write : Role.read, key))
+}
+
+/** A script is authorized while it runs, against the roles that it carries. The user must hold those roles. */
+function mayRun(roles: Roles, own: Roles | null): boolean {
+  if (roles.has(Role.write)) return true
+  return own?.grants.every(({ role, prefix }) => roles.has(role, prefix)) ?? false
+}

@@ -1,0 +1,205 @@
+import { allocateBytes, traversed } from '../../base/scratch.ts'
+import { type CommandContext, ReplyError, SYNTAX } from '../handler/command-context.ts'
+import type { Rows } from '../handler/definition.ts'
+import { reads, stores, writes } from '../handler/key-specs.ts'
+
+const NOTHING = new Uint8Array(0)
+const MAX_BYTES = 1 << 20
+const NO_TYPE = 'ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.'
+const NO_OFFSET = 'ERR bit offset is not an integer or out of range'
+const TOO_LONG = `ERR string exceeds maximum allowed size (${MAX_BYTES} bytes)`
+
+/** Computes a byte of a `BITOP` from the bits that are set in the first source, in any other one, and so on. */
+type Combine = (first: number, anyOther: number, all: number, odd: number, several: number) => number
+
+const BIT_OPERATIONS: ReadonlyMap<string, Combine> = new Map<string, Combine>([
+  ['AND', (_first, _anyOther, all) => all],
+  ['OR', (first, anyOther) => first | anyOther],
+  ['XOR', (_first, _anyOther, _all, odd) => odd],
+  ['NOT', (first) => ~first],
+  ['DIFF', (first, anyOther) => first & ~anyOther],
+  ['DIFF1', (first, anyOther) => anyOther & ~first],
+  ['ANDOR', (first, anyOther) => first & anyOther],
+  ['ONE', (_first, _anyOther, _all, odd, several) => odd & ~several],
+])
+
+/** `BITOP` and `BITFIELD`. */
+export const STRINGS: Rows = {
+  bitop: {
+    spec: [-4, stores(2, -1), 'write denyoom'],
+    help: [
+      'AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE new-key key [key …]',
+      'Stores the result of a bitwise operation on strings.',
+    ],
+    run: (context) => {
+      const name = context.word(0)
+      const combine = BIT_OPERATIONS.get(name)
+      if (combine === undefined) throw new ReplyError(SYNTAX)
+      const sources = context.keys.slice(1)
+      if (name === 'NOT' && sources.length !== 1)
+        throw new ReplyError('ERR BITOP NOT must be called with a single source key.')
+      if (/^(DIFF1?|ANDOR)$/.test(name) && sources.length < 2) {
+        throw new ReplyError(`ERR BITOP ${name} must be called with at least two source keys.`)
+      }
+      context.store(
+        combined(
+          sources.map((key) => context.string(key) ?? NOTHING),
+          combine,
+        ),
+      )
+    },
+  },
+  bitfield: {
+    spec: [-2, writes(1), 'write denyoom'],
+    help: [
+      'key [GET type offset | SET type offset value | INCRBY type offset increment | OVERFLOW how …]',
+      'Reads and writes integer bit fields in a string.',
+    ],
+    countsHitsIf: (call) => !call.args.some((_, at) => ['SET', 'INCRBY'].includes(call.word(at))),
+    run: (context) => bitfield(context, false),
+  },
+  bitfield_ro: {
+    spec: [-2, reads(1), 'readonly fast'],
+    help: ['key [GET type offset …]', 'Read-only variant of BITFIELD.'],
+    run: (context) => bitfield(context, true),
+  },
+}
+
+/** Shorter values count as padded with zeros. */
+function combined(values: readonly Uint8Array[], combine: Combine): Uint8Array {
+  const result = allocateBytes(values.reduce((max, { length }) => Math.max(max, length), 0))
+  for (const _ of values) traversed(result)
+  const [first = NOTHING, ...others] = values
+  for (let at = 0; at < result.length; at++) {
+    const own = byteAt(first, at)
+    let anyOther = 0
+    let all = own
+    let odd = own
+    let several = 0
+    for (let i = 0; i < others.length; i++) {
+      const byte = byteAt(others[i] as Uint8Array, at)
+      several |= (own | anyOther) & byte
+      anyOther |= byte
+      all &= byte
+      odd ^= byte
+    }
+    result[at] = combine(own, anyOther, all, odd, several)
+  }
+  return result
+}
+
+function byteAt(value: Uint8Array, at: number): number {
+  return at < value.length ? (value[at] as number) : 0
+}
+
+type Overflow = 'WRAP' | 'SAT' | 'FAIL'
+
+interface Field {
+  readonly kind: 'GET' | 'SET' | 'INCRBY'
+  readonly isSigned: boolean
+  readonly bits: number
+  readonly offset: number
+  readonly given: bigint
+  readonly overflow: Overflow
+}
+
+function fieldsOf(context: CommandContext, isReadOnly: boolean): Field[] {
+  const fields: Field[] = []
+  let overflow: Overflow = 'WRAP'
+  for (let at = 0; at < context.args.length; ) {
+    const kind = context.word(at)
+    if (kind === 'OVERFLOW' && at + 1 < context.args.length && !isReadOnly) {
+      const given = context.word(at + 1)
+      if (given !== 'WRAP' && given !== 'SAT' && given !== 'FAIL')
+        throw new ReplyError('ERR Invalid OVERFLOW type specified')
+      overflow = given
+      at += 2
+      continue
+    }
+    const length = kind === 'GET' ? 3 : 4
+    if ((kind !== 'GET' && kind !== 'SET' && kind !== 'INCRBY') || at + length > context.args.length)
+      throw new ReplyError(SYNTAX)
+    const [, sign, digits] = /^([iu])(\d{1,2})$/.exec(context.text(at + 1)) ?? []
+    const bits = Number(digits)
+    if (digits === undefined || bits < 1 || bits > (sign === 'i' ? 64 : 63)) throw new ReplyError(NO_TYPE)
+    const text = context.text(at + 2)
+    const isMultiple = text.startsWith('#')
+    if (!/^\d{1,10}$/.test(isMultiple ? text.slice(1) : text)) throw new ReplyError(NO_OFFSET)
+    const offset = isMultiple ? bits * Number(text.slice(1)) : Number(text)
+    if (offset + bits > 2 ** 32) throw new ReplyError(NO_OFFSET)
+    if (isReadOnly && kind !== 'GET') throw new ReplyError('ERR BITFIELD_RO only supports the GET subcommand')
+    const given = kind === 'GET' ? 0n : context.integer(at + 3)
+    fields.push({ kind, isSigned: sign === 'i', bits, offset, given, overflow })
+    at += length
+  }
+  return fields
+}
+
+function bitfield(context: CommandContext, isReadOnly: boolean): void {
+  const fields = fieldsOf(context, isReadOnly)
+  const key = context.keys[0] as Uint8Array
+  const present = context.string(key)
+  let value = present ?? new Uint8Array(0)
+  const isWritten = fields.some(({ kind }) => kind !== 'GET')
+  const end = fields.reduce((end, { kind, offset, bits }) => (kind === 'GET' ? end : Math.max(end, offset + bits)), 0)
+  if (end > 8 * MAX_BYTES) throw new ReplyError(TOO_LONG)
+  if (isWritten) {
+    const longer = allocateBytes(Math.max(value.length, Math.ceil(end / 8)))
+    longer.set(value)
+    value = longer
+  }
+  context.out.array(fields.length)
+  let hasChanged = false
+  for (const field of fields) {
+    const old = readField(value, field)
+    if (field.kind === 'GET') {
+      context.out.integer(old)
+      continue
+    }
+    // For an unsigned field, Redis reads the new value as unsigned, so a negative one overflows.
+    const given = field.isSigned ? field.given : BigInt.asUintN(64, field.given)
+    const next = fitting(field.kind === 'SET' ? given : old + field.given, field)
+    if (next === null) context.out.nothing()
+    else {
+      writeField(value, field, next)
+      hasChanged ||= next !== old
+      context.out.integer(field.kind === 'SET' ? old : next)
+    }
+  }
+  if (hasChanged || value.length > (present?.length ?? 0)) context.putString(key, value)
+}
+
+function readField(value: Uint8Array, field: Field): bigint {
+  const number = readBytes(value, field) >> paddingOf(field)
+  return field.isSigned ? BigInt.asIntN(field.bits, number) : BigInt.asUintN(field.bits, number)
+}
+
+function writeField(value: Uint8Array, field: Field, number: bigint): void {
+  const { offset, bits } = field
+  let changed = BigInt.asUintN(bits, number ^ readField(value, field)) << paddingOf(field)
+  for (let at = (offset + bits - 1) >>> 3; changed !== 0n; at--, changed >>= 8n) {
+    value[at] = (value[at] as number) ^ Number(changed & 0xffn)
+  }
+}
+
+/** The bytes that overlap a field, as one big-endian number. */
+function readBytes(value: Uint8Array, { offset, bits }: Field): bigint {
+  let number = 0n
+  for (let at = offset >>> 3; at <= (offset + bits - 1) >>> 3; at++) number = (number << 8n) | BigInt(byteAt(value, at))
+  return number
+}
+
+/** The number of bits between the end of a field and the end of its last byte. */
+function paddingOf({ offset, bits }: Field): bigint {
+  return BigInt(-(offset + bits) & 7)
+}
+
+/** Fits a number into a field according to its overflow mode; null if it overflows with `FAIL`. */
+function fitting(number: bigint, { isSigned, bits, overflow }: Field): bigint | null {
+  const max = isSigned ? 2n ** BigInt(bits - 1) - 1n : 2n ** BigInt(bits) - 1n
+  const min = isSigned ? -max - 1n : 0n
+  if (number >= min && number <= max) return number
+  if (overflow === 'FAIL') return null
+  if (overflow === 'SAT') return number > max ? max : min
+  return isSigned ? BigInt.asIntN(bits, number) : BigInt.asUintN(bits, number)
+}

@@ -1,0 +1,320 @@
+import { fromLatin1, latin1 } from '../../../consensus/execution/bytes.ts'
+import { compareMetered } from '../../base/scratch.ts'
+import { type FoundKey, ResultOutcome } from '../../encoding/command-results.ts'
+import { Code } from '../../encoding/commands.ts'
+import { NO_INTEGER, ReplyError, SYNTAX } from '../handler/arguments.ts'
+import { type CommandContext, NO_FLOAT } from '../handler/command-context.ts'
+import { addDecimals, addInteger, INFINITE, MAX_NUMBER_LENGTH, replaceValue } from '../handler/counters.ts'
+import type { Rows } from '../handler/definition.ts'
+import { COUNTED_PAIRS, MISSING_PAIRS, reads, writes } from '../handler/key-specs.ts'
+import { findKey, findString, padded, replyWithValue, valueAt } from '../handler/values.ts'
+import { changeTtl, KEEP_TTL, NO_TTL, putWithTtl, type TtlChange } from '../keys/ttl-operations.ts'
+import { EX, PX, positiveTtlAt, TTL_OPTIONS, type TtlUnit } from '../keys/ttls.ts'
+
+const TTL = 'EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds'
+
+/** The commands on strings. A command that changes a part of a value, or a counter, keeps the TTL. */
+export const STRINGS: Rows = {
+  get: {
+    spec: [2, reads(1), 'readonly fast'],
+    help: ['key', 'Returns the value of a key.'],
+    opcode: Code.get,
+    run: (context) => replyWithValue(context, findString(context)),
+  },
+  set: {
+    spec: [-3, writes(1), 'write denyoom'],
+    help: [`key value [NX | XX | IFEQ value] [GET] [${TTL} | KEEPTTL]`, 'Sets a value.'],
+    opcode: Code.put,
+    countsHitsIf: (call) => call.args.some((_, at) => at > 0 && call.word(at) === 'GET'),
+    run: set,
+  },
+  setnx: {
+    spec: [3, writes(1), 'write denyoom fast'],
+    help: ['key value', 'Sets a value if the key does not exist.'],
+    run: (context) => context.out.integer(putAllIfAbsent(context) ? 1 : 0),
+  },
+  setex: {
+    spec: [4, writes(1), 'write denyoom'],
+    help: ['key seconds value', 'Sets a value with a TTL in seconds.'],
+    run: (context) => setEx(context, EX),
+  },
+  psetex: {
+    spec: [4, writes(1), 'write denyoom'],
+    help: ['key milliseconds value', 'Sets a value with a TTL in ms.'],
+    run: (context) => setEx(context, PX),
+  },
+  getset: {
+    spec: [3, writes(1), 'write denyoom fast'],
+    help: ['key value', 'Sets a value, and returns the old one.'],
+    countsHitsIf: () => true,
+    run: (context) => {
+      replyWithValue(context, findString(context))
+      putAll(context)
+    },
+  },
+  getdel: {
+    spec: [2, writes(1), 'write fast'],
+    help: ['key', 'Deletes a key, and returns its value.'],
+    countsHitsIf: () => true,
+    run: (context) => {
+      const key = findString(context)
+      replyWithValue(context, key)
+      context.table.remove(key.bytes, key.keyStart, key.keyEnd)
+    },
+  },
+  getex: {
+    spec: [-2, writes(1), 'write fast'],
+    help: [`key [${TTL} | PERSIST]`, 'Returns a value and optionally changes its TTL.'],
+    opcode: Code.get,
+    countsHitsIf: () => true,
+    run: getEx,
+  },
+  mget: {
+    spec: [-2, reads(1, -1), 'readonly fast'],
+    help: ['key [key …]', 'Atomically returns the values of several keys.'],
+    run: (context) => {
+      context.out.array(context.keys.length)
+      for (let at = 0; at < context.keys.length; at++) replyWithValue(context, findKey(context, at))
+    },
+  },
+  mset: {
+    spec: [-3, writes(1, -1, 2), 'write denyoom'],
+    help: ['key value [key value …]', 'Atomically sets several values.'],
+    run: (context) => {
+      checkPairs(context)
+      putAll(context)
+      context.out.ok()
+    },
+  },
+  msetnx: {
+    spec: [-3, writes(1, -1, 2), 'write denyoom'],
+    help: ['key value [key value …]', 'Sets several values if none of the keys exists.'],
+    run: (context) => {
+      checkPairs(context)
+      context.out.integer(putAllIfAbsent(context) ? 1 : 0)
+    },
+  },
+  msetex: {
+    spec: [-4, writes(COUNTED_PAIRS), 'write denyoom'],
+    help: [
+      `numkeys key value [key value …] [NX | XX] [${TTL} | KEEPTTL]`,
+      'Atomically sets several values with the same TTL.',
+    ],
+    run: mSetEx,
+  },
+  append: {
+    spec: [3, writes(1), 'write denyoom fast'],
+    help: ['key value', 'Appends to a value.'],
+    run: (context) => overwrite(context, null, context.args[0] as Uint8Array),
+  },
+  strlen: {
+    spec: [2, reads(1), 'readonly fast'],
+    help: ['key', 'Returns the length of a value.'],
+    run: strLen,
+  },
+  getrange: {
+    spec: [4, reads(1), 'readonly'],
+    help: ['key start end', 'Returns a substring of a value.'],
+    run: getRange,
+  },
+  substr: {
+    spec: [4, reads(1), 'readonly'],
+    help: ['key start end', 'Legacy name of GETRANGE.'],
+    run: getRange,
+  },
+  setrange: {
+    spec: [4, writes(1), 'write denyoom'],
+    help: ['key offset value', 'Overwrites a part of a value.'],
+    run: (context) => {
+      const offset = context.number(0)
+      const part = context.args[1] as Uint8Array
+      if (offset < 0) throw new ReplyError('ERR offset is out of range')
+      if (part.length === 0) strLen(context)
+      else overwrite(context, offset, part)
+    },
+  },
+  incr: {
+    spec: [2, writes(1), 'write denyoom fast'],
+    help: ['key', 'Increments an integer by 1.'],
+    run: (context) => add(context, 1),
+  },
+  decr: {
+    spec: [2, writes(1), 'write denyoom fast'],
+    help: ['key', 'Decrements an integer by 1.'],
+    run: (context) => add(context, -1),
+  },
+  incrby: {
+    spec: [3, writes(1), 'write denyoom fast'],
+    help: ['key increment', 'Increments an integer.'],
+    run: (context) => add(context, context.exact(0)),
+  },
+  decrby: {
+    spec: [3, writes(1), 'write denyoom fast'],
+    help: ['key decrement', 'Decrements an integer.'],
+    run: (context) => {
+      const step = context.exact(0)
+      if (step === MIN_INT64) throw new ReplyError('ERR decrement would overflow')
+      add(context, -step)
+    },
+  },
+  incrbyfloat: {
+    spec: [3, writes(1), 'write denyoom fast'],
+    help: ['key increment', 'Increments a number by a float.'],
+    run: addFloat,
+  },
+}
+
+const MIN_INT64 = -(2n ** 63n)
+
+interface SetOptions {
+  /** `NX`, `XX` or `IFEQ`; empty if the write is unconditional. */
+  readonly onlyIf: string
+  /** The operand of `IFEQ`; null without that option. */
+  readonly expected: Uint8Array | null
+  readonly returnsOld: boolean
+  readonly ttl: TtlChange
+}
+
+const MSETEX_OPTIONS: ReadonlySet<string> = new Set(['NX', 'XX', 'KEEPTTL', ...TTL_OPTIONS.keys()])
+const SET_OPTIONS: ReadonlySet<string> = new Set([...MSETEX_OPTIONS, 'IFEQ', 'GET'])
+
+/** Parses the arguments from `first` on. As in Redis, an option may be repeated, and its last operand counts. */
+function setOptionsOf(context: CommandContext, first: number, allowed: ReadonlySet<string>): SetOptions {
+  const { args } = context
+  let onlyIf = ''
+  let expected: Uint8Array | null = null
+  let returnsOld = false
+  let expiry = ''
+  let ttlAt = 0
+  let at = first
+  while (at < args.length) {
+    const option = context.word(at++)
+    if (!allowed.has(option)) throw new ReplyError(SYNTAX)
+    if (option === 'GET') returnsOld = true
+    else if (option === 'NX' || option === 'XX' || option === 'IFEQ') onlyIf = exclusive(onlyIf, option)
+    else expiry = exclusive(expiry, option)
+    if (option === 'IFEQ') expected = args[at++] ?? null
+    else if (TTL_OPTIONS.has(option)) ttlAt = at++
+  }
+  // The last option lacks its operand.
+  if (at > args.length) throw new ReplyError(SYNTAX)
+  const unit = TTL_OPTIONS.get(expiry)
+  const ttl = unit !== undefined ? positiveTtlAt(context, ttlAt, unit) : expiry === 'KEEPTTL' ? KEEP_TTL : NO_TTL
+  return { onlyIf, expected, returnsOld, ttl }
+}
+
+/** Returns `option`. Throws a {@link ReplyError} if one of its alternatives was chosen before. */
+function exclusive(chosen: string, option: string): string {
+  if (chosen !== '' && chosen !== option) throw new ReplyError(SYNTAX)
+  return option
+}
+
+function meetsCondition(context: CommandContext, key: FoundKey, { onlyIf, expected }: SetOptions): boolean {
+  if (key.entry < 0) return onlyIf === '' || onlyIf === 'NX'
+  if (expected === null) return onlyIf !== 'NX'
+  const value = valueAt(context, key)
+  return compareMetered(value, 0, value.length, expected, 0, expected.length) === 0
+}
+
+function set(context: CommandContext): void {
+  const { args, out } = context
+  const options = setOptionsOf(context, 1, SET_OPTIONS)
+  const { returnsOld, expected, ttl } = options
+  const key = returnsOld || expected !== null ? findString(context) : findKey(context)
+  const isMet = meetsCondition(context, key, options)
+  if (returnsOld) replyWithValue(context, key)
+  else if (isMet) out.ok()
+  else out.nothing()
+  if (isMet) putWithTtl(context.table, key, ttl, args[0] as Uint8Array)
+}
+
+/** The arguments are the number of keys, their values, and the options. */
+function mSetEx(context: CommandContext): void {
+  const { table, keys, args, out } = context
+  // The Redis port has checked this, but other clients can send any encoded command.
+  if (args.length <= keys.length) throw new ReplyError(MISSING_PAIRS)
+  const options = setOptionsOf(context, 1 + keys.length, MSETEX_OPTIONS)
+  if (!keys.every((_, at) => meetsCondition(context, findKey(context, at), options))) return out.integer(0)
+  for (const at of keys.keys()) putWithTtl(table, findKey(context, at), options.ttl, args[1 + at] as Uint8Array)
+  out.integer(1)
+}
+
+function setEx(context: CommandContext, unit: TtlUnit): void {
+  const ttl = positiveTtlAt(context, 0, unit)
+  putWithTtl(context.table, findKey(context), ttl, context.args[1] as Uint8Array)
+  context.out.ok()
+}
+
+function getEx(context: CommandContext): void {
+  const { length } = context.args
+  const option = context.word(0)
+  const unit = TTL_OPTIONS.get(option)
+  let ttl: TtlChange | null = null
+  if (unit !== undefined && length === 2) ttl = positiveTtlAt(context, 1, unit)
+  else if (option === 'PERSIST' && length === 1) ttl = NO_TTL
+  else if (length > 0) throw new ReplyError(SYNTAX)
+  const key = findString(context)
+  replyWithValue(context, key)
+  if (ttl !== null) changeTtl(context.table, key, ttl)
+}
+
+function checkPairs({ name, keys, args }: CommandContext): void {
+  if (keys.length !== args.length) throw new ReplyError(`ERR wrong number of arguments for '${name}' command`)
+}
+
+/** Sets each key to the argument with the same index, without a TTL. */
+function putAll({ table, keys, args }: CommandContext): void {
+  for (const [at, key] of keys.entries()) {
+    const value = args[at] as Uint8Array
+    table.put(key, 0, key.length, value, 0, value.length)
+  }
+}
+
+function putAllIfAbsent(context: CommandContext): boolean {
+  const areAbsent = context.keys.every((_, at) => findKey(context, at).entry < 0)
+  if (areAbsent) putAll(context)
+  return areAbsent
+}
+
+function strLen(context: CommandContext): void {
+  context.out.integer(valueAt(context, findString(context)).length)
+}
+
+function getRange(context: CommandContext): void {
+  const [start, end] = [context.number(0), context.number(1)]
+  const value = valueAt(context, findString(context))
+  const { length } = value
+  const first = start < 0 ? Math.max(0, length + start) : start
+  const last = Math.min(end < 0 ? Math.max(0, length + end) : end, length - 1)
+  if (first > last || (start < 0 && end < 0 && start > end)) context.out.text('')
+  else context.out.bytes(value, first, last + 1)
+}
+
+/** Writes `part` into the value at `offset`, or at its end for null, and replies with the new length. */
+function overwrite(context: CommandContext, offset: number | null, part: Uint8Array): void {
+  const key = findString(context)
+  const present = valueAt(context, key)
+  const at = offset ?? present.length
+  const value = padded(present, at + part.length)
+  value.set(part, at)
+  replaceValue(context.table, key, value)
+  context.out.integer(value.length)
+}
+
+function add(context: CommandContext, step: number | bigint): void {
+  const sum = addInteger(context.table, findString(context), step)
+  if (sum === ResultOutcome.notCounter) throw new ReplyError(NO_INTEGER)
+  if (sum === ResultOutcome.overflow) throw new ReplyError('ERR increment or decrement would overflow')
+  context.out.integer(sum.value)
+}
+
+function addFloat(context: CommandContext): void {
+  const key = findString(context)
+  // A longer text is still recognized as too long.
+  const textOf = (bytes: Uint8Array) => latin1(bytes, 0, Math.min(bytes.length, MAX_NUMBER_LENGTH + 1))
+  const sum = addDecimals(key.entry < 0 ? '0' : textOf(valueAt(context, key)), textOf(context.args[0] as Uint8Array))
+  if (sum === null) throw new ReplyError(NO_FLOAT)
+  if (sum === INFINITE) throw new ReplyError('ERR increment would produce NaN or Infinity')
+  replaceValue(context.table, key, fromLatin1(sum))
+  context.out.text(sum)
+}

@@ -1,0 +1,109 @@
+import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { equalBytes, readU16, writeU16 } from '../../consensus/execution/bytes.ts'
+import { nameStart } from './databases.ts'
+
+/** What a user may do with the keys under a prefix. Each role includes the roles before it. */
+export const Role = { read: 1, write: 2, admin: 3 } as const
+export type Role = (typeof Role)[keyof typeof Role]
+
+/** A role for all keys with a prefix. The empty prefix covers everything, including operations without keys. */
+export interface Grant {
+  readonly role: Role
+  readonly prefix: Uint8Array
+}
+
+export const MAX_GRANTS = 32
+export const MAX_PREFIX_BYTES = 256
+
+/** The empty prefix, which covers everything. */
+export const EVERYTHING: Uint8Array = new Uint8Array(0)
+
+/** All grants of a user. Encoding: `u8 number of grants`, and per grant `u8 role, u16 prefix length, prefix`. */
+export class Roles {
+  readonly grants: readonly Grant[]
+  /** The encoded grants. */
+  readonly bytes: Uint8Array
+
+  /** Throws an `EpaxosError` with code `too_large`. */
+  constructor(grants: readonly Grant[], bytes: Uint8Array = written(grants)) {
+    this.grants = grants
+    this.bytes = bytes
+  }
+
+  /** Whether the role is granted for the key `bytes[start, end)`, and so for all keys with that prefix. */
+  has(role: Role, bytes: Uint8Array = EVERYTHING, start = 0, end: number = bytes.length): boolean {
+    const from = nameStart(bytes, start, end)
+    for (const grant of this.grants) {
+      const { length } = grant.prefix
+      if (grant.role < role || length > end - from) continue
+      if (equalBytes(bytes, from, from + length, grant.prefix, 0, length)) return true
+    }
+    return false
+  }
+
+  /** Whether a user with these roles may grant and revoke `others`. */
+  manages(others: Roles): boolean {
+    const isAdmin = this.grants.some(({ role }) => role === Role.admin)
+    return isAdmin && others.grants.every(({ prefix }) => this.has(Role.admin, prefix))
+  }
+}
+
+export const NO_ROLES: Roles = new Roles([])
+export const ALL_ROLES: Roles = new Roles([{ role: Role.admin, prefix: EVERYTHING }])
+
+/** Parses the roles in `bytes[start, end)`; null if they are malformed. */
+export function readRoles(bytes: Uint8Array, start: number, end: number): Roles | null {
+  const grants: Grant[] = []
+  const count = start < end ? (bytes[start] as number) : Number.POSITIVE_INFINITY
+  if (count > MAX_GRANTS) return null
+  let at = start + 1
+  while (grants.length < count) {
+    const role = bytes[at] as Role
+    const from = at + 3
+    if (from > end || role < Role.read || role > Role.admin) return null
+    at = from + readU16(bytes, from - 2)
+    if (at > end || at - from > MAX_PREFIX_BYTES) return null
+    grants.push({ role, prefix: bytes.slice(from, at) })
+  }
+  return at === end ? new Roles(grants, bytes.slice(start, end)) : null
+}
+
+function written(grants: readonly Grant[]): Uint8Array {
+  if (grants.length > MAX_GRANTS) throw tooLarge(`too many roles for a user (limit ${MAX_GRANTS})`)
+  const bytes = new Uint8Array(grants.reduce((sum, { prefix }) => sum + 3 + prefix.length, 1))
+  bytes[0] = grants.length
+  let at = 1
+  for (const { role, prefix } of grants) {
+    if (prefix.length > MAX_PREFIX_BYTES) throw tooLarge(`role prefix is too long (limit ${MAX_PREFIX_BYTES} bytes)`)
+    bytes[at] = role
+    writeU16(bytes, at + 1, prefix.length)
+    bytes.set(prefix, at + 3)
+    at += 3 + prefix.length
+  }
+  return bytes
+}
+
+const NAMES: readonly string[] = Object.keys(Role)
+
+/** Parses `ROLE` or `ROLE:PREFIX`. Throws an `EpaxosError` with code `malformed`. */
+export function parseGrant(text: string): Grant {
+  const [, name = '', prefix = ''] = /^(\w+)(?::(.*))?$/s.exec(text) ?? []
+  const role = Role[name as keyof typeof Role]
+  if (!NAMES.includes(name) || /\p{Surrogate}/u.test(prefix)) {
+    throw new EpaxosError(
+      ErrorCode.malformed,
+      `invalid role: must be read, write or admin, with an optional prefix as in write:app/`,
+    )
+  }
+  return { role, prefix: new TextEncoder().encode(prefix) }
+}
+
+/** The inverse of {@link parseGrant}. Bytes that are not UTF-8 are shown as U+FFFD. */
+export function grantText({ role, prefix }: Grant): string {
+  const name = NAMES[role - 1] as string
+  return prefix.length === 0 ? name : `${name}:${new TextDecoder().decode(prefix)}`
+}
+
+function tooLarge(message: string): EpaxosError {
+  return new EpaxosError(ErrorCode.tooLarge, message)
+}

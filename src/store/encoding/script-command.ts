@@ -1,0 +1,234 @@
+import { isSameHash, type KeyHash } from '../../consensus/engine/footprint.ts'
+import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { readU16, readU32, readU64, writeU16, writeU32 } from '../../consensus/execution/bytes.ts'
+import { Code, EMPTY, ITEM_HEADER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES, SEED_BYTES, TIME_BYTES } from './commands.ts'
+import { allocate } from './data-command.ts'
+import { DATABASES } from './databases.ts'
+import { type Roles, readRoles } from './roles.ts'
+
+/**
+ * The payload of a script, little-endian: the time and a seed for its commands, both filled in by the receiving
+ * replica; `u8 flags, u8 database, u16 number of keys, u32 Lua seed, u32 text length`; the text; and the keys and
+ * the arguments (each `u32 length`, bytes). The flags `namespaces` and `limited` each add one extra argument before
+ * the others, in this order: the namespaces ({@link encodeNamespaces}), and the user's roles. The high bits of the
+ * database byte hold {@link TextForm}.
+ */
+const FLAGS_AT = TIME_BYTES + SEED_BYTES
+const TEXT_START = FLAGS_AT + 12
+
+const Flag = { everything: 1, readOnly: 2, version3: 4, limited: 8, namespaces: 16 } as const
+
+/** The maximum number of namespaces of a script. A script that needs more interferes with all commands. */
+export const MAX_NAMESPACES = 64
+
+/** What a script must write in order to access its undeclared keys: their namespaces, or all keys. */
+export type Scope = readonly KeyHash[] | 'everything'
+
+/** What the text field of a script command contains. */
+export const TextForm = {
+  text: 0,
+  /** The source, which the store also adds to its script cache: script-texts.ts. */
+  kept: 0x40,
+  /** The SHA-1 of a source in the script cache. */
+  name: 0x80,
+} as const
+export type TextForm = (typeof TextForm)[keyof typeof TextForm]
+const DATABASE_MASK = 0x1f
+
+export interface Script {
+  /** The Lua 5.1 source, or its SHA-1. */
+  readonly text: Uint8Array
+  /** What `text` contains. The default is the source, which is not cached. */
+  readonly form?: TextForm
+  /** The store keys that the script may access. An entry that is too long to be a key is only passed on as data. */
+  readonly keys: readonly Uint8Array[]
+  readonly args: readonly Uint8Array[]
+  /** The namespaces in which the script may access any key: at most {@link MAX_NAMESPACES}, and none by default. */
+  readonly namespaces?: readonly KeyHash[]
+  /** The Redis database in which the script starts. */
+  readonly database: number
+  /** The 32-bit seed of `math.random`. */
+  readonly seed: number
+  /** The RESP version of the reply. */
+  readonly version: 2 | 3
+  readonly isReadOnly: boolean
+  /** The roles that limit the commands of the script; null (the default) for no limits. */
+  readonly roles?: Roles | null
+}
+
+/** A script as a replica decodes it. */
+export interface SentScript extends Script {
+  /** The time in ms since 1970; null if the receiving replica did not know the agreed time. */
+  readonly nowMs: number | null
+  /** A seed that is unique to this command whatever the client sends. */
+  readonly ownSeed: readonly [number, number]
+  /** The script may access any key, so it interferes with all commands. */
+  readonly isWide: boolean
+  readonly namespaces: readonly KeyHash[]
+  readonly roles: Roles | null
+  readonly form: TextForm
+}
+
+/**
+ * Builds a command that runs a script. If the script accesses an undeclared key, nothing is changed and the outcome is
+ * `undeclared`; the caller can then resend it with {@link withScope}. Throws like the other builders.
+ */
+export function scriptCommand(script: Script): Uint8Array {
+  const {
+    text,
+    keys,
+    database,
+    seed,
+    version,
+    isReadOnly,
+    roles = null,
+    form = TextForm.text,
+    namespaces = NONE,
+  } = script
+  const parts = [...keys]
+  if (namespaces.length > 0) parts.push(encodeNamespaces(namespaces))
+  if (roles !== null) parts.push(roles.bytes)
+  for (const arg of script.args) parts.push(arg)
+  if (keys.length > 0xffff) throw new EpaxosError(ErrorCode.tooLarge, 'too many keys in a script: the limit is 65535')
+  if (text.length > MAX_VALUE_BYTES || parts.some(({ length }) => length > MAX_VALUE_BYTES)) {
+    throw new EpaxosError(ErrorCode.tooLarge, `a script or an argument has at most ${MAX_VALUE_BYTES} bytes`)
+  }
+  let at = ITEM_HEADER_BYTES + TEXT_START + text.length
+  const bytes = allocate(parts.reduce((size, { length }) => size + 4 + length, at))
+  const header = ITEM_HEADER_BYTES + FLAGS_AT
+  bytes[0] = Code.script
+  bytes[header] =
+    (isReadOnly ? Flag.readOnly : 0) |
+    (version === 3 ? Flag.version3 : 0) |
+    (roles === null ? 0 : Flag.limited) |
+    (namespaces.length === 0 ? 0 : Flag.namespaces)
+  bytes[header + 1] = database | form
+  writeU16(bytes, header + 2, keys.length)
+  writeU32(bytes, header + 4, seed)
+  writeU32(bytes, header + 8, text.length)
+  bytes.set(text, ITEM_HEADER_BYTES + TEXT_START)
+  for (const part of parts) {
+    writeU32(bytes, at, part.length)
+    bytes.set(part, at + 4)
+    at += 4 + part.length
+  }
+  return bytes
+}
+
+/** The entries of a script's `KEYS` that can be keys of the store. */
+export function declaredKeys({ keys }: Script): readonly Uint8Array[] {
+  return keys.filter(({ length }) => length > 0 && length <= MAX_KEY_BYTES)
+}
+
+/** Returns a copy of a script command that may access any key. Other commands are returned unchanged. */
+export function wideScript(command: Uint8Array): Uint8Array {
+  if (command[0] !== Code.script) return command
+  const changed = command.slice()
+  const at = ITEM_HEADER_BYTES + FLAGS_AT
+  changed[at] = (changed[at] as number) | Flag.everything
+  return changed
+}
+
+/**
+ * Returns a script command whose scope includes `scope`. Other commands, and scripts that already have that scope, are
+ * returned unchanged.
+ */
+export function withScope(command: Uint8Array, scope: Scope): Uint8Array {
+  const script = command[0] === Code.script ? readScript(command, ITEM_HEADER_BYTES, command.length) : null
+  if (script === null || script.isWide) return command
+  if (scope === 'everything') return wideScript(command)
+  const namespaces = [...script.namespaces]
+  for (const namespace of scope) addNamespace(namespaces, namespace)
+  if (namespaces.length === script.namespaces.length) return command
+  return namespaces.length > MAX_NAMESPACES ? wideScript(command) : scriptCommand({ ...script, namespaces })
+}
+
+/** Adds a namespace to a list unless it is already there. */
+export function addNamespace(namespaces: KeyHash[], namespace: KeyHash): void {
+  if (!namespaces.some((other) => isSameHash(other, namespace))) namespaces.push(namespace)
+}
+
+const NAMESPACE_BYTES = 8
+const NONE: readonly KeyHash[] = []
+
+/** Encodes each namespace as `u32 lo, u32 hi`. */
+export function encodeNamespaces(namespaces: readonly KeyHash[]): Uint8Array {
+  const bytes = new Uint8Array(NAMESPACE_BYTES * namespaces.length)
+  for (const [i, { lo, hi }] of namespaces.entries()) {
+    writeU32(bytes, NAMESPACE_BYTES * i, lo)
+    writeU32(bytes, NAMESPACE_BYTES * i + 4, hi)
+  }
+  return bytes
+}
+
+/** Returns null unless the bytes hold 1 to {@link MAX_NAMESPACES} namespaces. */
+function readNamespaces(bytes: Uint8Array): KeyHash[] | null {
+  const length = bytes.length / NAMESPACE_BYTES
+  if (!Number.isInteger(length) || length === 0 || length > MAX_NAMESPACES) return null
+  return Array.from({ length }, (_, i) => ({
+    lo: readU32(bytes, NAMESPACE_BYTES * i),
+    hi: readU32(bytes, NAMESPACE_BYTES * i + 4),
+  }))
+}
+
+/**
+ * Returns the scope that a script lacked, from a result with the outcome `undeclared` (command-results.ts).
+ *
+ * @param isList the result is that of a transaction or a sequence
+ */
+export function missingScope(result: Uint8Array, isList = false): Scope {
+  return readNamespaces(result.subarray(isList ? 3 : 1)) ?? 'everything'
+}
+
+/**
+ * Replaces the SHA-1 in a script command with the source, to be cached; null for other commands or an unknown SHA-1.
+ */
+export function withText(command: Uint8Array, textOf: (name: Uint8Array) => Uint8Array | undefined): Uint8Array | null {
+  const start = ITEM_HEADER_BYTES
+  const script = command[0] === Code.script ? readScript(command, start, command.length) : null
+  const text = script?.form === TextForm.name ? textOf(script.text) : undefined
+  if (script === null || text === undefined) return null
+  const brought = scriptCommand({ ...script, text, form: TextForm.kept })
+  return script.isWide ? wideScript(brought) : brought
+}
+
+/** Parses the payload `bytes[start, end)` into views; null if it is malformed. */
+export function readScript(bytes: Uint8Array, start: number, end: number): SentScript | null {
+  if (end - start < TEXT_START) return null
+  const textStart = start + TEXT_START
+  const keysStart = textStart + readU32(bytes, textStart - 4)
+  const args: Uint8Array[] = []
+  let at = keysStart
+  let longest = keysStart - textStart
+  while (at + 4 <= end) {
+    const from = at + 4
+    at = from + readU32(bytes, at)
+    longest = Math.max(longest, at - from)
+    args.push(bytes.subarray(from, at))
+  }
+  const keyCount = readU16(bytes, start + FLAGS_AT + 2)
+  const database = (bytes[start + FLAGS_AT + 1] as number) & DATABASE_MASK
+  if (at !== end || longest > MAX_VALUE_BYTES || keyCount > args.length || database >= DATABASES) return null
+  const keys = args.splice(0, keyCount)
+  const flags = bytes[start + FLAGS_AT] as number
+  const namespaces = (flags & Flag.namespaces) === 0 ? NONE : readNamespaces(args.shift() ?? EMPTY)
+  const isLimited = (flags & Flag.limited) !== 0
+  const limits = isLimited ? (args.shift() ?? EMPTY) : null
+  const roles = limits === null ? null : readRoles(limits, 0, limits.length)
+  if (namespaces === null || (isLimited && roles === null)) return null
+  return {
+    text: bytes.subarray(textStart, keysStart),
+    keys,
+    args,
+    namespaces,
+    database,
+    form: ((bytes[start + FLAGS_AT + 1] as number) & ~DATABASE_MASK) as TextForm,
+    seed: readU32(bytes, start + FLAGS_AT + 4),
+    version: (flags & Flag.version3) === 0 ? 2 : 3,
+    isReadOnly: (flags & Flag.readOnly) !== 0,
+    nowMs: readU64(bytes, start) || null,
+    ownSeed: [readU32(bytes, start + TIME_BYTES), readU32(bytes, start + TIME_BYTES + 4)],
+    isWide: (flags & Flag.everything) !== 0,
+    roles,
+  }
+}

@@ -1,0 +1,88 @@
+import { readU16, readU32 } from '../../consensus/execution/bytes.ts'
+import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import { meter } from '../base/meter.ts'
+import { executing } from '../base/profiler.ts'
+import { isUnchanged } from '../commands/keys/ttl-operations.ts'
+import { hasValue, isCommand } from '../commands/operations.ts'
+import { isFailure, isHalted, ResultOutcome, writeFailedTransaction } from '../encoding/command-results.ts'
+import { Code, ITEM_HEADER_BYTES, TRANSACTION_HEADER_BYTES } from '../encoding/commands.ts'
+import type { Table } from '../keyspace/keyspace.ts'
+import { writeMissingScope } from '../scripting/script.ts'
+
+/** Applies one item, writes its result, and returns the outcome. */
+export type ApplyItem = (
+  table: Table,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  result: ResultBuffer,
+) => ResultOutcome
+
+/**
+ * Applies the transaction or sequence `bytes[start, end)`. The conditions select a branch, whose operations run in
+ * order; each sees the effects of the earlier ones. Everything is rolled back if an operation of a transaction fails.
+ * Both kinds are also rolled back if a script must be resent or an operation lacks the agreed time: clients retry those
+ * as a whole.
+ */
+export function applyTransaction(
+  table: Table,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  result: ResultBuffer,
+  apply: ApplyItem,
+): void {
+  // The batch may come from a faulty replica, and parsing a transaction relies on all its sizes.
+  if (!isCommand(bytes, start, end)) return result.u8(ResultOutcome.invalid)
+  let at = start + TRANSACTION_HEADER_BYTES
+  let succeeded = true
+  for (let left = readU16(bytes, start + 2); left > 0; left--) {
+    const next = itemEnd(bytes, at)
+    succeeded = succeeded && conditionHolds(table, bytes, at + 4, next)
+    at = next
+  }
+  const isSequence = bytes[start] === Code.sequence
+  if (isSequence && !succeeded) return result.u8(ResultOutcome.unmet)
+  let operations = readU16(bytes, start + 4)
+  if (!succeeded) {
+    for (; operations > 0; operations--) at = itemEnd(bytes, at)
+    operations = readU16(bytes, start + 6)
+  }
+  let outcome = ResultOutcome.done as ResultOutcome
+  let failedAt = 0
+  result.restart()
+  result.u8(ResultOutcome.done)
+  result.u8(succeeded ? 1 : 0)
+  const isDone = table.attempt(() => {
+    for (; failedAt < operations; failedAt++, at = itemEnd(bytes, at)) {
+      const size = result.written
+      result.u32(0)
+      const startMs = executing.profile?.now() ?? 0
+      outcome = apply(table, bytes, at + 4, itemEnd(bytes, at), result)
+      executing.profile?.addOperation(startMs)
+      if (isHalted(outcome) || outcome === ResultOutcome.noTime || (isFailure(outcome) && !isSequence)) return false
+      result.patchU32(size, result.written - size - 4)
+      meter.check('reply', result.written)
+    }
+    return true
+  })
+  if (isDone) return
+  result.restart()
+  writeFailedTransaction(outcome, failedAt, result)
+  if (outcome === ResultOutcome.undeclared) writeMissingScope(result)
+}
+
+/** The end of the item whose size is at `at`. */
+function itemEnd(bytes: Uint8Array, at: number): number {
+  return at + 4 + readU32(bytes, at)
+}
+
+function conditionHolds(keys: Table, bytes: Uint8Array, start: number, end: number): boolean {
+  const keyStart = start + ITEM_HEADER_BYTES
+  const keyEnd = keyStart + readU16(bytes, start + 2)
+  const table = keys.tableFor(bytes, keyStart, keyEnd)
+  if (bytes[start] === Code.unchanged) return isUnchanged(table, { bytes, keyStart, keyEnd, end })
+  const entry = table.find(bytes, keyStart, keyEnd)
+  if (bytes[start] === Code.equals) return hasValue(table, entry, bytes, keyEnd, end)
+  return entry >= 0 === (bytes[start] === Code.present)
+}

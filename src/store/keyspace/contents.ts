@@ -1,0 +1,42 @@
+import { CollectionStorage } from './collection-storage.ts'
+import type { IncrementalTableSnapshot, TableTotals } from './incremental-snapshot.ts'
+import { KeyOrder } from './key-order.ts'
+import type { HashKey } from './records/hash-index.ts'
+import { GrowingHashIndex } from './records/hash-index.ts'
+import { Records } from './records/records.ts'
+
+/** The initial size of the hash index of a table. */
+export const FIRST_HOMES = 128
+
+/** The whole contents of a table, which `Table.clear` and a restore replace. */
+export interface Contents {
+  readonly hashKey: HashKey
+  readonly records: Records
+  readonly collections: CollectionStorage
+  readonly index: GrowingHashIndex
+  readonly marked: Uint32Array
+  readonly unnamed: number
+  readonly order: KeyOrder | null
+  readonly totals: TableTotals
+  readonly liveBytes: number
+  readonly snapshot: IncrementalTableSnapshot | null
+}
+
+/** Returns contents without keys. They keep the hash key, and have a sorted index if the given contents do. */
+export function emptied({ hashKey, order: previousOrder }: Contents): Contents {
+  const records = new Records()
+  const order = previousOrder === null ? null : new KeyOrder(records)
+  for (const _ of order?.build() ?? []);
+  return {
+    hashKey,
+    records,
+    collections: new CollectionStorage(),
+    index: new GrowingHashIndex(FIRST_HOMES),
+    marked: new Uint32Array(256),
+    unnamed: 0,
+    order,
+    totals: { count: 0, lo: 0, hi: 0 },
+    liveBytes: 0,
+    snapshot: null,
+  }
+}

@@ -1,0 +1,213 @@
+import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { NO_LIMITS } from '../../consensus/execution/allowance.ts'
+import { compareBytes, equalBytes, readU16, readU32 } from '../../consensus/execution/bytes.ts'
+import type { EntryListener, Queries } from '../../consensus/execution/machine.ts'
+import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import { meter } from '../base/meter.ts'
+import { Profiler } from '../base/profiler.ts'
+import { ResultOutcome } from '../encoding/command-results.ts'
+import { MAX_KEY_BYTES } from '../encoding/commands.ts'
+import {
+  MAX_PAGE_KEYS,
+  PAGE_HEADER_BYTES,
+  Query,
+  SCAN_HEADER_BYTES,
+  ScanType,
+  WITH_TYPES,
+  WITH_VALUES,
+} from '../encoding/queries.ts'
+import { KeyOrder } from './key-order.ts'
+import type { Table } from './keyspace.ts'
+import { POSITIONS, reversed } from './records/hash-index.ts'
+
+/** A page ends after the value that makes it longer than this. */
+const PAGE_BYTES = 1 << 20
+
+/** Buckets that one scan step visits. This takes about 1 ms if few keys have the prefix. */
+const HOMES_PER_SCAN = 1 << 13
+
+/** Executes the queries of queries.ts on a table. Only a page with a reserved prefix shows reserved keys. */
+export class KeyQueries implements Queries {
+  readonly #table: Table
+  readonly #profiler: Profiler
+
+  constructor(table: Table, profiler: Profiler = new Profiler()) {
+    this.#table = table
+    this.#profiler = profiler
+  }
+
+  has(bytes: Uint8Array, start: number): boolean {
+    return (bytes[start] as number) >= Query.page
+  }
+
+  prepare(bytes: Uint8Array, start: number, end: number): Iterable<unknown> | null {
+    check(bytes, start, end)
+    return bytes[start] === Query.page ? this.order() : null
+  }
+
+  evaluate(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
+    const table = this.#table
+    const isProfiled = result.acceptsProfile && this.#profiler.now !== null
+    if (isProfiled) this.#profiler.begin()
+    try {
+      result.u8(ResultOutcome.done)
+      if (bytes[start] === Query.page) this.#page(bytes, start, end, result)
+      else if (bytes[start] === Query.scan) scan(table, bytes, start, end, result)
+      else writeSizes(table, result)
+    } finally {
+      if (isProfiled) this.#profiler.end(result, NO_LIMITS)
+    }
+  }
+
+  order(): Iterable<unknown> | null {
+    const table = this.#table
+    const orders = [table, table.reserved ?? table].map((one) => (one.order ??= new KeyOrder(one.records)))
+    return orders.every(({ isComplete }) => isComplete) ? null : build(orders)
+  }
+
+  hides(prefix: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
+    return this.#table.tableFor(bytes, start, end) !== this.#table.tableFor(prefix)
+  }
+
+  each(
+    prefix: Uint8Array,
+    after: Uint8Array,
+    visit: (...entry: [...Parameters<EntryListener>, type: number]) => boolean,
+  ): boolean {
+    const { records, order } = this.#table.tableFor(prefix)
+    // Start at `after` or at the prefix, whichever is greater.
+    const isAfter = compareBytes(after, 0, after.length, prefix, 0, prefix.length) >= 0
+    for (const record of (order as KeyOrder).from(isAfter ? after : prefix)) {
+      const bytes = records.bytes(record)
+      const [keyStart, keyEnd] = [records.keyStart(record), records.valueStart(record)]
+      // A collection is listed with an empty value.
+      const end = records.isCollection(record) ? keyEnd : records.valueEnd(record)
+      if (isAfter && equalBytes(bytes, keyStart, keyEnd, after, 0, after.length)) continue
+      if (!hasPrefix(bytes, keyStart, keyEnd, prefix)) return true
+      if (!visit(bytes, keyStart, keyEnd, bytes, keyEnd, end, scanTypeOf(records, record))) return false
+    }
+    return true
+  }
+
+  #page(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
+    const flags = bytes[start + 1] as number
+    const [hasValues, hasTypes] = [(flags & WITH_VALUES) !== 0, (flags & WITH_TYPES) !== 0]
+    const prefixStart = start + PAGE_HEADER_BYTES
+    const prefixEnd = prefixStart + readU16(bytes, start + 2)
+    const moreAt = result.length
+    result.u32(0)
+    let left = readU16(bytes, start + 4)
+    const [prefix, after] = [bytes.subarray(prefixStart, prefixEnd), bytes.subarray(prefixEnd, end)]
+    const isLastPage = this.each(prefix, after, (entry, keyStart, keyEnd, _, valueStart, valueEnd, type) => {
+      if (left-- === 0 || result.length > PAGE_BYTES) return false
+      result.u32(keyEnd - keyStart)
+      result.u32((hasValues ? valueEnd - valueStart : 0) + (hasTypes ? type << 24 : 0))
+      result.bytes(entry, keyStart, hasValues ? valueEnd : keyEnd)
+      return true
+    })
+    if (!isLastPage) result.patchU32(moreAt, 1)
+  }
+}
+
+function* build(orders: readonly KeyOrder[]): Iterable<void> {
+  for (const order of orders) yield* order.build()
+}
+
+function writeSizes(table: Table, result: ResultBuffer): void {
+  result.u32(table.size)
+  for (const count of table.marked) result.u32(count)
+}
+
+/** The cost of starting a scan step, which may pass all buckets of an almost empty index, in ns. */
+const STEP_WORK = 2000
+/** The cost of finding the next key and ordering it within its bucket, in ns. */
+const KEY_WORK = 400
+
+/**
+ * Performs a metered scan step within a command. It visits about `count` records from `cursor` on, in the same order on
+ * every replica that has the same keys. Returns the next cursor, or 0 at the end. The table must not change meanwhile.
+ */
+export function visitKeys(table: Table, cursor: number, count: number, visit: (record: number) => void): number {
+  meter.spend(STEP_WORK)
+  let visited = 0
+  for (let from = cursor; from < POSITIONS; ) {
+    const found: number[] = []
+    from = table.index.collect(from, found)
+    // Home buckets are visited in cursor order, but how many hashes share one differs between replicas.
+    const isLast = visited + found.length >= count
+    if (found.length > 1) found.sort((a, b) => positionOf(table, a) - positionOf(table, b) || table.compareKeys(a, b))
+    const last = isLast ? positionOf(table, found[count - visited - 1] as number) : POSITIONS
+    for (const record of found) {
+      if (isLast && positionOf(table, record) > last) break
+      visited++
+      meter.spend(KEY_WORK)
+      meter.visit(table.records.keyLength(record))
+      visit(record)
+    }
+    if (isLast) return (last + 1) % POSITIONS
+  }
+  return 0
+}
+
+/** The cursor position of an entry, as defined by {@link GrowingHashIndex.collect}. */
+function positionOf(table: Table, entry: number): number {
+  return reversed(table.hashOf(entry))
+}
+
+function scan(table: Table, bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
+  const { records } = table
+  const prefix = bytes.subarray(start + SCAN_HEADER_BYTES, end)
+  const cursorAt = result.length
+  result.u32(0)
+  const found: number[] = []
+  let position = readU32(bytes, start + 4)
+  let left = readU16(bytes, start + 8)
+  for (let homes = 0; position < POSITIONS && left > 0 && homes < HOMES_PER_SCAN; homes++) {
+    position = table.index.collect(position, found)
+    for (const record of found.splice(0)) {
+      if (writeFound(records, record, bytes[start + 1] as number, prefix, result)) left--
+    }
+  }
+  result.patchU32(cursorAt, position === POSITIONS ? 0 : position)
+}
+
+/** Returns the {@link ScanType} of a record. */
+export function scanTypeOf(records: Table['records'], record: number): number {
+  if (!records.isCollection(record)) return ScanType.string
+  return ScanType.collection + (records.bytes(record)[records.valueStart(record)] as number)
+}
+
+/** Writes the key of a record if it matches the type and the prefix of a scan, and returns whether it does. */
+function writeFound(
+  records: Table['records'],
+  record: number,
+  type: number,
+  prefix: Uint8Array,
+  result: ResultBuffer,
+): boolean {
+  const bytes = records.bytes(record)
+  const [keyStart, keyEnd] = [records.keyStart(record), records.valueStart(record)]
+  if ((type !== ScanType.any && type !== scanTypeOf(records, record)) || !hasPrefix(bytes, keyStart, keyEnd, prefix))
+    return false
+  result.u32(keyEnd - keyStart)
+  result.bytes(bytes, keyStart, keyEnd)
+  return true
+}
+
+function hasPrefix(bytes: Uint8Array, start: number, end: number, prefix: Uint8Array): boolean {
+  return end - start >= prefix.length && equalBytes(bytes, start, start + prefix.length, prefix, 0, prefix.length)
+}
+
+function check(bytes: Uint8Array, start: number, end: number): void {
+  const [code, flags] = [bytes[start], bytes[start + 1] as number]
+  if (code === Query.sizes && end - start === 1) return
+  const isPage = code === Query.page
+  const header = isPage ? PAGE_HEADER_BYTES : SCAN_HEADER_BYTES
+  const prefix = readU16(bytes, start + 2)
+  const count = readU16(bytes, start + (isPage ? 4 : 8))
+  const after = end - start - header - prefix
+  const isKnown = isPage ? flags <= WITH_VALUES + WITH_TYPES : code === Query.scan
+  const areLengths = prefix <= MAX_KEY_BYTES && after >= 0 && after <= (isPage ? MAX_KEY_BYTES : 0)
+  if (isKnown && areLengths && count >= 1 && count <= MAX_PAGE_KEYS) return
+  throw new EpaxosError(ErrorCode.badCommand, 'invalid key-value query')
+}

@@ -1,0 +1,503 @@
+import { hashed, hashKey } from '../../consensus/engine/footprint.ts'
+import { hex } from '../../consensus/execution/chunks.ts'
+import type { ChangeListener, KeyedHashing } from '../../consensus/execution/machine.ts'
+import { assert } from '../../consensus/protocol/assert.ts'
+import { meter } from '../base/meter.ts'
+import type { Span } from '../base/spans.ts'
+import { UndoLog } from '../base/undo-log.ts'
+import { hasRedisName } from '../encoding/databases.ts'
+import { isReserved, RESERVED_FIRST_BYTE } from '../encoding/reserved-keys.ts'
+import { freeRecord, NONE, type RecordChange, RecordChanges } from './changes.ts'
+import { CollectionRecords } from './collection-records.ts'
+import { logicalSize } from './collection-root.ts'
+import { CollectionStorage } from './collection-storage.ts'
+import { type Contents, emptied, FIRST_HOMES } from './contents.ts'
+import { IncrementalTableSnapshot, type TableTotals } from './incremental-snapshot.ts'
+import type { KeyOrder } from './key-order.ts'
+import { KeyWatches } from './key-watches.ts'
+import { notify, notifyCleared, report } from './listeners.ts'
+import { GrowingHashIndex, type HashKey, keyedHash, NO_HASH_KEY, PrefetchedKeys } from './records/hash-index.ts'
+import { ENTRY_BYTES, GENERATIONS, Records, scramble, ttlShare } from './records/records.ts'
+
+/** See {@link Table.marked}. */
+export const MARK = 0xff
+
+/** What a clear is charged for the new structures, including the part of a first page of records that is touched. */
+const EMPTY_TABLE_BYTES = 256 << 10
+
+/**
+ * A hash table of byte keys and values. Its records live in a slab, so a put allocates neither a string nor an object.
+ * With a million keys, a put is bound by memory latency, not by the CPU. It touches one bucket, which points to the
+ * record, and the record, which holds everything else. The table maintains an order-independent hash of all entries.
+ *
+ * Keys are passed as ranges of larger arrays, and copied. Only {@link find}, {@link put}, {@link expire} and {@link
+ * remove} access a key. An entry is the handle of its record, a non-negative number; the entry and its bytes stay valid
+ * until the next change or {@link compact}.
+ */
+export class Table implements KeyedHashing {
+  /** Called after each change of a key. Changes within an {@link attempt} are reported when it commits. */
+  changed: ChangeListener | null = null
+  collections: CollectionStorage = new CollectionStorage()
+  /** Watches are notified of the same changes as {@link changed}. */
+  readonly watches = new KeyWatches()
+  /** The log of the current attempts, which the table shares with {@link reserved} and with its collections. */
+  undo: UndoLog = new UndoLog()
+  /** The sorted index; null until keys are first requested in order. */
+  order: KeyOrder | null = null
+  records = new Records()
+  /**
+   * The number of keys that start with the bytes FF n, for each n. The Redis server uses these prefixes for databases.
+   */
+  marked: Uint32Array = new Uint32Array(256)
+  /** The number of keys that no Redis client can name. */
+  unnamed = 0
+  /** The keys that are likely to be used next; see {@link prefetch}. */
+  readonly prefetched = new PrefetchedKeys()
+  index = new GrowingHashIndex(FIRST_HOMES)
+  /** Determines the positions of the keys in the index. It is part of the state, and survives {@link clear}. */
+  hashKey: HashKey = NO_HASH_KEY
+  /** The low 32 bits of {@link hash}. Only the table changes them. */
+  sumLo = 0
+  #sumHi = 0
+  /** The logical size of all entries, in bytes. Only the table changes it. */
+  liveBytes = 0
+  /** The number of keys that this process has removed because they expired. It is not part of the state. */
+  expiredKeys = 0
+  #reserved: Table | null = null
+  readonly #changes = new RecordChanges({
+    rollBack: (change) => this.#rollBack(change),
+    report: (records, before, after, isNotified) => report(this, records, before, after, isNotified),
+  })
+  readonly #collectionRecords = new CollectionRecords(this, this.#changes, {
+    generation: () => this.#generation,
+    beforeChange: (record) => this.#beforeChange(record),
+    add: (shareLo, shareHi, bytes) => this.#add(shareLo, shareHi, bytes),
+    replaceFound: (before, after, isNotified) => this.#replace(this.#foundHash[0] as number, before, after, isNotified),
+  })
+  /** The snapshot that is being written. */
+  #snapshot: IncrementalTableSnapshot | null = null
+  /** The generation of the latest snapshot. */
+  #generation = 0
+  /** The keyed hash of the key that {@link find} saw last. */
+  readonly #foundHash = new Int32Array(1)
+  /** Accumulates the prefetched words: V8 would eliminate the loads if their results were unused. */
+  #sink = 0
+
+  get size(): number {
+    return this.index.count
+  }
+
+  /** The sum over all entries of a 64-bit hash of key and value, as 16 hex digits. */
+  get hash(): string {
+    return hex(this.#sumHi) + hex(this.sumLo)
+  }
+
+  get totals(): TableTotals {
+    return { count: this.size, lo: this.sumLo, hi: this.#sumHi }
+  }
+
+  /** The table of the reserved keys (reserved-keys.ts), if there is one. It takes part in each {@link attempt}. */
+  get reserved(): Table | null {
+    return this.#reserved
+  }
+
+  set reserved(table: Table) {
+    this.#reserved = table
+    table.undo = this.undo
+  }
+
+  /** The table that holds the key `bytes[start, end)`, or the keys with this prefix: this one or {@link reserved}. */
+  tableFor(bytes: Uint8Array, start = 0, end = bytes.length): Table {
+    if (bytes[start] !== RESERVED_FIRST_BYTE || this.reserved === null) return this
+    return isReserved(bytes, start, end) ? this.reserved : this
+  }
+
+  get hasKey(): boolean {
+    return this.hashKey !== NO_HASH_KEY
+  }
+
+  /** Only a backup of 0.1.0 has entries and no hash key. They are all rehashed at once, in a fraction of a µs each. */
+  setKey(lo: number, hi: number): void {
+    this.reserved?.setKey(lo, hi)
+    const entries = this.entries()
+    this.hashKey = { lo: lo | 0, hi: hi | 0 }
+    this.index = new GrowingHashIndex(FIRST_HOMES)
+    for (const entry of entries) this.index.insert(this.hashOf(entry), entry)
+    this.prefetched.count = 0
+  }
+
+  /** The keyed hash by which the index finds an entry. */
+  hashOf(entry: number): number {
+    const { records } = this
+    return keyedHash(this.hashKey, records.bytes(entry), records.keyStart(entry), records.valueStart(entry))
+  }
+
+  /** Returns the entry of a key, or -1. */
+  find(key: Uint8Array, start: number, end: number): number {
+    meter.visit(end - start)
+    const { prefetched } = this
+    const known = prefetched.find(key, start)
+    if (known < 0) this.#foundHash[0] = keyedHash(this.hashKey, key, start, end)
+    else {
+      this.#foundHash[0] = prefetched.hashes[known] as number
+      const record = prefetched.records[known] as number
+      if (this.records.isOf(record, key, start, end)) return record
+    }
+    const hash = this.#foundHash[0] as number
+    const bucket = this.#bucketOf(hash, key, start, end)
+    return bucket < 0 ? -1 : this.index.of(hash).handle(bucket)
+  }
+
+  /**
+   * Sets a key.
+   *
+   * @param expiresAt when the key expires, in ms since 1970; 0 for never
+   * @param stampMs see {@link Records.stamp}; the key keeps its current stamp if that is later
+   * @param isCollection the value is the record of a collection (collections/root.ts), and not a string
+   */
+  put(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    value: Uint8Array,
+    valueStart: number,
+    valueEnd: number,
+    expiresAt = 0,
+    stampMs = 0,
+    isCollection = false,
+  ): void {
+    const present = this.find(bytes, start, end)
+    if (isCollection) {
+      this.#collectionRecords.put(bytes, start, end, present, value, valueStart, valueEnd, expiresAt, stampMs, false)
+      return
+    }
+    const { records } = this
+    const length = valueEnd - valueStart
+    const isLogged = this.undo.isOpen
+    meter.write(end - start + length)
+    hashKey(bytes, start, end)
+    const { lo, hi } = hashed
+    hashKey(value, valueStart, valueEnd)
+    const latestMs = expiresAt === 0 ? 0 : Math.max(stampMs, records.stamp(present))
+    const shareLo = (scramble(lo, hashed.lo) + ttlShare(lo, expiresAt, latestMs)) | 0
+    const shareHi = (scramble(hi, hashed.hi) + ttlShare(hi, expiresAt, latestMs)) | 0
+    if (present >= 0) this.#beforeChange(present)
+    const mayStay = present >= 0 && expiresAt === 0 && !isLogged
+    if (!mayStay || !records.setString(present, value, valueStart, valueEnd, shareLo, shareHi)) {
+      const record = records.make(bytes, start, end, length, this.#generation, expiresAt, latestMs, false)
+      records.fill(record, value, valueStart, valueEnd, shareLo, shareHi)
+      this.#replace(this.#foundHash[0] as number, present, record)
+    }
+    this.#add(shareLo, shareHi, ENTRY_BYTES + end - start + length)
+    if (this.#hasListeners && !isLogged) notify(this, bytes, start, end, value, valueStart, valueEnd)
+  }
+
+  /**
+   * Stores the new record of a collection that has changed. The key keeps its TTL.
+   *
+   * @param opened the entry from which the collection was read, or -1
+   * @param isQuiet the change is reported, but does not abort a `WATCH`
+   */
+  saveCollection(key: Uint8Array, opened: number, value: Span, isQuiet: boolean): void {
+    this.#collectionRecords.save(key, opened, value, isQuiet)
+  }
+
+  /** Must be called before an entry changes in place, which the trees of a collection do before its record. */
+  preserve(entry: number): void {
+    this.#snapshot?.save(entry)
+  }
+
+  /** The logical size of a key with its value, in bytes: what it adds to {@link liveBytes}. */
+  sizeOf(entry: number): number {
+    const { records } = this
+    const size = records.isCollection(entry)
+      ? logicalSize(records.bytes(entry), records.valueStart(entry))
+      : records.valueLength(entry)
+    return ENTRY_BYTES + records.keyLength(entry) + size
+  }
+
+  /** Changes only the expiry time of an existing key. Within an attempt, renewing a string does not copy its value. */
+  expire(bytes: Uint8Array, start: number, end: number, expiresAt: number, stampMs: number): void {
+    const { records, undo } = this
+    const present = this.find(bytes, start, end)
+    const beforeMs = records.expiresAt(present)
+    const isCollection = records.isCollection(present)
+    // The record of a collection is short, and the undo log may free it early (`RecordChanges.chain`).
+    if (beforeMs === 0 || expiresAt === 0 || isCollection || !undo.isOpen) {
+      const [valueStart, valueEnd] = [records.valueStart(present), records.valueEnd(present)]
+      this.put(bytes, start, end, records.bytes(present), valueStart, valueEnd, expiresAt, stampMs, isCollection)
+      return
+    }
+    meter.write(end - start)
+    this.preserve(present)
+    const beforeStampMs = records.stamp(present)
+    undo.add({
+      rollBack: () => this.#retime(present, beforeMs, beforeStampMs),
+      commit: () => report(this, records, present, present, true),
+    })
+    this.#retime(present, expiresAt, Math.max(stampMs, beforeStampMs))
+  }
+
+  /** Replaces the expiry time and the stamp of a record that has both. */
+  #retime(record: number, expiresAt: number, stampMs: number): void {
+    const { records } = this
+    hashKey(records.bytes(record), records.keyStart(record), records.valueStart(record))
+    const beforeMs = records.expiresAt(record)
+    const beforeStampMs = records.stamp(record)
+    const lo = (ttlShare(hashed.lo, expiresAt, stampMs) - ttlShare(hashed.lo, beforeMs, beforeStampMs)) | 0
+    const hi = (ttlShare(hashed.hi, expiresAt, stampMs) - ttlShare(hashed.hi, beforeMs, beforeStampMs)) | 0
+    records.setShare(record, records.shareLo(record) + lo, records.shareHi(record) + hi)
+    records.clearExpiry(record)
+    records.setExpiry(record, expiresAt)
+    records.setStamp(record, stampMs)
+    this.#add(lo, hi, 0)
+  }
+
+  /** Returns whether the key existed. */
+  remove(bytes: Uint8Array, start: number, end: number, hasExpired = false): boolean {
+    if (!this.#take(bytes, start, end, true)) return false
+    if (hasExpired) this.expiredKeys++
+    if (this.#hasListeners && !this.undo.isOpen) notify(this, bytes, start, end, null, 0, 0, hasExpired)
+    return true
+  }
+
+  /** Removes a key without notifying listeners, because the same command is about to put it again. */
+  removeSilently(bytes: Uint8Array, start: number, end: number): void {
+    this.#take(bytes, start, end, false)
+  }
+
+  #take(bytes: Uint8Array, start: number, end: number, isNotified: boolean): boolean {
+    meter.write(end - start)
+    const hash = keyedHash(this.hashKey, bytes, start, end)
+    const bucket = this.#bucketOf(hash, bytes, start, end)
+    if (bucket < 0) return false
+    const record = this.index.of(hash).handle(bucket)
+    this.#beforeChange(record)
+    this.#replace(hash, record, NONE, isNotified)
+    return true
+  }
+
+  /** Removes all keys in constant time, by replacing the data structures. */
+  clear(): void {
+    meter.reserve(EMPTY_TABLE_BYTES)
+    this.#changes.forget()
+    const before = this.#contents
+    // A snapshot in progress continues with the records that it started with.
+    this.#contents = emptied(before)
+    const commit = () => this.#notifyCleared(before)
+    const rollBack = () => {
+      this.#contents = before
+    }
+    if (this.undo.isOpen) this.undo.add({ rollBack, commit })
+    else commit()
+  }
+
+  /**
+   * Runs `work` atomically, and returns its result: its changes are rolled back if it returns false or throws. Attempts
+   * may be nested. No value is copied: the old records are retained until the outermost attempt ends.
+   */
+  attempt(work: () => boolean): boolean {
+    let isDone = false
+    this.undo.begin()
+    try {
+      isDone = work()
+      return isDone
+    } finally {
+      this.undo.end(isDone)
+    }
+  }
+
+  /**
+   * Loads the memory that the next calls with the prefetched keys will need: first the buckets, then the records. No
+   * load depends on another load of the same pass, so the CPU overlaps their cache misses.
+   */
+  prefetch(): void {
+    const { hashes, records, count } = this.prefetched
+    const sink = this.index.touch(hashes, count)
+    for (let i = 0; i < count; i++) {
+      const hash = hashes[i] as number
+      const index = this.index.of(hash)
+      const bucket = index.seek(hash, index.home(hash))
+      records[i] = bucket < 0 ? -1 : index.handle(bucket)
+    }
+    this.#sink ^= sink ^ this.records.touch(records, count)
+  }
+
+  /** The memory of the records and their indexes, in bytes. Unlike {@link liveBytes}, it differs between replicas. */
+  get allocatedBytes(): number {
+    return this.records.allocatedBytes + this.index.allocatedBytes + (this.order?.allocatedBytes ?? 0)
+  }
+
+  /** Moves records out of sparse pages, which changes their entries; see `Slab.compact`. Call it between commands. */
+  compact(work: number, isIdle: boolean): void {
+    assert(!this.undo.isOpen, 'records do not move during an attempt')
+    const { records } = this
+    records.compact(work, isIdle, (from, to) => {
+      // The snapshot may have passed the new block already.
+      this.#snapshot?.save(to)
+      this.#move(this.hashOf(from), from, to)
+    })
+    // A prefetched handle could now point into the middle of another record.
+    this.prefetched.records.fill(NONE)
+  }
+
+  /** All entries, unordered. */
+  entries(): number[] {
+    return this.index.handles()
+  }
+
+  /** All entries, ascending by key. */
+  sorted(): number[] {
+    return this.entries().sort((a, b) => this.compareKeys(a, b))
+  }
+
+  compareKeys(a: number, b: number): number {
+    const { records } = this
+    return records.compareKey(a, records.bytes(b), records.keyStart(b), records.valueStart(b))
+  }
+
+  /** Starts an incremental snapshot of the current state. Only one can be in progress at a time. */
+  capture(): IncrementalTableSnapshot {
+    assert(this.#snapshot === null, 'one snapshot of a table is written at a time')
+    this.#generation = (this.#generation + 1) % GENERATIONS
+    const snapshot = new IncrementalTableSnapshot(this, this.#generation, () => {
+      if (this.#snapshot === snapshot) this.#snapshot = null
+    })
+    this.#snapshot = snapshot
+    return snapshot
+  }
+
+  /** The bucket of a key, in the index that is responsible for its hash; -1 if the key does not exist. */
+  #bucketOf(hash: number, key: Uint8Array, start: number, end: number): number {
+    const index = this.index.of(hash)
+    let bucket = index.seek(hash, index.home(hash))
+    while (bucket >= 0 && !this.records.isOf(index.handle(bucket), key, start, end))
+      bucket = index.seek(hash, bucket + 1)
+    return bucket
+  }
+
+  /** Replaces the record `before` of a key with `after`. Either may be {@link NONE}. */
+  #replace(hash: number, before: number, after: number, isNotified = true): RecordChange | null {
+    this.#move(hash, before, after)
+    const { records, undo } = this
+    this.collections.replaced(records, before, after)
+    if (!undo.isOpen) {
+      if (before !== NONE) freeRecord(this, before)
+      return null
+    }
+    const change = this.#changes.add(undo, this)
+    change.hash = hash
+    change.before = before
+    change.after = after
+    change.expiresAt = records.expiresAt(before)
+    change.isNotified = isNotified
+    if (before !== NONE) records.detach(before)
+    return change
+  }
+
+  #move(hash: number, before: number, after: number): void {
+    if (before === NONE) this.index.insert(hash, after)
+    else {
+      const index = this.index.of(hash)
+      let bucket = index.seek(hash, index.home(hash))
+      while (index.handle(bucket) !== before) bucket = index.seek(hash, bucket + 1)
+      if (after === NONE) this.index.vacate(hash, bucket)
+      else index.replace(bucket, after)
+    }
+    if (before === NONE) this.#count(after, 1)
+    else if (after === NONE) this.#count(before, -1)
+    if (this.order === null) return
+    if (before === NONE) this.order.insert(after)
+    else this.order.replace(before, after)
+  }
+
+  #count(record: number, change: number): void {
+    const { records } = this
+    const start = records.keyStart(record)
+    const bytes = records.bytes(record)
+    if (bytes[start] !== MARK) return
+    if (!hasRedisName(bytes, start, records.valueStart(record))) this.unnamed += change
+    if (records.keyLength(record) === 1) return
+    const second = bytes[start + 1] as number
+    this.marked[second] = (this.marked[second] as number) + change
+  }
+
+  #rollBack({ hash, before, expiresAt, after }: RecordChange): void {
+    const { records } = this
+    this.#move(hash, after, before)
+    this.collections.replaced(records, after, before)
+    if (after !== NONE) {
+      this.#add(-records.shareLo(after), -records.shareHi(after), -this.sizeOf(after))
+      freeRecord(this, after)
+    }
+    if (before === NONE) return
+    records.reattach(before)
+    if (expiresAt > 0) records.setExpiry(before, expiresAt)
+    this.#add(records.shareLo(before), records.shareHi(before), this.sizeOf(before))
+  }
+
+  get #hasListeners(): boolean {
+    return this.changed !== null || this.watches.byKey.size > 0
+  }
+
+  /** Reports the deletion of all keys of the previous contents. */
+  #notifyCleared(cleared: Contents): void {
+    if (!this.#hasListeners) return
+    const former = new Table()
+    former.#contents = cleared
+    notifyCleared(this, former)
+  }
+
+  /** Takes over the contents of `other`, which must not be used afterwards. The listener and the watches remain. */
+  replaceWith(other: Table): void {
+    // Any key may have changed, even if it has the same value again.
+    this.watches.cleared(() => true)
+    this.#generation = other.#generation
+    this.prefetched.count = 0
+    this.#contents = other.#contents
+  }
+
+  get #contents(): Contents {
+    const { hashKey, records, collections, index, marked, unnamed, order, totals, liveBytes } = this
+    return { hashKey, records, collections, index, marked, unnamed, order, totals, liveBytes, snapshot: this.#snapshot }
+  }
+
+  set #contents({
+    hashKey,
+    records,
+    collections,
+    index,
+    marked,
+    unnamed,
+    order,
+    totals,
+    liveBytes,
+    snapshot,
+  }: Contents) {
+    this.hashKey = hashKey
+    this.liveBytes = liveBytes
+    this.records = records
+    this.collections = collections
+    this.index = index
+    this.marked = marked
+    this.unnamed = unnamed
+    this.order = order
+    this.sumLo = totals.lo
+    this.#sumHi = totals.hi
+    this.#snapshot = snapshot
+    // The prefetched handles refer to records of the previous contents.
+    this.prefetched.records.fill(NONE)
+  }
+
+  #beforeChange(record: number): void {
+    if (this.#snapshot !== null) this.#snapshot.save(record)
+    this.#add(-this.records.shareLo(record) | 0, -this.records.shareHi(record) | 0, 0 - this.sizeOf(record))
+  }
+
+  /** Adds to the hash and to the logical size. */
+  #add(shareLo: number, shareHi: number, bytes: number): void {
+    this.sumLo = (this.sumLo + shareLo) | 0
+    this.#sumHi = (this.#sumHi + shareHi) | 0
+    this.liveBytes += bytes
+  }
+}

@@ -1,0 +1,136 @@
+import { hashed, hashOrder, type KeyHash, namespaceOf } from '../../consensus/engine/footprint.ts'
+import { runCommand } from '../commands/apply.ts'
+import { type Arguments, ReplyError } from '../commands/handler/arguments.ts'
+import { type Row, timeoutOf } from '../commands/handler/definition.ts'
+import type { BoundArguments } from '../commands/handler/key-specs.ts'
+import { mayAccess } from '../commands/permission.ts'
+import { ResultOutcome } from '../encoding/command-results.ts'
+import { MAX_KEY_BYTES } from '../encoding/commands.ts'
+import { addNamespace, declaredKeys, MAX_NAMESPACES, type SentScript } from '../encoding/script-command.ts'
+import type { Table } from '../keyspace/keyspace.ts'
+
+export const READ_ONLY = 'ERR Write commands are not allowed from read-only scripts.'
+const NO_ACCESS =
+  "ERR The user executing the script can't access at least one of the keys mentioned in the command arguments"
+
+/** Unwinds a script that cannot run as it was sent. It is rolled back, and its client sends it again. */
+export class ScriptRefused extends Error {
+  readonly outcome: typeof ResultOutcome.undeclared | typeof ResultOutcome.noTime
+  /** For `undeclared`: the namespaces that the script lacks; empty if it needs all keys. */
+  readonly missing: readonly KeyHash[]
+
+  constructor(outcome: ScriptRefused['outcome'], missing: readonly KeyHash[] = []) {
+    super('the script needs an undeclared key, or the agreed time')
+    this.outcome = outcome
+    this.missing = missing
+  }
+}
+
+/** Runs the data commands of one script, by calling their handlers within the script's keys, namespaces and roles. */
+export class ScriptCalls {
+  /** The selected database. */
+  database: number
+  readonly #table: Table
+  readonly #script: SentScript
+  /** Null if the script may access any key. */
+  readonly #footprint: ScriptFootprint | null
+  #count = 0
+
+  constructor(table: Table, script: SentScript) {
+    this.database = script.database
+    this.#table = table
+    this.#script = script
+    this.#footprint = script.isWide ? null : new ScriptFootprint(script)
+  }
+
+  /** The time of the script in ms since 1970. Throws a {@link ScriptRefused} if it has none. */
+  get nowMs(): number {
+    const { nowMs } = this.#script
+    if (nowMs === null) throw new ScriptRefused(ResultOutcome.noTime)
+    return nowMs
+  }
+
+  /**
+   * Runs a command, and returns its RESP reply, which is valid until the next one.
+   *
+   * @param call as for `Row.bind`; no argument may be longer than a value
+   * @throws ReplyError if the command is refused before its handler runs. Any other error must end the script.
+   */
+  run(row: Row, call: Arguments, version: 2 | 3): Uint8Array {
+    const { isReadOnly, roles, nowMs, ownSeed } = this.#script
+    if (isReadOnly && row.isWrite) throw new ReplyError(READ_ONLY)
+    const { database } = this
+    const bound = row.bind(call, database)
+    checkKeys(bound)
+    if (row.blocks !== null && row.blocks.type !== 'stream') timeoutOf(call, row.blocks.timeoutAt)
+    if (!this.#isAuthorized(row, bound)) throw new ReplyError(NO_ACCESS)
+    this.#footprint?.check(bound)
+    // The replica increments the first word for its next commands, so the script increments the other one.
+    const seed = [(ownSeed[1] + ++this.#count) >>> 0, ownSeed[0]] as const
+    const { keys, args, isWide } = bound
+    const command = { row, keys, args, isWide, database, version, roles, nowMs: nowMs ?? 0, seed }
+    const reply = runCommand(this.#table, command)
+    // Scripts do not expect the agreed time to be unavailable, so they do not see this error.
+    if (reply === null) throw new ScriptRefused(ResultOutcome.noTime)
+    return reply
+  }
+
+  /** Whether the roles of the script allow a command. Throws a `ReplyError` if its keys cannot be located. */
+  mayRun(row: Row, call: Arguments): boolean {
+    return this.#isAuthorized(row, row.bind(call, this.database))
+  }
+
+  #isAuthorized(row: Row, bound: BoundArguments): boolean {
+    const { roles } = this.#script
+    return roles === null || row.isFiltered || mayAccess(roles, row, bound)
+  }
+}
+
+/**
+ * The hashes that a script writes and reads in its footprint, each as a map from the lower lane to the higher one. If
+ * two share the lower lane, one is missing here. That is safe: in the end, the script is retried with all keys.
+ */
+class ScriptFootprint {
+  readonly #written = new Map<number, number>()
+  readonly #read = new Map<number, number>()
+
+  constructor(script: SentScript) {
+    for (const key of declaredKeys(script)) {
+      const hasTag = hashOrder(key)
+      add(this.#written, hashed)
+      if (!hasTag) add(this.#read, namespaceOf(key))
+    }
+    for (const namespace of script.namespaces) add(this.#written, namespace)
+  }
+
+  /** Throws a {@link ScriptRefused} unless the script interferes with every other command that accesses these keys. */
+  check({ keys, isWide }: BoundArguments): void {
+    if (isWide) throw new ScriptRefused(ResultOutcome.undeclared)
+    const missing: KeyHash[] = []
+    for (const key of keys) {
+      const namespace = namespaceOf(key)
+      if (has(this.#written, namespace)) continue
+      // The hash of the key is not sufficient: `a` has that of `{a}b`, but belongs to another namespace.
+      hashOrder(key)
+      if (has(this.#written, hashed) && has(this.#read, namespace)) continue
+      addNamespace(missing, namespace)
+      if (missing.length > MAX_NAMESPACES) throw new ScriptRefused(ResultOutcome.undeclared)
+    }
+    if (missing.length > 0) throw new ScriptRefused(ResultOutcome.undeclared, missing)
+  }
+}
+
+function add(hashes: Map<number, number>, { lo, hi }: KeyHash): void {
+  hashes.set(lo | 0, hi | 0)
+}
+
+function has(hashes: Map<number, number>, { lo, hi }: KeyHash): boolean {
+  return hashes.get(lo | 0) === (hi | 0)
+}
+
+/** Enforces the limit that the encoding of a command enforces outside scripts. */
+function checkKeys({ keys }: BoundArguments): void {
+  for (const { length } of keys) {
+    if (length > MAX_KEY_BYTES) throw new ReplyError(`ERR a key has at most ${MAX_KEY_BYTES} bytes`)
+  }
+}

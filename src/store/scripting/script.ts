@@ -1,0 +1,74 @@
+import { readU16 } from '../../consensus/execution/bytes.ts'
+import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import { ResultOutcome, writeOutcome } from '../encoding/command-results.ts'
+import { EMPTY, ITEM_HEADER_BYTES } from '../encoding/commands.ts'
+import { encodeNamespaces, readScript, type SentScript, TextForm } from '../encoding/script-command.ts'
+import type { Table } from '../keyspace/keyspace.ts'
+import { ScriptCalls, ScriptRefused } from './script-calls.ts'
+import type { ScriptTexts } from './script-texts.ts'
+
+export interface ScriptResult {
+  /** The RESP reply, which is valid until the next run. */
+  readonly reply: Uint8Array
+  /** The script was aborted, and its changes must be rolled back. */
+  readonly isAborted: boolean
+}
+
+/** A script whose source and SHA-1 are both known. */
+export interface FoundScript extends SentScript {
+  readonly name: Uint8Array
+}
+
+/** Runs scripts, and charges the meter for them. An implementation must behave identically on every replica. */
+export interface ScriptRunner {
+  /** Errors of `calls` other than a `ReplyError` must be propagated: they end the script, or stop the replica. */
+  run(script: FoundScript, calls: ScriptCalls): ScriptResult
+  /** The SHA-1 of a text. */
+  nameOf(text: Uint8Array): Uint8Array
+}
+
+/** Applies the script `bytes[start, end)`, writes its reply, and returns the outcome. */
+export function applyScript(
+  table: Table,
+  runner: ScriptRunner | null,
+  texts: ScriptTexts,
+  { bytes, start, end }: { bytes: Uint8Array; start: number; end: number },
+  result: ResultBuffer,
+): ResultOutcome {
+  const sent = readScript(bytes, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2), end)
+  if (sent === null || runner === null) return writeOutcome(ResultOutcome.invalid, result)
+  const text = sent.form === TextForm.name ? texts.find(sent.text) : sent.text
+  if (text === undefined) {
+    result.halt(false)
+    return writeOutcome(ResultOutcome.unknownScript, result)
+  }
+  const name = sent.form === TextForm.name ? sent.text : runner.nameOf(text)
+  if (sent.form === TextForm.kept) texts.keep(name, text)
+  const script = Object.assign(sent, { text, name })
+  try {
+    table.attempt(() => {
+      const { reply, isAborted } = runner.run(script, new ScriptCalls(table, script))
+      result.u8(ResultOutcome.done)
+      result.bytes(reply)
+      return !isAborted
+    })
+    return ResultOutcome.done
+  } catch (error) {
+    if (!(error instanceof ScriptRefused)) throw error
+    writeOutcome(error.outcome, result)
+    if (error.outcome === ResultOutcome.undeclared) {
+      // The client resends the script, and the commands pipelined after it must not overtake it.
+      result.halt()
+      missing = encodeNamespaces(error.missing)
+      writeMissingScope(result)
+    }
+    return error.outcome
+  }
+}
+
+let missing = EMPTY
+
+/** Writes what the last script with the outcome `undeclared` lacked. A transaction repeats that in its own result. */
+export function writeMissingScope(result: ResultBuffer): void {
+  result.bytes(missing)
+}

@@ -1,0 +1,193 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { ALWAYS_FAIL, callsOf } from '../../../bench/meter/cases.ts'
+import { Fixture, typesFor } from '../../../bench/meter/fixture.ts'
+import { KeyValueStore } from '../../../src/server/redis/store.ts'
+import { ROWS } from '../../../src/store/commands/command-table.ts'
+import { EntryBuffer } from '../../../src/store/commands/handler/entry-buffer.ts'
+import { deleteCommand, getCommand, putCommand, sequenceCommand } from '../../../src/store/encoding/commands.ts'
+import { dataCommand } from '../../../src/store/encoding/data-command.ts'
+import { ALL_ROLES } from '../../../src/store/encoding/roles.ts'
+import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
+import { ITERATIONS } from '../../../src/store/users/credentials.ts'
+import { deleteUserCommand, putUserCommand } from '../../../src/store/users/users.ts'
+import { Alone } from '../../server/redis/alone.ts'
+import { apply } from '../../support/apply.ts'
+import { applyMetered, DEFAULT_ALLOWANCE, MeteredStore } from '../../support/metered.ts'
+import { freshSeed, Random } from '../../support/random.ts'
+import { throws } from '../../support/throws.ts'
+import { text, utf8 } from '../support.ts'
+
+const test = suite('the meter of the store')
+
+const NOTHING = { work: 0, memory: 0, reply: 0, growth: 0 }
+
+test('a put that exceeds any resource changes nothing, and names the resource', () => {
+  const store = new KeyValueMachine()
+  const empty = store.stateHash()
+  for (const resource of ['work', 'memory', 'reply', 'growth'] as const) {
+    assert.is(applyMetered(store, putCommand('k', 'v'), { [resource]: 0 }).excess?.resource, resource)
+    assert.equal([store.stateHash(), store.liveBytes], [empty, 0])
+  }
+})
+
+test('growth is net: overwrites and moves pass without any, and the excess is what the command needs', () => {
+  const store = new KeyValueMachine()
+  const needed = applyMetered(store, putCommand('a', 'value'), { growth: 0 }).excess?.needed as number
+  assert.is(applyMetered(store, putCommand('a', 'value'), { growth: needed }).excess, null)
+  assert.is(store.liveBytes, needed)
+  const move = sequenceCommand([putCommand('b', 'other'), deleteCommand('a')])
+  for (const command of [putCommand('a', 'equal'), move])
+    assert.is(applyMetered(store, command, { growth: 0 }).excess, null)
+  assert.is(store.liveBytes, needed)
+})
+
+test('a deletion needs no allowance, and reports its work; in a sequence it needs one', () => {
+  const alone = new Alone()
+  alone.say('set s v; set t v; rpush l a b c; zadd z 1 a 2 b; xadd x 1-1 f v')
+  const deletions = [
+    deleteCommand('s'),
+    dataCommand('ltrim', ['l'], ['1', '0']),
+    dataCommand('zremrangebyscore', ['z'], ['-inf', '+inf']),
+    dataCommand('xtrim', ['x'], ['MAXLEN', '0']),
+    dataCommand('flushall', []),
+  ]
+  for (const command of deletions) {
+    const before = alone.store.liveBytes
+    assert.is(applyMetered(alone.store, sequenceCommand([command]), { work: 0 }).excess?.resource, 'work')
+    const { excess, work } = applyMetered(alone.store, command, NOTHING)
+    assert.ok(excess === null && work > 0 && alone.store.liveBytes < before)
+  }
+  assert.is(alone.store.liveBytes, 0)
+})
+
+test('a trim that consults the groups of a stream needs an allowance', () => {
+  const alone = new Alone()
+  alone.say('xadd x 1-1 f v')
+  for (const mode of ['ACKED', 'delref']) {
+    const trim = dataCommand('xtrim', ['x'], ['MAXLEN', '0', mode])
+    assert.is(applyMetered(alone.store, trim, { work: 0 }).excess?.resource, 'work')
+  }
+})
+
+test('a sequence that is rolled back notifies no watch and no listener, even if it cleared the store', () => {
+  const store = new KeyValueMachine()
+  apply(store, putCommand('k', 'old'))
+  const watch = store.watch([{ key: utf8('k'), unchanged: new Uint8Array(0) }])
+  watch.hasChanged = false
+  let changes = 0
+  store.changed = () => void changes++
+  const command = sequenceCommand([dataCommand('flushall', []), putCommand('new', 'x'.repeat(1000))])
+  assert.is(applyMetered(store, command, { growth: 0 }).excess?.resource, 'growth')
+  assert.equal([watch.hasChanged, changes, text(apply(store, getCommand('k')))], [false, 0, '\0old'])
+  apply(store, command)
+  assert.equal([watch.hasChanged, changes], [true, 2])
+})
+
+test('renewing the TTL of a string does not copy its value, and is rolled back with its transaction', () => {
+  const store = new MeteredStore()
+  const alone = new Alone(store)
+  alone.ask(['set', 'k', 'x'.repeat(100_000), 'ex', '10'])
+  const state = () => [store.stateHash(), store.liveBytes, store.expiries.nextMs, alone.say('pttl k')]
+  const before = state()
+  let changes = 0
+  store.changed = () => void changes++
+  store.allowance = { ...DEFAULT_ALLOWANCE, memory: 10_000, growth: 0 }
+  alone.nowMs += 1000
+  throws(() => alone.say('multi; expire k 20; expire k 30; set other 1; exec'), /exceeded growth/)
+  alone.nowMs -= 1000
+  assert.equal([...state(), changes], [...before, 0])
+  const snapshot = store.capture()
+  assert.is(alone.say('expire k 20; pttl k'), ':20000')
+  assert.is(changes, 1)
+  const copy = new KeyValueStore()
+  copy.restore([...snapshot.chunks])
+  assert.is(copy.stateHash(), before[0])
+  copy.restore(store.snapshot())
+  assert.is(copy.stateHash(), store.stateHash())
+})
+
+test('SORT STORE and ZUNIONSTORE need little memory besides their results', () => {
+  const store = new MeteredStore()
+  const alone = new Alone(store)
+  const numbers = Array.from({ length: 2000 }, (_, at) => String(at))
+  alone.ask(['rpush', 'l', ...numbers])
+  alone.ask(['zadd', 'z', ...numbers.flatMap((number) => [number, number])])
+  store.allowance = { ...DEFAULT_ALLOWANCE, memory: 50_000 }
+  assert.is(alone.say('sort l by none store d'), ':2000')
+  store.allowance = { ...DEFAULT_ALLOWANCE, memory: 350_000 }
+  assert.is(alone.say('zunionstore d 4 z z z z; zscore d 1999'), '$4 7996')
+})
+
+test('what a listener reads is not charged to the command', () => {
+  const [plain, observed] = [new KeyValueMachine(), new KeyValueMachine()]
+  observed.changed = () => void observed.has(utf8('k'))
+  for (const command of [putCommand('k', 'v'), dataCommand('rpush', ['l'], ['a']), deleteCommand('k')]) {
+    assert.is(applyMetered(observed, command).work, applyMetered(plain, command).work)
+  }
+})
+
+test('a script that is rolled back does not leave its text in the cache', () => {
+  const store = new MeteredStore()
+  const alone = new Alone(store)
+  const empty = store.stateHash()
+  const name = String(alone.ask(['script', 'load', `return 'a long reply' --${'x'.repeat(5000)}`])).split('\r\n')[1]
+  store.restore(new KeyValueStore().snapshot())
+  store.allowance = { ...DEFAULT_ALLOWANCE, reply: 4 }
+  throws(() => alone.ask(['evalsha', name as string, '0']), /exceeded reply/)
+  assert.equal([store.stateHash(), store.texts.size, store.liveBytes], [empty, 0, 0])
+})
+
+test('users count as live bytes, and a user that does not fit is not added', () => {
+  const store = new KeyValueMachine()
+  const [salt, key] = [new Uint8Array(16), new Uint8Array(32)]
+  const add = putUserCommand('ann', { salt, iterations: ITERATIONS, storedKey: key, serverKey: key }, ALL_ROLES)
+  assert.is(applyMetered(store, add, { growth: 0 }).excess?.resource, 'growth')
+  assert.equal([store.users.size, store.users.changes], [0, 0])
+  apply(store, add)
+  assert.ok(store.liveBytes > 0)
+  apply(store, deleteUserCommand('ann'))
+  assert.is(store.liveBytes, 0)
+})
+
+test('an entry buffer sorts by key and then by value, like a comparison of bytes', () => {
+  const seed = freshSeed()
+  const random = new Random(seed)
+  const bytes = () => Buffer.from(Array.from({ length: random.below(10) }, () => random.pick([0, 0, 0, 255])))
+  for (const count of [0, 1, 2, 3, 100, 1001]) {
+    const entries = Array.from({ length: count }, () => [bytes(), bytes()] as const)
+    const buffer = new EntryBuffer(count)
+    for (const [key, value] of entries) buffer.append(key).endKey().append(value).endEntry()
+    const sorted = Array.from(buffer.order(), (at) =>
+      [buffer.at(at).key, buffer.at(at).value].map((one) => Buffer.from(one)),
+    )
+    assert.equal(
+      sorted,
+      entries.sort((a, b) => a[0].compare(b[0]) || a[1].compare(b[1])),
+      `seed ${seed}`,
+    )
+  }
+})
+
+test('the benchmark of the meter has a call that succeeds for every row of the command table', () => {
+  const shape = { count: 8, bytes: 1 }
+  const fixtures = new Map<string, Fixture>()
+  const succeeds = (row: (typeof ROWS)[number], type: string) => {
+    const fixture = fixtures.get(type) ?? new Fixture(type, shape)
+    fixtures.set(type, fixture)
+    return callsOf(row, shape).some((args) => {
+      const command = fixture.encode(row, args)
+      if (command === null) return false
+      fixture.apply(command)
+      if (row.isWrite) fixture.reset()
+      return fixture.hasSucceeded
+    })
+  }
+  const without = ROWS.filter((row) => !typesFor(row).some((type) => succeeds(row, type)))
+  assert.equal(
+    without.map(({ name }) => name),
+    ALWAYS_FAIL,
+  )
+})
+
+test.run()

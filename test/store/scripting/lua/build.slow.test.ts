@@ -1,0 +1,21 @@
+import { spawnSync } from 'node:child_process'
+import { fileURLToPath } from 'node:url'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { installPackages } from '../../../support/npm.ts'
+
+const test = suite('the Lua of scripts')
+
+const root = fileURLToPath(new URL('../../..', import.meta.url))
+
+const withTools = installPackages('scripts/lua') ? test : test.skip
+
+withTools('matches the output of its build', () => {
+  const { status, stderr } = spawnSync(process.execPath, ['scripts/lua/build.mjs', '--check'], {
+    cwd: root,
+    encoding: 'utf8',
+  })
+  assert.is(status, 0, stderr.slice(0, 1000))
+})
+
+test.run()
