@@ -14,8 +14,8 @@ import { resolve } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { makeModules } from '../scripts/typescript-modules.mjs'
-import { byDuration, findTests, rememberDurations } from './support/run-order.ts'
-import { killAll, type ProcessOutcome, runFile } from './support/run-process.ts'
+import { killAll, type ProcessOutcome, runFile } from './runner/file-process.ts'
+import { byDuration, findTests, rememberDurations } from './runner/selection.ts'
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,

@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
-import type { FileResult } from '../support/run-file.ts'
+import type { FileResult } from '../runner/file-main.ts'
 import { inCopy } from './copy.ts'
 import type { Hunted, Mutant } from './mutant.ts'
 
@@ -44,7 +44,7 @@ function run(
 /** A failing test counts; an aborted one proves nothing. */
 function tested(directory: string, file: string, minutes: number): Hunted {
   const startedAt = performance.now()
-  const args = [...process.execArgv, join(directory, 'test/support/run-file.ts'), join(directory, 'test', file)]
+  const args = [...process.execArgv, join(directory, 'test/runner/file-main.ts'), join(directory, 'test', file)]
   const { stdout, output } = spawnSync(process.execPath, args, {
     stdio: ['ignore', 'pipe', 'inherit', 'pipe'],
     encoding: 'utf8',

@@ -5,9 +5,9 @@ import { text } from 'node:stream/consumers'
 import { setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { moduleOf } from '../../scripts/typescript-modules.mjs'
-import type { FileResult } from './run-file.ts'
+import type { FileResult } from './file-main.ts'
 
-const RUN_FILE = fileURLToPath(new URL('run-file.ts', import.meta.url))
+const RUN_FILE = fileURLToPath(new URL('file-main.ts', import.meta.url))
 
 /** A process that a test file started (the compiler, for instance) may take this long to exit after it. */
 const GRACE_MS = 2000

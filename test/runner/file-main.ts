@@ -1,5 +1,5 @@
 /**
- * Runs the suites of one test file, in a process of its own: `run-file.ts FILE [MODULE]`, with the module that was made
+ * Runs the suites of one test file, in a process of its own: `file-main.ts FILE [MODULE]`, with the module that was made
  * of the file, if there is one. The result goes to file descriptor 3, as one JSON line; the output of the suites goes
  * to stdout.
  *
@@ -8,7 +8,7 @@
  */
 import { writeSync } from 'node:fs'
 import { pathToFileURL } from 'node:url'
-import { allVolumes } from './volumes.ts'
+import { allVolumes } from '../support/volumes.ts'
 
 export interface FileResult {
   readonly passed: number
