@@ -8,16 +8,19 @@
  * The bare server only replies after the timeout. `BENCH_TABLES=idle,push` measures only these tables. It needs
  * `redis-server`, and the requirements of `test/server/redis/applications`.
  */
+
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import { connect, type Socket } from 'node:net'
-import { extname, join } from 'node:path'
+import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { setTimeout as pause } from 'node:timers/promises'
 import { cpuMicros } from '../src/cli/bench/run.ts'
 import { freePortRange } from '../src/cli/ports.ts'
-import { programs } from '../test/server/redis/applications/programs.ts'
+import { languageOf } from '../test/server/redis/applications/programs.ts'
+import { installPackages } from '../test/support/npm.ts'
+import { isAvailable } from '../test/support/requirements.ts'
 import { runPart, type Step, WARM_SECONDS } from './part.ts'
 import { REDIS_SYSTEMS, RedisClient, type RedisServers } from './peers/redis.ts'
 import { endServers, pidsOf, startServers, withServers } from './peers/server.ts'
@@ -132,14 +135,15 @@ async function push({ ports }: RedisServers): Promise<void> {
 }
 
 async function jobs(system: string, { ports, pids }: RedisServers): Promise<void> {
+  installPackages('test/server/redis/applications')
   for (const [queue, file] of Object.entries(QUEUES)) {
-    const program = programs[extname(file)]
-    if (!program) continue
+    const { interpreter, requirements } = languageOf(file)
+    if (!requirements.every(isAvailable)) continue
     const args = [
       join(ROOT, 'test/server/redis/applications/queues', file),
       ...ports.map((port) => `127.0.0.1:${port}`),
     ]
-    const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'inherit'] })
+    const child = spawn(interpreter, args, { stdio: ['ignore', 'pipe', 'inherit'] })
     let done = 0
     let before = { cpu: 0, ms: 0 }
     // The first half warms up.

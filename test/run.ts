@@ -1,36 +1,26 @@
 /**
- * Runs the tests: `npm test [-- WORD…] [-- --all --jobs N --limit SECONDS --folder DIR]`.
- *
- * By default it runs the fast tier: every `*.test.ts` that is not a `*.slow.test.ts`. `--all` runs both tiers, and
- * every case of the tests that otherwise sample. Words select files of both tiers by a part of their path.
+ * Runs the tests: `npm test -- --help` lists the options, and README.md describes the tiers.
  *
  * Each file runs in its own process group. Many wait for disks and timers, so three run at a time on two cores, plus a
- * fourth while the CPU has idle time; `--jobs` fixes the number. The run fails if a test fails, if no test ran, if a
- * file crashes or leaks a handle or a process, or if the whole run exceeds the limit. Its last line is `N passed, N
- * failed[, N skipped]`.
+ * fourth while the CPU has idle time. The run fails if a test fails, if no test ran, or if a file crashes, times out or
+ * leaks a handle or a process. In CI an unlisted skip fails it too. Its last line is `N passed, N failed[, N skipped]`.
  */
+import { readFileSync } from 'node:fs'
 import { availableParallelism, cpus } from 'node:os'
 import { resolve } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import { parseArgs } from 'node:util'
 import { makeModules } from '../scripts/typescript-modules.mjs'
-import { killAll, type ProcessOutcome, runFile } from './runner/file-process.ts'
-import { byDuration, findTests, rememberDurations } from './runner/selection.ts'
+import { killAll, runFile } from './runner/file-process.ts'
+import { readOptions } from './runner/options.ts'
+import { type FileOutcome, outcomeOf } from './runner/outcome.ts'
+import { countsOf, hasFailed, printFile, printSummary } from './runner/report.ts'
+import { byDuration, findTests, rememberDurations, TIERS, type Tier, tierOf } from './runner/selection.ts'
+import { installPackages, PACKAGE_DIRECTORIES } from './support/npm.ts'
+import { freshSeed } from './support/random.ts'
+import { rounds } from './support/volumes.ts'
 
-const { values, positionals } = parseArgs({
-  allowPositionals: true,
-  options: {
-    all: { type: 'boolean', default: false },
-    jobs: { type: 'string' },
-    limit: { type: 'string', default: '3600' },
-    folder: { type: 'string', default: import.meta.dirname },
-  },
-})
-if (values.all) process.env.EPAXOS_VOLUME ??= '2'
-const limitMs = Number(values.limit) * 1000
-const cores = availableParallelism()
-const jobs = Number(values.jobs ?? Math.min(3, cores + 1))
-const maxJobs = values.jobs === undefined ? jobs + 1 : jobs
+/** A file that runs this long at volume 1 is considered hung. These are several times what the slowest file needs. */
+const TIMEOUT_MS: Readonly<Record<Tier, number>> = { fast: 180_000, slow: 600_000, campaign: 1_800_000 }
 
 /** The interval between samples of CPU utilization; longer than a file takes to start. */
 const POLL_MS = 1000
@@ -38,30 +28,44 @@ const POLL_MS = 1000
 const BUSY = 0.75
 
 const startedAt = performance.now()
+const options = readOptions(process.argv.slice(2))
+const cores = availableParallelism()
+const jobs = options.jobs ?? Math.min(3, cores + 1)
+const maxJobs = options.jobs ?? jobs + 1
 
-const found = findTests(resolve(values.folder), positionals)
-const files = values.all || positionals.length > 0 ? found : found.filter((file) => !file.endsWith('.slow.test.ts'))
-const waiting = byDuration(files)
+const found = findTests(options)
+const files = found.filter((file) => options.tiers.includes(tierOf(file)))
+// A word that selects nothing is usually the old name of a file that has moved.
+const unmatched = options.words.filter((word) => !files.some((file) => file.includes(word)))
+const waiting = unmatched.length === 0 ? byDuration(files) : []
 const running = new Set<string>()
-const outcomes: ProcessOutcome[] = []
-let overtime = false
+const outcomes: FileOutcome[] = []
 
-const timer = setTimeout(() => {
-  overtime = true
-  waiting.length = 0
-  killAll()
-}, limitMs)
+// All files share one seed, so that one number repeats the run.
+process.env.EPAXOS_SEED = String(freshSeed())
+console.log(`Node ${process.versions.node}, EPAXOS_SEED=${process.env.EPAXOS_SEED}`)
+
+await prepare()
 for (const signal of ['SIGINT', 'SIGTERM'] as const) {
-  process.once(signal, () => {
+  // The killed files still print their output.
+  process.on(signal, () => {
+    waiting.length = 0
     killAll()
-    process.exit(1)
   })
 }
-// A file that fails to bundle reports the error when it runs.
-await makeModules(files.map((file) => resolve(file))).catch(() => {})
 await Promise.all([...Array.from({ length: jobs }, (_, job) => work(job)), fill()])
-clearTimeout(timer)
-report()
+finish()
+
+/** Does once what the files would otherwise do concurrently: it installs their packages and bundles them. */
+async function prepare(): Promise<void> {
+  for (const directory of PACKAGE_DIRECTORIES) {
+    const uses = (file: string) =>
+      file.startsWith(directory) || readFileSync(file, 'utf8').includes(`packages of ${directory}`)
+    if (waiting.some(uses)) installPackages(directory)
+  }
+  // A file that fails to bundle reports the error when it runs.
+  await makeModules(waiting.map((file) => resolve(file))).catch(() => {})
+}
 
 /** The third job starts at the other end of the list, so that fewer live clusters run at a time. */
 async function work(job: number): Promise<void> {
@@ -90,47 +94,24 @@ function busyMs(): number {
 
 async function run(file: string): Promise<void> {
   running.add(file)
-  const outcome = await runFile(file)
+  const outcome = outcomeOf(await runFile(file, options.timeoutMs ?? rounds(TIMEOUT_MS[tierOf(file)])))
   running.delete(file)
   outcomes.push(outcome)
-  print(outcome)
+  printFile(outcome)
 }
 
-function print({ file, passed, failed, skipped, problems, output, durationMs }: ProcessOutcome): void {
-  const counts = `${passed} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ''}`
-  console.log(`\n${file}: ${counts}, ${(durationMs / 1000).toFixed(1)} s`)
-  if (output.trim() !== '') console.log(output.trimEnd())
-  for (const problem of overtime ? [`was running when the limit of ${values.limit} s was exceeded`] : problems) {
-    console.log(`  ${file}: ${problem}`)
+function finish(): void {
+  printSummary(outcomes, performance.now() - startedAt)
+  for (const word of unmatched) console.log(`no file of the selected tiers matches "${word}"`)
+  for (const tier of TIERS.filter((name) => !options.tiers.includes(name))) {
+    const { length } = found.filter((file) => tierOf(file) === tier)
+    if (length > 0) console.log(`\`--tiers ${tier}\` runs ${length} other files`)
   }
-}
-
-function report(): void {
-  const sum = (of: (outcome: ProcessOutcome) => number) => outcomes.reduce((total, outcome) => total + of(outcome), 0)
-  const [passed, failed, skipped] = [sum((o) => o.passed), sum((o) => o.failed), sum((o) => o.skipped)]
-  printVolumes()
-  const bad = outcomes.filter((outcome) => outcome.failed > 0 || outcome.problems.length > 0)
-  // Repeat the failures, in case only the tail of a long log is kept.
-  for (const outcome of bad) print(outcome)
-  const unfinished = files.length - outcomes.length
-  console.log(`\n${files.length} files in ${((performance.now() - startedAt) / 1000).toFixed(0)} s`)
-  if (files.length < found.length) console.log(`\`npm run test:all\` runs ${found.length - files.length} more files`)
-  if (bad.length > 0) console.log(`failed: ${bad.map(({ file }) => file).join(', ')}`)
-  if (overtime) console.log(`the limit of ${values.limit} s was exceeded; ${unfinished} files did not run`)
-  if (passed + failed === 0) console.log('no test ran')
-  // A file with a problem of its own is a failure, even if all its tests passed.
-  const problems = outcomes.filter((outcome) => outcome.failed === 0 && outcome.problems.length > 0).length
-  const ok = bad.length === 0 && !overtime && passed > 0
-  if (ok && positionals.length === 0) rememberDurations(outcomes)
+  if (outcomes.length < files.length) console.log(`${files.length - outcomes.length} files did not run`)
+  const anyRan = outcomes.some(({ passed, failed }) => passed + failed > 0)
+  if (!anyRan) console.log('no test ran')
+  const ok = anyRan && outcomes.length === files.length && !outcomes.some(hasFailed)
+  if (ok && options.words.length === 0) rememberDurations(outcomes)
   process.exitCode = ok ? 0 : 1
-  console.log(`${passed} passed, ${failed + problems} failed${skipped > 0 ? `, ${skipped} skipped` : ''}`)
-}
-
-function printVolumes(): void {
-  const volumes = new Map<string, number>()
-  for (const outcome of outcomes) {
-    for (const [name, count] of outcome.volumes) volumes.set(name, (volumes.get(name) ?? 0) + count)
-  }
-  if (volumes.size > 0) console.log('\nvolumes:')
-  for (const [name, count] of [...volumes].sort(([a], [b]) => (a < b ? -1 : 1))) console.log(`  ${name}: ${count}`)
+  console.log(countsOf(outcomes))
 }

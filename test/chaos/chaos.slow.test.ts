@@ -6,16 +6,22 @@ import * as assert from 'uvu/assert'
 import { check } from '../linearizability/checker.ts'
 import { keyValueModel } from '../simulator/key-value-model.ts'
 import { freshSeed } from '../support/random.ts'
+import { canRun } from '../support/requirements.ts'
 import { volume } from '../support/volumes.ts'
 import { describe, runCampaign } from './campaign.ts'
-import { hasSlowDisk } from './faults.ts'
 import { type KeyValueOperation, readHistory } from './history-file.ts'
 
 const test = suite('chaos')
 
 const seed = freshSeed()
-const FAULTS = ['killOne', 'cutOneWay', 'freeze', 'killAll', 'isolate', ...(hasSlowDisk ? ['slowDisk'] : [])]
-if (!hasSlowDisk) console.log('skipped: strace is missing, so disks cannot be slowed down')
+const FAULTS = [
+  'killOne',
+  'cutOneWay',
+  'freeze',
+  'killAll',
+  'isolate',
+  ...(canRun('slow disks', 'strace') ? ['slowDisk'] : []),
+]
 
 test('what clients see under faults is linearizable; with one read altered it is not (scenario 26, 27)', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'epaxos-chaos-'))

@@ -1,7 +1,7 @@
-import { spawnSync } from 'node:child_process'
 import { setTimeout as pause } from 'node:timers/promises'
 import type { LiveCluster } from '../live/cluster.ts'
 import type { Random } from '../support/random.ts'
+import { isAvailable } from '../support/requirements.ts'
 import type { Links } from './links.ts'
 
 export interface Arena {
@@ -14,7 +14,7 @@ export interface Arena {
 export type Fault = (arena: Arena) => Promise<void>
 
 /** Whether the disk can be made slow: strace delays the system calls of a process. */
-export const hasSlowDisk = spawnSync('strace', ['--seccomp-bpf', '-f', '-e', 'trace=fsync', 'true']).status === 0
+export const hasSlowDisk = isAvailable('strace')
 
 const SYNCS = 'fdatasync,fsync,msync'
 

@@ -8,16 +8,16 @@ import { connect } from '../../src/client/index.ts'
 import { type RedisServer, serveRedis } from '../../src/server/redis/index.ts'
 import { KeyValueStore } from '../../src/server/redis/store.ts'
 import { converse } from '../server/redis/conversation.ts'
-import { type RealRedis, redisBinary } from '../server/redis/real-redis.ts'
+import type { RealRedis } from '../server/redis/real-redis.ts'
 import { type CliResult, killAllCli, runCli } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
 import { Replicas } from '../support/replicas.ts'
+import { isAvailable, requiring } from '../support/requirements.ts'
 import { rejects } from '../support/throws.ts'
 import { ask, before, cleanUp, cleanups, newFolder, startProxy, startRedis, untilReply } from './redis-servers.ts'
 
 const test = suite('epaxos import checks its source and its copies')
-
-const program = redisBinary()
+const withRedis = requiring(test, 'Redis 8')
 
 let replicas: Replicas
 /** The Redis ports of two replicas of the target cluster. */
@@ -73,7 +73,7 @@ async function startRedisCluster(ranges = SLOT_RANGES): Promise<RealRedis[]> {
 
 const idOf = async (node: RealRedis) => (await ask(node, 'cluster myid')).split('\r\n')[1]
 
-test('copies all of a Redis Cluster from any node, and deletes only what no node has', async () => {
+withRedis('copies all of a Redis Cluster from any node, and deletes only what no node has', async () => {
   const nodes = await startRedisCluster()
   const [first] = nodes as [RealRedis]
   // Each node accepts the keys of its own slots.
@@ -86,7 +86,7 @@ test('copies all of a Redis Cluster from any node, and deletes only what no node
   assert.match((await runImport((nodes[2] as RealRedis).port, ['--delete'])).stdout, /^300 keys +equal\n$/)
 })
 
-test('a Redis Cluster gets one warning from --check, and is refused as the target of an export', async () => {
+withRedis('a Redis Cluster gets one warning from --check, and is refused as the target of an export', async () => {
   const [node] = (await startRedisCluster(['0 16383'])) as [RealRedis]
   const url = `redis://127.0.0.1:${node.port}`
   assert.match((await runCli(['import', url, '--check'])).stdout, /\nwarnings +the source is a Redis Cluster.*\nnotes/)
@@ -94,7 +94,7 @@ test('a Redis Cluster gets one warning from --check, and is refused as the targe
   assert.equal([code, stderr.includes('the target must be a single server')], [4, true])
 })
 
-test('refuses a Redis Cluster that moves a slot, also during the import, or that has lost a primary', async () => {
+withRedis('refuses a Redis Cluster that moves a slot, also during the import, or that has lost a primary', async () => {
   const [first, second, third] = (await startRedisCluster()) as [RealRedis, RealRedis, RealRedis]
   await ask(second, `cluster setslot 6000 migrating ${await idOf(third)}`)
   await assertRefused(first.port, /is moving slots/)
@@ -110,36 +110,39 @@ test('refuses a Redis Cluster that moves a slot, also during the import, or that
   await assertRefused(first.port, new RegExp(`127.0.0.1:${third.port}: `))
 })
 
-test('refuses a Redis Cluster in which the address of a node leads to another node', async () => {
+withRedis('refuses a Redis Cluster in which the address of a node leads to another node', async () => {
   const [first, second] = (await startRedisCluster()) as [RealRedis, RealRedis]
   await ask(second, `config set cluster-announce-port ${first.port}`)
   await untilReply(first, 'cluster slots', new RegExp(`(:${first.port}\\r.*){2}`, 's'))
   await assertRefused(first.port, /is not the node \w+ that announces this address/)
 })
 
-test('refuses a Redis Cluster with unassigned slots', async () => {
+withRedis('refuses a Redis Cluster with unassigned slots', async () => {
   const [node] = (await startRedisCluster(['0 5460'])) as [RealRedis]
   await assertRefused(node.port, /serves only 5461 of 16384 slots/)
 })
 
-test('refuses a replica that has not synced or has lost its primary, and copies from one that is in sync', async () => {
-  const primary = await startRedis('--requirepass', 'secret', '--repl-diskless-sync-delay', '0')
-  await ask(primary, 'auth secret', 'set greeting hello')
-  // The replica cannot sync until it knows the password.
-  const replica = await startRedis('--replicaof', '127.0.0.1', String(primary.port))
-  await assertRefused(replica.port, /is a replica that is not in sync/)
+withRedis(
+  'refuses a replica that has not synced or has lost its primary, and copies from one that is in sync',
+  async () => {
+    const primary = await startRedis('--requirepass', 'secret', '--repl-diskless-sync-delay', '0')
+    await ask(primary, 'auth secret', 'set greeting hello')
+    // The replica cannot sync until it knows the password.
+    const replica = await startRedis('--replicaof', '127.0.0.1', String(primary.port))
+    await assertRefused(replica.port, /is a replica that is not in sync/)
 
-  await ask(replica, 'config set masterauth secret')
-  await untilReply(replica, 'info replication', /master_link_status:up/)
-  assert.is((await runImport(replica.port, ['--delete'])).code, 0)
-  assert.equal(await target('keys *'), ['*1 $8 greeting'])
+    await ask(replica, 'config set masterauth secret')
+    await untilReply(replica, 'info replication', /master_link_status:up/)
+    assert.is((await runImport(replica.port, ['--delete'])).code, 0)
+    assert.equal(await target('keys *'), ['*1 $8 greeting'])
 
-  primary.stop()
-  await untilReply(replica, 'info replication', /master_link_status:down/)
-  await assertRefused(replica.port, /is a replica that is not in sync/)
-})
+    primary.stop()
+    await untilReply(replica, 'info replication', /master_link_status:down/)
+    await assertRefused(replica.port, /is a replica that is not in sync/)
+  },
+)
 
-test('deletes nothing if the source starts to replicate another data set during the import', async () => {
+withRedis('deletes nothing if the source starts to replicate another data set during the import', async () => {
   const [source, empty] = [await startRedis(), await startRedis('--repl-diskless-sync-delay', '0')]
   await ask(source, 'set precious 1')
   const port = await before(source.port, 'EXISTS', async () => {
@@ -149,13 +152,13 @@ test('deletes nothing if the source starts to replicate another data set during 
   await assertRefused(port, /has a new replication ID/)
 })
 
-test('refuses a Sentinel', async () => {
+withRedis('refuses a Sentinel', async () => {
   const file = join(newFolder(), 'sentinel.conf')
   writeFileSync(file, '')
   await assertRefused((await startRedis(file, '--sentinel')).port, /is a Sentinel/)
 })
 
-test('refuses a server that is loading its data', async () => {
+withRedis('refuses a server that is loading its data', async () => {
   const slowly = ['--key-load-delay', '100000', '--loading-process-events-interval-bytes', '1024']
   const source = await startRedis('--enable-debug-command', 'yes', '--rdbcompression', 'no', ...slowly)
   await ask(source, 'debug populate 5000 key 1024')
@@ -166,16 +169,16 @@ test('refuses a server that is loading its data', async () => {
   await assertRefused(source.port, /is still loading its data/)
 })
 
-test('refuses a source that does not identify itself', async () => {
+withRedis('refuses a source that does not identify itself', async () => {
   const source = await startRedis('--rename-command', 'INFO', '')
   await assertRefused(source.port, /cannot be checked, because INFO failed/)
 })
 
-test('refuses the target cluster itself, also through another replica', async () => {
+withRedis('refuses the target cluster itself, also through another replica', async () => {
   await assertRefused(servers[1].port, /the source and the target are the same/)
 })
 
-test('a database in --to is refused unless it is that of the source, and nothing is deleted', async () => {
+withRedis('a database in --to is refused unless it is that of the source, and nothing is deleted', async () => {
   const source = await startRedis()
   await target('set precious 1')
   const run = (from: string, to: string) => {
@@ -186,56 +189,65 @@ test('a database in --to is refused unless it is that of the source, and nothing
   assert.equal([...codes, ...(await target('get precious'))], [2, 2, 0, '$1 1'])
 })
 
-test('--delete reaches the databases that the source cannot select, such as all but 0 of a Redis Cluster', async () => {
-  const [node] = (await startRedisCluster(['0 16383'])) as [RealRedis]
-  for (const source of [node, await startRedis('--databases', '2')]) {
-    await ask(source, 'set stale 0')
-    await target('set stale 0', 'select 3', 'set stale 3')
-    const { code, stdout } = await runImport(source.port)
-    assert.equal([code, stdout.includes('only in the target')], [1, true])
-    assert.is((await runImport(source.port, ['--delete'])).code, 0)
-    assert.equal(await target('dbsize', 'select 3', 'dbsize'), [':1', '+OK', ':0'])
-  }
-})
+withRedis(
+  '--delete reaches the databases that the source cannot select, such as all but 0 of a Redis Cluster',
+  async () => {
+    const [node] = (await startRedisCluster(['0 16383'])) as [RealRedis]
+    for (const source of [node, await startRedis('--databases', '2')]) {
+      await ask(source, 'set stale 0')
+      await target('set stale 0', 'select 3', 'set stale 3')
+      const { code, stdout } = await runImport(source.port)
+      assert.equal([code, stdout.includes('only in the target')], [1, true])
+      assert.is((await runImport(source.port, ['--delete'])).code, 0)
+      assert.equal(await target('dbsize', 'select 3', 'dbsize'), [':1', '+OK', ':0'])
+    }
+  },
+)
 
-test('deletes nothing in a database that the user of the source may not select', async () => {
+withRedis('deletes nothing in a database that the user of the source may not select', async () => {
   const source = await startRedis()
   await ask(source, 'acl setuser default -select')
   await assertRefused(source.port, /NOPERM/)
 })
 
-test('logs in at each node of a Redis Cluster as the user of the URL, with the password of REDISCLI_AUTH', async () => {
-  const nodes = await startRedisCluster()
-  for (const node of nodes) {
-    await ask(node, 'set a 1', 'set b 1', 'set c 1', 'acl setuser ann on >secret ~* +@all', 'acl setuser default off')
-  }
-  const urls = [`redis://ann@127.0.0.1:${nodes[0]?.port}`, '--to', `redis://127.0.0.1:${servers[0].port}`]
-  const { code, stdout } = await runCli(['import', ...urls], { env: { REDISCLI_AUTH: 'secret' } })
-  assert.equal([code, stdout.replace(/ +/g, ' ')], [0, '3 keys copied\n'])
-})
+withRedis(
+  'logs in at each node of a Redis Cluster as the user of the URL, with the password of REDISCLI_AUTH',
+  async () => {
+    const nodes = await startRedisCluster()
+    for (const node of nodes) {
+      await ask(node, 'set a 1', 'set b 1', 'set c 1', 'acl setuser ann on >secret ~* +@all', 'acl setuser default off')
+    }
+    const urls = [`redis://ann@127.0.0.1:${nodes[0]?.port}`, '--to', `redis://127.0.0.1:${servers[0].port}`]
+    const { code, stdout } = await runCli(['import', ...urls], { env: { REDISCLI_AUTH: 'secret' } })
+    assert.equal([code, stdout.replace(/ +/g, ' ')], [0, '3 keys copied\n'])
+  },
+)
 
-test('a password with a bare percent sign is wrong usage', async () => {
+withRedis('a password with a bare percent sign is wrong usage', async () => {
   const source = await startRedis()
   const { code, stderr } = await runCli(['import', `redis://:50%off@127.0.0.1:${source.port}`])
   assert.equal([code, stderr.includes('%25'), stderr.includes('50%off')], [2, true, false])
 })
 
-test('--replace --delete leaves locks and their tokens, also if the source has keys with their names', async () => {
-  const source = await startRedis()
-  await ask(source, 'set locks/job/token 0')
-  const db = await connect(replicas.urls)
-  try {
-    const lock = await db.lock('job', { ttlMs: 600_000 })
-    assert.match((await runImport(source.port, ['--replace', '--delete'])).stdout, /^1 keys +copied\n$/)
-    await rejects(db.lock('job', { waitMs: 0 }), 'held')
-    await lock.release()
-    assert.is((await db.lock('job')).token, 2)
-  } finally {
-    await db.close()
-  }
-})
+withRedis(
+  '--replace --delete leaves locks and their tokens, also if the source has keys with their names',
+  async () => {
+    const source = await startRedis()
+    await ask(source, 'set locks/job/token 0')
+    const db = await connect(replicas.urls)
+    try {
+      const lock = await db.lock('job', { ttlMs: 600_000 })
+      assert.match((await runImport(source.port, ['--replace', '--delete'])).stdout, /^1 keys +copied\n$/)
+      await rejects(db.lock('job', { waitMs: 0 }), 'held')
+      await lock.release()
+      assert.is((await db.lock('job')).token, 2)
+    } finally {
+      await db.close()
+    }
+  },
+)
 
-test('copies pending entries that were deleted or trimmed from their stream', async () => {
+withRedis('copies pending entries that were deleted or trimmed from their stream', async () => {
   const source = await startRedis()
   for (const key of ['some', 'trimmed', 'emptied']) {
     const entries = [8, 9, 10, 11].map((id) => `xadd ${key} ${id}-0 job ${id}`)
@@ -249,7 +261,7 @@ test('copies pending entries that were deleted or trimmed from their stream', as
   }
 })
 
-test('a hash field that expires while its hash is read is not copied without its TTL', async () => {
+withRedis('a hash field that expires while its hash is read is not copied without its TTL', async () => {
   const source = await startRedis()
   await ask(source, 'hset session name ada code 1234', 'hpexpire session 600000 fields 1 code')
   const port = await before(source.port, 'HPEXPIRETIME', () => ask(source, 'hpexpire session 0 fields 1 code'))
@@ -257,7 +269,7 @@ test('a hash field that expires while its hash is read is not copied without its
   assert.equal(await target('hkeys session'), ['*1 $4 name'])
 })
 
-test('a slow copy does not extend a TTL', async () => {
+withRedis('a slow copy does not extend a TTL', async () => {
   const source = await startRedis()
   await ask(source, 'rpush list a', 'pexpire list 600000')
   assert.is((await runImport(source.port, [], await before(servers[0].port, 'RPUSH', () => pause(4000)))).code, 0)
@@ -266,7 +278,7 @@ test('a slow copy does not extend a TTL', async () => {
   assert.ok(Number(copy.slice(1)) < leftMs + 2000, `${copy} against ${leftMs}`)
 })
 
-test('a key that reads back differently is not reported as copied', async () => {
+withRedis('a key that reads back differently is not reported as copied', async () => {
   const source = await startRedis()
   await ask(source, 'zadd scores 1234.5 ada')
   const port = await startProxy(servers[0].port, 'ZADD', async (request) => request.replace('1234.5', '1234.6'))
@@ -276,7 +288,7 @@ test('a key that reads back differently is not reported as copied', async () => 
   assert.match(stderr, 'database 0: "scores"')
 })
 
-test('a collection whose first pieces were flushed during the copy does not appear', async () => {
+withRedis('a collection whose first pieces were flushed during the copy does not appear', async () => {
   const source = await startRedis()
   // The last element reaches the target well after the first piece.
   const elements = [...new Array(30).fill('x'.repeat(100_000)), 'last']
@@ -290,5 +302,4 @@ test('a collection whose first pieces were flushed during the copy does not appe
   assert.match(stdout, /^1 keys +refused\n$/)
 })
 
-if (program === null) console.log('there is no Redis 8: see .ci/run')
-else test.run()
+if (isAvailable('Redis 8')) test.run()

@@ -10,6 +10,7 @@ import { RealRedis, redisBinary } from '../server/redis/real-redis.ts'
 import { type CliResult, killAllCli, runCli } from '../support/cli.ts'
 import { Random } from '../support/random.ts'
 import { Replicas } from '../support/replicas.ts'
+import { canRun } from '../support/requirements.ts'
 import { volume } from '../support/volumes.ts'
 
 const test = suite('epaxos import')
@@ -18,9 +19,8 @@ const NAMES = ['h', 'l', 's', 'z', 'x', 'a', 'b', 'c']
 /** These choose other databases, or all keys. */
 const OTHER = /^(select|swapdb|move|flush|rename|copy)/i
 
-const program = redisBinary()
-if (program === null) console.log('there is no Redis 8: see .ci/run')
-else {
+if (canRun('imports from Redis', 'Redis 8')) {
+  const program = redisBinary() as string
   let redis: RealRedis
   let replicas: Replicas
   let server: RedisServer

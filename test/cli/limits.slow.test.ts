@@ -13,7 +13,7 @@ import { Cli, killAllCli, PROGRAM, runCli, withFolder } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
 import { requiring } from '../support/requirements.ts'
 import { cpuMs } from '../support/running.ts'
-import { testServers } from '../support/servers.ts'
+import { serversFor } from '../support/servers.ts'
 import { throws } from '../support/throws.ts'
 import { HANG_MS, until } from '../support/until.ts'
 import { some } from '../support/volumes.ts'
@@ -181,7 +181,7 @@ withPrlimit(
   'when descriptors run out later, open connections keep working, new ones are refused, and the replica recovers',
   () =>
     withFolder(async (folder) => {
-      for (const { kind: server } of testServers) {
+      for (const { kind: server } of serversFor('a replica at its limit of descriptors')) {
         const [endpoint] = (await endpoints(1, join(folder, server))) as [Endpoint]
         const replica = new Cli([...endpoint.args, '--server', server])
         await allReadyAt([endpoint.url])

@@ -9,7 +9,7 @@ import { ask } from '../../src/cli/http.ts'
 import { Cli, type CliOptions, type CliResult, killAllCli, runCli, withFolder } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
 import { requiring } from '../support/requirements.ts'
-import { testServers } from '../support/servers.ts'
+import { serversFor } from '../support/servers.ts'
 import { sideBySide } from '../support/side-by-side.ts'
 import { throws } from '../support/throws.ts'
 import { HANG_MS, until } from '../support/until.ts'
@@ -283,7 +283,7 @@ test('a flag beats the environment beats the file', () =>
 
 test('the server of the peer port can be named, and the status and the log say which it is', () =>
   withFolder(async (folder) => {
-    const kinds = testServers.map(({ kind }) => kind)
+    const kinds = serversFor('--server').map(({ kind }) => kind)
     for (const server of kinds) {
       const endpoint = await alone(folder)
       const cli = await start(endpoint, [], { env: { EPAXOS_SERVER: server } })

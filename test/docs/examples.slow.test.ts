@@ -3,8 +3,8 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { installPackages } from '../support/npm.ts'
 import { freePorts, reservePortRange } from '../support/ports.ts'
+import { requiring } from '../support/requirements.ts'
 
 const test = suite('the examples')
 
@@ -37,7 +37,7 @@ test('engine.mjs orders a dependency cycle, and both engines agree', async () =>
   ])
 })
 
-const withBullMq = installPackages('examples/bullmq') ? test : test.skip
+const withBullMq = requiring(test, 'packages of examples/bullmq')
 
 withBullMq('bullmq/queue.mjs completes every job although its replica is killed', async () => {
   const port = await reservePortRange(9)

@@ -5,7 +5,7 @@ import { transform } from 'esbuild'
 import { logText } from '../../src/cli/replica/log.ts'
 import { plainEnvironment } from '../support/cli.ts'
 import { reservePortRange } from '../support/ports.ts'
-import { isAvailable } from '../support/requirements.ts'
+import { canRun } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 import { type Block, blocksOf } from './page.ts'
 import { isShown } from './shown.ts'
@@ -23,8 +23,8 @@ const NOT_RUN = [
   /npm run bench -- meter$/,
 ]
 
-/** Programs that pages use and that this machine lacks. A block that calls one of them is not run. */
-const LACKING = ['redis-cli', 'curl'].filter((name) => !isAvailable(name))
+/** Programs that pages use and that a machine may lack. A block that calls a missing one is skipped. */
+const OPTIONAL = ['redis-cli', 'curl']
 
 /** The progress output of a command that takes longer than a second. */
 const PROGRESS = /^epaxos: \w+: (waiting for .*|.* MiB, \d+ %)\n/gm
@@ -96,7 +96,8 @@ class Reader {
   async #runCommands(name: string, text: string, shown: Block | null): Promise<void> {
     const lines = text.trim().split('\n')
     if (lines.every((line) => NOT_RUN.some((pattern) => pattern.test(line)))) return
-    if (lines.some((line) => LACKING.includes(line.split(' ')[0] as string))) return
+    const needed = OPTIONAL.filter((program) => lines.some((line) => line.startsWith(`${program} `)))
+    if (!canRun(`the block "${lines[0]}"`, ...needed)) return
     const terminal = await this.#terminal(name)
     const file = join(this.#folder, '.home', name, 'commands')
     writeFileSync(file, this.#here(text, name))

@@ -2,6 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { requiring } from '../support/requirements.ts'
 
 const test = suite('live cluster, peers by name')
 
@@ -9,19 +10,13 @@ const test = suite('live cluster, peers by name')
 const NAMESPACES = ['--net', '--mount', '--pid', '--fork', '--kill-child']
 const LIMIT_MS = 120_000
 
-function hasNamespaces(): boolean {
-  try {
-    execFileSync('unshare', [...NAMESPACES, 'ip', 'link', 'set', 'lo', 'up'], { stdio: 'ignore' })
-    return true
-  } catch {
-    return false
-  }
-}
-
 const title =
   'with a silent name server, one peer and its name gone: another one that comes back makes a quorum at once'
-const whereTheyAre = hasNamespaces() ? test : test.skip
-whereTheyAre(title, () => {
+requiring(
+  test,
+  'network namespaces',
+  'process namespaces',
+)(title, () => {
   const node = [process.execPath, ...process.execArgv, join(import.meta.dirname, 'silent-names.ts')]
   const output = execFileSync('unshare', [...NAMESPACES, ...node], { encoding: 'utf8', timeout: LIMIT_MS })
   const tookMs = Number(output.trim())

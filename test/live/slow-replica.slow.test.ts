@@ -1,7 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, connect } from '../../src/client/index.ts'
-import { hasSlowDisk, slowDisk } from '../chaos/faults.ts'
+import { slowDisk } from '../chaos/faults.ts'
+import { canRun } from '../support/requirements.ts'
 import { volume } from '../support/volumes.ts'
 import { LONGEST_CALL_MS } from '../support/waits.ts'
 import { LiveCluster } from './cluster.ts'
@@ -57,12 +58,12 @@ test('a replica that is stopped, or has a slow disk, does not slow what the othe
     await assertNotSlower('stopped')
     cluster.signal(SLOW, 'SIGCONT')
     await cluster.allReady()
-    if (hasSlowDisk) {
+    if (canRun('a replica with a slow disk', 'strace')) {
       await cluster.stop(SLOW)
       cluster.start(SLOW, slowDisk(SYNC_MS * 1000))
       await cluster.allReady()
       await assertNotSlower('slow disk')
-    } else console.log('skipped: strace is missing, so disks cannot be slowed down')
+    }
     await cluster.converged()
     await Promise.all(clients.map((client) => client.close()))
   }))

@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
-import type { FileResult } from '../runner/file-main.ts'
+import type { FileResult } from '../support/events.ts'
 import { inCopy } from './copy.ts'
 import type { Hunted, Mutant } from './mutant.ts'
 
@@ -50,8 +50,8 @@ function tested(directory: string, file: string, minutes: number): Hunted {
     encoding: 'utf8',
     timeout: minutes * 60_000,
   })
-  const result = output[3] ?? ''
-  if (result === '') throw new Error(`${file} did not end: ${stdout}`)
+  const result = output[3]?.split('\n').find((line) => line.startsWith('{"kind":"finished"'))
+  if (result === undefined) throw new Error(`${file} did not end: ${stdout}`)
   const { passed, failed } = JSON.parse(result) as FileResult
   const [, verdict = 'no test fails'] = /FAIL +(.*)/.exec(stdout) ?? []
   const seconds = Math.round((performance.now() - startedAt) / 100) / 10

@@ -1,23 +1,13 @@
 /**
- * Runs the suites of one test file, in a process of its own: `file-main.ts FILE [MODULE]`, with the module that was made
- * of the file, if there is one. The result goes to file descriptor 3, as one JSON line; the output of the suites goes
- * to stdout.
+ * Runs the suites of one test file, in a process of its own: `file-main.ts FILE [BUNDLE]`. Events go to file descriptor
+ * 3, as JSON lines; the output of the suites goes to stdout.
  *
  * uvu's own runner is not used: it does not count a test whose `before` threw, exits with 0 if there is no test, and
  * waits for ever for a handle that was left open.
  */
 import { writeSync } from 'node:fs'
 import { pathToFileURL } from 'node:url'
-import { allVolumes } from '../support/volumes.ts'
-
-export interface FileResult {
-  readonly passed: number
-  readonly failed: number
-  readonly skipped: number
-  readonly volumes: readonly (readonly [string, number])[]
-  /** The handles that kept the process alive after its last test. */
-  readonly open: readonly string[]
-}
+import type { TestEvent } from '../support/events.ts'
 
 /** uvu's result: errors, passed, skipped, total. */
 type SuiteRun = () => Promise<[string | true, number, number, number]>
@@ -31,11 +21,17 @@ declare global {
 const GRACE_MS = 1000
 /** Requests to the file system end by themselves, and the compiler makes some at any time. */
 const FILE_GRACES = 10
-const RESULT_FD = 3
+const EVENTS_FD = 3
 
 const [, , file = '', module = file] = process.argv
 // This process may run without the loader, but TypeScript programs that a test starts need it.
 process.execArgv = ['--import', new URL('../../scripts/typescript.mjs', import.meta.url).href]
+// Tests report volumes in tight loops, so those are summed and sent at the end.
+const volumes = new Map<string, number>()
+globalThis.EPAXOS_ON_TEST_EVENT = (event) => {
+  if (event.kind === 'volume') volumes.set(event.name, (volumes.get(event.name) ?? 0) + event.count)
+  else send(event)
+}
 globalThis.UVU_DEFER = 1
 globalThis.UVU_INDEX = 0
 await import('uvu')
@@ -45,12 +41,10 @@ await import(pathToFileURL(module).href)
 
 let passed = 0
 let failed = 0
-let skipped = 0
 for (const run of queue.slice(1) as SuiteRun[]) {
-  const [errors, ran, skips, total] = await run()
+  const [errors, ran, , total] = await run()
   passed += ran
   failed += total - ran
-  skipped += skips
   if (errors !== true) console.log(`\n${errors}`)
   else if (ran < total) console.log(`\n  a hook failed: ${total - ran} tests did not run`)
 }
@@ -69,8 +63,12 @@ function look(graces: number): void {
   overtime.unref()
 }
 
+function send(event: TestEvent): void {
+  writeSync(EVENTS_FD, `${JSON.stringify(event)}\n`)
+}
+
 function finish(open: readonly string[]): void {
-  const result: FileResult = { passed, failed, skipped, volumes: allVolumes(), open }
-  writeSync(RESULT_FD, `${JSON.stringify(result)}\n`)
+  for (const [name, count] of volumes) send({ kind: 'volume', name, count })
+  send({ kind: 'finished', passed, failed, open })
   process.exit(open.length > 0 ? 1 : undefined)
 }

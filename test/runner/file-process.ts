@@ -1,31 +1,43 @@
+/** Runs a test file in a process group of its own, and ends the processes that it has started. */
 import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { readdirSync, readFileSync } from 'node:fs'
-import { resolve as absolute } from 'node:path'
+import { resolve } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { moduleOf } from '../../scripts/typescript-modules.mjs'
-import type { FileResult } from './file-main.ts'
+import type { TestEvent } from '../support/events.ts'
 
-const RUN_FILE = fileURLToPath(new URL('file-main.ts', import.meta.url))
+const FILE_MAIN = fileURLToPath(new URL('file-main.ts', import.meta.url))
 
 /** A process that a test file started (the compiler, for instance) may take this long to exit after it. */
-const GRACE_MS = 2000
+const GRACE_MS = 5000
 
-/** The result of one test file. */
-export interface ProcessOutcome extends Pick<FileResult, 'passed' | 'failed' | 'skipped' | 'volumes'> {
+export interface FileRun {
   readonly file: string
-  /** Problems other than failed tests. */
-  readonly problems: readonly string[]
+  readonly events: readonly TestEvent[]
+  /** The text of stdout and stderr, interleaved. */
   readonly output: string
+  readonly exit: number | NodeJS.Signals
+  readonly timedOut: boolean
+  /** The command lines of the processes that outlived the file. */
+  readonly leftBehind: readonly string[]
   readonly durationMs: number
 }
 
-/** The process groups of the files that run. */
+interface ProcessEntry {
+  readonly pid: number
+  readonly parent: number
+  readonly group: number
+  readonly command: string
+}
+
+/** The process groups of the files that are running. */
 const groups = new Set<number>()
 
-/** Runs the file in a process group of its own; no process of the group is left when it resolves. */
-export async function runFile(file: string): Promise<ProcessOutcome> {
+/** Runs the file, and kills it after `timeoutMs`. No process of its group is left when the promise resolves. */
+export async function runFile(file: string, timeoutMs: number): Promise<FileRun> {
   const startedAt = performance.now()
   const child = spawn(process.execPath, await programOf(file), {
     stdio: ['ignore', 'pipe', 'pipe', 'pipe'],
@@ -34,36 +46,29 @@ export async function runFile(file: string): Promise<ProcessOutcome> {
   })
   const group = child.pid as number
   groups.add(group)
-  const results = text(child.stdio[3] as NodeJS.ReadableStream)
+  const closed = once(child, 'close')
+  const eventLines = text(child.stdio[3] as NodeJS.ReadableStream)
   let output = ''
   for (const stream of [child.stdout, child.stderr]) {
     stream?.setEncoding('utf8').on('data', (chunk) => {
       output += chunk
     })
   }
-  const [code, signal] = await new Promise<[number | null, NodeJS.Signals | null]>((resolve) =>
-    child.once('exit', (...end) => resolve(end)),
-  )
+  let timedOut = false
+  const timer = setTimeout(() => {
+    timedOut = true
+    killGroup(group)
+  }, timeoutMs)
+  const [code, signal] = await once(child, 'exit')
+  clearTimeout(timer)
   const leftBehind = await endGroup(group)
   groups.delete(group)
-  const result = parse(await results)
-  const problems =
-    result === null ? [`ended before its last test (${signal ?? `exit code ${code}`})`] : problemsOf(result)
-  if (result !== null && problems.length === 0 && result.failed === 0 && code !== 0) {
-    problems.push(`ended with ${signal ?? `exit code ${code}`} after its last test`)
-  }
-  for (const command of leftBehind) problems.push(`left a process behind: ${command}`)
-  const durationMs = performance.now() - startedAt
-  return { passed: 0, failed: 0, skipped: 0, volumes: [], ...result, file, problems, output, durationMs }
-}
-
-/** Returns the Node.js arguments for a test file: bundles, which start faster than the TypeScript loader. */
-async function programOf(file: string): Promise<string[]> {
-  // A file that fails to bundle reports the error when it runs.
-  const modules = [RUN_FILE, absolute(file)].map((path) => moduleOf(path).catch(() => null))
-  const [program, module] = (await Promise.all(modules)) as [string | null, string | null]
-  if (program === null || module === null) return [...process.execArgv, RUN_FILE, file]
-  return ['--enable-source-maps', program, file, module]
+  // A process that has left the group may hold the pipes open.
+  await Promise.race([closed, pause(GRACE_MS, null, { ref: false })])
+  for (const stream of [child.stdout, child.stderr]) stream?.destroy()
+  const completeLines = (await eventLines).split('\n').slice(0, -1)
+  const events = completeLines.map((line) => JSON.parse(line))
+  return { file, events, output, exit: signal ?? code, timedOut, leftBehind, durationMs: performance.now() - startedAt }
 }
 
 /** Kills all running test files. */
@@ -71,58 +76,55 @@ export function killAll(): void {
   for (const group of groups) killGroup(group)
 }
 
-function problemsOf({ passed, failed, skipped, open }: FileResult): string[] {
-  const problems: string[] = []
-  if (passed + failed + skipped === 0) problems.push('holds no test')
-  if (open.length > 0) problems.push(`left open: ${open.join(', ')}`)
-  return problems
+/** Returns the Node.js arguments for a test file: bundles, which start faster than the TypeScript loader. */
+async function programOf(file: string): Promise<string[]> {
+  // A file that fails to bundle reports the error when it runs.
+  const modules = [FILE_MAIN, resolve(file)].map((path) => moduleOf(path).catch(() => null))
+  const [program, module] = (await Promise.all(modules)) as [string | null, string | null]
+  if (program === null || module === null) return [...process.execArgv, FILE_MAIN, file]
+  return ['--enable-source-maps', program, file, module]
 }
 
 /** Waits for the processes that are ending, kills the rest and returns their command lines. */
 async function endGroup(group: number): Promise<string[]> {
   const deadline = performance.now() + GRACE_MS
-  while (commandsOf(group).length > 0 && performance.now() < deadline) await pause(10)
-  const commands = commandsOf(group)
+  while (processesOf(group).length > 0 && performance.now() < deadline) await pause(20)
+  const commands = processesOf(group).map(({ command }) => command)
   killGroup(group)
   return commands
 }
 
 function killGroup(group: number): void {
-  try {
-    process.kill(-group, 'SIGKILL')
-  } catch {
-    // The group has no processes left.
+  for (const target of [-group, ...processesOf(group).map(({ pid }) => pid)]) {
+    try {
+      process.kill(target, 'SIGKILL')
+    } catch {
+      // It has already exited.
+    }
   }
 }
 
-/** The command lines of the group's processes; none if the system has no /proc. */
-function commandsOf(group: number): string[] {
+/** Returns the group's processes and their descendants in other groups; none if the system has no /proc. */
+function processesOf(group: number): ProcessEntry[] {
   try {
     process.kill(-group, 0)
-    return readdirSync('/proc')
-      .filter((name) => /^\d+$/.test(name))
-      .flatMap((pid) => commandOf(pid, group) ?? [])
+    const all = readdirSync('/proc').flatMap((name) => (/^\d+$/.test(name) ? (entryOf(Number(name)) ?? []) : []))
+    const found = new Set(all.filter((entry) => entry.group === group))
+    for (const { pid } of found) for (const entry of all) if (entry.parent === pid) found.add(entry)
+    return [...found]
   } catch {
     return []
   }
 }
 
-/** Null for a process of another group, and for a zombie. */
-function commandOf(pid: string, group: number): string | null {
+/** Returns null for a process that has exited. */
+function entryOf(pid: number): ProcessEntry | null {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, 'latin1')
-    const [state, , processGroup] = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
-    if (Number(processGroup) !== group || state === 'Z') return null
-    return readFileSync(`/proc/${pid}/cmdline`, 'utf8').replaceAll('\0', ' ').trim()
-  } catch {
-    return null
-  }
-}
-
-/** Null if the file did not reach its end. */
-function parse(line: string): FileResult | null {
-  try {
-    return JSON.parse(line)
+    const [state, parent, group] = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
+    if (state === 'Z') return null
+    const command = readFileSync(`/proc/${pid}/cmdline`, 'utf8').replaceAll('\0', ' ').trim()
+    return { pid, parent: Number(parent), group: Number(group), command }
   } catch {
     return null
   }

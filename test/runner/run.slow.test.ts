@@ -27,14 +27,18 @@ interface Run {
   readonly lastLine: string
 }
 
-/** Runs the runner on files with these contents. */
-async function run(files: Record<string, string>, ...args: string[]): Promise<Run> {
+/** Runs the runner on files with these contents, outside CI unless `env` says otherwise. */
+async function run(files: Record<string, string>, args: string[] = [], env = {}): Promise<Run> {
   mkdirSync(join(root, 'build'), { recursive: true })
   const folder = mkdtempSync(join(root, 'build/runner-'))
   try {
     for (const [name, content] of Object.entries(files)) writeFileSync(join(folder, `${name}.test.ts`), content)
     const runner = [...process.execArgv, 'test/run.ts', '--folder', folder, ...args]
-    const child = spawn(process.execPath, runner, { cwd: root, stdio: ['ignore', 'pipe', 'inherit'] })
+    const child = spawn(process.execPath, runner, {
+      cwd: root,
+      env: { ...process.env, CI: '', ...env },
+      stdio: ['ignore', 'pipe', 'inherit'],
+    })
     const [output] = await Promise.all([text(child.stdout), once(child, 'exit')])
     return { code: child.exitCode, output, lastLine: output.trimEnd().split('\n').at(-1) as string }
   } finally {
@@ -44,17 +48,44 @@ async function run(files: Record<string, string>, ...args: string[]): Promise<Ru
 
 test('passes when all tests pass, and prints the sum of their volumes', async () => {
   const counted = `import { volume } from '../../test/support/volumes.ts'\nvolume('things', 20)\n${PASSING}`
-  const { code, output, lastLine } = await run({ one: counted, two: counted, three: PASSING }, 'one', 'two')
+  const { code, output, lastLine } = await run({ one: counted, two: counted, three: PASSING }, ['one.test', 'two.test'])
   assert.is(code, 0)
   assert.is(lastLine, '2 passed, 0 failed')
   assert.match(output, /things: 40\n/)
+  assert.match(output, /slowest files:\n +[\d.]+ s {2}\S+(one|two)\.test\.ts\n/)
 })
 
-test('runs slow files only with --all, or when a word chooses them', async () => {
-  const files = { quick: PASSING, 'long.slow': `${HEAD}test('a', () => {})\ntest('b', () => {})\ntest.run()` }
-  assert.is((await run(files)).lastLine, '1 passed, 0 failed')
-  assert.is((await run(files, '--all')).lastLine, '3 passed, 0 failed')
-  assert.is((await run(files, 'long.slow')).lastLine, '2 passed, 0 failed')
+test('selects files by tier, by path and by content', async () => {
+  const withTests = (count: number) => `${HEAD}for (let i = 0; i < ${count}; i++) test('a', () => {})\ntest.run()`
+  const files = { quick: withTests(1), 'long.slow': withTests(2), 'long.campaign': withTests(4) }
+  for (const [args, passed] of [
+    [[], 1],
+    [['--tiers', 'fast,slow'], 3],
+    [['long.'], 2],
+    [['--tiers', 'fast,slow,campaign', '--containing', 'i < [14]'], 5],
+  ] as const) {
+    assert.is((await run(files, [...args])).lastLine, `${passed} passed, 0 failed`)
+  }
+})
+
+test('in CI, fails at a skip that is not listed, and names its file', async () => {
+  const files = {
+    bare: `${PASSING}test.skip('not today', () => {})`,
+    needs: `import { canRun } from '../../test/support/requirements.ts'\n${PASSING}canRun('a part', 'no-such-program')`,
+  }
+  const { code, output, lastLine } = await run(files, [], { CI: 'true' })
+  assert.equal([code, lastLine], [1, '2 passed, 2 failed, 2 skipped'])
+  assert.match(output, 'bare.test.ts: skipped "not today"')
+  assert.match(output, 'needs.test.ts: skipped "a part"')
+})
+
+test('fails at tests that are defined but never run', async () => {
+  const { code, output } = await run({
+    forgotten: `${PASSING}suite('other')('never', () => {})`,
+    only: `${HEAD}test.only('this', () => {})\ntest('never', () => {})\ntest.run()`,
+  })
+  assert.is(code, 1)
+  for (const name of ['forgotten', 'only']) assert.match(output, `${name}.test.ts: 1 tests never ran`)
 })
 
 test('skips a test whose requirement is missing, and says which', async () => {
@@ -97,9 +128,10 @@ test.run()`,
   }
 })
 
-test('fails when no test ran', async () => {
-  const nothing = await run({ one: PASSING }, 'no-such-file')
+test('fails when a word selects no file, or a file has no test', async () => {
+  const nothing = await run({ one: PASSING }, ['one.test', 'no-such-file'])
   assert.is(nothing.code, 1)
+  assert.match(nothing.output, 'matches "no-such-file"')
   assert.is(nothing.lastLine, '0 passed, 0 failed')
   const empty = await run({ empty: 'export {}' })
   assert.is(empty.code, 1)
@@ -139,11 +171,21 @@ ${PASSING}`
   await until(() => !isRunning(pid), 'the process has ended')
 })
 
-test('ends at its limit, naming what ran', async () => {
-  const endless = `${HEAD}test('endless', () => new Promise((resolve) => setTimeout(resolve, 600_000)))\ntest.run()`
-  const { code, output } = await run({ endless }, '--limit', '1.5')
-  assert.is(code, 1)
-  assert.match(output, /endless\.test\.ts: was running when the limit of 1.5 s was exceeded/)
+test('kills a hanging file with all its processes, prints its output and failures, and runs the next', async () => {
+  const hangs = `import { spawn } from 'node:child_process'
+${HEAD}test('fails', () => assert.ok(false, 'an earlier failure'))
+test('endless', () => {
+  console.log('pid of sleep:', spawn('sleep', ['1234'], { stdio: 'inherit', detached: true }).pid)
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0)
+})
+test.run()`
+  const { code, output, lastLine } = await run({ hangs, next: PASSING }, ['--timeout', '10', '--jobs', '1'])
+  assert.equal([code, lastLine], [1, '1 passed, 1 failed'])
+  assert.match(output, 'hangs.test.ts: timed out; the last test to start was "endless"')
+  assert.match(output, '"fails" failed: an earlier failure')
+  const pid = Number(/pid of sleep: (\d+)/.exec(output)?.[1])
+  assert.ok(pid > 0, output)
+  await until(() => !isRunning(pid), 'the process has ended')
 })
 
 test.run()

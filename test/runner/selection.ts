@@ -4,15 +4,30 @@ import { join, relative } from 'node:path'
 /** Milliseconds by file, from the last runs of a whole tier on this machine. */
 const DURATIONS_FILE = 'build/test-durations.json'
 
-/**
- * The test files below `folder` whose paths contain one of the words, or all test files; relative to the working
- * directory.
- */
-export function findTests(folder: string, words: readonly string[]): string[] {
+export const TIERS = ['fast', 'slow', 'campaign'] as const
+
+export type Tier = (typeof TIERS)[number]
+
+/** The file name decides the tier: `NAME.test.ts`, `NAME.slow.test.ts` or `NAME.campaign.test.ts`. */
+export function tierOf(file: string): Tier {
+  return TIERS.find((tier) => file.endsWith(`.${tier}.test.ts`)) ?? 'fast'
+}
+
+export interface Selection {
+  readonly folder: string
+  /** A file's path must contain one of these, unless there are none. */
+  readonly words: readonly string[]
+  /** A file's source must match this. */
+  readonly containing: RegExp | undefined
+}
+
+/** Returns the selected test files of all tiers, relative to the working directory. */
+export function findTests({ folder, words, containing }: Selection): string[] {
   return readdirSync(folder, { recursive: true, encoding: 'utf8' })
-    .filter((path) => path.endsWith('.test.ts'))
+    .filter((path) => path.endsWith('.test.ts') && !path.includes('node_modules'))
     .map((path) => relative(process.cwd(), join(folder, path)))
     .filter((path) => words.length === 0 || words.some((word) => path.includes(word)))
+    .filter((path) => containing?.test(readFileSync(path, 'utf8')) ?? true)
     .sort()
 }
 

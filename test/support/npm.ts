@@ -1,24 +1,34 @@
+/** The directories that have npm packages of their own, which are not dependencies of epaxos. */
 import { spawnSync } from 'node:child_process'
-import { existsSync } from 'node:fs'
+import { statSync } from 'node:fs'
 import { join } from 'node:path'
 
 const ROOT = join(import.meta.dirname, '../..')
 
-/**
- * Installs the dependencies of a directory that has its own lockfile, unless they are installed already.
- *
- * @param directory relative to the root of the repository
- * @returns false if the npm registry is unreachable
- * @throws Error if the installation fails for another reason
- */
-export function installPackages(directory: string): boolean {
-  const cwd = join(ROOT, directory)
+export const PACKAGE_DIRECTORIES = ['examples/bullmq', 'scripts/lua', 'test/server/redis/applications'] as const
+
+type PackageDirectory = (typeof PACKAGE_DIRECTORIES)[number]
+
+/** Whether the directory has a complete installation that is not older than its lockfile. */
+export function hasPackages(directory: PackageDirectory): boolean {
+  const modifiedMs = (path: string) => statSync(join(ROOT, directory, path), { throwIfNoEntry: false })?.mtimeMs ?? -1
   // npm writes this file last.
-  if (existsSync(join(cwd, 'node_modules/.package-lock.json'))) return true
-  const flags = ['--ignore-scripts', '--no-audit', '--no-fund']
-  const { status, stderr } = spawnSync('npm', ['ci', ...flags], { cwd, encoding: 'utf8' })
-  if (status === 0) return true
-  if (!/ENOTFOUND|ECONNREFUSED|EAI_AGAIN|ETIMEDOUT/.test(stderr)) throw new Error(stderr.slice(0, 1000))
-  console.log(`skipped, needs the npm registry: the tests that use ${directory}`)
-  return false
+  return modifiedMs('node_modules/.package-lock.json') >= modifiedMs('package-lock.json')
+}
+
+/**
+ * Installs the packages of a directory, unless it has them. Concurrent installations corrupt each other, so the runner
+ * calls this before the first test, and tests only require `packages of DIRECTORY`.
+ *
+ * @throws Error if the installation fails although the registry is reachable
+ */
+export function installPackages(directory: PackageDirectory): void {
+  if (hasPackages(directory)) return
+  console.log(`installing the packages of ${directory}`)
+  const args = ['ci', '--ignore-scripts', '--no-audit', '--no-fund']
+  const { status, stderr, error } = spawnSync('npm', args, { cwd: join(ROOT, directory), encoding: 'utf8' })
+  if (status === 0) return
+  const failure = `failed to install the packages of ${directory}`
+  if (!/ENOTFOUND|ECONNREFUSED|EAI_AGAIN|ETIMEDOUT/.test(stderr)) throw new Error(`${failure}: ${error ?? stderr}`)
+  console.log(`${failure}: the npm registry is unreachable`)
 }

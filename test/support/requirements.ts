@@ -1,16 +1,25 @@
 /**
  * What tests need besides Node.js. A test whose requirement is missing is reported as skipped, with the reason: it
- * neither fails nor passes without having run.
+ * does not pass without having run. In CI the skip is a failure, unless runner/allowed-skips.ts lists it.
  */
+
 import { spawnSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
 import { redisBinary } from '../server/redis/real-redis.ts'
+import { report } from './events.ts'
+import { installedNode, NODE_VERSION, NODES } from './nodes.ts'
+import { hasPackages, PACKAGE_DIRECTORIES } from './npm.ts'
 
 type Define = (title: string, body: () => Promise<void> | void) => void
 
 const PTRACE_SCOPE = '/proc/sys/kernel/yama/ptrace_scope'
+
+const PHP_IMPORTS = `
+  foreach (['Queue', 'Redis', 'Events'] as $part) require "Illuminate/$part/autoload.php";
+  exit(extension_loaded('redis') && class_exists('Predis\\Client') ? 0 : 1);`
 
 /** The prefix of a command line that runs in a process namespace of its own. */
 export const IN_PID_NAMESPACE = ['unshare', '--pid', '--fork', '--kill-child', '--mount-proc'] as const
@@ -19,12 +28,20 @@ export const IN_PID_NAMESPACE = ['unshare', '--pid', '--fork', '--kill-child', '
 const PROBES: Readonly<Record<string, () => boolean>> = {
   '/proc': () => existsSync('/proc/self/stat'),
   'Redis 8': () => redisBinary() !== null,
-  strace: () => succeeds('strace', '-f', '-o', '/dev/null', 'true'),
+  'uWebSockets.js': () => loads('uWebSockets.js'),
+  'Node 22': () => NODE_VERSION >= 22 || installedNode(22) !== null,
+  'three versions of Node': () => NODES.length >= 3,
+  ...Object.fromEntries(PACKAGE_DIRECTORIES.map((path) => [`packages of ${path}`, () => hasPackages(path)])),
+  'Python applications': () => succeeds('/usr/bin/python3', '-c', 'import django_redis, rq, celery, channels_redis'),
+  'Ruby applications': () => succeeds('ruby', '-e', 'require "sidekiq"'),
+  'PHP applications': () => succeeds('php', '-r', PHP_IMPORTS),
+  strace: () => succeeds('strace', '--seccomp-bpf', '-f', '-o', '/dev/null', 'true'),
   'strace --attach': () => isAvailable('strace') && (process.getuid?.() === 0 || mayTraceSiblings()),
   // The program of the same name on BSD and macOS has other options.
   script: () => succeeds('script', '-qec', 'true', '/dev/null'),
   'mount namespaces': () =>
     succeeds('unshare', '--user', '--map-root-user', '--mount', 'mount', '-t', 'tmpfs', 'none', tmpdir()),
+  'network namespaces': () => succeeds('unshare', '--net', 'ip', 'link', 'set', 'lo', 'up'),
   'process namespaces': () => succeeds(...IN_PID_NAMESPACE, 'true'),
 }
 
@@ -36,14 +53,18 @@ export function isAvailable(requirement: string): boolean {
   return known.get(requirement) as boolean
 }
 
-/** Returns `test` if every requirement is available; otherwise a function that defines skipped tests. */
-export function requiring(test: Define & { skip: Define }, ...requirements: readonly string[]): Define {
-  const missing = requirements.filter((requirement) => !isAvailable(requirement))
-  if (missing.length === 0) return test
+/** Returns `test` if every requirement is available; otherwise a function that reports its tests as skipped. */
+export function requiring(test: Define, ...requirements: readonly string[]): Define {
   return (title, body) => {
-    console.log(`skipped, needs ${missing.join(' and ')}: ${title}`)
-    test.skip(title, body)
+    if (canRun(title, ...requirements)) test(title, body)
   }
+}
+
+/** Returns whether every requirement of a suite or of a part of a test is available. If not, it reports a skip. */
+export function canRun(title: string, ...requirements: readonly string[]): boolean {
+  const missing = requirements.filter((requirement) => !isAvailable(requirement))
+  if (missing.length > 0) report({ kind: 'skipped', title, missing })
+  return missing.length === 0
 }
 
 function isOnPath(program: string): boolean {
@@ -52,6 +73,15 @@ function isOnPath(program: string): boolean {
 
 function succeeds(program: string, ...args: readonly string[]): boolean {
   return spawnSync(program, args, { stdio: 'ignore' }).status === 0
+}
+
+function loads(name: string): boolean {
+  try {
+    createRequire(import.meta.url)(name)
+    return true
+  } catch {
+    return false
+  }
 }
 
 function mayTraceSiblings(): boolean {

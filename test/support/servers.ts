@@ -1,20 +1,22 @@
 import { suite } from 'uvu'
 import { type ChosenServer, chooseServer } from '../../src/consensus/transport/server.ts'
+import { canRun, isAvailable } from './requirements.ts'
 
-/** The servers that run here: node everywhere, uws if its binary loads. `EPAXOS_TEST_SERVER` selects one of them. */
-export const testServers: readonly ChosenServer[] = (await all()).filter(({ kind }) => {
-  return (process.env.EPAXOS_TEST_SERVER ?? kind) === kind
-})
-if (testServers.length === 0) throw new RangeError(`EPAXOS_TEST_SERVER: no ${process.env.EPAXOS_TEST_SERVER} here`)
+/** The servers that run here: node everywhere, and uws if its binary loads. */
+const available: readonly ChosenServer[] = [
+  ...(isAvailable('uWebSockets.js') ? [await chooseServer('uws')] : []),
+  await chooseServer('node'),
+]
 
-async function all(): Promise<ChosenServer[]> {
-  const first = await chooseServer(null)
-  return first.kind === 'node' ? [first] : [first, await chooseServer('node')]
+/** Returns the servers on which a test or suite is to run. If uWebSockets.js does not load, it reports a skip. */
+export function serversFor(title: string): readonly ChosenServer[] {
+  canRun(`${title}, server uws`, 'uWebSockets.js')
+  return available
 }
 
-let running = testServers[0] as ChosenServer
+let running = available[0] as ChosenServer
 
-/** The server of the {@link serverSuite} that is running; in other suites the first of {@link testServers}. */
+/** The server of the {@link serverSuite} that is running; in other suites uws if it loads. */
 export function runningServer(): ChosenServer {
   return running
 }
@@ -32,7 +34,7 @@ export interface ServerSuite {
 
 /** A suite that runs once on each server. */
 export function serverSuite(name: string): ServerSuite {
-  const suites = testServers.map((server) => {
+  const suites = serversFor(name).map((server) => {
     const test = suite(`${name}, server ${server.kind}`)
     test.before(() => {
       running = server

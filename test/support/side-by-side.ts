@@ -4,7 +4,6 @@ type Body = () => unknown
 
 export interface SideBySide {
   (name: string, body: Body): void
-  skip(name: string): void
   after(hook: Body): void
   run(): void
 }
@@ -38,7 +37,6 @@ export function sideBySide(title: string, lanes = 3): SideBySide {
     test(name, () => end)
   }
   return Object.assign(add, {
-    skip: (name: string) => test.skip(name),
     after: (hook: Body) => test.after(async () => void (await hook())),
     run: test.run,
   })

@@ -1,28 +1,40 @@
 import { createRequire } from 'node:module'
 import { inspect } from 'node:util'
 import type { Callback, Test } from 'uvu'
+import { report } from './events.ts'
 
 const uvu: typeof import('uvu') = createRequire(import.meta.url)('uvu')
 
 /**
  * Replaces uvu's `suite` in all tests (scripts/typescript-modules.mjs): uvu silently aborts a suite when a test throws
- * something other than an Error, and does not report why a hook failed.
+ * something other than an Error, and does not report why a hook failed, or which tests it skipped.
  */
 export function suite(title: string): Test {
   const test = uvu.suite(title)
-  const own = (name: string, act: Callback) => test(name, withError(act))
-  return Object.assign(own, test, { before: hooksOf(test.before), after: hooksOf(test.after) })
+  const through = (define: Test['only']) => (name: string, act: Callback) => {
+    report({ kind: 'defined' })
+    define(name, reported(name, act))
+  }
+  return Object.assign(through(test), {
+    only: through(test.only),
+    skip: (name = '') => report({ kind: 'skipped', title: name, missing: [] }),
+    before: hooksOf(test.before),
+    after: hooksOf(test.after),
+    run: test.run,
+  })
 }
 
 function hooksOf(hooks: Test['before']): Test['before'] {
   return Object.assign((act: Callback) => hooks(printed(act)), { each: (act: Callback) => hooks.each(printed(act)) })
 }
 
-function withError(act: Callback): Callback {
+function reported(title: string, act: Callback): Callback {
   return async (context) => {
+    report({ kind: 'started', title })
     try {
       await act(context)
     } catch (error) {
+      report({ kind: 'threw', title, message: error instanceof Error ? error.message : inspect(error) })
       throw error instanceof Error ? error : new Error(`thrown was no Error, but ${inspect(error)}`)
     }
   }

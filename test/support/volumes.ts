@@ -1,20 +1,12 @@
+import { report } from './events.ts'
 import { freshSeed } from './random.ts'
 
-/**
- * What a test run covered. Volumes are summed by name and printed at the end, so that a run that tested nothing shows.
- */
-declare global {
-  /** Global to the process, because a test file and its runner are separate bundles (scripts/typescript.mjs). */
-  var EPAXOS_VOLUMES: Map<string, number> | undefined
-}
-globalThis.EPAXOS_VOLUMES ??= new Map()
-const volumes = globalThis.EPAXOS_VOLUMES
-
+/** Reports what a test covered. The runner prints the sums by name, so that a run that tested nothing shows. */
 export function volume(name: string, count: number): void {
-  volumes.set(name, (volumes.get(name) ?? 0) + count)
+  report({ kind: 'volume', name, count })
 }
 
-/** Scales randomized tests and tests with many cases: 1 is the default for every change, and `.ci/run` sets more. */
+/** Scales randomized tests and tests with many cases. The gate runs at 1, and the campaign sets more. */
 const VOLUME = Number(process.env.EPAXOS_VOLUME ?? 1)
 
 /** How many rounds a test does that has `count` at volume 1. */
@@ -31,9 +23,4 @@ export function some<T>(name: string, cases: readonly T[], count: number): reado
   volume(`left out, until EPAXOS_VOLUME is above 1: ${name}`, cases.length - count)
   const first = freshSeed() % cases.length
   return cases.filter((_, at) => ((at + first) * count) % cases.length < count)
-}
-
-/** Returns all volumes, by name. */
-export function allVolumes(): [string, number][] {
-  return [...volumes].sort(([a], [b]) => (a < b ? -1 : 1))
 }

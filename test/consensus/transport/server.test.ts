@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { EpaxosError } from '../../../src/consensus/errors.ts'
 import { chooseServer, loadUWebSockets } from '../../../src/consensus/transport/server.ts'
-import { testServers } from '../../support/servers.ts'
+import { serversFor } from '../../support/servers.ts'
 
 const test = suite('choice of the server')
 
@@ -35,9 +35,9 @@ test('node that is asked for does not even load the other', async () => {
 })
 
 test('where the binary loads, uws is the first choice', async () => {
-  const kinds = testServers.map(({ kind }) => kind)
-  if (process.env.EPAXOS_TEST_SERVER === undefined) assert.is((await chooseServer(null)).kind, kinds[0])
-  assert.ok(kinds.includes('node') || process.env.EPAXOS_TEST_SERVER === 'uws')
+  const kinds = serversFor('the default server').map(({ kind }) => kind)
+  assert.is((await chooseServer(null)).kind, kinds[0])
+  assert.ok(kinds.includes('node'))
 })
 
 test.run()

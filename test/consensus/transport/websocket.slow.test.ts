@@ -4,12 +4,12 @@ import { WebSocketTransport } from '../../../src/consensus/transport/websocket.t
 import { TestCa } from '../../support/certificates.ts'
 import { memberAddress } from '../../support/members.ts'
 import { freePorts, peersAt } from '../../support/ports.ts'
-import { testServers } from '../../support/servers.ts'
+import { serversFor } from '../../support/servers.ts'
 import { until } from '../../support/until.ts'
 import { complianceSuite } from './compliance.ts'
 import { ADDRESS_COUNT, type Fabric } from './fabric.ts'
 
-for (const server of testServers) complianceSuite(`WebSocket (${server.kind})`, () => fabric(server))
+for (const server of serversFor('WebSocket')) complianceSuite(`WebSocket (${server.kind})`, () => fabric(server))
 
 const server = await secureServer()
 const hosts = Array.from({ length: ADDRESS_COUNT }, (_, id) => memberAddress(id).replace(/:.*/, ''))

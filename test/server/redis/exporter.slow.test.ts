@@ -80,7 +80,7 @@ function select(lines: readonly string[], pattern: RegExp): string[] {
 }
 
 const program = redisBinary()
-const define = program === null ? test.skip : requiring(test, EXPORTER)
+const define = requiring(test, 'Redis 8', EXPORTER)
 
 define('reports the same counts as for a Redis with the same workload', async () => {
   const redis = await RealRedis.start(program as string)

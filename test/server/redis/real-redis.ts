@@ -5,8 +5,8 @@ import { join } from 'node:path'
 import { freePorts } from '../../support/ports.ts'
 import { endOf } from './conversation.ts'
 
-/** Where `.ci/run` installs it, beside that of the system. */
-const OWN = join(import.meta.dirname, '../../../.ci/redis/bin/redis-server')
+/** Where `.ci/install` installs it, beside that of the system. */
+const OWN = join(import.meta.dirname, '../../../.ci/tools/bin/redis-server')
 
 /** The binary of Redis 8 or later; null if there is none. */
 export function redisBinary(): string | null {

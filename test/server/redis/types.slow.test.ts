@@ -4,6 +4,7 @@ import type { RespVersion } from '../../../src/server/redis/reply.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
 import { ROWS } from '../../../src/store/commands/command-table.ts'
 import { Random } from '../../support/random.ts'
+import { requiring } from '../../support/requirements.ts'
 import { rounds, volume } from '../../support/volumes.ts'
 import { Alone } from './alone.ts'
 import { Differential } from './differential.ts'
@@ -21,21 +22,19 @@ const test = suite('all types reply like a real Redis')
 const ROUNDS = rounds(40)
 const COMMANDS = 200
 
-const program = redisBinary()
-if (program === null) console.log('there is no Redis 8: see .ci/run')
+const program = redisBinary() as string
+const withRedis = requiring(test, 'Redis 8')
 
 for (const version of [2, 3] as const) {
   const title = `in version ${version} of the protocol`
-  if (program === null) test.skip(title)
-  else test(title, () => compare(program, version))
+  withRedis(title, () => compare(program, version))
 }
 
 /** Redis computes the keys of these commands, and also reports their first fixed key. */
 const PARTLY_FIXED = ['zunionstore', 'zinterstore', 'zdiffstore']
 
 const sameRows = 'every row of the command table has the arity and the key positions that Redis reports'
-if (program === null) test.skip(sameRows)
-else test(sameRows, () => compareRows(program))
+withRedis(sameRows, () => compareRows(program))
 
 async function compareRows(program: string): Promise<void> {
   const redis = await RealRedis.start(program)
@@ -94,26 +93,23 @@ const PLANTED = [
 ] as const
 
 const NOTICES = 'the comparison notices a difference that the reply does not show'
-if (program === null) test.skip(NOTICES)
-else {
-  test(NOTICES, async () => {
-    const redis = await RealRedis.start(program)
-    try {
-      const store = new KeyValueStore()
-      const both = new Differential(redis, store, 2)
-      await both.reset()
-      for (const [setup, change, what] of PLANTED) {
-        const [key] = keysIn(setup.split(' ')) as [string]
-        assert.is(await both.run(setup.split(' '), key), null)
-        // The key is watched when `run` returns its promise.
-        const difference = both.run(['type', key], key)
-        new Alone(store).say(change)
-        assert.match((await difference)?.what ?? 'nothing', what)
-      }
-    } finally {
-      redis.stop()
+withRedis(NOTICES, async () => {
+  const redis = await RealRedis.start(program)
+  try {
+    const store = new KeyValueStore()
+    const both = new Differential(redis, store, 2)
+    await both.reset()
+    for (const [setup, change, what] of PLANTED) {
+      const [key] = keysIn(setup.split(' ')) as [string]
+      assert.is(await both.run(setup.split(' '), key), null)
+      // The key is watched when `run` returns its promise.
+      const difference = both.run(['type', key], key)
+      new Alone(store).say(change)
+      assert.match((await difference)?.what ?? 'nothing', what)
     }
-  })
-}
+  } finally {
+    redis.stop()
+  }
+})
 
 test.run()

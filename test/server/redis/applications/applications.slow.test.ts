@@ -1,12 +1,10 @@
-import { readdirSync } from 'node:fs'
-import { extname, join, parse } from 'node:path'
+import { join, parse } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { LiveCluster } from '../../../live/cluster.ts'
 import { Cli } from '../../../support/cli.ts'
 import { until } from '../../../support/until.ts'
-import { some } from '../../../support/volumes.ts'
-import { clientsOf, killTheirs, programs } from './programs.ts'
+import { applicationsIn, clientsOf, killTheirs, languageOf } from './programs.ts'
 
 const test = suite('unmodified Redis applications')
 const FOLDER = import.meta.dirname
@@ -20,11 +18,7 @@ interface Run {
   readonly output: string[]
 }
 
-const all = readdirSync(FOLDER).filter((file) => extname(file) in programs && !file.startsWith('usual.'))
-const missing = all.filter((file) => programs[extname(file)] === null)
-const present = all.filter((file) => !missing.includes(file))
-const chosen = some('applications of Redis', present, 4)
-const files = [...chosen, ...missing]
+const files = applicationsIn(FOLDER)
 const runs = new Map<string, Run>()
 /** The number of clients of each replica before the first kill. */
 let atWork: readonly number[]
@@ -44,8 +38,8 @@ test.before(() =>
   LiveCluster.use({}, async (cluster) => {
     const addresses = cluster.ids.map((id) => `127.0.0.1:${cluster.redisPort(id)}`)
     for (const file of files) {
-      const program = programs[extname(file)]
-      if (program) runs.set(file, { cli: new Cli([join(FOLDER, file), ...addresses], {}, [program]), output: [] })
+      const program = languageOf(file).interpreter
+      runs.set(file, { cli: new Cli([join(FOLDER, file), ...addresses], {}, [program]), output: [] })
     }
     await goOn()
     atWork = await clientsOf(cluster)
@@ -60,19 +54,16 @@ test.before(() =>
 )
 
 // The distribution of a few clients would say little.
-const ofAll = chosen.length === all.length ? test : test.skip
-ofAll('nearly all work with the replica that is killed', () => {
-  const [first = 0, ...others] = atWork
-  assert.ok(first > 2 * others.reduce((sum, count) => sum + count), `${atWork}`)
-})
+if (files.length >= 10) {
+  test('nearly all work with the replica that is killed', () => {
+    const [first = 0, ...others] = atWork
+    assert.ok(first > 2 * others.reduce((sum, count) => sum + count), `${atWork}`)
+  })
+}
 
 for (const file of files) {
-  const { name, ext } = parse(file)
+  const { name } = parse(file)
   const title = `${name} goes on at another replica when its own one is killed, and then the next one`
-  if (programs[ext] === null) {
-    test.skip(title)
-    continue
-  }
   test(title, () => {
     const { cli, output } = runs.get(file) as Run
     const after = output.slice(1).join('')

@@ -1,66 +1,46 @@
-import { execFileSync } from 'node:child_process'
-import { existsSync } from 'node:fs'
-import { join } from 'node:path'
+import { readdirSync } from 'node:fs'
+import { parse } from 'node:path'
 import type { LiveCluster } from '../../../live/cluster.ts'
+import { installedNode, NODE_VERSION } from '../../../support/nodes.ts'
+import { canRun } from '../../../support/requirements.ts'
 import { Client } from '../conversation.ts'
 
-const FOLDER = import.meta.dirname
-const PYTHON = 'import django_redis, rq, celery, channels_redis'
-const PHP = `
-  foreach (['Queue', 'Redis', 'Events'] as $part) require "Illuminate/$part/autoload.php";
-  exit(extension_loaded('redis') && class_exists('Predis\\Client') ? 0 : 1);`
-
-/** The interpreters for the applications in this directory, by file extension; null if not installed. */
-export const programs: Readonly<Record<string, string | null>> = {
-  '.mjs': isInstalled() ? nodeFrom22() : null,
-  '.py': found('python3-django-redis, -rq, -celery and -channels-redis', '/usr/bin/python3', '-c', PYTHON),
-  '.rb': found('ruby-sidekiq', 'ruby', '-e', 'require "sidekiq"'),
-  '.php': found('php-redis, php-illuminate-queue, -redis and -events, and php-nrk-predis', 'php', '-r', PHP),
+interface Language {
+  readonly interpreter: string
+  readonly requirements: readonly string[]
 }
 
-function succeeds(file: string, ...args: string[]): boolean {
-  try {
-    execFileSync(file, args, { stdio: 'ignore', timeout: 20_000 })
-    return true
-  } catch {
-    return false
-  }
+/** The languages of the applications, by file extension. */
+const LANGUAGES: Readonly<Record<string, Language>> = {
+  '.mjs': {
+    // Some of the packages need Node 22.
+    interpreter: (NODE_VERSION < 22 ? installedNode(22) : null) ?? process.execPath,
+    requirements: ['Node 22', 'packages of test/server/redis/applications'],
+  },
+  '.py': { interpreter: '/usr/bin/python3', requirements: ['Python applications'] },
+  '.rb': { interpreter: 'ruby', requirements: ['Ruby applications'] },
+  '.php': { interpreter: 'php', requirements: ['PHP applications'] },
 }
 
-function found(pack: string, file: string, ...args: string[]): string | null {
-  if (succeeds(file, ...args)) return file
-  console.log(`Debian's package ${pack} is missing: what needs it is not tried`)
-  return null
+/** The modules that the applications of a directory share. */
+const SHARED = ['jobs', 'steps', 'usual']
+
+/** Returns the language of an application's file. */
+export function languageOf(file: string): Language {
+  return LANGUAGES[parse(file).ext] as Language
 }
 
 /**
- * Installs the packages of this directory if there is a registry. Two versions of one library are installed side by
- * side.
+ * Returns the file names of the applications in a directory that are selected and can run; those that cannot are
+ * reported as skipped. `EPAXOS_APPLICATIONS` is a regular expression for the names, and the campaign selects all.
+ *
+ * @param byDefault the names that are selected without the variable
  */
-function isInstalled(): boolean {
-  // npm writes this file when all others are there.
-  if (existsSync(join(FOLDER, 'node_modules/.package-lock.json'))) return true
-  const flags = ['--legacy-peer-deps', '--ignore-scripts', '--no-audit', '--no-fund', '--fetch-retries=1']
-  const options = { cwd: FOLDER, encoding: 'utf8', stdio: 'pipe', timeout: 120_000 } as const
-  try {
-    execFileSync('npm', ['ci', ...flags], options)
-    return true
-  } catch (error) {
-    const [why] = /(?<=npm error ).*/.exec(String(error)) ?? ['it took too long']
-    console.log(`applications in JavaScript are not tried, because npm cannot install them: ${why}`)
-    return false
-  }
-}
-
-/** Some of the packages need it. */
-function nodeFrom22(): string | null {
-  if (Number.parseInt(process.versions.node, 10) >= 22) return process.execPath
-  try {
-    return execFileSync(join(FOLDER, '../../../../.ci/node-path'), ['22'], { encoding: 'utf8', stdio: 'pipe' }).trim()
-  } catch {
-    console.log('applications in JavaScript need Node 22, which is not here: see test/README.md')
-    return null
-  }
+export function applicationsIn(folder: string, byDefault = /\.mjs$/): string[] {
+  return readdirSync(folder)
+    .filter((file) => parse(file).ext in LANGUAGES && !SHARED.includes(parse(file).name))
+    .filter((file) => file.match(process.env.EPAXOS_APPLICATIONS ?? byDefault))
+    .filter((file) => canRun(file, ...languageOf(file).requirements))
 }
 
 /** The number of clients of each running replica, not counting those that only made Sentinel queries. */

@@ -3,13 +3,14 @@ import * as assert from 'uvu/assert'
 import { Interpreter } from '../../../../src/store/scripting/lua/interpreter.ts'
 import { RealRedis, redisBinary } from '../../../server/redis/real-redis.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
+import { requiring } from '../../../support/requirements.ts'
 import { rounds } from '../../../support/volumes.ts'
 import { LibraryCalls } from './library-calls.ts'
 import { run } from './runs.ts'
 
 const test = suite('the libraries of scripts, compared with Redis 8')
 const binary = redisBinary()
-const withRedis = binary === null ? test.skip : test
+const withRedis = requiring(test, 'Redis 8')
 
 const SCRIPTS = rounds(400)
 

@@ -1,12 +1,3 @@
-/**
- * Each program of this directory is run as `PROGRAM fill PORT`, which adds jobs of `JOB_BYTES` until the cluster is
- * full, and then as `PROGRAM work PORT` at another replica. It prints `added ID` and `done ID`, and keeps no finished
- * jobs.
- *
- * By default other data takes most of a limit of 16 MiB, so that few jobs fill the rest. With `EPAXOS_LIMIT_MIB=256`,
- * the jobs alone fill that limit. `EPAXOS_JOB_BYTES` is 1000 by default, and `EPAXOS_QUEUE=NAME` selects one program.
- */
-import { readdirSync } from 'node:fs'
 import { join, parse } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
@@ -15,22 +6,21 @@ import { LiveCluster } from '../../../../live/cluster.ts'
 import { Cli } from '../../../../support/cli.ts'
 import { volume } from '../../../../support/volumes.ts'
 import { converse } from '../../conversation.ts'
-import { programs } from '../programs.ts'
+import { applicationsIn, languageOf } from '../programs.ts'
 import { Account } from '../queues/account.ts'
 
 const test = suite('Queues drain a cluster that their jobs have filled')
 const FOLDER = import.meta.dirname
-const { EPAXOS_LIMIT_MIB, EPAXOS_QUEUE, EPAXOS_JOB_BYTES = '1000' } = process.env
+const { EPAXOS_LIMIT_MIB, EPAXOS_JOB_BYTES = '1000' } = process.env
 const LIMIT_BYTES = Number(EPAXOS_LIMIT_MIB ?? 16) * 2 ** 20
 const BALLAST_MIB = EPAXOS_LIMIT_MIB === undefined ? 16 : 0
 
 /** The jobs that are left count as lost after this long without progress. */
 const STUCK_MS = 60_000
 
-for (const file of readdirSync(FOLDER)) {
-  const { name, ext } = parse(file)
-  const program = programs[ext]
-  if (name === 'jobs' || !program || (EPAXOS_QUEUE ?? name) !== name) continue
+for (const file of applicationsIn(FOLDER)) {
+  const { name } = parse(file)
+  const program = languageOf(file).interpreter
   test(`${name} starts its workers on a full cluster, and does every job once`, async () => {
     // A busy machine is no reason for an error.
     const flags = ['--memory-limit-bytes', `${LIMIT_BYTES}`, '--request-timeout-ms', '30000']

@@ -1,4 +1,3 @@
-import { readdirSync } from 'node:fs'
 import { join, parse } from 'node:path'
 import * as assert from 'uvu/assert'
 import { LiveCluster } from '../../../../live/cluster.ts'
@@ -6,16 +5,14 @@ import { Cli } from '../../../../support/cli.ts'
 import { sideBySide } from '../../../../support/side-by-side.ts'
 import { until } from '../../../../support/until.ts'
 import { volume } from '../../../../support/volumes.ts'
-import { killTheirs, programs } from '../programs.ts'
+import { applicationsIn, killTheirs, languageOf } from '../programs.ts'
 import { Account } from './account.ts'
 
 const test = sideBySide('Queues on Redis, as they are', 2)
 const FOLDER = import.meta.dirname
 
-/**
- * The minimum number of jobs per queue. The default is none, because the test takes minutes and needs an idle machine.
- */
-const JOBS = Number(process.env.EPAXOS_JOBS ?? 0)
+/** The minimum number of jobs per queue. */
+const JOBS = Number(process.env.EPAXOS_JOBS ?? 300)
 
 /** More than a program has in its queue at a time. */
 const MANY = 300
@@ -35,10 +32,9 @@ test('a lost job, and one that was done twice, are found', () => {
   assert.equal([account.done, account.open, account.twice, account.taken], [2, ['99'], ['1'], 1])
 })
 
-for (const file of readdirSync(FOLDER)) {
-  const { name, ext } = parse(file)
-  const program = programs[ext]
-  if (name === 'jobs' || !program || JOBS === 0) continue
+for (const file of applicationsIn(FOLDER, /^bullmq/)) {
+  const { name } = parse(file)
+  const program = languageOf(file).interpreter
   test(`${name} does each job once while the replica that it uses is killed, and then the next one`, async () => {
     // A busy machine is no reason for an error.
     await LiveCluster.use({ flags: ['--request-timeout-ms', '10000'] }, async (cluster) => {

@@ -1,0 +1,35 @@
+name: Campaign
+
+on:
+  schedule:
+    - cron: '17 2 * * *'
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  campaign:
+    name: npm run ${{ matrix.script }}, on Node ${{ matrix.node }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    container:
+      image: node:20-bookworm
+      # Tests create namespaces, trace processes, and expect orphans to be reaped.
+      options: --privileged --init
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { node: 24, script: campaign }
+          # The gate runs only a part of the tests on these versions.
+          - { node: 20, script: 'test:all' }
+          - { node: 22, script: 'test:all' }
+          - { node: 26, script: 'test:all' }
+    steps:
+      - uses: actions/checkout@v4
+      - uses: mamba-org/setup-micromamba@v2
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: .ci/install campaign
+      - run: npm ci --no-audit --no-fund
+      - run: .ci/on-node ${{ matrix.node }} npm run ${{ matrix.script }}

@@ -1,0 +1,44 @@
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { readOptions } from '../runner/options.ts'
+import { findTests, tierOf } from '../runner/selection.ts'
+import { withFolder } from '../support/cli.ts'
+import { runParts } from './campaign.ts'
+import { PARTS } from './parts.ts'
+
+const test = suite('the campaign')
+
+function selectedBy(args: readonly string[]): string[] {
+  const options = readOptions(args)
+  return findTests(options).filter((file) => options.tiers.includes(tierOf(file)))
+}
+
+test('every step selects tests, and every file of the campaign tier belongs to a part', () => {
+  const steps = PARTS.flatMap((part) => part.steps).filter(({ program }) => program === 'test/run.ts')
+  const unreached = new Set(selectedBy(['--tiers', 'campaign']))
+  for (const { args } of steps) {
+    const files = selectedBy(args)
+    assert.ok(files.length > 0, `selects nothing: ${args.join(' ')}`)
+    for (const file of files) unreached.delete(file)
+  }
+  assert.equal([...unreached], [])
+})
+
+test('a failing step fails its part, which says how to repeat it; later parts still run, with the seed', () =>
+  withFolder(async (folder) => {
+    const program = join(folder, 'expects-seed.mjs')
+    writeFileSync(program, 'process.exitCode = process.env.EPAXOS_SEED === process.argv[2] ? 0 : 1')
+    const part = (name: string, ...seeds: string[]) => ({
+      name,
+      summary: '',
+      steps: seeds.map((seed) => ({ program, args: [seed] })),
+    })
+    const lines: string[] = []
+    assert.is(await runParts([part('bad', '8', '7'), part('good', '7')], 7, (line) => lines.push(line)), 1)
+    assert.match(lines.join('\n'), /== good: commit \S+, seed 7,/)
+    assert.match(lines.join('\n'), /FAILED +bad: npm run campaign -- bad --seed 7\n.* ok +good$/)
+  }))
+
+test.run()

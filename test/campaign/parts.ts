@@ -1,0 +1,72 @@
+/** The parts of the campaign. Every program takes its seed from `EPAXOS_SEED`. */
+import type { Part, Step } from './campaign.ts'
+
+const tests = (args: readonly string[], env = {}): Step => ({ program: 'test/run.ts', args, env })
+
+const ALL_TIERS = ['--tiers', 'fast,slow,campaign']
+
+export const PARTS: readonly Part[] = [
+  {
+    name: 'seeds',
+    summary: 'the simulator, over 200 fresh seeds',
+    steps: [{ program: 'test/simulator/main.ts', args: ['--seeds', '200'] }],
+  },
+  {
+    name: 'volume',
+    summary: 'randomized tests at volume 4, and every case of the tests that sample',
+    steps: [
+      tests(['--tiers', 'fast,slow', '--containing', 'import .*\\b(rounds|some)\\b.*/volumes'], { EPAXOS_VOLUME: '4' }),
+    ],
+  },
+  {
+    name: 'long',
+    summary: 'the long forms of tests that the gate runs briefly',
+    steps: [
+      tests(
+        ['--tiers', 'slow', '--containing', 'EPAXOS_(ROLLING_RESTARTS|UPDATE_SECONDS|LIST_MB)', '--timeout', '2400'],
+        {
+          EPAXOS_ROLLING_RESTARTS: '20',
+          EPAXOS_UPDATE_SECONDS: '60',
+          EPAXOS_LIST_MB: '100',
+        },
+      ),
+      tests(['clocks-apart', '--timeout', '2400'], { EPAXOS_VOLUME: '100' }),
+    ],
+  },
+  {
+    name: 'time-limits',
+    summary: 'limits on elapsed and CPU time, one file at a time; it needs an idle machine',
+    steps: [tests([...ALL_TIERS, '--containing', 'import .*/time-limits', '--jobs', '1'], { EPAXOS_TIME_LIMITS: '1' })],
+  },
+  {
+    name: 'mutants',
+    summary: 'deliberate defects, each of which a checker must detect',
+    steps: [tests(['--tiers', 'campaign', 'test/mutants/']), { program: 'test/mutants/main.ts', args: [] }],
+  },
+  {
+    name: 'chaos',
+    summary: 'real clusters under faults, without and with membership changes',
+    steps: [
+      { program: 'test/chaos/main.ts', args: ['--minutes', '2'] },
+      { program: 'test/chaos/main.ts', args: ['--minutes', '1', '--members'] },
+    ],
+  },
+  {
+    name: 'benchmarks',
+    summary: 'a smoke run of each benchmark',
+    steps: [tests(['--tiers', 'campaign', 'test/bench/'])],
+  },
+  {
+    name: 'applications',
+    summary: 'all Redis applications and queues, including those in PHP, Ruby and Python',
+    steps: [
+      tests(['test/server/redis/applications/', '--jobs', '2', '--timeout', '1800'], { EPAXOS_APPLICATIONS: '.' }),
+    ],
+  },
+  {
+    name: 'histories',
+    summary: 'the linearizability checker, on recorded histories with known verdicts',
+    variable: 'EPAXOS_HISTORIES',
+    steps: [tests(['--tiers', 'campaign', 'test/linearizability/'])],
+  },
+]

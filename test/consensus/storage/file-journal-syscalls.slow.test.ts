@@ -1,0 +1,35 @@
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { FileJournal } from '../../../src/consensus/storage/file-journal.ts'
+import { requiring } from '../../support/requirements.ts'
+import { testValue, withDirectory } from './processes.ts'
+
+const test = suite('the system calls of the journal in files')
+
+const SYNCS = ['fsync', 'fdatasync', 'msync', 'sync_file_range']
+const CALLS = ['openat', 'pwritev', 'pwrite64', ...SYNCS]
+
+const withStrace = requiring(test, 'strace')
+
+withStrace('a group is one write, which waits for the disk, and nothing is flushed besides', () =>
+  withDirectory(async (directory, start) => {
+    const [path, log] = [join(directory, 'journal'), join(directory, 'strace')]
+    const earlier = await FileJournal.open(path)
+    earlier.append(testValue(1))
+    await earlier.close()
+    const child = start(['groups', path, '50'], ['strace', '-f', '-y', '-s', '0', '-e', CALLS.join(), '-o', log])
+    assert.is(await child.exited(), 0, child.errors.join('\n'))
+    const calls = (await readFile(log, 'utf8')).split('\n').filter((line) => line.includes(join(path, '1')))
+    const named = (name: string) => calls.flatMap((line, i) => (line.includes(` ${name}(`) ? [i] : []))
+    const writes = named('pwritev')
+    assert.is(writes.length, 50)
+    assert.is(named('openat').filter((i) => /O_RDWR.*O_DSYNC/.test(calls[i] as string)).length, 1, calls.join('\n'))
+    assert.equal(SYNCS.flatMap(named), [], calls.join('\n'))
+    // The end of what was found is written once more, before anything rests on it.
+    assert.ok(named('pwrite64').every((i) => i < (writes[0] as number)))
+  }),
+)
+
+test.run()

@@ -1,0 +1,15 @@
+import { NODE_VERSION } from '../support/nodes.ts'
+
+/** The requirements that may be missing in CI. A test that is skipped for any other reason fails the run there. */
+const ALLOWED = [
+  {
+    requirement: 'uWebSockets.js',
+    applies: NODE_VERSION !== 20,
+    reason: 'on Debian 12 it loads only on Node 20, where the gate runs these tests',
+  },
+]
+
+/** Returns why a requirement may be missing in CI; null if it must be available. */
+export function whyAllowed(missing: string): string | null {
+  return ALLOWED.find(({ requirement, applies }) => applies && requirement === missing)?.reason ?? null
+}

@@ -1,0 +1,61 @@
+/** The output of the test runner. */
+import { whyAllowed } from './allowed-skips.ts'
+import { eventsOf, type FileOutcome } from './outcome.ts'
+
+const SLOWEST_FILES = 10
+
+export function hasFailed({ failed, problems }: FileOutcome): boolean {
+  return failed > 0 || problems.length > 0
+}
+
+export function printFile(outcome: FileOutcome): void {
+  const { file, problems, output, durationMs } = outcome
+  console.log(`\n${file}: ${countsOf([outcome])}, ${seconds(durationMs)}`)
+  if (output.trim() !== '') console.log(output.trimEnd())
+  for (const { title, missing } of eventsOf(outcome, 'skipped')) {
+    console.log(`  skipped${missing.length > 0 ? `, needs ${missing.join(' and ')}` : ''}: ${title}`)
+  }
+  for (const problem of problems) console.log(`  ${file}: ${problem}`)
+}
+
+/** Prints what the run covered, its slowest files, and its failures again, in case only the tail of a log is kept. */
+export function printSummary(outcomes: readonly FileOutcome[], durationMs: number): void {
+  const volumes = new Map<string, number>()
+  for (const { name, count } of outcomes.flatMap((outcome) => eventsOf(outcome, 'volume'))) {
+    volumes.set(name, (volumes.get(name) ?? 0) + count)
+  }
+  printList('volumes', [...volumes].map(([name, count]) => `${name}: ${count}`).sort())
+
+  const missing = new Set(outcomes.flatMap((outcome) => eventsOf(outcome, 'skipped')).flatMap((skip) => skip.missing))
+  printList(
+    'missing requirements',
+    [...missing].map((name) => `${name}: ${whyAllowed(name) ?? 'see test/README.md'}`),
+  )
+
+  const slowest = [...outcomes].sort((a, b) => b.durationMs - a.durationMs).slice(0, SLOWEST_FILES)
+  printList(
+    'slowest files',
+    slowest.map((outcome) => `${seconds(outcome.durationMs).padStart(8)}  ${outcome.file}`),
+  )
+
+  const failures = outcomes.filter(hasFailed)
+  for (const outcome of failures) printFile(outcome)
+  console.log(`\n${outcomes.length} files in ${seconds(durationMs)}`)
+  if (failures.length > 0) console.log(`failed: ${failures.map(({ file }) => file).join(', ')}`)
+}
+
+/** Returns `N passed, N failed[, N skipped]`. A file with a problem counts as a failure even if its tests passed. */
+export function countsOf(outcomes: readonly FileOutcome[]): string {
+  const sum = (of: (outcome: FileOutcome) => number) => outcomes.reduce((total, outcome) => total + of(outcome), 0)
+  const failed = sum((outcome) => outcome.failed || Number(hasFailed(outcome)))
+  const skipped = sum((outcome) => eventsOf(outcome, 'skipped').length)
+  return `${sum(({ passed }) => passed)} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ''}`
+}
+
+function printList(title: string, lines: readonly string[]): void {
+  if (lines.length > 0) console.log([`\n${title}:`, ...lines].join('\n  '))
+}
+
+function seconds(ms: number): string {
+  return `${(ms / 1000).toFixed(1)} s`
+}
