@@ -7,7 +7,10 @@ import type { Operation } from './history.ts'
 import { register, type StringsInput, strings } from './models.ts'
 import { parseRegister, parseStrings } from './recorded.ts'
 
-/** The directory of the histories, which are not part of this repository; test/README.md describes its contents. */
+/**
+ * The histories are not part of this repository. Their directory has Jepsen logs of etcd in `register/`, key-value
+ * histories in `kv/`, and a JSON file with the verdicts by subdirectory and file name.
+ */
 const directory = process.env.EPAXOS_HISTORIES
 if (!directory) throw new Error('EPAXOS_HISTORIES is not set: it must name the directory of the recorded histories')
 

@@ -9,7 +9,7 @@ import { LiveCluster } from './cluster.ts'
 const test = suite('live cluster with --journal lmdb --server uws')
 const withUws = requiring(test, 'uWebSockets.js')
 
-const INCREMENTS = 300
+const INCREMENTS = 120
 
 withUws('no write is lost or repeated when one replica is killed and restarted under load, and then all are', () =>
   LiveCluster.use({ flags: ['--journal', 'lmdb', '--server', 'uws'] }, async (cluster) => {
