@@ -5,7 +5,7 @@
 import { ResultBuffer } from '../src/consensus/execution/result-buffer.ts'
 import { dataCommand } from '../src/store/encoding/data-command.ts'
 import { KeyValueMachine } from '../src/store/key-value/machine.ts'
-import { Alone } from '../test/server/redis/alone.ts'
+import { LocalClient } from '../test/server/redis/local-client.ts'
 import { type Run, runPart, type Step } from './part.ts'
 import { type Row, round, type Tables } from './result.ts'
 
@@ -67,28 +67,28 @@ await runPart('collections', measure)
 async function measure({ smoke, steps }: Run): Promise<Tables> {
   const count = smoke ? 10_000 : 1_000_000
   const rows: Row[] = []
-  const alone = new Alone()
+  const client = new LocalClient()
   const fills = Object.entries(FILLS).map(([key, entry]): Step => {
     const run = () => {
       for (let i = 0; i < count; i += PER_COMMAND) {
         const entries = Array.from({ length: PER_COMMAND }, (_, n) => entry(i + n)).flat()
-        alone.ask([ADDS[key] as string, key, ...entries])
+        client.ask([ADDS[key] as string, key, ...entries])
       }
     }
     return { name: `a ${key}`, seconds: 5, run }
   })
   const stream = () => {
-    for (let i = 1; i <= count; i++) alone.ask(['xadd', 'stream', `${i}-1`, 'f', `${i}`])
-    alone.ask(['xgroup', 'create', 'stream', 'group', '0'])
+    for (let i = 1; i <= count; i++) client.ask(['xadd', 'stream', `${i}-1`, 'f', `${i}`])
+    client.ask(['xgroup', 'create', 'stream', 'group', '0'])
     for (let i = 0; i < count; i += PER_COMMAND) {
-      alone.ask(['xreadgroup', 'group', 'group', 'busy', 'count', `${PER_COMMAND}`, 'streams', 'stream', '>'])
+      client.ask(['xreadgroup', 'group', 'group', 'busy', 'count', `${PER_COMMAND}`, 'streams', 'stream', '>'])
     }
   }
   const restart = () => {
-    const snapshot = alone.store.capture()
+    const snapshot = client.store.capture()
     const chunks = Array.from(snapshot.chunks, (chunk) => chunk.slice())
     snapshot.release()
-    const { steps, finish } = new Alone().store.beginRestore(chunks)
+    const { steps, finish } = new LocalClient().store.beginRestore(chunks)
     let [longestMs, beforeMs] = [0, performance.now()]
     const step = () => {
       longestMs = Math.max(longestMs, performance.now() - beforeMs)
@@ -101,11 +101,11 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
   }
   const each = () => {
     for (const line of COMMANDS) {
-      const snapshot = alone.store.capture()
+      const snapshot = client.store.capture()
       const chunks = snapshot.chunks[Symbol.iterator]()
       for (let i = 0; i < 50; i++) chunks.next()
       const before = process.cpuUsage()
-      const reply = alone.ask(line.split(' '))
+      const reply = client.ask(line.split(' '))
       const { user, system } = process.cpuUsage(before)
       rows.push({ command: line, ms: round((user + system) / 1000), reply: reply.toString().slice(0, 30) })
       snapshot.release()

@@ -4,7 +4,7 @@
  */
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import { Alone } from '../test/server/redis/alone.ts'
+import { LocalClient } from '../test/server/redis/local-client.ts'
 import { RealRedis, redisBinary } from '../test/server/redis/real-redis.ts'
 import { runPart } from './part.ts'
 import { type Row, round } from './result.ts'
@@ -55,9 +55,9 @@ await runPart('memory', async ({ steps }) => {
 
 async function bytesHere(add: Add, count: number): Promise<{ held: number; logical: number }> {
   const before = await heldBytes()
-  const alone = new Alone()
-  for (let i = 0; i < count; i++) alone.ask(add(i))
-  return { held: (await heldBytes()) - before, logical: alone.store.liveBytes }
+  const client = new LocalClient()
+  for (let i = 0; i < count; i++) client.ask(add(i))
+  return { held: (await heldBytes()) - before, logical: client.store.liveBytes }
 }
 
 async function heldBytes(): Promise<number> {

@@ -110,16 +110,16 @@ const cutOneWay: Fault = async (arena) => {
 
 const breakLinks: Fault = async (arena) => {
   const { links, random } = arena
-  const valves = links.of(one(arena))
+  const proxies = links.of(one(arena))
   for (let n = 1 + random.below(4); n > 0; n--) {
-    for (const valve of valves) if (random.chance(0.7)) valve.sever()
+    for (const proxy of proxies) if (random.chance(0.7)) proxy.sever()
     await pause(between(random, 20, 300))
   }
 }
 
 const delay: Fault = async (arena) => {
   const { links, random } = arena
-  for (const valve of links.of(one(arena))) valve.delayMs = Math.ceil(between(random, 1, 150))
+  for (const proxy of links.of(one(arena))) proxy.delayMs = Math.ceil(between(random, 1, 150))
   await pause(between(random, 500, 2500))
   links.heal()
 }

@@ -1,35 +1,35 @@
-import { Valve } from '../support/valve.ts'
+import { TcpProxy } from '../support/tcp-proxy.ts'
 
 /** The links of a cluster, each through a proxy of its own: each direction can be cut, delayed or broken separately. */
 export class Links {
-  readonly #valves = new Map<string, Valve>()
+  readonly #proxies = new Map<string, TcpProxy>()
 
   /** For `LiveOptions.via`. */
   readonly via = async (from: number, to: number, port: number): Promise<number> => {
-    const valve = await Valve.open(port)
-    this.#valves.set(`${from}>${to}`, valve)
-    return valve.port
+    const proxy = await TcpProxy.open(port)
+    this.#proxies.set(`${from}>${to}`, proxy)
+    return proxy.port
   }
 
   /** Messages go nowhere, and neither side notices. */
   cut(from: number, to: number): void {
-    this.#valves.get(`${from}>${to}`)?.shut()
+    this.#proxies.get(`${from}>${to}`)?.shut()
   }
 
   /** All links of a replica, in both directions. */
-  of(id: number): Valve[] {
-    return [...this.#valves].flatMap(([name, valve]) => (name.split('>').includes(`${id}`) ? [valve] : []))
+  of(id: number): TcpProxy[] {
+    return [...this.#proxies].flatMap(([name, proxy]) => (name.split('>').includes(`${id}`) ? [proxy] : []))
   }
 
   /** Removes all cuts and delays. */
   heal(): void {
-    for (const valve of this.#valves.values()) {
-      valve.delayMs = 0
-      valve.reopen()
+    for (const proxy of this.#proxies.values()) {
+      proxy.delayMs = 0
+      proxy.reopen()
     }
   }
 
   async close(): Promise<void> {
-    await Promise.all([...this.#valves.values()].map((valve) => valve.close()))
+    await Promise.all([...this.#proxies.values()].map((proxy) => proxy.close()))
   }
 }

@@ -5,8 +5,8 @@ import { serveClients } from '../../src/server/http/server.ts'
 import { FakeRequests } from '../support/fake-requests.ts'
 import { Replicas } from '../support/replicas.ts'
 import { serverSuite } from '../support/servers.ts'
+import { TcpProxy } from '../support/tcp-proxy.ts'
 import { until } from '../support/until.ts'
-import { Valve } from '../support/valve.ts'
 import { volume } from '../support/volumes.ts'
 import { LONGEST_CALL_MS } from '../support/waits.ts'
 
@@ -109,30 +109,30 @@ test('reads without a session are retried on another replica', async () => {
 
 test('the client fails over within a second from a silent replica whose connection is still open', async () => {
   const replicas = await Replicas.open({ requestTimeoutMs: 2000 })
-  const valve = await Valve.open(replicas.port(0))
+  const proxy = await TcpProxy.open(replicas.port(0))
   try {
-    const client = await connect([`http://127.0.0.1:${valve.port}`, replicas.url(1), replicas.url(2)])
+    const client = await connect([`http://127.0.0.1:${proxy.port}`, replicas.url(1), replicas.url(2)])
     const { tally, done } = incrementing(client, 'n', 8, 400)
     await until(() => tally.acknowledged > 50, 'work')
-    valve.shut()
+    proxy.shut()
     await done
     assert.is(tally.acknowledged, 400)
     assert.ok(tally.longestMs < LONGEST_CALL_MS, `the longest call took ${tally.longestMs} ms`)
     assert.is(await client.get('n'), '400')
     await client.close()
   } finally {
-    await valve.close()
+    await proxy.close()
     await replicas.close()
   }
 })
 
 test('writes that were not awaited keep their order when they are sent to another replica', async () => {
   const replicas = await Replicas.open()
-  const valve = await Valve.open(replicas.port(0))
+  const proxy = await TcpProxy.open(replicas.port(0))
   try {
-    const client = await connect([`http://127.0.0.1:${valve.port}`, replicas.url(1), replicas.url(2)])
+    const client = await connect([`http://127.0.0.1:${proxy.port}`, replicas.url(1), replicas.url(2)])
     await client.put('k', 'before')
-    valve.shut()
+    proxy.shut()
     const puts: Promise<void>[] = []
     for (let i = 1; i <= 5; i++) {
       puts.push(client.put('k', String(i)))
@@ -143,13 +143,13 @@ test('writes that were not awaited keep their order when they are sent to anothe
     assert.is(await client.get('k'), '5')
     await client.close()
   } finally {
-    await valve.close()
+    await proxy.close()
     await replicas.close()
   }
 })
 
 test('the client fails over from a partitioned replica, although it responds', async () => {
-  const replicas = await Replicas.open({ requestTimeoutMs: 2000, valves: true })
+  const replicas = await Replicas.open({ requestTimeoutMs: 2000, proxies: true })
   try {
     const client = await connect(replicas.urls)
     const { tally, done } = incrementing(client, 'n', 8, 400)
@@ -214,16 +214,16 @@ test('if no replica can serve it, a call is refused at its deadline (scenario 26
 })
 
 test('commands in flight when the last replica goes down are unknown (scenario 26)', async () => {
-  const replicas = await Replicas.open({ requestTimeoutMs: 2000, valves: true })
-  const valve = await Valve.open(replicas.port(0))
+  const replicas = await Replicas.open({ requestTimeoutMs: 2000, proxies: true })
+  const proxy = await TcpProxy.open(replicas.port(0))
   try {
-    const client = await connect(`http://127.0.0.1:${valve.port}`, { requestTimeoutMs: 500 })
+    const client = await connect(`http://127.0.0.1:${proxy.port}`, { requestTimeoutMs: 500 })
     await client.put('k', 'v')
-    valve.shut()
+    proxy.shut()
     await assertRejects(client.increment('n'), 'timeout', 'unknown')
     await client.close()
   } finally {
-    await valve.close()
+    await proxy.close()
     await replicas.close()
   }
 })

@@ -2,8 +2,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, type CommandError, Connection, connect } from '../../src/client/index.ts'
 import { Replicas } from '../support/replicas.ts'
+import { TcpProxy } from '../support/tcp-proxy.ts'
 import { until } from '../support/until.ts'
-import { Valve } from '../support/valve.ts'
 
 const test = suite('Client and the wrong cluster')
 
@@ -43,10 +43,10 @@ async function putsAfterTheCut(client: Client): Promise<CommandError[]> {
 
 test('a client never follows a learned address into another cluster', async () => {
   const before = doneByB()
-  const valve = await Valve.open(a.port(0))
-  const client = await connect(`http://127.0.0.1:${valve.port}`, { requestTimeoutMs: 1000 })
+  const proxy = await TcpProxy.open(a.port(0))
+  const client = await connect(`http://127.0.0.1:${proxy.port}`, { requestTimeoutMs: 1000 })
   await client.put('k', 'v')
-  await valve.close()
+  await proxy.close()
   const errors = await putsAfterTheCut(client)
   assert.equal(
     errors.map(({ code }) => code),

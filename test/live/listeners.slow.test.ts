@@ -3,7 +3,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, connect } from '../../src/client/index.ts'
-import { Valve } from '../support/valve.ts'
+import { TcpProxy } from '../support/tcp-proxy.ts'
 import { LiveCluster, until } from './cluster.ts'
 
 const test = suite('live cluster, passive listeners')
@@ -72,8 +72,8 @@ class LibraryEar implements Listening {
 
 /** Each function puts replica 0 into the situation. */
 const SITUATIONS = {
-  async cutOff(_: LiveCluster, valves: readonly Valve[]) {
-    for (const valve of valves) valve.shut()
+  async cutOff(_: LiveCluster, proxies: readonly TcpProxy[]) {
+    for (const proxy of proxies) proxy.shut()
   },
   async paused(cluster: LiveCluster) {
     cluster.signal(0, 'SIGSTOP')
@@ -90,12 +90,12 @@ type Situation = keyof typeof SITUATIONS
 
 for (const situation of Object.keys(SITUATIONS) as Situation[]) {
   test(`${situation}: every passive listener receives updates or is disconnected`, async () => {
-    const valves: Valve[] = []
+    const proxies: TcpProxy[] = []
     const via = async (from: number, to: number, port: number) => {
       if (from !== 0 && to !== 0) return port
-      const valve = await Valve.open(port)
-      valves.push(valve)
-      return valve.port
+      const proxy = await TcpProxy.open(port)
+      proxies.push(proxy)
+      return proxy.port
     }
     await LiveCluster.use(situation === 'cutOff' ? { via } : {}, async (cluster) => {
       const writer = await connect(cluster.urls(1).slice(0, 1), { learn: false })
@@ -106,7 +106,7 @@ for (const situation of Object.keys(SITUATIONS) as Situation[]) {
         return listening.every(({ received }) => received > 2)
       })
       const sinceMs = performance.now()
-      await SITUATIONS[situation](cluster, valves)
+      await SITUATIONS[situation](cluster, proxies)
       const before = listening.map(({ received }) => received)
       const endings = () =>
         listening.map(({ received, endedMs }, i): Disconnection | null => {
@@ -127,7 +127,7 @@ for (const situation of Object.keys(SITUATIONS) as Situation[]) {
       await Promise.all([...listening, news].map((each) => each.close()))
       await writer.close()
     })
-    await Promise.all(valves.map((valve) => valve.close()))
+    await Promise.all(proxies.map((proxy) => proxy.close()))
   })
 }
 

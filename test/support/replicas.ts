@@ -9,8 +9,8 @@ import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 import { Replica } from '../../src/store/replica.ts'
 import { freePorts } from './ports.ts'
 import { runningServer } from './servers.ts'
+import { TcpProxy } from './tcp-proxy.ts'
 import { until } from './until.ts'
-import { Valve } from './valve.ts'
 
 export interface ReplicasOptions {
   readonly count?: number
@@ -28,8 +28,8 @@ export interface ReplicasOptions {
   readonly advertise?: readonly string[]
   /** The key-value store by default. */
   readonly machine?: () => StateMachine
-  /** The replicas reach each other through valves, so that {@link Replicas.cutOff} works. */
-  readonly valves?: boolean
+  /** The replicas reach each other through proxies, so that {@link Replicas.cutOff} works. */
+  readonly proxies?: boolean
 }
 
 export interface Served {
@@ -45,8 +45,8 @@ export class Replicas {
   readonly #peers: readonly number[]
   readonly #ports: readonly number[]
   #folder: string | null = null
-  /** `#valves[from][to]`: what replica `from` dials to reach replica `to`. */
-  #valves: Valve[][] = []
+  /** `#proxies[from][to]`: what replica `from` dials to reach replica `to`. */
+  #proxies: TcpProxy[][] = []
 
   /** Opens them and waits until all are ready, if a quorum is opened. */
   static async open(options: ReplicasOptions = {}): Promise<Replicas> {
@@ -54,7 +54,7 @@ export class Replicas {
     const ports = await freePorts(2 * count)
     const replicas = new Replicas(options, ports.slice(count), options.clientPorts ?? ports.slice(0, count))
     if (options.durability === 'fsync') replicas.#folder = await mkdtemp(join(tmpdir(), 'epaxos-clients-'))
-    if (options.valves) await replicas.#openValves()
+    if (options.proxies) await replicas.#openProxies()
     const ids = options.open ?? Array.from({ length: count }, (_, id) => id)
     await Promise.all(ids.map((id) => replicas.start(id)))
     if (2 * ids.length > count) await replicas.ready()
@@ -129,7 +129,7 @@ export class Replicas {
 
   async close(): Promise<void> {
     await Promise.all(Object.keys(this.served).map((id) => this.stop(Number(id))))
-    await Promise.all(this.#valves.flat().map((valve) => valve.close()))
+    await Promise.all(this.#proxies.flat().map((proxy) => proxy.close()))
     if (this.#folder !== null) await rm(this.#folder, { recursive: true, force: true })
   }
 
@@ -137,25 +137,25 @@ export class Replicas {
    * From now on nothing that the replica sends arrives at another replica, nor the other way round; links stay open.
    */
   cutOff(id: number): void {
-    this.#valves.forEach((valves, from) => {
-      for (const [to, valve] of valves.entries()) if (from === id || to === id) valve.shut()
+    this.#proxies.forEach((proxies, from) => {
+      for (const [to, proxy] of proxies.entries()) if (from === id || to === id) proxy.shut()
     })
   }
 
-  /** The valve through which replica `from` sends to replica `to`. Needs the option `valves`. */
-  valve(from: number, to: number): Valve {
-    return this.#valves[from]?.[to] as Valve
+  /** The proxy through which replica `from` sends to replica `to`. Needs the option `proxies`. */
+  proxy(from: number, to: number): TcpProxy {
+    return this.#proxies[from]?.[to] as TcpProxy
   }
 
-  async #openValves(): Promise<void> {
-    const open = () => Promise.all(this.#peers.map((port) => Valve.open(port)))
-    this.#valves = await Promise.all(this.#peers.map(open))
+  async #openProxies(): Promise<void> {
+    const open = () => Promise.all(this.#peers.map((port) => TcpProxy.open(port)))
+    this.#proxies = await Promise.all(this.#peers.map(open))
   }
 
   #peersOf(id: number): string[] {
-    const valves = this.#valves[id]
+    const proxies = this.#proxies[id]
     return this.#peers.map((port, peer) => {
-      return `127.0.0.1:${valves === undefined || peer === id ? port : (valves[peer] as Valve).port}`
+      return `127.0.0.1:${proxies === undefined || peer === id ? port : (proxies[peer] as TcpProxy).port}`
     })
   }
 }

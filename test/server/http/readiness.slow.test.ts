@@ -92,7 +92,7 @@ test('a stale read is refused while the journal is being replayed', async () => 
 })
 
 test('a request accepted before the quorum was lost gets 504 after the request timeout (scenario 24, 26)', async () => {
-  const replicas = await Replicas.open({ requestTimeoutMs: 600, valves: true })
+  const replicas = await Replicas.open({ requestTimeoutMs: 600, proxies: true })
   try {
     const seen: { status: number; code: string; tookMs: number }[] = []
     const write = async () => {
@@ -125,7 +125,7 @@ test('requests beyond the queue limit get 429: definitely not applied', async ()
   const statuses = new Set<number>()
   // On a slow machine the loss of the quorum may be noticed first, and everything is 503: try again.
   for (let attempt = 0; attempt < 5 && !statuses.has(429); attempt++) {
-    const replicas = await Replicas.open({ requestTimeoutMs: 600, valves: true })
+    const replicas = await Replicas.open({ requestTimeoutMs: 600, proxies: true })
     try {
       const length = 1 << 20
       const head = `PUT /kv/waiting HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${length}\r\n\r\n`

@@ -9,7 +9,7 @@ const test = suite('the clients of all replicas')
 let ports: RedisPorts
 
 test.before(async () => {
-  ports = await RedisPorts.open({ valves: true })
+  ports = await RedisPorts.open({ proxies: true })
 })
 test.after.each(() => ports.closeClients())
 test.after(() => ports.close())

@@ -11,7 +11,7 @@ import { apply } from '../../support/apply.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
 import { rounds } from '../../support/volumes.ts'
-import { Alone } from './alone.ts'
+import { LocalClient } from './local-client.ts'
 
 const test = suite('commands on collections, at the store')
 
@@ -88,30 +88,30 @@ test('any command from a custom client is refused or has a result: nothing throw
 })
 
 test('entries of a stream keep the order of their ids, however many bytes their numbers take', () => {
-  const alone = new Alone()
+  const local = new LocalClient()
   const numbers = [0n, ...[1n, 8n, 16n, 32n, 56n].flatMap((bits) => [2n ** bits - 1n, 2n ** bits]), 2n ** 64n - 1n]
   const ids = numbers.flatMap((first) => numbers.map((second) => `${first}-${second}`)).slice(1)
-  for (const id of ids) alone.ask(['xadd', 's', id, 'field', 'a value that makes it several pages'])
+  for (const id of ids) local.ask(['xadd', 's', id, 'field', 'a value that makes it several pages'])
   for (const [at, id] of ids.entries()) {
-    assert.equal(String(alone.ask(['xrange', 's', id, '+'])).match(/\d+-\d+/g), ids.slice(at), id)
+    assert.equal(String(local.ask(['xrange', 's', id, '+'])).match(/\d+-\d+/g), ids.slice(at), id)
   }
 })
 
 test('a group reads a stream that is named twice as one, and each entry once', () => {
-  const alone = new Alone()
-  for (let i = 1; i <= 200; i++) alone.ask(['xadd', 's', `${i}-0`, 'f', 'v'])
-  alone.ask(['xgroup', 'create', 's', 'g', '0'])
-  const read = (...words: string[]) => String(alone.ask(['xreadgroup', 'group', 'g', 'c', ...words])).match(/\d+-0/g)
+  const local = new LocalClient()
+  for (let i = 1; i <= 200; i++) local.ask(['xadd', 's', `${i}-0`, 'f', 'v'])
+  local.ask(['xgroup', 'create', 's', 'g', '0'])
+  const read = (...words: string[]) => String(local.ask(['xreadgroup', 'group', 'g', 'c', ...words])).match(/\d+-0/g)
   assert.is(new Set(read('count', '50', 'streams', 's', 's', '>', '>')).size, 100)
   assert.is(read('streams', 's', 's', '0', '>')?.length, 200)
-  assert.is(String(alone.ask(['xack', 's', 'g', ...Array.from({ length: 200 }, (_, i) => `${i + 1}-0`)])), ':200\r\n')
+  assert.is(String(local.ask(['xack', 's', 'g', ...Array.from({ length: 200 }, (_, i) => `${i + 1}-0`)])), ':200\r\n')
 })
 
 test('a field with the earliest possible expiry time expires', () => {
-  const alone = new Alone()
-  alone.ask(['hset', 'h', 'f', 'v'])
-  alone.ask(['hgetex', 'h', 'pxat', '0', 'fields', '1', 'f'])
-  assert.is(String(alone.ask(['exists', 'h'])), ':0\r\n')
+  const local = new LocalClient()
+  local.ask(['hset', 'h', 'f', 'v'])
+  local.ask(['hgetex', 'h', 'pxat', '0', 'fields', '1', 'f'])
+  assert.is(String(local.ask(['exists', 'h'])), ':0\r\n')
 })
 
 test('a key that is too long is refused wherever it stands', () => {
@@ -154,8 +154,8 @@ test('the trees of a deleted collection are freed at once, including those that 
 
 /** Returns a client with its own store; each reply is joined into one line. */
 function client(): (line: string) => string {
-  const alone = new Alone()
-  return (line) => alone.ask(line.split(' ')).toString().replaceAll('\r\n', ' ').trim()
+  const local = new LocalClient()
+  return (line) => local.ask(line.split(' ')).toString().replaceAll('\r\n', ' ').trim()
 }
 
 test('a stream is trimmed by no more entries than LIMIT allows', () => {
@@ -200,11 +200,11 @@ test('an integer score is written with all its digits up to 2⁶², as in Redis 
 })
 
 test('no expiry is reported for a key that the same command overwrites', () => {
-  const alone = new Alone()
-  const ask = (line: string) => alone.ask(line.split(' '))
+  const local = new LocalClient()
+  const ask = (line: string) => local.ask(line.split(' '))
   for (const line of ['sadd s 1', 'set v 1', 'rpush l 1', 'set target 1']) ask(line)
   const received: string[] = []
-  alone.store.changed = (bytes, start, end, value) => {
+  local.store.changed = (bytes, start, end, value) => {
     if (String(Buffer.from(bytes.subarray(start, end))) === 'target') received.push(value === null ? 'gone' : 'put')
   }
   const lines = ['sunionstore target s', 'zunionstore target 1 s', 'sort l store target', 'bitop not target v']

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { apply } from '../../support/apply.ts'
 import { DEFAULT_ALLOWANCE, MeteredStore } from '../../support/metered.ts'
 import { strayTrees } from '../../support/stray-trees.ts'
-import { Alone } from './alone.ts'
+import { LocalClient } from './local-client.ts'
 
 /** Every replica executes a command, and again after a restart: none may take hours, or all memory. */
 const test = suite('commands that would cost too much')
@@ -18,7 +18,7 @@ const REPLY = /^exceeded reply$/
 function askWithin(store: MeteredStore, command: readonly string[]): string {
   store.allowance = ALLOWANCE
   try {
-    return String(new Alone(store).ask(command)).slice(0, 100)
+    return String(new LocalClient(store).ask(command)).slice(0, 100)
   } catch (error) {
     return (error as Error).message
   }
@@ -100,38 +100,38 @@ const CASES: readonly Case[] = [
 for (const [what, before, command, reply] of CASES) {
   test(`are refused, and change nothing: ${what}`, () => {
     const store = new MeteredStore()
-    const alone = new Alone(store)
-    for (const words of before) alone.ask(words)
-    const hash = alone.store.stateHash()
+    const client = new LocalClient(store)
+    for (const words of before) client.ask(words)
+    const hash = client.store.stateHash()
     assert.match(askWithin(store, command), reply)
-    assert.is(alone.store.stateHash(), hash)
-    assert.is(strayTrees(alone.store), 0)
+    assert.is(client.store.stateHash(), hash)
+    assert.is(strayTrees(client.store), 0)
   })
 }
 
 test('cannot be caught by a script', () => {
   const store = new MeteredStore()
-  new Alone(store).say('sadd s m')
+  new LocalClient(store).say('sadd s m')
   assert.match(askWithin(store, ['eval', "redis.pcall('srandmember', 's', -1e7) return 1", '1', 's']), WORK)
 })
 
 test('sums of numbers with very different exponents are not too costly', () => {
-  const alone = new Alone()
-  const sums = ['1', '9e-9999', '0e9999', '-1e9999'].map((step) => String(alone.ask(['incrbyfloat', 'k', step])))
+  const client = new LocalClient()
+  const sums = ['1', '9e-9999', '0e9999', '-1e9999'].map((step) => String(client.ask(['incrbyfloat', 'k', step])))
   assert.equal(sums.slice(0, 3), Array(3).fill('$1\r\n1\r\n'))
   assert.match(sums[3] as string, 'Infinity')
 })
 
 test('commands that merely carry many elements are not too costly', () => {
   const pairs = times(20_000, (at) => [String((at * 7919) % 20_011), `member:${at}`])
-  assert.is(String(new Alone().ask(['zadd', 'k', ...pairs])), ':20000\r\n')
+  assert.is(String(new LocalClient().ask(['zadd', 'k', ...pairs])), ':20000\r\n')
 })
 
 test('commands with many keys are not too costly: their time is not quadratic', () => {
   const command = ['sunion', ...times(60_000, (at) => [`key${at}`])]
   const cpuMs = () => {
     const before = process.cpuUsage()
-    new Alone().ask(command)
+    new LocalClient().ask(command)
     return process.cpuUsage(before).user / 1000
   }
   // Some 100 ms; with the square it was 3,000.
@@ -139,15 +139,15 @@ test('commands with many keys are not too costly: their time is not quadratic', 
 })
 
 test('fields that are due together expire in several commands', () => {
-  const alone = new Alone()
-  alone.ask(['hsetex', 'k', 'px', '10', 'fields', '3000', ...times(3000, (at) => [String(at), 'v'])])
-  alone.ask(['hset', 'k', 'live', 'v'])
-  alone.nowMs += 10
-  const { store } = alone
+  const client = new LocalClient()
+  client.ask(['hsetex', 'k', 'px', '10', 'fields', '3000', ...times(3000, (at) => [String(at), 'v'])])
+  client.ask(['hset', 'k', 'live', 'v'])
+  client.nowMs += 10
+  const { store } = client
   const areLeft = [1, 2].map(() => {
-    const [expiry] = store.expiries.due(alone.nowMs, () => true)
+    const [expiry] = store.expiries.due(client.nowMs, () => true)
     apply(store, expiry as Uint8Array)
-    return store.expiries.nextMs <= alone.nowMs
+    return store.expiries.nextMs <= client.nowMs
   })
   assert.equal(areLeft, [true, false])
 })

@@ -1,7 +1,7 @@
 import type { RespVersion } from '../../../src/server/redis/reply.ts'
 import type { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
-import { Alone } from './alone.ts'
 import { endOf } from './conversation.ts'
+import { LocalClient } from './local-client.ts'
 import { keysIn, MEMBERS, UNORDERED } from './random-commands.ts'
 import type { RealRedis } from './real-redis.ts'
 
@@ -45,16 +45,16 @@ const CONTENTS: { readonly [type: string]: (key: string) => Command[] } = {
 export class Differential {
   readonly #redis: RealRedis
   readonly #redisWatcher: RealRedis
-  readonly #client: Alone
-  readonly #watcher: Alone
+  readonly #client: LocalClient
+  readonly #watcher: LocalClient
   readonly #version: RespVersion
 
   /** Call {@link reset} first. */
   constructor(redis: RealRedis, store: KeyValueMachine, version: RespVersion) {
     this.#redis = redis
     this.#redisWatcher = redis.anotherClient()
-    this.#client = new Alone(store)
-    this.#watcher = new Alone(store)
+    this.#client = new LocalClient(store)
+    this.#watcher = new LocalClient(store)
     this.#version = version
   }
 

@@ -4,7 +4,7 @@ import { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
 import { dataCommand } from '../../../src/store/encoding/data-command.ts'
 import { apply } from '../../support/apply.ts'
-import { Alone } from './alone.ts'
+import { LocalClient } from './local-client.ts'
 
 const test = suite('the TTL rules for keys hold for hash fields')
 
@@ -15,22 +15,22 @@ const MANY = 2100
 const names = (count: number) => Array.from({ length: count }, (_, i) => `old${i}`)
 
 /** Gives a hash fields with the value 7 that expire at a time. */
-function fill(client: Alone, key: string, count: number, atMs: number): void {
+function fill(client: LocalClient, key: string, count: number, atMs: number): void {
   const pairs = names(count).flatMap((name) => [name, '7'])
   client.ask(['hsetex', key, 'PXAT', String(atMs), 'FIELDS', String(count), ...pairs])
 }
 
 /** The commands that the replicas would propose in the background, with null for each pause. */
-function due({ store, nowMs }: Alone): (Uint8Array | null)[] {
+function due({ store, nowMs }: LocalClient): (Uint8Array | null)[] {
   return [...store.expiries.due(nowMs, () => true)]
 }
 
-function expireInBackground(client: Alone): void {
+function expireInBackground(client: LocalClient): void {
   for (const command of due(client)) if (command !== null) apply(client.store, command)
 }
 
-function restored({ store, nowMs }: Alone): Alone {
-  const copy = new Alone(new KeyValueStore())
+function restored({ store, nowMs }: LocalClient): LocalClient {
+  const copy = new LocalClient(new KeyValueStore())
   copy.store.restore([...store.snapshot()].map((chunk) => chunk.slice()))
   copy.nowMs = nowMs
   return copy
@@ -40,7 +40,7 @@ const RENEWALS = ['hpexpire h 5000 FIELDS 1 f', 'hexpire h 5 FIELDS 1 f', 'hgete
 
 for (const delayed of [...RENEWALS, 'hsetex h PX 5000 FIELDS 1 f v']) {
   test(`a delayed ${delayed} does not undo a later renewal`, () => {
-    const client = new Alone()
+    const client = new LocalClient()
     client.nowMs = START + 4000
     client.say('hsetex h PX 5000 FIELDS 1 f v')
     client.nowMs = START
@@ -65,7 +65,7 @@ const TWINS = [
 ] as const
 
 test('a field expires when a key would, after any three commands that arrive out of order', () => {
-  const client = new Alone()
+  const client = new LocalClient()
   const count = TWINS.length
   for (let n = 0; n < count ** 3; n++) {
     const steps = [n % count, Math.floor(n / count) % count, Math.floor(n / count ** 2)].map((at) => TWINS[at] ?? [])
@@ -80,7 +80,7 @@ test('a field expires when a key would, after any three commands that arrive out
 })
 
 test('a TTL and the time of its latest renewal survive RENAME, COPY, MOVE and a snapshot', () => {
-  const client = new Alone()
+  const client = new LocalClient()
   client.nowMs = START + 4000
   client.say('hsetex a PX 5000 FIELDS 1 f v; rename a b; copy b h; del b; move h 1')
   const copy = restored(client)
@@ -94,7 +94,7 @@ test('a TTL and the time of its latest renewal survive RENAME, COPY, MOVE and a 
 })
 
 test('a delayed expiry does not remove a field that was renewed', () => {
-  const client = new Alone()
+  const client = new LocalClient()
   client.say('hsetex h PX 100 FIELDS 1 f v')
   client.nowMs = START + 100
   const [expiry] = due(client)
@@ -105,7 +105,7 @@ test('a delayed expiry does not remove a field that was renewed', () => {
 })
 
 test('a field expires before a command also if the time that has certainly passed is no integer', () => {
-  const client = new Alone()
+  const client = new LocalClient()
   client.say('hsetex h PX 100 FIELDS 1 f v')
   const read = dataCommand('hget', ['h'], ['f'])
   for (const expiry of client.store.expiries.before(read, 0, read.length, START + 100.5)) apply(client.store, expiry)
@@ -113,8 +113,8 @@ test('a field expires before a command also if the time that has certainly passe
 })
 
 /** A hash with the field `live`, and many that have just expired. */
-function overdue(): Alone {
-  const client = new Alone()
+function overdue(): LocalClient {
+  const client = new LocalClient()
   fill(client, 'h', MANY, START + 50)
   client.say(`hset h live 1; hsetex h PXAT ${START + 100} FIELDS 1 last 7; rpush l h`)
   client.nowMs = START + 100
@@ -178,7 +178,7 @@ test('a counter that starts again in an expired field stays when the other expir
 })
 
 test('a hash whose fields have all expired is gone at once, with its own TTL', () => {
-  const client = new Alone()
+  const client = new LocalClient()
   fill(client, 'h', 3 * MANY, START + 50)
   client.say('pexpire h 9000')
   client.nowMs += 50
@@ -187,7 +187,7 @@ test('a hash whose fields have all expired is gone at once, with its own TTL', (
 })
 
 test('one round of background expiry removes fields with different expiry times', () => {
-  const client = new Alone()
+  const client = new LocalClient()
   for (const [at, name] of names(100).entries()) client.say(`hsetex h PX ${at + 1} FIELDS 1 ${name} v`)
   client.nowMs += 100
   expireInBackground(client)
@@ -195,7 +195,7 @@ test('one round of background expiry removes fields with different expiry times'
 })
 
 test('background expiry counts each field against the size of its round', () => {
-  const client = new Alone()
+  const client = new LocalClient()
   fill(client, 'h', 500, START + 50)
   client.nowMs += 50
   assert.is(due(client).length, 500)
@@ -222,7 +222,7 @@ test('reads do not walk over the expired fields to find a few live ones', () => 
 
 for (const count of [1, 2, 7, 40, 400]) {
   test(`${count} live fields among expired ones are all found, in the order that they have after the removal`, () => {
-    const client = new Alone()
+    const client = new LocalClient()
     fill(client, 'h', MANY, START + 50)
     const live = Array.from({ length: count }, (_, i) => `live${i}`)
     for (const [i, name] of live.entries()) client.say(`hsetex h ${i % 3 ? `PX ${900 - i} ` : ''}FIELDS 1 ${name} ${i}`)

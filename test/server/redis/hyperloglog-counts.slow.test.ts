@@ -3,8 +3,8 @@ import * as assert from 'uvu/assert'
 import { Random } from '../../support/random.ts'
 import { requiring } from '../../support/requirements.ts'
 import { rounds, volume } from '../../support/volumes.ts'
-import { Alone } from './alone.ts'
 import { dense, elements, elementWith, REGISTERS, valueIn } from './hyperloglogs.ts'
+import { LocalClient } from './local-client.ts'
 import { RealRedis, redisBinary } from './real-redis.ts'
 
 /** These tests cover the sizes and ranks that the few elements of `types.slow.test.ts` never reach. */
@@ -15,7 +15,7 @@ const HEADER_BYTES = 16
 
 /** A store and a real Redis that get the same commands. */
 class Both {
-  readonly #client = new Alone()
+  readonly #client = new LocalClient()
   readonly #redis: RealRedis
 
   constructor(redis: RealRedis) {

@@ -3,8 +3,8 @@ import * as assert from 'uvu/assert'
 import { MeteredStore } from '../../support/metered.ts'
 import { Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
-import { Alone } from './alone.ts'
 import { dense, elements, elementWith, sparse, valueIn } from './hyperloglogs.ts'
+import { LocalClient } from './local-client.ts'
 
 const test = suite('HyperLogLog')
 
@@ -12,14 +12,14 @@ const NO_HYPERLOGLOG = '-WRONGTYPE Key is not a valid HyperLogLog string value.'
 const CORRUPT = '-INVALIDOBJ Corrupted HLL object detected'
 const EMPTY = sparse([0x7f, 0xff])
 
-function holding(value: Uint8Array, client = new Alone()): Alone {
+function holding(value: Uint8Array, client = new LocalClient()): LocalClient {
   client.ask(['set', 'k', value])
   return client
 }
 
 test('counts and sizes are those that Redis 8.8 reported for the same elements', () => {
   const results = [0, 10, 1000, 20_000].map((count) => {
-    const client = new Alone()
+    const client = new LocalClient()
     client.ask(['pfadd', 'k', ...elements(0, count)])
     return `${client.say('pfcount k')} ${client.say('strlen k')}`
   })
@@ -36,7 +36,7 @@ test('PFCOUNT neither reads nor writes the cached cardinality, and a change mark
 })
 
 test('a run holds at most four registers, and a rank above 32 makes the value dense', () => {
-  const client = new Alone()
+  const client = new LocalClient()
   client.ask(['pfadd', 'k', ...[64, 65, 66, 67, 68, 134].map((index) => elementWith(index, 32))])
   assert.equal(valueIn(client.ask(['get', 'k'])), sparse([0x3f, 0xff, 0xfc, 0x40, 0x40, 0xfc, 0x7f, 0x78]))
   client.ask(['pfadd', 'high', elementWith(5, 33)])
@@ -67,12 +67,13 @@ for (const [title, value, error] of INVALID) {
 }
 
 test('a collection is not overwritten', () => {
-  for (const command of ['pfadd k a', 'pfmerge k']) assert.match(new Alone().say(`sadd k a; ${command}`), '-WRONGTYPE')
+  for (const command of ['pfadd k a', 'pfmerge k'])
+    assert.match(new LocalClient().say(`sadd k a; ${command}`), '-WRONGTYPE')
 })
 
 test('a value with a random byte is refused, or has the same count as its copy', () => {
   const random = new Random(1)
-  const client = new Alone()
+  const client = new LocalClient()
   client.ask(['pfadd', 'valid', ...elements(0, 30)])
   const valid = valueIn(client.ask(['get', 'valid']))
   const replies = new Set<string>()
@@ -93,7 +94,7 @@ test('a forged value counts as at most the largest integer', () => {
 test('each key of a union counts against the allowance', () => {
   for (const value of [dense(() => 1), sparse(new Array(4096).fill(0x83))]) {
     const store = new MeteredStore()
-    const client = holding(value, new Alone(store))
+    const client = holding(value, new LocalClient(store))
     store.allowance = { ...store.allowance, work: 5e6 }
     assert.is(client.say('pfmerge union k k'), '+OK')
     throws(() => client.say(`pfmerge union${' k'.repeat(100)}`), /exceeded work/)

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { readResult, readStat } from '../../../src/store/encoding/command-results.ts'
 import { statCommand } from '../../../src/store/encoding/commands.ts'
 import { apply } from '../../support/apply.ts'
-import { Alone } from './alone.ts'
+import { LocalClient } from './local-client.ts'
 
 /** What the comparison with a real Redis 8.8 (`types.slow.test.ts`) has found, for machines that have no Redis. */
 const test = suite('keys end up as in Redis')
@@ -86,10 +86,10 @@ const CASES: readonly (readonly [title: string, commands: string, reply: string]
   ['MSETEX XX sets no key if one is missing', 'set a 0; msetex 2 a 1 b 2 XX; mget a b', '$1 0 $-1'],
 ]
 
-for (const [title, commands, reply] of CASES) test(title, () => assert.match(new Alone().say(commands), reply))
+for (const [title, commands, reply] of CASES) test(title, () => assert.match(new LocalClient().say(commands), reply))
 
 test('XREADGROUP with an ID resets the idle time of the entries', () => {
-  const client = new Alone()
+  const client = new LocalClient()
   client.say(PENDING)
   client.nowMs += 500
   assert.match(client.say('xreadgroup GROUP g u STREAMS x 0; xpending x g - + 9'), 'u :0 :2')
@@ -97,8 +97,8 @@ test('XREADGROUP with an ID resets the idle time of the entries', () => {
 
 /** Whether a `WATCH` of `x` that begins after the first commands is aborted by the second ones. */
 function aborts(before: string, commands: string, delayMs = 10): boolean {
-  const client = new Alone()
-  const watcher = new Alone(client.store)
+  const client = new LocalClient()
+  const watcher = new LocalClient(client.store)
   client.say(before)
   watcher.say('watch x')
   client.nowMs += delayMs
@@ -145,7 +145,7 @@ test('a stream that is replaced by its copy aborts a WATCH, also after a change 
 })
 
 test('the tag that EXEC compares in the log covers the entries of a stream, and not its groups', () => {
-  const [here, there] = [new Alone(), new Alone()]
+  const [here, there] = [new LocalClient(), new LocalClient()]
   for (const client of [here, there]) client.say(PENDING)
   const tag = () => {
     const stat = statCommand('x')

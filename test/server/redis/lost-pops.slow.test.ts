@@ -14,7 +14,7 @@ let server: RedisServer
 const clients: Client[] = []
 
 test.before(async () => {
-  replicas = await Replicas.open({ machine: () => new KeyValueStore(), valves: true, requestTimeoutMs: 2000 })
+  replicas = await Replicas.open({ machine: () => new KeyValueStore(), proxies: true, requestTimeoutMs: 2000 })
   server = await serveRedis(replicas.replica(0), { host: '127.0.0.1', port: 0 })
 })
 test.after(async () => {
@@ -31,10 +31,10 @@ function connect(): Client {
 
 /** Holds back what replica 0 sends, so that it commits nothing. Returns a function that ends this. */
 function stall(): () => void {
-  const valves = [1, 2].map((to) => replicas.valve(0, to))
-  for (const valve of valves) valve.shut()
+  const proxies = [1, 2].map((to) => replicas.proxy(0, to))
+  for (const proxy of proxies) proxy.shut()
   return () => {
-    for (const valve of valves) valve.reopen()
+    for (const proxy of proxies) proxy.reopen()
   }
 }
 

@@ -13,7 +13,7 @@ let servers: RedisServer[]
 let clients: [Client, Client, Client]
 
 test.before(async () => {
-  replicas = await Replicas.open({ machine: () => new KeyValueStore(), valves: true })
+  replicas = await Replicas.open({ machine: () => new KeyValueStore(), proxies: true })
   servers = await Promise.all([0, 1, 2].map((id) => serveRedis(replicas.replica(id), { host: '127.0.0.1', port: 0 })))
   clients = servers.map(({ port }) => new Client(port)) as typeof clients
 })
@@ -42,8 +42,8 @@ test('a pipeline that sees the new flag also sees the data that was written befo
   const [reader, first, second] = clients
   assert.is(await reader.ask('mset data old flag old'), '+OK')
   // Replica 1 responds to the probe before the writes, but its response arrives after the flag and before the data.
-  replicas.valve(0, 2).delayMs = 900
-  replicas.valve(1, 0).delayMs = 700
+  replicas.proxy(0, 2).delayMs = 900
+  replicas.proxy(1, 0).delayMs = 700
   reader.write('get flag\r\nget data\r\n')
   await pause(100)
   assert.is(await first.ask('set data new'), '+OK')

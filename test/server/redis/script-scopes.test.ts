@@ -8,7 +8,7 @@ import { Code } from '../../../src/store/encoding/commands.ts'
 import { storedKey } from '../../../src/store/encoding/databases.ts'
 import { readScript, type Scope, type SentScript } from '../../../src/store/encoding/script-command.ts'
 import { RELEARN_CALLS, ScriptScopes } from '../../../src/store/scripting/script-scopes.ts'
-import { Alone } from './alone.ts'
+import { LocalClient } from './local-client.ts'
 
 const test = suite('the scopes that the Redis port gives to scripts')
 
@@ -31,7 +31,7 @@ class RecordingStore extends KeyValueStore {
 /** Returns a function that runs commands, and returns the scopes of all their attempts. */
 function connect(): (...commands: string[][]) => Scope[] {
   const store = new RecordingStore()
-  const client = new Alone(store)
+  const client = new LocalClient(store)
   return (...commands) => {
     store.attempts = []
     for (const command of commands) assert.not.match(String(client.ask(command)), /^-/m)

@@ -4,8 +4,8 @@ import type { ResultBuffer } from '../../../src/consensus/execution/result-buffe
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
 import { meter } from '../../../src/store/base/meter.ts'
 import { Random } from '../../support/random.ts'
-import { Alone } from './alone.ts'
 import type { Client } from './conversation.ts'
+import { LocalClient } from './local-client.ts'
 import { RedisPorts } from './ports.ts'
 import { randomCommand } from './random-commands.ts'
 
@@ -106,16 +106,16 @@ test('the slow log shortens arguments, keeps the newest entries, and has no pass
 })
 
 test('the totals of TTLs follow renewals, moves, rollbacks and a restore', () => {
-  const alone = new Alone()
-  alone.say('set a 1 px 5; pexpire a 1000; rpush b 1; pexpire b 3000; rpush b 2; set c 1 px 7; persist c')
-  alone.say('set d 1 px 500; move d 3; set far 1 pxat 9007199254740001; del far')
-  alone.knowsTime = false
-  assert.match(alone.say('multi; del a; flushall; pexpire b 1; set e 1 px 1; exec'), /^-TRYAGAIN/)
+  const local = new LocalClient()
+  local.say('set a 1 px 5; pexpire a 1000; rpush b 1; pexpire b 3000; rpush b 2; set c 1 px 7; persist c')
+  local.say('set d 1 px 500; move d 3; set far 1 pxat 9007199254740001; del far')
+  local.knowsTime = false
+  assert.match(local.say('multi; del a; flushall; pexpire b 1; set e 1 px 1; exec'), /^-TRYAGAIN/)
   const restored = new KeyValueStore()
-  restored.restore([...alone.store.snapshot()])
-  for (const { databases } of [alone.store, restored]) {
-    assert.equal(databases[0], { keys: 3, expiring: 2, meanExpiryMs: alone.nowMs + 2000 })
-    assert.equal(databases[3], { keys: 1, expiring: 1, meanExpiryMs: alone.nowMs + 500 })
+  restored.restore([...local.store.snapshot()])
+  for (const { databases } of [local.store, restored]) {
+    assert.equal(databases[0], { keys: 3, expiring: 2, meanExpiryMs: local.nowMs + 2000 })
+    assert.equal(databases[3], { keys: 1, expiring: 1, meanExpiryMs: local.nowMs + 500 })
   }
 })
 
@@ -126,12 +126,15 @@ test('profiling changes neither the reply of a command nor its metered work', ()
       super.apply(bytes, start, end, result)
     }
   }
-  const [plain, profiled] = [new Alone(new KeyValueStore(() => 0.5)), new Alone(new ProfiledStore(() => 0.5))]
+  const [plain, profiled] = [
+    new LocalClient(new KeyValueStore(() => 0.5)),
+    new LocalClient(new ProfiledStore(() => 0.5)),
+  ]
   profiled.store.profiler.now = () => 0
   const random = new Random(1)
   for (let count = 0; count < 5000; count++) {
     const command = randomCommand(random)
-    const [one, other] = [plain, profiled].map((alone) => `${alone.ask(command)} ${meter.work}`)
+    const [one, other] = [plain, profiled].map((local) => `${local.ask(command)} ${meter.work}`)
     assert.is(other, one, command.join(' '))
   }
 })

@@ -6,8 +6,8 @@ import { ROWS } from '../../../src/store/commands/command-table.ts'
 import { Random } from '../../support/random.ts'
 import { requiring } from '../../support/requirements.ts'
 import { rounds, volume } from '../../support/volumes.ts'
-import { Alone } from './alone.ts'
 import { Differential } from './differential.ts'
+import { LocalClient } from './local-client.ts'
 import { keysIn, mayRound, randomCommand, randomMix } from './random-commands.ts'
 import { RealRedis, redisBinary } from './real-redis.ts'
 
@@ -45,7 +45,7 @@ async function compareRows(program: string): Promise<void> {
     for (const { name, flags } of ROWS) {
       if (flags.includes('internal') || PARTLY_FIXED.includes(name)) continue
       const args = ['command', 'info', name]
-      const [ours, theirs] = [summary(new Alone().ask(args)), summary(await redis.ask([args]))]
+      const [ours, theirs] = [summary(new LocalClient().ask(args)), summary(await redis.ask([args]))]
       if (ours !== theirs) differences.push(`${name}: ${ours}, not ${theirs}`)
     }
     assert.equal(differences, [])
@@ -61,7 +61,7 @@ async function compare(program: string, version: RespVersion): Promise<void> {
   try {
     const store = new KeyValueStore()
     const both = new Differential(redis, store, version)
-    const reader = new Alone(store)
+    const reader = new LocalClient(store)
     for (let round = 0; round < ROUNDS; round++) {
       await both.reset()
       const mix = randomMix(random)
@@ -104,7 +104,7 @@ withRedis(NOTICES, async () => {
       assert.is(await both.run(setup.split(' '), key), null)
       // The key is watched when `run` returns its promise.
       const difference = both.run(['type', key], key)
-      new Alone(store).say(change)
+      new LocalClient(store).say(change)
       assert.match((await difference)?.what ?? 'nothing', what)
     }
   } finally {

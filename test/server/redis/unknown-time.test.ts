@@ -6,14 +6,14 @@ import { done } from '../../../src/store/encoding/calls.ts'
 import { dataCommand } from '../../../src/store/encoding/data-command.ts'
 import { apply } from '../../support/apply.ts'
 import { throws } from '../../support/throws.ts'
-import { Alone } from './alone.ts'
+import { LocalClient } from './local-client.ts'
 
 const test = suite('Redis commands at a replica that does not know the agreed time')
 
 type Command = string | readonly string[]
 
 /** The reply in one line. A command that is refused before its proposal gets the error that the port sends. */
-function ask(client: Alone, command: Command): string {
+function ask(client: LocalClient, command: Command): string {
   try {
     const reply = client.ask(typeof command === 'string' ? command.split(' ') : command)
     return reply.toString().replaceAll('\r\n', ' ').trim()
@@ -23,15 +23,15 @@ function ask(client: Alone, command: Command): string {
   }
 }
 
-function exec(client: Alone, commands: readonly Command[]): string {
+function exec(client: LocalClient, commands: readonly Command[]): string {
   ask(client, 'multi')
   for (const command of commands) assert.is(ask(client, command), '+QUEUED')
   return ask(client, 'exec')
 }
 
 /** A client whose store has a key and a field with a TTL, and a stream with one pending and one new entry. */
-function withoutTime(): Alone {
-  const client = new Alone()
+function withoutTime(): LocalClient {
+  const client = new LocalClient()
   const setup = [
     'set k v ex 100',
     'hset h f 1 g 2',

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { type Allowance, RESOURCES } from '../../../src/consensus/execution/allowance.ts'
 import { NOT_WANTED } from '../../../src/consensus/execution/result-buffer.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
-import { Alone } from '../../server/redis/alone.ts'
+import { LocalClient } from '../../server/redis/local-client.ts'
 import { randomCommand, randomMix } from '../../server/redis/random-commands.ts'
 import { applyMetered, MeteredStore } from '../../support/metered.ts'
 import { freshSeed, Random } from '../../support/random.ts'
@@ -26,16 +26,16 @@ function randomLog(random: Random): { readonly log: Uint8Array[]; readonly hash:
   const store = new MeteredStore()
   const log: Uint8Array[] = []
   store.onCommand = (command) => log.push(command)
-  const alone = new Alone(store)
+  const client = new LocalClient(store)
   const mix = randomMix(random)
-  alone.ask(['eval', SCRIPT, '0'])
+  client.ask(['eval', SCRIPT, '0'])
   // These collections span several pages.
   const many = Array.from({ length: 300 }, (_, at) => String(at).padEnd(at % 50, '0'))
-  for (const fill of ['rpush l', 'sadd s', 'zadd z', 'hset h']) alone.ask([...fill.split(' '), ...many])
+  for (const fill of ['rpush l', 'sadd s', 'zadd z', 'hset h']) client.ask([...fill.split(' '), ...many])
   for (let left = COMMANDS_PER_RUN; left > 0; left--) {
     const calls = Array.from({ length: random.chance(0.1) ? 4 : 1 }, () => randomCommand(random, mix))
     const counted = calls.flatMap((call) => [String(call.length), ...call])
-    alone.ask(calls.length === 1 ? (calls[0] as string[]) : ['eval', SCRIPT, '0', ...counted])
+    client.ask(calls.length === 1 ? (calls[0] as string[]) : ['eval', SCRIPT, '0', ...counted])
   }
   return { log, hash: store.stateHash() }
 }

@@ -11,7 +11,7 @@ import { ALL_ROLES } from '../../../src/store/encoding/roles.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { ITERATIONS } from '../../../src/store/users/credentials.ts'
 import { deleteUserCommand, putUserCommand } from '../../../src/store/users/users.ts'
-import { Alone } from '../../server/redis/alone.ts'
+import { LocalClient } from '../../server/redis/local-client.ts'
 import { apply } from '../../support/apply.ts'
 import { applyMetered, DEFAULT_ALLOWANCE, MeteredStore } from '../../support/metered.ts'
 import { freshSeed, Random } from '../../support/random.ts'
@@ -43,8 +43,8 @@ test('growth is net: overwrites and moves pass without any, and the excess is wh
 })
 
 test('a deletion needs no allowance, and reports its work; in a sequence it needs one', () => {
-  const alone = new Alone()
-  alone.say('set s v; set t v; rpush l a b c; zadd z 1 a 2 b; xadd x 1-1 f v')
+  const client = new LocalClient()
+  client.say('set s v; set t v; rpush l a b c; zadd z 1 a 2 b; xadd x 1-1 f v')
   const deletions = [
     deleteCommand('s'),
     dataCommand('ltrim', ['l'], ['1', '0']),
@@ -53,20 +53,20 @@ test('a deletion needs no allowance, and reports its work; in a sequence it need
     dataCommand('flushall', []),
   ]
   for (const command of deletions) {
-    const before = alone.store.liveBytes
-    assert.is(applyMetered(alone.store, sequenceCommand([command]), { work: 0 }).excess?.resource, 'work')
-    const { excess, work } = applyMetered(alone.store, command, NOTHING)
-    assert.ok(excess === null && work > 0 && alone.store.liveBytes < before)
+    const before = client.store.liveBytes
+    assert.is(applyMetered(client.store, sequenceCommand([command]), { work: 0 }).excess?.resource, 'work')
+    const { excess, work } = applyMetered(client.store, command, NOTHING)
+    assert.ok(excess === null && work > 0 && client.store.liveBytes < before)
   }
-  assert.is(alone.store.liveBytes, 0)
+  assert.is(client.store.liveBytes, 0)
 })
 
 test('a trim that consults the groups of a stream needs an allowance', () => {
-  const alone = new Alone()
-  alone.say('xadd x 1-1 f v')
+  const client = new LocalClient()
+  client.say('xadd x 1-1 f v')
   for (const mode of ['ACKED', 'delref']) {
     const trim = dataCommand('xtrim', ['x'], ['MAXLEN', '0', mode])
-    assert.is(applyMetered(alone.store, trim, { work: 0 }).excess?.resource, 'work')
+    assert.is(applyMetered(client.store, trim, { work: 0 }).excess?.resource, 'work')
   }
 })
 
@@ -86,19 +86,19 @@ test('a sequence that is rolled back notifies no watch and no listener, even if 
 
 test('renewing the TTL of a string does not copy its value, and is rolled back with its transaction', () => {
   const store = new MeteredStore()
-  const alone = new Alone(store)
-  alone.ask(['set', 'k', 'x'.repeat(100_000), 'ex', '10'])
-  const state = () => [store.stateHash(), store.liveBytes, store.expiries.nextMs, alone.say('pttl k')]
+  const client = new LocalClient(store)
+  client.ask(['set', 'k', 'x'.repeat(100_000), 'ex', '10'])
+  const state = () => [store.stateHash(), store.liveBytes, store.expiries.nextMs, client.say('pttl k')]
   const before = state()
   let changes = 0
   store.changed = () => void changes++
   store.allowance = { ...DEFAULT_ALLOWANCE, memory: 10_000, growth: 0 }
-  alone.nowMs += 1000
-  throws(() => alone.say('multi; expire k 20; expire k 30; set other 1; exec'), /exceeded growth/)
-  alone.nowMs -= 1000
+  client.nowMs += 1000
+  throws(() => client.say('multi; expire k 20; expire k 30; set other 1; exec'), /exceeded growth/)
+  client.nowMs -= 1000
   assert.equal([...state(), changes], [...before, 0])
   const snapshot = store.capture()
-  assert.is(alone.say('expire k 20; pttl k'), ':20000')
+  assert.is(client.say('expire k 20; pttl k'), ':20000')
   assert.is(changes, 1)
   const copy = new KeyValueStore()
   copy.restore([...snapshot.chunks])
@@ -109,14 +109,14 @@ test('renewing the TTL of a string does not copy its value, and is rolled back w
 
 test('SORT STORE and ZUNIONSTORE need little memory besides their results', () => {
   const store = new MeteredStore()
-  const alone = new Alone(store)
+  const client = new LocalClient(store)
   const numbers = Array.from({ length: 2000 }, (_, at) => String(at))
-  alone.ask(['rpush', 'l', ...numbers])
-  alone.ask(['zadd', 'z', ...numbers.flatMap((number) => [number, number])])
+  client.ask(['rpush', 'l', ...numbers])
+  client.ask(['zadd', 'z', ...numbers.flatMap((number) => [number, number])])
   store.allowance = { ...DEFAULT_ALLOWANCE, memory: 50_000 }
-  assert.is(alone.say('sort l by none store d'), ':2000')
+  assert.is(client.say('sort l by none store d'), ':2000')
   store.allowance = { ...DEFAULT_ALLOWANCE, memory: 350_000 }
-  assert.is(alone.say('zunionstore d 4 z z z z; zscore d 1999'), '$4 7996')
+  assert.is(client.say('zunionstore d 4 z z z z; zscore d 1999'), '$4 7996')
 })
 
 test('what a listener reads is not charged to the command', () => {
@@ -129,12 +129,12 @@ test('what a listener reads is not charged to the command', () => {
 
 test('a script that is rolled back does not leave its text in the cache', () => {
   const store = new MeteredStore()
-  const alone = new Alone(store)
+  const client = new LocalClient(store)
   const empty = store.stateHash()
-  const name = String(alone.ask(['script', 'load', `return 'a long reply' --${'x'.repeat(5000)}`])).split('\r\n')[1]
+  const name = String(client.ask(['script', 'load', `return 'a long reply' --${'x'.repeat(5000)}`])).split('\r\n')[1]
   store.restore(new KeyValueStore().snapshot())
   store.allowance = { ...DEFAULT_ALLOWANCE, reply: 4 }
-  throws(() => alone.ask(['evalsha', name as string, '0']), /exceeded reply/)
+  throws(() => client.ask(['evalsha', name as string, '0']), /exceeded reply/)
   assert.equal([store.stateHash(), store.texts.size, store.liveBytes], [empty, 0, 0])
 })
 

@@ -11,7 +11,7 @@ import { DATABASES } from '../../../src/store/encoding/databases.ts'
 import { parseGrant, Roles } from '../../../src/store/encoding/roles.ts'
 import { scriptCommand, wideScript } from '../../../src/store/encoding/script-command.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
-import { Alone } from '../../server/redis/alone.ts'
+import { LocalClient } from '../../server/redis/local-client.ts'
 import { apply, footprint } from '../../support/apply.ts'
 import { MeteredStore } from '../../support/metered.ts'
 import { freshSeed, Random } from '../../support/random.ts'
@@ -21,8 +21,8 @@ import { rounds } from '../../support/volumes.ts'
 const test = suite('the command table')
 
 /** Runs a script, and returns its reply on one line. */
-function evaluate(alone: Alone, text: string, ...keys: string[]): string {
-  return String(alone.ask(['eval', text, String(keys.length), ...keys]))
+function evaluate(client: LocalClient, text: string, ...keys: string[]): string {
+  return String(client.ask(['eval', text, String(keys.length), ...keys]))
     .replaceAll('\r\n', ' ')
     .trim()
 }
@@ -49,7 +49,7 @@ test('the Redis port sends plain GET, SET and DEL as compact opcodes', () => {
   const store = new MeteredStore()
   const codes: (number | undefined)[] = []
   store.onCommand = ([code]) => void codes.push(code)
-  new Alone(store).say('set k v; get k; del k; set k v nx; del k l')
+  new LocalClient(store).say('set k v; get k; del k; set k v nx; del k l')
   assert.equal(codes, [Code.put, Code.get, Code.delete, Code.data, Code.data])
 })
 
@@ -121,10 +121,10 @@ test('a script and a client get the same errors and leave the same state, for an
   const seed = freshSeed()
   const random = new Random(seed)
   const rows = ROWS.filter(({ name, flags }) => !flags.includes('internal') && !UNCOMPARED.test(name))
-  const [client, script] = [new Alone(), new Alone()]
+  const [client, script] = [new LocalClient(), new LocalClient()]
   const call = "local reply = redis.pcall(unpack(ARGV)) return type(reply) == 'table' and reply.err and reply or 0"
   for (let i = 0; i < rounds(500); i++) {
-    if (i % 30 === 0) for (const alone of [client, script]) alone.say(`flushall; ${SETUP}`)
+    if (i % 30 === 0) for (const one of [client, script]) one.say(`flushall; ${SETUP}`)
     const { name, arity } = random.pick(rows)
     const count = Math.abs(arity) - 1 + (arity < 0 ? random.below(3) : 0)
     const args = [...name.split('|'), ...Array.from({ length: count }, () => random.pick(WORDS))]
@@ -139,36 +139,36 @@ test('a script and a client get the same errors and leave the same state, for an
 })
 
 test('an entry of KEYS that is too long to be a key is passed to the script as data', () => {
-  const alone = new Alone()
+  const client = new LocalClient()
   const long = 'x'.repeat(70_000)
-  assert.is(evaluate(alone, "redis.call('set', KEYS[2], KEYS[1]) return #KEYS[1]", long, 'k'), ':70000')
-  assert.is(alone.say('strlen k'), ':70000')
+  assert.is(evaluate(client, "redis.call('set', KEYS[2], KEYS[1]) return #KEYS[1]", long, 'k'), ':70000')
+  assert.is(client.say('strlen k'), ':70000')
   assert.is(
-    evaluate(alone, "return redis.pcall('set', KEYS[1], 1)", long),
+    evaluate(client, "return redis.pcall('set', KEYS[1], 1)", long),
     `-ERR a key has at most ${MAX_KEY_BYTES} bytes`,
   )
 })
 
 test('MEMORY USAGE works in scripts, and grows with the data', () => {
-  const alone = new Alone()
-  const usage = () => evaluate(alone, "return redis.call('memory', 'usage', KEYS[1], 'samples', 0)", 'l')
+  const client = new LocalClient()
+  const usage = () => evaluate(client, "return redis.call('memory', 'usage', KEYS[1], 'samples', 0)", 'l')
   assert.is(usage(), '$-1')
-  alone.say('rpush l a')
+  client.say('rpush l a')
   const small = Number(usage().slice(1))
-  alone.say(`rpush l ${'x'.repeat(1000)}`)
-  assert.is(usage(), alone.say('memory usage l'))
+  client.say(`rpush l ${'x'.repeat(1000)}`)
+  assert.is(usage(), client.say('memory usage l'))
   assert.ok(Number(usage().slice(1)) >= small + 1000, usage())
 })
 
 test('the size of a hash includes the objects of its tree from its 129th field on', () => {
-  const alone = new Alone()
-  const usage = () => Number(alone.say('memory usage h').slice(1))
+  const client = new LocalClient()
+  const usage = () => Number(client.say('memory usage h').slice(1))
   const growthBy = (command: string) => {
     const before = usage()
-    alone.say(command)
+    client.say(command)
     return usage() - before
   }
-  alone.say(`hset h ${Array.from({ length: 127 }, (_, i) => `f${i} v`).join(' ')}`)
+  client.say(`hset h ${Array.from({ length: 127 }, (_, i) => `f${i} v`).join(' ')}`)
   const field = growthBy('hset h a v')
   assert.equal([growthBy('hset h b v'), growthBy('hset h c v')], [field + 512, field])
   assert.is(growthBy('hdel h b c'), -2 * field - 512)
@@ -176,30 +176,30 @@ test('the size of a hash includes the objects of its tree from its 129th field o
 
 test('scripts can flush, compare strings and draw a key; a flush is rolled back with its script', () => {
   const store = new MeteredStore()
-  const alone = new Alone(store)
-  alone.say('select 1; set other 1; select 0; mset a ohmytext b mynewtext')
-  assert.is(evaluate(alone, "return redis.call('lcs', KEYS[1], KEYS[2])", 'a', 'b'), '$6 mytext')
-  assert.match(evaluate(alone, "return redis.call('randomkey')"), /^\$1 [ab]$/)
+  const client = new LocalClient(store)
+  client.say('select 1; set other 1; select 0; mset a ohmytext b mynewtext')
+  assert.is(evaluate(client, "return redis.call('lcs', KEYS[1], KEYS[2])", 'a', 'b'), '$6 mytext')
+  assert.match(evaluate(client, "return redis.call('randomkey')"), /^\$1 [ab]$/)
   store.allowance = { ...store.allowance, work: 5e6 }
   for (const flush of ['flushdb', 'flushall']) {
-    throws(() => evaluate(alone, `redis.call('${flush}') while true do end`), /exceeded work/)
+    throws(() => evaluate(client, `redis.call('${flush}') while true do end`), /exceeded work/)
     assert.is(store.size, 3)
   }
   assert.is(
-    evaluate(alone, "redis.call('flushdb') return {redis.call('dbsize'), redis.call('randomkey')}"),
+    evaluate(client, "redis.call('flushdb') return {redis.call('dbsize'), redis.call('randomkey')}"),
     '*2 :0 $-1',
   )
   assert.is(store.size, 1)
-  evaluate(alone, "redis.call('flushall')")
+  evaluate(client, "redis.call('flushall')")
   assert.is(store.size, 0)
 })
 
 test('MSETNX and the scans work in a transaction', () => {
-  assert.is(new Alone().say('multi; msetnx a 1; msetnx a 2 b 2; keys *; dbsize; exec'), '*4 :1 :0 *1 $1 a :1')
+  assert.is(new LocalClient().say('multi; msetnx a 1; msetnx a 2 b 2; keys *; dbsize; exec'), '*4 :1 :0 *1 $1 a :1')
 })
 
 test('EXEC replies with an array even if its only command finds the wrong type', () => {
-  assert.match(new Alone().say('rpush l a; multi; get l; exec'), /^\*1 -WRONGTYPE/)
+  assert.match(new LocalClient().say('rpush l a; multi; get l; exec'), /^\*1 -WRONGTYPE/)
 })
 
 test.run()

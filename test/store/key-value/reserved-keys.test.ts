@@ -17,7 +17,7 @@ import { dataCommand } from '../../../src/store/encoding/data-command.ts'
 import { storedKey } from '../../../src/store/encoding/databases.ts'
 import { parseGrant, Role, Roles } from '../../../src/store/encoding/roles.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
-import { Alone } from '../../server/redis/alone.ts'
+import { LocalClient } from '../../server/redis/local-client.ts'
 import { apply, footprint } from '../../support/apply.ts'
 import { checkedKeyValueStore } from '../../support/checked-machine.ts'
 import { copyCommand, flushAllCommand, renameCommand } from '../../support/data-commands.ts'
@@ -31,7 +31,7 @@ const TOKEN = 'locks/job/token'
 const run = (store: StateMachine, command: Uint8Array) => latin1(readResult(apply(store, command)).value)
 
 test('Redis commands neither see nor change a reserved key, and have an ordinary key of the same name', () => {
-  const redis = new Alone()
+  const redis = new LocalClient()
   const ask = (line: string) =>
     String(redis.ask(line.split(' ')))
       .replaceAll('\r\n', ' ')
@@ -47,7 +47,7 @@ test('Redis commands neither see nor change a reserved key, and have an ordinary
 })
 
 test('a Redis key with a reserved name does not keep FLUSHDB of many keys from being atomic', () => {
-  const redis = new Alone()
+  const redis = new LocalClient()
   for (let i = 0; i < 21_000; i++) apply(redis.store, putCommand(`key${i}`, ''))
   assert.is(redis.say('set leaders/board 1; multi; flushdb; exec'), '*1 +OK')
   assert.is(redis.say('dbsize'), ':0')

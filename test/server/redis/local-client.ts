@@ -17,7 +17,7 @@ import type { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 const NO_WIRE = { push() {}, close() {}, leave() {} }
 
 /** One client of the Redis port on one state machine: without a cluster, a log or a socket. */
-export class Alone {
+export class LocalClient {
   readonly store: KeyValueMachine
   readonly #session = new RedisSession(1, '', NO_WIRE, {
     roles: ALL_ROLES,

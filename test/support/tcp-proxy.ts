@@ -4,7 +4,7 @@ import { type AddressInfo, connect, createServer, type Server, type Socket } fro
  * A TCP proxy on loopback that can be shut. Bytes then go nowhere and neither side notices, as when a cable is cut or a
  * process is stopped. It can be slow, and it can break the connections through it.
  */
-export class Valve {
+export class TcpProxy {
   /** The delay of bytes in either direction. */
   delayMs = 0
   /** The bandwidth in either direction; 0 for no limit. */
@@ -13,10 +13,10 @@ export class Valve {
   readonly #sockets = new Set<Socket>()
   #shut = false
 
-  static async open(target: number): Promise<Valve> {
-    const valve = new Valve(target)
-    await new Promise<void>((resolve) => valve.#server.listen(0, '127.0.0.1', resolve))
-    return valve
+  static async open(target: number): Promise<TcpProxy> {
+    const proxy = new TcpProxy(target)
+    await new Promise<void>((resolve) => proxy.#server.listen(0, '127.0.0.1', resolve))
+    return proxy
   }
 
   private constructor(target: number) {
