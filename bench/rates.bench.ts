@@ -1,8 +1,8 @@
 /**
  * Measures single durable writes across request rates: `npm run bench -- rates`. Each write is a separate message, sent
- * at a random time in an open loop. The highest rate is the closed-loop throughput of the same links; the others are
- * fractions of it, plus some rates typical of coordination services. This produces the chart in the top-level README.
- * `ROUNDS` (3) shortens it.
+ * at a random time in an open loop. The highest rate is the closed-loop throughput of the same connections; the others
+ * are fractions of it, plus some rates typical of coordination services. This produces the chart in the top-level
+ * README. `ROUNDS` (3) shortens it.
  */
 import { buildLoad, COMPILER, canBuildLoad, runLoad } from './load/load.ts'
 import { type Run, runPart, type Step } from './part.ts'
@@ -13,8 +13,8 @@ import { PROGRAM } from './replicas.ts'
 import { median, type Row, round, type Tables } from './result.ts'
 
 const RUNS = Number(process.env.ROUNDS ?? 3)
-/** Each link has one write in flight. */
-const LINKS = 192
+/** Each connection has one write in flight. */
+const CONNECTIONS = 192
 const LOW = [15, 100, 300]
 const PARTS = [0.1, 0.3, 0.5, 0.7, 1]
 
@@ -53,7 +53,7 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
     const run = (folder: string) => servers.start(folder, 'fsync')
     const load = async ({ at }: { readonly at: readonly string[] }) => {
       const measured = async (flags: Readonly<Record<string, number>>) =>
-        await runLoad(system, at, { links: LINKS, seconds, ...flags })
+        await runLoad(system, at, { connections: CONNECTIONS, seconds, ...flags })
       const keep = async (load: string, rate: number) => {
         const latencies = await measured({ rate })
         const about = { system, replicas, load }

@@ -19,7 +19,7 @@ export class SteadyLoad {
   readonly #rate: number
   readonly #maker: CommandMaker
   readonly #latencies: Pick<Latencies, 'add'>
-  /** One lane per link; the last one may be in use. */
+  /** One lane per connection; the last one may be in use. */
   readonly #lanes: Lane[] = []
   readonly #running: Promise<void>
   #ended = false

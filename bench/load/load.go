@@ -1,12 +1,12 @@
 // Single writes at a rate, on epaxos over HTTP/1.1 or on etcd by its own client. A compiled program on purpose: at low
 // rates one in JavaScript is cold itself, and doubles what it measures. It prints the latencies as a JSON array, in ms.
 //
-//	load -system epaxos -at HOST:PORT,HOST:PORT -links 3 -gap 200 -seconds 10
-//	load -system etcd   -at HOST:PORT,HOST:PORT -links 64 -rate 3000 -seconds 10
+//	load -system epaxos -at HOST:PORT,HOST:PORT -connections 3 -gap 200 -seconds 10
+//	load -system etcd   -at HOST:PORT,HOST:PORT -connections 64 -rate 3000 -seconds 10
 //	load -gap 66 -seconds 10 epaxos=HOST:PORT,HOST:PORT etcd=HOST:PORT,HOST:PORT
 //
-// With -gap each link waits for its response, and then pauses. With -rate writes are sent at random times in an open
-// loop; waiting for a free link counts as latency. With neither, each link writes in a closed loop.
+// With -gap each connection waits for its response, and then pauses. With -rate writes are sent at random times in an
+// open loop; waiting for a free connection counts as latency. With neither, each connection writes in a closed loop.
 //
 // The last form is paired: it sends one write to each cluster in turn, so that all meet the same noise. A round takes
 // -gap ms of rest in all. It prints one array for each cluster.
@@ -30,12 +30,12 @@ import (
 	"go.etcd.io/etcd/clientv3"
 )
 
-// A link to one server: writes a value, and returns when it is acknowledged.
-type link func(key string) error
+// A connection to one server: writes a value, and returns when it is acknowledged.
+type connection func(key string) error
 
 const value = "12345678"
 
-func linkToEpaxos(at string) (link, error) {
+func connectToEpaxos(at string) (connection, error) {
 	socket, err := net.Dial("tcp", at)
 	if err != nil {
 		return nil, err
@@ -59,7 +59,7 @@ func linkToEpaxos(at string) (link, error) {
 	}, nil
 }
 
-func linkToEtcd(at string) (link, error) {
+func connectToEtcd(at string) (connection, error) {
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{at}, DialTimeout: 5 * time.Second})
 	if err != nil {
 		return nil, err
@@ -70,14 +70,14 @@ func linkToEtcd(at string) (link, error) {
 	}, nil
 }
 
-var dials = map[string]func(string) (link, error){"epaxos": linkToEpaxos, "etcd": linkToEtcd}
+var dials = map[string]func(string) (connection, error){"epaxos": connectToEpaxos, "etcd": connectToEtcd}
 
 func main() {
 	system := flag.String("system", "epaxos", "epaxos or etcd")
 	at := flag.String("at", "", "HOST:PORT of each server")
-	count := flag.Int("links", 3, "links, spread over the servers")
-	gap := flag.Float64("gap", 0, "ms of rest before each write of a link")
-	rate := flag.Float64("rate", 0, "writes a second over all links")
+	count := flag.Int("connections", 3, "connections, spread over the servers")
+	gap := flag.Float64("gap", 0, "ms of rest before each write of a connection")
+	rate := flag.Float64("rate", 0, "writes a second over all connections")
 	seconds := flag.Float64("seconds", 10, "for how long writes are sent")
 	flag.Parse()
 	end := time.Now().Add(time.Duration(*seconds * float64(time.Second)))
@@ -131,20 +131,20 @@ func main() {
 
 // Writes to the clusters in a new random order in each round, and to the servers of a cluster in turn.
 func paired(clusters []string, gap time.Duration, end time.Time) [][]float64 {
-	links, latencies := make([][]link, len(clusters)), make([][]float64, len(clusters))
+	connections, latencies := make([][]connection, len(clusters)), make([][]float64, len(clusters))
 	for i, cluster := range clusters {
 		system, servers, _ := strings.Cut(cluster, "=")
 		for _, server := range strings.Split(servers, ",") {
 			write, err := dials[system](server)
 			check(err)
-			links[i] = append(links[i], write)
+			connections[i] = append(connections[i], write)
 		}
 	}
 	for round := 0; time.Now().Before(end); round++ {
 		for _, i := range rand.Perm(len(clusters)) {
 			time.Sleep(gap / time.Duration(len(clusters)))
 			began := time.Now()
-			check(links[i][round%len(links[i])](fmt.Sprintf("%08d", round%10000)))
+			check(connections[i][round%len(connections[i])](fmt.Sprintf("%08d", round%10000)))
 			latencies[i] = append(latencies[i], time.Since(began).Seconds()*1000)
 		}
 	}

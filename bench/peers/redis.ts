@@ -95,7 +95,7 @@ export class RedisClient implements Client {
 
   /** @param waits the server replies before a replica has the writes, so the client must send WAIT */
   static async open(port: number, waits: boolean, write = put): Promise<RedisClient> {
-    const socket = await eventually('a link to Redis', () => {
+    const socket = await eventually('a connection to Redis', () => {
       const socket = createConnection({ port, host: '127.0.0.1', noDelay: true })
       return new Promise<Socket | null>((resolve) => {
         socket.once('connect', () => resolve(socket)).once('error', () => resolve(null))

@@ -34,7 +34,7 @@ export interface Peer {
   end(): Promise<void>
 }
 
-/** A link to one server. */
+/** A connection to one server. */
 export interface Client {
   /** Sends `count` commands together, and resolves when all are acknowledged. */
   ask(work: Workload, count: number): Promise<unknown>

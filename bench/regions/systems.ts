@@ -48,7 +48,7 @@ export const SYSTEMS: Readonly<Record<string, System>> = {
         AbortSignal.timeout(READY_LIMIT_MS),
       ),
     async connect(url) {
-      // The links to clients are not delayed, so a client must not fail over to another site.
+      // The connections of clients are not delayed, so a client must not fail over to another site.
       const db = await connect(url, { learn: false })
       return { put: (key) => db.put(key, 'vvvvvvvv'), close: () => db.close() }
     },

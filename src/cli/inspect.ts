@@ -115,7 +115,7 @@ function readOnce(directory: InspectedDirectory) {
   }
   const checkpoints = directory.checkpoints.flatMap((number) => reading.checkpoint(number))
   const journal = reading.journal()
-  reading.checkLink(checkpoints, journal)
+  reading.checkContinuity(checkpoints, journal)
   const { members, starts, peers, corruption } = reading
   const poison = readPoison(path, members?.epoch ?? 0)
   return { path, inUse, identity, members, starts, peers, journal, checkpoints, poison, corruption }
@@ -187,7 +187,7 @@ class DirectoryScan {
   }
 
   /** A restart needs a whole checkpoint and all of the journal after it. */
-  checkLink(checkpoints: readonly CheckpointContents[], { first, last }: Contents['journal']): void {
+  checkContinuity(checkpoints: readonly CheckpointContents[], { first, last }: Contents['journal']): void {
     const newest = checkpoints.at(-1)
     const before = newest?.header.journal ?? 0
     const beganEmpty = newest !== undefined || this.#directory.identity.origin === undefined

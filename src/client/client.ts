@@ -59,7 +59,7 @@ export class Client<Machine = unknown> {
 
   /** The id of this client's cluster. Pass it to `connect` as `clusterId` to reject any other cluster. */
   get clusterId(): string {
-    return this.#pipeline.links.clusterId
+    return this.#pipeline.failover.clusterId
   }
 
   /**
@@ -250,7 +250,7 @@ export class Client<Machine = unknown> {
     name: Name,
     ...args: JsonArguments<Machine, Name>
   ): Promise<JsonResult<Machine, Name>> {
-    if (!this.#pipeline.links.otherMachine) {
+    if (!this.#pipeline.failover.otherMachine) {
       throw new CommandError(ErrorCode.badCommand, 'refused', 'call() requires a jsonMachine, not a key-value store')
     }
     const { command, parse } = built(() => jsonCall<JsonResult<Machine, Name>>(name, args))
@@ -289,7 +289,7 @@ export class Client<Machine = unknown> {
 
   /** Builds a key-value command. Refuses if the cluster runs another state machine, which would misread it. */
   #built<Built>(build: () => Built): Built {
-    if (!this.#pipeline.links.otherMachine) return built(build)
+    if (!this.#pipeline.failover.otherMachine) return built(build)
     const why = 'this method requires the key-value store; use call() or execute() with a custom state machine'
     throw new CommandError(ErrorCode.badCommand, 'refused', why)
   }

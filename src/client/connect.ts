@@ -56,8 +56,8 @@ export async function connectOn<Machine = unknown>(
     requestTimeoutMs: positive('requestTimeoutMs', requestTimeoutMs),
   }
   const pipeline = new Pipeline(list, pipelineOptions, platform)
-  await pipeline.links.open()
-  const watches = new Watches(list, () => ({ ...connection, learn, clusterId: pipeline.links.clusterId }), platform)
+  await pipeline.failover.open()
+  const watches = new Watches(list, () => ({ ...connection, learn, clusterId: pipeline.failover.clusterId }), platform)
   return new Client(pipeline, watches, platform)
 }
 

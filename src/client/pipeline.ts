@@ -6,6 +6,7 @@ import { Status } from '../consensus/execution/results.ts'
 import type { Timer } from '../consensus/runtime.ts'
 import { Congestion, costAt } from './congestion.ts'
 import type { Connection, ConnectionResponse } from './connection.ts'
+import { Failover, type FailoverOptions } from './failover.ts'
 import {
   byConsistency,
   complete,
@@ -17,7 +18,6 @@ import {
   RequestNumbers,
   readerOf,
 } from './group.ts'
-import { Links, type LinksOptions } from './links.ts'
 import type { Platform } from './platform.ts'
 import { Tokens } from './tokens.ts'
 
@@ -25,8 +25,8 @@ import { Tokens } from './tokens.ts'
 const GROUP_HEADROOM_BYTES = 256
 
 /**
- * The in-flight limit: half of what a replica accepts from one client (client-links.ts), so that it never refuses a
- * command for that reason.
+ * The in-flight limit: half of what a replica accepts from one client (client-websockets.ts), so that it never refuses
+ * a command for that reason.
  */
 const MAX_IN_FLIGHT_BYTES = 8 << 20
 
@@ -41,7 +41,7 @@ const NO_COMMAND = new Uint8Array(0)
 const TICK_MS = 50
 const EXPIRE_TIMEOUT_MS = 500
 
-export interface PipelineOptions extends LinksOptions {
+export interface PipelineOptions extends FailoverOptions {
   /**
    * True for a session that the pipeline opens on demand and ends itself, or the name of a session. Null for none: a
    * write that may have been applied is then not retried.
@@ -72,7 +72,7 @@ function byOrder(a: { readonly order: number }, b: { readonly order: number }): 
 export class Pipeline {
   readonly #options: PipelineOptions
   readonly #platform: Platform
-  readonly links: Links
+  readonly failover: Failover
   #session: Session | null
   /** The commands of this turn that go through the log, those that do not, and their total size. */
   #logged: PendingCommand[] = []
@@ -105,10 +105,10 @@ export class Pipeline {
     this.#options = options
     this.#platform = platform
     this.#congestion = new Congestion(MAX_IN_FLIGHT_BYTES, () => platform.random())
-    const { session, firstRequest, requestTimeoutMs, ...links } = options
+    const { session, firstRequest, requestTimeoutMs, ...failover } = options
     const isNamed = typeof session === 'string'
     this.#session = isNamed ? { name: session, numbers: new RequestNumbers(firstRequest) } : null
-    this.links = new Links(urls, links, platform, {
+    this.failover = new Failover(urls, failover, platform, {
       wanted: () => this.#open.size > 0,
       up: () => this.#pump(),
       notReady: (connection) => this.#onNotReady(connection),
@@ -153,7 +153,7 @@ export class Pipeline {
     return this.#tokens.token
   }
 
-  /** Waits for everything in flight, ends the session, and closes the link. */
+  /** Waits for everything in flight, ends the session, and closes the connection. */
   close(): Promise<void> {
     this.#closing ??= this.#close()
     return this.#closing
@@ -166,7 +166,7 @@ export class Pipeline {
       })
     }
     await this.#expire()
-    this.links.close()
+    this.failover.close()
   }
 
   #refusalOf(command: Uint8Array): CommandError | null {
@@ -268,9 +268,9 @@ export class Pipeline {
   }
 
   #pump(): void {
-    const connection = this.links.current
+    const connection = this.failover.current
     if (connection === null) {
-      if (this.#waiting.length > 0) this.links.want()
+      if (this.#waiting.length > 0) this.failover.want()
       return
     }
     let mayWrite = !this.#awaitsWrite(connection)
@@ -291,12 +291,12 @@ export class Pipeline {
   }
 
   /**
-   * Whether a write that is sent now could overtake one in flight. That one may be on a link that the client has left,
-   * where it may yet be applied or refused. Or it has no session, so that nothing keeps its place if it halts.
+   * Whether a write that is sent now could overtake one in flight. That one may be on a connection that the client has
+   * left, where it may yet be applied or refused. Or it has no session, so that nothing keeps its place if it halts.
    */
   #awaitsWrite(current: Connection): boolean {
     const hasSession = this.#options.session !== null
-    if (hasSession && !this.links.hasRetired) return false
+    if (hasSession && !this.failover.hasRetired) return false
     for (const { connection, writes } of this.#open) {
       if (connection !== null && (connection !== current || !hasSession) && writes) return true
     }
@@ -336,7 +336,7 @@ export class Pipeline {
   }
 
   #onDone(group: RequestGroup, results: Uint8Array): void {
-    this.links.resetBackoff()
+    this.failover.resetBackoff()
     this.#congestion.done(group.bytes.length)
     const mayHaveBeenApplied = group.mayBeApplied
     group.mayBeApplied = true
@@ -386,10 +386,10 @@ export class Pipeline {
     if (refusal.code === ErrorCode.busy) {
       this.#wait(group)
       const cost = costAt(connection) + group.bytes.length
-      if (this.#congestion.refused(cost, group.sentMs, this.#platform.now())) this.links.avoid(connection)
+      if (this.#congestion.refused(cost, group.sentMs, this.#platform.now())) this.failover.avoid(connection)
     } else if (RETRY_ELSEWHERE.includes(refusal.code)) {
       this.#wait(group)
-      this.links.avoid(connection)
+      this.failover.avoid(connection)
     } else if (length === 1 || (refusal.code === ErrorCode.readOnly && group.isNew)) {
       this.#fail(group, refusal)
     } else {
@@ -407,7 +407,7 @@ export class Pipeline {
     // one elsewhere would load the network again.
     const mayRetryHere = code === ErrorCode.timeout && !connection.closed && group.lateAt !== connection
     group.lateAt = connection
-    if (!mayRetryHere || this.#options.session === null) this.links.avoid(connection)
+    if (!mayRetryHere || this.#options.session === null) this.failover.avoid(connection)
     if (group.numbering !== null || group.entries.every(({ reads }) => reads)) return this.#wait(group)
     this.#settle(group)
     const reads = group.entries.filter((entry) => entry.reads)
@@ -417,7 +417,7 @@ export class Pipeline {
 
   /** With a session, pending requests are retried elsewhere immediately; without one, they may still complete. */
   #onNotReady(connection: Connection): void {
-    if (this.#options.session === null) this.links.avoid(connection)
+    if (this.#options.session === null) this.failover.avoid(connection)
     else connection.close()
   }
 
@@ -464,7 +464,7 @@ export class Pipeline {
     if (refusal !== null) return refusal
     if (this.#congestion.busy)
       return { code: ErrorCode.busy, message: `not sent within ${requestTimeoutMs} ms: replicas are busy` }
-    const why = this.links.lastError?.message ?? 'too many commands were queued ahead of it'
+    const why = this.failover.lastError?.message ?? 'too many commands were queued ahead of it'
     return { code: ErrorCode.timeout, message: `not sent within ${requestTimeoutMs} ms: ${why}` }
   }
 
@@ -494,7 +494,7 @@ export class Pipeline {
 
   /** Ends the session. Best effort: a session that is left open uses little memory. */
   #expire(): Promise<void> {
-    const connection = this.links.current
+    const connection = this.failover.current
     if (this.#session === null || this.#options.session !== true || connection === null) return Promise.resolve()
     const expiry = encodeExpire(this.#session.name)
     return new Promise((resolve) => {

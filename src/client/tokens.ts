@@ -1,7 +1,7 @@
 import { union } from '../consensus/codec/token.ts'
 
 /** The number of connections whose tokens are kept separately. */
-const MAX_LINKS = 8
+const MAX_CONNECTIONS = 8
 
 /**
  * Tracks a client's read token. Each response carries its replica's token. A replica's tokens only grow, so the
@@ -16,11 +16,11 @@ export class Tokens {
    * Records the token of a response.
    * @param min the token of the request, or empty; kept because later responses need not cover it
    */
-  record(link: object, token: string, min: string): void {
+  record(connection: object, token: string, min: string): void {
     if (min !== '') this.#others = union(this.#others, min)
     if (token === '') return
-    this.#last.set(link, token)
-    if (this.#last.size > MAX_LINKS) this.#unite()
+    this.#last.set(connection, token)
+    if (this.#last.size > MAX_CONNECTIONS) this.#unite()
   }
 
   /** Empty before the first response. */

@@ -3,7 +3,7 @@ import { onlyResult } from '../consensus/execution/results.ts'
 import { Watch, type WatchOptions, type WatchPoll } from '../consensus/execution/watch.ts'
 import type { Bytes } from '../store/encoding/commands.ts'
 import type { Connection, ConnectionResponse } from './connection.ts'
-import { Links, type LinksOptions } from './links.ts'
+import { Failover, type FailoverOptions } from './failover.ts'
 import type { Platform } from './platform.ts'
 
 /** An idle watch gets a response every few seconds, so its connection tolerates longer silence. */
@@ -21,9 +21,9 @@ const ELSEWHERE: readonly ErrorCode[] = [ErrorCode.notReady, ErrorCode.closed, E
  */
 export class Watches {
   readonly #urls: readonly string[]
-  readonly #options: () => LinksOptions
+  readonly #options: () => FailoverOptions
   readonly #platform: Platform
-  #links: Links | null = null
+  #failover: Failover | null = null
   readonly #open = new Set<Watch>()
   #closed = false
   /** Callbacks to run when a connection is established, or none will be. */
@@ -31,7 +31,7 @@ export class Watches {
   #foreign = false
 
   /** @param options evaluated when the first watch starts */
-  constructor(urls: readonly string[], options: () => LinksOptions, platform: Platform) {
+  constructor(urls: readonly string[], options: () => FailoverOptions, platform: Platform) {
     this.#platform = platform
     this.#urls = urls
     this.#options = options
@@ -57,8 +57,8 @@ export class Watches {
   }
 
   #disconnect(): void {
-    this.#links?.close()
-    this.#links = null
+    this.#failover?.close()
+    this.#failover = null
     this.#foreign = false
     this.#wake()
   }
@@ -69,24 +69,24 @@ export class Watches {
 
   async #ask(group: Uint8Array, isOpen: () => boolean): Promise<Uint8Array | null> {
     while (isOpen()) {
-      const connection = await this.#link()
+      const connection = await this.#connect()
       if (connection === null || !isOpen()) continue
       const response = await asked(connection, group)
       if (response instanceof Uint8Array) {
-        this.#links?.resetBackoff()
+        this.#failover?.resetBackoff()
         return response
       }
       const { outcome, code, message } = response
       if (outcome !== 'unknown' && !ELSEWHERE.includes(code)) throw new CommandError(code, 'refused', message)
       if (code === ErrorCode.busy) await new Promise<void>((resolve) => this.#platform.after(BUSY_MS, resolve))
-      this.#links?.avoid(connection)
+      this.#failover?.avoid(connection)
     }
     return null
   }
 
   /** Resolves with the current connection, or with null if the caller should try again. */
-  async #link(): Promise<Connection | null> {
-    this.#links ??= new Links(this.#urls, withSilence(this.#options()), this.#platform, {
+  async #connect(): Promise<Connection | null> {
+    this.#failover ??= new Failover(this.#urls, withSilence(this.#options()), this.#platform, {
       wanted: () => this.#open.size > 0,
       up: () => this.#wake(),
       notReady: (connection) => connection.close(),
@@ -95,18 +95,18 @@ export class Watches {
         this.#wake()
       },
     })
-    const { current } = this.#links
+    const { current } = this.#failover
     if (current !== null && !current.closed) return current
     await new Promise<void>((resolve) => {
       this.#waiting.push(resolve)
-      this.#links?.want()
+      this.#failover?.want()
     })
     if (!this.#foreign) return null
     throw new CommandError(ErrorCode.foreignCluster, 'refused', 'all URLs now lead to a different cluster')
   }
 }
 
-function withSilence(options: LinksOptions): LinksOptions {
+function withSilence(options: FailoverOptions): FailoverOptions {
   return { ...options, silenceMs: Math.max(options.silenceMs ?? 0, SILENCE_MS) }
 }
 

@@ -30,7 +30,7 @@ class BusyServer {
   /** The number of requests that time out. */
   late = 0
   requests = 0
-  links = 0
+  connections = 0
   /** The groups that it has applied, as text. */
   readonly done: string[] = []
   readonly #server = new WebSocketServer({ host: '127.0.0.1', port: 0, perMessageDeflate: false })
@@ -47,7 +47,7 @@ class BusyServer {
   }
 
   #greet(socket: WebSocket): void {
-    this.links++
+    this.connections++
     socket.send(encodeChallenge({ nonce: new Uint8Array(NONCE_BYTES), needsSecret: false }))
     socket.on('message', (bytes: Buffer) => {
       decodeFromClient(bytes.slice(), (message) => {
@@ -100,7 +100,7 @@ test('gets ever fewer requests on few connections, and unsent commands are refus
     // Usually one or two; too many if the pauses do not grow.
     const probes = server.requests - before
     assert.ok(probes <= 15, `${probes} requests after the last call`)
-    assert.ok(server.links <= 6, `${server.links} links`)
+    assert.ok(server.connections <= 6, `${server.connections} connections`)
   } finally {
     await client.close()
     server.close()

@@ -424,13 +424,13 @@ test('a wrong secret, an invalid URL and an unreachable replica are distinguishe
   assert.is((await rejection(connect('ws://127.0.0.1:1', { requestTimeoutMs: 0 }))).code, 'configuration')
 })
 
-test('a single link sends groups and gives their results', async () => {
-  const link = await Connection.open(replicas.url(2))
-  assert.is(link.id, 2)
+test('a single connection sends groups and gives their results', async () => {
+  const connection = await Connection.open(replicas.url(2))
+  assert.is(connection.id, 2)
   const results: number[][] = []
   const send = (count: number) => {
     const commands = Array.from({ length: count }, () => incrementCommand('linked'))
-    link.send(encodeGroup(commands), (response) => {
+    connection.send(encodeGroup(commands), (response) => {
       if (response.outcome !== 'done') throw new Error(response.message)
       const reader = new ResultReader(response.results)
       const numbers: number[] = []
@@ -440,19 +440,19 @@ test('a single link sends groups and gives their results', async () => {
   }
   send(3)
   send(2)
-  assert.is(link.outstanding, 2)
-  await until(() => link.outstanding === 0, 'both responses')
+  assert.is(connection.outstanding, 2)
+  await until(() => connection.outstanding === 0, 'both responses')
   assert.equal(results, [
     [1, 2, 3],
     [4, 5],
   ])
   let response = ''
-  link.send(encodeGroup([getCommand('linked')]), ({ outcome }) => {
+  connection.send(encodeGroup([getCommand('linked')]), ({ outcome }) => {
     response = outcome
   })
-  link.close()
+  connection.close()
   assert.is(response, 'unknown')
-  throws(() => link.send(encodeGroup([]), () => {}), /closed/)
+  throws(() => connection.send(encodeGroup([]), () => {}), /closed/)
 })
 
 test('close is idempotent', async () => {

@@ -34,7 +34,7 @@ function doneByB(): number {
   return b.replica(0).status().counts.commands
 }
 
-/** Puts until the link is known to be gone: none of the puts may reach B. */
+/** Puts until the connection is known to be gone: none of the puts may reach B. */
 async function putsAfterTheCut(client: Client): Promise<CommandError[]> {
   const errors: CommandError[] = []
   for (let i = 0; i < 3; i++) errors.push(await rejection(client.put(`k${i}`, 'for A')))

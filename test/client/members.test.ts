@@ -45,7 +45,7 @@ class Endpoint {
     return fakeMember(this.fake.id as number, this.url)
   }
 
-  /** Resolves when a client has a link, or is about to get it. */
+  /** Resolves when a client has a connection, or is about to get it. */
   async linked(): Promise<void> {
     const deadline = performance.now() + HANG_MS
     while (!/^epaxos_client_websockets 1$/m.test(await (await fetch(`${this.url}/metrics`)).text())) {
@@ -94,7 +94,7 @@ test('the client discovers the URL of a new member over its connection, and drop
   await client.close()
 })
 
-test('an idle link gets the URLs too, and only when they have changed', async () => {
+test('an idle connection gets the URLs too, and only when they have changed', async () => {
   a.fake.enter(0, [a.member, fakeMember(1)])
   const connection = await Connection.open(a.url)
   assert.equal([connection.epoch, connection.clientUrls], [0, [a.url, '']])

@@ -61,7 +61,7 @@ seen('the token covers all responses, over all connections', () => {
   tokens.record(b, 'c-0-1.4.0', '')
   assert.is(tokens.token, 'c-0-5.4.0')
   tokens.record(b, 'c-0-2.6.0', '')
-  for (let link = 0; link < 1000; link++) tokens.record({}, `c-0-0.0.${link}`, '')
+  for (let connection = 0; connection < 1000; connection++) tokens.record({}, `c-0-0.0.${connection}`, '')
   assert.is(tokens.token, 'c-0-5.6.999')
   tokens.record(b, 'c-1-0.0', '')
   assert.is(tokens.token, 'c-1-0.0')
@@ -69,9 +69,9 @@ seen('the token covers all responses, over all connections', () => {
 
 seen('the token of another client is kept, although the next response does not cover it', () => {
   const tokens = new Tokens()
-  const link = {}
-  tokens.record(link, 'c-0-5.9.0', 'c-0-0.9.0')
-  tokens.record(link, 'c-0-6.1.0', '')
+  const connection = {}
+  tokens.record(connection, 'c-0-5.9.0', 'c-0-0.9.0')
+  tokens.record(connection, 'c-0-6.1.0', '')
   assert.is(tokens.token, 'c-0-6.9.0')
 })
 

@@ -24,7 +24,7 @@ test.before(async () => {
 })
 test.after(() => replicas.close())
 
-/** A hand-driven client that has named its user: its link, and the challenge for the proof. */
+/** A hand-driven client that has named its user: its connection, and the challenge for the proof. */
 async function named(user: string): Promise<{ readonly outsider: RawClient; readonly challenge: Challenge }> {
   const outsider = await RawClient.open(replicas.url(0))
   outsider.socket.send(encodeHello({ version: CLIENT_VERSION, user, proof: NONCE }))
@@ -62,7 +62,7 @@ test('a wrong password and an unknown user are refused alike', async () => {
   await Promise.all([one.outsider.leave(), other.outsider.leave()])
 })
 
-test('a proof is not valid on another link, nor is that of another user', async () => {
+test('a proof is not valid on another connection, nor is that of another user', async () => {
   const first = await named('ann')
   const proof = await proofFor(first.challenge, 'correct horse')
   first.outsider.socket.send(encodeHello({ version: CLIENT_VERSION, user: 'ann', proof }))

@@ -72,7 +72,7 @@ const LARGE = 'x'.repeat(200 << 10)
 for (const session of ['named', false] as const) {
   const how = session === false ? 'without a session' : 'in a session'
 
-  test(`a later write on the same link does not overtake one that was refused, ${how}`, async () => {
+  test(`a later write on the same connection does not overtake one that was refused, ${how}`, async () => {
     for (const code of ['not_ready', 'clock'] as const) {
       await withTwoReplicas(session, async ({ client, applied, plan }) => {
         plan.push((write) => write.refuse(code))

@@ -113,8 +113,8 @@ for (const { program, version, file, args } of PROXIES) {
         for (const end = performance.now() + HANG_MS; !(await responses()); await pause(20)) {
           assert.ok(!proxy.ended && performance.now() < end, proxy.stderr)
         }
-        const link = await Connection.open(url, { openTimeoutMs: HANG_MS })
-        link.close()
+        const connection = await Connection.open(url, { openTimeoutMs: HANG_MS })
+        connection.close()
         const value = 'x'.repeat(1 << 20)
         assert.is.not((await ask(url, 'POST', '/transaction', value.repeat(3))).status, 413)
 

@@ -38,7 +38,7 @@ export function check<I, O, S>(model: Model<I, O, S>, history: Ops<I, O>): Verdi
 
 /** Null if the operations are linearizable; otherwise the longest sequence that was found, by index. */
 function search<I, O, S>(model: Model<I, O, S>, ops: Ops<I, O>): readonly number[] | null {
-  const head = link(ops)
+  const head = eventList(ops)
   const configurations = new Configurations(ops.length)
   const path: { call: Event; state: S }[] = []
   let longest: number[] = []
@@ -88,7 +88,7 @@ function returns<I, O>({ returnedAt }: Operation<I, O>): boolean {
 }
 
 /** Calls and returns in the order of time; a return and a call at the same time count as concurrent. */
-function link<I, O>(ops: Ops<I, O>): Event {
+function eventList<I, O>(ops: Ops<I, O>): Event {
   const events: { at: number; event: Event }[] = []
   ops.forEach((op, i) => {
     const call: Event = { op: i, isCall: true, previous: null, next: null, match: null }

@@ -64,11 +64,11 @@ export const APPLICATIONS: readonly Mutant[] = [
     to: '    this.frames.notify',
   }),
   mutant('application: a replica accepts a library write behind one that it has refused', 'one wrong clock', {
-    file: 'server/http/client-links.ts',
-    from: '      if (ordered && link.fence !== null) throw link.fence\n',
+    file: 'server/http/client-websockets.ts',
+    from: '      if (ordered && connection.fence !== null) throw connection.fence\n',
     to: '',
   }),
-  mutant('application: the library writes on a new link while the old one owes a response', 'one wrong clock', {
+  mutant('application: the library writes on a new connection while the old one owes a response', 'one wrong clock', {
     file: 'client/pipeline.ts',
     from: 'let mayWrite = !this.#awaitsWrite(connection)',
     to: 'let mayWrite = true',

@@ -24,8 +24,8 @@ export const REGIONS: readonly Mutant[] = [
   }),
   simulated('regions: a group of a connection overtakes one that has halted', 'writes across regions', {
     file: 'consensus/execution/batch-execution.ts',
-    from: 'link !== undefined && this.#halt === null',
-    to: 'link !== undefined',
+    from: 'step !== undefined && this.#halt === null',
+    to: 'step !== undefined',
   }),
   tested('regions: a copy is applied after its chain has expired', 'consensus/execution/chains.test.ts', {
     file: CHAINS,

@@ -6,7 +6,7 @@ import type { CommandError } from '../../src/consensus/errors.ts'
 import { NO_LIMITS } from '../../src/consensus/execution/allowance.ts'
 import { NOTHING, ResultReader, ResultWriter, Status } from '../../src/consensus/execution/results.ts'
 import { resolveOptions } from '../../src/consensus/node/options.ts'
-import { resultsForLink } from '../../src/server/http/client-links.ts'
+import { resultsForVersion } from '../../src/server/http/client-websockets.ts'
 import { serveRedis } from '../../src/server/redis/index.ts'
 import { KeyValueStore } from '../../src/server/redis/store.ts'
 import { statusesOf } from '../support/metered-machine.ts'
@@ -140,9 +140,9 @@ test('a client of version 0.1.0 gets only statuses that it knows', () => {
   writer.add(Status.deferred, NOTHING)
   writer.endGroup()
   const results = writer.take()
-  assert.is(resultsForLink(results, 7), results)
-  assert.is(statusesOf(resultsForLink(results, 6)), 'applied failed crowded')
-  assert.ok(Buffer.from(resultsForLink(results, 6)).includes('--max-command-memory-bytes'))
+  assert.is(resultsForVersion(results, 7), results)
+  assert.is(statusesOf(resultsForVersion(results, 6)), 'applied failed crowded')
+  assert.ok(Buffer.from(resultsForVersion(results, 6)).includes('--max-command-memory-bytes'))
 })
 
 test('the results of a group always fit into a frame of the client library', () => {
@@ -150,7 +150,7 @@ test('the results of a group always fit into a frame of the client library', () 
   writer.beginGroup(16 * MIB + 1024)
   for (let i = 0; i < 16; i++) writer.add(Status.applied, new Uint8Array(MIB))
   writer.endGroup()
-  const results = resultsForLink(writer.take(), 7)
+  const results = resultsForVersion(writer.take(), 7)
   assert.ok(results.length <= MAX_RESULTS_BYTES)
   assert.is(new ResultReader(results).count, 16)
 })

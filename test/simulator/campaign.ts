@@ -55,7 +55,7 @@ export const APPLICATION_PATHS: readonly string[] = [
   'library writes in order',
   'library requests refused: clock',
   'library requests refused: not_ready',
-  'library links lost with requests in flight',
+  'library connections lost with requests in flight',
   'library results replayed from a session',
   'library locks taken',
   'library locks lost',

@@ -359,7 +359,8 @@ export class SimulatedClient {
     if (request.tries !== attempt) return
     const own = this.#other()
     this.#target = own
-    // A client has one link. After the faults, each request must find a responsive replica, whatever the others choose.
+    // A client has one connection. After the faults, each request must find a responsive replica, whatever the others
+    // choose.
     this.#world.time.after(PAUSE_MS, () => this.#attempt(request, this.#world.healed ? own : this.#target))
   }
 

@@ -68,10 +68,10 @@ export class WatchedMember {
     let [instance, copies] = [{ epoch: this.members.epoch, row: 0, slot: 0 }, 0]
     const { forwarder } = this.#parts.proposals
     const beforeCopy = forwarder.beforeCopy.bind(forwarder)
-    forwarder.beforeCopy = (link, position) => {
+    forwarder.beforeCopy = (step, position) => {
       if (position === 'next' && !this.#of.isOvertaken()) this.#world.record.firstCopy(instance, copies)
       copies++
-      return beforeCopy(link, position)
+      return beforeCopy(step, position)
     }
     // An instance executes when its batch is asked for.
     core.batchToExecute = (row, slot) => {

@@ -19,13 +19,13 @@ const HOST = '127.0.0.1'
 const REPLICAS = 3
 
 /** The number of client connections. Each has one write in flight. */
-const LINKS = 30
+const CONNECTIONS = 30
 
 /** Every this many connections, one uses the client library, and one the Redis port. */
 const KINDS = 3
 
 /** The file descriptors that a warm-up needs: both ends of each connection, and three replicas. About 100 are used. */
-export const WARM_UP_DESCRIPTORS = 2 * LINKS + 24 * REPLICAS
+export const WARM_UP_DESCRIPTORS = 2 * CONNECTIONS + 24 * REPLICAS
 
 /**
  * The warm-up ends after this many writes. V8 counts calls, not time, and the functions that run once per turn are
@@ -96,9 +96,9 @@ export async function warmUp(
       const wrote = () => {
         if (++writes === WRITES) finished.abort()
       }
-      const loads = Array.from({ length: LINKS }, (_, link) => {
-        const [id, kind] = [link % REPLICAS, Math.floor(link / REPLICAS) % KINDS]
-        const load = { port: (servers[id] as ClientServer).port, link, secret, finished: finished.signal, wrote }
+      const loads = Array.from({ length: CONNECTIONS }, (_, connection) => {
+        const [id, kind] = [connection % REPLICAS, Math.floor(connection / REPLICAS) % KINDS]
+        const load = { port: (servers[id] as ClientServer).port, connection, secret, finished: finished.signal, wrote }
         const redis = redisServers[id]
         if (kind === 1 && redis !== undefined) return writeRedis({ ...load, port: redis.port })
         if (kind !== 2) return writeHttp(load)
@@ -121,7 +121,7 @@ export async function warmUp(
 /** The sequential writes of one connection. */
 interface Load {
   readonly port: number
-  readonly link: number
+  readonly connection: number
   readonly secret: string
   readonly finished: AbortSignal
   /** Called after each response. */
@@ -139,24 +139,24 @@ function writeRedis(load: Load): Promise<void> {
 }
 
 async function write(load: Load, request: (key: string, i: number) => string): Promise<void> {
-  const { port, link, finished, wrote } = load
+  const { port, connection, finished, wrote } = load
   const socket = connect(port, HOST)
   // The server may close the socket between two writes, and an unhandled error would crash the process.
   socket.on('error', () => {})
   for (let i = 0; !finished.aborted; i++) {
-    socket.write(request(`${link}-${i % KEYS}`, i))
+    socket.write(request(`${connection}-${i % KEYS}`, i))
     await once(socket, 'data')
     wrote()
   }
 }
 
 /** Never rejects: a cold process may exceed the short timeouts, and the other connections go on. */
-async function writeWithLibrary({ port, link, secret, finished, wrote }: Load): Promise<void> {
+async function writeWithLibrary({ port, connection, secret, finished, wrote }: Load): Promise<void> {
   const options = { secret, learn: false, requestTimeoutMs: 2 * REQUEST_TIMEOUT_MS }
   const db = await connectClient(`http://${HOST}:${port}`, options).catch(() => null)
   if (db === null) return
   for (let i = 0; !finished.aborted; i++) {
-    await db.put(`${link}-${i % KEYS}`, 'value').then(wrote, () => pause(RETRY_MS))
+    await db.put(`${connection}-${i % KEYS}`, 'value').then(wrote, () => pause(RETRY_MS))
   }
   await db.close()
 }

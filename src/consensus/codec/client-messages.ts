@@ -78,7 +78,7 @@ export interface Request {
   readonly tokens: boolean
   /**
    * Once an ordered request was refused with one of {@link RETRY_ELSEWHERE}, the replica refuses all later ordered
-   * requests of the link in the same way. The client retries them in their order on another link.
+   * requests of the connection in the same way. The client retries them in their order on another connection.
    */
   readonly ordered: boolean
 }

@@ -38,8 +38,8 @@ export const ORDERED_SINCE_VERSION = 7
 export const RESENDS_SINCE_VERSION = 7
 
 /**
- * The largest frame on any link: a maximal batch plus the other messages of a turn. A receiver must be able to buffer
- * this much.
+ * The largest frame on any connection: a maximal batch plus the other messages of a turn. A receiver must be able to
+ * buffer this much.
  */
 export const MAX_FRAME_BYTES = 16 << 20
 

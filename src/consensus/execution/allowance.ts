@@ -55,11 +55,11 @@ export const COMMAND_LIMIT_RANGES: Readonly<Record<keyof CommandLimits, readonly
 }
 
 /** The place of a group or of a forwarded batch in a chain (chains.ts). All fields are integers below 2⁵³. */
-export interface Link {
+export interface ChainStep {
   readonly chain: number
-  /** The link takes effect only if the one with the previous number has completed, or is abandoned. */
+  /** The step takes effect only if the one with the previous number has completed, or is abandoned. */
   readonly number: number
-  /** The links up to this number have completed, or are abandoned. It is below `number`. */
+  /** The steps up to this number have completed, or are abandoned. It is below `number`. */
   readonly after: number
 }
 
@@ -71,8 +71,8 @@ export interface GroupAllowance extends Allowance {
   readonly isGrowthFinal: boolean
   /** Whether the group runs although earlier writes of its session are halted: their client has abandoned them. */
   readonly overtakes: boolean
-  /** If present, the group is a link of a chain. It completes if it does not halt. */
-  readonly link?: Link | undefined
+  /** If present, the group is a step of a chain. It completes if it does not halt. */
+  readonly step?: ChainStep | undefined
 }
 
 /** Why a group stopped before its end. */
@@ -80,7 +80,7 @@ export interface Halt {
   /**
    * `work`, `reply`, `growth`: too little of the resource was left for the next command. `order`: an earlier write of
    * the session is halted. `machine`: a command called `ResultBuffer.halt`, so the rest is refused instead of resent.
-   * `chain`: the group is not the next link of its chain, so nothing of it has executed, and its client must resend it.
+   * `chain`: the group is not the next step of its chain, so nothing of it has executed, and its client must resend it.
    */
   readonly reason: Exclude<Resource, 'memory'> | 'order' | 'machine' | 'chain'
   /** How much of the resource the next command needs at least. */

@@ -1,5 +1,5 @@
-import { type GroupReports, type Halt, type Link, RESOURCES, type Resource } from './allowance.ts'
-import { complete, consumeForwarded, type LinkPosition, positionOf } from './chains.ts'
+import { type ChainStep, type GroupReports, type Halt, RESOURCES, type Resource } from './allowance.ts'
+import { complete, consumeForwarded, positionOf, type StepPosition } from './chains.ts'
 import { GroupAccount } from './group-allowance.ts'
 import { GroupKind, GroupReader } from './groups.ts'
 import type { StateMachine } from './machine.ts'
@@ -113,7 +113,7 @@ export interface ExecutionObserver {
 /** Observes the copies of forwarded batches, to respond to the clients of those that this replica has forwarded. */
 export interface ForwardListener {
   /** Returns where the results of the copy go; null if no client waits for them, or if the copy is not `next`. */
-  beforeCopy(link: Link, position: LinkPosition): ResultWriter | null
+  beforeCopy(step: ChainStep, position: StepPosition): ResultWriter | null
   /** Called when a copy whose results were wanted has executed. */
   afterCopy(reports: GroupReports): void
 }
@@ -219,8 +219,8 @@ export class BatchExecution {
         this.#unmaintainedWork += COMMAND_WORK + this.#work
       } else {
         if (this.#results !== null) this.#endGroup(this.#results)
-        const { link } = this.#account.total
-        if (link !== undefined && this.#halt === null) complete(this.#sessions, link)
+        const { step } = this.#account.total
+        if (step !== undefined && this.#halt === null) complete(this.#sessions, step)
         if (this.#group.end < this.#bytes.length) this.#open(this.#group.end)
         else this.#bytes = NOTHING
       }
@@ -244,8 +244,8 @@ export class BatchExecution {
     this.#session = undefined
     this.#account.beginGroup(group.readAllowance(), this.#machine.liveBytes ?? 0)
     this.#halt = this.#isOutOfOrder() ? OUT_OF_ORDER : null
-    const { link } = this.#account.total
-    if (link !== undefined && positionOf(this.#sessions, link) !== 'next') this.#halt = NOT_NEXT
+    const { step } = this.#account.total
+    if (step !== undefined && positionOf(this.#sessions, step) !== 'next') this.#halt = NOT_NEXT
     this.#results?.beginGroup(this.#account.maxResultBytes)
     if (group.kind === GroupKind.expire) this.#sessions.expire(group.session())
     else if (group.kind === GroupKind.sweep) this.#sessions.sweep(group.first)
@@ -274,8 +274,8 @@ export class BatchExecution {
 
   #beginCopy(): boolean {
     if (this.#isOwnCopy) this.#endCopy()
-    const { link, position } = consumeForwarded(this.#sessions, this.#bytes, this.#group)
-    this.#results = this.forwarder?.beforeCopy(link, position) ?? null
+    const { step, position } = consumeForwarded(this.#sessions, this.#bytes, this.#group)
+    this.#results = this.forwarder?.beforeCopy(step, position) ?? null
     this.#isOwnCopy = this.#results !== null
     this.#groupIndex = 0
     this.#reports.halts.clear()

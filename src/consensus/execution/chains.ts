@@ -1,34 +1,34 @@
 /**
- * A chain is a sequence of numbered links that take effect in order, each at most once (protocol.md §8). Chains order
+ * A chain is a sequence of numbered steps that take effect in order, each at most once (protocol.md §8). Chains order
  * the batches that a replica forwards, and the groups that one connection has in flight.
  *
- * The state of a chain is the number of its last completed link. It is kept as a session without results, so it is
- * hashed, stored and expired like one. All links write the pseudo-key of their chain, so they interfere.
+ * The state of a chain is the number of its last completed step. It is kept as a session without results, so it is
+ * hashed, stored and expired like one. All steps write the pseudo-key of their chain, so they interfere.
  */
 import { TTL_TICKS } from './age.ts'
-import type { Link } from './allowance.ts'
+import type { ChainStep } from './allowance.ts'
 import { readU64, writeU64 } from './bytes.ts'
 import { encodeHeader, FORWARDED_ID_BYTES, GroupKind, type GroupReader, MAX_SESSION_ID_BYTES } from './groups.ts'
 import type { SessionTable } from './sessions.ts'
 
 /**
- * Where a link stands in its chain. Only the `next` one takes effect. A `past` link has completed or was abandoned, and
- * an `early` one lacks its predecessor. If it is `closed`, neither it nor any later link will ever take effect.
+ * Where a step stands in its chain. Only the `next` one takes effect. A `past` step has completed or was abandoned, and
+ * an `early` one lacks its predecessor. If it is `closed`, neither it nor any later step will ever take effect.
  */
-export type LinkPosition = 'next' | 'past' | 'early' | 'closed'
+export type StepPosition = 'next' | 'past' | 'early' | 'closed'
 
 /** The name is longer than any that a client may choose. */
 function sessionOf(chain: number): string {
   return String(chain).padStart(MAX_SESSION_ID_BYTES + 1, '0')
 }
 
-/** Returns the pseudo-key that every link of the chain writes. */
+/** Returns the pseudo-key that every step of the chain writes. */
 export function chainKey(chain: number): Uint8Array {
   return new TextEncoder().encode(`chain:${chain}`)
 }
 
-/** Returns the position of a link that is about to execute, and abandons the links up to `link.after`. */
-export function positionOf(sessions: SessionTable, { chain, number, after }: Link): LinkPosition {
+/** Returns the position of a step that is about to execute, and abandons the steps up to `step.after`. */
+export function positionOf(sessions: SessionTable, { chain, number, after }: ChainStep): StepPosition {
   const session = sessions.open(sessionOf(chain))
   if (session === null) return 'closed'
   session.trim(after)
@@ -36,8 +36,8 @@ export function positionOf(sessions: SessionTable, { chain, number, after }: Lin
   return number === session.acknowledged + 1 ? 'next' : 'early'
 }
 
-/** Records that the link has completed, so that its successor may take effect. */
-export function complete(sessions: SessionTable, { chain, number }: Link): void {
+/** Records that the step has completed, so that its successor may take effect. */
+export function complete(sessions: SessionTable, { chain, number }: ChainStep): void {
   sessions.open(sessionOf(chain))?.trim(number)
 }
 
@@ -46,7 +46,7 @@ export function complete(sessions: SessionTable, { chain, number }: Link): void 
  *
  * @param ticks a tick of the session clock in which the chain was new, or was open
  */
-export function encodeForwarded({ chain, number, after }: Link, ticks: number): Uint8Array {
+export function encodeForwarded({ chain, number, after }: ChainStep, ticks: number): Uint8Array {
   const session = new Uint8Array(FORWARDED_ID_BYTES)
   writeU64(session, 0, chain)
   writeU64(session, 8, ticks)
@@ -54,18 +54,18 @@ export function encodeForwarded({ chain, number, after }: Link, ticks: number): 
 }
 
 /**
- * Executes the header of a forwarded batch, at which `group` stands. The first copy consumes the link, whatever happens
+ * Executes the header of a forwarded batch, at which `group` stands. The first copy consumes the step, whatever happens
  * to its commands, so no later copy has any effect.
  */
 export function consumeForwarded(
   sessions: SessionTable,
   bytes: Uint8Array,
   group: GroupReader,
-): { readonly link: Link; readonly position: LinkPosition } {
-  const link = { chain: readU64(bytes, group.sessionStart), number: group.first, after: group.acknowledged }
+): { readonly step: ChainStep; readonly position: StepPosition } {
+  const step = { chain: readU64(bytes, group.sessionStart), number: group.first, after: group.acknowledged }
   // The chain of an older copy may have expired, and with it the record of an earlier copy or of its closing.
   const isStale = sessions.ticks - readU64(bytes, group.sessionStart + 8) >= TTL_TICKS
-  const position = isStale ? 'closed' : positionOf(sessions, link)
-  if (position === 'next') complete(sessions, link)
-  return { link, position }
+  const position = isStale ? 'closed' : positionOf(sessions, step)
+  if (position === 'next') complete(sessions, step)
+  return { step, position }
 }

@@ -1,26 +1,26 @@
 /**
  * The allowance of a group (groups.ts): its encoding, and the account of what the group has used. The replica that
  * accepts a group appends the allowance, so clients need not know of it. It consists of the flags in the header, and of
- * four u32 after the commands: work in µs, memory, reply and growth. For a link of a chain, the three fields of `Link`
- * precede them as u64.
+ * four u32 after the commands: work in µs, memory, reply and growth. For a step of a chain, the three fields of
+ * `ChainStep` precede them as u64.
  */
-import { type Allowance, type Excess, type GroupAllowance, type Link, NO_LIMITS } from './allowance.ts'
+import { type Allowance, type ChainStep, type Excess, type GroupAllowance, NO_LIMITS } from './allowance.ts'
 import { readU16, readU32, readU64, writeU16, writeU32, writeU64 } from './bytes.ts'
 import { MAX_GROUP_RESULT_BYTES, MAX_INSTANCE_RESULT_BYTES, SMALL_RESULT_BYTES } from './results.ts'
 
 export const GROUP_FLAGS_AT = 6
 
 export const ALLOWANCE_BYTES = 16
-const LINK_BYTES = 24
-export const MAX_ALLOWANCE_BYTES: number = LINK_BYTES + ALLOWANCE_BYTES
+const STEP_BYTES = 24
+export const MAX_ALLOWANCE_BYTES: number = STEP_BYTES + ALLOWANCE_BYTES
 
 /** Apart from `allowance`, each flag stands for a field of `GroupAllowance`. */
-const Flag = { allowance: 1, replyIsFinal: 2, growthIsFinal: 4, overtakes: 8, link: 16 } as const
+const Flag = { allowance: 1, replyIsFinal: 2, growthIsFinal: 4, overtakes: 8, step: 16 } as const
 const ALL_FLAGS = 31
 
 /** The size of the allowance, by the flags of its group. */
 export const ALLOWANCE_SIZES: Uint8Array = Uint8Array.from({ length: ALL_FLAGS + 1 }, (_, flags) =>
-  flags === 0 ? 0 : flags & Flag.link ? MAX_ALLOWANCE_BYTES : ALLOWANCE_BYTES,
+  flags === 0 ? 0 : flags & Flag.step ? MAX_ALLOWANCE_BYTES : ALLOWANCE_BYTES,
 )
 
 const NO_LIMIT = 0xffff_ffff
@@ -35,10 +35,10 @@ export function areAllowanceFlags(flags: number): boolean {
  * for {@link MAX_ALLOWANCE_BYTES} after it.
  */
 export function appendAllowance(bytes: Uint8Array, start: number, end: number, allowance: GroupAllowance): number {
-  const { work, memory, reply, growth, isReplyFinal, isGrowthFinal, overtakes, link } = allowance
+  const { work, memory, reply, growth, isReplyFinal, isGrowthFinal, overtakes, step } = allowance
   const finals = (isReplyFinal ? Flag.replyIsFinal : 0) | (isGrowthFinal ? Flag.growthIsFinal : 0)
-  const order = (overtakes ? Flag.overtakes : 0) | (link === undefined ? 0 : Flag.link)
-  const at = link === undefined ? end : writeLink(bytes, end, link)
+  const order = (overtakes ? Flag.overtakes : 0) | (step === undefined ? 0 : Flag.step)
+  const at = step === undefined ? end : writeStep(bytes, end, step)
   writeU32(bytes, start, at - start + ALLOWANCE_BYTES)
   writeU16(bytes, start + GROUP_FLAGS_AT, Flag.allowance | finals | order)
   writeU32(bytes, at, Math.min(Math.ceil(work / 1000), NO_LIMIT))
@@ -48,14 +48,14 @@ export function appendAllowance(bytes: Uint8Array, start: number, end: number, a
   return at + ALLOWANCE_BYTES
 }
 
-function writeLink(bytes: Uint8Array, at: number, { chain, number, after }: Link): number {
+function writeStep(bytes: Uint8Array, at: number, { chain, number, after }: ChainStep): number {
   writeU64(bytes, at, chain)
   writeU64(bytes, at + 8, number)
   writeU64(bytes, at + 16, after)
-  return at + LINK_BYTES
+  return at + STEP_BYTES
 }
 
-function readLink(bytes: Uint8Array, at: number): Link {
+function readStep(bytes: Uint8Array, at: number): ChainStep {
   return { chain: readU64(bytes, at), number: readU64(bytes, at + 8), after: readU64(bytes, at + 16) }
 }
 
@@ -83,7 +83,7 @@ export class ReusedAllowance implements GroupAllowance {
   isReplyFinal = false
   isGrowthFinal = false
   overtakes = false
-  link: Link | undefined = undefined
+  step: ChainStep | undefined = undefined
 
   /** Decodes the allowance of the group that has these flags and ends at `end`. */
   read(bytes: Uint8Array, end: number, flags: number): this {
@@ -95,7 +95,7 @@ export class ReusedAllowance implements GroupAllowance {
     this.isReplyFinal = (flags & Flag.replyIsFinal) !== 0
     this.isGrowthFinal = (flags & Flag.growthIsFinal) !== 0
     this.overtakes = (flags & Flag.overtakes) !== 0
-    this.link = (flags & Flag.link) === 0 ? undefined : readLink(bytes, at - LINK_BYTES)
+    this.step = (flags & Flag.step) === 0 ? undefined : readStep(bytes, at - STEP_BYTES)
     return this
   }
 }

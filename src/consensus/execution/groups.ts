@@ -252,8 +252,8 @@ export class GroupReader {
       throw malformed('invalid session id')
     }
     if (this.count > MAX_GROUP_COMMANDS) throw tooManyCommands()
-    const link = hasAllowance ? this.readAllowance()?.link : undefined
-    if (link !== undefined && !areValidRequestNumbers(link.number, link.after, 0)) throw malformed('invalid link')
+    const step = hasAllowance ? this.readAllowance()?.step : undefined
+    if (step !== undefined && !areValidRequestNumbers(step.number, step.after, 0)) throw malformed('invalid chain step')
     this.#checkNumbers()
     this.#checkCommands()
   }
@@ -327,7 +327,8 @@ export class GroupReader {
       if (!areValidRequestNumbers(first, acknowledged, count)) throw malformed('invalid request numbers')
     } else if (this.kind === GroupKind.forwarded) {
       const hasId = this.sessionEnd - this.sessionStart === FORWARDED_ID_BYTES
-      if (!hasId || count !== 0 || !areValidRequestNumbers(first, acknowledged, 0)) throw malformed('invalid link')
+      if (!hasId || count !== 0 || !areValidRequestNumbers(first, acknowledged, 0))
+        throw malformed('invalid chain step')
     } else if (this.kind === GroupKind.sweep) {
       if (this.hasSession || count !== 0 || acknowledged !== 0 || !Number.isSafeInteger(first))
         throw malformed('invalid sweep')

@@ -5,7 +5,7 @@ import type { METRICS } from './table.ts'
 export type LabeledValues = Readonly<Record<string, number>>
 
 /** The metrics that the client port reports. The replica reports all others. */
-type PortMetricName = 'connections' | 'clientLinks' | 'clientsDropped'
+type PortMetricName = 'connections' | 'clientWebSockets' | 'clientsDropped'
 
 /** The metrics that are not a plain number, or that can be absent. */
 interface StructuredMetrics {

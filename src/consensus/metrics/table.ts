@@ -183,7 +183,7 @@ export const METRICS = {
   ),
 
   connections: gauge('epaxos_client_connections', 'Open connections to the client port.'),
-  clientLinks: gauge(
+  clientWebSockets: gauge(
     'epaxos_client_websockets',
     'Open WebSocket connections of the client library; a subset of the client connections.',
   ),

@@ -1,7 +1,7 @@
 import type { Consistency } from '../codec/client-messages.ts'
 import type { InstanceId } from '../engine/engine.ts'
 import { EpaxosError, type ErrorCode, type Outcome } from '../errors.ts'
-import type { Link } from '../execution/allowance.ts'
+import type { ChainStep } from '../execution/allowance.ts'
 import type { Metrics, StatusMetrics } from '../metrics/metrics.ts'
 import type { ClusterVersion } from '../protocol/cluster-version.ts'
 import type { InstanceEvent, InstanceReport, KeyCoverage } from '../trace/events.ts'
@@ -61,7 +61,7 @@ export interface Requester {
    */
   readonly keepsOrder?: boolean
   /** The place of the group in a {@link Chain}. */
-  readonly link?: Link | undefined
+  readonly step?: ChainStep | undefined
   /**
    * Receives the `ResultBuffer.profile` of each command at its index in the group, before the response. A command that
    * executes several times leaves that of its last attempt. Writes of a session have none.

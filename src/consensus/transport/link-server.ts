@@ -1,22 +1,22 @@
 import type { Credentials } from '../tls/credentials.ts'
 import type { Address } from './links.ts'
 
-/** One accepted WebSocket. All methods may be called at any time: on a closed socket they do nothing. */
-export interface LinkSocket {
+/** A WebSocket of a peer or a client. All methods may be called at any time: on a closed socket they do nothing. */
+export interface AcceptedSocket {
   /** The address of the other side, for limits; empty if unknown. */
   readonly remoteAddress: string
   /** The bytes that the kernel has not accepted yet. */
   readonly bufferedBytes: number
   /**
-   * Sends a text or binary message, which must not change afterwards. Closes the link if too many bytes are buffered.
+   * Sends a text or binary message, which must not change afterwards. Closes the socket if too many bytes are buffered.
    */
   send(message: string | Uint8Array): void
   ping(): void
-  /** Whether the link uses TLS. Between replicas, this implies that the peer has presented a certificate. */
+  /** Whether the socket uses TLS. Between replicas, this implies that the peer has presented a certificate. */
   readonly isSecure: boolean
   /** Whether the peer's certificate is valid for the host. */
   certificateCovers(host: string): boolean
-  /** Marks the link as authenticated, which exempts it from the limits on unauthenticated connections. */
+  /** Marks the socket as authenticated, which exempts it from the limits on unauthenticated connections. */
   markAuthenticated(): void
   /** Closes after everything sent, with a WebSocket status code. */
   end(code: number): void
@@ -24,8 +24,8 @@ export interface LinkSocket {
   close(): void
 }
 
-/** The events of one link. Nothing is reported after `closed`, nor after this side called `end` or `close`. */
-export interface LinkEvents {
+/** The events of one socket. Nothing is reported after `closed`, nor after this side called `end` or `close`. */
+export interface SocketEvents {
   /** `bytes` are valid only until this returns, and begin at any offset of their buffer. */
   message(bytes: Uint8Array, binary: boolean): void
   /** The kernel has accepted everything that was buffered. */
@@ -34,17 +34,17 @@ export interface LinkEvents {
   closed(reason: string): void
 }
 
-export interface LinkOptions {
+export interface SocketOptions {
   readonly maxMessageBytes: number
-  /** A link that has more unsent bytes than this is closed. */
+  /** A socket that has more unsent bytes than this is closed. */
   readonly maxUnsentBytes: number
-  /** A link without a byte for this long is closed. uWebSockets requires 8 s or more. */
+  /** A socket without a byte for this long is closed. uWebSockets requires 8 s or more. */
   readonly silentMs: number
-  /** Whether a silent link is pinged first. */
+  /** Whether a silent socket is pinged first. */
   readonly pings: boolean
 }
 
-export interface LinkServerOptions extends LinkOptions {
+export interface LinkServerOptions extends SocketOptions {
   /** The only path on which links open. */
   readonly path: string
   /**
@@ -59,7 +59,7 @@ export interface LinkServerOptions extends LinkOptions {
 }
 
 export interface LinkServerHandlers {
-  opened(socket: LinkSocket): LinkEvents
+  opened(socket: AcceptedSocket): SocketEvents
   /** A connection was rejected before it became a link. */
   dropped(why: string): void
 }

@@ -14,7 +14,7 @@ import {
   welcomeText,
 } from './handshake.ts'
 import { claimOf, otherCommands, refusalOfDialler } from './handshake-rules.ts'
-import type { LinkEvents, LinkServer, LinkSocket } from './link-server.ts'
+import type { AcceptedSocket, LinkServer, SocketEvents } from './link-server.ts'
 import {
   type Address,
   HANDSHAKE_TIMEOUT_MS,
@@ -56,7 +56,7 @@ class IncomingLink {
   /** Increases with every link. Of two links from one peer, the newer one is kept. */
   readonly serial: number
   readonly challenge = newNonce()
-  socket: LinkSocket | null
+  socket: AcceptedSocket | null
   stage: 'challenged' | 'admitting' | 'admitted' = 'challenged'
   /** The admitted dialler, or −1. */
   peer = -1
@@ -64,7 +64,7 @@ class IncomingLink {
   receivedBytes = 0
   cancelTimeout = () => {}
 
-  constructor(serial: number, socket: LinkSocket) {
+  constructor(serial: number, socket: AcceptedSocket) {
     this.serial = serial
     this.socket = socket
   }
@@ -148,7 +148,7 @@ export class Listener {
     })
   }
 
-  #onOpen(socket: LinkSocket): LinkEvents {
+  #onOpen(socket: AcceptedSocket): SocketEvents {
     const link = new IncomingLink(++this.#serial, socket)
     link.cancelTimeout = this.#options.schedule(HANDSHAKE_TIMEOUT_MS, () =>
       this.#drop(link, 'timed out waiting for hello'),

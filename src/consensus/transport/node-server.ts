@@ -8,7 +8,7 @@ import type { LinkServer, LinkServerHandlers, LinkServerOptions } from './link-s
 import type { Address } from './links.ts'
 import { listen } from './links.ts'
 import { UnauthenticatedConnections, watchHandshakes } from './unauthenticated.ts'
-import { WsLinks } from './ws-links.ts'
+import { WsAcceptor } from './ws-acceptor.ts'
 
 /** A valid upgrade request is far smaller. */
 const MAX_HEADER_BYTES = 8 << 10
@@ -32,7 +32,7 @@ export class NodeServer implements LinkServer {
   readonly #handlers: LinkServerHandlers
   readonly #server: Server | TlsServer
   #endHandshakes = () => {}
-  readonly #links: WsLinks
+  readonly #acceptor: WsAcceptor
   readonly #unauthenticated: UnauthenticatedConnections<Socket>
   /** Connections that have received a response, or whose close is reported elsewhere. */
   readonly #reported = new WeakSet<Socket>()
@@ -46,7 +46,7 @@ export class NodeServer implements LinkServer {
       graceMs: 0,
       evict: (connection) => connection.destroy(),
     })
-    this.#links = new WsLinks(options, (connection) => this.#unauthenticated.delete(connection))
+    this.#acceptor = new WsAcceptor(options, (connection) => this.#unauthenticated.delete(connection))
     this.#server = this.#createServer()
     this.#server.on('request', (request, response) => this.#onRequest(request, response))
     this.#server.on('upgrade', (request, connection, head) => this.#onUpgrade(request, connection as Socket, head))
@@ -104,7 +104,7 @@ export class NodeServer implements LinkServer {
     if (this.#closed) return
     this.#closed = true
     this.#server.close()
-    this.#links.close()
+    this.#acceptor.close()
     this.#server.closeAllConnections()
     this.#endHandshakes()
     this.#unauthenticated.close()
@@ -138,7 +138,7 @@ export class NodeServer implements LinkServer {
       this.#drop('peer connection from a browser (it has an Origin header)')
       return this.#refuse(connection, '403 Forbidden')
     }
-    const problem = this.#links.accept(request, connection, head, (socket) => this.#handlers.opened(socket))
+    const problem = this.#acceptor.accept(request, connection, head, (socket) => this.#handlers.opened(socket))
     if (problem === null) return
     this.#drop('request is not a peer WebSocket upgrade')
     this.#refuse(connection, '400 Bad Request')

@@ -8,7 +8,7 @@ import type {
   WebSocket,
 } from 'uWebSockets.js'
 import { descriptorsAreOut, descriptorsForUnauthenticated } from '../system/limits.ts'
-import type { LinkEvents, LinkServer, LinkServerHandlers, LinkServerOptions, LinkSocket } from './link-server.ts'
+import type { AcceptedSocket, LinkServer, LinkServerHandlers, LinkServerOptions, SocketEvents } from './link-server.ts'
 import { type Address, cannotListen } from './links.ts'
 import { NodeServer } from './node-server.ts'
 import { UnauthenticatedConnections } from './unauthenticated.ts'
@@ -43,11 +43,11 @@ interface Carrier {
 }
 
 /** A link of uWebSockets.js. It knows its socket only while that is open: touching a closed socket throws. */
-class UwsLink implements LinkSocket {
+class UwsLink implements AcceptedSocket {
   readonly isSecure = false
   readonly remoteAddress: string
   socket: WebSocket<Carrier> | null = null
-  events: LinkEvents | null = null
+  events: SocketEvents | null = null
   readonly #unauthenticated: UnauthenticatedConnections<UwsLink>
 
   constructor(remoteAddress: string, unauthenticated: UnauthenticatedConnections<UwsLink>) {

@@ -10,12 +10,12 @@ import { SILENT } from '../../consensus/node/logger.ts'
 import { secretBytes } from '../../consensus/node/options.ts'
 import { listen } from '../../consensus/transport/links.ts'
 import { UnauthenticatedConnections, watchHandshakes } from '../../consensus/transport/unauthenticated.ts'
-import { WsLinks } from '../../consensus/transport/ws-links.ts'
+import { WsAcceptor } from '../../consensus/transport/ws-acceptor.ts'
 import { assertServable, type StoreRequests } from '../../store/requests.ts'
 import { Accounts } from '../auth/accounts.ts'
 import { ERROR_MAPPINGS } from '../outcomes.ts'
 import { Access } from './access.ts'
-import { CLIENT_LINKS, ClientLinks } from './client-links.ts'
+import { CLIENT_SOCKET_OPTIONS, ClientWebSockets } from './client-websockets.ts'
 import { Diagnostics } from './diagnostics.ts'
 import { HttpConnection, HttpReply } from './exchange.ts'
 import { BadRequest, bad, CLIENT_PATH, NO_WEBSOCKET, readHead } from './request.ts'
@@ -130,8 +130,8 @@ class ClientPort {
   readonly logger: Logger
   readonly isPrepared: () => boolean
   readonly #options: ServeOptions
-  readonly #links: ClientLinks
-  readonly #wsLinks = new WsLinks(CLIENT_LINKS, (connection) => this.#unauthenticated.delete(connection))
+  readonly #webSockets: ClientWebSockets
+  readonly #acceptor = new WsAcceptor(CLIENT_SOCKET_OPTIONS, (connection) => this.#unauthenticated.delete(connection))
   readonly #routes: Routes
   readonly #server: Server | TlsServer
   #endHandshakes = () => {}
@@ -155,7 +155,7 @@ class ClientPort {
     this.accounts = new Accounts(replica, secret, logger)
     this.access = new Access(replica, this.accounts, host, allowedOrigins, openPaths)
     this.diagnostics = new Diagnostics(replica)
-    this.#links = new ClientLinks(replica, this.accounts, secret, logger)
+    this.#webSockets = new ClientWebSockets(replica, this.accounts, secret, logger)
     this.#routes = new Routes(this)
     this.#server = this.#createServer()
   }
@@ -171,14 +171,14 @@ class ClientPort {
     this.diagnostics.start()
     this.#endFlush = this.replica.onTurn(() => {
       this.accounts.refresh()
-      this.#links.flush()
+      this.#webSockets.flush()
     })
     return port
   }
 
   async close(): Promise<void> {
     this.#endFlush()
-    this.#links.close()
+    this.#webSockets.close()
     this.diagnostics.close()
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()))
     this.#server.closeIdleConnections()
@@ -190,8 +190,8 @@ class ClientPort {
   }
 
   metrics(): PortMetrics {
-    const { links: clientLinks, dropped: clientsDropped } = this.#links
-    return { connections: this.#connections.size, clientLinks, clientsDropped }
+    const { connections: clientWebSockets, dropped: clientsDropped } = this.#webSockets
+    return { connections: this.#connections.size, clientWebSockets, clientsDropped }
   }
 
   admitted({ connection, request }: HttpReply): void {
@@ -200,7 +200,7 @@ class ClientPort {
   }
 
   #closeAll(): void {
-    this.#wsLinks.close()
+    this.#acceptor.close()
     for (const connection of [...this.#connections.keys()]) connection.destroy()
   }
 
@@ -244,7 +244,7 @@ class ClientPort {
       unauthenticated: this.#unauthenticated,
       hasCapacity: (handshaking) => !this.#isFull(handshaking + 1) || this.#evictConnection(),
       opened: (socket) => this.#onConnection(socket),
-      failed: (why, isGone) => isGone || this.#links.logDropped(why),
+      failed: (why, isGone) => isGone || this.#webSockets.logDropped(why),
     })
     return server
   }
@@ -305,7 +305,7 @@ class ClientPort {
       const { path, host, origin, hasBody } = readHead(request)
       if (path !== CLIENT_PATH || hasBody) throw NO_WEBSOCKET
       this.access.checkOrigin(origin, host)
-      const problem = this.#wsLinks.accept(request, socket, head, (link) => this.#links.opened(link))
+      const problem = this.#acceptor.accept(request, socket, head, (accepted) => this.#webSockets.opened(accepted))
       if (problem !== null) throw bad(problem)
     } catch (error) {
       if (!(error instanceof EpaxosError)) throw error

@@ -150,9 +150,9 @@ export class PlanGroup {
     // A filtered plan bypasses authorization: its reply omits the keys that the client may not read.
     const isFiltered = this.#plans[0]?.isFiltered === true
     const asked = isFiltered ? replica : (this.#principal as Principal)
-    const mode = this.#isSlow || requester.link !== undefined ? 'log' : 'ordered'
-    const { acceptsLargeReplies, credit, link } = requester
-    const profiled = { acceptsLargeReplies, credit, link, profiles: this.#profiles }
+    const mode = this.#isSlow || requester.step !== undefined ? 'log' : 'ordered'
+    const { acceptsLargeReplies, credit, step } = requester
+    const profiled = { acceptsLargeReplies, credit, step, profiles: this.#profiles }
     if (this.#reads) asked.read(group, mode, respond, '', profiled)
     else asked.submit(group, respond, profiled)
   }

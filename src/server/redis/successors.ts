@@ -63,7 +63,7 @@ export class Successors {
     else if (!group.isReady) {
       const successor: Successor = { response: null, respond: null }
       this.#submitted.set(group, successor)
-      this.#link(tail, group, requester, (response) => {
+      this.#addStep(tail, group, requester, (response) => {
         if (successor.respond !== null) return successor.respond(response)
         if (!this.#submitted.has(group)) return
         successor.response =
@@ -90,11 +90,11 @@ export class Successors {
       const chain = this.isEmpty && group.mayLead && group.writes ? this.#replica.openChain() : null
       this.#tail = null
       if (chain === null) group.submit(this.#replica, requester, respond)
-      else this.#link({ chain, group, writes: 0, unfollowed: [] }, group, requester, respond)
+      else this.#addStep({ chain, group, writes: 0, unfollowed: [] }, group, requester, respond)
     }
   }
 
-  #link(tail: Tail, group: PlanGroup, requester: Requester, respond: Respond): void {
+  #addStep(tail: Tail, group: PlanGroup, requester: Requester, respond: Respond): void {
     if (group.writes) {
       tail.writes++
       for (const earlier of tail.unfollowed.splice(0)) earlier.hasLaterWrite = true
@@ -102,11 +102,11 @@ export class Successors {
     tail.unfollowed.push(group)
     tail.group = group
     this.#tail = group.mayLead ? tail : null
-    const link = tail.chain.add(requester, (response) => {
+    const step = tail.chain.add(requester, (response) => {
       if (group.writes) tail.writes--
       respond(response)
     })
-    group.submit(this.#replica, link.requester, link.respond as Respond)
+    group.submit(this.#replica, step.requester, step.respond as Respond)
   }
 
   /**

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FootprintBuilder, MAX_FOOTPRINT_KEYS } from '../../../src/consensus/engine/footprint.ts'
 import { TTL_TICKS } from '../../../src/consensus/execution/age.ts'
-import { type Link, NO_LIMITS } from '../../../src/consensus/execution/allowance.ts'
+import { type ChainStep, NO_LIMITS } from '../../../src/consensus/execution/allowance.ts'
 import { encodeForwarded } from '../../../src/consensus/execution/chains.ts'
 import { appendAllowance, MAX_ALLOWANCE_BYTES } from '../../../src/consensus/execution/group-allowance.ts'
 import { areGroups, encodeGroup, GroupReader, prepareGroup } from '../../../src/consensus/execution/groups.ts'
@@ -13,15 +13,15 @@ import { Replica } from './support.ts'
 
 const test = suite('chains')
 
-const link = (number: number, after = 0): Link => ({ chain: 7, number, after })
+const step = (number: number, after = 0): ChainStep => ({ chain: 7, number, after })
 
 /** Returns a group that may grow the state by 100 bytes. */
-function groupOf(needs: readonly Needs[], link?: Link): Uint8Array {
+function groupOf(needs: readonly Needs[], step?: ChainStep): Uint8Array {
   const group = encodeGroup(needs.map(needing))
   prepareGroup(group, new MeteredMachine(), new FootprintBuilder())
   const bytes = new Uint8Array(group.length + MAX_ALLOWANCE_BYTES)
   bytes.set(group)
-  const allowance = { ...NO_LIMITS, growth: 100, isReplyFinal: true, isGrowthFinal: false, overtakes: false, link }
+  const allowance = { ...NO_LIMITS, growth: 100, isReplyFinal: true, isGrowthFinal: false, overtakes: false, step }
   return bytes.subarray(0, appendAllowance(bytes, 0, group.length, allowance))
 }
 
@@ -51,18 +51,18 @@ class Forwarding {
   }
 }
 
-const copy = (link: Link, needs: readonly Needs[] = [{ growth: 1 }]) => [encodeForwarded(link, 0), groupOf(needs)]
+const copy = (step: ChainStep, needs: readonly Needs[] = [{ growth: 1 }]) => [encodeForwarded(step, 0), groupOf(needs)]
 
 test('forwarded batches execute in order, and each at most once', () => {
   const forwarding = new Forwarding()
-  const copies = [2, 1, 1, 2, 3, 2].flatMap((number) => copy(link(number)))
+  const copies = [2, 1, 1, 2, 3, 2].flatMap((number) => copy(step(number)))
   assert.is(forwarding.run(...copies), 'early | applied | past | applied | applied | past')
   assert.is(forwarding.machine.liveBytes, 3)
 })
 
 test('a late copy does not run the commands at which the first copy halted', () => {
   const forwarding = new Forwarding()
-  const halting = copy(link(1), [{ growth: 100 }, { growth: 1 }])
+  const halting = copy(step(1), [{ growth: 100 }, { growth: 1 }])
   assert.is(forwarding.run(...halting), 'applied deferred')
   assert.is(forwarding.run(...halting), 'past')
   assert.is(forwarding.machine.liveBytes, 100)
@@ -71,28 +71,28 @@ test('a late copy does not run the commands at which the first copy halted', () 
 test('a copy has no effect once its chain may have expired', () => {
   const forwarding = new Forwarding()
   const { sessions } = forwarding.replica.executor
-  assert.is(forwarding.run(...copy(link(1))), 'applied')
+  assert.is(forwarding.run(...copy(step(1))), 'applied')
   for (let i = 0; i <= TTL_TICKS; i++) sessions.tick(sessions.ticks, 0, 0, 1)
   assert.is(sessions.size, 0)
-  assert.is(forwarding.run(...copy(link(1))), 'closed')
-  assert.is(forwarding.run(encodeForwarded(link(2, 1), sessions.ticks), groupOf([{}])), 'applied')
+  assert.is(forwarding.run(...copy(step(1))), 'closed')
+  assert.is(forwarding.run(encodeForwarded(step(2, 1), sessions.ticks), groupOf([{}])), 'applied')
 })
 
 test('a group takes effect only after its predecessor has completed, or was abandoned', () => {
   const forwarding = new Forwarding()
-  assert.is(forwarding.run(groupOf([{}, { reads: true }], link(2))), 'deferred deferred')
-  assert.is(forwarding.run(groupOf([{}], link(1))), 'applied')
-  assert.is(forwarding.run(groupOf([{ growth: 100 }, { growth: 1 }], link(2))), 'applied deferred')
-  assert.is(forwarding.run(groupOf([{}], link(3))), 'deferred')
-  assert.is(forwarding.run(groupOf([{}], link(5, 4))), 'applied')
-  assert.is(forwarding.run(groupOf([{}], link(4))), 'deferred')
+  assert.is(forwarding.run(groupOf([{}, { reads: true }], step(2))), 'deferred deferred')
+  assert.is(forwarding.run(groupOf([{}], step(1))), 'applied')
+  assert.is(forwarding.run(groupOf([{ growth: 100 }, { growth: 1 }], step(2))), 'applied deferred')
+  assert.is(forwarding.run(groupOf([{}], step(3))), 'deferred')
+  assert.is(forwarding.run(groupOf([{}], step(5, 4))), 'applied')
+  assert.is(forwarding.run(groupOf([{}], step(4))), 'deferred')
 })
 
-test('a client can send no link, and a link must come after what it abandons', () => {
-  for (const group of [encodeForwarded(link(1), 0), groupOf([{}], link(1))]) {
+test('a client can send no step, and a step must come after what it abandons', () => {
+  for (const group of [encodeForwarded(step(1), 0), groupOf([{}], step(1))]) {
     throws(() => prepareGroup(group, new MeteredMachine(), new FootprintBuilder()), 'malformed')
   }
-  for (const group of [encodeForwarded(link(1, 1), 0), groupOf([{}], link(1, 1))]) {
+  for (const group of [encodeForwarded(step(1, 1), 0), groupOf([{}], step(1, 1))]) {
     assert.not.ok(areGroups(group, new GroupReader()))
   }
 })

@@ -166,7 +166,7 @@ test('the metrics match GET /status', async () => {
 test('an absent value has no sample, as 0 would trigger an alert: a certificate, the disk of a learner', async () => {
   assert.is(valueIn(await scrape(), 'epaxos_certificate_expiry_timestamp_seconds'), undefined)
   const info = { id: '', cluster: '', version: '', format: '', durability: '', engine: '', server: '' }
-  const numbers = { ...replicas.replica(0).metrics(), connections: 0, clientLinks: 0, clientsDropped: 0 }
+  const numbers = { ...replicas.replica(0).metrics(), connections: 0, clientWebSockets: 0, clientsDropped: 0 }
   for (const freeBytes of [5, null, 7]) {
     const value = valueIn(parse(await prometheusText(info, { ...numbers, freeBytes })), 'epaxos_disk_free_bytes')
     assert.is(value, freeBytes ?? undefined)

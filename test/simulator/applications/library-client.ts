@@ -107,7 +107,7 @@ export class LibraryClient {
     const close = () => {
       if (!isOpen) return
       isOpen = false
-      if (outstanding.size > 0) this.#disturb('library links lost with requests in flight')
+      if (outstanding.size > 0) this.#disturb('library connections lost with requests in flight')
       end?.close()
       process.soon(() => socket.onclose?.())
     }

@@ -4,7 +4,7 @@ import { type Logger, SILENT } from '../../../src/consensus/node/logger.ts'
 import { Security } from '../../../src/consensus/node/security.ts'
 import { MIN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import { Accounts } from '../../../src/server/auth/accounts.ts'
-import { ClientLinks } from '../../../src/server/http/client-links.ts'
+import { ClientWebSockets } from '../../../src/server/http/client-websockets.ts'
 import { RedisPort } from '../../../src/server/redis/server.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import type { StoreRequests } from '../../../src/store/requests.ts'
@@ -26,7 +26,7 @@ export class Servers {
   /** Called with all that the Redis port writes to an open socket. */
   onRedisWrite: (bytes: Buffer) => void = () => {}
   readonly #run: ReplicaRun
-  readonly #links: ClientLinks
+  readonly #webSockets: ClientWebSockets
   /** Null unless the state machine is the key-value store. */
   readonly #redis: RedisPort | null
   readonly #wires = new Set<Wire>()
@@ -40,8 +40,8 @@ export class Servers {
       error: (fields, message) => world.fail(new Violation('Failure', `${message}: ${JSON.stringify(fields)}`)),
     }
     this.#run = run
-    this.#links = new ClientLinks(replica, new Accounts(replica, null, logger), null, logger, runtime)
-    replica.onTurn(() => this.#links.flush())
+    this.#webSockets = new ClientWebSockets(replica, new Accounts(replica, null, logger), null, logger, runtime)
+    replica.onTurn(() => this.#webSockets.flush())
     const options = { host: '127.0.0.1', port: 6379, advertise: address, secret: null, logger }
     this.#redis = replica.keys === null ? null : new RedisPort(replica, options, runtime)
     this.#redis?.start()
@@ -91,7 +91,7 @@ export class Servers {
         close()
       }
       const end = wire.server({ data: (bytes) => isOpen && events.message(bytes, true), end: closed, reset: closed })
-      const events = this.#links.opened({
+      const events = this.#webSockets.opened({
         remoteAddress: '127.0.0.1',
         bufferedBytes: 0,
         isSecure: false,
@@ -152,8 +152,8 @@ function requestsOf({ runner, process, machine, boot }: ReplicaRun, { counters }
     },
     // Microtasks call these, too. They run outside of any event of the process, which may have ended just before.
     submit(group, respond, requester) {
-      const link = requester?.link
-      if (link !== undefined && link.number > link.after + 1) counters.add('groups behind another of their connection')
+      const step = requester?.step
+      if (step !== undefined && step.number > step.after + 1) counters.add('groups behind another of their connection')
       process.run(() => runner.requests.submit(group, respond, requester))
     },
     read: (...request) => process.run(() => runner.requests.read(...request)),

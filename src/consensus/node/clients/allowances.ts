@@ -1,4 +1,10 @@
-import { type Allowance, COMMAND_LIMITS, type GroupAllowance, type Link, NO_LIMITS } from '../../execution/allowance.ts'
+import {
+  type Allowance,
+  type ChainStep,
+  COMMAND_LIMITS,
+  type GroupAllowance,
+  NO_LIMITS,
+} from '../../execution/allowance.ts'
 import { ReusedAllowance } from '../../execution/group-allowance.ts'
 import type { PreparedGroup } from '../../execution/groups.ts'
 import { type ExceededCounts, MAX_GROUP_RESULT_BYTES, noneExceeded } from '../../execution/results.ts'
@@ -79,7 +85,7 @@ export class AttemptAllowances {
   /** Returns the allowance for a new group of this size. */
   first(entry: Allowed, { count, writeCommands }: PreparedGroup, bytes: number): GroupAllowance {
     if (writeCommands > 0) this.#reserve(entry, usualGrowth(bytes, count), 0)
-    return this.#of(entry, 0, false, entry.requester.link)
+    return this.#of(entry, 0, false, entry.requester.step)
   }
 
   /** Returns the allowance for a resent group of this size, or null if the attempt must wait for room. */
@@ -111,7 +117,12 @@ export class AttemptAllowances {
   }
 
   /** @param resultBytes what earlier attempts have put into the response */
-  #of({ requester, grant }: Allowed, resultBytes: number, overtakes: boolean, link: Link | undefined): GroupAllowance {
+  #of(
+    { requester, grant }: Allowed,
+    resultBytes: number,
+    overtakes: boolean,
+    step: ChainStep | undefined,
+  ): GroupAllowance {
     const { work, memory, reply } = this.#max.of(requester)
     const allowance = this.#allowance
     allowance.work = work
@@ -121,7 +132,7 @@ export class AttemptAllowances {
     allowance.growth = grant?.bytes ?? 0
     allowance.isGrowthFinal = grant?.isFinal ?? false
     allowance.overtakes = overtakes
-    allowance.link = link
+    allowance.step = step
     return allowance
   }
 }

@@ -83,8 +83,8 @@ export class BatchBuilder {
   add({ count }: PreparedGroup, bytes: number, allowance: GroupAllowance | null, leads = false): void {
     const end = this.length + bytes
     this.length = allowance === null ? end : appendAllowance(this.#commands, this.length, end, allowance)
-    if (allowance?.link) {
-      this.#keys.write(chainKey(allowance.link.chain))
+    if (allowance?.step) {
+      this.#keys.write(chainKey(allowance.step.chain))
       this.#chainKeys.push(hashed.lo)
     }
     this.work += bytes + count * COMMAND_WORK

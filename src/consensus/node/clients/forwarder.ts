@@ -1,7 +1,7 @@
 import { FootprintBuilder } from '../../engine/footprint.ts'
-import type { GroupReports, Link } from '../../execution/allowance.ts'
+import type { ChainStep, GroupReports } from '../../execution/allowance.ts'
 import type { ForwardListener } from '../../execution/batch-execution.ts'
-import { chainKey, encodeForwarded, type LinkPosition } from '../../execution/chains.ts'
+import { chainKey, encodeForwarded, type StepPosition } from '../../execution/chains.ts'
 import { type ExceededCounts, ResultWriter } from '../../execution/results.ts'
 import type { Batch } from '../../protocol/messages.ts'
 import type { QueuedBatch } from './batch-queue.ts'
@@ -32,7 +32,7 @@ interface ForwarderOptions extends ForwardingOptions {
 
 interface Forwarded {
   readonly queued: QueuedBatch
-  link: Link
+  step: ChainStep
   /** The batch with its header. */
   copy: Batch
 }
@@ -53,8 +53,8 @@ export class Forwarder implements ForwardListener {
   readonly #inFlight: Forwarded[] = []
   /** The row to which they were sent; null once this replica is responsible for them. */
   #target: number | null = null
-  /** The last link that was sent; null before the first link of a chain. */
-  #last: Link | null = null
+  /** The last step that was sent; null before the first step of a chain. */
+  #last: ChainStep | null = null
   /** The tick of the session clock in which the chain was last known to be open. */
   #openTicks = 0
 
@@ -78,7 +78,7 @@ export class Forwarder implements ForwardListener {
 
   /** @param queued a batch whose `proposedMs` is now */
   send(row: number, queued: QueuedBatch, commands: number): void {
-    const forwarded = { queued, ...this.#nextLink(queued, this.#inFlight[0]?.link) }
+    const forwarded = { queued, ...this.#nextStep(queued, this.#inFlight[0]?.step) }
     this.#inFlight.push(forwarded)
     this.#target = row
     this.keys.count(queued.batch.footprint, 1)
@@ -86,17 +86,17 @@ export class Forwarder implements ForwardListener {
     this.#options.send(row, forwarded.copy)
   }
 
-  /** @param oldest the first link that has not executed; undefined if all have */
-  #nextLink({ batch }: QueuedBatch, oldest: Link | undefined): Omit<Forwarded, 'queued'> {
+  /** @param oldest the first step that has not executed; undefined if all have */
+  #nextStep({ batch }: QueuedBatch, oldest: ChainStep | undefined): Omit<Forwarded, 'queued'> {
     const { newChain, ticks } = this.#options
     if (this.#last === null) this.#openTicks = ticks()
     const number = (this.#last?.number ?? 0) + 1
-    const link = { chain: this.#last?.chain ?? newChain(), number, after: (oldest?.number ?? number) - 1 }
-    this.#last = link
+    const step = { chain: this.#last?.chain ?? newChain(), number, after: (oldest?.number ?? number) - 1 }
+    this.#last = step
     const keys = new FootprintBuilder()
-    keys.write(chainKey(link.chain))
-    const header = { commands: encodeForwarded(link, this.#openTicks), footprint: keys.take() }
-    return { link, copy: joinBatches([header, batch]) }
+    keys.write(chainKey(step.chain))
+    const header = { commands: encodeForwarded(step, this.#openTicks), footprint: keys.take() }
+    return { step, copy: joinBatches([header, batch]) }
   }
 
   /** Whether this replica must propose the batches in flight itself, because their target has failed. */
@@ -127,8 +127,8 @@ export class Forwarder implements ForwardListener {
     return batches
   }
 
-  beforeCopy({ chain, number }: Link, position: LinkPosition): ResultWriter | null {
-    const oldest = this.#inFlight[0]?.link
+  beforeCopy({ chain, number }: ChainStep, position: StepPosition): ResultWriter | null {
+    const oldest = this.#inFlight[0]?.step
     if (oldest?.chain !== chain || number < oldest.number) return null
     if (position === 'next') return this.#results
     this.#target = null
@@ -139,10 +139,10 @@ export class Forwarder implements ForwardListener {
   /** No copy of a batch in flight has taken effect or ever will, so the batches may join a new chain. */
   #restartChain(): void {
     this.#last = null
-    let oldest: Link | undefined
+    let oldest: ChainStep | undefined
     for (const forwarded of this.#inFlight) {
-      Object.assign(forwarded, this.#nextLink(forwarded.queued, oldest))
-      oldest ??= forwarded.link
+      Object.assign(forwarded, this.#nextStep(forwarded.queued, oldest))
+      oldest ??= forwarded.step
     }
   }
 

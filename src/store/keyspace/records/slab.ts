@@ -12,7 +12,7 @@ const ALONE = 0x4000_0000
 const MAX_PAGES = ALONE / UNITS_PER_PAGE
 const NONE = -1
 
-// The words of a free block that link it to the other free blocks of its size.
+// The words of a free block that point to the other free blocks of its size.
 const PREVIOUS = 2
 const NEXT = 3
 
@@ -106,9 +106,9 @@ export class Slab {
     }
     const units = unitsOf(this.#owner.sizeOf(handle))
     const next = this.#firstFree[units] as number
-    this.#setLink(handle, PREVIOUS, NONE)
-    this.#setLink(handle, NEXT, next)
-    if (next !== NONE) this.#setLink(next, PREVIOUS, handle)
+    this.#setNeighbour(handle, PREVIOUS, NONE)
+    this.#setNeighbour(handle, NEXT, next)
+    if (next !== NONE) this.#setNeighbour(next, PREVIOUS, handle)
     this.#firstFree[units] = handle
     this.#countUsed(handle, -units)
     if (this.isSparse) this.#owedUnits += EVACUATED_PER_FREED * units
@@ -265,11 +265,11 @@ export class Slab {
     const previous = words[at + PREVIOUS] as number
     const next = words[at + NEXT] as number
     if (previous === NONE) this.#firstFree[units] = next
-    else this.#setLink(previous, NEXT, next)
-    if (next !== NONE) this.#setLink(next, PREVIOUS, previous)
+    else this.#setNeighbour(previous, NEXT, next)
+    if (next !== NONE) this.#setNeighbour(next, PREVIOUS, previous)
   }
 
-  #setLink(handle: number, word: number, other: number): void {
+  #setNeighbour(handle: number, word: number, other: number): void {
     this.words(handle)[(this.offset(handle) >> 2) + word] = other
   }
 }

@@ -4,7 +4,7 @@ import { connect } from '../../src/client/index.ts'
 import { Replicas } from '../support/replicas.ts'
 import { TcpProxy } from '../support/tcp-proxy.ts'
 
-const test = suite('a client behind a slow link')
+const test = suite('a client behind a slow network')
 
 const MEBIBYTE = 1 << 20
 

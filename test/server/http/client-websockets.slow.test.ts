@@ -13,8 +13,8 @@ import { frame } from '../../../src/consensus/codec/frame.ts'
 import { CLIENT_VERSION, OLDEST_CLIENT_VERSION } from '../../../src/consensus/codec/limits.ts'
 import { encodeExpire, encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { ResultReader } from '../../../src/consensus/execution/results.ts'
-import { MAX_UNAUTHENTICATED_BYTES } from '../../../src/consensus/transport/ws-links.ts'
-import { MAX_IN_FLIGHT_BYTES, MAX_UNSENT_BYTES } from '../../../src/server/http/client-links.ts'
+import { MAX_UNAUTHENTICATED_BYTES } from '../../../src/consensus/transport/ws-acceptor.ts'
+import { MAX_IN_FLIGHT_BYTES, MAX_UNSENT_BYTES } from '../../../src/server/http/client-websockets.ts'
 import { MAX_UNAUTHENTICATED } from '../../../src/server/http/server.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../src/store/encoding/commands.ts'
 import { proofOf } from '../../../src/store/users/credentials.ts'
@@ -26,7 +26,7 @@ import { rounds, volume } from '../../support/volumes.ts'
 import { ask } from './ask.ts'
 import { RawClient } from './raw-client.ts'
 
-const test = serverSuite('Links of clients')
+const test = serverSuite('WebSockets of clients')
 const SECRET = 'open sesame'
 const NO_PROOF = new Uint8Array(0)
 let replicas: Replicas
@@ -78,7 +78,7 @@ test('a version that is too old is refused with the reason', async () => {
   assert.match(rawClient.responses[0]?.message ?? '', /version/)
 })
 
-test('a secret must be proved, for the nonce of this link', async () => {
+test('a secret must be proved, for the nonce of this connection', async () => {
   const right = new TextEncoder().encode(SECRET)
   const nonceOf = ({ messages }: RawClient) => (messages[0] as Challenge).nonce
   const wrong = [
@@ -162,7 +162,7 @@ test("a response's token includes the request's token; an invalid token is refus
   await rawClient.leave()
 })
 
-test('a malformed group is refused, and the link stays open', async () => {
+test('a malformed group is refused, and the connection stays open', async () => {
   const rawClient = await RawClient.admitted(replicas.url(0))
   const good = encodeGroup([incrementCommand('n')])
   const bad = [good.subarray(1), encodeGroup([Uint8Array.of(0)]), new Uint8Array(0), new Uint8Array([...good, 0])]
@@ -176,7 +176,7 @@ test('a malformed group is refused, and the link stays open', async () => {
   await rawClient.leave()
 })
 
-test('a link that sends an invalid message is closed', async () => {
+test('a connection that sends an invalid message is closed', async () => {
   const hello = encodeHello({ version: CLIENT_VERSION, proof: NO_PROOF })
   const request = encodeRequest(1, encodeGroup([]))
   const unadmitted = [

@@ -3,9 +3,11 @@ import type { Socket } from 'node:net'
 import { TLSSocket } from 'node:tls'
 import { WebSocket, WebSocketServer } from 'ws'
 import { namesHost } from '../tls/certificate.ts'
-import type { LinkEvents, LinkOptions, LinkSocket } from './link-server.ts'
+import type { AcceptedSocket, SocketEvents, SocketOptions } from './link-server.ts'
 
-/** The bytes that an unauthenticated link may send, whatever its frame headers announce. Any handshake is smaller. */
+/**
+ * The bytes that an unauthenticated WebSocket may send, whatever its frame headers announce. Any handshake is smaller.
+ */
 export const MAX_UNAUTHENTICATED_BYTES = 64 << 10
 
 /** The number of liveness checks per idle timeout. */
@@ -17,21 +19,21 @@ const END_MS = 1000
 const MESSAGE = { binary: true, compress: false } as const
 const TEXT = { binary: false, compress: false } as const
 
-/** A link of `ws`. It does not touch its socket once that is closed. */
-class WsLink implements LinkSocket {
+/** An accepted WebSocket of `ws`. It does not touch its socket once that is closed. */
+class WsSocket implements AcceptedSocket {
   readonly remoteAddress: string
   readonly #connection: Socket
-  readonly #links: WsLinks
+  readonly #acceptor: WsAcceptor
   #socket: WebSocket | null
-  events: LinkEvents | null = null
+  events: SocketEvents | null = null
   #bytesRead = 0
   #silentChecks = 0
   #error = ''
 
-  constructor(socket: WebSocket, connection: Socket, links: WsLinks) {
+  constructor(socket: WebSocket, connection: Socket, acceptor: WsAcceptor) {
     this.#socket = socket
     this.#connection = connection
-    this.#links = links
+    this.#acceptor = acceptor
     this.remoteAddress = connection.remoteAddress ?? ''
     socket.on('message', (data, binary) => this.events?.message(plain(data as Buffer), binary))
     socket.on('ping', (data) => this.#pong(data))
@@ -52,7 +54,7 @@ class WsLink implements LinkSocket {
   send(message: string | Uint8Array): void {
     const socket = this.#socket
     if (socket?.readyState !== WebSocket.OPEN) return
-    if (socket.bufferedAmount + message.length > this.#links.options.maxUnsentBytes) return this.#cutOff()
+    if (socket.bufferedAmount + message.length > this.#acceptor.options.maxUnsentBytes) return this.#cutOff()
     socket.send(message, typeof message === 'string' ? TEXT : MESSAGE)
   }
 
@@ -67,7 +69,7 @@ class WsLink implements LinkSocket {
 
   markAuthenticated(): void {
     this.#connection.off('data', this.#onUnauthenticatedData)
-    this.#links.authenticated(this.#connection)
+    this.#acceptor.authenticated(this.#connection)
   }
 
   end(code: number): void {
@@ -82,13 +84,13 @@ class WsLink implements LinkSocket {
     this.#leave()?.terminate()
   }
 
-  /** Checks liveness: pings a link that has been idle, and closes it if it stays idle. */
+  /** Checks liveness: pings a WebSocket that has been idle, and closes it if it stays idle. */
   checkLiveness(): void {
     const { bytesRead } = this.#connection
     this.#silentChecks = bytesRead === this.#bytesRead ? this.#silentChecks + 1 : 0
     this.#bytesRead = bytesRead
     if (this.#silentChecks > CHECKS_PER_TIMEOUT) this.#cutOff()
-    else if (this.#links.options.pings && this.#silentChecks >= CHECKS_PER_TIMEOUT / 2) this.ping()
+    else if (this.#acceptor.options.pings && this.#silentChecks >= CHECKS_PER_TIMEOUT / 2) this.ping()
   }
 
   readonly #onUnauthenticatedData = () => {
@@ -97,11 +99,11 @@ class WsLink implements LinkSocket {
     this.#socket?.terminate()
   }
 
-  /** Pongs are subject to the same limit as other messages: too many unsent bytes close the link. */
+  /** Pongs are subject to the same limit as other messages: too many unsent bytes close the WebSocket. */
   #pong(data: Buffer): void {
     const socket = this.#socket
     if (socket?.readyState !== WebSocket.OPEN) return
-    if (socket.bufferedAmount > this.#links.options.maxUnsentBytes) this.#cutOff()
+    if (socket.bufferedAmount > this.#acceptor.options.maxUnsentBytes) this.#cutOff()
     else socket.pong(data)
   }
 
@@ -127,7 +129,7 @@ class WsLink implements LinkSocket {
     const socket = this.#socket
     this.#socket = null
     this.events = null
-    this.#links.left(this)
+    this.#acceptor.left(this)
     return socket
   }
 }
@@ -138,16 +140,16 @@ function plain({ buffer, byteOffset, byteLength }: Buffer): Uint8Array {
 }
 
 /** Handles WebSocket upgrade requests for any `node:http` server. */
-export class WsLinks {
-  readonly options: LinkOptions
-  readonly #links = new Set<WsLink>()
+export class WsAcceptor {
+  readonly options: SocketOptions
+  readonly #sockets = new Set<WsSocket>()
   readonly #server: WebSocketServer
   readonly #onAuthenticated: (connection: Socket) => void
   #timer: NodeJS.Timeout | null = null
   #problem: string | null = null
 
-  /** @param onAuthenticated called when the link of a connection has authenticated */
-  constructor(options: LinkOptions, onAuthenticated: (connection: Socket) => void) {
+  /** @param onAuthenticated called when the WebSocket of a connection has authenticated */
+  constructor(options: SocketOptions, onAuthenticated: (connection: Socket) => void) {
     this.options = options
     this.#onAuthenticated = onAuthenticated
     this.#server = new WebSocketServer({
@@ -163,32 +165,32 @@ export class WsLinks {
   }
 
   /**
-   * Opens a link and calls `opened` synchronously, or returns what is wrong with the request, so that the caller can
-   * respond. Only WebSocket version 13 is accepted, because older versions send their origin in another header.
+   * Opens a WebSocket and calls `opened` synchronously, or returns what is wrong with the request, so that the caller
+   * can respond. Only WebSocket version 13 is accepted, because older versions send their origin in another header.
    */
   accept(
     request: IncomingMessage,
     connection: Socket,
     head: Buffer,
-    opened: (socket: LinkSocket) => LinkEvents,
+    opened: (socket: AcceptedSocket) => SocketEvents,
   ): string | null {
     if (request.headers['sec-websocket-version'] !== '13') return 'Sec-WebSocket-Version must be 13'
     this.#problem = null
     connection.setNoDelay(true)
     this.#server.handleUpgrade(request, connection, head, (socket) => {
-      const link = new WsLink(socket, connection, this)
-      this.#links.add(link)
+      const accepted = new WsSocket(socket, connection, this)
+      this.#sockets.add(accepted)
       this.#timer ??= setInterval(() => this.#checkLiveness(), this.options.silentMs / CHECKS_PER_TIMEOUT).unref()
-      link.events = opened(link)
+      accepted.events = opened(accepted)
     })
     return this.#problem
   }
 
-  /** Closes all links at once, and reports that. */
+  /** Closes all WebSockets at once, and reports that. */
   close(): void {
-    for (const link of [...this.#links]) {
-      const { events } = link
-      link.close()
+    for (const accepted of [...this.#sockets]) {
+      const { events } = accepted
+      accepted.close()
       events?.closed('')
     }
   }
@@ -197,14 +199,14 @@ export class WsLinks {
     this.#onAuthenticated(connection)
   }
 
-  left(link: WsLink): void {
-    this.#links.delete(link)
-    if (this.#links.size > 0 || this.#timer === null) return
+  left(accepted: WsSocket): void {
+    this.#sockets.delete(accepted)
+    if (this.#sockets.size > 0 || this.#timer === null) return
     clearInterval(this.#timer)
     this.#timer = null
   }
 
   #checkLiveness(): void {
-    for (const link of [...this.#links]) link.checkLiveness()
+    for (const accepted of [...this.#sockets]) accepted.checkLiveness()
   }
 }

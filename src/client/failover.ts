@@ -17,12 +17,12 @@ const REFUSED_PAUSE_MS = 60_000
 /** Errors of the first connection that are more informative than `unreachable`. */
 const SPECIFIC_ERRORS: readonly ErrorCode[] = ['unauthorized', 'configuration', 'foreign_cluster', 'not_ready']
 
-export interface LinksOptions extends ConnectionOptions {
+export interface FailoverOptions extends ConnectionOptions {
   /** Whether the client learns the URLs of replicas from other replicas. */
   readonly learn: boolean
 }
 
-export interface LinksHandlers {
+export interface FailoverHandlers {
   /** Whether any request is pending. */
   wanted(): boolean
   /** Called when `current` has been connected. */
@@ -38,13 +38,13 @@ export interface LinksHandlers {
  * to learn of membership changes. All connections go to one cluster: the first one reached, unless the caller names
  * one.
  */
-export class Links {
+export class Failover {
   readonly #urls: ReplicaUrls
   readonly #options: ConnectionOptions
   readonly #learns: boolean
   readonly #platform: Platform
-  readonly #handlers: LinksHandlers
-  /** The cluster that all links must lead to; empty until one is known. */
+  readonly #handlers: FailoverHandlers
+  /** The cluster that all connections must lead to; empty until one is known. */
   clusterId: string
   current: Connection | null = null
   /** Connections that are no longer used but still have pending requests. */
@@ -66,9 +66,9 @@ export class Links {
   /** Throws an `EpaxosError` with code `configuration`. */
   constructor(
     urls: readonly string[],
-    { learn, ...options }: LinksOptions,
+    { learn, ...options }: FailoverOptions,
     platform: Platform,
-    handlers: LinksHandlers,
+    handlers: FailoverHandlers,
   ) {
     this.#urls = new ReplicaUrls(urls)
     this.#options = options
@@ -80,8 +80,9 @@ export class Links {
   }
 
   /**
-   * Opens the first link: tries each replica once. Rejects with an `EpaxosError`: `unreachable`, or what a replica
-   * reported (`unauthorized`, `foreign_cluster`, `not_ready`), or `configuration` if the secret cannot be used here.
+   * Opens the first connection: tries each replica once. Rejects with an `EpaxosError`: `unreachable`, or what a
+   * replica reported (`unauthorized`, `foreign_cluster`, `not_ready`), or `configuration` if the secret cannot be used
+   * here.
    */
   async open(): Promise<void> {
     const reasons: EpaxosError[] = []
@@ -136,10 +137,10 @@ export class Links {
   }
 
   #dial(): void {
-    if (this.current === null && !this.#dialling && !this.#closed) void this.#dialUntilLinked()
+    if (this.current === null && !this.#dialling && !this.#closed) void this.#dialUntilConnected()
   }
 
-  async #dialUntilLinked(): Promise<void> {
+  async #dialUntilConnected(): Promise<void> {
     this.#dialling = true
     for (let tried = 1; this.current === null && !this.#closed; tried++) {
       await this.#pause()
