@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
-import { SessionTable } from '../../src/consensus/execution/sessions.ts'
+import { SessionRegistry } from '../../src/consensus/execution/sessions.ts'
 import { captureExecution } from '../../src/consensus/execution/snapshot.ts'
 import { realClock } from '../../src/consensus/node/clock.ts'
 import { enterEpoch } from '../../src/consensus/node/epochs/enter-epoch.ts'
@@ -219,7 +219,7 @@ test('a learner whose state machine throws stops, and the members continue', asy
 })
 
 test('a learner abandons a member that goes down while its checkpoint is loading', async () => {
-  const snapshot = captureExecution(new ListMachine(), new SessionTable().capture())
+  const snapshot = captureExecution(new ListMachine(), new SessionRegistry().capture())
   const chunks = new Map(snapshot.sections.map(({ name, chunks }) => [name as string, [...chunks]]))
   const header = {
     formatVersion: 1,

@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto'
 import type { AllFacts } from './facts.ts'
+import { PairMap } from './hash-tables.ts'
 import { type Announcement, deliverText, type Input, textOf } from './inputs.ts'
 import { MessageSets } from './message-sets.ts'
 import type { Output, Setup } from './replica.ts'
 import { isSettled, isSpent } from './settled.ts'
 import { newSubject, type Subject } from './subject.ts'
-import { PairTable } from './tables.ts'
 
 /** Live replicas kept per row; the others are rebuilt from their inputs. */
 const MAX_LIVE = 50_000
@@ -65,9 +65,9 @@ export class LocalStates {
   readonly #inputNumbers = new Map<string, number>()
   readonly #numbers = new Map<string, number>()
   readonly #steps: Step[] = []
-  readonly #stepNumbers = new PairTable()
+  readonly #stepNumbers = new PairMap()
   readonly #inboxes: Inbox[] = []
-  readonly #inboxNumbers = [new PairTable(), new PairTable()] as const
+  readonly #inboxNumbers = [new PairMap(), new PairMap()] as const
   readonly #live = new Map<number, Subject>()
   readonly #setup: Setup
   readonly #id: number

@@ -1,10 +1,10 @@
-import { PairTable } from './tables.ts'
+import { PairMap } from './hash-tables.ts'
 
 /** Sets of messages to one receiver, as sorted inputs of it, numbered; 0 is the empty set. */
 export class MessageSets {
   readonly all: (readonly number[])[] = [[]]
   readonly #numbers = new Map<string, number>([['', 0]])
-  readonly #unions = new PairTable()
+  readonly #unions = new PairMap()
 
   number(messages: Iterable<number>): number {
     const sorted = [...new Set(messages)].sort((a, b) => a - b)

@@ -1,6 +1,6 @@
+import { StateSet } from './hash-tables.ts'
 import type { Input } from './inputs.ts'
 import { type Bounds, System } from './system.ts'
-import { StateTable } from './tables.ts'
 
 export interface Limits {
   readonly states: number
@@ -48,7 +48,7 @@ export function search(
   opening: readonly string[] = [],
 ): SearchResult {
   const system = new System(bounds)
-  const table = new StateTable(system.width)
+  const visited = new StateSet(system.width)
   const state = new Uint32Array(system.width)
   const opened = system.open(state, opening)
   const [startedAt, cpuAt] = [performance.now(), process.cpuUsage()]
@@ -56,7 +56,7 @@ export function search(
   let [current, depth, levelEnd] = [0, 0, 1]
   let violated: { readonly property: string; readonly input: Input } | null = null
   const found = (exhausted: boolean): SearchResult => ({
-    states: table.size,
+    states: visited.size,
     transitions,
     depth,
     ...secondsSince(startedAt, cpuAt),
@@ -65,36 +65,36 @@ export function search(
     exhausted,
     violation: violated && {
       property: violated.property,
-      trace: [...opened, ...pathTo(system, table, current), violated.input.text],
+      trace: [...opened, ...pathTo(system, visited, current), violated.input.text],
     },
   })
-  table.add(state, 0)
-  for (; current < table.size; current++) {
-    if (current === levelEnd) [depth, levelEnd] = [depth + 1, table.size]
+  visited.add(state, 0)
+  for (; current < visited.size; current++) {
+    if (current === levelEnd) [depth, levelEnd] = [depth + 1, visited.size]
     if ((current & 0xfffff) === 0xfffff) watch.progress?.(found(false))
-    table.read(current, state)
+    visited.read(current, state)
     watch.outcome?.(system.outcome(state))
     system.steps(state, (child, input, violation) => {
       transitions++
       if (violation !== '') violated ??= { property: violation, input }
-      else table.add(child, current)
+      else visited.add(child, current)
     })
     if (violated !== null) return found(false)
-    if (table.size >= limits.states) return found(false)
+    if (visited.size >= limits.states) return found(false)
     if ((current & 0xfff) === 0 && performance.now() - startedAt > limits.minutes * 60_000) return found(false)
   }
   return found(true)
 }
 
 /** The steps to a state, found again from each parent to its child. */
-function pathTo(system: System, table: StateTable, number: number): string[] {
+function pathTo(system: System, visited: StateSet, number: number): string[] {
   const states: number[] = []
-  for (let at = number; at > 0; at = table.parent(at)) states.push(at)
+  for (let at = number; at > 0; at = visited.parent(at)) states.push(at)
   const path: string[] = []
   const [parent, wanted] = [new Uint32Array(system.width), new Uint32Array(system.width)]
   for (const at of states.reverse()) {
-    table.read(table.parent(at), parent)
-    table.read(at, wanted)
+    visited.read(visited.parent(at), parent)
+    visited.read(at, wanted)
     let text = ''
     system.steps(parent, (child, input, violation) => {
       if (text === '' && violation === '' && child.every((word, i) => word === wanted[i])) text = input.text

@@ -294,8 +294,8 @@ export const EXECUTION: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/execution/sweep.ts',
-        from: '      table.expire(id)\n',
-        to: '      table.expire(id)\n      table.reopen(id)\n',
+        from: '      registry.expire(id)\n',
+        to: '      registry.expire(id)\n      registry.reopen(id)\n',
       },
       {
         file: 'consensus/execution/sessions.ts',

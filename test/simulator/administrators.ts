@@ -13,14 +13,14 @@ const USERS = ['ann', 'bob', 'eve']
 const ROLES = [ALL_ROLES, new Roles([parseGrant('read')])]
 
 /**
- * Changes users. Each change is conditional on the user table of some replica, against which it was authorized. No
- * table occurs twice, because each change sets a new password. So at most one change per table may be applied.
+ * Changes users. Each change is conditional on the user list of some replica, against which it was authorized. No
+ * list occurs twice, because each change sets a new password. So at most one change per list may be applied.
  */
 export class Administrators implements KeyWorkload {
   readonly #world: World
-  /** Returns the hash of the user table of a random replica; null if that replica is down. */
+  /** Returns the hash of the user list of a random replica; null if that replica is down. */
   readonly #usersOf: (random: Random) => Lanes | null
-  /** The hashes of the user tables to which a change was applied. */
+  /** The hashes of the user lists to which a change was applied. */
   readonly #changed = new Set<string>()
 
   constructor(world: World, usersOf: (random: Random) => Lanes | null) {

@@ -1,7 +1,7 @@
 import { encodeRecords } from '../../src/consensus/codec/core.ts'
 import { encodeCoreSnapshot } from '../../src/consensus/codec/core-snapshot.ts'
 import { FORMAT_VERSION } from '../../src/consensus/codec/limits.ts'
-import { SessionTable } from '../../src/consensus/execution/sessions.ts'
+import { SessionRegistry } from '../../src/consensus/execution/sessions.ts'
 import { captureExecution } from '../../src/consensus/execution/snapshot.ts'
 import { EPOCH_SECTION, encodeEpochStart } from '../../src/consensus/node/checkpoints/epoch-start.ts'
 import { OWN_CLUSTER_VERSION } from '../../src/consensus/protocol/cluster-version.ts'
@@ -78,7 +78,7 @@ export async function laterForeignDirectory(world: World, number: number, addres
   )
   for (const chunk of encodeCoreSnapshot(emptySnapshot(nothing), OWN_CLUSTER_VERSION))
     await writer.append('core', chunk)
-  for (const { name, chunks } of captureExecution(world.workload.machine(), new SessionTable().capture()).sections) {
+  for (const { name, chunks } of captureExecution(world.workload.machine(), new SessionRegistry().capture()).sections) {
     for (const chunk of chunks) await writer.append(name, chunk)
   }
   await writer.finish()

@@ -1,6 +1,6 @@
 import { Status } from '../../src/consensus/execution/results.ts'
 import { HALTED, type Session } from '../../src/consensus/execution/session.ts'
-import type { SessionTable } from '../../src/consensus/execution/sessions.ts'
+import type { SessionRegistry } from '../../src/consensus/execution/sessions.ts'
 import type { SweepResult } from '../../src/consensus/execution/sweep.ts'
 import type { AgeWatch } from './age-watch.ts'
 import type { Counters } from './counters.ts'
@@ -14,8 +14,8 @@ const SWEPT = {
 } as const
 
 /**
- * Checks the session tables of all runs: a sweep has the same effect everywhere, and no request of a session is applied
- * twice in one run.
+ * Checks the session registries of all runs: a sweep has the same effect everywhere, and no request of a session is
+ * applied twice in one run.
  */
 export class SweepWatch {
   readonly #counters: Counters
@@ -36,24 +36,25 @@ export class SweepWatch {
   }
 
   /**
-   * Watches the table of a new run. `isTrusted` is false while a copy runs beside it: then its decisions do not count.
+   * Watches the registry of a new run. `isTrusted` is false while a copy runs beside it: then its decisions do not
+   * count.
    */
-  watch(table: SessionTable, isTrusted: () => boolean): void {
-    const sweep = table.sweep.bind(table)
-    table.sweep = (generation) => {
+  watch(registry: SessionRegistry, isTrusted: () => boolean): void {
+    const sweep = registry.sweep.bind(registry)
+    registry.sweep = (generation) => {
       const swept = sweep(generation)
       if (swept !== null) this.#onSwept(generation, swept)
       return swept
     }
-    const tick = table.tick.bind(table)
-    table.tick = (number, row, epoch, majority) => {
+    const tick = registry.tick.bind(registry)
+    registry.tick = (number, row, epoch, majority) => {
       const aged = tick(number, row, epoch, majority)
       if (aged === null) return aged
       this.#ages.ended(number, aged)
       for (const session of aged.sessions) this.#lost.expired.add(session)
       return aged
     }
-    this.#watchRequests(table, isTrusted)
+    this.#watchRequests(registry, isTrusted)
   }
 
   #onSwept(generation: number, swept: SweepResult): void {
@@ -70,11 +71,11 @@ export class SweepWatch {
     }
   }
 
-  #watchRequests(table: SessionTable, isTrusted: () => boolean): void {
-    const open = table.open.bind(table)
+  #watchRequests(registry: SessionRegistry, isTrusted: () => boolean): void {
+    const open = registry.open.bind(registry)
     const applied = new Set<string>()
     const watched = new WeakSet<Session>()
-    table.open = (id) => {
+    registry.open = (id) => {
       const session = open(id)
       if (session === null || watched.has(session)) return session
       watched.add(session)

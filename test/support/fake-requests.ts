@@ -1,8 +1,8 @@
 import { readU32 } from '../../src/consensus/execution/bytes.ts'
 import { Status as ResultStatus, ResultWriter } from '../../src/consensus/execution/results.ts'
+import { METRICS } from '../../src/consensus/metrics/definitions.ts'
 import { DurationHistogram } from '../../src/consensus/metrics/durations.ts'
 import { type Metrics, statusOf } from '../../src/consensus/metrics/metrics.ts'
-import { METRICS } from '../../src/consensus/metrics/table.ts'
 import { SILENT } from '../../src/consensus/node/logger.ts'
 import type {
   Backup,

@@ -1,19 +1,21 @@
 import { MARKERS } from '../../src/consensus/execution/session.ts'
 import { MARKER_LENGTH } from '../../src/consensus/execution/session-snapshot.ts'
-import type { SessionTable } from '../../src/consensus/execution/sessions.ts'
+import type { SessionRegistry } from '../../src/consensus/execution/sessions.ts'
 
-/** Returns a snapshot of the session table. */
-export function snapshotOf(table: SessionTable): Buffer {
-  return Buffer.concat([...table.capture().chunks])
+/** Returns a snapshot of the session registry. */
+export function snapshotOf(registry: SessionRegistry): Buffer {
+  return Buffer.concat([...registry.capture().chunks])
 }
 
-export function restore(table: SessionTable, chunks: Iterable<Uint8Array>): void {
-  const { steps, finish } = table.beginRestore(chunks)
+export function restore(registry: SessionRegistry, chunks: Iterable<Uint8Array>): void {
+  const { steps, finish } = registry.beginRestore(chunks)
   for (const _ of steps);
   finish()
 }
 
-/** Returns the sorted parts of a snapshot: the head, and each session or tombstone. Equal tables have equal parts. */
+/**
+ * Returns the sorted parts of a snapshot: the head, and each session or tombstone. Equal registries have equal parts.
+ */
 export function partsOf(snapshot: Buffer): string[] {
   const parts: string[] = []
   for (let at = 0; at < snapshot.length; ) {

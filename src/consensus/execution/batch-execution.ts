@@ -7,7 +7,7 @@ import { Prefetcher } from './prefetcher.ts'
 import { NOT_WANTED, NOTHING, ResultBuffer } from './result-buffer.ts'
 import { MAX_INSTANCE_RESULT_BYTES, type ResultWriter, Status } from './results.ts'
 import { EXCEEDED, HALTED, type Session } from './session.ts'
-import type { SessionTable } from './sessions.ts'
+import type { SessionRegistry } from './sessions.ts'
 
 /** The fixed cost of a command or an instance, as the number of bytes that can be copied in about the same time. */
 export const COMMAND_WORK = 1024
@@ -127,7 +127,7 @@ export class BatchExecution {
   observer: ExecutionObserver | null = null
   forwarder: ForwardListener | null = null
   readonly #machine: StateMachine
-  readonly #sessions: SessionTable
+  readonly #sessions: SessionRegistry
   readonly #majority: number
   readonly #reconfigure: (membership: Uint8Array) => boolean
   readonly #prefetcher: Prefetcher
@@ -169,7 +169,7 @@ export class BatchExecution {
    */
   constructor(
     machine: StateMachine,
-    sessions: SessionTable,
+    sessions: SessionRegistry,
     majority: number,
     reconfigure: (membership: Uint8Array) => boolean,
   ) {

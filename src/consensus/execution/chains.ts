@@ -9,7 +9,7 @@ import { TTL_TICKS } from './age.ts'
 import type { ChainStep } from './allowance.ts'
 import { readU64, writeU64 } from './bytes.ts'
 import { encodeHeader, FORWARDED_ID_BYTES, GroupKind, type GroupReader, MAX_SESSION_ID_BYTES } from './groups.ts'
-import type { SessionTable } from './sessions.ts'
+import type { SessionRegistry } from './sessions.ts'
 
 /**
  * Where a step stands in its chain. Only the `next` one takes effect. A `past` step has completed or was abandoned, and
@@ -28,7 +28,7 @@ export function chainKey(chain: number): Uint8Array {
 }
 
 /** Returns the position of a step that is about to execute, and abandons the steps up to `step.after`. */
-export function positionOf(sessions: SessionTable, { chain, number, after }: ChainStep): StepPosition {
+export function positionOf(sessions: SessionRegistry, { chain, number, after }: ChainStep): StepPosition {
   const session = sessions.open(sessionOf(chain))
   if (session === null) return 'closed'
   session.trim(after)
@@ -37,7 +37,7 @@ export function positionOf(sessions: SessionTable, { chain, number, after }: Cha
 }
 
 /** Records that the step has completed, so that its successor may take effect. */
-export function complete(sessions: SessionTable, { chain, number }: ChainStep): void {
+export function complete(sessions: SessionRegistry, { chain, number }: ChainStep): void {
   sessions.open(sessionOf(chain))?.trim(number)
 }
 
@@ -58,7 +58,7 @@ export function encodeForwarded({ chain, number, after }: ChainStep, ticks: numb
  * to its commands, so no later copy has any effect.
  */
 export function consumeForwarded(
-  sessions: SessionTable,
+  sessions: SessionRegistry,
   bytes: Uint8Array,
   group: GroupReader,
 ): { readonly step: ChainStep; readonly position: StepPosition } {

@@ -14,7 +14,7 @@ import { hashChunks } from './chunks.ts'
 import { areGroups, GroupReader } from './groups.ts'
 import type { IncrementalRestore, StateMachine } from './machine.ts'
 import { type ExceededCounts, ResultWriter } from './results.ts'
-import { SessionTable } from './sessions.ts'
+import { SessionRegistry } from './sessions.ts'
 import {
   beginExecutionRestore,
   captureExecution,
@@ -36,7 +36,7 @@ interface ExecutorOptions {
   /** Counts the commands from clients of this replica that exceeded a limit. */
   readonly exceeded?: ExceededCounts
   /** The sessions that belong to the machine's current state. Default: none. */
-  readonly sessions?: SessionTable
+  readonly sessions?: SessionRegistry
   /** Returns the batch of a committed instance, or null for a no-op. Called once, when the instance executes. */
   batchOf(row: number, slot: number): Batch | null
   /** Whether this process built the batch of a local instance from validated groups. Default: false. */
@@ -93,7 +93,7 @@ export class Executor {
   paused = false
   /** Like {@link paused}, for a checkpoint that must start right after the current component. */
   atPoint = false
-  readonly sessions: SessionTable
+  readonly sessions: SessionRegistry
   /** Whether the epoch is closed: instances that have not executed yet never will (protocol.md §11). */
   closed = false
   readonly #options: ExecutorOptions
@@ -118,7 +118,7 @@ export class Executor {
   constructor(options: ExecutorOptions) {
     this.#options = options
     this.#results = new ResultWriter(options.exceeded)
-    this.sessions = options.sessions ?? new SessionTable(options.sessionLimits)
+    this.sessions = options.sessions ?? new SessionRegistry(options.sessionLimits)
     this.#snapshotHash = new SnapshotHash(options.machine, (error) => options.onSnapshotError?.(error))
     const majority = Math.floor(options.engine.replicas / 2) + 1
     this.#batch = new BatchExecution(options.machine, this.sessions, majority, (membership) =>
@@ -376,14 +376,14 @@ export interface LearnerExecutorOptions {
  * An {@link Executor} computes that order itself.
  */
 export class LearnerExecutor {
-  readonly sessions: SessionTable
+  readonly sessions: SessionRegistry
   readonly #machine: StateMachine
   readonly #batch: BatchExecution
   readonly #group = new GroupReader()
 
   constructor({ machine, replicas, sessionLimits }: LearnerExecutorOptions) {
     this.#machine = machine
-    this.sessions = new SessionTable(sessionLimits)
+    this.sessions = new SessionRegistry(sessionLimits)
     // The member that sends the order decides whether a membership change takes effect.
     this.#batch = new BatchExecution(machine, this.sessions, Math.floor(replicas / 2) + 1, () => false)
   }

@@ -9,13 +9,13 @@ const SESSIONS_PER_STEP = 256
 /** The length that stands for the first of the `MARKERS`. The others have the lengths below it. */
 export const MARKER_LENGTH = 0xffff_ffff
 
-/** The totals of a session table at the start of a snapshot. */
-export interface SessionTableTotals {
+/** The totals of a session registry at the start of a snapshot. */
+export interface SessionRegistryTotals {
   readonly generation: number
   /** Sessions that are open, and tombstones. */
   readonly size: number
   readonly tombstones: number
-  /** The hash of the table, two lanes. */
+  /** The hash of the registry, two lanes. */
   readonly lo: number
   readonly hi: number
   readonly age: SessionClockState
@@ -34,13 +34,13 @@ export type SessionCopy = {
 }
 
 /**
- * A point-in-time snapshot of a session table, written while the table keeps changing (copy on write): a session that
- * is about to change before it has been written is copied first.
+ * A point-in-time snapshot of a session registry, written while the registry keeps changing (copy on write): a session
+ * that is about to change before it has been written is copied first.
  *
  * Format: `u64 generation, u32 size, u32 lo, u32 hi`; for the clock `u64 ticks, u64 epoch, u32 claims, u8 count` and a
  * `u64` start generation per tick; and per session `u8 length, name`, then `u8 0, u64 generation` for a tombstone, or
  * `u8 1, u64 used in, u64 acknowledged, u32 count` and per request `u64 number, u32 length, result`. Sessions are in
- * table order, with the copied ones interspersed.
+ * registry order, with the copied ones interspersed.
  */
 export class SessionSnapshot {
   /** Iterated once. A step may give an empty chunk. */
@@ -58,7 +58,7 @@ export class SessionSnapshot {
   /** @param number must differ from the number of the previous snapshot */
   constructor(
     number: number,
-    totals: SessionTableTotals,
+    totals: SessionRegistryTotals,
     sessions: Iterable<readonly [string, Session]>,
     tombstones: Iterable<readonly [string, number]>,
     released: () => void,
@@ -76,7 +76,7 @@ export class SessionSnapshot {
     this.#copies.push(copyOf(id, session))
   }
 
-  /** Call this when the oldest tombstone of the table is removed. */
+  /** Call this when the oldest tombstone of the registry is removed. */
   tombstoneRemoved(id: string, generation: number): void {
     const index = this.#gone++
     if (index < this.#written || index >= this.#tombstones) return
@@ -91,7 +91,7 @@ export class SessionSnapshot {
   }
 
   *#walk(
-    totals: SessionTableTotals,
+    totals: SessionRegistryTotals,
     sessions: Iterable<readonly [string, Session]>,
     tombstones: Iterable<readonly [string, number]>,
   ): Iterable<Uint8Array> {
@@ -128,7 +128,7 @@ function copyOf(id: string, session: Session | number): SessionCopy {
   return { id, session: { usedIn, acknowledged, entries: [...session.entries()] } }
 }
 
-function writeTotals({ generation, size, lo, hi, age }: SessionTableTotals, out: ChunkWriter): void {
+function writeTotals({ generation, size, lo, hi, age }: SessionRegistryTotals, out: ChunkWriter): void {
   out.u64(generation)
   out.u32(size)
   out.u32(lo)

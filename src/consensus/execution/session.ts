@@ -80,7 +80,7 @@ export class Session {
   #usedIn: number
   readonly #totals: SessionTotals
   readonly #salt: Lanes
-  /** What this session adds to the hash of the table. */
+  /** What this session adds to the hash of the registry. */
   #lo = 0
   #hi = 0
 
@@ -93,7 +93,7 @@ export class Session {
   /**
    * @param totals the totals to which the session contributes until {@link leave}
    * @param salt a hash of the session's name
-   * @param usedIn the current generation of the table
+   * @param usedIn the current generation of the registry
    */
   constructor(totals = new SessionTotals(), salt: Lanes = { lo: 0, hi: 0 }, usedIn = 0) {
     this.#totals = totals
@@ -108,7 +108,7 @@ export class Session {
     return this.#bytes + RESULT_COST_BYTES * this.#kept
   }
 
-  /** The generation of the table in which it was last used. */
+  /** The generation of the registry in which it was last used. */
   get usedIn(): number {
     return this.#usedIn
   }
@@ -251,7 +251,7 @@ export class Session {
     this.trim(highest)
   }
 
-  /** Removes the session from the totals of its table. */
+  /** Removes the session from the totals of its registry. */
   leave(): void {
     this.#totals.sessions--
     this.#totals.bytes -= this.cost

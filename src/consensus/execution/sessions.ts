@@ -6,7 +6,7 @@ import { ChunkReader, hex, type Lanes, lanesOf } from './chunks.ts'
 import type { IncrementalRestore } from './machine.ts'
 import { shared } from './result-buffer.ts'
 import { MARKERS, mix, Session, SessionTotals } from './session.ts'
-import { MARKER_LENGTH, SessionSnapshot, type SessionTableTotals } from './session-snapshot.ts'
+import { MARKER_LENGTH, type SessionRegistryTotals, SessionSnapshot } from './session-snapshot.ts'
 import {
   kindOf,
   SESSION_LIMITS,
@@ -26,21 +26,21 @@ export interface ExpiredSessions {
 const SESSIONS_PER_STEP = 64
 
 /**
- * The sessions of all clients (protocol.md §8). The table is replicated state: only execution changes it, and it is
+ * The sessions of all clients (protocol.md §8). The registry is replicated state: only execution changes it, and it is
  * equal on all replicas that have executed the same writes of each session.
  *
  * Only a command expires a session. A duplicate of one of its requests may still be in flight then, in an instance that
  * executes later, and must not be applied again. Sessions of the client library are opened by a command that assigns a
- * unique name, so an assigned name that is not in the table has expired. A session with a client-chosen name opens with
- * its first write, so its expiry leaves a tombstone of about a hundred bytes, even if it was never open. Sessions and
- * tombstones that are unused for the session TTL, by the replicated clock (age.ts), are removed.
+ * unique name, so an assigned name that is not in the registry has expired. A session with a client-chosen name opens
+ * with its first write, so its expiry leaves a tombstone of about a hundred bytes, even if it was never open. Sessions
+ * and tombstones that are unused for the session TTL, by the replicated clock (age.ts), are removed.
  *
  * Sessions do not interfere with each other, so replicas execute the writes of two sessions in different orders, and
  * the total usage may differ between replicas at any moment. A limit on the total can therefore be enforced only by a
  * command that interferes with all others, a {@link sweep}: every replica has executed the same commands before it.
  * Sweeps divide the log into generations.
  */
-export class SessionTable {
+export class SessionRegistry {
   readonly limits: SessionLimits
   #sessions = new Map<string, Session>()
   /** The names of closed sessions, with the generation in which each was closed; the oldest come first. */
@@ -181,14 +181,14 @@ export class SessionTable {
     this.#age.state = { ...this.#age.state, epoch: 0, claims: 0 }
   }
 
-  /** A hash of the whole table, equal for equal tables. It is kept up to date with every change. */
+  /** A hash of the whole registry, equal for equal registries. It is kept up to date with every change. */
   hash(): string {
     const { lo, hi } = this.#totalHash
     const generation = this.generation
     return hex(hi ^ mix(1, generation, 0) ^ this.#age.hash(3)) + hex(lo ^ mix(2, generation, 0) ^ this.#age.hash(4))
   }
 
-  /** Starts a snapshot of the table (session-snapshot.ts). Only one may be open at a time. */
+  /** Starts a snapshot of the registry (session-snapshot.ts). Only one may be open at a time. */
   capture(): SessionSnapshot {
     assert(this.#snapshot === null, 'only one session snapshot may be open at a time')
     this.#snapshotNumber++
@@ -205,14 +205,14 @@ export class SessionTable {
     return snapshot
   }
 
-  /** Call this before a session of the table is changed, unless {@link open} has just returned it. */
+  /** Call this before a session of the registry is changed, unless {@link open} has just returned it. */
   beforeChange(id: string, session: Session): void {
     if (this.#snapshot !== null) this.#snapshot.save(id, session)
   }
 
-  /** Replaces the table with a snapshot, incrementally. A step may throw an `EpaxosError` with code `corrupt`. */
+  /** Replaces the registry with a snapshot, incrementally. A step may throw an `EpaxosError` with code `corrupt`. */
   beginRestore(chunks: Iterable<Uint8Array>): IncrementalRestore {
-    const restored = new SessionTable(this.limits)
+    const restored = new SessionRegistry(this.limits)
     return { steps: restored.#fill(chunks), finish: () => this.#takeOver(restored) }
   }
 
@@ -240,13 +240,13 @@ export class SessionTable {
     }
   }
 
-  #takeOver(restored: SessionTable): void {
+  #takeOver(restored: SessionRegistry): void {
     this.#sessions = restored.#sessions
     this.#tombstones = restored.#tombstones
     this.#totals = restored.#totals
     this.generation = restored.generation
     this.#age = restored.#age
-    // A snapshot that is still being read continues with the old table.
+    // A snapshot that is still being read continues with the old registry.
     this.#snapshot = null
   }
 
@@ -255,7 +255,7 @@ export class SessionTable {
     return { lo: (opened.lo + chosen.lo) | 0, hi: (opened.hi + chosen.hi) | 0 }
   }
 
-  get #snapshotTotals(): SessionTableTotals {
+  get #snapshotTotals(): SessionRegistryTotals {
     const { lo, hi } = this.#totalHash
     return {
       generation: this.generation,

@@ -3,7 +3,7 @@ import { isBytes } from './bytes.ts'
 import { coalesced } from './chunks.ts'
 import type { IncrementalRestore, IncrementalSnapshot, StateMachine } from './machine.ts'
 import type { SessionSnapshot } from './session-snapshot.ts'
-import type { SessionTable } from './sessions.ts'
+import type { SessionRegistry } from './sessions.ts'
 
 /** The sections of the replicated state, in the order in which they are written. */
 export type ExecutedSection = 'machine' | 'sessions'
@@ -44,10 +44,10 @@ export function captureExecution(machine: StateMachine, sessions: SessionSnapsho
 /** Reads a snapshot incrementally, alongside the current state and sessions. Both are replaced at the end. */
 export function beginExecutionRestore(
   machine: StateMachine,
-  table: SessionTable,
+  registry: SessionRegistry,
   chunksOf: (section: ExecutedSection) => Iterable<Uint8Array>,
 ): IncrementalRestore {
-  const sessions = table.beginRestore(chunksOf('sessions'))
+  const sessions = registry.beginRestore(chunksOf('sessions'))
   const state = beginMachineRestore(machine, chunksOf('machine'))
   function* steps() {
     yield* sessions.steps

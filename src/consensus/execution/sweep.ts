@@ -54,8 +54,8 @@ export interface SweepResult {
   readonly expired: readonly string[]
 }
 
-/** What a sweep sees of the table of sessions. */
-interface Table {
+/** What a sweep sees of the session registry. */
+interface Registry {
   readonly limits: SessionLimits
   keptBy(kind: SessionKind): SessionLimits
   expire(id: string): void
@@ -103,31 +103,31 @@ function exceeds(kept: SessionUsage, limits: SessionLimits, share: number): bool
 /**
  * Frees space for each kind of session that uses too much: drops results, discards unacknowledged request numbers, and
  * closes sessions. It starts with the least recently used sessions, and among those with the largest. The outcome
- * depends only on the contents of the table, not on the order in which sessions were added.
+ * depends only on the contents of the registry, not on the order in which sessions were added.
  */
-export function sweepSessions(table: Table, open: Iterable<readonly [string, Session]>): SweepResult {
+export function sweepSessions(registry: Registry, open: Iterable<readonly [string, Session]>): SweepResult {
   const swept = { resultsDropped: [], cut: [], expired: [] }
-  for (const kind of SESSION_KINDS) sweepKind(kind, table, open, swept)
+  for (const kind of SESSION_KINDS) sweepKind(kind, registry, open, swept)
   return swept
 }
 
 function sweepKind(
   own: SessionKind,
-  table: Table,
+  registry: Registry,
   open: Iterable<readonly [string, Session]>,
   swept: Record<keyof SweepResult, string[]>,
 ): void {
-  const { limits } = table
+  const { limits } = registry
   let sessions: (readonly [string, Session])[] | null = null
   const each = (
     kind: keyof SessionUsage,
     weight: (session: Session) => number,
     act: (id: string, session: Session) => void,
   ) => {
-    if (table.keptBy(own)[kind] <= FULL * limits[kind]) return
+    if (registry.keptBy(own)[kind] <= FULL * limits[kind]) return
     sessions ??= [...open].filter(([id]) => kindOf(id) === own)
     for (const [id, session] of sessions.filter(([, s]) => weight(s) > 0).sort(oldestFirst(weight))) {
-      if (table.keptBy(own)[kind] <= LEFT * limits[kind]) return
+      if (registry.keptBy(own)[kind] <= LEFT * limits[kind]) return
       act(id, session)
     }
   }
@@ -135,7 +135,7 @@ function sweepKind(
     'bytes',
     (session) => session.cost,
     (id, session) => {
-      table.beforeChange(id, session)
+      registry.beforeChange(id, session)
       session.dropResults()
       swept.resultsDropped.push(id)
     },
@@ -144,18 +144,18 @@ function sweepKind(
     'numbers',
     (session) => session.size,
     (id, session) => {
-      table.beforeChange(id, session)
+      registry.beforeChange(id, session)
       session.cut()
       swept.cut.push(id)
     },
   )
-  if (!mayClose(table.keptBy(own), limits)) return
+  if (!mayClose(registry.keptBy(own), limits)) return
   each(
     'sessions',
     () => 1,
     (id) => {
-      if (!mayClose(table.keptBy(own), limits)) return
-      table.expire(id)
+      if (!mayClose(registry.keptBy(own), limits)) return
+      registry.expire(id)
       swept.expired.push(id)
     },
   )

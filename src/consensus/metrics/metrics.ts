@@ -1,5 +1,5 @@
+import type { METRICS } from './definitions.ts'
 import type { DurationHistogram } from './durations.ts'
-import type { METRICS } from './table.ts'
 
 /** One value per label value. */
 export type LabeledValues = Readonly<Record<string, number>>

@@ -1,7 +1,7 @@
 import { collectDefaultMetrics, Registry } from 'prom-client'
+import { METRICS, type MetricDefinition } from './definitions.ts'
 import { BOUNDS_MS, DurationHistogram } from './durations.ts'
 import type { AllMetrics } from './metrics.ts'
-import { METRICS, type MetricDefinition } from './table.ts'
 
 /**
  * Process metrics: CPU, memory, event loop, garbage collection. Collection starts with the first scrape, because it

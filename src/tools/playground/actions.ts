@@ -118,8 +118,8 @@ export function actionOf(kind: keyof typeof WORDS, numbers: readonly number[]): 
   return { kind, ...Object.fromEntries(names.map((name, i) => [name, numbers[i]])) } as Action
 }
 
-function keyOf<T extends object>(table: T, isIt: (value: T[keyof T]) => boolean): keyof T | undefined {
-  return (Object.keys(table) as (keyof T)[]).find((key) => isIt(table[key]))
+function keyOf<T extends object>(values: T, isIt: (value: T[keyof T]) => boolean): keyof T | undefined {
+  return (Object.keys(values) as (keyof T)[]).find((key) => isIt(values[key]))
 }
 
 function decoded(text: string): string {

@@ -10,7 +10,7 @@ import {
   prepareGroup,
 } from '../../../src/consensus/execution/groups.ts'
 import { Status } from '../../../src/consensus/execution/results.ts'
-import { type ExpiredSessions, SessionTable } from '../../../src/consensus/execution/sessions.ts'
+import { type ExpiredSessions, SessionRegistry } from '../../../src/consensus/execution/sessions.ts'
 import { isCrowded, SESSION_LIMITS } from '../../../src/consensus/execution/sweep.ts'
 import { Sweeper } from '../../../src/consensus/node/clients/sweeper.ts'
 import { WriteLimits } from '../../../src/consensus/node/clients/write-limits.ts'
@@ -22,17 +22,17 @@ import { throws } from '../../support/throws.ts'
 const test = suite('the age of sessions')
 
 /** Returns the status of request `number` of a session, and executes it if it is to be applied. */
-function request(table: SessionTable, id: string, number: number): Status {
-  const session = table.open(id)
+function request(registry: SessionRegistry, id: string, number: number): Status {
+  const session = registry.open(id)
   const status = session?.classify(number, 0) ?? Status.expired
   if (status === Status.applied) session?.enter(number, Uint8Array.of(number))
   return status
 }
 
 /** Two of three members claim that the current tick has ended. */
-function tick(table: SessionTable): ExpiredSessions {
-  table.tick(table.ticks, 0, 0, 2)
-  return table.tick(table.ticks, 1, 0, 2) as ExpiredSessions
+function tick(registry: SessionRegistry): ExpiredSessions {
+  registry.tick(registry.ticks, 0, 0, 2)
+  return registry.tick(registry.ticks, 1, 0, 2) as ExpiredSessions
 }
 
 test('a majority ends a tick; a minority does not, however often it claims', () => {
@@ -56,38 +56,38 @@ test('claims of an epoch do not count in the next one, where rows are other memb
 })
 
 test('a duplicate is never applied within the TTL after the last use, and then the session is removed', () => {
-  const table = new SessionTable()
-  tick(table)
-  assert.is(request(table, 'open', 1), Status.applied)
-  assert.is(request(table, 'closed', 1), Status.applied)
-  table.expire('closed')
-  table.openNew(`${String.fromCharCode(OPENED_MARK)}opened`)
+  const registry = new SessionRegistry()
+  tick(registry)
+  assert.is(request(registry, 'open', 1), Status.applied)
+  assert.is(request(registry, 'closed', 1), Status.applied)
+  registry.expire('closed')
+  registry.openNew(`${String.fromCharCode(OPENED_MARK)}opened`)
   // The rest of the current tick does not count.
   for (let i = 0; i < TTL_TICKS; i++) {
-    assert.equal(tick(table), { sessions: [], tombstones: [] }, `tick ${i}`)
+    assert.equal(tick(registry), { sessions: [], tombstones: [] }, `tick ${i}`)
     // Classifying a request does not count as a use of the session; only `open` does.
-    assert.ok(table.has('open') && table.has('closed'))
+    assert.ok(registry.has('open') && registry.has('closed'))
   }
-  const copy = new SessionTable()
-  restore(copy, table.capture().chunks)
+  const copy = new SessionRegistry()
+  restore(copy, registry.capture().chunks)
   assert.is(request(copy, 'open', 1), Status.kept)
   assert.is(request(copy, 'closed', 1), Status.expired)
-  const aged = tick(table)
+  const aged = tick(registry)
   assert.equal([aged.sessions.length, aged.tombstones], [2, ['closed']])
-  assert.is(table.size, 0)
-  assert.equal(table.kept, { bytes: 0, numbers: 0, sessions: 0, tombstones: 0 })
-  assert.is(request(table, `${String.fromCharCode(OPENED_MARK)}opened`, 1), Status.expired)
-  assert.is(request(table, 'open', 1), Status.applied)
+  assert.is(registry.size, 0)
+  assert.equal(registry.kept, { bytes: 0, numbers: 0, sessions: 0, tombstones: 0 })
+  assert.is(request(registry, `${String.fromCharCode(OPENED_MARK)}opened`, 1), Status.expired)
+  assert.is(request(registry, 'open', 1), Status.applied)
   assert.equal(tick(copy), { sessions: [...aged.sessions].slice(1), tombstones: ['closed'] }, 'the copy has used one')
 })
 
 test('a session that is in use never expires', () => {
-  const table = new SessionTable()
+  const registry = new SessionRegistry()
   for (let number = 1; number <= 3 * TTL_TICKS; number++) {
-    assert.is(request(table, 's', number), Status.applied)
-    assert.equal(tick(table).sessions, [])
+    assert.is(request(registry, 's', number), Status.applied)
+    assert.equal(tick(registry).sessions, [])
   }
-  assert.is(request(table, 's', 1), Status.kept)
+  assert.is(request(registry, 's', 1), Status.kept)
 })
 
 test('equal histories give equal hashes, through snapshots, ticks, sweeps and restarts', () => {
@@ -96,22 +96,23 @@ test('equal histories give equal hashes, through snapshots, ticks, sweeps and re
   let removed = 0
   for (let round = 0; round < 60; round++) {
     const limits = { ...SESSION_LIMITS, sessions: 8, tombstones: 30 }
-    let [one, other] = [new SessionTable(limits), new SessionTable(limits)]
+    let [one, other] = [new SessionRegistry(limits), new SessionRegistry(limits)]
     for (let step = 0; step < 400; step++) {
       const id = `s${random.below(40)}`
       const number = 1 + random.below(3)
       const row = random.below(3)
-      const act = (table: SessionTable) => {
-        if (step % 5 < 3) return request(table, id, number)
-        if (step % 5 === 3) return random.below(1) + Number(table.tick(table.ticks, row, 0, 2)?.tombstones.length ?? 0)
-        return table.kept.sessions > 6 ? table.sweep(table.generation) : table.expire(id)
+      const act = (registry: SessionRegistry) => {
+        if (step % 5 < 3) return request(registry, id, number)
+        if (step % 5 === 3)
+          return random.below(1) + Number(registry.tick(registry.ticks, row, 0, 2)?.tombstones.length ?? 0)
+        return registry.kept.sessions > 6 ? registry.sweep(registry.generation) : registry.expire(id)
       }
       const results = [act(one), act(other)]
       assert.equal(results[0], results[1], `seed ${seed}`)
       if (step % 5 === 3) removed += results[0] as number
       assert.is(one.hash(), other.hash(), `seed ${seed}, round ${round}, step ${step}`)
       if (random.chance(0.02)) {
-        const restored = new SessionTable(limits)
+        const restored = new SessionRegistry(limits)
         restore(restored, other.capture().chunks)
         other = restored
       }
@@ -134,22 +135,22 @@ test('a client cannot send a tick, and a corrupt one is malformed', () => {
 
 test('at the tombstone limit no session with a chosen name is closed, and new names are refused', () => {
   const limits = { ...SESSION_LIMITS, sessions: 8, tombstones: 3 }
-  const table = new SessionTable(limits)
-  for (let i = 0; i < 9; i++) request(table, `chosen ${i}`, 1)
-  table.sweep(0)
-  assert.equal(table.kept.tombstones, 3)
-  assert.equal(table.kept.sessions, 6)
-  assert.not.ok(isCrowded(table.keptBy('chosen'), limits))
-  for (let i = 0; i < 3; i++) request(table, `more ${i}`, 1)
-  assert.ok(isCrowded(table.keptBy('chosen'), limits))
-  assert.equal(table.sweep(1)?.expired, [])
-  for (let i = 0; i <= TTL_TICKS; i++) tick(table)
-  assert.is(table.size, 0)
+  const registry = new SessionRegistry(limits)
+  for (let i = 0; i < 9; i++) request(registry, `chosen ${i}`, 1)
+  registry.sweep(0)
+  assert.equal(registry.kept.tombstones, 3)
+  assert.equal(registry.kept.sessions, 6)
+  assert.not.ok(isCrowded(registry.keptBy('chosen'), limits))
+  for (let i = 0; i < 3; i++) request(registry, `more ${i}`, 1)
+  assert.ok(isCrowded(registry.keptBy('chosen'), limits))
+  assert.equal(registry.sweep(1)?.expired, [])
+  for (let i = 0; i <= TTL_TICKS; i++) tick(registry)
+  assert.is(registry.size, 0)
 })
 
 /** Members whose clocks run at these rates; what they propose executes at once, everywhere. */
 class Members {
-  readonly tables: readonly SessionTable[]
+  readonly registries: readonly SessionRegistry[]
   /** When each tick began, in real ms. */
   readonly begins: number[] = [0]
   proposed = 0
@@ -158,14 +159,14 @@ class Members {
 
   constructor(rates: readonly number[], ttlMs: number) {
     this.#rates = rates
-    this.tables = rates.map(() => new SessionTable())
+    this.registries = rates.map(() => new SessionRegistry())
     this.#sweepers = rates.map((_, row) => this.#member(row, ttlMs))
-    for (const table of this.tables) request(table, 's', 1)
+    for (const registry of this.registries) request(registry, 's', 1)
   }
 
   #member(row: number, ttlMs: number): Sweeper {
     return new Sweeper({
-      sessions: this.tables[row] as SessionTable,
+      sessions: this.registries[row] as SessionRegistry,
       ttlMs,
       notReady: () => null,
       core: { id: row },
@@ -176,11 +177,11 @@ class Members {
           const reader = new GroupReader()
           reader.open(command, 0)
           const majority = Math.floor(this.#rates.length / 2) + 1
-          for (const table of this.tables) table.tick(reader.first, row, reader.acknowledged, majority)
+          for (const registry of this.registries) registry.tick(reader.first, row, reader.acknowledged, majority)
           respond({ outcome: 'unknown', code: 'timeout', message: '' })
         },
       },
-      limits: new WriteLimits(this.tables[row] as SessionTable, false),
+      limits: new WriteLimits(this.registries[row] as SessionRegistry, false),
     })
   }
 
@@ -189,7 +190,7 @@ class Members {
       this.#sweepers.forEach((sweeper, row) => {
         sweeper.poll(ms * (this.#rates[row] as number))
       })
-      if ((this.tables[0] as SessionTable).ticks >= this.begins.length) this.begins.push(ms)
+      if ((this.registries[0] as SessionRegistry).ticks >= this.begins.length) this.begins.push(ms)
     }
   }
 }
@@ -219,12 +220,12 @@ test('a majority of wrong clocks does: that is the bound', () => {
   const members = new Members([1, 1000, 1000], TTL_TICKS * 100)
   members.run(100)
   assert.ok(members.begins.length > TTL_TICKS)
-  assert.is(members.tables[0]?.size, 0)
+  assert.is(members.registries[0]?.size, 0)
 })
 
 test('nothing is proposed while there are no sessions', () => {
   const members = new Members([1], TTL_TICKS)
-  restore(members.tables[0] as SessionTable, new SessionTable().capture().chunks)
+  restore(members.registries[0] as SessionRegistry, new SessionRegistry().capture().chunks)
   members.run(1000)
   assert.is(members.proposed, 0)
 })

@@ -6,7 +6,7 @@ import { ALLOWANCE_BYTES, appendAllowance, withoutAllowance } from '../../../src
 import { encodeGroup, type GroupOptions, prepareGroup } from '../../../src/consensus/execution/groups.ts'
 import { groupEnd, MAX_INSTANCE_RESULT_BYTES } from '../../../src/consensus/execution/results.ts'
 import { MAX_REQUEST_WINDOW } from '../../../src/consensus/execution/session.ts'
-import { SessionTable } from '../../../src/consensus/execution/sessions.ts'
+import { SessionRegistry } from '../../../src/consensus/execution/sessions.ts'
 import { MeteredMachine, type Needs, needing, statusesOf } from '../../support/metered-machine.ts'
 import { restore, snapshotOf } from '../../support/sessions.ts'
 import { throws } from '../../support/throws.ts'
@@ -149,7 +149,7 @@ test('halted and failed writes survive a snapshot of the sessions', () => {
   const pair = new Pair()
   pair.run(groupOf([{ memory: 2000 }, { growth: 2000 }], {}, from(1)))
   const { sessions } = pair.responder.executor
-  const copy = new SessionTable()
+  const copy = new SessionRegistry()
   restore(copy, [snapshotOf(sessions)])
   assert.is(copy.hash(), sessions.hash())
   assert.equal([copy.hasHaltedBelow('s', 2, 0), copy.hasHaltedBelow('s', 3, 0)], [false, true])

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { EpaxosError } from '../../../src/consensus/errors.ts'
 import { Status } from '../../../src/consensus/execution/results.ts'
 import { MAX_KEPT_BYTES, MAX_REQUEST_WINDOW, Session } from '../../../src/consensus/execution/session.ts'
-import { SessionTable } from '../../../src/consensus/execution/sessions.ts'
+import { SessionRegistry } from '../../../src/consensus/execution/sessions.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { restore, snapshotOf } from '../../support/sessions.ts'
 import { throws } from '../../support/throws.ts'
@@ -107,97 +107,97 @@ test('a large window is freed once it is acknowledged', () => {
   assert.equal([...session.entries()], [[50_001, result(50_001)]])
 })
 
-test('equal tables have equal hashes and snapshots whatever the order of their sessions, and are restored', () => {
+test('equal registries have equal hashes and snapshots whatever the order of their sessions, and are restored', () => {
   const fill = (ids: readonly string[]) => {
-    const table = new SessionTable()
+    const registry = new SessionRegistry()
     for (const id of ids) {
-      const session = table.open(id) as Session
+      const session = registry.open(id) as Session
       for (let number = 1; number <= 3000; number++) execute(session, number, number - 1 - (number % 9))
       execute(session, 900_000, 0)
     }
-    table.expire('gone')
-    return table
+    registry.expire('gone')
+    return registry
   }
   const one = fill(['a', 'b', 'ÿ'])
   const other = fill(['ÿ', 'a', 'b'])
   assert.is(other.hash(), one.hash())
-  const restored = new SessionTable()
+  const restored = new SessionRegistry()
   restore(restored, [snapshotOf(one)])
   assert.is(restored.hash(), one.hash())
   assert.is(restored.open('gone'), null)
   assert.is(restored.open('a')?.classify(900_000, 0), Status.kept)
 
-  const changed: ((table: SessionTable) => void)[] = [
-    (table) => table.open('new'),
-    (table) => table.expire('a'),
-    (table) => (table.open('a') as Session).trim(3000),
-    (table) => (table.open('a') as Session).enter(3001, Uint8Array.of(0)),
+  const changed: ((registry: SessionRegistry) => void)[] = [
+    (registry) => registry.open('new'),
+    (registry) => registry.expire('a'),
+    (registry) => (registry.open('a') as Session).trim(3000),
+    (registry) => (registry.open('a') as Session).enter(3001, Uint8Array.of(0)),
   ]
   for (const change of changed) {
-    const table = fill(['a', 'b', 'ÿ'])
-    change(table)
-    assert.is.not(table.hash(), one.hash(), String(change))
+    const registry = fill(['a', 'b', 'ÿ'])
+    change(registry)
+    assert.is.not(registry.hash(), one.hash(), String(change))
   }
 })
 
-test('the hash after any changes is that of a table restored from the snapshot', () => {
+test('the hash after any changes is that of a registry restored from the snapshot', () => {
   const seed = freshSeed()
   const random = new Random(seed)
-  const table = new SessionTable()
+  const registry = new SessionRegistry()
   for (let round = 0; round < 200; round++) {
     for (let i = random.below(5); i > 0; i--) {
       const id = String(random.below(12))
-      if (random.chance(0.05)) table.expire(id)
-      const session = table.open(id)
+      if (random.chance(0.05)) registry.expire(id)
+      const session = registry.open(id)
       if (session !== null) execute(session, 1 + random.below(30), random.below(20))
     }
-    const restored = new SessionTable()
-    restore(restored, table.capture().chunks)
-    assert.is(table.hash(), restored.hash(), `seed ${seed}, round ${round}`)
+    const restored = new SessionRegistry()
+    restore(restored, registry.capture().chunks)
+    assert.is(registry.hash(), restored.hash(), `seed ${seed}, round ${round}`)
   }
 })
 
 test('hashing reads no session, because it is called under load', () => {
-  const table = new SessionTable()
-  const sessions = Array.from({ length: 100 }, (_, i) => table.open(`session ${i}`) as Session)
+  const registry = new SessionRegistry()
+  const sessions = Array.from({ length: 100 }, (_, i) => registry.open(`session ${i}`) as Session)
   for (const session of sessions) {
     execute(session, 1, 0)
     session.entries = () => {
       throw new Error('a session is read')
     }
   }
-  const before = table.hash()
-  execute(table.open('session 7') as Session, 2, 0)
-  assert.is.not(table.hash(), before)
+  const before = registry.hash()
+  execute(registry.open('session 7') as Session, 2, 0)
+  assert.is.not(registry.hash(), before)
 })
 
 test('a session that was opened by a command leaves nothing behind, and its name never opens again', () => {
   const opened = '\0opened by one'
-  const table = new SessionTable()
-  const empty = table.hash()
-  assert.is(table.open(opened), null, 'before its opening')
-  execute(table.openNew(opened), 1, 0)
-  assert.is(table.openNew(opened).classify(1, 0), Status.kept, 'an opening that comes again changes nothing')
-  const restored = new SessionTable()
-  restore(restored, table.capture().chunks)
-  assert.is(restored.hash(), table.hash())
-  table.expire(opened)
-  assert.is(table.open(opened), null)
-  assert.equal([table.size, table.hash(), table.kept.sessions], [0, empty, 0])
-  table.expire('chosen')
-  assert.equal([table.size, table.open('chosen')], [1, null])
+  const registry = new SessionRegistry()
+  const empty = registry.hash()
+  assert.is(registry.open(opened), null, 'before its opening')
+  execute(registry.openNew(opened), 1, 0)
+  assert.is(registry.openNew(opened).classify(1, 0), Status.kept, 'an opening that comes again changes nothing')
+  const restored = new SessionRegistry()
+  restore(restored, registry.capture().chunks)
+  assert.is(restored.hash(), registry.hash())
+  registry.expire(opened)
+  assert.is(registry.open(opened), null)
+  assert.equal([registry.size, registry.hash(), registry.kept.sessions], [0, empty, 0])
+  registry.expire('chosen')
+  assert.equal([registry.size, registry.open('chosen')], [1, null])
 })
 
 test('a corrupt snapshot is refused and changes nothing', () => {
-  const table = new SessionTable()
-  execute(table.open('a') as Session, 1, 0)
-  const hash = table.hash()
-  const bytes = snapshotOf(table)
+  const registry = new SessionRegistry()
+  execute(registry.open('a') as Session, 1, 0)
+  const hash = registry.hash()
+  const bytes = snapshotOf(registry)
   const twice = Buffer.concat([bytes, bytes.subarray(-14)])
   twice[8 + 4 + 2 + 1 + 8 + 8] = 2
   for (const corrupt of [bytes.subarray(0, -1), Buffer.concat([bytes, bytes]), twice]) {
-    throws(() => restore(table, [corrupt]), EpaxosError)
-    assert.is(table.hash(), hash)
+    throws(() => restore(registry, [corrupt]), EpaxosError)
+    assert.is(registry.hash(), hash)
   }
 })
 

@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert'
-import type { SessionTable } from '../../../src/consensus/execution/sessions.ts'
+import type { SessionRegistry } from '../../../src/consensus/execution/sessions.ts'
 import { SESSION_LIMITS, type SessionKind } from '../../../src/consensus/execution/sweep.ts'
 import { Sweeper } from '../../../src/consensus/node/clients/sweeper.ts'
 import { WriteLimits } from '../../../src/consensus/node/clients/write-limits.ts'
@@ -7,19 +7,19 @@ import { suite } from '../../support/suite.ts'
 
 const test = suite('sweeps of the sessions')
 
-test('a table that is full right after a sweep is swept again at once, and then after a pause', () => {
+test('a registry that is full right after a sweep is swept again at once, and then after a pause', () => {
   const responses: (() => void)[] = []
   const empty = { bytes: 0, numbers: 0, sessions: 0, tombstones: 0 }
   let kept = empty
   const keptBy = (kind: SessionKind) => (kind === 'chosen' ? kept : empty)
   const sessions = { generation: 0, ticks: 0, size: 0, limits: SESSION_LIMITS, keptBy }
   const sweeper = new Sweeper({
-    sessions: sessions as unknown as SessionTable,
+    sessions: sessions as unknown as SessionRegistry,
     ttlMs: 1e9,
     notReady: () => null,
     core: { id: 0 },
     identity: { members: { epoch: 0, isReadOnly: false } },
-    limits: new WriteLimits(sessions as unknown as SessionTable, false),
+    limits: new WriteLimits(sessions as unknown as SessionRegistry, false),
     proposals: { submitAlone: (_, respond) => void responses.push(respond as () => void) },
   })
   const swept = (bytes: number, nowMs: number): number => {

@@ -57,8 +57,8 @@ function listed(what: string, items: readonly string[]): string[] {
 const PHASES = ['none', 'preAccepted', 'accepted', 'committed']
 const COMMANDS = ['unknown', 'batch', 'noop']
 
-function nameIn(table: Readonly<Record<string, number>>, value: number): string {
-  return Object.keys(table).find((name) => table[name] === value) ?? String(value)
+function nameIn(values: Readonly<Record<string, number>>, value: number): string {
+  return Object.keys(values).find((name) => values[name] === value) ?? String(value)
 }
 
 function fieldsOf(instance: Instance | undefined): Map<string, string> {

@@ -9,7 +9,7 @@ import { Story } from './story.ts'
 const test = suite('quorums')
 
 /** The table of protocol.md §1: n, f, e, slow and recovery quorum, fast quorum, waiting threshold. */
-const TABLE = [
+const SIZES = [
   [1, 0, 0, 1, 1, 1],
   [2, 0, 0, 2, 2, 2],
   [3, 1, 1, 2, 2, 1],
@@ -21,7 +21,7 @@ const TABLE = [
   [9, 4, 3, 5, 6, 2],
 ] as const
 
-for (const [n, f, e, slow, fast, waiting] of TABLE) {
+for (const [n, f, e, slow, fast, waiting] of SIZES) {
   test(`n = ${n} survives ${f} crashes, ${e} of them on the fast path`, () => {
     const q = quorums(n)
     assert.equal([q.replicas, q.crashes, q.fastCrashes], [n, f, e])
@@ -30,7 +30,7 @@ for (const [n, f, e, slow, fast, waiting] of TABLE) {
 }
 
 test('every smaller fast path is legal, and every larger one refused', () => {
-  for (const [n, f, e] of TABLE) {
+  for (const [n, f, e] of SIZES) {
     for (let wanted = 0; wanted <= e; wanted++) assert.is(quorums(n, wanted).fast, n - wanted)
     for (let wanted = e + 1; wanted <= f + 1; wanted++) throws(() => quorums(n, wanted), RangeError)
   }
@@ -44,7 +44,7 @@ test('invalid sizes are refused', () => {
 
 const { preAcceptOk, acceptOk, recoverOk } = MessageType
 
-for (const [n, , , slow, fast] of TABLE) {
+for (const [n, , , slow, fast] of SIZES) {
   for (const maker of engineMakers) {
     const others = Array.from({ length: n - 1 }, (_, i) => i + 1)
 

@@ -4,7 +4,7 @@ import { BatchExecution, UNLIMITED } from '../../../src/consensus/execution/batc
 import { latin1 } from '../../../src/consensus/execution/bytes.ts'
 import { assignSessionName, encodeGroup, GROUP_KIND_AT, GroupKind } from '../../../src/consensus/execution/groups.ts'
 import { onlyResult, ResultWriter } from '../../../src/consensus/execution/results.ts'
-import { SessionTable } from '../../../src/consensus/execution/sessions.ts'
+import { SessionRegistry } from '../../../src/consensus/execution/sessions.ts'
 import { SILENT } from '../../../src/consensus/node/logger.ts'
 import type { Respond } from '../../../src/consensus/node/requests.ts'
 import { type Runtime, systemRuntime } from '../../../src/consensus/runtime.ts'
@@ -25,7 +25,7 @@ class Cluster {
   readonly faults: Fault[] = []
   readonly warnings: unknown[] = []
   readonly putBacks: PutBacks
-  readonly #sessions = new SessionTable()
+  readonly #sessions = new SessionRegistry()
   readonly #run = new BatchExecution(new KeyValueMachine(), this.#sessions, 1, () => false)
   readonly #due: (() => void)[] = []
   #opened = 0

@@ -4,7 +4,7 @@ import type { Engine } from '../../engine/engine.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import { Executor } from '../../execution/executor.ts'
 import type { IncrementalRestore, StateMachine } from '../../execution/machine.ts'
-import type { SessionTable } from '../../execution/sessions.ts'
+import type { SessionRegistry } from '../../execution/sessions.ts'
 import {
   clusterVersionOf,
   clusterVersionText,
@@ -258,8 +258,8 @@ export interface OfflineReplicaOptions {
   readonly row: number
   readonly engine: Engine
   readonly machine: StateMachine
-  /** The sessions that commands update; a new table if absent. */
-  readonly sessions?: SessionTable
+  /** The sessions that commands update; a new registry if absent. */
+  readonly sessions?: SessionRegistry
   readonly readBatch: ((number: number, index: number) => Batch | null) | null
   /** The instances that execute as no-ops, as `row.slot`. The state must then never rejoin its cluster. */
   readonly skip?: ReadonlySet<string>

@@ -20,7 +20,7 @@ export interface ForwardingOptions {
   readonly send: (row: number, batch: Batch) => void
   /** Returns the id of a chain that no replica has ever used. */
   readonly newChain: () => number
-  /** Returns `SessionTable.ticks`. */
+  /** Returns `SessionRegistry.ticks`. */
   readonly ticks: () => number
 }
 

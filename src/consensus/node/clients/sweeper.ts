@@ -1,6 +1,6 @@
 import { TTL_TICKS } from '../../execution/age.ts'
 import { encodeSweep, encodeTick } from '../../execution/groups.ts'
-import type { SessionTable } from '../../execution/sessions.ts'
+import type { SessionRegistry } from '../../execution/sessions.ts'
 import {
   isCrowded,
   isFull,
@@ -15,7 +15,7 @@ import type { Proposals } from './proposals.ts'
 import type { WriteLimits } from './write-limits.ts'
 
 export interface SweeperOptions extends Pick<PartOptions, 'notReady'> {
-  readonly sessions: SessionTable
+  readonly sessions: SessionRegistry
   readonly core: Pick<PartOptions['core'], 'id'>
   readonly identity: { readonly members: Pick<PartOptions['identity']['members'], 'epoch' | 'isReadOnly'> }
   /** The minimum time for which a session is retained after its last use. */
@@ -56,9 +56,9 @@ class SweepTrigger {
 }
 
 /**
- * Proposes sweeps of the session table when they are due (sessions.ts). Each replica checks its own table and proposes
- * a sweep of the current generation; if several do, only the first to execute has an effect. Each member also claims
- * that the current tick of the session clock has elapsed, when its own clock says so (age.ts).
+ * Proposes sweeps of the session registry when they are due (sessions.ts). Each replica checks its own registry and
+ * proposes a sweep of the current generation; if several do, only the first to execute has an effect. Each member also
+ * claims that the current tick of the session clock has elapsed, when its own clock says so (age.ts).
  */
 export class Sweeper implements TurnPart {
   readonly #options: SweeperOptions

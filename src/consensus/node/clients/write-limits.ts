@@ -1,6 +1,6 @@
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import { GroupKind, type PreparedGroup } from '../../execution/groups.ts'
-import type { SessionTable } from '../../execution/sessions.ts'
+import type { SessionRegistry } from '../../execution/sessions.ts'
 import { kindOf } from '../../execution/sweep.ts'
 import type { TurnPart } from '../turn-part.ts'
 
@@ -9,8 +9,8 @@ export const NEARLY_FULL = 'the disk is nearly full: writes are refused'
 
 /**
  * Refuses groups because of what they would change: any write in a read-only epoch, and writes that need space on the
- * disk, in the backlog for a lagging member, or in the session table. The components that monitor these resources set
- * the fields. Read-only groups are always accepted.
+ * disk, in the backlog for a lagging member, or in the session registry. The components that monitor these resources
+ * set the fields. Read-only groups are always accepted.
  */
 export class WriteLimits {
   /** While the disk is nearly full, only read-only groups are accepted. */
@@ -24,11 +24,11 @@ export class WriteLimits {
   readonly areFull = { opened: false, chosen: false }
   /** While there are too many session names of a kind, groups that would add one are refused. */
   readonly areCrowded = { opened: false, chosen: false }
-  readonly #sessions: Pick<SessionTable, 'has' | 'areFinal'>
+  readonly #sessions: Pick<SessionRegistry, 'has' | 'areFinal'>
   readonly #isReadOnly: boolean
 
   /** @param isReadOnly whether the epoch refuses writes */
-  constructor(sessions: Pick<SessionTable, 'has' | 'areFinal'>, isReadOnly: boolean) {
+  constructor(sessions: Pick<SessionRegistry, 'has' | 'areFinal'>, isReadOnly: boolean) {
     this.#sessions = sessions
     this.#isReadOnly = isReadOnly
   }
@@ -56,7 +56,7 @@ export class WriteLimits {
     if (!(areCrowded.opened || areCrowded.chosen || areFull.opened || areFull.chosen)) return
     const kind = kindOf(group.session)
     if ((areCrowded[kind] && this.#addsName(group)) || (areFull[kind] && fillsSessions(group))) {
-      throw new EpaxosError(ErrorCode.busy, 'the session table is full; retry shortly')
+      throw new EpaxosError(ErrorCode.busy, 'the session registry is full; retry shortly')
     }
   }
 
@@ -71,7 +71,7 @@ export class WriteLimits {
   }
 }
 
-/** Whether the group may increase the size of the session table. */
+/** Whether the group may increase the size of the session registry. */
 function fillsSessions({ kind, session }: PreparedGroup): boolean {
   return kind === GroupKind.open || (kind === GroupKind.commands && session !== '')
 }

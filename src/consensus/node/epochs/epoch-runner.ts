@@ -1,7 +1,7 @@
 import type { Engine } from '../../engine/engine.ts'
 import { loadEngine } from '../../engine/index.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
-import type { SessionTable } from '../../execution/sessions.ts'
+import type { SessionRegistry } from '../../execution/sessions.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import { isSameClusterVersion } from '../../protocol/cluster-version.ts'
 import { addressesOf, Epochs, haveSameMembers, type Membership, rowOf } from '../../protocol/membership.ts'
@@ -258,7 +258,7 @@ export class EpochRunner {
     return members !== null && rowOf(members, id) >= 0
   }
 
-  #make(engine: Engine, startNonce: Uint8Array, sessions: SessionTable | null): Member {
+  #make(engine: Engine, startNonce: Uint8Array, sessions: SessionRegistry | null): Member {
     const previous = this.#current.member
     const { members } = this.#current.identity as MemberIdentity
     const keepsTime = previous !== null && haveSameMembers(previous.options.identity.members, members)
@@ -297,7 +297,7 @@ export class EpochRunner {
    *
    * @param sessions set if the state machine already has the state of that checkpoint, so that no restore is needed
    */
-  #advance(start: EpochStart, carried: InFlight, sessions: SessionTable | null): void {
+  #advance(start: EpochStart, carried: InFlight, sessions: SessionRegistry | null): void {
     this.#current.beginning = this.#begin(start, sessions)
     this.#current.beginning.then(
       () => this.#resubmit(carried),
@@ -308,7 +308,7 @@ export class EpochRunner {
     )
   }
 
-  async #begin(start: EpochStart, sessions: SessionTable | null): Promise<void> {
+  async #begin(start: EpochStart, sessions: SessionRegistry | null): Promise<void> {
     const { transport, logger } = this.#options
     const { members, previous } = start
     await this.#options.needs?.raiseVersion(members.clusterVersion, this.#epochs === null)

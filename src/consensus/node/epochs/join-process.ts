@@ -1,6 +1,6 @@
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import type { StateMachine } from '../../execution/machine.ts'
-import type { SessionTable } from '../../execution/sessions.ts'
+import type { SessionRegistry } from '../../execution/sessions.ts'
 import type { SessionLimits } from '../../execution/sweep.ts'
 import type { LogAsk, LogEnd, LogEntry, NotYet } from '../../protocol/messages.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
@@ -24,7 +24,7 @@ export interface JoinProcessOptions {
   readonly clock: Clock
   readonly logger: Logger
   /** Called when the directory belongs to the new epoch. The state machine has that epoch's initial state. */
-  readonly joined: (start: EpochStart, sessions: SessionTable) => void
+  readonly joined: (start: EpochStart, sessions: SessionRegistry) => void
   readonly failed: (error: Error) => void
 }
 

@@ -1,6 +1,6 @@
 /** Creates the parts of an `EpochRunner` that are not tied to one `Member`, and wires them to the runner's state. */
 
-import type { SessionTable } from '../../execution/sessions.ts'
+import type { SessionRegistry } from '../../execution/sessions.ts'
 import type { Epochs, Membership } from '../../protocol/membership.ts'
 import { MessageType } from '../../protocol/messages.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
@@ -38,7 +38,7 @@ export interface RunnerContext {
   /** Leaves the bootstrap and waits to be added to a cluster. */
   readonly wait: () => void
   /** Starts the first epoch in which a learner is a member. */
-  readonly joined: (start: EpochStart, sessions: SessionTable) => void
+  readonly joined: (start: EpochStart, sessions: SessionRegistry) => void
   /** Enters a later epoch through a checkpoint that was fetched from a peer. */
   readonly follow: (reader: CheckpointReader, clusterId: string, store: CheckpointStore) => Promise<void>
   readonly failed: (error: Error) => void

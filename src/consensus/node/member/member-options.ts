@@ -1,7 +1,7 @@
 import type { Engine } from '../../engine/engine.ts'
 import type { CommandLimits } from '../../execution/allowance.ts'
 import type { StateMachine } from '../../execution/machine.ts'
-import type { SessionTable } from '../../execution/sessions.ts'
+import type { SessionRegistry } from '../../execution/sessions.ts'
 import type { SessionLimits } from '../../execution/sweep.ts'
 import type { CoreOptions } from '../../protocol/context.ts'
 import { OPEN_PER_ROW } from '../../protocol/liveness.ts'
@@ -41,7 +41,7 @@ export interface MemberOptions {
    * The sessions, if the state machine already has the initial state of the epoch; neither is then restored. Null if
    * both are loaded from disk.
    */
-  readonly sessions: SessionTable | null
+  readonly sessions: SessionRegistry | null
   /** The agreed time of the previous epoch, if that had the same members. */
   readonly time?: AgreedTime | undefined
   /** Set for a replica with a disk that, as far as it knows, belongs to no bootstrapped cluster yet. */
@@ -80,7 +80,7 @@ export interface MemberOptions {
   readonly behindBytes?: number
   /** How much is executed in one turn of the event loop, in the work of `Budget`; {@link WORK_PER_TURN} by default. */
   readonly workPerTurn?: number
-  /** The limits of the session table; they must be equal on all replicas. */
+  /** The limits of the session registry; they must be equal on all replicas. */
   readonly sessionLimits?: SessionLimits
   /** The minimum time for which a session is kept after its last use; {@link SESSION_TTL_MS} by default. */
   readonly sessionTtlMs?: number

@@ -1,6 +1,6 @@
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import { equalBytes } from '../../execution/bytes.ts'
-import type { SessionTable } from '../../execution/sessions.ts'
+import type { SessionRegistry } from '../../execution/sessions.ts'
 import { versionsOf } from '../../protocol/cluster-version.ts'
 import { type MemberInfo, type Membership, rowOf } from '../../protocol/membership.ts'
 import { type AnyMessage, isCoreMessage, isLogMessage, MessageType, type Notice } from '../../protocol/messages.ts'
@@ -130,7 +130,7 @@ export class Member extends MemberParts implements ServingParts {
   }
 
   /** The sessions that belong to the current state of the state machine. */
-  get sessions(): SessionTable {
+  get sessions(): SessionRegistry {
     return this.executor.sessions
   }
 

@@ -1,5 +1,5 @@
+import { METRICS } from '../../metrics/definitions.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
-import { METRICS } from '../../metrics/table.ts'
 import { backlogBytes } from './backlog.ts'
 import type { MemberParts } from './member-parts.ts'
 

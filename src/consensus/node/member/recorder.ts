@@ -24,7 +24,7 @@ import type { PartOptions } from '../turn-part.ts'
 /** The maximum number of entries, which covers a few seconds under load. */
 const ENTRIES = 1 << 14
 
-/** The initial table size. The table grows before it evicts an entry; many members never need more. */
+/** The initial size of the hash table, which grows before it evicts an entry; many members never need more. */
 const FIRST_ENTRIES = 1 << 8
 
 const PATHS: readonly (CommitPath | null)[] = [null, 'fast', 'slow', 'recovered']
@@ -134,7 +134,7 @@ export class Recorder {
     return at
   }
 
-  /** Doubles the table. The existing entries cannot collide in it. */
+  /** Doubles the hash table. The existing entries cannot collide in it. */
   #grow(): void {
     const before = this.#entries
     this.#size *= 2

@@ -1,5 +1,5 @@
 /** Maps pairs of numbers below 2³² to a number below 2³² − 1: open addressing in typed arrays. */
-export class PairTable {
+export class PairMap {
   #keys = new Uint32Array(2 << 12)
   #values = new Uint32Array(1 << 12)
   #size = 0
@@ -43,7 +43,7 @@ export class PairTable {
  * The states of a search: fixed-size tuples of words, numbered in order of arrival, each entered once, each with the
  * number of its parent.
  */
-export class StateTable {
+export class StateSet {
   readonly width: number
   size = 0
   #words: Uint32Array
