@@ -24,7 +24,7 @@ import { findConflicts, findWriters, findWritersBeyond, found } from './queries'
 import { advanceExecuted, advanceKnown, clearUnexecuted, rowAt, startRow } from './rows'
 import { clearComponents, components, emitNoop, executedCount, searchAll } from './search'
 import { sort } from './sort'
-import { seedHash } from './table'
+import { seedHash } from './hash-table'
 import { enqueue, wakeByPayloads, wakeWaiters } from './waiting'
 
 const vector = memory.data(8 * 16, 8)

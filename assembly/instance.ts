@@ -1,5 +1,5 @@
 import { allocate, clear, countLive, release, reserveLines, Stack } from './memory'
-import { hash, Table, TABLE_BYTES } from './table'
+import { hash, HashTable, HASH_TABLE_BYTES } from './hash-table'
 
 // The instances of a row are stored in slot order, in pages, so a scan of a row reads memory sequentially and needs no
 // lookup per instance.
@@ -154,14 +154,14 @@ const PAGES_TOGETHER: usize = 32
 /** The page header. The lines of the instances start at the next cache line. */
 @unmanaged
 class Page {
-  /** The two lanes under which the table of pages finds it. */
+  /** The two lanes under which the hash table of pages finds it. */
   lo: u32
   hi: u32
   /** Where the details of its instances are. */
   details: usize
 }
 
-const pages = changetype<Table>(memory.data(TABLE_BYTES, 8))
+const pages = changetype<HashTable>(memory.data(HASH_TABLE_BYTES, 8))
 /** A freed page is reused only as a page, so the address of an instance always points to an instance. */
 const freePages = changetype<Stack>(memory.data(12, 4))
 /** The memory that is reserved for future pages. */

@@ -2,7 +2,7 @@ import { Instance, replicas } from './instance'
 import { append, insert, remove, removeIfFirst, replaceAll } from './list'
 import { allocate, clear, loadFree, release } from './memory'
 import { rowAt } from './rows'
-import { Table, TABLE_BYTES } from './table'
+import { HashTable, HASH_TABLE_BYTES } from './hash-table'
 
 // There is one record for each key in the footprint of an indexed instance. With three replicas, a record is one cache
 // line as long as no instance reads the key.
@@ -30,13 +30,13 @@ export class Key {
   mark: u32
 }
 
-const table = changetype<Table>(memory.data(TABLE_BYTES, 8))
+const hashTable = changetype<HashTable>(memory.data(HASH_TABLE_BYTES, 8))
 let highest: usize = 0
 let keyBytes: usize = 0
 let readBytes: usize = 0
 
 export function openKeys(): void {
-  table.open()
+  hashTable.open()
   highest = (offsetof<Key>() + (<usize>replicas << 2) + 7) & ~7
   keyBytes = max<usize>(64, highest + (<usize>replicas << 3))
   readBytes = <usize>replicas * 12
@@ -46,14 +46,14 @@ export function openKeys(): void {
 // @ts-ignore: decorator
 @inline
 export function findKey(tag: u32, lo: u32, hi: u32): usize {
-  return table.find(tag, lo, hi)
+  return hashTable.find(tag, lo, hi)
 }
 
-/** See {@link Table.bucketOf}. */
+/** See {@link HashTable.bucketOf}. */
 // @ts-ignore: decorator
 @inline
 export function bucketOfKey(tag: u32): usize {
-  return table.bucketOf(tag)
+  return hashTable.bucketOf(tag)
 }
 
 export function addKey(tag: u32, lo: u32, hi: u32): usize {
@@ -62,7 +62,7 @@ export function addKey(tag: u32, lo: u32, hi: u32): usize {
   const key = changetype<Key>(block)
   key.lo = lo
   key.hi = hi
-  table.add(tag, block)
+  hashTable.add(tag, block)
   return block
 }
 
@@ -148,7 +148,7 @@ export function unrefer(key: usize, x: Instance, writes: bool): void {
   const record = changetype<Key>(key)
   record.references -= 1
   if (record.references) return
-  table.remove(key)
+  hashTable.remove(key)
   if (record.reads) release(record.reads, readBytes)
   release(key, keyBytes)
 }

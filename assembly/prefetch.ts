@@ -2,7 +2,7 @@ import { DIRECT, Instance } from './instance'
 import { addKey, bucketOfKey, findKey, Key, lastWord, loadSpareKeys, WRITES } from './keys'
 import { Stack } from './memory'
 import { predecessorsOf } from './predecessors'
-import { hash, likelyRecord, nextLine } from './table'
+import { hash, likelyRecord, nextLine } from './hash-table'
 
 // Prefetching. Key records are scattered over memory, so sequential lookups would each take a cache miss for the bucket
 // and another for the record. Keys are therefore loaded in groups first, in passes. No load depends on another load of

@@ -4,7 +4,7 @@ import { findKey, highestWrite, Key, WRITES } from './keys'
 import { countUpTo, itemOf, lengthOf } from './list'
 import { Stack } from './memory'
 import { rowAt } from './rows'
-import { hash } from './table'
+import { hash } from './hash-table'
 
 // Queries of the index that are not on the path of a command.
 

@@ -9,7 +9,7 @@ export interface Shape {
   /** How many different keys there are. */
   readonly keys: number
   readonly keysPerInstance: number
-  /** How many keys share each hash of the wasm engine's table. */
+  /** How many keys share each hash of the wasm engine's hash table. */
   readonly alike: number
   readonly reads: number
   readonly barriers: number
@@ -262,7 +262,7 @@ export class Schedule {
     return Uint32Array.of(header, ...writes, ...reads)
   }
 
-  /** The lanes of a key. Some keys are alike because of what `hash` in assembly/table.ts does first. */
+  /** The lanes of a key. Some keys are alike because of what `hash` in assembly/hash-table.ts does first. */
   #key(): [lo: number, hi: number] {
     const key = this.#random.below(this.#shape.keys)
     const hi = key % this.#shape.alike

@@ -26,12 +26,12 @@ const SEGMENTS = 24
 /** A bucket grows from this number of records on. */
 const LOAD_BITS: u32 = 2
 
-/** Bytes of static memory that a table takes. */
-export const TABLE_BYTES: i32 = 8 + 4 * SEGMENTS
+/** Bytes of static memory that a hash table takes. */
+export const HASH_TABLE_BYTES: i32 = 8 + 4 * SEGMENTS
 
 /** Lies in static memory, followed by the addresses of its segments. */
 @unmanaged
-export class Table {
+export class HashTable {
   buckets: u32
   count: u32
 
@@ -49,7 +49,7 @@ export class Table {
     return found
   }
 
-  /** Adds a record whose lanes are not in the table; `tag` is their hash. */
+  /** Adds a record whose lanes are not in the hash table; `tag` is their hash. */
   add(tag: u32, record: usize): void {
     append(this.bucketOf(tag), tag, record)
     this.count += 1
@@ -90,7 +90,7 @@ export class Table {
   // @ts-ignore: decorator
   @inline
   private segment(index: u32): usize {
-    return changetype<usize>(this) + offsetof<Table>() + (<usize>index << 2)
+    return changetype<usize>(this) + offsetof<HashTable>() + (<usize>index << 2)
   }
 
   /** Adds a bucket, which takes its share from the bucket that served its hashes until now. */
