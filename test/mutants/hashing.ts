@@ -37,7 +37,7 @@ export const HASHING: readonly Mutant[] = [
       {
         file: 'store/keyspace/records/hash-index.ts',
         from: '/** The 64 secret bits',
-        to: "import { hashed, hashKey } from '../consensus/engine/footprint.ts'\n/** The 64 secret bits",
+        to: "import { hashed, hashKey } from '../../../consensus/engine/footprint.ts'\n/** The 64 secret bits",
       },
     ],
     hunter: { by: 'test', file: 'store/keyspace/collisions.slow.test.ts' },

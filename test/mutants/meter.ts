@@ -8,22 +8,22 @@ function mutant(name: string, file: string, from: string, to: string): Mutant {
   }
 }
 
-const MACHINE = 'store/key-value/machine.ts'
+const APPLIER = 'store/key-value/applier.ts'
 
 /** Defects by which a command would exceed its allowance, leave a trace of a rollback, or be charged unequally. */
 export const METER: readonly Mutant[] = [
-  mutant('a put grows the store beyond its allowance', MACHINE, 'growth >= ENTRY_BYTES + size && ', ''),
+  mutant('a put grows the store beyond its allowance', APPLIER, 'growth >= ENTRY_BYTES + size && ', ''),
   mutant(
     'a deletion is refused for its cost',
-    MACHINE,
+    APPLIER,
     'onlyDeletes ? NO_LIMITS : result.allowance',
     'result.allowance',
   ),
-  mutant('a trim that consults groups is not limited', MACHINE, 'row?.deletesIf === undefined', 'true'),
+  mutant('a trim that consults groups is not limited', APPLIER, 'row?.deletesIf === undefined', 'true'),
   mutant(
     'a script that is rolled back leaves its text',
-    MACHINE,
-    '    } catch (error) {\n      this.texts.rollBack()\n',
+    APPLIER,
+    '    } catch (error) {\n      texts.rollBack()\n',
     '    } catch (error) {\n',
   ),
   mutant('the reads of a listener are charged to the command', 'store/base/meter.ts', '      this.work = work\n', ''),

@@ -19,7 +19,7 @@ export const SIMULATED_LIMITS: readonly Mutant[] = [
     name: 'simulated limits: a charge depends on whether the result is kept',
     patches: [
       {
-        file: 'store/key-value/machine.ts',
+        file: 'store/key-value/applier.ts',
         from: 'result.addWork(Math.min(meter.work,',
         to: 'result.addWork(result.length + Math.min(meter.work,',
       },

@@ -25,8 +25,10 @@ export const NEXT: readonly Patch[] = [
   },
   {
     file: 'store/key-value/machine.ts',
-    from: "import { Users } from './users.ts'\n",
-    to: "import { Users } from './users.ts'\nimport { present } from '../consensus/protocol/cluster-version.ts'\n",
+    from: "import { Applier } from './applier.ts'\n",
+    to:
+      "import { Applier } from './applier.ts'\n" +
+      "import { present } from '../../consensus/protocol/cluster-version.ts'\n",
   },
   {
     file: 'store/key-value/machine.ts',
@@ -113,8 +115,10 @@ function areSame(`,
   },
   {
     file: 'store/scripting/script.ts',
-    from: "import type { Table } from './table.ts'\n",
-    to: "import type { Table } from './table.ts'\nimport { present } from '../consensus/protocol/cluster-version.ts'\n",
+    from: "import type { Table } from '../keyspace/keyspace.ts'\n",
+    to:
+      "import type { Table } from '../keyspace/keyspace.ts'\n" +
+      "import { present } from '../../consensus/protocol/cluster-version.ts'\n",
   },
   // A new command: ATTACH key value.
   {
@@ -127,8 +131,10 @@ function areSame(`,
   },
   {
     file: 'store/commands/operations.ts',
-    from: "import type { Table } from './table.ts'\n",
-    to: "import type { Table } from './table.ts'\nimport { present } from '../consensus/protocol/cluster-version.ts'\n",
+    from: "import type { Table } from '../keyspace/keyspace.ts'\n",
+    to:
+      "import type { Table } from '../keyspace/keyspace.ts'\n" +
+      "import { present } from '../../consensus/protocol/cluster-version.ts'\n",
   },
   {
     file: 'store/commands/strings/strings.ts',

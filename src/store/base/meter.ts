@@ -11,7 +11,7 @@ const UNDO_BYTES = 64
 
 /**
  * Thrown by the {@link Meter}. It unwinds the whole command, script or transaction, which is then rolled back. Only
- * `KeyValueMachine.apply` may catch it.
+ * `Applier.apply` may catch it.
  */
 export class AllowanceExceeded extends Error implements Excess {
   readonly resource: Resource

@@ -2,7 +2,7 @@ import { Row, type Rows } from './handler/definition.ts'
 import { FIELD_TTLS } from './hashes/field-ttls.ts'
 import { HASHES } from './hashes/hashes.ts'
 import { HYPERLOGLOGS } from './hyperloglogs/hyperloglogs.ts'
-import { KEYS as INSPECTIONS } from './keys/introspection.ts'
+import { INTROSPECTION } from './keys/introspection.ts'
 import { KEYS } from './keys/keys.ts'
 import { SORTING } from './keys/sort.ts'
 import { TTLS } from './keys/ttls.ts'
@@ -17,7 +17,7 @@ import { REMOVED_ENTRIES } from './streams/removed-entries.ts'
 import { STREAMS } from './streams/stream-entries.ts'
 import { STREAM_GROUPS } from './streams/stream-groups.ts'
 import { STREAM_INFO } from './streams/stream-info.ts'
-import { STRINGS as BIT_FIELDS } from './strings/bit-fields.ts'
+import { BIT_FIELDS } from './strings/bit-fields.ts'
 import { BITS } from './strings/bits.ts'
 import { LCS } from './strings/lcs.ts'
 import { STRINGS } from './strings/strings.ts'
@@ -32,7 +32,7 @@ const GROUPS: { readonly [group: string]: readonly Rows[] } = {
   set: [SETS],
   'sorted-set': [SORTED_SETS, SORTED_RANGES, COMBINED_SETS],
   stream: [STREAMS, REMOVED_ENTRIES, STREAM_GROUPS, STREAM_INFO],
-  generic: [KEYS, TTLS, KEYSPACE, INSPECTIONS, SORTING],
+  generic: [KEYS, TTLS, KEYSPACE, INTROSPECTION, SORTING],
 }
 
 /** The summaries of the commands that consist of subcommands. */

@@ -3,13 +3,7 @@ import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import { equalBytes, latin1, readU16, readU32, writeU32, writeU64 } from '../../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { executing } from '../base/profiler.ts'
-import {
-  type Item,
-  type ItemRange,
-  ResultOutcome,
-  writeOutcome,
-  writeValueResult,
-} from '../encoding/command-results.ts'
+import { type Item, type ItemRange, ResultOutcome, writeOutcome } from '../encoding/command-results.ts'
 import {
   ABSENT,
   Code,
@@ -39,6 +33,7 @@ import { isUserName, readGivenUser } from '../users/users.ts'
 import { applyDataCommand } from './apply.ts'
 import { type DataKeys, readDataKeys } from './decoding.ts'
 import { add, increment, readStep } from './handler/counters.ts'
+import { writeValueResult } from './handler/values.ts'
 import { deleteExpired, expire, set, stat } from './keys/ttl-operations.ts'
 
 /** Describes an operation or a condition: its valid payloads, how it accesses its key, and how it is applied. */

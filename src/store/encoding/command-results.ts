@@ -1,8 +1,6 @@
 import { CommandError, EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import { readU16, readU32, readU64 } from '../../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
-import { meter } from '../base/meter.ts'
-import type { Table } from '../keyspace/keyspace.ts'
 import { TAG_BYTES, TIME_BYTES } from './commands.ts'
 
 /**
@@ -235,20 +233,4 @@ export function writeTextResult(text: string, result: ResultBuffer): ResultOutco
   result.u8(ResultOutcome.done)
   result.text(text)
   return ResultOutcome.done
-}
-
-/** Writes the value of an entry as the result, or `absent` if the entry is -1. */
-export function writeValueResult(table: Table, entry: number, result: ResultBuffer): ResultOutcome {
-  if (entry < 0) return writeOutcome(ResultOutcome.absent, result)
-  if (table.records.isCollection(entry)) return writeOutcome(ResultOutcome.wrongType, result)
-  result.u8(ResultOutcome.done)
-  writeValue(table, entry, result)
-  return ResultOutcome.done
-}
-
-export function writeValue({ records }: Table, entry: number, result: ResultBuffer): void {
-  const start = records.valueStart(entry)
-  const length = records.valueLength(entry)
-  meter.visit(length)
-  result.bytes(records.bytes(entry), start, start + length)
 }

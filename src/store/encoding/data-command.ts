@@ -27,7 +27,7 @@ export const DATABASE_SHIFT = 2
 export const WIDE = 0x80
 
 /**
- * Builds a Redis data command (redis/table.ts). Its result is the RESP reply that Redis would send.
+ * Builds a Redis data command (commands/command-table.ts). Its result is the RESP reply that Redis would send.
  *
  * @param name the Redis name, for example `hset`; `container|name` for a subcommand
  * @param keys keys of the store, in the order in which the handler expects them

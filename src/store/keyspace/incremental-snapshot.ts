@@ -53,7 +53,7 @@ interface Saved {
  * length, key, value`. An entry with a TTL has {@link HAS_EXPIRY} in its key length, and `u64 expiry time` before the
  * key; with {@link HAS_STAMP}, `u64 stamp` follows the expiry time. The key length may also have {@link IS_COLLECTION}.
  * A table with a hash key starts with {@link HAS_HASH_KEY}, the two words of the key, and their XOR as a checksum.
- * The entry of a large collection follows its trees, which are written in several steps (collections/snapshot.ts).
+ * The entry of a large collection follows its trees, which are written in several steps (collection-snapshot.ts).
  */
 export class IncrementalTableSnapshot implements IncrementalSnapshot {
   readonly chunks: Iterable<Uint8Array>

@@ -153,7 +153,7 @@ export class Table implements KeyedHashing {
    *
    * @param expiresAt when the key expires, in ms since 1970; 0 for never
    * @param stampMs see {@link Records.stamp}; the key keeps its current stamp if that is later
-   * @param isCollection the value is the record of a collection (collections/root.ts), and not a string
+   * @param isCollection the value is the record of a collection (collection-root.ts), and not a string
    */
   put(
     bytes: Uint8Array,

@@ -1,12 +1,14 @@
 import { copyBytes } from '../../../consensus/execution/bytes.ts'
+import type { ResultBuffer } from '../../../consensus/execution/result-buffer.ts'
 import { meter } from '../../base/meter.ts'
 import { allocateBytes } from '../../base/scratch.ts'
-import type { FoundKey } from '../../encoding/command-results.ts'
+import { type FoundKey, ResultOutcome, writeOutcome } from '../../encoding/command-results.ts'
 import { EMPTY, MAX_VALUE_BYTES } from '../../encoding/commands.ts'
+import type { Table } from '../../keyspace/keyspace.ts'
 import { ReplyError } from './arguments.ts'
 import { type CommandContext, WRONG_TYPE } from './command-context.ts'
 
-// What the handlers of strings, bits and keys share.
+// The opcodes and the handlers of strings, bits and keys read string values through these functions.
 
 /** Looks up one of the keys of a command, whatever it holds. */
 export function findKey({ table, keys }: CommandContext, index = 0): FoundKey {
@@ -48,4 +50,20 @@ export function padded(value: Uint8Array, length: number): Uint8Array {
   const copy = allocateBytes(Math.max(value.length, length))
   copyBytes(value, 0, value.length, copy, 0)
   return copy
+}
+
+/** Writes the value of an entry as the result, or `absent` if the entry is -1. */
+export function writeValueResult(table: Table, entry: number, result: ResultBuffer): ResultOutcome {
+  if (entry < 0) return writeOutcome(ResultOutcome.absent, result)
+  if (table.records.isCollection(entry)) return writeOutcome(ResultOutcome.wrongType, result)
+  result.u8(ResultOutcome.done)
+  writeValue(table, entry, result)
+  return ResultOutcome.done
+}
+
+export function writeValue({ records }: Table, entry: number, result: ResultBuffer): void {
+  const start = records.valueStart(entry)
+  const length = records.valueLength(entry)
+  meter.visit(length)
+  result.bytes(records.bytes(entry), start, start + length)
 }

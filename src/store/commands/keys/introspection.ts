@@ -14,7 +14,7 @@ const INTEGER = /^(0|-?[1-9]\d{0,18})$/
 const isInteger = (text: string) => INTEGER.test(text) && BigInt(text) === BigInt.asIntN(64, BigInt(text))
 
 /** The commands that describe a key of any type. */
-export const KEYS: Rows = {
+export const INTROSPECTION: Rows = {
   type: {
     spec: [2, reads(1), 'readonly fast'],
     help: ['key', 'Returns the type of a key, or none.'],

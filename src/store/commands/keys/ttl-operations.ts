@@ -7,11 +7,11 @@ import {
   NO_STRING,
   ResultOutcome,
   writeOutcome,
-  writeValue,
 } from '../../encoding/command-results.ts'
 import { OnlyIf, OnlyIfExpiry, StatFlag, TAG_BYTES, TIME_BYTES, TTL_BYTES, TtlKind } from '../../encoding/commands.ts'
 import { contentHash } from '../../keyspace/collection.ts'
 import type { Table } from '../../keyspace/keyspace.ts'
+import { writeValue } from '../handler/values.ts'
 
 // The operations that read or change the expiry time of a key.
 

@@ -24,7 +24,7 @@ const BIT_OPERATIONS: ReadonlyMap<string, Combine> = new Map<string, Combine>([
 ])
 
 /** `BITOP` and `BITFIELD`. */
-export const STRINGS: Rows = {
+export const BIT_FIELDS: Rows = {
   bitop: {
     spec: [-4, stores(2, -1), 'write denyoom'],
     help: [

@@ -6,7 +6,7 @@ import { requiring } from '../../../support/requirements.ts'
 
 const test = suite('the Lua of scripts')
 
-const root = fileURLToPath(new URL('../../..', import.meta.url))
+const root = fileURLToPath(new URL('../../../..', import.meta.url))
 
 const withTools = requiring(test, 'packages of scripts/lua')
 

@@ -1,0 +1,106 @@
+import { type Allowance, NO_LIMITS } from '../../consensus/execution/allowance.ts'
+import { readU16 } from '../../consensus/execution/bytes.ts'
+import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import { AllowanceExceeded, meter } from '../base/meter.ts'
+import type { Profiler } from '../base/profiler.ts'
+import { readDataCommand, rowAt } from '../commands/decoding.ts'
+import { Arguments } from '../commands/handler/arguments.ts'
+import { useHashKey } from '../commands/handler/members.ts'
+import { applyOperation } from '../commands/operations.ts'
+import { Code, ITEM_HEADER_BYTES, isList, isUserCommand } from '../encoding/commands.ts'
+import { ENTRY_BYTES } from '../keyspace/records/records.ts'
+import { applyScript, type ScriptRunner } from '../scripting/script.ts'
+import { liveBytesOf, type StoreState } from './state.ts'
+import { type ApplyItem, applyTransaction } from './transaction.ts'
+
+/** Applies each command under the meter, and rolls it back if it exceeds its allowance. */
+export class Applier {
+  readonly #state: StoreState
+  readonly #scripts: ScriptRunner | null
+  readonly #profiler: Profiler
+
+  constructor(state: StoreState, scripts: ScriptRunner | null, profiler: Profiler) {
+    this.#state = state
+    this.#scripts = scripts
+    this.#profiler = profiler
+  }
+
+  apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
+    const { table, users, texts } = this.#state
+    const onlyDeletes = isDeletion(bytes, start, end)
+    const allowance = onlyDeletes ? NO_LIMITS : result.allowance
+    const code = bytes[start] as number
+    if (code !== Code.put && code !== Code.get) useHashKey(table.hashKey)
+    const isProfiled = result.acceptsProfile && this.#profiler.now !== null
+    if (isProfiled) this.#profiler.begin()
+    meter.begin(allowance, code === Code.data)
+    try {
+      if (isUserCommand(code)) users.apply(bytes, start, end, result)
+      else if (onlyDeletes || needsNoUndoLog(code, end - start, allowance)) {
+        applyOperation(table, bytes, start, end, result)
+        meter.check('reply', result.written)
+      } else this.#applyAtomically(bytes, start, end, result)
+    } catch (error) {
+      texts.rollBack()
+      if (!(error instanceof AllowanceExceeded)) throw error
+      result.restart()
+      result.isHalted = false
+      result.exceed(error.resource, error.needed)
+    } finally {
+      meter.end()
+      if (isProfiled) this.#profiler.end(result, allowance)
+    }
+    // Work is charged before it is done, so what exceeded the allowance was not done.
+    result.addWork(Math.min(meter.work, allowance.work))
+  }
+
+  #applyAtomically(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
+    const { table, texts } = this.#state
+    const liveBytes = liveBytesOf(this.#state)
+    let isDone = false
+    table.undo.begin()
+    try {
+      if (isList(bytes[start] as number)) applyTransaction(table, bytes, start, end, result, this.#applyItem)
+      else this.#applyItem(table, bytes, start, end, result)
+      meter.check('reply', result.written)
+      // Caching is optional, so a script that only reads or deletes also runs when there is no room for its text.
+      if (liveBytesOf(this.#state) - liveBytes > result.allowance.growth) texts.rollBack()
+      meter.check('growth', liveBytesOf(this.#state) - liveBytes)
+      isDone = true
+    } finally {
+      // Nothing may interrupt the commit or the rollback.
+      meter.end()
+      table.undo.end(isDone)
+    }
+    texts.commit()
+  }
+
+  readonly #applyItem: ApplyItem = (table, bytes, start, end, result) => {
+    if (bytes[start] !== Code.script) return applyOperation(table, bytes, start, end, result)
+    return applyScript(table, this.#scripts, this.#state.texts, { bytes, start, end }, result)
+  }
+}
+
+/**
+ * Whether a command only deletes. Its work is counted but not limited, because data must be removable whatever its
+ * size, and deleting it costs less than writing it did. In a script or a transaction it is limited like any command.
+ */
+function isDeletion(bytes: Uint8Array, start: number, end: number): boolean {
+  const code = bytes[start]
+  if (code !== Code.data) return code === Code.delete || code === Code.deleteExpired
+  const row = rowAt(bytes, start)
+  if (row?.deletesIf === undefined) return row?.onlyDeletes === true
+  const keyStart = start + ITEM_HEADER_BYTES
+  const command = readDataCommand(bytes, keyStart, keyStart + readU16(bytes, start + 2), end)
+  return command !== null && row.deletesIf(new Arguments(row.name, command.args))
+}
+
+/** The length of the longest safe integer in decimal, with its sign. */
+const COUNTER_BYTES = 17
+
+/** Whether a command of `size` bytes is a get, or one write that cannot exceed its allowance once it is charged. */
+function needsNoUndoLog(code: number, size: number, { growth, reply }: Allowance): boolean {
+  if (code === Code.put) return growth >= ENTRY_BYTES + size && reply >= 1
+  if (code === Code.increment) return growth >= ENTRY_BYTES + size + COUNTER_BYTES && reply > COUNTER_BYTES
+  return code === Code.get
+}
