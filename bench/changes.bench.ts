@@ -5,8 +5,8 @@
 import { spawn } from 'node:child_process'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import { allReady } from '../src/cli/cluster.ts'
-import { freePortRange } from '../src/cli/ports.ts'
+import { freePortRange } from '../src/cli/base/ports.ts'
+import { allReady } from '../src/cli/cluster/cluster.ts'
 import { PROGRAM, startReplicas } from './replicas.ts'
 
 const STATE_MIB = Number(process.env.BENCH_MIB ?? 128)

@@ -7,10 +7,10 @@
  */
 import { readFileSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
-import { ask } from '../src/cli/http.ts'
+import { ask } from '../src/cli/base/http.ts'
 import { connect } from '../src/client/index.ts'
 import { LiveCluster, until } from '../test/live/cluster.ts'
-import { Client } from '../test/server/redis/conversation.ts'
+import { Client } from '../test/server/redis/compatibility/conversation.ts'
 import { until as soon } from '../test/support/until.ts'
 
 const MIB = 1 << 20

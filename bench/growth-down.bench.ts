@@ -7,7 +7,7 @@
 import { readFileSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
 import { connect } from '../src/client/index.ts'
-import type { Members, Status } from '../src/consensus/node/requests.ts'
+import type { Members, Status } from '../src/consensus/node/base/requests.ts'
 import { startReplicas } from './replicas.ts'
 import { SteadyLoad } from './steady-load.ts'
 

@@ -4,7 +4,7 @@
  * alternate, and the results are medians. All are warmed up first; see `WARM_SECONDS` in `part.ts`. Systems that are
  * not installed are reported. `BENCH_PROGRAM` adds another build of this project.
  */
-import type { Durability } from '../src/consensus/node/requests.ts'
+import type { Durability } from '../src/consensus/node/base/requests.ts'
 import { type Run, runPart, type Step, WARM_SECONDS } from './part.ts'
 import { epaxos } from './peers/epaxos.ts'
 import { etcd } from './peers/etcd.ts'

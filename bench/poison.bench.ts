@@ -4,7 +4,7 @@
  * event loop.
  */
 import { setTimeout as pause } from 'node:timers/promises'
-import { ask } from '../src/cli/http.ts'
+import { ask } from '../src/cli/base/http.ts'
 import { Connection } from '../src/client/connection.ts'
 import { encodeGroup } from '../src/consensus/execution/groups.ts'
 import { getCommand, MAX_VALUE_BYTES, putCommand, transactionCommand } from '../src/store/encoding/commands.ts'

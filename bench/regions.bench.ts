@@ -3,7 +3,7 @@
  * -- regions`. It reports the write latency at each site, with and without contention, and the pause when a site fails.
  * It needs Linux, and takes about two minutes. If etcd is not installed, that is reported.
  */
-import { cloudTable } from '../src/cli/plan.ts'
+import { cloudTable } from '../src/cli/tools/plan.ts'
 import { positionsOf } from '../src/tools/planner/regions.ts'
 import { type Run, runPart, WARM_SECONDS } from './part.ts'
 import { isInstalled, missingRow, withServers } from './peers/server.ts'

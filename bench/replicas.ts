@@ -4,10 +4,10 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { json } from 'node:stream/consumers'
+import { caFor } from '../src/cli/base/http.ts'
+import { freePortRange } from '../src/cli/base/ports.ts'
 import type { BenchResult } from '../src/cli/bench/run.ts'
-import { allReady, type ClusterPlan, membersOf } from '../src/cli/cluster.ts'
-import { caFor } from '../src/cli/http.ts'
-import { freePortRange } from '../src/cli/ports.ts'
+import { allReady, type ClusterPlan, membersOf } from '../src/cli/cluster/cluster.ts'
 
 export const THIS_BUILD = join(import.meta.dirname, '..', 'dist', 'cli', 'main.js')
 

@@ -1,6 +1,6 @@
 import { Latencies } from '../src/cli/bench/load.ts'
 import { cpuMicros } from '../src/cli/bench/run.ts'
-import type { Status } from '../src/consensus/node/requests.ts'
+import type { Status } from '../src/consensus/node/base/requests.ts'
 import type { Replicas } from './replicas.ts'
 import { type Row, round } from './result.ts'
 

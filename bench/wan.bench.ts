@@ -3,7 +3,7 @@
  * links: `npm run bench -- wan`. Also reports the results of `epaxos plan` for clients on three continents, and write
  * latency under sustained conflicts.
  */
-import { cloudTable } from '../src/cli/plan.ts'
+import { cloudTable } from '../src/cli/tools/plan.ts'
 import { WINDOW } from '../src/consensus/node/member/member-options.ts'
 import { type LatencySummary, planOf, type SitePlan } from '../src/tools/planner/plan.ts'
 import { positionsOf } from '../src/tools/planner/regions.ts'

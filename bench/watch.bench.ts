@@ -6,8 +6,8 @@
  */
 import { setTimeout as pause } from 'node:timers/promises'
 import { type Client, connect } from '../src/client/index.ts'
+import { SeenCounters } from '../test/support/clusters/seen-counters.ts'
 import { Random } from '../test/support/random.ts'
-import { SeenCounters } from '../test/support/seen-counters.ts'
 import { startReplicas } from './replicas.ts'
 
 const MINUTES = Number(process.env.BENCH_MINUTES ?? 3)

@@ -1,6 +1,6 @@
 import { type ClientHttp2Session, connect } from 'node:http2'
 import { join } from 'node:path'
-import { freePortRange } from '../../src/cli/ports.ts'
+import { freePortRange } from '../../src/cli/base/ports.ts'
 import {
   type Client,
   endServers,

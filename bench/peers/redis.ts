@@ -1,7 +1,7 @@
 import { mkdirSync } from 'node:fs'
 import { createConnection, type Socket } from 'node:net'
 import { join } from 'node:path'
-import { freePortRange } from '../../src/cli/ports.ts'
+import { freePortRange } from '../../src/cli/base/ports.ts'
 import { startReplicas } from '../replicas.ts'
 import {
   type Client,

@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 import { DESCRIPTORS_TO_LOAD, descriptorLimit } from '../consensus/system/limits.ts'
-import { printError } from './print-error.ts'
-import { catchSignals } from './stop.ts'
+import { printError } from './base/print-error.ts'
+import { catchSignals } from './base/stop.ts'
 
 /** Long-running commands, and their exit codes if they are stopped before they have started. */
 const EXIT_BEFORE_START = new Map([

@@ -1,17 +1,11 @@
 import { fileURLToPath } from 'node:url'
 import { CommanderError, Command as Parser } from 'commander'
+import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
+import { VERSION } from '../consensus/base/version.ts'
 import { FORMAT_VERSION } from '../consensus/codec/limits.ts'
-import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
-import { VERSION } from '../consensus/version.ts'
-import { elect, lock, prompt, raiseTokens, watch } from './client-commands.ts'
-import { type CliCommand, command, parserOf, quiet, shielded, UsageError } from './command.ts'
-import * as commands from './commands.ts'
-import { explain, runExplain } from './explain.ts'
-import { KEY_COMMANDS, keys } from './keys.ts'
-import { members, runMembers } from './members.ts'
-import { exporting, importing } from './migrate-commands.ts'
-import { Exit, exitCodeAfterOutput, watchOutput } from './output.ts'
-import { printError } from './print-error.ts'
+import { type CliCommand, command, parserOf, quiet, shielded, UsageError } from './base/command.ts'
+import { Exit, exitCodeAfterOutput, watchOutput } from './base/output.ts'
+import { printError } from './base/print-error.ts'
 import {
   type Arguments,
   configurationError,
@@ -20,52 +14,58 @@ import {
   readSettings,
   UNREADABLE,
   variableName,
-} from './settings.ts'
-import { runStatus, status } from './status.ts'
-import { wasAskedToStop } from './stop.ts'
-import { runUpgrade, upgrade } from './upgrade.ts'
-import { runUsers, users } from './users.ts'
+} from './base/settings.ts'
+import { wasAskedToStop } from './base/stop.ts'
+import { members, runMembers } from './cluster/members.ts'
+import { runUpgrade, upgrade } from './cluster/upgrade.ts'
+import { runUsers, users } from './cluster/users.ts'
+import { elect, lock, prompt, raiseTokens, watch } from './definitions/client-commands.ts'
+import * as commands from './definitions/commands.ts'
+import { exporting, importing } from './definitions/migrate-commands.ts'
+import { explain, runExplain } from './diagnostics/explain.ts'
+import { runStatus, status } from './diagnostics/status.ts'
+import { KEY_COMMANDS, keys } from './keys/keys.ts'
 
 /** The subcommands, grouped as in the help. Modules beyond the HTTP client are loaded on demand. */
 const GROUPS: Readonly<Record<string, readonly CliCommand[]>> = {
   'Keys:': [
     ...KEY_COMMANDS,
     keys,
-    command(watch, async (given) => (await import('./watch.ts')).runWatch(given)),
-    command(lock, async (given) => (await import('./lock.ts')).runLock(given)),
-    command(elect, async (given) => (await import('./lock.ts')).runElect(given)),
+    command(watch, async (given) => (await import('./keys/watch.ts')).runWatch(given)),
+    command(lock, async (given) => (await import('./keys/lock.ts')).runLock(given)),
+    command(elect, async (given) => (await import('./keys/lock.ts')).runElect(given)),
     command(prompt, async (given) => {
-      return (await import('./prompt.ts')).runPrompt(given, { all: COMMANDS, quick: KEY_COMMANDS, run })
+      return (await import('./keys/prompt.ts')).runPrompt(given, { all: COMMANDS, quick: KEY_COMMANDS, run })
     }),
   ],
   'Cluster:': [
-    command(commands.cluster, async (given) => (await import('./cluster.ts')).runCluster(given)),
+    command(commands.cluster, async (given) => (await import('./cluster/cluster.ts')).runCluster(given)),
     command(commands.replica, async (given) => (await import('./replica/run.ts')).runReplica(given)),
     command(members, runMembers),
     command(users, runUsers),
-    command(commands.certs, async (given) => (await import('./certs.ts')).runCerts(given)),
-    command(commands.backup, async (given) => (await import('./backup.ts')).runBackup(given)),
-    command(commands.resume, async (given) => (await import('./backup.ts')).runResume(given)),
-    command(commands.restore, async (given) => (await import('./restore.ts')).runRestore(given)),
-    command(raiseTokens, async (given) => (await import('./raise-tokens.ts')).runRaiseTokens(given)),
+    command(commands.certs, async (given) => (await import('./cluster/certs.ts')).runCerts(given)),
+    command(commands.backup, async (given) => (await import('./cluster/backup.ts')).runBackup(given)),
+    command(commands.resume, async (given) => (await import('./cluster/backup.ts')).runResume(given)),
+    command(commands.restore, async (given) => (await import('./cluster/restore.ts')).runRestore(given)),
+    command(raiseTokens, async (given) => (await import('./cluster/raise-tokens.ts')).runRaiseTokens(given)),
     command(importing, async (given) => (await import('./migrate/run.ts')).runImport(given)),
     command(exporting, async (given) => (await import('./migrate/run.ts')).runExport(given)),
     command(upgrade, runUpgrade),
   ],
   'Diagnostics:': [
     command(status, runStatus),
-    command(commands.top, async (given) => (await import('./top.ts')).runTop(given)),
+    command(commands.top, async (given) => (await import('./diagnostics/top.ts')).runTop(given)),
     command(explain, runExplain),
-    command(commands.inspect, async (given) => (await import('./inspect.ts')).runInspect(given)),
+    command(commands.inspect, async (given) => (await import('./diagnostics/inspect.ts')).runInspect(given)),
   ],
   'Tools:': [
-    command(commands.plan, async (given) => (await import('./plan.ts')).runPlan(given)),
-    command(commands.playground, async (given) => (await import('./playground.ts')).runPlayground(given)),
-    command(commands.demo, async (given) => (await import('./demo.ts')).runDemo(given.settings)),
-    command(commands.demoReplica, async (given) => (await import('./demo.ts')).runDemoReplica(given.settings)),
+    command(commands.plan, async (given) => (await import('./tools/plan.ts')).runPlan(given)),
+    command(commands.playground, async (given) => (await import('./tools/playground.ts')).runPlayground(given)),
+    command(commands.demo, async (given) => (await import('./tools/demo.ts')).runDemo(given.settings)),
+    command(commands.demoReplica, async (given) => (await import('./tools/demo.ts')).runDemoReplica(given.settings)),
     command(commands.bench, async (given) => (await import('./bench/run.ts')).runBench(given)),
     command(commands.completion, async ({ positionals: [shell] }) => {
-      return (await import('./completion.ts')).runCompletion(shell, COMMANDS)
+      return (await import('./tools/completion.ts')).runCompletion(shell, COMMANDS)
     }),
   ],
 }

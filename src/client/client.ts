@@ -1,4 +1,4 @@
-import { CommandError, ErrorCode } from '../consensus/errors.ts'
+import { CommandError, ErrorCode } from '../consensus/base/errors.ts'
 import { assertBytes, assertNames, built } from '../consensus/execution/arguments.ts'
 import type { Watch, WatchOptions } from '../consensus/execution/watch.ts'
 import * as calls from '../store/encoding/calls.ts'

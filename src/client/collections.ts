@@ -1,4 +1,4 @@
-import { CommandError, ErrorCode } from '../consensus/errors.ts'
+import { CommandError, ErrorCode } from '../consensus/base/errors.ts'
 import { built } from '../consensus/execution/arguments.ts'
 import { done, utf8 } from '../store/encoding/calls.ts'
 import type { Bytes } from '../store/encoding/commands.ts'

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
 import { assertNames } from '../consensus/execution/arguments.ts'
 import { MAX_SESSION_ID_BYTES } from '../consensus/execution/groups.ts'
 import { Client } from './client.ts'

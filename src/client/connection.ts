@@ -1,3 +1,5 @@
+import { EpaxosError, ErrorCode, type Outcome, reasonOf } from '../consensus/base/errors.ts'
+import type { Runtime, Timer } from '../consensus/base/runtime.ts'
 import {
   ClientMessageType,
   decodeFromServer,
@@ -10,10 +12,8 @@ import {
 } from '../consensus/codec/client.ts'
 import { frames } from '../consensus/codec/frame.ts'
 import { ORDERED_SINCE_VERSION } from '../consensus/codec/limits.ts'
-import { EpaxosError, ErrorCode, type Outcome, reasonOf } from '../consensus/errors.ts'
 import { assertNames } from '../consensus/execution/arguments.ts'
 import { encodeGroup } from '../consensus/execution/groups.ts'
-import type { Runtime, Timer } from '../consensus/runtime.ts'
 import { ClientHandshake } from './handshake.ts'
 import { type Platform, systemPlatform } from './platform.ts'
 import { bytesOf, type ClientTls, type Socket } from './socket.ts'

@@ -1,5 +1,5 @@
+import { type CommandError, EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
 import type { Consistency } from '../consensus/codec/client-messages.ts'
-import { type CommandError, EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { encodeGroup, MAX_GROUP_COMMANDS } from '../consensus/execution/groups.ts'
 import { errorOf, ResultReader } from '../consensus/execution/results.ts'
 import type { Connection } from './connection.ts'

@@ -1,4 +1,4 @@
-import { CommandError, ErrorCode } from '../consensus/errors.ts'
+import { CommandError, ErrorCode } from '../consensus/base/errors.ts'
 import { assertNames, built } from '../consensus/execution/arguments.ts'
 import { hexOf } from '../consensus/execution/bytes.ts'
 import { closingOnReturn, type Watch } from '../consensus/execution/watch.ts'

@@ -1,4 +1,4 @@
-import { CommandError, ErrorCode } from '../consensus/errors.ts'
+import { CommandError, ErrorCode } from '../consensus/base/errors.ts'
 import { assertNames, built } from '../consensus/execution/arguments.ts'
 import type { TransactionResponse } from '../store/encoding/calls.ts'
 import type { Transaction } from '../store/encoding/commands.ts'

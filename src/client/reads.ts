@@ -1,5 +1,5 @@
+import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
 import { CONSISTENCIES } from '../consensus/codec/client-messages.ts'
-import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { assertNames } from '../consensus/execution/arguments.ts'
 import { isBytes } from '../consensus/execution/bytes.ts'
 import type { Bytes } from '../store/encoding/commands.ts'

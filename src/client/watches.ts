@@ -1,4 +1,4 @@
-import { CommandError, ErrorCode } from '../consensus/errors.ts'
+import { CommandError, ErrorCode } from '../consensus/base/errors.ts'
 import { onlyResult } from '../consensus/execution/results.ts'
 import { Watch, type WatchOptions, type WatchPoll } from '../consensus/execution/watch.ts'
 import type { Bytes } from '../store/encoding/commands.ts'

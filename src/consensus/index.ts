@@ -1,15 +1,12 @@
 /** `epaxos/consensus`: replicates your own {@link StateMachine}. It loads no part of the store, the servers or Lua. */
+
+export { CommandError, EpaxosError, ErrorCode, type Outcome } from './base/errors.ts'
 export { FootprintBuilder } from './engine/footprint.ts'
-export { CommandError, EpaxosError, ErrorCode, type Outcome } from './errors.ts'
 export { encodeGroup, type GroupOptions } from './execution/groups.ts'
 export type { ChangeListener, IncrementalRestore, IncrementalSnapshot, StateMachine } from './execution/machine.ts'
 export { ResultBuffer } from './execution/result-buffer.ts'
 export type { Change, Watch, WatchOptions } from './execution/watch.ts'
-export { type RestoreBackupOptions, type RestoredBackup, restoreBackup } from './node/checkpoints/restore-backup.ts'
-export { type BackUpSurvivorOptions, backUpSurvivor } from './node/checkpoints/survivor.ts'
-export type { Logger } from './node/logger.ts'
-export type { ReplicaOptions } from './node/options.ts'
-export { Replica } from './node/replica.ts'
+export type { Logger } from './node/base/logger.ts'
 export type {
   Backup,
   ChangeRequest,
@@ -21,6 +18,10 @@ export type {
   Requests,
   Respond,
   Status,
-} from './node/requests.ts'
+} from './node/base/requests.ts'
+export { type RestoreBackupOptions, type RestoredBackup, restoreBackup } from './node/checkpoints/restore-backup.ts'
+export { type BackUpSurvivorOptions, backUpSurvivor } from './node/checkpoints/survivor.ts'
+export type { ReplicaOptions } from './node/options.ts'
+export { Replica } from './node/replica.ts'
 export type { TlsFiles } from './tls/credentials.ts'
 export type { ServerKind } from './transport/server.ts'

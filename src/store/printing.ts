@@ -1,5 +1,5 @@
+import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
 import type { FootprintBuilder } from '../consensus/engine/footprint.ts'
-import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { ChunkReader, ChunkWriter, inChunks } from '../consensus/execution/chunks.ts'
 import type { IncrementalSnapshot, StateMachine } from '../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'

@@ -1,4 +1,4 @@
-import { CommandError, ErrorCode } from '../consensus/errors.ts'
+import { CommandError, ErrorCode } from '../consensus/base/errors.ts'
 import { built } from '../consensus/execution/arguments.ts'
 import { encodeGroup } from '../consensus/execution/groups.ts'
 import type { StateMachine } from '../consensus/execution/machine.ts'

@@ -1,6 +1,6 @@
-import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
+import type { Requests } from '../consensus/node/base/requests.ts'
 import { LocalCalls } from '../consensus/node/local-calls.ts'
-import type { Requests } from '../consensus/node/requests.ts'
 import type { KeyValueMachine } from './key-value/machine.ts'
 import type { Users } from './users/users.ts'
 

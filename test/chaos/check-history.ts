@@ -1,6 +1,6 @@
 /** Rechecks the histories of chaos runs: `npm run check-history -- FILE…`. Exits with 1 if one is not linearizable. */
 import { check } from '../linearizability/checker.ts'
-import { keyValueModel } from '../simulator/key-value-model.ts'
+import { keyValueModel } from '../simulator/workloads/key-value-model.ts'
 import { readHistory } from './history-file.ts'
 
 for (const path of process.argv.slice(2)) {

@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import type { Members } from '../../src/consensus/node/requests.ts'
+import type { Members } from '../../src/consensus/node/base/requests.ts'
 import { type ChangingCluster, membersAt, type Site } from '../live/changing-cluster.ts'
 import { allReadyAt, convergedAt, until } from '../live/cluster.ts'
 import type { Random } from '../support/random.ts'

@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import type { Operation } from '../linearizability/history.ts'
-import type { KeyValueClientInput } from '../simulator/workload-key-value.ts'
+import type { KeyValueClientInput } from '../simulator/workloads/workload-key-value.ts'
 
 export type KeyValueOperation = Operation<KeyValueClientInput, string>
 

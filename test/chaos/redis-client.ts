@@ -1,8 +1,8 @@
 import { connect, type Socket } from 'node:net'
-import { CommandError } from '../../src/consensus/errors.ts'
+import { CommandError } from '../../src/consensus/base/errors.ts'
 import { ResultOutcome } from '../../src/store/encoding/command-results.ts'
-import { endOf } from '../server/redis/conversation.ts'
-import type { KeyValueClientInput } from '../simulator/workload-key-value.ts'
+import { endOf } from '../server/redis/compatibility/conversation.ts'
+import type { KeyValueClientInput } from '../simulator/workloads/workload-key-value.ts'
 
 /** A paused replica does not reply, so the outcome of its commands is unknown. */
 const TIMEOUT_MS = 3000

@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { check } from '../linearizability/checker.ts'
-import { keyValueModel } from '../simulator/key-value-model.ts'
+import { keyValueModel } from '../simulator/workloads/key-value-model.ts'
 import { Clients } from './clients.ts'
 import { type Arena, FAULTS } from './faults.ts'
 import { writeHistory } from './history-file.ts'

@@ -2,9 +2,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { socketUrl } from '../../src/client/urls.ts'
 import { chromium, hasChromium, Page } from '../support/chromium.ts'
-import { Replicas } from '../support/replicas.ts'
+import { Replicas } from '../support/clusters/replicas.ts'
+import { addUser } from '../support/store/users.ts'
 import { until } from '../support/until.ts'
-import { addUser } from '../support/users.ts'
 
 const test = suite('Client in a browser')
 const SECRET = 'open sesame'

@@ -7,8 +7,8 @@ import { type BuildOptions, build } from 'esbuild'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { withFolder } from '../support/cli.ts'
+import { Replicas } from '../support/clusters/replicas.ts'
 import { freePorts } from '../support/ports.ts'
-import { Replicas } from '../support/replicas.ts'
 
 const test = suite('in a bundle')
 

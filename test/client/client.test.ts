@@ -5,7 +5,7 @@ import { type CommandError, Connection, connect, encodeGroup, ResultReader } fro
 import { fromLatin1 } from '../../src/consensus/execution/bytes.ts'
 import { encodeExpire, GroupKind, GroupReader } from '../../src/consensus/execution/groups.ts'
 import { getCommand, incrementCommand, putCommand } from '../../src/store/encoding/commands.ts'
-import { Replicas } from '../support/replicas.ts'
+import { Replicas } from '../support/clusters/replicas.ts'
 import { throws } from '../support/throws.ts'
 import { until } from '../support/until.ts'
 

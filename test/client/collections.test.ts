@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, type CommandError, connect } from '../../src/client/index.ts'
-import { Replicas } from '../support/replicas.ts'
+import { Replicas } from '../support/clusters/replicas.ts'
 import { throws } from '../support/throws.ts'
 
 const test = suite('collections of the client')

@@ -2,13 +2,13 @@ import { setTimeout as pause } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
 import { type Client, type CommandError, connect } from '../../src/client/index.ts'
 import { serveClients } from '../../src/server/http/server.ts'
-import { FakeRequests } from '../support/fake-requests.ts'
-import { Replicas } from '../support/replicas.ts'
+import { FakeRequests } from '../support/clusters/fake-requests.ts'
+import { Replicas } from '../support/clusters/replicas.ts'
+import { LONGEST_CALL_MS } from '../support/clusters/waits.ts'
 import { serverSuite } from '../support/servers.ts'
 import { TcpProxy } from '../support/tcp-proxy.ts'
 import { until } from '../support/until.ts'
 import { volume } from '../support/volumes.ts'
-import { LONGEST_CALL_MS } from '../support/waits.ts'
 
 const test = serverSuite('Client fail-over')
 

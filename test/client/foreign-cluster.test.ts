@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, type CommandError, Connection, connect } from '../../src/client/index.ts'
-import { Replicas } from '../support/replicas.ts'
+import { Replicas } from '../support/clusters/replicas.ts'
 import { TcpProxy } from '../support/tcp-proxy.ts'
 import { until } from '../support/until.ts'
 

@@ -4,7 +4,7 @@ import type { LeaseStore } from '../../src/client/lease.ts'
 import { Leases } from '../../src/client/leases.ts'
 import type { ReadOptions } from '../../src/client/reads.ts'
 import type { Transaction } from '../../src/store/encoding/commands.ts'
-import { Replicas } from '../support/replicas.ts'
+import { Replicas } from '../support/clusters/replicas.ts'
 import { serverSuite } from '../support/servers.ts'
 import { until } from '../support/until.ts'
 

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { Connection, connect } from '../../src/client/index.ts'
 import { KeyValueStore, Replica, restoreBackup, setCommand } from '../../src/index.ts'
 import { serveClients } from '../../src/server/http/server.ts'
-import { Replicas } from '../support/replicas.ts'
+import { Replicas } from '../support/clusters/replicas.ts'
 import { rejects, throws } from '../support/throws.ts'
 
 const test = suite('options from untyped callers')

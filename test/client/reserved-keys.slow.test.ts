@@ -9,12 +9,12 @@ import { serveClients } from '../../src/server/http/server.ts'
 import { serveRedis } from '../../src/server/redis/index.ts'
 import { KeyValueStore } from '../../src/server/redis/store.ts'
 import { Replica } from '../../src/store/replica.ts'
-import { Client as RedisClient } from '../server/redis/conversation.ts'
+import { Client as RedisClient } from '../server/redis/compatibility/conversation.ts'
 import { runCli, withFolder } from '../support/cli.ts'
-import { flushAllCommand } from '../support/data-commands.ts'
 import { freePorts } from '../support/ports.ts'
+import { flushAllCommand } from '../support/store/data-commands.ts'
+import { addUser } from '../support/store/users.ts'
 import { rejects } from '../support/throws.ts'
-import { addUser } from '../support/users.ts'
 
 const test = suite('locks in the reserved keyspace')
 

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../src/client/index.ts'
-import { Replicas } from '../support/replicas.ts'
+import { Replicas } from '../support/clusters/replicas.ts'
 import { TcpProxy } from '../support/tcp-proxy.ts'
 
 const test = suite('a client behind a slow network')

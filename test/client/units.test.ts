@@ -4,7 +4,7 @@ import { RequestNumbers } from '../../src/client/group.ts'
 import { connect } from '../../src/client/index.ts'
 import { Tokens } from '../../src/client/tokens.ts'
 import { ReplicaUrls, socketUrl } from '../../src/client/urls.ts'
-import { EpaxosError } from '../../src/consensus/errors.ts'
+import { EpaxosError } from '../../src/consensus/base/errors.ts'
 import { freshSeed, Random } from '../support/random.ts'
 import { throws } from '../support/throws.ts'
 

@@ -7,10 +7,10 @@ import { encodeExpire } from '../../src/consensus/execution/groups.ts'
 import { getCommand } from '../../src/store/encoding/commands.ts'
 import { proveUser, saltedPassword } from '../../src/store/users/credentials.ts'
 import { RawClient } from '../server/http/raw-client.ts'
-import { Replicas } from '../support/replicas.ts'
+import { Replicas } from '../support/clusters/replicas.ts'
+import { addUser, removeUser } from '../support/store/users.ts'
 import { rejects } from '../support/throws.ts'
 import { until } from '../support/until.ts'
-import { addUser, removeUser } from '../support/users.ts'
 
 const test = suite('Users of the client library')
 const NONCE = new Uint8Array(32).fill(7)

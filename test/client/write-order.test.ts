@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, connect } from '../../src/client/index.ts'
-import type { ErrorCode } from '../../src/consensus/errors.ts'
+import type { ErrorCode } from '../../src/consensus/base/errors.ts'
 import { serveClients } from '../../src/server/http/server.ts'
-import { FakeRequests } from '../support/fake-requests.ts'
+import { FakeRequests } from '../support/clusters/fake-requests.ts'
 import { until } from '../support/until.ts'
 
 const test = suite('the order of writes of one client across refusals')

@@ -1,8 +1,8 @@
 import { spawnSync } from 'node:child_process'
 import { Command as Parser } from 'commander'
-import { parserOf } from '../../src/cli/command.ts'
+import { parserOf } from '../../src/cli/base/command.ts'
+import { type Environment, readSettings, variableName } from '../../src/cli/base/settings.ts'
 import { COMMANDS } from '../../src/cli/program.ts'
-import { type Environment, readSettings, variableName } from '../../src/cli/settings.ts'
 
 /** Returns the command lines of a systemd unit. Throws if a line is not valid in a unit. */
 export function commandsOfUnit(text: string): string[] {

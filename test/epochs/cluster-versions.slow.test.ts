@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EARLIER, LATER } from '../simulator/upgrades.ts'
-import type { World } from '../simulator/world.ts'
+import type { World } from '../simulator/cluster/world.ts'
+import { EARLIER, LATER } from '../simulator/operations/upgrades.ts'
 import { bootstrapped, emptied, load, type Replica, reached, settled, startLearner } from './steps.ts'
 
 /** Upgrades of the cluster version (protocol.md §11). */

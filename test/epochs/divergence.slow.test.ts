@@ -1,12 +1,12 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { ErrorCode } from '../../src/consensus/errors.ts'
+import { ErrorCode } from '../../src/consensus/base/errors.ts'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { jsonCall } from '../../src/store/json/call.ts'
 import { jsonMachine } from '../../src/store/json/machine.ts'
-import { quietOptions } from '../simulator/quiet.ts'
-import { World } from '../simulator/world.ts'
-import { referenceEngine } from '../support/engine-makers.ts'
+import { quietOptions } from '../simulator/cluster/quiet.ts'
+import { World } from '../simulator/cluster/world.ts'
+import { referenceEngine } from '../support/clusters/engine-makers.ts'
 import { add, askGroup, type Replica, reached } from './steps.ts'
 
 /** Whole clusters on virtual time, under writes that never pause for as long as a heartbeat interval. */

@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { CommandError } from '../../src/consensus/errors.ts'
-import type { ReplicaRun } from '../simulator/replica-run.ts'
-import type { World } from '../simulator/world.ts'
+import { CommandError } from '../../src/consensus/base/errors.ts'
+import type { ReplicaRun } from '../simulator/cluster/replica-run.ts'
+import type { World } from '../simulator/cluster/world.ts'
 import {
   add,
   ask,

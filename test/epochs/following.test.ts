@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EpaxosError } from '../../src/consensus/errors.ts'
+import { EpaxosError } from '../../src/consensus/base/errors.ts'
 import { EPOCH_SECTION, encodeEpochStart } from '../../src/consensus/node/checkpoints/epoch-start.ts'
 import type { NodeView } from '../../src/consensus/node/epochs/epoch-links.ts'
 import { follow } from '../../src/consensus/node/epochs/follow-epoch.ts'

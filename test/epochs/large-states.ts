@@ -1,8 +1,8 @@
 import * as assert from 'uvu/assert'
 import type { IncrementalSnapshot } from '../../src/consensus/execution/machine.ts'
 import { MessageType } from '../../src/consensus/protocol/messages.ts'
-import type { ReplicaRun } from '../simulator/replica-run.ts'
-import type { World } from '../simulator/world.ts'
+import type { ReplicaRun } from '../simulator/cluster/replica-run.ts'
+import type { World } from '../simulator/cluster/world.ts'
 import { add, ask, bootstrapped, holds, type Replica, reached, settled } from './steps.ts'
 
 /** At this pace the state of {@link fill} takes a minute. */

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
-import type { World } from '../simulator/world.ts'
+import type { World } from '../simulator/cluster/world.ts'
 import { add, ask, askGroup, bootstrapped, LOADED, listsOf, load, type Replica, reached, settled } from './steps.ts'
 
 /** Epochs in which no client changes anything (protocol.md §11, Read-only epochs). */

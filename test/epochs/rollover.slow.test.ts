@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
-import type { World } from '../simulator/world.ts'
+import type { World } from '../simulator/cluster/world.ts'
 import { rounds } from '../support/volumes.ts'
 import { add, ask, bootstrapped, idsOf, load, type Replica, reached, settled, startLearner } from './steps.ts'
 

@@ -2,10 +2,10 @@ import * as assert from 'uvu/assert'
 import { decodeFrame } from '../../src/consensus/codec/core.ts'
 import { epochOf, type Unsealed, unsealed } from '../../src/consensus/codec/frame.ts'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
-import type { Backup } from '../../src/consensus/node/requests.ts'
+import type { Backup } from '../../src/consensus/node/base/requests.ts'
 import { initialMembership } from '../../src/consensus/protocol/membership.ts'
 import { MessageType } from '../../src/consensus/protocol/messages.ts'
-import type { World } from '../simulator/world.ts'
+import type { World } from '../simulator/cluster/world.ts'
 import { LARGE_STATES } from './large-states.ts'
 import {
   add,

@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { Members } from '../../src/consensus/node/requests.ts'
+import type { Members } from '../../src/consensus/node/base/requests.ts'
 import { Cli } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
 

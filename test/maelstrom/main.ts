@@ -3,7 +3,7 @@
  * 0 when it is stopped, and with 1 when an invariant broke or a flag is invalid.
  */
 import { parseArgs } from 'node:util'
-import { catchSignals } from '../../src/cli/stop.ts'
+import { catchSignals } from '../../src/cli/base/stop.ts'
 import { runMaelstrom } from './node.ts'
 
 const { values } = parseArgs({

@@ -12,7 +12,7 @@ import {
   sequenceCommand,
   transactionCommand,
 } from '../../src/store/encoding/commands.ts'
-import { appendCommand } from '../support/data-commands.ts'
+import { appendCommand } from '../support/store/data-commands.ts'
 
 export type Json = null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json }
 

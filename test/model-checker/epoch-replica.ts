@@ -9,7 +9,7 @@ import {
   rowOf,
 } from '../../src/consensus/protocol/membership.ts'
 import type { Message } from '../../src/consensus/protocol/messages.ts'
-import { memberAddress, members } from '../support/members.ts'
+import { memberAddress, members } from '../support/clusters/members.ts'
 import type { Closed, Input } from './inputs.ts'
 import { type Era, type Output, Replica, type Setup } from './replica.ts'
 

@@ -1,7 +1,7 @@
 import type { Engine } from '../../src/consensus/engine/engine.ts'
 import { Instance } from '../../src/consensus/protocol/instance.ts'
 import { CommandKind } from '../../src/consensus/protocol/messages.ts'
-import { nameOf } from '../support/batches.ts'
+import { nameOf } from '../support/formats/batches.ts'
 
 /**
  * Fields that only depend on time, retries, the layout of the journal and the choice of who gets a batch. Time stands

@@ -1,7 +1,7 @@
 import type { Mutant } from './mutant.ts'
 
 const EXECUTION = 'consensus/execution/batch-execution.ts'
-const RESENDS = 'consensus/node/clients/resends.ts'
+const RESENDS = 'consensus/node/clients/writes/resends.ts'
 
 function mutant(name: string, hunter: string, file: string, from: string, to: string): Mutant {
   return { name, patches: [{ file, from, to }], hunter: { by: 'test', file: hunter } }
@@ -11,7 +11,7 @@ const ofExecution = (name: string, from: string, to: string, file = EXECUTION) =
   mutant(name, 'consensus/execution/allowance.test.ts', file, from, to)
 
 const ofResends = (name: string, from: string, to: string, file = RESENDS) =>
-  mutant(name, 'consensus/node/resends.test.ts', file, from, to)
+  mutant(name, 'consensus/node/clients/writes/resends.test.ts', file, from, to)
 
 /** Defects of allowances, halts and resends (protocol.md §8). */
 export const ALLOWANCES: readonly Mutant[] = [
@@ -52,7 +52,7 @@ export const ALLOWANCES: readonly Mutant[] = [
     'a partly executed group is executed again in the next epoch',
     'remainder.results.count > 0) this.#done(',
     'remainder.results.count < 0) this.#done(',
-    'consensus/node/clients/proposals.ts',
+    'consensus/node/clients/writes/proposals.ts',
   ),
   ofResends(
     'a resend goes on after a command that halted its group for good',

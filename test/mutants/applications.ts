@@ -17,19 +17,19 @@ export const APPLICATIONS: readonly Mutant[] = [
     to: '',
   }),
   mutant('application: a pop that is applied after its UNKNOWN reply is not put back', 'queues', {
-    file: 'server/redis/connection.ts',
+    file: 'server/redis/connection/connection.ts',
     from: "    if (response?.outcome === 'unknown' && group.hasPops) {",
     to: "    if (response?.outcome === 'unknown' && group.isEmpty) {",
   }),
   mutant('application: a pop is put back although its reply is sent', 'queues', {
-    file: 'server/redis/connection.ts',
+    file: 'server/redis/connection/connection.ts',
     from: "    if (response?.outcome === 'refused' &&",
     to:
       "    if (response?.outcome === 'done') group.putBack(response.results, putBacks)\n" +
       "    if (response?.outcome === 'refused' &&",
   }),
   mutant('application: the reads of a pipeline take effect in any order', 'reads', {
-    file: 'server/redis/group.ts',
+    file: 'server/redis/planning/group.ts',
     from: "? 'log' : 'ordered'",
     to: "? 'log' : 'linearizable'",
   }),
@@ -39,17 +39,17 @@ export const APPLICATIONS: readonly Mutant[] = [
     to: 'this.#footprint = script.isWide || script.namespaces.length > 0 ? null',
   }),
   mutant('application: a quorum read ignores the namespace of its key', 'reads', {
-    file: 'consensus/node/clients/reads.ts',
+    file: 'consensus/node/clients/reads/reads.ts',
     from: '[reader.index] = keys.namespace\n',
     to: '[reader.index] = null\n',
   }),
   mutant('application: a Redis connection has several groups in flight', 'writes', {
-    file: 'server/redis/connection.ts',
+    file: 'server/redis/connection/connection.ts',
     from: 'while (!this.#isInFlight && this.#socket.writable',
     to: 'while (this.#socket.writable',
   }),
   mutant('application: a change of a key wakes no blocked client', 'queues', {
-    file: 'server/redis/waiting.ts',
+    file: 'server/redis/blocking/waiting.ts',
     from: '      this.#changed.add(queue)\n',
     to: '',
   }),

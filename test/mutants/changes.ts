@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts'
 
-const PROPOSALS = 'consensus/node/clients/proposals.ts'
+const PROPOSALS = 'consensus/node/clients/writes/proposals.ts'
 const INCARNATIONS = 'consensus/node/identity/incarnations.ts'
 const CLOSING = 'consensus/node/member/epoch-end.ts'
 const ENTERING = 'consensus/node/epochs/enter-epoch.ts'
@@ -163,7 +163,7 @@ export const CHANGES: readonly Mutant[] = [
         to: '    const counts = this.#options',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/protocol/epochs.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/membership/epochs.test.ts' },
   },
   {
     name: 'a read that waited for the change is served in the closed epoch',
@@ -202,7 +202,7 @@ export const CHANGES: readonly Mutant[] = [
         to: 'if (isTransferringHere) {',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/node/rollover.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/epochs/rollover.test.ts' },
   },
   {
     name: 'the checkpoint of a peer takes the place of votes in an epoch that has begun meanwhile',

@@ -54,14 +54,14 @@ export const CHECKPOINTS: readonly Mutant[] = [
         to: 'instance.batchNumber > context.leftToCheckpoints',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/protocol/lost-payloads.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/truncation/lost-payloads.test.ts' },
   },
   {
     name: 'more executes between the barrier of a backup and its checkpoint',
     patches: [
       { file: 'consensus/node/checkpoints/backup-barrier.ts', from: '      executor.atPoint = true\n', to: '' },
     ],
-    hunter: { by: 'test', file: 'consensus/node/backup-barrier.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/checkpoints/backup-barrier.test.ts' },
   },
   {
     name: 'another checkpoint is being written when the barrier of a backup executes',
@@ -84,7 +84,7 @@ export const CHECKPOINTS: readonly Mutant[] = [
     patches: [
       { file: 'consensus/node/checkpoints/restore.ts', from: 'journal.scan(after + 1)', to: 'journal.scan(after)' },
     ],
-    hunter: { by: 'test', file: 'consensus/node/replay-order.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/checkpoints/replay-order.test.ts' },
   },
   {
     name: 'the replay leaves out the first value after the checkpoint',

@@ -1,7 +1,7 @@
 import type { Mutant } from './mutant.ts'
 
-const LIKE_REDIS = { by: 'test', file: 'server/redis/like-redis.test.ts' } as const
-const FIELD_TTL = { by: 'test', file: 'server/redis/field-ttl.test.ts' } as const
+const LIKE_REDIS = { by: 'test', file: 'server/redis/compatibility/like-redis.test.ts' } as const
+const FIELD_TTL = { by: 'test', file: 'server/redis/commands/field-ttl.test.ts' } as const
 const TREE = { by: 'test', file: 'store/tree/tree.slow.test.ts' } as const
 const TWINS = { by: 'test', file: 'store/commands/collection-twins.slow.test.ts' } as const
 

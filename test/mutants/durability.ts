@@ -26,7 +26,7 @@ export const DURABILITY: readonly Mutant[] = [
   {
     name: 'VAL not synced',
     patches: [notSynced('consensus/protocol/validate.ts', 'val')],
-    hunter: { by: 'test', file: 'consensus/protocol/durable.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/durability/durable.test.ts' },
   },
   {
     name: 'the COM of a fast commit not synced',
@@ -55,7 +55,7 @@ export const DURABILITY: readonly Mutant[] = [
         to: '    this.#commits.push(instance)\n    this.#afterRecords(instance, () => {\n',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/protocol/one-sync.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/durability/one-sync.test.ts' },
   },
   {
     name: 'a promise is not restored after a restart',
@@ -119,7 +119,7 @@ export const DURABILITY: readonly Mutant[] = [
     name: 'a disk reports as durable what arrived during a write',
     patches: [
       {
-        file: '../test/support/memory-disk.ts',
+        file: '../test/support/memory/memory-disk.ts',
         from: '      this.#onDurable(upTo)\n',
         to: '      this.#onDurable(this.last)\n',
       },

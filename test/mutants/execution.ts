@@ -226,7 +226,7 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'a sweep does not interfere with the updates of sessions',
     patches: [
       {
-        file: 'consensus/node/clients/proposals.ts',
+        file: 'consensus/node/clients/writes/proposals.ts',
         from: 'this.#alone(EVERYTHING, commands',
         to: 'this.#alone(0, commands',
       },
@@ -249,7 +249,7 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'a tick is claimed when half of it is over',
     patches: [
       {
-        file: 'consensus/node/clients/sweeper.ts',
+        file: 'consensus/node/clients/time/sweeper.ts',
         from: 'ttlMs / TTL_TICKS',
         to: 'ttlMs / TTL_TICKS / 2',
       },

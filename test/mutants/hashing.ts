@@ -19,7 +19,7 @@ export const HASHING: readonly Mutant[] = [
     name: 'hashing: a candidate for the hash key does not interfere with other commands',
     patches: [
       {
-        file: 'consensus/node/clients/proposals.ts',
+        file: 'consensus/node/clients/writes/proposals.ts',
         from: 'this.#alone(EVERYTHING, commands,',
         to: 'this.#alone(commands[4] === GroupKind.hashKey ? 0 : EVERYTHING, commands,',
       },

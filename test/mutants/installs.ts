@@ -2,7 +2,7 @@ import type { Mutant } from './mutant.ts'
 
 const INSTALL = 'consensus/protocol/snapshot.ts'
 const bySimulator = { by: 'simulator', variant: 'absences' } as const
-const byTest = { by: 'test', file: 'consensus/protocol/install.slow.test.ts' } as const
+const byTest = { by: 'test', file: 'consensus/protocol/truncation/install.slow.test.ts' } as const
 const byRelay = { by: 'simulator', variant: 'relay' } as const
 
 /** Defects of installing a peer's checkpoint (protocol.md §10, "Install, never merge"). */
@@ -60,7 +60,7 @@ export const INSTALLS: readonly Mutant[] = [
           '      if (instance.batch !== null) engine.enter(',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/protocol/install-stories.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/truncation/install-stories.test.ts' },
   },
   {
     name: 'what was installed is announced before it is durable',

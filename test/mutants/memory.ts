@@ -1,7 +1,7 @@
 import type { Mutant } from './mutant.ts'
 
-const RESERVATIONS = 'consensus/node/clients/memory-limit.ts'
-const hunter = { by: 'test', file: 'consensus/node/reservations.test.ts' } as const
+const RESERVATIONS = 'consensus/node/clients/writes/memory-limit.ts'
+const hunter = { by: 'test', file: 'consensus/node/clients/writes/reservations.test.ts' } as const
 
 /** Defects in the enforcement of the memory limit. */
 export const MEMORY: readonly Mutant[] = [
@@ -34,6 +34,6 @@ export const MEMORY: readonly Mutant[] = [
         to: '',
       },
     ],
-    hunter: { by: 'test', file: 'server/redis/memory-limit.slow.test.ts' },
+    hunter: { by: 'test', file: 'server/redis/limits/memory-limit.slow.test.ts' },
   },
 ]

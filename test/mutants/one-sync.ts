@@ -5,7 +5,7 @@ const FORGOTTEN = '--instances 1 --proposers 0 --recoveries 1 --restarts 1'
 const FORGOTTEN_VOTE = '--opening forgotten-vote --instances 2 --proposers 0,1 --recoveries 1 --restarts 1'
 
 /** Runs of five replicas that no search reaches soon. */
-const STORIES: Hunter = { by: 'test', file: 'consensus/protocol/one-sync.test.ts' }
+const STORIES: Hunter = { by: 'test', file: 'consensus/protocol/durability/one-sync.test.ts' }
 
 /** Defects of the rules that let a write wait for the disk once (protocol.md §4 and §9). */
 export const ONE_SYNC: readonly Mutant[] = [

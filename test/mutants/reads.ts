@@ -73,7 +73,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         to: 'Math.max(waiting.slot, executed + 1, last)',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/protocol/reads.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/reads/reads.test.ts' },
   },
   {
     name: 'a read does not wait for the execution of what is committed',
@@ -136,7 +136,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
     name: 'a read that arrives after a probe was sent is served by it',
     patches: [
       {
-        file: 'consensus/node/clients/reads.ts',
+        file: 'consensus/node/clients/reads/reads.ts',
         from: 'known !== undefined && known.turn === this.#turn && known.lo',
         to: 'known !== undefined && !known.done && known.lo',
       },
@@ -147,12 +147,12 @@ export const READ_MUTANTS: readonly Mutant[] = [
     name: 'a group of reads is served when its first read completes',
     patches: [
       {
-        file: 'consensus/node/clients/read-groups.ts',
+        file: 'consensus/node/clients/reads/read-groups.ts',
         from: 'if (--group.left === 0 && group.open)',
         to: 'if (--group.left >= 0 && group.open)',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/node/reads.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/clients/reads/reads.test.ts' },
   },
   {
     name: 'several keys are read without the log',
@@ -163,12 +163,12 @@ export const READ_MUTANTS: readonly Mutant[] = [
         to: '    if (keyWords < 2 || this.#writeWords > 0',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/node/quorum-reads.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/clients/reads/quorum-reads.test.ts' },
   },
   {
     name: 'ordered reads overlook a write of their namespace',
     patches: [{ file: READS, from: ' || written.has(namespace))', to: ')' }],
-    hunter: { by: 'test', file: 'consensus/protocol/namespace-reads.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/reads/namespace-reads.test.ts' },
   },
   {
     name: 'a min read is served from the current state',
@@ -190,7 +190,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         to: 'if (slot < 0) highest = slot\n',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/protocol/executed.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/truncation/executed.test.ts' },
   },
   {
     name: 'the token of a response leaves out the one that came with the request',
@@ -203,7 +203,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
     name: 'the age of a stale read counts from the last check, finished or not',
     patches: [
       {
-        file: 'consensus/node/clients/readiness.ts',
+        file: 'consensus/node/clients/reads/readiness.ts',
         from: 'nowMs - this.#freshMs\n',
         to: 'nowMs - this.#begunMs\n',
       },

@@ -280,6 +280,6 @@ export const RECOVERY: readonly Mutant[] = [
         to: '    this.#reindex()\n  }\n\n  #reindex(): void {\n    this.#keys.clear()\n    for (const { instances }',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/protocol/install-stories.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/truncation/install-stories.test.ts' },
   },
 ]

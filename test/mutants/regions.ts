@@ -18,7 +18,7 @@ export const REGIONS: readonly Mutant[] = [
     to: "    return position === 'next' || position === 'past'\n",
   }),
   simulated('regions: a forwarded batch is overtaken by its successor', 'regions', {
-    file: 'consensus/node/clients/forwarder.ts',
+    file: 'consensus/node/clients/writes/forwarder.ts',
     from: 'after: (oldest?.number ?? number) - 1',
     to: 'after: number - 1',
   }),
@@ -32,8 +32,8 @@ export const REGIONS: readonly Mutant[] = [
     from: "isStale ? 'closed' : ",
     to: '',
   }),
-  tested('regions: a write overtakes a forwarded one', 'consensus/node/regions.slow.test.ts', {
-    file: 'consensus/node/clients/held-batches.ts',
+  tested('regions: a write overtakes a forwarded one', 'consensus/node/clients/writes/regions.slow.test.ts', {
+    file: 'consensus/node/clients/writes/held-batches.ts',
     from: 'const forwarded = [this.#keys.steered, forwarder.keys]',
     to: 'const forwarded = [this.#keys.steered]',
   }),

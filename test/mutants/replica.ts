@@ -6,7 +6,7 @@ export const REPLICA: readonly Mutant[] = [
     name: 'a batch that became a no-op is not proposed again',
     patches: [
       {
-        file: 'consensus/node/clients/proposals.ts',
+        file: 'consensus/node/clients/writes/proposals.ts',
         from: '    this.#queue.addAgain(queued)\n',
         to: '',
       },
@@ -17,7 +17,7 @@ export const REPLICA: readonly Mutant[] = [
     name: 'what became a no-op is refused, although others may have applied it',
     patches: [
       {
-        file: 'consensus/node/clients/proposals.ts',
+        file: 'consensus/node/clients/writes/proposals.ts',
         from: '    this.#queue.addAgain(queued)\n',
         to:
           "    const refused = { outcome: 'refused', code: ErrorCode.busy, message: '' } as const\n" +
@@ -25,13 +25,13 @@ export const REPLICA: readonly Mutant[] = [
           '    this.#queue.addAgain(queued)\n',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/node/proposals.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/clients/writes/proposals.test.ts' },
   },
   {
     name: 'a request that timed out is refused, although it may be applied',
     patches: [
       {
-        file: 'consensus/node/clients/proposals.ts',
+        file: 'consensus/node/clients/writes/proposals.ts',
         from: "entry.respondAll({ outcome: 'unknown', code, message, onLateResults })",
         to: "entry.respondAll({ outcome: 'refused', code, message, onLateResults })",
       },
@@ -42,7 +42,7 @@ export const REPLICA: readonly Mutant[] = [
     name: 'what has waited for long is refused although it was proposed',
     patches: [
       {
-        file: 'consensus/node/clients/proposals.ts',
+        file: 'consensus/node/clients/writes/proposals.ts',
         from: '  poll(nowMs: number): void {\n    this.#shed(nowMs)\n',
         to:
           '  poll(nowMs: number): void {\n    this.#shed(nowMs)\n' +
@@ -53,24 +53,24 @@ export const REPLICA: readonly Mutant[] = [
           '    }\n',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/node/proposals.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/clients/writes/proposals.test.ts' },
   },
   {
     name: 'a batch that is refused for its age is proposed all the same',
     patches: [
       {
-        file: 'consensus/node/clients/proposals.ts',
+        file: 'consensus/node/clients/writes/proposals.ts',
         from: 'this.#lose(entry, BUSY)\n',
         to: 'this.#lose(entry, BUSY)\n      overdue.proposedMs = nowMs\n      this.#queue.addAgain(overdue)\n',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/node/proposals.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/clients/writes/proposals.test.ts' },
   },
   {
     name: 'a response is that of the next group of its batch',
     patches: [
       {
-        file: 'consensus/node/clients/proposals.ts',
+        file: 'consensus/node/clients/writes/proposals.ts',
         from: '      const own = results.subarray(at, groupEnd(results, at))\n',
         to:
           '      const next = groupEnd(results, at) < results.length ? groupEnd(results, at) : at\n' +
@@ -83,23 +83,23 @@ export const REPLICA: readonly Mutant[] = [
     name: 'all responses for executed instances are sent in one turn',
     patches: [
       {
-        file: 'consensus/node/clients/proposals.ts',
+        file: 'consensus/node/clients/writes/proposals.ts',
         from: '    while (this.#next < this.#executed.length && !budget.spent) {\n',
         to: '    while (this.#next < this.#executed.length) {\n',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/node/slices.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/checkpoints/slices.test.ts' },
   },
   {
     name: 'what had executed before the process was paused is acknowledged after the pause',
     patches: [
       {
-        file: 'consensus/node/clients/proposals.ts',
+        file: 'consensus/node/clients/writes/proposals.ts',
         from: 'of this.#executed.slice(this.#next)) yield entry',
         to: 'of this.#executed.slice(0, 0)) yield entry',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/node/proposals.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/clients/writes/proposals.test.ts' },
   },
   {
     name: 'a long command hides a pause of any length',
@@ -110,28 +110,28 @@ export const REPLICA: readonly Mutant[] = [
         to: 'tookMs), Infinity)',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/node/long-commands.slow.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/member/long-commands.slow.test.ts' },
   },
   {
     name: 'CPU time hides a pause of any length',
     patches: [{ file: 'consensus/node/member/long-commands.ts', from: 'Math.min(cpuMs, MAX_CPU_MS)', to: 'cpuMs' }],
-    hunter: { by: 'test', file: 'consensus/node/long-commands.slow.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/member/long-commands.slow.test.ts' },
   },
   {
     name: 'work that is not metered counts as a pause',
     patches: [{ file: 'consensus/node/member/long-commands.ts', from: 'if (creditMs > 0)', to: 'if (false)' }],
-    hunter: { by: 'test', file: 'consensus/node/long-commands.slow.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/member/long-commands.slow.test.ts' },
   },
   {
     name: 'a long command hides the pause before it',
     patches: [
       {
-        file: 'consensus/node/clients/stale-reads.ts',
+        file: 'consensus/node/clients/reads/stale-reads.ts',
         from: '    budget.resume()\n    this.#applied.work = 0',
         to: '    this.#applied.work = 0',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/node/long-commands.slow.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/member/long-commands.slow.test.ts' },
   },
   {
     name: 'a long command that the peers finish later times out requests',
@@ -142,7 +142,7 @@ export const REPLICA: readonly Mutant[] = [
         to: '',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/node/long-commands.slow.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/member/long-commands.slow.test.ts' },
   },
   {
     name: 'a replica takes part although its disk is full',
@@ -158,7 +158,7 @@ export const REPLICA: readonly Mutant[] = [
         to: '              this.limits.onlyReads ||= nearlyFull\n',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/node/checkpoints.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/checkpoints/checkpoints.test.ts' },
   },
   {
     name: 'a change of users is done also if others have changed them meanwhile',

@@ -68,7 +68,7 @@ export const SCRIPTS: readonly Mutant[] = [
         to: 'if (missing.length > 0 && missing.length === keys.length) throw',
       },
     ],
-    hunter: { by: 'test', file: 'server/redis/script-runner.slow.test.ts' },
+    hunter: { by: 'test', file: 'server/redis/scripting/script-runner.slow.test.ts' },
   },
   {
     name: 'a script may touch a key of another namespace that has the hash of a declared key',
@@ -100,7 +100,7 @@ export const SCRIPTS: readonly Mutant[] = [
         to: '',
       },
     ],
-    hunter: { by: 'test', file: 'server/redis/script-runner.slow.test.ts' },
+    hunter: { by: 'test', file: 'server/redis/scripting/script-runner.slow.test.ts' },
   },
   {
     name: 'a command on all keys interferes with them only if its client says so',
@@ -142,6 +142,6 @@ export const SCRIPTS: readonly Mutant[] = [
   {
     name: 'a TTL in a script is checked by the clock of the replica',
     patches: [{ file: 'store/commands/keys/ttls.ts', from: '? 0 : sentMs)', to: '? 0 : Date.now())' }],
-    hunter: { by: 'test', file: 'server/redis/script-runner.slow.test.ts' },
+    hunter: { by: 'test', file: 'server/redis/scripting/script-runner.slow.test.ts' },
   },
 ]

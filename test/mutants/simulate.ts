@@ -3,11 +3,11 @@
  * if it found something, with 0 if the time ended first.
  */
 import { parseArgs } from 'node:util'
-import { REFUSAL_MS } from '../../src/consensus/node/clients/time-hold.ts'
+import { REFUSAL_MS } from '../../src/consensus/node/clients/time/time-hold.ts'
 import type { ScenarioName } from '../simulator/applications/applications.ts'
-import { withSmallLimits } from '../simulator/limits.ts'
+import { withSmallLimits } from '../simulator/faults/limits.ts'
+import { acrossRegions } from '../simulator/faults/regions.ts'
 import { drawOptions, type Options, withRelay } from '../simulator/options.ts'
-import { acrossRegions } from '../simulator/regions.ts'
 import { Simulation, type SimulationOutcome } from '../simulator/simulation.ts'
 import {
   withAbsences,
@@ -19,7 +19,7 @@ import {
   withStrings,
   withTwoBinaries,
 } from '../simulator/variants.ts'
-import { referenceEngine, wasmEngine } from '../support/engine-makers.ts'
+import { referenceEngine, wasmEngine } from '../support/clusters/engine-makers.ts'
 import type { Variant } from './mutant.ts'
 
 /** The length of each safety phase: many short ones. */

@@ -41,6 +41,6 @@ export const STATE_TRANSFER: readonly Mutant[] = [
   {
     name: 'what a peer has sent is discarded when its link closes for a moment',
     patches: [{ file: FETCHER, from: '? RECONNECT_MS : 0)', to: '? 0 : 0)' }],
-    hunter: { by: 'test', file: 'consensus/node/silent-senders.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/checkpoints/silent-senders.test.ts' },
   },
 ]

@@ -10,7 +10,7 @@ export const STATISTICS: readonly Mutant[] = [
   mutant(
     'the profiles of a resend replace earlier ones',
     'statistics.slow',
-    'consensus/node/clients/batch-queue.ts',
+    'consensus/node/clients/writes/batch-queue.ts',
     'all[first + at]',
     'all[at]',
   ),
@@ -21,7 +21,7 @@ export const STATISTICS: readonly Mutant[] = [
     'meter.unmetered(() => {',
     ';[0].forEach(() => {',
   ),
-  mutant('the slow log has passwords', 'statistics.slow', 'server/redis/slow-log.ts', 'at < visible', 'true'),
+  mutant('the slow log has passwords', 'statistics.slow', 'server/redis/state/slow-log.ts', 'at < visible', 'true'),
   mutant(
     'a removed TTL is still counted',
     'statistics.slow',
@@ -32,10 +32,10 @@ export const STATISTICS: readonly Mutant[] = [
   mutant(
     'a queued command counts as rejected',
     'statistics.slow',
-    'server/redis/execute.ts',
+    'server/redis/planning/execute.ts',
     'pending.command = null',
     '',
   ),
-  mutant('replicas use the same client IDs', 'clients.slow', 'server/redis/clients.ts', '(replica.id ?? 0)', '0'),
-  mutant('members use the same query IDs', 'notices', 'server/redis/notices.ts', '{this.#replica.id}.', '{9}.'),
+  mutant('replicas use the same client IDs', 'clients.slow', 'server/redis/admin/clients.ts', '(replica.id ?? 0)', '0'),
+  mutant('members use the same query IDs', 'notices', 'server/redis/pubsub/notices.ts', '{this.#replica.id}.', '{9}.'),
 ]

@@ -8,7 +8,7 @@ export const TIME: readonly Mutant[] = [
     name: 'time: a clock is compared only with the previous heartbeat',
     patches: [
       {
-        file: 'consensus/node/clients/agreed-time.ts',
+        file: 'consensus/node/clients/time/agreed-time.ts',
         from: 'isNoise ? offsetMs - Math.sign(differenceMs) * excessMs : offsetMs',
         to: 'offsetMs',
       },
@@ -17,20 +17,24 @@ export const TIME: readonly Mutant[] = [
   },
   {
     name: 'time: an old measurement counts as exact although a clock has moved since',
-    patches: [{ file: 'consensus/node/clients/agreed-time.ts', from: ' + this.#staleMs\n', to: '\n' }],
-    hunter: { by: 'test', file: 'consensus/node/agreed-time.test.ts' },
+    patches: [{ file: 'consensus/node/clients/time/agreed-time.ts', from: ' + this.#staleMs\n', to: '\n' }],
+    hunter: { by: 'test', file: 'consensus/node/clients/time/agreed-time.test.ts' },
   },
   {
     name: 'time: no request waits while the time is being measured',
     patches: [
-      { file: 'consensus/node/clients/time-hold.ts', from: '(nowMs)) return true', to: '(nowMs)) return false' },
+      { file: 'consensus/node/clients/time/time-hold.ts', from: '(nowMs)) return true', to: '(nowMs)) return false' },
     ],
     hunter: NO_FAULTS,
   },
   {
     name: 'time: after a clock has jumped, requests are proposed without the time at once',
     patches: [
-      { file: 'consensus/node/clients/time-hold.ts', from: '(time.now() !== null) {', to: '(!time.isBeingMeasured) {' },
+      {
+        file: 'consensus/node/clients/time/time-hold.ts',
+        from: '(time.now() !== null) {',
+        to: '(!time.isBeingMeasured) {',
+      },
     ],
     hunter: { by: 'test', file: 'epochs/time.slow.test.ts' },
   },

@@ -11,7 +11,7 @@ export const TRUNCATION: readonly Mutant[] = [
         to: 'peers.live > 0 ? Math.min(WITNESSES, quorums.slow, alive.length) : 1',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/protocol/lag.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/truncation/lag.test.ts' },
   },
   {
     name: 'a late PreAccept is not raised to what was truncated since',
@@ -22,7 +22,7 @@ export const TRUNCATION: readonly Mutant[] = [
         to: 'context.engine.dependencies(row, slot, message.batch.footprint)',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/protocol/floor.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/truncation/floor.test.ts' },
   },
   {
     name: 'the floor rule left out',
@@ -99,7 +99,7 @@ export const TRUNCATION: readonly Mutant[] = [
           '  const conflicts = validate(context, instance, { ...message, deps: raised, initDeps: raised })\n',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/protocol/floor.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/truncation/floor.test.ts' },
   },
   {
     name: 'a truncated instance is treated as unknown',
@@ -131,7 +131,7 @@ export const TRUNCATION: readonly Mutant[] = [
         to: '    assert(slot > 0,',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/protocol/floor.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/truncation/floor.test.ts' },
   },
   {
     name: 'instances are truncated while a snapshot is read',

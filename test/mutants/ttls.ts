@@ -1,11 +1,11 @@
 import type { Mutant } from './mutant.ts'
 
-const EXPIRIES = { by: 'test', file: 'consensus/node/expiries.slow.test.ts' } as const
-const LOCKS = { by: 'test', file: 'consensus/node/locks.slow.test.ts' } as const
+const EXPIRIES = { by: 'test', file: 'consensus/node/clients/time/expiries.slow.test.ts' } as const
+const LOCKS = { by: 'test', file: 'consensus/node/clients/time/locks.slow.test.ts' } as const
 
 /** A replica that has the agreed time continues with its own clock, however long the others are down. */
 const BY_ITSELF = {
-  file: 'consensus/node/clients/agreed-time.ts',
+  file: 'consensus/node/clients/time/agreed-time.ts',
   from: '    if (isInexact) return',
   to: '    if (isInexact && nowMs < 0) return',
 }
@@ -40,7 +40,7 @@ export const TTLS: readonly Mutant[] = [
     name: 'a command that meets an overdue key does not wait for its expiry',
     patches: [
       {
-        file: 'consensus/node/clients/batch-queue.ts',
+        file: 'consensus/node/clients/writes/batch-queue.ts',
         from: '    const first = this.#options.before?.(group) ?? null\n',
         to: '    const first = null as Uint8Array | null\n',
       },
@@ -62,7 +62,7 @@ export const TTLS: readonly Mutant[] = [
     name: 'each member expires every key that is due',
     patches: [
       {
-        file: 'consensus/node/clients/expiries.ts',
+        file: 'consensus/node/clients/time/expiries.ts',
         from: '      if (Math.min(lateMs, silentMs) < (i + 1) * GRACE_MS) return false\n',
         to: '      if (Math.min(lateMs, silentMs) < 0) return false\n',
       },
@@ -73,7 +73,7 @@ export const TTLS: readonly Mutant[] = [
     name: 'no member expires the keys of a member that is up and expires nothing',
     patches: [
       {
-        file: 'consensus/node/clients/expiries.ts',
+        file: 'consensus/node/clients/time/expiries.ts',
         from: '      if (Math.min(lateMs, silentMs) < (i + 1) * GRACE_MS) return false\n',
         to: '      if (Math.min(lateMs, silentMs) < Number.POSITIVE_INFINITY) return false\n',
       },
@@ -84,7 +84,7 @@ export const TTLS: readonly Mutant[] = [
     name: 'the time is that of the own machine',
     patches: [
       {
-        file: 'consensus/node/clients/agreed-time.ts',
+        file: 'consensus/node/clients/time/agreed-time.ts',
         from: '    return this.#reason === null ? Math.floor(nowMs + (this.#aheadMs as number)) : null\n',
         to: '    return Math.floor(this.#options.clock.wall())\n',
       },
@@ -95,17 +95,17 @@ export const TTLS: readonly Mutant[] = [
     name: 'a replica whose monotonic clock has jumped lets keys expire',
     patches: [
       {
-        file: 'consensus/node/clients/agreed-time.ts',
+        file: 'consensus/node/clients/time/agreed-time.ts',
         from: '    return Math.min(timeMs, this.#confirmedMs + (this.#aheadMs as number) + TOLERANCE_MS)\n',
         to: '    return timeMs\n',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/node/agreed-time.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/clients/time/agreed-time.test.ts' },
   },
   {
     name: 'the time is known although it may be another one at another member',
     patches: [BY_ITSELF],
-    hunter: { by: 'test', file: 'consensus/node/clocks-apart.slow.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/clients/time/clocks-apart.slow.test.ts' },
   },
   {
     name: 'locks by clocks that ran apart while a member was down',
@@ -116,7 +116,7 @@ export const TTLS: readonly Mutant[] = [
     name: 'keys that expire half a second early',
     patches: [
       {
-        file: 'consensus/node/clients/agreed-time.ts',
+        file: 'consensus/node/clients/time/agreed-time.ts',
         from: '    return Math.min(timeMs, this.#confirmedMs + (this.#aheadMs as number) + TOLERANCE_MS)\n',
         to: '    return Math.min(timeMs, this.#confirmedMs + (this.#aheadMs as number) + TOLERANCE_MS) + 500\n',
       },

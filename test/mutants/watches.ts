@@ -1,7 +1,7 @@
 import type { Mutant } from './mutant.ts'
 
-const WATCHES = 'consensus/node/clients/watches.ts'
-const hunter = { by: 'test', file: 'consensus/node/watches.slow.test.ts' } as const
+const WATCHES = 'consensus/node/clients/watches/watches.ts'
+const hunter = { by: 'test', file: 'consensus/node/clients/watches/watches.slow.test.ts' } as const
 
 /** Defects after which a client that watches keys misses a change, or sees a key go back (protocol.md §7). */
 export const WATCHING: readonly Mutant[] = [
@@ -44,7 +44,9 @@ export const WATCHING: readonly Mutant[] = [
   },
   {
     name: 'a watch ignores changes that were dropped from the change log',
-    patches: [{ file: 'consensus/node/clients/change-log.ts', from: '      this.evicted.add(row, slot)\n', to: '' }],
+    patches: [
+      { file: 'consensus/node/clients/watches/change-log.ts', from: '      this.evicted.add(row, slot)\n', to: '' },
+    ],
     hunter,
   },
   {

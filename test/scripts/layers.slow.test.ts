@@ -30,7 +30,7 @@ async function check(
 }
 
 const GOOD = {
-  'consensus/errors.ts': 'export const ErrorCode = 1\n',
+  'consensus/base/errors.ts': 'export const ErrorCode = 1\n',
   'consensus/engine/engine.ts': "import { ErrorCode } from '../errors.ts'\nexport const engine = ErrorCode\n",
   'consensus/protocol/core.ts': "export { engine } from '../engine/engine.ts'\n",
   'consensus/node/status.ts': "export { writeSync } from 'node:fs'\nexport * from '../protocol/core.ts'\n",
@@ -55,7 +55,7 @@ test('an import outwards fails with its location, in any syntax', async () => {
     ['consensus/execution/bad.ts', "export const a = import('../node/status.ts')\n", 'src/consensus/protocol'],
     ['consensus/execution/bad.ts', "export { now } from 'node:perf_hooks'\n", 'src/consensus/protocol'],
     ['consensus/storage/bad.ts', "export * from '../transport/links.ts'\n", 'only from src/consensus/engine'],
-    ['consensus/errors.ts', "export * from './version.ts'\n", 'it imports none'],
+    ['consensus/base/errors.ts', "export * from './version.ts'\n", 'it imports none'],
     ['consensus/index.ts', "export * from '../store/key-value.ts'\n", 'only from itself'],
     ['consensus/new/bad.ts', "export * from '../../server/json.ts'\n", 'only from itself'],
     ['consensus/node/bad.ts', "export * from '../../store/users.ts'\n", 'src/consensus/node imports only'],

@@ -1,18 +1,18 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../src/client/index.ts'
+import type { CommandError } from '../../src/consensus/base/errors.ts'
 import { MAX_RESULTS_BYTES } from '../../src/consensus/codec/limits.ts'
-import type { CommandError } from '../../src/consensus/errors.ts'
 import { NO_LIMITS } from '../../src/consensus/execution/allowance.ts'
 import { NOTHING, ResultReader, ResultWriter, Status } from '../../src/consensus/execution/results.ts'
 import { resolveOptions } from '../../src/consensus/node/options.ts'
 import { resultsForVersion } from '../../src/server/http/client-websockets.ts'
 import { serveRedis } from '../../src/server/redis/index.ts'
 import { KeyValueStore } from '../../src/server/redis/store.ts'
-import { statusesOf } from '../support/metered-machine.ts'
-import { Replicas, type ReplicasOptions } from '../support/replicas.ts'
+import { Replicas, type ReplicasOptions } from '../support/clusters/replicas.ts'
+import { statusesOf } from '../support/machines/metered-machine.ts'
 import { throws } from '../support/throws.ts'
-import { Client } from './redis/conversation.ts'
+import { Client } from './redis/compatibility/conversation.ts'
 
 const test = suite('the limits on one command, at every port')
 

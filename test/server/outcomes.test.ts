@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { ErrorCode, reasonOf } from '../../src/consensus/errors.ts'
+import { ErrorCode, reasonOf } from '../../src/consensus/base/errors.ts'
 import { errorOf, Status } from '../../src/consensus/execution/results.ts'
 import {
   CommandExit,

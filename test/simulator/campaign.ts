@@ -1,8 +1,9 @@
 import { MessageType } from '../../src/consensus/protocol/messages.ts'
-import { ENDS } from '../consensus/protocol/steps.ts'
-import type { EngineMaker } from '../support/engine-makers.ts'
+import { ENDS } from '../consensus/protocol/explore/steps.ts'
+import type { EngineMaker } from '../support/clusters/engine-makers.ts'
+import { UPGRADED } from './checks/epochs.ts'
+import { Violation } from './checks/violation.ts'
 import { Counters } from './counters.ts'
-import { UPGRADED } from './epochs.ts'
 import {
   CHANGE_KINDS,
   CHECKPOINT_FAULT_KINDS,
@@ -10,10 +11,9 @@ import {
   DIRECTORY_FAULT_KINDS,
   FAULT_KINDS,
   SPACE_FAULT_KINDS,
-} from './fault-plan.ts'
+} from './faults/fault-plan.ts'
 import { drawOptions, type Options } from './options.ts'
 import { Simulation, type SimulationOutcome } from './simulation.ts'
-import { Violation } from './violation.ts'
 
 /** Message types that are always sent, and those that only some variants send. */
 const UNSENT = ['heartbeat', 'logAsk', 'logEntry', 'logEnd', 'notice', 'forward']

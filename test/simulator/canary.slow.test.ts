@@ -1,10 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { wasmEngine } from '../support/engine-makers.ts'
+import { wasmEngine } from '../support/clusters/engine-makers.ts'
 import { volume } from '../support/volumes.ts'
+import type { Sabotage } from './faults/sabotage.ts'
+import { SABOTAGES } from './faults/sabotages.ts'
 import { drawOptions } from './options.ts'
-import type { Sabotage } from './sabotage.ts'
-import { SABOTAGES } from './sabotages.ts'
 import { Shrinker } from './shrink.ts'
 import { Simulation, type SimulationOutcome } from './simulation.ts'
 

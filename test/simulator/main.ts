@@ -15,12 +15,12 @@
  * small limits, or regions; such a campaign need not reach every rare path.
  */
 import { parseArgs } from 'node:util'
-import { type EngineMaker, engineMakers, referenceEngine, wasmEngine } from '../support/engine-makers.ts'
+import { type EngineMaker, engineMakers, referenceEngine, wasmEngine } from '../support/clusters/engine-makers.ts'
 import { freshSeed } from '../support/random.ts'
 import { Campaign, runWith } from './campaign.ts'
-import { withLimits } from './limits.ts'
+import { withLimits } from './faults/limits.ts'
+import { withRegions } from './faults/regions.ts'
 import { drawOptions, type Options } from './options.ts'
-import { withRegions } from './regions.ts'
 import { countersText, failureText, outcomeLine } from './report.ts'
 import { Shrinker } from './shrink.ts'
 import type { SimulationOutcome } from './simulation.ts'

@@ -1,14 +1,14 @@
 import { COMMAND_WORK } from '../../src/consensus/execution/batch-execution.ts'
 import { SESSION_LIMITS, type SessionLimits } from '../../src/consensus/execution/sweep.ts'
+import { SESSION_TTL_MS } from '../../src/consensus/node/base/requests.ts'
 import type { CheckpointLimits } from '../../src/consensus/node/checkpoints/write-checkpoint.ts'
-import { SESSION_TTL_MS } from '../../src/consensus/node/requests.ts'
 import { quorums } from '../../src/consensus/protocol/quorums.ts'
 import { MAX_SLOTS_AHEAD } from '../../src/consensus/protocol/ranges.ts'
 import { DEFAULT_TIMING, type Timing } from '../../src/consensus/protocol/timing.ts'
 import { MAX_BACKPRESSURE_BYTES } from '../../src/consensus/transport/transport.ts'
 import { Random } from '../support/random.ts'
 import type { ApplicationOptions } from './applications/applications.ts'
-import type { ChangeOptions } from './changes.ts'
+import type { SpaceLimits } from './cluster/simulated-space.ts'
 import {
   drawCheckpointFaults,
   drawDirectoryFaults,
@@ -16,10 +16,10 @@ import {
   drawLongTurns,
   drawShortDisks,
   type Fault,
-} from './fault-plan.ts'
-import type { ReplicaLimits } from './limits.ts'
-import type { SpaceLimits } from './simulated-space.ts'
-import type { UpgradeOptions } from './upgrades.ts'
+} from './faults/fault-plan.ts'
+import type { ReplicaLimits } from './faults/limits.ts'
+import type { ChangeOptions } from './operations/changes.ts'
+import type { UpgradeOptions } from './operations/upgrades.ts'
 
 export type MachineKind = 'kv' | 'list' | 'print' | 'json'
 

@@ -1,6 +1,6 @@
-import type { EngineMaker } from '../support/engine-makers.ts'
+import type { EngineMaker } from '../support/clusters/engine-makers.ts'
+import type { Sabotage } from './faults/sabotage.ts'
 import type { Options } from './options.ts'
-import type { Sabotage } from './sabotage.ts'
 import { Simulation, type SimulationOutcome } from './simulation.ts'
 
 export interface Shrunk {

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { DEFAULT_TIMING } from '../../src/consensus/protocol/timing.ts'
-import { engineMakers, wasmEngine } from '../support/engine-makers.ts'
+import { engineMakers, wasmEngine } from '../support/clusters/engine-makers.ts'
 import { freshSeed } from '../support/random.ts'
 import { rounds, some, volume } from '../support/volumes.ts'
 import { APPLICATION_PATHS, Campaign, LIMIT_PATHS, RARE_PATHS, REGION_PATHS, runWith } from './campaign.ts'

@@ -3,7 +3,7 @@ import { MAX_SLOTS_AHEAD } from '../../src/consensus/protocol/ranges.ts'
 import { DEFAULT_TIMING } from '../../src/consensus/protocol/timing.ts'
 import type { Random } from '../support/random.ts'
 import type { ApplicationOptions } from './applications/applications.ts'
-import { drawChanges, drawClockFaults, drawSlews, type Fault } from './fault-plan.ts'
+import { drawChanges, drawClockFaults, drawSlews, type Fault } from './faults/fault-plan.ts'
 import { type Options, stream } from './options.ts'
 
 /**

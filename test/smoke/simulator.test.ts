@@ -4,7 +4,7 @@ import { runWith } from '../simulator/campaign.ts'
 import { drawOptions } from '../simulator/options.ts'
 import { failureText } from '../simulator/report.ts'
 import { withChanges, withStrings, withUpgrades } from '../simulator/variants.ts'
-import { wasmEngine } from '../support/engine-makers.ts'
+import { wasmEngine } from '../support/clusters/engine-makers.ts'
 import { volume } from '../support/volumes.ts'
 
 const test = suite('smoke test of the simulator')

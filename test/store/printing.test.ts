@@ -1,10 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { EpaxosError } from '../../src/consensus/base/errors.ts'
 import { FootprintBuilder } from '../../src/consensus/engine/footprint.ts'
-import { EpaxosError } from '../../src/consensus/errors.ts'
 import { MAX_LINE_BYTES, PrintingMachine } from '../../src/store/printing.ts'
-import { apply, footprint } from '../support/apply.ts'
-import { interferes } from '../support/interference.ts'
+import { apply, footprint } from '../support/machines/apply.ts'
+import { interferes } from '../support/machines/interference.ts'
 import { throws } from '../support/throws.ts'
 import { text, utf8 } from './support.ts'
 

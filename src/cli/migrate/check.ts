@@ -1,5 +1,5 @@
 import { TABLE } from '../../server/redis/commands/index.ts'
-import { MAX_COMMAND_BYTES } from '../../server/redis/parser.ts'
+import { MAX_COMMAND_BYTES } from '../../server/redis/resp/parser.ts'
 import { MAX_NAME_BYTES } from '../../store/commands/streams/consumer-group.ts'
 import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../../store/encoding/commands.ts'
 import { DATABASES, storedKey } from '../../store/encoding/databases.ts'

@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { connect, isIP, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
-import { RespWriter as Writer } from '../../server/redis/reply.ts'
+import { RespWriter as Writer } from '../../server/redis/resp/reply.ts'
 
 const CONNECT_MS = 5000
 

@@ -1,4 +1,4 @@
-import { cut } from '../output.ts'
+import { cut } from '../base/output.ts'
 import { type Ask, type Line, ReplyError, refusalOf } from './connection.ts'
 
 const BATCH = ['COUNT', '100']

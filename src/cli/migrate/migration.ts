@@ -1,5 +1,5 @@
-import { listed, mebibytes } from '../output.ts'
-import { printError } from '../print-error.ts'
+import { listed, mebibytes } from '../base/output.ts'
+import { printError } from '../base/print-error.ts'
 import { ReplyError, refusalOf } from './connection.ts'
 import { copyKey } from './copy.ts'
 import { DRAFT_PREFIX, isDraft } from './draft.ts'

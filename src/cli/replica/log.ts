@@ -1,7 +1,7 @@
 import { writeSync } from 'node:fs'
 import { isatty } from 'node:tty'
 import { type Logger, pino } from 'pino'
-import { shownText } from '../output.ts'
+import { shownText } from '../base/output.ts'
 
 const STANDARD_ERROR = 2
 

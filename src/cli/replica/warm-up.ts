@@ -11,9 +11,9 @@ import { type ClientServer, serveClients } from '../../server/http/server.ts'
 import { type RedisServer, serveRedis } from '../../server/redis/server.ts'
 import { KeyValueStore } from '../../server/redis/store.ts'
 import { Replica } from '../../store/replica.ts'
-import { freePortRange } from '../ports.ts'
-import { defined } from '../settings.ts'
-import { untilAborted } from '../stop.ts'
+import { freePortRange } from '../base/ports.ts'
+import { defined } from '../base/settings.ts'
+import { untilAborted } from '../base/stop.ts'
 
 const HOST = '127.0.0.1'
 const REPLICAS = 3

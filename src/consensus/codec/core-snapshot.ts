@@ -1,6 +1,6 @@
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import type { Vector } from '../engine/engine.ts'
 import { type Footprint, isFootprint } from '../engine/footprint.ts'
-import { EpaxosError, ErrorCode } from '../errors.ts'
 import { ChunkReader, ChunkWriter } from '../execution/chunks.ts'
 import type { ClusterVersion } from '../protocol/cluster-version.ts'
 import type { Membership } from '../protocol/membership.ts'

@@ -1,4 +1,4 @@
-import { EpaxosError } from '../errors.ts'
+import { EpaxosError } from '../base/errors.ts'
 import type { ClusterVersion } from '../protocol/cluster-version.ts'
 import type { Membership } from '../protocol/membership.ts'
 import { type Accept, type AnyMessage, CommandKind, MessageType, Phase, type RecoverOk } from '../protocol/messages.ts'

@@ -1,5 +1,5 @@
+import { EpaxosError } from '../base/errors.ts'
 import { MAX_FOOTPRINT_KEYS } from '../engine/footprint.ts'
-import { EpaxosError } from '../errors.ts'
 import { MAX_GROUP_BYTES } from '../execution/groups.ts'
 import { FORMAT_VERSION } from '../protocol/cluster-version.ts'
 import { INCARNATION_BYTES } from '../protocol/membership.ts'

@@ -1,5 +1,5 @@
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import type { Vector } from '../engine/engine.ts'
-import { EpaxosError, ErrorCode } from '../errors.ts'
 import { hexOf } from '../execution/bytes.ts'
 import type { Executed, SlotRange } from '../protocol/executed.ts'
 

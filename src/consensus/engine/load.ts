@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../errors.ts'
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import type { Engine } from './engine.ts'
 import { engineWasm } from './generated/engine-wasm.ts'
 import { checkReplicas } from './ranges.ts'

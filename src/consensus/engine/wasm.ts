@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../errors.ts'
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { BLOCKER_WORK, byInstance, type Engine, type InstanceId, type Vector } from './engine.ts'
 import type { Footprint } from './footprint.ts'
 import { checkFootprint, checkInstance, checkKey, checkKeys, checkReplicas, checkVector } from './ranges.ts'

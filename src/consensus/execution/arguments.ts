@@ -1,4 +1,4 @@
-import { CommandError, EpaxosError, ErrorCode } from '../errors.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../base/errors.ts'
 import { isBytes } from './bytes.ts'
 
 // Argument checks for callers in plain JavaScript, which have no type checks.

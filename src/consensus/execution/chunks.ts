@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../errors.ts'
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { copyBytes, readU32, readU64, writeU32, writeU64 } from './bytes.ts'
 
 /** Bytes of a chunk of a snapshot; the last chunk is shorter, and a chunk with a large value is longer. */

@@ -1,6 +1,6 @@
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import type { FootprintBuilder } from '../engine/footprint.ts'
 import { MAX_FOOTPRINT_KEYS } from '../engine/footprint.ts'
-import { EpaxosError, ErrorCode } from '../errors.ts'
 import type { GroupAllowance } from './allowance.ts'
 import { latin1, readU16, readU32, readU64, writeU16, writeU32, writeU64 } from './bytes.ts'
 import { ALLOWANCE_SIZES, areAllowanceFlags, GROUP_FLAGS_AT, ReusedAllowance } from './group-allowance.ts'

@@ -1,5 +1,5 @@
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import type { FootprintBuilder } from '../engine/footprint.ts'
-import { EpaxosError, ErrorCode } from '../errors.ts'
 import type { ClusterVersion } from '../protocol/cluster-version.ts'
 import type { ResultBuffer } from './result-buffer.ts'
 

@@ -1,4 +1,4 @@
-import { CommandError, EpaxosError, ErrorCode } from '../errors.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../base/errors.ts'
 import { ProtocolError } from '../protocol/assert.ts'
 import { type Allowance, NO_LIMITS, RESOURCES, type Resource } from './allowance.ts'
 import { readU32, writeU32 } from './bytes.ts'

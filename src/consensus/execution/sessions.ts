@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../errors.ts'
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { assert } from '../protocol/assert.ts'
 import { SessionClock, type SessionClockState, TTL_TICKS } from './age.ts'
 import { fromLatin1, latin1 } from './bytes.ts'

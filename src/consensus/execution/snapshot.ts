@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../errors.ts'
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { isBytes } from './bytes.ts'
 import { coalesced } from './chunks.ts'
 import type { IncrementalRestore, IncrementalSnapshot, StateMachine } from './machine.ts'

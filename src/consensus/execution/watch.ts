@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../errors.ts'
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { assertNames } from './arguments.ts'
 import { isBytes, latin1, readU32, writeU32 } from './bytes.ts'
 import { encodeGroup, GROUP_KIND_AT, GroupKind, GroupReader } from './groups.ts'

@@ -1,10 +1,10 @@
 import { setTimeout as pause } from 'node:timers/promises'
-import { CommandError, ErrorCode } from '../errors.ts'
+import { CommandError, ErrorCode } from '../base/errors.ts'
 import { assertBytes, built } from '../execution/arguments.ts'
 import { encodeGroup, type GroupOptions } from '../execution/groups.ts'
 import { onlyResult } from '../execution/results.ts'
 import type { WatchPoll } from '../execution/watch.ts'
-import type { Consistency, GroupResponse, Requester, Requests, Respond } from './requests.ts'
+import type { Consistency, GroupResponse, Requester, Requests, Respond } from './base/requests.ts'
 
 const EMBEDDER: Requester = { acceptsLargeReplies: false, keepsOrder: true }
 

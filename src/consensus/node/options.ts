@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../errors.ts'
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { COMMAND_LIMIT_RANGES, COMMAND_LIMITS, type CommandLimits } from '../execution/allowance.ts'
 import { assertNames } from '../execution/arguments.ts'
 import type { StateMachine } from '../execution/machine.ts'
@@ -11,9 +11,8 @@ import { defaultMemoryLimit, MAX_MEMORY_LIMIT_BYTES } from '../system/memory.ts'
 import type { TlsFiles } from '../tls/credentials.ts'
 import { type Address, parseAddress } from '../transport/links.ts'
 import type { ServerKind } from '../transport/server.ts'
-import { formatAddress, isAnyHost, isLoopback, whyNotAdvertised } from './identity/addresses.ts'
-import { isClusterName } from './identity/cluster-name.ts'
-import { type Logger, SILENT } from './logger.ts'
+import { formatAddress, isAnyHost, isLoopback, whyNotAdvertised } from './base/addresses.ts'
+import { type Logger, SILENT } from './base/logger.ts'
 import {
   BACKLOG_LIMIT_BYTES,
   type Durability,
@@ -21,7 +20,8 @@ import {
   MIN_SESSION_TTL_MS,
   SESSION_TTL_MS,
   UPGRADE_AFTER_MS,
-} from './requests.ts'
+} from './base/requests.ts'
+import { isClusterName } from './identity/cluster-name.ts'
 
 export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
   /** The id of an initial member: its index in `peers`, from 0. */

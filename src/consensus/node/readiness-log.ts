@@ -1,4 +1,4 @@
-import type { Logger } from './logger.ts'
+import type { Logger } from './base/logger.ts'
 
 /** Logs readiness changes: one line for each new reason why the replica is not ready, and one when it is ready. */
 export class ReadinessLog {

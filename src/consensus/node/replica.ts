@@ -1,23 +1,15 @@
 import { setTimeout as pause } from 'node:timers/promises'
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
+import { VERSION } from '../base/version.ts'
 import { FORMAT_VERSION } from '../codec/limits.ts'
-import { EpaxosError, ErrorCode } from '../errors.ts'
 import { Watch, type WatchOptions } from '../execution/watch.ts'
 import { type Metrics, statusOf } from '../metrics/metrics.ts'
 import { clusterVersionText, isSameClusterVersion, MIN_CLUSTER_VERSION } from '../protocol/cluster-version.ts'
 import type { ChosenServer } from '../transport/server.ts'
-import { VERSION } from '../version.ts'
 import { assemble, createRunner, type ReplicaParts } from './assemble.ts'
-import { ClientUrls } from './client-urls.ts'
-import { MEMORY_FULL } from './clients/memory-limit.ts'
-import { NEARLY_FULL } from './clients/write-limits.ts'
-import { realClock } from './clock.ts'
-import type { Disk } from './disk.ts'
-import type { EpochRunner } from './epochs/epoch-runner.ts'
-import { whyNotAdvertised } from './identity/addresses.ts'
-import { askReplica, LocalCalls } from './local-calls.ts'
-import { warn } from './logger.ts'
-import type { ReplicaOptions, ResolvedOptions } from './options.ts'
-import { ReadinessLog } from './readiness-log.ts'
+import { whyNotAdvertised } from './base/addresses.ts'
+import { realClock } from './base/clock.ts'
+import { warn } from './base/logger.ts'
 import type {
   Backup,
   BroadcastListener,
@@ -31,8 +23,16 @@ import type {
   Requests,
   Respond,
   Status,
-} from './requests.ts'
-import type { Security } from './security.ts'
+} from './base/requests.ts'
+import type { Security } from './base/security.ts'
+import { ClientUrls } from './client-urls.ts'
+import { MEMORY_FULL } from './clients/writes/memory-limit.ts'
+import { NEARLY_FULL } from './clients/writes/write-limits.ts'
+import type { Disk } from './disk.ts'
+import type { EpochRunner } from './epochs/epoch-runner.ts'
+import { askReplica, LocalCalls } from './local-calls.ts'
+import type { ReplicaOptions, ResolvedOptions } from './options.ts'
+import { ReadinessLog } from './readiness-log.ts'
 
 /** The polling interval of {@link Replica.ready}. */
 const READY_POLL_MS = 10

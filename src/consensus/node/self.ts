@@ -1,11 +1,11 @@
 import { createServer } from 'node:net'
-import { EpaxosError, ErrorCode } from '../errors.ts'
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import type { ClusterVersion } from '../protocol/cluster-version.ts'
 import { addressesOf, initialMembership, type MemberInfo, type Membership } from '../protocol/membership.ts'
 import { LEARNER_ID, type Owner } from '../storage/directory.ts'
 import { type Address, listen, parseAddress } from '../transport/links.ts'
+import { formatAddress } from './base/addresses.ts'
 import { type EpochStart, peersIn } from './checkpoints/epoch-start.ts'
-import { formatAddress } from './identity/addresses.ts'
 import { machineIn } from './identity/own-directory.ts'
 import type { ResolvedOptions } from './options.ts'
 

@@ -1,5 +1,5 @@
-import { type Runtime, systemRuntime, type Timer } from '../runtime.ts'
-import type { Requests } from './requests.ts'
+import { type Runtime, systemRuntime, type Timer } from '../base/runtime.ts'
+import type { Requests } from './base/requests.ts'
 
 /**
  * A subscriber cannot tell an idle cluster from a partitioned replica, so it is disconnected after the replica has been

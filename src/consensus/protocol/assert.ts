@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../errors.ts'
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 
 /** An invariant violation. The replica must stop, because nothing that it sends can be trusted any more. */
 export class ProtocolError extends Error {

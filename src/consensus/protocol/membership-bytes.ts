@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../errors.ts'
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { INCARNATION_BYTES, MAX_MEMBER_ID, type MemberInfo, type Membership, membership } from './membership.ts'
 
 /** The maximum size of a `HOST:PORT` address, in bytes of UTF-8. */

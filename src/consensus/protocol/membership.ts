@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../errors.ts'
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { assert } from './assert.ts'
 import { type ClusterVersion, isSameClusterVersion, OWN_CLUSTER_VERSION, supports } from './cluster-version.ts'
 import { MAX_REPLICAS, type Quorums, quorums } from './quorums.ts'

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../errors.ts'
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { assert } from '../protocol/assert.ts'
 import { ChunkReceiver, SealedReader, SealingWriter } from './checkpoint.ts'
 import { decodeSeal, type RecordFile, type RecordFiles, SEAL_KEY } from './checkpoint-format.ts'

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../errors.ts'
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { assert } from '../protocol/assert.ts'
 import {
   CHUNK_BYTES,

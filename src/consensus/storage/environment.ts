@@ -2,7 +2,7 @@ import { closeSync, existsSync, openSync, rmSync, statfsSync, writeFileSync } fr
 import { constants, devNull } from 'node:os'
 import { join } from 'node:path'
 import { open, type RootDatabase } from 'lmdb'
-import { EpaxosError, ErrorCode } from '../errors.ts'
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { sizesOf } from './space.ts'
 
 /** The address space for a data file, which LMDB maps as a whole. Only written pages use memory and disk. */

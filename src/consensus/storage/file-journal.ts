@@ -1,6 +1,6 @@
 import { dirname, resolve } from 'node:path'
 import { platform } from 'node:process'
-import { EpaxosError, ErrorCode } from '../errors.ts'
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { isOutOfDescriptors } from '../system/limits.ts'
 import { readable, storageError } from './environment.ts'
 import { makeDirectory, syncDirectory } from './files.ts'

@@ -11,7 +11,7 @@ import {
 import { type FileHandle, open, rename, unlink } from 'node:fs/promises'
 import { constants, devNull } from 'node:os'
 import { join } from 'node:path'
-import { EpaxosError, ErrorCode } from '../errors.ts'
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { isOutOfDescriptors } from '../system/limits.ts'
 import { sync, syncDirectory, UNFINISHED } from './files.ts'
 import {

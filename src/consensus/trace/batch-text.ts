@@ -1,5 +1,5 @@
+import { EpaxosError } from '../base/errors.ts'
 import { FootprintBuilder } from '../engine/footprint.ts'
-import { EpaxosError } from '../errors.ts'
 import { GROUP_KIND_AT, GroupKind, GroupReader } from '../execution/groups.ts'
 import type { StateMachine } from '../execution/machine.ts'
 import { addFootprint } from '../execution/machine.ts'

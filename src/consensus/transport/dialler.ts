@@ -1,7 +1,7 @@
 import type { LookupFunction } from 'node:net'
 import type { ConnectionOptions } from 'node:tls'
 import WebSocket, { type ClientOptions, type RawData } from 'ws'
-import { EpaxosError, ErrorCode, reasonOf } from '../errors.ts'
+import { EpaxosError, ErrorCode, reasonOf } from '../base/errors.ts'
 import type { Credentials } from '../tls/credentials.ts'
 import { AGAIN_MS, Backoff, type Schedule, STABLE_MS } from './backoff.ts'
 import {

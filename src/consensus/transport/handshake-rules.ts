@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../errors.ts'
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { isSameClusterVersion, MIN_CLUSTER_VERSION, supports } from '../protocol/cluster-version.ts'
 import { type Membership, rowOf } from '../protocol/membership.ts'
 import { type Claim, type HandshakeState, type Identity, knownTo, type Refusal } from './transport.ts'

@@ -1,4 +1,5 @@
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto'
+import { EpaxosError } from '../base/errors.ts'
 import {
   CLUSTER_ID_BYTES,
   EARLIER_START_BYTES,
@@ -9,7 +10,6 @@ import {
   ORIGIN_BYTES,
   START_NONCE_BYTES,
 } from '../codec/limits.ts'
-import { EpaxosError } from '../errors.ts'
 import { type ClusterVersion, FORMAT_VERSION, OLDEST_MEMBER_FORMAT } from '../protocol/cluster-version.ts'
 import { MAX_ADDRESS_BYTES } from '../protocol/membership-bytes.ts'
 import { isLearner } from './handshake-rules.ts'

@@ -1,7 +1,7 @@
 import { lookup } from 'node:dns/promises'
 import { type AddressInfo, isIP, isIPv6 } from 'node:net'
 import { networkInterfaces } from 'node:os'
-import { EpaxosError } from '../errors.ts'
+import { EpaxosError } from '../base/errors.ts'
 import type { HostAddress, LookUp } from './resolver.ts'
 
 /** Constants and helpers shared by both ends of a WebSocket link. */

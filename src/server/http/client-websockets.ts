@@ -1,4 +1,6 @@
 import { randomBytes, timingSafeEqual } from 'node:crypto'
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+import { type Runtime, systemRuntime, type Timer } from '../../consensus/base/runtime.ts'
 import {
   ClientMessageType,
   decodeFromClient,
@@ -21,16 +23,13 @@ import {
   RESENDS_SINCE_VERSION,
 } from '../../consensus/codec/limits.ts'
 import { readToken, union } from '../../consensus/codec/token.ts'
-import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import { MAX_GROUP_COMMANDS } from '../../consensus/execution/groups.ts'
 import { errorOf, ResultReader, ResultWriter, SMALL_RESULT_BYTES, Status } from '../../consensus/execution/results.ts'
-import type { Logger } from '../../consensus/node/logger.ts'
-import type { GroupResponse } from '../../consensus/node/requests.ts'
-import { type Runtime, systemRuntime, type Timer } from '../../consensus/runtime.ts'
+import type { Logger } from '../../consensus/node/base/logger.ts'
+import type { GroupResponse } from '../../consensus/node/base/requests.ts'
 import type { AcceptedSocket, SocketEvents, SocketOptions } from '../../consensus/transport/link-server.ts'
 import type { StoreRequests } from '../../store/requests.ts'
-import type { Exchange } from '../../store/users/credentials.ts'
-import { proofOf } from '../../store/users/credentials.ts'
+import { type Exchange, proofOf } from '../../store/users/credentials.ts'
 import type { Accounts, Principal } from '../auth/accounts.ts'
 
 /** A connection is closed if its client does not send its part of the handshake in this time. */

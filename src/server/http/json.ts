@@ -1,7 +1,7 @@
-import { EpaxosError } from '../../consensus/errors.ts'
+import { EpaxosError } from '../../consensus/base/errors.ts'
 import type { Change } from '../../consensus/execution/watch.ts'
-import { peerAddress } from '../../consensus/node/identity/addresses.ts'
-import { type ChangeRequest, MAX_MEMBER_ID } from '../../consensus/node/requests.ts'
+import { peerAddress } from '../../consensus/node/base/addresses.ts'
+import { type ChangeRequest, MAX_MEMBER_ID } from '../../consensus/node/base/requests.ts'
 import {
   type CommandResult,
   ResultOutcome,

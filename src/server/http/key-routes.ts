@@ -1,10 +1,10 @@
+import { CommandError, EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { union } from '../../consensus/codec/token.ts'
-import { CommandError, EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import { encodeGroup, type GroupOptions } from '../../consensus/execution/groups.ts'
 import { onlyResult } from '../../consensus/execution/results.ts'
 import { type ChangeBatch, Watch } from '../../consensus/execution/watch.ts'
+import type { Consistency, GroupResponse, Respond } from '../../consensus/node/base/requests.ts'
 import { askReplica } from '../../consensus/node/local-calls.ts'
-import type { Consistency, GroupResponse, Respond } from '../../consensus/node/requests.ts'
 import { jitteredDelayMs, type Subscribers } from '../../consensus/node/subscribers.ts'
 import {
   type CommandResult,

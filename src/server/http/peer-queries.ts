@@ -1,5 +1,5 @@
 import { randomInt } from 'node:crypto'
-import { MAX_NOTICE_BYTES } from '../../consensus/node/requests.ts'
+import { MAX_NOTICE_BYTES } from '../../consensus/node/base/requests.ts'
 import type { InstanceReport } from '../../consensus/trace/events.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import type { InstanceTraces } from '../../tools/dashboard/explanation.ts'

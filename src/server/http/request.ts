@@ -1,6 +1,6 @@
 import type { IncomingMessage } from 'node:http'
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { CONSISTENCIES, type Consistency } from '../../consensus/codec/client-messages.ts'
-import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import type { GroupOptions } from '../../consensus/execution/groups.ts'
 import type { KeyStat } from '../../store/encoding/command-results.ts'
 import { type Condition, TAG_BYTES } from '../../store/encoding/commands.ts'

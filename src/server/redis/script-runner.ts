@@ -11,13 +11,13 @@ import { ALL_ROLES } from '../../store/encoding/roles.ts'
 import { MAY_RUN } from '../../store/scripting/lua/prelude.ts'
 import type { FoundScript, ScriptResult, ScriptRunner } from '../../store/scripting/script.ts'
 import { READ_ONLY, type ScriptCalls } from '../../store/scripting/script-calls.ts'
-import type { RedisCommand } from './call.ts'
 import { TABLE } from './commands/index.ts'
 import { checkMessage } from './commands/pubsub.ts'
-import { lua } from './lua.ts'
-import { checkRun, Forbidden } from './permission.ts'
-import { ERROR_MARK, type RespVersion } from './reply.ts'
-import { type ScriptMessage, withMessages } from './script-messages.ts'
+import type { RedisCommand } from './planning/call.ts'
+import { checkRun, Forbidden } from './planning/permission.ts'
+import { ERROR_MARK, type RespVersion } from './resp/reply.ts'
+import { lua } from './scripting/lua.ts'
+import { type ScriptMessage, withMessages } from './scripting/script-messages.ts'
 
 const TOO_LARGE = `ERR argument too large: must be at most ${MAX_VALUE_BYTES} bytes`
 

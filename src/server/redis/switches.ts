@@ -1,7 +1,7 @@
-import type { Port } from './call.ts'
-import { SWITCHED } from './channels.ts'
-import { partsOf } from './commands/sentinel.ts'
-import type { RedisSession } from './session.ts'
+import type { Port } from './planning/call.ts'
+import { SWITCHED } from './pubsub/channels.ts'
+import { partsOf } from './resp/address.ts'
+import type { RedisSession } from './state/session.ts'
 
 /**
  * Publishes Sentinel's `+switch-master` when a replica is down, or stops accepting writes while others accept them, so

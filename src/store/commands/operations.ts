@@ -1,5 +1,5 @@
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import type { FootprintBuilder } from '../../consensus/engine/footprint.ts'
-import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import { equalBytes, latin1, readU16, readU32, writeU32, writeU64 } from '../../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { executing } from '../base/profiler.ts'

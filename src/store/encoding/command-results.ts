@@ -1,4 +1,4 @@
-import { CommandError, EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { readU16, readU32, readU64 } from '../../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { TAG_BYTES, TIME_BYTES } from './commands.ts'

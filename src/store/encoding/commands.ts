@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { assertNames } from '../../consensus/execution/arguments.ts'
 import { writeU16, writeU32, writeU64 } from '../../consensus/execution/bytes.ts'
 

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { readU32, writeU16, writeU32 } from '../../consensus/execution/bytes.ts'
 import { ResultOutcome, readResult } from './command-results.ts'
 import { type Bytes, MAX_KEY_BYTES } from './commands.ts'

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { equalBytes, readU16, writeU16 } from '../../consensus/execution/bytes.ts'
 import { nameStart } from './databases.ts'
 

@@ -1,5 +1,5 @@
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { isSameHash, type KeyHash } from '../../consensus/engine/footprint.ts'
-import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import { readU16, readU32, readU64, writeU16, writeU32 } from '../../consensus/execution/bytes.ts'
 import { Code, EMPTY, ITEM_HEADER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES, SEED_BYTES, TIME_BYTES } from './commands.ts'
 import { allocate } from './data-command.ts'

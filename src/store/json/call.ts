@@ -1,4 +1,4 @@
-import { CommandError, EpaxosError, ErrorCode, isOutOfMemory } from '../../consensus/errors.ts'
+import { CommandError, EpaxosError, ErrorCode, isOutOfMemory } from '../../consensus/base/errors.ts'
 import { readU64, writeU64 } from '../../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import type { Call } from '../encoding/calls.ts'

@@ -1,5 +1,5 @@
+import { EpaxosError, ErrorCode, isOutOfMemory } from '../../consensus/base/errors.ts'
 import type { FootprintBuilder } from '../../consensus/engine/footprint.ts'
-import { EpaxosError, ErrorCode, isOutOfMemory } from '../../consensus/errors.ts'
 import { ChunkReader } from '../../consensus/execution/chunks.ts'
 import type {
   ChangeListener,

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { assertNames } from '../../consensus/execution/arguments.ts'
 import { NOTHING } from '../../consensus/execution/result-buffer.ts'
 import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../encoding/commands.ts'

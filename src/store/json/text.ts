@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 
 /** The maximum nesting depth. It ensures that every replica can parse a stored value, whatever its stack size. */
 const MAX_DEPTH = 1000

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { NO_LIMITS } from '../../consensus/execution/allowance.ts'
 import { compareBytes, equalBytes, readU16, readU32 } from '../../consensus/execution/bytes.ts'
 import type { EntryListener, Queries } from '../../consensus/execution/machine.ts'

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { type ChunkReader, ChunkWriter } from '../../consensus/execution/chunks.ts'
 import { MAX_KEY_BYTES } from '../encoding/commands.ts'
 import { CollectionReader, PIECE, writeTrees } from './collection-snapshot.ts'

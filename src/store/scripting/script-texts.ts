@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { fromLatin1, latin1 } from '../../consensus/execution/bytes.ts'
 import { type ChunkReader, ChunkWriter, type Lanes, lanesOf } from '../../consensus/execution/chunks.ts'
 import { meter } from '../base/meter.ts'

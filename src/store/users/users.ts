@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { equalBytes, latin1, readU16, readU32, writeU32 } from '../../consensus/execution/bytes.ts'
 import { type ChunkReader, ChunkWriter, inChunks, type Lanes, lanesOf } from '../../consensus/execution/chunks.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { quorums } from '../../consensus/protocol/quorums.ts'
 import type { RegionTable } from './regions.ts'
 

@@ -1,5 +1,5 @@
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { loadEngine } from '../../consensus/engine/load.ts'
-import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import type { Core } from '../../consensus/protocol/core.ts'
 import { type Action, MAX_ACTIONS, type Setup } from './actions.ts'
 import { whyImpossible } from './command.ts'

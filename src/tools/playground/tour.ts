@@ -1,4 +1,4 @@
-import { EpaxosError } from '../../consensus/errors.ts'
+import { EpaxosError } from '../../consensus/base/errors.ts'
 import type { Core } from '../../consensus/protocol/core.ts'
 import { type Action, linkOf, type Rule, readLink, type Setup } from './actions.ts'
 import { type Acts, type Chapter, playBeats } from './chapters/chapter.ts'

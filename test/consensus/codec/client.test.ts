@@ -21,7 +21,7 @@ import {
   MAX_RESULTS_BYTES,
   MAX_TOKEN_BYTES,
 } from '../../../src/consensus/codec/limits.ts'
-import { buildHotClient } from '../../support/builders.ts'
+import { buildHotClient } from '../../support/formats/builders.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
 import { volume } from '../../support/volumes.ts'

@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { decodeRecords } from '../../../src/consensus/codec/core.ts'
 import { OLDEST_FORMAT } from '../../../src/consensus/codec/limits.ts'
-import { members } from '../../support/members.ts'
+import { members } from '../../support/clusters/members.ts'
 import { throws } from '../../support/throws.ts'
 import { records } from './format-6.ts'
 

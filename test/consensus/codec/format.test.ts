@@ -4,7 +4,7 @@ import { encodeMessage, encodeRecords } from '../../../src/consensus/codec/core.
 import type { ClusterVersion } from '../../../src/consensus/protocol/cluster-version.ts'
 import { INCARNATION_BYTES, initialMembership, membership } from '../../../src/consensus/protocol/membership.ts'
 import { encodeMembership } from '../../../src/consensus/protocol/membership-bytes.ts'
-import { assertSameForClients, assertSameInFormat } from '../../support/format-digest.ts'
+import { assertSameForClients, assertSameInFormat } from '../../support/formats/format-digest.ts'
 import { Random } from '../../support/random.ts'
 import { clientMessage, clientTypes, encodeClient, message, messageTypes, record, recordTypes } from './samples.ts'
 

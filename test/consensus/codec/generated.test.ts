@@ -8,7 +8,7 @@ import { decodeFrame, decodeRecords, encodeMessage, encodeRecords } from '../../
 import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import { type AnyMessage, CommandKind, MessageType, Mode, Phase } from '../../../src/consensus/protocol/messages.ts'
 import { type JournalRecord, RecordType } from '../../../src/consensus/protocol/records.ts'
-import { members } from '../../support/members.ts'
+import { members } from '../../support/clusters/members.ts'
 
 const test = suite('generated code')
 const root = fileURLToPath(new URL('../../..', import.meta.url))

@@ -18,8 +18,8 @@ import {
   type RecoverOk,
   type Writer,
 } from '../../../src/consensus/protocol/messages.ts'
-import { accessorsOf } from '../../support/accessors.ts'
-import { members } from '../../support/members.ts'
+import { members } from '../../support/clusters/members.ts'
+import { accessorsOf } from '../../support/formats/accessors.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
 import { volume } from '../../support/volumes.ts'

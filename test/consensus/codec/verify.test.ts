@@ -4,7 +4,7 @@ import { decodeFromClient, encodeHello, encodeRequest } from '../../../src/conse
 import { decodeFrame, encodeMessage } from '../../../src/consensus/codec/core.ts'
 import { MAX_BATCH_BYTES, MAX_FOOTPRINT_WORDS, MAX_GROUP_BYTES } from '../../../src/consensus/codec/limits.ts'
 import { type Message, MessageType } from '../../../src/consensus/protocol/messages.ts'
-import { members } from '../../support/members.ts'
+import { members } from '../../support/clusters/members.ts'
 import { throws } from '../../support/throws.ts'
 
 const test = suite('bytes that are no valid flatbuffer')

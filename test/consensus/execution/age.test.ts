@@ -12,11 +12,11 @@ import {
 import { Status } from '../../../src/consensus/execution/results.ts'
 import { type ExpiredSessions, SessionRegistry } from '../../../src/consensus/execution/sessions.ts'
 import { isCrowded, SESSION_LIMITS } from '../../../src/consensus/execution/sweep.ts'
-import { Sweeper } from '../../../src/consensus/node/clients/sweeper.ts'
-import { WriteLimits } from '../../../src/consensus/node/clients/write-limits.ts'
+import { Sweeper } from '../../../src/consensus/node/clients/time/sweeper.ts'
+import { WriteLimits } from '../../../src/consensus/node/clients/writes/write-limits.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
+import { restore } from '../../support/machines/sessions.ts'
 import { freshSeed, Random } from '../../support/random.ts'
-import { restore } from '../../support/sessions.ts'
 import { throws } from '../../support/throws.ts'
 
 const test = suite('the age of sessions')

@@ -7,8 +7,8 @@ import { encodeGroup, type GroupOptions, prepareGroup } from '../../../src/conse
 import { groupEnd, MAX_INSTANCE_RESULT_BYTES } from '../../../src/consensus/execution/results.ts'
 import { MAX_REQUEST_WINDOW } from '../../../src/consensus/execution/session.ts'
 import { SessionRegistry } from '../../../src/consensus/execution/sessions.ts'
-import { MeteredMachine, type Needs, needing, statusesOf } from '../../support/metered-machine.ts'
-import { restore, snapshotOf } from '../../support/sessions.ts'
+import { MeteredMachine, type Needs, needing, statusesOf } from '../../support/machines/metered-machine.ts'
+import { restore, snapshotOf } from '../../support/machines/sessions.ts'
 import { throws } from '../../support/throws.ts'
 import { Replica } from './support.ts'
 

@@ -7,7 +7,7 @@ import { encodeForwarded } from '../../../src/consensus/execution/chains.ts'
 import { appendAllowance, MAX_ALLOWANCE_BYTES } from '../../../src/consensus/execution/group-allowance.ts'
 import { areGroups, encodeGroup, GroupReader, prepareGroup } from '../../../src/consensus/execution/groups.ts'
 import { ResultWriter } from '../../../src/consensus/execution/results.ts'
-import { MeteredMachine, type Needs, needing, statusesOf } from '../../support/metered-machine.ts'
+import { MeteredMachine, type Needs, needing, statusesOf } from '../../support/machines/metered-machine.ts'
 import { throws } from '../../support/throws.ts'
 import { Replica } from './support.ts'
 

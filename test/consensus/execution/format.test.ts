@@ -18,6 +18,8 @@ import { parseGrant, Roles } from '../../../src/store/encoding/roles.ts'
 import * as strings from '../../../src/store/encoding/string-commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { deleteUserCommand, putUserCommand } from '../../../src/store/users/users.ts'
+import { assertSameInFormat } from '../../support/formats/format-digest.ts'
+import { Random } from '../../support/random.ts'
 import {
   appendCommand,
   copyCommand,
@@ -29,9 +31,7 @@ import {
   setBitCommand,
   setRangeCommand,
   wideDeleteCommand,
-} from '../../support/data-commands.ts'
-import { assertSameInFormat } from '../../support/format-digest.ts'
-import { Random } from '../../support/random.ts'
+} from '../../support/store/data-commands.ts'
 import { Replica } from './support.ts'
 
 const test = suite('the effect of commands')

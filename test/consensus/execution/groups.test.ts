@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { EpaxosError, ErrorCode } from '../../../src/consensus/base/errors.ts'
 import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
-import { EpaxosError, ErrorCode } from '../../../src/consensus/errors.ts'
 import {
   areGroups,
   encodeExpire,
@@ -13,7 +13,7 @@ import {
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
-import { interferes } from '../../support/interference.ts'
+import { interferes } from '../../support/machines/interference.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { volume } from '../../support/volumes.ts'
 

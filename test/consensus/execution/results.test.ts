@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EpaxosError } from '../../../src/consensus/errors.ts'
+import { EpaxosError } from '../../../src/consensus/base/errors.ts'
 import { MAX_GROUP_COMMANDS } from '../../../src/consensus/execution/groups.ts'
 import {
   groupEnd,

@@ -1,11 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EpaxosError } from '../../../src/consensus/errors.ts'
+import { EpaxosError } from '../../../src/consensus/base/errors.ts'
 import { Status } from '../../../src/consensus/execution/results.ts'
 import { MAX_KEPT_BYTES, MAX_REQUEST_WINDOW, Session } from '../../../src/consensus/execution/session.ts'
 import { SessionRegistry } from '../../../src/consensus/execution/sessions.ts'
+import { restore, snapshotOf } from '../../support/machines/sessions.ts'
 import { freshSeed, Random } from '../../support/random.ts'
-import { restore, snapshotOf } from '../../support/sessions.ts'
 import { throws } from '../../support/throws.ts'
 import { volume } from '../../support/volumes.ts'
 

@@ -13,7 +13,7 @@ import {
   transactionCommand,
 } from '../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
-import { apply } from '../../support/apply.ts'
+import { apply } from '../../support/machines/apply.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { volume } from '../../support/volumes.ts'
 import { type Batch, batchOf, type Group, inWords, orderOfCommits, Replica } from './support.ts'

@@ -11,7 +11,7 @@ import type { Batch } from '../../../src/consensus/protocol/messages.ts'
 
 export type { Batch }
 
-import { checkedKeyValueStore } from '../../support/checked-machine.ts'
+import { checkedKeyValueStore } from '../../support/machines/checked-machine.ts'
 
 const statusNames = Object.fromEntries(Object.entries(Status).map(([name, status]) => [status, name]))
 

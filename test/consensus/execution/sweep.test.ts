@@ -12,14 +12,14 @@ import { Status } from '../../../src/consensus/execution/results.ts'
 import { RESULT_COST_BYTES, type Session } from '../../../src/consensus/execution/session.ts'
 import { SessionRegistry } from '../../../src/consensus/execution/sessions.ts'
 import type { SessionLimits } from '../../../src/consensus/execution/sweep.ts'
-import { Sweeper } from '../../../src/consensus/node/clients/sweeper.ts'
-import { WriteLimits } from '../../../src/consensus/node/clients/write-limits.ts'
+import { Sweeper } from '../../../src/consensus/node/clients/time/sweeper.ts'
+import { WriteLimits } from '../../../src/consensus/node/clients/writes/write-limits.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
+import { quickestMs } from '../../support/clusters/waits.ts'
+import { partsOf, restore, snapshotOf } from '../../support/machines/sessions.ts'
 import { freshSeed, Random } from '../../support/random.ts'
-import { partsOf, restore, snapshotOf } from '../../support/sessions.ts'
 import { throws } from '../../support/throws.ts'
 import { volume } from '../../support/volumes.ts'
-import { quickestMs } from '../../support/waits.ts'
 
 const test = suite('sweeps of sessions')
 

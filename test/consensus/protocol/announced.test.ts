@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MessageType } from '../../../src/consensus/protocol/messages.ts'
-import { batch } from '../../support/batches.ts'
-import { Cluster, type Sent } from '../../support/cluster.ts'
-import { engineMakers } from '../../support/engine-makers.ts'
+import { Cluster, type Sent } from '../../support/clusters/cluster.ts'
+import { engineMakers } from '../../support/clusters/engine-makers.ts'
+import { batch } from '../../support/formats/batches.ts'
 
 const test = suite('instances that a replica announces as executed (protocol.md §10)')
 

@@ -1,11 +1,11 @@
 import type { Engine } from '../../../src/consensus/engine/engine.ts'
 import { MessageType } from '../../../src/consensus/protocol/messages.ts'
-import { batch } from '../../support/batches.ts'
-import { Cluster, type Sent } from '../../support/cluster.ts'
+import { Cluster, type Sent } from '../../support/clusters/cluster.ts'
+import type { TestReplica } from '../../support/clusters/test-replica.ts'
+import { batch } from '../../support/formats/batches.ts'
 import { Random } from '../../support/random.ts'
-import type { TestReplica } from '../../support/test-replica.ts'
-import { finish } from './finish.ts'
-import { type End, Observer } from './observer.ts'
+import { finish } from './explore/finish.ts'
+import { type End, Observer } from './explore/observer.ts'
 
 export interface Duelled {
   readonly ends: ReadonlyMap<End, number>

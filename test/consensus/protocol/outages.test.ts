@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MessageType } from '../../../src/consensus/protocol/messages.ts'
-import { batch } from '../../support/batches.ts'
-import { Cluster } from '../../support/cluster.ts'
-import { type EngineMaker, engineMakers } from '../../support/engine-makers.ts'
+import { Cluster } from '../../support/clusters/cluster.ts'
+import { type EngineMaker, engineMakers } from '../../support/clusters/engine-makers.ts'
+import { batch } from '../../support/formats/batches.ts'
 import { Random } from '../../support/random.ts'
 import { Story } from './story.ts'
 

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { engineMakers } from '../../support/engine-makers.ts'
+import { engineMakers } from '../../support/clusters/engine-makers.ts'
 import { Story } from './story.ts'
 
 /** The progress events that the core reports to observers (`CoreOptions.progress`). */

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MessageType } from '../../../src/consensus/protocol/messages.ts'
 import { MAX_REPLICAS, quorums } from '../../../src/consensus/protocol/quorums.ts'
-import { engineMakers } from '../../support/engine-makers.ts'
+import { engineMakers } from '../../support/clusters/engine-makers.ts'
 import { throws } from '../../support/throws.ts'
 import { Story } from './story.ts'
 

@@ -11,10 +11,10 @@ import {
 } from '../../../src/consensus/protocol/messages.ts'
 import { MAX_BALLOT, MAX_BALLOT_JUMP } from '../../../src/consensus/protocol/quorums.ts'
 import { MAX_OWN_SLOTS_AHEAD, MAX_SLOTS_AHEAD } from '../../../src/consensus/protocol/ranges.ts'
-import { batch } from '../../support/batches.ts'
-import { Cluster } from '../../support/cluster.ts'
-import { wasmEngine } from '../../support/engine-makers.ts'
-import type { TestReplica } from '../../support/test-replica.ts'
+import { Cluster } from '../../support/clusters/cluster.ts'
+import { wasmEngine } from '../../support/clusters/engine-makers.ts'
+import type { TestReplica } from '../../support/clusters/test-replica.ts'
+import { batch } from '../../support/formats/batches.ts'
 import { Story } from './story.ts'
 
 /** The receiver is replica 1 of three: its ballots are 2, 5, 8; those of replica 2 are 3, 6, 9. */

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { CommandKind, MessageType, Phase } from '../../../src/consensus/protocol/messages.ts'
-import { type EngineMaker, engineMakers } from '../../support/engine-makers.ts'
+import { type EngineMaker, engineMakers } from '../../support/clusters/engine-makers.ts'
 import { Story } from './story.ts'
 
 /** Scenarios of test/README.md in which recoveries find out what was decided; their numbers are those of the README. */

@@ -1,15 +1,15 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import type { EpaxosError } from '../../../src/consensus/base/errors.ts'
 import { decodeCoreSnapshot, encodeCoreSnapshot } from '../../../src/consensus/codec/core-snapshot.ts'
-import type { EpaxosError } from '../../../src/consensus/errors.ts'
 import { ChangeSums } from '../../../src/consensus/protocol/change-sums.ts'
 import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import { Core } from '../../../src/consensus/protocol/core.ts'
 import { CommandKind, MessageType } from '../../../src/consensus/protocol/messages.ts'
 import { DEFAULT_TIMING } from '../../../src/consensus/protocol/timing.ts'
-import { batch } from '../../support/batches.ts'
-import { referenceEngine } from '../../support/engine-makers.ts'
-import { members } from '../../support/members.ts'
+import { referenceEngine } from '../../support/clusters/engine-makers.ts'
+import { members } from '../../support/clusters/members.ts'
+import { batch } from '../../support/formats/batches.ts'
 
 const test = suite('states that differ')
 

@@ -1,9 +1,9 @@
 import { MessageType } from '../../../src/consensus/protocol/messages.ts'
 import type { JournalRecord } from '../../../src/consensus/protocol/records.ts'
-import { batch } from '../../support/batches.ts'
-import { Cluster, type ClusterOptions, outcomeOf } from '../../support/cluster.ts'
-import type { EngineMaker } from '../../support/engine-makers.ts'
-import type { TestReplica } from '../../support/test-replica.ts'
+import { Cluster, type ClusterOptions, outcomeOf } from '../../support/clusters/cluster.ts'
+import type { EngineMaker } from '../../support/clusters/engine-makers.ts'
+import type { TestReplica } from '../../support/clusters/test-replica.ts'
+import { batch } from '../../support/formats/batches.ts'
 
 type Filter = Parameters<Cluster['find']>[0]
 

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MessageType } from '../../../src/consensus/protocol/messages.ts'
-import { engineMakers } from '../../support/engine-makers.ts'
+import { engineMakers } from '../../support/clusters/engine-makers.ts'
 import { Story } from './story.ts'
 
 /**

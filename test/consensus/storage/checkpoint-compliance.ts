@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EpaxosError } from '../../../src/consensus/errors.ts'
+import { EpaxosError } from '../../../src/consensus/base/errors.ts'
 import type { CheckpointReader, CheckpointStore } from '../../../src/consensus/storage/checkpoints.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { rejects, throws } from '../../support/throws.ts'

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { EpaxosError } from '../../../src/consensus/errors.ts'
+import type { EpaxosError } from '../../../src/consensus/base/errors.ts'
 import type { Journal } from '../../../src/consensus/storage/journal.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'

@@ -2,7 +2,7 @@ import { mkdir, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/p
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EpaxosError } from '../../../src/consensus/errors.ts'
+import { EpaxosError } from '../../../src/consensus/base/errors.ts'
 import { DataDirectory, LEARNER_ID, type Owner } from '../../../src/consensus/storage/directory.ts'
 import { JOURNAL_KINDS } from '../../../src/consensus/storage/journal.ts'
 import { LmdbJournal } from '../../../src/consensus/storage/lmdb.ts'

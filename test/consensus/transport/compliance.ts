@@ -1,6 +1,6 @@
 import { suite, type Test } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { EpaxosError } from '../../../src/consensus/errors.ts'
+import type { EpaxosError } from '../../../src/consensus/base/errors.ts'
 import { MIN_CLUSTER_VERSION, OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import { type Claim, MAX_FRAME_BYTES, type Refusal } from '../../../src/consensus/transport/transport.ts'
 import { volume } from '../../support/volumes.ts'

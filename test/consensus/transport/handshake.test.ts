@@ -1,8 +1,8 @@
 import { createHash, createHmac } from 'node:crypto'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { EpaxosError } from '../../../src/consensus/base/errors.ts'
 import { FORMAT_VERSION, MAX_URL_BYTES } from '../../../src/consensus/codec/limits.ts'
-import { EpaxosError } from '../../../src/consensus/errors.ts'
 import { MIN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import { MAX_ADDRESS_BYTES } from '../../../src/consensus/protocol/membership-bytes.ts'
 import {
@@ -24,7 +24,7 @@ import {
 import { loadUWebSockets } from '../../../src/consensus/transport/server.ts'
 import type { Claim, Identity, Refusal } from '../../../src/consensus/transport/transport.ts'
 import { WebSocketTransport } from '../../../src/consensus/transport/websocket.ts'
-import { assertSameInFormat } from '../../support/format-digest.ts'
+import { assertSameInFormat } from '../../support/formats/format-digest.ts'
 import { throws } from '../../support/throws.ts'
 import { volume } from '../../support/volumes.ts'
 import { claimOf, identityOf } from './observer.ts'

@@ -11,7 +11,7 @@ import type {
   TransportHandlers,
   Verdict,
 } from '../../../src/consensus/transport/transport.ts'
-import { memberAddress, members } from '../../support/members.ts'
+import { memberAddress, members } from '../../support/clusters/members.ts'
 
 /** Takes part in links like a node, and records what it learns. */
 export class Observer implements TransportHandlers {

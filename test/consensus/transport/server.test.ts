@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { EpaxosError } from '../../../src/consensus/errors.ts'
+import type { EpaxosError } from '../../../src/consensus/base/errors.ts'
 import { chooseServer, loadUWebSockets } from '../../../src/consensus/transport/server.ts'
 import { serversFor } from '../../support/servers.ts'
 

@@ -7,7 +7,7 @@ import { descriptorsForUnauthenticated } from '../../../src/consensus/system/lim
 import { Credentials, type TlsFiles } from '../../../src/consensus/tls/credentials.ts'
 import { MAX_UNAUTHENTICATED } from '../../../src/consensus/transport/listener.ts'
 import { WebSocketTransport } from '../../../src/consensus/transport/websocket.ts'
-import { TestCa, validFor } from '../../support/certificates.ts'
+import { TestCa, validFor } from '../../support/clusters/certificates.ts'
 import { freePorts, peersAt } from '../../support/ports.ts'
 import { until } from '../../support/until.ts'
 import { claimOf, identityOf, Observer } from './observer.ts'

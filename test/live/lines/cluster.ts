@@ -1,7 +1,7 @@
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { EngineKind } from '../../../src/consensus/node/requests.ts'
+import type { EngineKind } from '../../../src/consensus/node/base/requests.ts'
 import { freePorts } from '../../support/ports.ts'
 import { until } from '../cluster.ts'
 import type { Transcript } from './judge.ts'

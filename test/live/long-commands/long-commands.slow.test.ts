@@ -5,9 +5,9 @@ import { fileURLToPath } from 'node:url'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
-import { Client } from '../../server/redis/conversation.ts'
+import { Client } from '../../server/redis/compatibility/conversation.ts'
 import { programLine } from '../../support/program.ts'
-import { SLOW_KEY } from '../../support/slow-store.ts'
+import { SLOW_KEY } from '../../support/store/slow-store.ts'
 import { LiveCluster, type LiveOptions } from '../cluster.ts'
 
 const test = suite('live cluster, long commands')

@@ -4,7 +4,7 @@
  */
 import { parseArgs } from 'node:util'
 import { Replica, serveClients, serveRedis } from '../../../src/index.ts'
-import { SlowStore } from '../../support/slow-store.ts'
+import { SlowStore } from '../../support/store/slow-store.ts'
 
 const text = { type: 'string', default: '' } as const
 const options = { id: text, peers: text, data: text, client: text, redis: text }

@@ -4,7 +4,7 @@ import { Accounts, networkOf } from '../../../src/server/auth/accounts.ts'
 import { Passwords } from '../../../src/server/auth/passwords.ts'
 import type { StoreRequests } from '../../../src/store/requests.ts'
 import { credentialsOf } from '../../../src/store/users/credentials.ts'
-import { FakeRequests } from '../../support/fake-requests.ts'
+import { FakeRequests } from '../../support/clusters/fake-requests.ts'
 import { rejects } from '../../support/throws.ts'
 
 const test = suite('password hashing')

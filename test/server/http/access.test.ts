@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import WebSocket from 'ws'
-import { Replicas } from '../../support/replicas.ts'
+import { Replicas } from '../../support/clusters/replicas.ts'
 import { ask, codeOf } from './ask.ts'
 
 const test = suite('Access to the client port')

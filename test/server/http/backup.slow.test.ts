@@ -7,7 +7,7 @@ import * as assert from 'uvu/assert'
 import { BackupFile } from '../../../src/consensus/storage/backup-file.ts'
 import { ContentType, HttpConnection, HttpReply } from '../../../src/server/http/exchange.ts'
 import { runCli, withFolder } from '../../support/cli.ts'
-import { Replicas } from '../../support/replicas.ts'
+import { Replicas } from '../../support/clusters/replicas.ts'
 
 const test = suite('backups over HTTP and by the command line')
 

@@ -3,8 +3,8 @@ import * as assert from 'uvu/assert'
 import type { Bytes } from '../../../src/store/encoding/commands.ts'
 import { TYPES } from '../../../src/store/keyspace/collection-root.ts'
 import type { KeyPage } from '../../../src/tools/dashboard/key-page.ts'
-import { Replicas } from '../../support/replicas.ts'
-import { createSamples, runOnKey } from '../../support/sample-collections.ts'
+import { Replicas } from '../../support/clusters/replicas.ts'
+import { createSamples, runOnKey } from '../../support/store/sample-collections.ts'
 import { ask, codeOf } from './ask.ts'
 
 const test = suite('GET /browse/KEY')

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
-import { Replicas } from '../../support/replicas.ts'
+import { Replicas } from '../../support/clusters/replicas.ts'
 import { ask } from './ask.ts'
 
 const test = suite('collections over HTTP')

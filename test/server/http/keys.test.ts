@@ -1,7 +1,7 @@
 import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
 import { MAX_PAGE_KEYS } from '../../../src/store/encoding/queries.ts'
-import { Replicas } from '../../support/replicas.ts'
+import { Replicas } from '../../support/clusters/replicas.ts'
 import { serverSuite } from '../../support/servers.ts'
 import { rejects } from '../../support/throws.ts'
 import { ask, codeOf } from './ask.ts'

@@ -1,10 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { BroadcastListener, Instances } from '../../../src/consensus/node/requests.ts'
+import type { BroadcastListener, Instances } from '../../../src/consensus/node/base/requests.ts'
 import type { InstanceReport } from '../../../src/consensus/trace/events.ts'
 import { readPage, shownStatus } from '../../../src/server/http/diagnostics.ts'
 import { historiesOf, PeerQueries } from '../../../src/server/http/peer-queries.ts'
-import { FakeRequests, fakeMember } from '../../support/fake-requests.ts'
+import { FakeRequests, fakeMember } from '../../support/clusters/fake-requests.ts'
 
 const test = suite('peer queries between client ports')
 

@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert'
 import { encodeExpire } from '../../../src/consensus/execution/groups.ts'
-import { Replicas } from '../../support/replicas.ts'
+import { Replicas } from '../../support/clusters/replicas.ts'
 import { serverSuite } from '../../support/servers.ts'
 import { ask, codeOf } from './ask.ts'
 

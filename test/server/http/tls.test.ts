@@ -14,7 +14,7 @@ import { type ClientServer, serveClients } from '../../../src/server/http/server
 import { type RedisServer, serveRedis } from '../../../src/server/redis/index.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
 import { Replica } from '../../../src/store/replica.ts'
-import { TestCa, validFor } from '../../support/certificates.ts'
+import { TestCa, validFor } from '../../support/clusters/certificates.ts'
 import { freePorts } from '../../support/ports.ts'
 import { rejects } from '../../support/throws.ts'
 import { until } from '../../support/until.ts'

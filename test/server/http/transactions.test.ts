@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert'
-import { Replicas } from '../../support/replicas.ts'
+import { Replicas } from '../../support/clusters/replicas.ts'
 import { serverSuite } from '../../support/servers.ts'
 import { ask, codeOf } from './ask.ts'
 

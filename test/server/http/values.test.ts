@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert'
 import { PrintingMachine } from '../../../src/store/printing.ts'
-import { Replicas } from '../../support/replicas.ts'
+import { Replicas } from '../../support/clusters/replicas.ts'
 import { serverSuite } from '../../support/servers.ts'
 import { HANG_MS, until } from '../../support/until.ts'
 import { ask, atOnce, codeOf, statusOf } from './ask.ts'

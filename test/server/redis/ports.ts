@@ -1,7 +1,7 @@
 import { type RedisServer, serveRedis } from '../../../src/server/redis/index.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
-import { Replicas, type ReplicasOptions } from '../../support/replicas.ts'
-import { Client } from './conversation.ts'
+import { Replicas, type ReplicasOptions } from '../../support/clusters/replicas.ts'
+import { Client } from './compatibility/conversation.ts'
 
 /** Three replicas in this process, each with a Redis port that knows the other two. */
 export class RedisPorts {

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { connect, type Socket } from 'node:net'
 import { join } from 'node:path'
 import { freePorts } from '../../support/ports.ts'
-import { endOf } from './conversation.ts'
+import { endOf } from './compatibility/conversation.ts'
 
 /** Where `.ci/install` installs it, beside that of the system. */
 const OWN = join(import.meta.dirname, '../../../.ci/tools/bin/redis-server')

@@ -1,4 +1,4 @@
-import { Violation } from '../violation.ts'
+import { Violation } from '../checks/violation.ts'
 
 /** Checks a key that clients only increment: each increment counts once, and no client sees the value fall. */
 export class Counter {

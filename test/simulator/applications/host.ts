@@ -1,9 +1,9 @@
 import type { Random } from '../../support/random.ts'
+import { SimulatedProcess } from '../cluster/process.ts'
+import type { ReplicaRun } from '../cluster/replica-run.ts'
+import type { SimulatedReplica } from '../cluster/simulated-replica.ts'
+import type { World } from '../cluster/world.ts'
 import { stream } from '../options.ts'
-import { SimulatedProcess } from '../process.ts'
-import type { ReplicaRun } from '../replica-run.ts'
-import type { SimulatedReplica } from '../simulated-replica.ts'
-import type { World } from '../world.ts'
 import type { Servers } from './servers.ts'
 import { Wire } from './wire.ts'
 

@@ -1,6 +1,6 @@
 import type { Lease } from '../../../src/client/index.ts'
-import { CommandError } from '../../../src/consensus/errors.ts'
-import { Violation } from '../violation.ts'
+import { CommandError } from '../../../src/consensus/base/errors.ts'
+import { Violation } from '../checks/violation.ts'
 import type { LibraryClient } from './library-client.ts'
 import { APP, type Scenario } from './scenario.ts'
 

@@ -2,16 +2,16 @@ import type { Client } from '../../../src/client/client.ts'
 import { connectOn } from '../../../src/client/connect.ts'
 import type { Platform } from '../../../src/client/platform.ts'
 import type { Socket } from '../../../src/client/socket.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../../../src/consensus/base/errors.ts'
 import {
   ClientMessageType,
   decodeFromClient,
   decodeFromServer,
   ResponseOutcome,
 } from '../../../src/consensus/codec/client.ts'
-import { CommandError, EpaxosError, ErrorCode } from '../../../src/consensus/errors.ts'
 import { ResultReader, Status } from '../../../src/consensus/execution/results.ts'
-import { Violation } from '../violation.ts'
-import type { JsonStore } from '../workload-json.ts'
+import { Violation } from '../checks/violation.ts'
+import type { JsonStore } from '../workloads/workload-json.ts'
 import type { Host } from './host.ts'
 import { runtimeOf } from './runtime.ts'
 import { urlOf } from './servers.ts'

@@ -1,8 +1,8 @@
 import { latin1 } from '../../../src/consensus/execution/bytes.ts'
-import type { Proposals } from '../../../src/consensus/node/clients/proposals.ts'
-import type { ReplicaRun } from '../replica-run.ts'
-import { Violation } from '../violation.ts'
-import type { World } from '../world.ts'
+import type { Proposals } from '../../../src/consensus/node/clients/writes/proposals.ts'
+import { Violation } from '../checks/violation.ts'
+import type { ReplicaRun } from '../cluster/replica-run.ts'
+import type { World } from '../cluster/world.ts'
 import { Failure, type RedisClient, type RedisCommand, show } from './redis-client.ts'
 import { APP, type Inspector, type Scenario } from './scenario.ts'
 

@@ -1,4 +1,4 @@
-import { Violation } from '../violation.ts'
+import { Violation } from '../checks/violation.ts'
 import { Failure, RedisClient } from './redis-client.ts'
 import { APP, type Scenario } from './scenario.ts'
 

@@ -1,6 +1,6 @@
-import { endOf } from '../../server/redis/conversation.ts'
-import type { SimulatedReplica } from '../simulated-replica.ts'
-import { Violation } from '../violation.ts'
+import { endOf } from '../../server/redis/compatibility/conversation.ts'
+import { Violation } from '../checks/violation.ts'
+import type { SimulatedReplica } from '../cluster/simulated-replica.ts'
 import type { Host } from './host.ts'
 import type { End } from './wire.ts'
 

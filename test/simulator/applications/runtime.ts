@@ -1,6 +1,6 @@
-import type { Runtime, Timer } from '../../../src/consensus/runtime.ts'
+import type { Runtime, Timer } from '../../../src/consensus/base/runtime.ts'
 import type { Random } from '../../support/random.ts'
-import type { SimulatedProcess } from '../process.ts'
+import type { SimulatedProcess } from '../cluster/process.ts'
 
 /** Node's timers wait for at least this long. Without it, a timer that is set again and again would stop time. */
 const MIN_TIMER_MS = 1

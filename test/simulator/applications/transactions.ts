@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
-import { CommandError } from '../../../src/consensus/errors.ts'
-import { Violation } from '../violation.ts'
+import { CommandError } from '../../../src/consensus/base/errors.ts'
+import { Violation } from '../checks/violation.ts'
 import { Counter } from './counter.ts'
 import type { LibraryClient } from './library-client.ts'
 import { Failure, type RedisClient, type RedisCommand, type Reply, show } from './redis-client.ts'

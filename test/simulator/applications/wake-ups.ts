@@ -1,5 +1,5 @@
-import { Violation } from '../violation.ts'
-import type { World } from '../world.ts'
+import { Violation } from '../checks/violation.ts'
+import type { World } from '../cluster/world.ts'
 import { Failure, type RedisClient, type RedisCommand, show } from './redis-client.ts'
 import { APP, type Inspector, type Scenario } from './scenario.ts'
 

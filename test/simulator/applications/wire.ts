@@ -1,6 +1,6 @@
 import type { Random } from '../../support/random.ts'
-import type { SimulatedProcess } from '../process.ts'
-import type { World } from '../world.ts'
+import type { SimulatedProcess } from '../cluster/process.ts'
+import type { World } from '../cluster/world.ts'
 
 /** The events that one end of a connection receives. */
 export interface Receiver {

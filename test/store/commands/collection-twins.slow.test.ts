@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert'
-import { ErrorCode } from '../../../src/consensus/errors.ts'
+import { ErrorCode } from '../../../src/consensus/base/errors.ts'
 import { NO_LIMITS } from '../../../src/consensus/execution/allowance.ts'
 import { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
 import { meter } from '../../../src/store/base/meter.ts'

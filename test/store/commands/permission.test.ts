@@ -14,7 +14,8 @@ import * as strings from '../../../src/store/encoding/string-commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { ITERATIONS } from '../../../src/store/users/credentials.ts'
 import { deleteUserCommand, putUserCommand, Users } from '../../../src/store/users/users.ts'
-import { WatchedTable } from '../../support/checked-machine.ts'
+import { WatchedTable } from '../../support/machines/checked-machine.ts'
+import { freshSeed, Random } from '../../support/random.ts'
 import {
   appendCommand,
   copyCommand,
@@ -26,8 +27,7 @@ import {
   renameCommand,
   setBitCommand,
   setRangeCommand,
-} from '../../support/data-commands.ts'
-import { freshSeed, Random } from '../../support/random.ts'
+} from '../../support/store/data-commands.ts'
 import { volume } from '../../support/volumes.ts'
 import { encodeStep, randomStep } from '../support.ts'
 import { randomAction } from './string-model.ts'

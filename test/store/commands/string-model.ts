@@ -13,6 +13,7 @@ import {
   setCommand,
   type Ttl,
 } from '../../../src/store/encoding/string-commands.ts'
+import type { Random } from '../../support/random.ts'
 import {
   appendCommand,
   copyCommand,
@@ -22,8 +23,7 @@ import {
   renameCommand,
   setBitCommand,
   setRangeCommand,
-} from '../../support/data-commands.ts'
-import type { Random } from '../../support/random.ts'
+} from '../../support/store/data-commands.ts'
 
 /** A value of the model: one character per byte. */
 interface Entry {

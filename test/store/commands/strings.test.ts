@@ -28,8 +28,10 @@ import { dataCommand } from '../../../src/store/encoding/data-command.ts'
 import { expireCommand, setCommand } from '../../../src/store/encoding/string-commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { Table } from '../../../src/store/keyspace/keyspace.ts'
-import { apply, applyPart } from '../../support/apply.ts'
-import { checkedKeyValueStore } from '../../support/checked-machine.ts'
+import { apply, applyPart } from '../../support/machines/apply.ts'
+import { checkedKeyValueStore } from '../../support/machines/checked-machine.ts'
+import { applyMetered } from '../../support/machines/metered.ts'
+import { freshSeed, Random } from '../../support/random.ts'
 import {
   appendCommand,
   copyCommand,
@@ -38,9 +40,7 @@ import {
   incrementFloatCommand,
   renameCommand,
   setBitCommand,
-} from '../../support/data-commands.ts'
-import { applyMetered } from '../../support/metered.ts'
-import { freshSeed, Random } from '../../support/random.ts'
+} from '../../support/store/data-commands.ts'
 import { throws } from '../../support/throws.ts'
 import { volume } from '../../support/volumes.ts'
 import { type Entries, randomAction, text } from './string-model.ts'

@@ -1,8 +1,8 @@
 // biome-ignore-all lint/suspicious/noThenProperty: the branch of a transaction is named so
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { ErrorCode } from '../../../src/consensus/base/errors.ts'
 import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
-import { ErrorCode } from '../../../src/consensus/errors.ts'
 import { ResultOutcome, readResult } from '../../../src/store/encoding/command-results.ts'
 import {
   compareAndSetCommand,
@@ -15,7 +15,7 @@ import {
   transactionCommand,
 } from '../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
-import { apply, footprint } from '../../support/apply.ts'
+import { apply, footprint } from '../../support/machines/apply.ts'
 import { throws } from '../../support/throws.ts'
 
 const test = suite('which commands are valid, and what they touch')

@@ -1,8 +1,8 @@
 // biome-ignore-all lint/suspicious/noThenProperty: the branch of a transaction is named so
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { EpaxosError, ErrorCode } from '../../../src/consensus/base/errors.ts'
 import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
-import { EpaxosError, ErrorCode } from '../../../src/consensus/errors.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import { ResultOutcome, readResult, readTransactionResult } from '../../../src/store/encoding/command-results.ts'
 import {
@@ -16,9 +16,9 @@ import {
   transactionCommand,
 } from '../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
-import { apply, applyPart, applyWithin, footprint } from '../../support/apply.ts'
-import { checkedKeyValueStore } from '../../support/checked-machine.ts'
-import { applyMetered } from '../../support/metered.ts'
+import { apply, applyPart, applyWithin, footprint } from '../../support/machines/apply.ts'
+import { checkedKeyValueStore } from '../../support/machines/checked-machine.ts'
+import { applyMetered } from '../../support/machines/metered.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { rounds, volume } from '../../support/volumes.ts'
 import { encodeStep, Model, randomStep, type Step, text } from '../support.ts'

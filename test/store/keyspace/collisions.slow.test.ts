@@ -6,7 +6,7 @@ import { putCommand } from '../../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../../src/store/encoding/data-command.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { Records } from '../../../src/store/keyspace/records/records.ts'
-import { apply } from '../../support/apply.ts'
+import { apply } from '../../support/machines/apply.ts'
 import { Random } from '../../support/random.ts'
 
 const test = suite('keys that are chosen to collide')

@@ -9,7 +9,7 @@ import { Table } from '../../../src/store/keyspace/keyspace.ts'
 import { TableMaintenance } from '../../../src/store/keyspace/maintenance.ts'
 import { POSITIONS } from '../../../src/store/keyspace/records/hash-index.ts'
 import { readTable } from '../../../src/store/keyspace/snapshot.ts'
-import { apply } from '../../support/apply.ts'
+import { apply } from '../../support/machines/apply.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { text, utf8 } from '../support.ts'
 

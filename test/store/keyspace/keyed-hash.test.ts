@@ -9,7 +9,7 @@ import { dataCommand } from '../../../src/store/encoding/data-command.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { Table } from '../../../src/store/keyspace/keyspace.ts'
 import { keyedHash } from '../../../src/store/keyspace/records/hash-index.ts'
-import { apply } from '../../support/apply.ts'
+import { apply } from '../../support/machines/apply.ts'
 import { throws } from '../../support/throws.ts'
 import { text, utf8 } from '../support.ts'
 

@@ -20,7 +20,7 @@ import { deleteExpiredCommand, setCommand } from '../../../src/store/encoding/st
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import type { ScriptRunner } from '../../../src/store/scripting/script.ts'
 import { Replica } from '../../consensus/execution/support.ts'
-import { apply, footprint } from '../../support/apply.ts'
+import { apply, footprint } from '../../support/machines/apply.ts'
 import { throws } from '../../support/throws.ts'
 import { text, utf8 } from '../support.ts'
 

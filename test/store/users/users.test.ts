@@ -14,7 +14,7 @@ import {
   verifyProof,
 } from '../../../src/store/users/credentials.ts'
 import { deleteUserCommand, MAX_USERS, putUserCommand } from '../../../src/store/users/users.ts'
-import { apply } from '../../support/apply.ts'
+import { apply } from '../../support/machines/apply.ts'
 import { throws } from '../../support/throws.ts'
 
 const test = suite('users in the state')

@@ -3,11 +3,11 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { chromium, hasChromium } from '../../support/chromium.ts'
+import { Replicas } from '../../support/clusters/replicas.ts'
 import { Browser } from '../../support/devtools.ts'
 import { faultsOf } from '../../support/page-faults.ts'
-import { Replicas } from '../../support/replicas.ts'
-import { createSamples, runOnKey } from '../../support/sample-collections.ts'
-import { addUser } from '../../support/users.ts'
+import { createSamples, runOnKey } from '../../support/store/sample-collections.ts'
+import { addUser } from '../../support/store/users.ts'
 
 const test = suite('the keys on the page of a replica')
 

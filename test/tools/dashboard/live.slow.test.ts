@@ -2,9 +2,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
 import { chromium, hasChromium } from '../../support/chromium.ts'
+import { Replicas } from '../../support/clusters/replicas.ts'
 import { Browser } from '../../support/devtools.ts'
 import { faultsOf } from '../../support/page-faults.ts'
-import { Replicas } from '../../support/replicas.ts'
 
 const test = suite('the live page in a browser')
 const SECRET = 'open sesame, ä'

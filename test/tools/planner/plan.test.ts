@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { cloudTable } from '../../../src/cli/plan.ts'
+import { cloudTable } from '../../../src/cli/tools/plan.ts'
 import { forwardingTarget } from '../../../src/tools/planner/forwarding.ts'
 import { type PlanOptions, planOf } from '../../../src/tools/planner/plan.ts'
 import { positionsOf, regionTable } from '../../../src/tools/planner/regions.ts'

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../errors.ts'
+import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import {
   type CheckpointAsk,
   type CheckpointChunk,
@@ -7,7 +7,7 @@ import {
   type NotYet,
 } from '../../protocol/messages.ts'
 import type { CheckpointHeader, CheckpointReceiver, CheckpointStore } from '../../storage/checkpoints.ts'
-import type { Logger } from '../logger.ts'
+import type { Logger } from '../base/logger.ts'
 
 /** The maximum number of chunks requested but not yet written. This bounds memory use on a slow disk. */
 const WINDOW = 16

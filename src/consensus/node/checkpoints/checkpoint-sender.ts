@@ -1,9 +1,9 @@
-import { EpaxosError } from '../../errors.ts'
+import { EpaxosError } from '../../base/errors.ts'
 import { contains, type Executed, executedOf } from '../../protocol/executed.ts'
 import { type CheckpointAsk, type CheckpointMessage, MessageType } from '../../protocol/messages.ts'
 import type { CheckpointHeader, CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
-import type { Logger } from '../logger.ts'
-import type { TurnPart } from '../turn-part.ts'
+import type { Logger } from '../base/logger.ts'
+import type { TurnPart } from '../base/turn-part.ts'
 
 /** How many checkpoints stay pinned for receivers even if newer ones exist. Each takes disk space. */
 const MAX_PINNED = 2

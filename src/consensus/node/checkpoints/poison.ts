@@ -4,7 +4,7 @@ import { GroupReader } from '../../execution/groups.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { AttemptsFile, type UnfinishedInstance } from '../../storage/attempts-file.ts'
 import { commandText } from '../../trace/batch-text.ts'
-import { type Logger, warn } from '../logger.ts'
+import { type Logger, warn } from '../base/logger.ts'
 
 /** One failed attempt proves nothing, because a process may be killed at any time. */
 function isPoison({ attempts }: UnfinishedInstance): boolean {

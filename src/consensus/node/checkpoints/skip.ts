@@ -1,6 +1,7 @@
 /** Validates the instances that an offline backup skips (`BackUpSurvivorOptions.skip`). */
+
+import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import { decodeRecords } from '../../codec/core.ts'
-import { EpaxosError, ErrorCode } from '../../errors.ts'
 import type { Core } from '../../protocol/core.ts'
 import type { Membership } from '../../protocol/membership.ts'
 import { AttemptsFile } from '../../storage/attempts-file.ts'

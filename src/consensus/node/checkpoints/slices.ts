@@ -1,5 +1,5 @@
 import { Budget, type LongCommandListener } from '../../execution/batch-execution.ts'
-import type { Clock } from '../clock.ts'
+import type { Clock } from '../base/clock.ts'
 
 /** About 10 ms for a machine as fast as the key-value store. */
 export const WORK_PER_TURN = 8 << 20

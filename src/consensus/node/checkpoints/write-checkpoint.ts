@@ -5,7 +5,7 @@ import { type ClusterVersion, versionsOf } from '../../protocol/cluster-version.
 import type { MemberRecord } from '../../protocol/records.ts'
 import { type CoreSnapshot, emptySnapshot, emptySnapshotHead, type SnapshotHead } from '../../protocol/snapshot.ts'
 import type { CheckpointHeader, CheckpointStore } from '../../storage/checkpoints.ts'
-import type { Clock } from '../clock.ts'
+import type { Clock } from '../base/clock.ts'
 import { EPOCH_SECTION, type EpochStart, encodeEpochStart } from './epoch-start.ts'
 
 /** The sections that hold the applied state, which is all that a backup needs. */

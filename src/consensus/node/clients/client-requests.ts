@@ -1,6 +1,6 @@
+import { CommandError, EpaxosError, ErrorCode } from '../../base/errors.ts'
 import { decodeToken, encodeToken } from '../../codec/token.ts'
 import type { Vector } from '../../engine/engine.ts'
-import { CommandError, EpaxosError, ErrorCode } from '../../errors.ts'
 import type { Executor } from '../../execution/executor.ts'
 import { GROUP_HEADER_BYTES } from '../../execution/groups.ts'
 import type { StateMachine } from '../../execution/machine.ts'
@@ -8,7 +8,7 @@ import { isWatch } from '../../execution/watch.ts'
 import { DurationHistogram } from '../../metrics/durations.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { Core } from '../../protocol/core.ts'
-import { type Clock, realClock } from '../clock.ts'
+import { type Clock, realClock } from '../base/clock.ts'
 import {
   ANY_REQUESTER,
   type Chain,
@@ -17,16 +17,16 @@ import {
   type Requester,
   type Respond,
   refusalBy,
-} from '../requests.ts'
-import type { AgreedTime } from './agreed-time.ts'
-import { ChainPool } from './chain-pool.ts'
-import type { Expiries } from './expiries.ts'
-import type { Proposals } from './proposals.ts'
-import type { Freshness } from './readiness.ts'
-import type { Reads } from './reads.ts'
-import type { StaleReads } from './stale-reads.ts'
-import type { TimeHold } from './time-hold.ts'
-import type { Watches } from './watches.ts'
+} from '../base/requests.ts'
+import type { Freshness } from './reads/readiness.ts'
+import type { Reads } from './reads/reads.ts'
+import type { StaleReads } from './reads/stale-reads.ts'
+import type { AgreedTime } from './time/agreed-time.ts'
+import type { Expiries } from './time/expiries.ts'
+import type { TimeHold } from './time/time-hold.ts'
+import type { Watches } from './watches/watches.ts'
+import { ChainPool } from './writes/chain-pool.ts'
+import type { Proposals } from './writes/proposals.ts'
 
 /** The parts of a member that serve client requests in one epoch. */
 export interface ServingParts {

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../errors.ts'
+import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import {
   applyChange,
   hasQuorumUp,
@@ -11,8 +11,8 @@ import {
 } from '../../protocol/membership.ts'
 import { parseAddress } from '../../transport/links.ts'
 import type { Claim } from '../../transport/transport.ts'
-import { isAnyHost } from '../identity/addresses.ts'
-import type { ChangeRequest } from '../requests.ts'
+import { isAnyHost } from '../base/addresses.ts'
+import type { ChangeRequest } from '../base/requests.ts'
 
 const GIVE_WAY_MS = 500
 

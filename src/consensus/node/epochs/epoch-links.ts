@@ -20,9 +20,9 @@ import type {
   TransportHandlers,
   Verdict,
 } from '../../transport/transport.ts'
+import type { Logger } from '../base/logger.ts'
 import { memberWith } from '../checkpoints/epoch-start.ts'
 import { Refusals } from '../identity/handshakes.ts'
-import type { Logger } from '../logger.ts'
 import type { Member } from '../member/member.ts'
 import type { JoinProcess } from './join-process.ts'
 import { GUEST_EPOCH, isForeign, type OtherEpochLinks } from './other-epoch-links.ts'

@@ -1,9 +1,9 @@
-import { EpaxosError, ErrorCode } from '../../errors.ts'
+import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Journal } from '../../storage/journal.ts'
+import type { Clock } from '../base/clock.ts'
 import { type EpochStart, epochStartOf, memberWith } from '../checkpoints/epoch-start.ts'
 import { inSlices } from '../checkpoints/slices.ts'
-import type { Clock } from '../clock.ts'
 import { type EnterEpochOptions, enterEpoch } from './enter-epoch.ts'
 import type { NodeView } from './epoch-links.ts'
 

@@ -1,4 +1,4 @@
-import type { Clock } from '../clock.ts'
+import type { Clock } from '../base/clock.ts'
 import type { Space } from '../member/space.ts'
 
 /** How often a replica that is in no cluster checks that its data directory still exists. */

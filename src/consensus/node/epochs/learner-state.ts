@@ -5,8 +5,8 @@ import type { SessionLimits } from '../../execution/sweep.ts'
 import { clusterVersionOf } from '../../protocol/cluster-version.ts'
 import { type LogAsk, type LogEnd, type LogEntry, MessageType, type NotYet } from '../../protocol/messages.ts'
 import type { CheckpointReader } from '../../storage/checkpoints.ts'
+import type { Clock } from '../base/clock.ts'
 import { inSlices, turnBudget } from '../checkpoints/slices.ts'
-import type { Clock } from '../clock.ts'
 import { WINDOW_BATCHES } from './learner-feed.ts'
 
 /** The request intervals when idle and after a gap, and how long to wait for a disconnected feed. */

@@ -1,6 +1,6 @@
+import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import { decodeFrame, encodeMessage } from '../../codec/core.ts'
 import { sealedFrames, unsealed } from '../../codec/frame.ts'
-import { EpaxosError, ErrorCode } from '../../errors.ts'
 import type { Executed } from '../../protocol/executed.ts'
 import { initialMembership } from '../../protocol/membership.ts'
 import {
@@ -13,10 +13,10 @@ import {
 } from '../../protocol/messages.ts'
 import type { CheckpointHeader, CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Claim, Transport } from '../../transport/transport.ts'
+import type { Clock } from '../base/clock.ts'
+import type { Logger } from '../base/logger.ts'
 import { CheckpointFetcher, type Needed } from '../checkpoints/checkpoint-fetcher.ts'
 import { CheckpointSender } from '../checkpoints/checkpoint-sender.ts'
-import type { Clock } from '../clock.ts'
-import type { Logger } from '../logger.ts'
 
 /** The epoch number in cross-epoch frames, which carry no consensus messages. */
 export const GUEST_EPOCH = 0xffff_ffff

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../errors.ts'
+import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import { rowOf } from '../../protocol/membership.ts'
 import type { BootstrapGuard } from '../identity/bootstrap-guard.ts'
 import type { NodeView } from './epoch-links.ts'

@@ -4,9 +4,9 @@ import type { MemberRecord } from '../../protocol/records.ts'
 import type { CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Journal } from '../../storage/journal.ts'
 import type { Claim, HandshakeState, Identity, Refusal, Verdict } from '../../transport/transport.ts'
+import type { Logger } from '../base/logger.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import { Incarnations } from '../identity/incarnations.ts'
-import type { Logger } from '../logger.ts'
 
 export interface RemovedMemberOptions {
   readonly identity: Identity

@@ -1,6 +1,6 @@
 import type { CheckpointAsk } from '../../protocol/messages.ts'
-import type { Clock } from '../clock.ts'
-import type { Logger } from '../logger.ts'
+import type { Clock } from '../base/clock.ts'
+import type { Logger } from '../base/logger.ts'
 import { type Backlog, isFar, type Lag } from '../member/backlog.ts'
 
 export interface EpochRolloverOptions {

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../errors.ts'
+import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import {
   type ClusterVersion,
   clusterVersionText,
@@ -7,8 +7,8 @@ import {
   supports,
 } from '../../protocol/cluster-version.ts'
 import type { MemberInfo, Membership } from '../../protocol/membership.ts'
-import type { Clock } from '../clock.ts'
-import type { Logger } from '../logger.ts'
+import type { Clock } from '../base/clock.ts'
+import type { Logger } from '../base/logger.ts'
 import { isSuperseded } from '../member/epoch-end.ts'
 
 /** The cluster version that a binary must support to open the data directory of this replica. */

@@ -1,9 +1,9 @@
-import { EpaxosError, ErrorCode } from '../../errors.ts'
+import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import { quorums } from '../../protocol/quorums.ts'
 import { parseAddress } from '../../transport/links.ts'
 import type { Claim, Identity, MemberIdentity } from '../../transport/transport.ts'
-import type { Clock } from '../clock.ts'
-import type { Logger } from '../logger.ts'
+import type { Clock } from '../base/clock.ts'
+import type { Logger } from '../base/logger.ts'
 
 /**
  * How long a replica listens before it bootstraps a single-member cluster. A member of an existing cluster dials it at

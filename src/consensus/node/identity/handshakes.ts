@@ -1,8 +1,8 @@
-import { EpaxosError, ErrorCode } from '../../errors.ts'
+import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import { type Membership, rowOf } from '../../protocol/membership.ts'
 import type { Claim, HandshakeState, Refusal, Verdict } from '../../transport/transport.ts'
-import type { Logger } from '../logger.ts'
-import type { TurnPart } from '../turn-part.ts'
+import type { Logger } from '../base/logger.ts'
+import type { TurnPart } from '../base/turn-part.ts'
 import type { Incarnations } from './incarnations.ts'
 
 export interface HandshakesOptions {

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../errors.ts'
+import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { isKeyValueStore } from '../../execution/traits.ts'
 import { type ClusterVersion, FORMAT_VERSION, type StoredVersions, versionsOf } from '../../protocol/cluster-version.ts'

@@ -1,5 +1,5 @@
 import type { StateMachine } from '../../execution/machine.ts'
-import type { TurnPart } from '../turn-part.ts'
+import type { TurnPart } from '../base/turn-part.ts'
 
 /** Lets the state machine finish its maintenance when no more commands arrive, in one step per poll. */
 export class IdleWork implements TurnPart {

@@ -1,4 +1,4 @@
-import type { Clock } from '../clock.ts'
+import type { Clock } from '../base/clock.ts'
 
 /** Work may take this many times its metered or its CPU time. Beyond that, the process was paused during the work. */
 const MAX_SLOWDOWN = 10

@@ -1,6 +1,6 @@
+import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import { decodeFrame, encodeMessage, encodeRecords } from '../../codec/core.ts'
 import { sealedFrames, unsealed } from '../../codec/frame.ts'
-import { EpaxosError, ErrorCode } from '../../errors.ts'
 import type { DropReason, Effects } from '../../protocol/effects.ts'
 import { type MemberInfo, type Membership, rowOf } from '../../protocol/membership.ts'
 import { type AnyMessage, MessageType } from '../../protocol/messages.ts'
@@ -8,8 +8,8 @@ import { addVote, type Votes } from '../../protocol/quorums.ts'
 import type { MemberRecord } from '../../protocol/records.ts'
 import type { Journal } from '../../storage/journal.ts'
 import type { LinkDrop, Transport } from '../../transport/transport.ts'
-import type { Logger } from '../logger.ts'
-import type { PartOptions, TurnPart } from '../turn-part.ts'
+import type { Logger } from '../base/logger.ts'
+import type { PartOptions, TurnPart } from '../base/turn-part.ts'
 
 interface JournalWriterOptions extends Pick<PartOptions, 'core' | 'arm'> {
   readonly members: Membership

@@ -1,6 +1,6 @@
+import { EpaxosError } from '../../base/errors.ts'
 import type { Engine, InstanceId } from '../../engine/engine.ts'
 import { EVERYTHING, type Footprint, hashed, hashOrder, type KeyHash, namespaceOf } from '../../engine/footprint.ts'
-import { EpaxosError } from '../../errors.ts'
 import { readU32 } from '../../execution/bytes.ts'
 import type { Executor } from '../../execution/executor.ts'
 import { GROUP_HEADER_BYTES, groupSize } from '../../execution/groups.ts'
@@ -17,9 +17,9 @@ import {
   PHASES,
   type Phase,
 } from '../../trace/events.ts'
-import type { AgreedTime } from '../clients/agreed-time.ts'
-import type { Instances } from '../requests.ts'
-import type { PartOptions } from '../turn-part.ts'
+import type { Instances } from '../base/requests.ts'
+import type { PartOptions } from '../base/turn-part.ts'
+import type { AgreedTime } from '../clients/time/agreed-time.ts'
 
 /** The maximum number of entries, which covers a few seconds under load. */
 const ENTRIES = 1 << 14

@@ -1,8 +1,8 @@
 import { Role } from '../../../store/encoding/roles.ts'
 import { DEFAULT_USER, type User } from '../../../store/users/users.ts'
-import type { CommandGroup, Port, RedisCall } from '../call.ts'
-import { type Plan, replying } from '../plan.ts'
-import { container, row } from '../table.ts'
+import type { CommandGroup, Port, RedisCall } from '../planning/call.ts'
+import { type Plan, replying } from '../planning/plan.ts'
+import { container, row } from '../planning/table.ts'
 
 /** Users are changed by `epaxos users`, not here. */
 export const ACL: CommandGroup = {

@@ -1,9 +1,9 @@
 import { Role } from '../../../store/encoding/roles.ts'
-import type { RedisCall, RedisCommand } from '../call.ts'
-import { applyToClients, type ClientRequest, clientId, concerns } from '../clients.ts'
-import { type Plan, RedisError, replying, SYNTAX } from '../plan.ts'
-import type { RespWriter } from '../reply.ts'
-import { row } from '../table.ts'
+import { applyToClients, type ClientRequest, clientId, concerns } from '../admin/clients.ts'
+import type { RedisCall, RedisCommand } from '../planning/call.ts'
+import { type Plan, RedisError, replying, SYNTAX } from '../planning/plan.ts'
+import { row } from '../planning/table.ts'
+import type { RespWriter } from '../resp/reply.ts'
 
 /** The subcommands of `CLIENT` that reach the clients of all replicas. */
 export const CLUSTER_CLIENTS: readonly RedisCommand[] = [

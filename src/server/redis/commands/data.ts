@@ -4,10 +4,10 @@ import type { BoundArguments } from '../../../store/commands/handler/key-specs.t
 import { type CommandResult, ResultOutcome } from '../../../store/encoding/command-results.ts'
 import { Code, deleteCommand, getCommand, putCommand } from '../../../store/encoding/commands.ts'
 import { dataCommand } from '../../../store/encoding/data-command.ts'
-import type { RedisCall } from '../call.ts'
-import { failed } from '../errors.ts'
-import { type Plan, reading, writing } from '../plan.ts'
-import type { RespWriter } from '../reply.ts'
+import type { RedisCall } from '../planning/call.ts'
+import { type Plan, reading, writing } from '../planning/plan.ts'
+import { failed } from '../resp/errors.ts'
+import type { RespWriter } from '../resp/reply.ts'
 
 /** Plans a command of the store's command table. The store runs its handler, and encodes its reply. */
 export function dataPlan(row: Row, call: RedisCall): Plan {

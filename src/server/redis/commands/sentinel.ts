@@ -1,7 +1,8 @@
-import type { CommandGroup, Port, RedisCall } from '../call.ts'
-import { type Plan, replying } from '../plan.ts'
-import type { RespWriter } from '../reply.ts'
-import { container, row } from '../table.ts'
+import type { CommandGroup, Port, RedisCall } from '../planning/call.ts'
+import { type Plan, replying } from '../planning/plan.ts'
+import { container, row } from '../planning/table.ts'
+import { partsOf } from '../resp/address.ts'
+import type { RespWriter } from '../resp/reply.ts'
 
 /**
  * Every replica acts as a Sentinel, so that clients can find a ready replica. Any master name is accepted, because
@@ -34,11 +35,6 @@ export const SENTINEL: CommandGroup = {
 /** Sentinels have ids of 40 hexadecimal digits. */
 function idOf(id: number): string {
   return id.toString(16).padStart(40, '0')
-}
-
-export function partsOf(address: string): readonly [host: string, port: string] {
-  const at = address.lastIndexOf(':')
-  return [address.slice(0, at).replace(/^\[|\]$/g, ''), address.slice(at + 1)]
 }
 
 const MAX_NAMES = 100

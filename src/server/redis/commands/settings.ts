@@ -1,8 +1,8 @@
 import { DATABASES } from '../../../store/encoding/databases.ts'
-import type { Port } from '../call.ts'
-import { MAX_COMMAND_BYTES } from '../parser.ts'
-import { RedisError } from '../plan.ts'
-import { MAX_SLOW_LOG_LENGTH } from '../slow-log.ts'
+import type { Port } from '../planning/call.ts'
+import { RedisError } from '../planning/plan.ts'
+import { MAX_COMMAND_BYTES } from '../resp/parser.ts'
+import { MAX_SLOW_LOG_LENGTH } from '../state/slow-log.ts'
 
 /** Settings that are fixed on every replica. `CONFIG SET` accepts only the current value. */
 const FIXED: Readonly<Record<string, string>> = {

@@ -1,8 +1,8 @@
-import type { RedisCall, RedisCommand } from '../call.ts'
-import { type Plan, RedisError, replying } from '../plan.ts'
-import type { RespWriter } from '../reply.ts'
-import type { SlowEntry } from '../slow-log.ts'
-import { container, row } from '../table.ts'
+import type { RedisCall, RedisCommand } from '../planning/call.ts'
+import { type Plan, RedisError, replying } from '../planning/plan.ts'
+import { container, row } from '../planning/table.ts'
+import type { RespWriter } from '../resp/reply.ts'
+import type { SlowEntry } from '../state/slow-log.ts'
 
 const DEFAULT_COUNT = 10
 const BAD_COUNT = 'ERR count should be greater than or equal to -1'

@@ -2,14 +2,14 @@ import { reads } from '../../../store/commands/handler/key-specs.ts'
 import { type CommandResult, NO_TAG, readStat } from '../../../store/encoding/command-results.ts'
 import { statCommand } from '../../../store/encoding/commands.ts'
 
-import type { CommandGroup, Port, RedisCall } from '../call.ts'
-import { discarded } from '../errors.ts'
-import { refusalOf, run } from '../execute.ts'
-import type { Args } from '../parser.ts'
-import { checkKeys, Forbidden } from '../permission.ts'
-import { OK, type Plan, RedisError, reading, refused, replying, replyOf } from '../plan.ts'
-import type { RedisSession } from '../session.ts'
-import { row } from '../table.ts'
+import type { CommandGroup, Port, RedisCall } from '../planning/call.ts'
+import { refusalOf, run } from '../planning/execute.ts'
+import { checkKeys, Forbidden } from '../planning/permission.ts'
+import { OK, type Plan, RedisError, reading, refused, replying, replyOf } from '../planning/plan.ts'
+import { row } from '../planning/table.ts'
+import { discarded } from '../resp/errors.ts'
+import type { Args } from '../resp/parser.ts'
+import type { RedisSession } from '../state/session.ts'
 
 export const TRANSACTIONS: CommandGroup = {
   name: 'transactions',

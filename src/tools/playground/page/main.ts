@@ -1,5 +1,5 @@
 import { Core as OldCore } from 'epaxos:old-core'
-import { EpaxosError } from '../../../consensus/errors.ts'
+import { EpaxosError } from '../../../consensus/base/errors.ts'
 import { Core } from '../../../consensus/protocol/core.ts'
 import { Drawing } from '../../dashboard/drawing/drawing.ts'
 import { type GraphInstance, Model } from '../../dashboard/model.ts'

@@ -3,7 +3,7 @@ import { parse } from 'node:path'
 import type { LiveCluster } from '../../../live/cluster.ts'
 import { installedNode, NODE_VERSION } from '../../../support/nodes.ts'
 import { canRun } from '../../../support/requirements.ts'
-import { Client } from '../conversation.ts'
+import { Client } from '../compatibility/conversation.ts'
 
 interface Language {
   readonly interpreter: string

@@ -2,7 +2,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Interpreter } from '../../../../src/store/scripting/lua/interpreter.ts'
-import { Client } from '../../../server/redis/conversation.ts'
+import { Client } from '../../../server/redis/compatibility/conversation.ts'
 import { volume } from '../../../support/volumes.ts'
 import { run } from './runs.ts'
 

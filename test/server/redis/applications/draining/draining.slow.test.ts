@@ -5,7 +5,7 @@ import * as assert from 'uvu/assert'
 import { LiveCluster } from '../../../../live/cluster.ts'
 import { Cli } from '../../../../support/cli.ts'
 import { volume } from '../../../../support/volumes.ts'
-import { converse } from '../../conversation.ts'
+import { converse } from '../../compatibility/conversation.ts'
 import { applicationsIn, languageOf } from '../programs.ts'
 import { Account } from '../queues/account.ts'
 

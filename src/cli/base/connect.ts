@@ -1,0 +1,22 @@
+import { type Client, connect } from '../../client/index.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+import { type clientFlags, targetOf } from './http.ts'
+import { defined, type ParsedInput, readSecret } from './settings.ts'
+
+/**
+ * Connects a library client, which fails over to another replica. Rejects with a `CommandError`, or with an
+ * `EpaxosError` with code `configuration`.
+ */
+export async function clientOf(given: Pick<ParsedInput<typeof clientFlags>, 'settings' | 'origins'>): Promise<Client> {
+  const { url, ca, timeoutMs } = targetOf(given)
+  const { user } = given.settings
+  const secret = readSecret(given)
+  const who = user === undefined ? { secret } : { user, password: secret }
+  const tls = ca === undefined ? undefined : { ca }
+  try {
+    return await connect(url, { ...defined({ ...who, tls }), requestTimeoutMs: timeoutMs })
+  } catch (error) {
+    if (!(error instanceof EpaxosError) || error.code === ErrorCode.configuration) throw error
+    throw new CommandError(error.code, 'refused', error.message)
+  }
+}

@@ -1,0 +1,297 @@
+import { once } from 'node:events'
+import { type ClientRequest, request as httpRequest, type IncomingMessage } from 'node:http'
+import { buffer } from 'node:stream/consumers'
+import { setTimeout as pause } from 'node:timers/promises'
+import { CommandError, ErrorCode, reasonOf } from '../../consensus/base/errors.ts'
+import { readPem } from '../../consensus/tls/certificate.ts'
+import { CommandExit, commandExit, ERROR_MAPPINGS } from '../../server/outcomes.ts'
+import { printed } from './output.ts'
+import { printError } from './print-error.ts'
+import {
+  configurationError,
+  defined,
+  integer,
+  type ParsedInput,
+  readSecret,
+  secretFlags,
+  text,
+  tlsFlags,
+} from './settings.ts'
+
+/** The replica to send requests to, and how to connect to it. */
+export interface Target {
+  /** `http://HOST:PORT`. */
+  readonly url: string
+  /** The shared secret, or `USER:PASSWORD`. */
+  readonly secret?: string
+  /** CA certificate for https, in PEM. Defaults to the system's CAs. */
+  readonly ca?: string
+  readonly timeoutMs: number
+}
+
+/** An HTTP response from a replica or from a proxy. */
+export type HttpResponse = ReturnType<typeof parseResponse>
+
+/** A timeout policy: rejects with the reason when the request should be abandoned, or when the signal is aborted. */
+type TimeoutPolicy = (target: Target, finished: AbortSignal) => Promise<never>
+
+/** During a long request, liveness is probed at this interval. One failed probe is tolerated. */
+const PROBE_INTERVAL_MS = 2000
+const MAX_FAILED_PROBES = 2
+
+/** Statuses that a proxy returns when it cannot reach the replica. */
+const GONE: ReadonlySet<number> = new Set([502, 503, 504])
+
+/** TCP keep-alive stops middleboxes from dropping an idle connection, and detects a dead machine. */
+const KEEP_ALIVE_MS = 10_000
+
+const fixedTimeout: TimeoutPolicy = async ({ timeoutMs }, finished) => {
+  await pause(timeoutMs, undefined, { signal: finished })
+  throw new Error(`no response within ${timeoutMs} ms`)
+}
+
+/** Timeout policy for long requests: waits as long as the replica responds to liveness probes. */
+export const whileAlive: TimeoutPolicy = async (target, finished) => {
+  const shortly: TimeoutPolicy = (target, responded) => fixedTimeout(target, AbortSignal.any([finished, responded]))
+  for (let failed = 0; ; ) {
+    await pause(PROBE_INTERVAL_MS, undefined, { signal: finished })
+    const why = await ask(target, 'GET', '/livez', undefined, shortly).then(
+      // Any other status shows that the replica is reachable. A busy replica refuses the probe, but is alive.
+      ({ status, message, isRefusal }) => (GONE.has(status) && !isRefusal ? new Error(message) : null),
+      (error) => error as Error,
+    )
+    failed = why === null ? 0 : failed + 1
+    if (why !== null && failed === MAX_FAILED_PROBES) throw why
+  }
+}
+
+/** Destroys the request when the timeout policy rejects. Returns a function that cancels the timeout. */
+function limited(request: ClientRequest, target: Target, timeoutPolicy: TimeoutPolicy): () => void {
+  const finished = new AbortController()
+  // Once the response has started, the reader sees an error only if the response itself is destroyed.
+  let open: ClientRequest | IncomingMessage = request
+  request.once('response', (response) => (open = response))
+  timeoutPolicy(target, finished.signal).catch((why) => finished.signal.aborted || open.destroy(why))
+  return () => finished.abort()
+}
+
+/**
+ * Sends one HTTP request on a new connection. Resolves with the response, whatever its status. Rejects with a
+ * `CommandError`: `refused` if the request certainly did not reach the replica, `unknown` otherwise.
+ */
+export async function ask(
+  target: Target,
+  method: string,
+  path: string,
+  body: string | Uint8Array = '',
+  timeoutPolicy = fixedTimeout,
+): Promise<HttpResponse> {
+  const request = await requestTo(target, method, path, Buffer.byteLength(body))
+  const connected = connectionOf(target, request)
+  const stop = limited(request, target, timeoutPolicy)
+  try {
+    const response = await sendAndWait(request, body)
+    return parseResponse(response.statusCode as number, await buffer(response))
+  } catch (error) {
+    const message = reasonOf(error as Error)
+    if (connected()) throw new CommandError(ErrorCode.timeout, 'unknown', `${target.url} did not respond: ${message}`)
+    throw new CommandError(ErrorCode.unreachable, 'refused', `${target.url} cannot be reached: ${message}`)
+  } finally {
+    stop()
+  }
+}
+
+/**
+ * Streams the response body of a GET. Throws a `CommandError` if the replica refuses the request, stalls, or sends an
+ * incomplete body.
+ */
+export async function* bodyOf(
+  target: Target,
+  path: string,
+  {
+    timeoutPolicy = fixedTimeout,
+    stallMs,
+    signal,
+  }: { timeoutPolicy?: TimeoutPolicy; stallMs?: number; signal?: AbortSignal } = {},
+): AsyncGenerator<{ readonly bytes: Uint8Array; readonly ofBytes: number }, void, undefined> {
+  const request = await requestTo(target, 'GET', path, 0, signal)
+  const stopWaiting = limited(request, target, timeoutPolicy)
+  try {
+    const response = await sendAndWait(request)
+    const { statusCode = 0, headers } = response
+    if (statusCode !== 200) throw new Error(parseResponse(statusCode, await buffer(response)).message)
+    stopWaiting()
+    const stalled = () => response.destroy(new Error(`no data received for ${stallMs} ms`))
+    if (stallMs !== undefined) request.setTimeout(stallMs, stalled)
+    for await (const bytes of response as AsyncIterable<Uint8Array>) {
+      yield { bytes, ofBytes: Number(headers['content-length']) }
+    }
+  } catch (error) {
+    throw new CommandError(ErrorCode.unreachable, 'refused', `${target.url}: ${reasonOf(error as Error)}`)
+  } finally {
+    stopWaiting()
+    request.destroy()
+  }
+}
+
+async function sendAndWait(request: ClientRequest, body: string | Uint8Array = ''): Promise<IncomingMessage> {
+  // Not a string: Node.js would write the headers in its encoding, too.
+  const [response] = await once(request.end(typeof body === 'string' ? Buffer.from(body) : body), 'response')
+  return response
+}
+
+/** Creates a request whose body has not been sent yet. */
+async function requestTo(
+  target: Target,
+  method: string,
+  path: string,
+  length: number,
+  signal?: AbortSignal,
+): Promise<ClientRequest> {
+  const { protocol, hostname, port } = new URL(target.url)
+  // Loaded lazily: importing it takes longer than a plain HTTP request.
+  const send = protocol === 'https:' ? (await import('node:https')).request : httpRequest
+  const request = send({
+    host: hostname.replace(/^\[|\]$/g, ''),
+    port,
+    method,
+    // The path bypasses URL, which would normalize `/kv/..`.
+    path,
+    agent: false,
+    ...defined({ ca: target.ca, signal }),
+    headers: {
+      'content-length': length,
+      // Each character of a header is written as one byte.
+      ...(target.secret !== undefined && { authorization: `Bearer ${Buffer.from(target.secret).toString('latin1')}` }),
+    },
+  })
+  // An abandoned request emits another error after its caller has stopped listening.
+  request.on('error', () => {}).on('socket', (socket) => socket.setKeepAlive(true, KEEP_ALIVE_MS))
+  return request
+}
+
+/** Returns a function that reports whether the request has connected. */
+function connectionOf(target: Target, request: ClientRequest): () => boolean {
+  let connected = false
+  const event = target.url.startsWith('https:') ? 'secureConnect' : 'connect'
+  request.on('socket', (socket) => socket.once(event, () => (connected = true)))
+  return () => connected
+}
+
+/** Parses a JSON response. Throws a `CommandError` (`unknown`) if it is not JSON, so not from a replica. */
+export function jsonOf(target: Target, { body }: HttpResponse): unknown {
+  try {
+    return JSON.parse(new TextDecoder().decode(body))
+  } catch {
+    throw new CommandError(ErrorCode.malformed, 'unknown', `${target.url} returned a response that is not JSON`)
+  }
+}
+
+function parseResponse(status: number, body: Uint8Array) {
+  const error = errorIn(body)
+  /** Whether a replica reported this error. A proxy may also respond, with any status. */
+  const isRefusal = Object.hasOwn(ERROR_MAPPINGS, error?.code ?? '')
+  const text = error === null ? `HTTP status ${status}` : `${error.message} (${error.code})`
+  /** The human-readable error message. */
+  const message = isRefusal ? text : `${text}: the response is not from a replica's client port`
+  return { status, body, isRefusal, code: error?.code, message }
+}
+
+/** Errors are JSON, `{"error": {"code", "message"}}`; null if it is something else. */
+function errorIn(body: Uint8Array): { readonly code: string; readonly message: string } | null {
+  try {
+    return JSON.parse(new TextDecoder().decode(body)).error ?? null
+  } catch {
+    return null
+  }
+}
+
+/** The path of a key under a route. Throws an `EpaxosError` with code `configuration` if the key is empty. */
+export function keyPath(route: 'kv' | 'browse', key = ''): string {
+  if (key === '') throw configurationError('invalid KEY: must not be empty')
+  return `/${route}/${encodeURIComponent(key)}`
+}
+
+const DEFAULT_HOST = '127.0.0.1:7001'
+
+/** The flags of every command that sends HTTP requests to a replica. */
+export const clientFlags = {
+  url: text('URL', `URL of a replica (default http://${DEFAULT_HOST}, with --tls-ca https://)`),
+  ...secretFlags,
+  user: text('NAME', 'user name; the secret is the password'),
+  tlsCa: tlsFlags.tlsCa,
+  timeoutMs: integer('MS', 'response timeout', [1, 3_600_000], 10_000),
+} as const
+
+/** Resolves the settings into a {@link Target}. Throws an `EpaxosError` with code `configuration`. */
+export function targetOf(given: Pick<ParsedInput<typeof clientFlags>, 'settings' | 'origins'>): Target {
+  const { tlsCa, user, timeoutMs } = given.settings
+  const { url = `${tlsCa === undefined ? 'http' : 'https'}://${DEFAULT_HOST}` } = given.settings
+  const known = readSecret(given)
+  if (user !== undefined && known === undefined)
+    throw configurationError('--user needs a password: --secret-file, EPAXOS_SECRET')
+  const secret = user === undefined ? known : `${user}:${known}`
+  if (!/^https?:\/\/[^/?#@\\\s]+\/?$/.test(url) || !URL.canParse(url))
+    throw configurationError(`invalid URL: must be http://HOST:PORT, got ${url}`)
+  return { url, timeoutMs, ...defined({ secret }), ...caFor([url], tlsCa) }
+}
+
+/**
+ * Reads the CA certificate for a {@link Target}. Throws an `EpaxosError` with code `configuration`, also if a URL is
+ * not https: a user who configures a CA does not want the secret sent in plaintext.
+ */
+export function caFor(urls: readonly string[], file: string | undefined): { readonly ca?: string } {
+  if (file === undefined) return {}
+  const plain = urls.find((url) => !url.startsWith('https:'))
+  if (plain !== undefined)
+    throw configurationError(`with --tls-ca (EPAXOS_TLS_CA) the URL must be https://…, got ${plain}`)
+  return { ca: readPem(file, 'CA certificate') }
+}
+
+/**
+ * Reports an unsuccessful response and returns the exit code. Only a replica's own error proves that a write was not
+ * applied: a proxy may have forwarded the request before it responded.
+ */
+export function refused(name: string, { status, message, isRefusal }: HttpResponse, writes: boolean): number {
+  printError(`${name}: ${message}`)
+  if (isRefusal) return commandExit(status)
+  return writes ? CommandExit.unknown : CommandExit.refused
+}
+
+/** The method, path, body and timeout policy of a request. */
+type RequestSpec = readonly [method: 'GET' | 'POST', path: string, body?: string, timeoutPolicy?: TimeoutPolicy]
+
+interface ClientSettings extends Pick<ParsedInput<typeof clientFlags>, 'origins'> {
+  readonly settings: ParsedInput<typeof clientFlags>['settings'] & { readonly json?: boolean }
+}
+
+/**
+ * Sends a request and prints the response, as JSON or formatted by `textOf`. Resolves with the exit code. Rejects with
+ * an `EpaxosError` with code `configuration` if a setting is invalid.
+ */
+export function requestAndPrint<T>(
+  name: string,
+  { settings, origins }: ClientSettings,
+  [method, path, body, timeoutPolicy]: RequestSpec,
+  textOf: (response: T) => string,
+): Promise<number> {
+  const target = targetOf({ settings, origins })
+  const writes = method !== 'GET'
+  return reported(writes, async () => {
+    const response = await ask(target, method, path, body, timeoutPolicy)
+    if (response.status !== 200) return refused(name, response, writes)
+    printed(settings, jsonOf(target, response) as T, textOf)
+    return CommandExit.done
+  })
+}
+
+/** Resolves with the exit code of `work`. A `CommandError` is reported and mapped to an exit code. */
+export async function reported(writes: boolean, work: () => Promise<number>): Promise<number> {
+  try {
+    return await work()
+  } catch (error) {
+    if (!(error instanceof CommandError)) throw error
+    printError(error.message)
+    return writes && error.outcome === 'unknown' ? CommandExit.unknown : CommandExit.refused
+  }
+}

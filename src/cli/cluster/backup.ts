@@ -1,0 +1,116 @@
+import { CommandError, ErrorCode } from '../../consensus/base/errors.ts'
+import type { Members } from '../../consensus/node/base/requests.ts'
+import { BackupFile } from '../../consensus/storage/backup-file.ts'
+import { NewFile } from '../../consensus/storage/new-file.ts'
+import { UNKNOWN_STATUS } from '../../server/outcomes.ts'
+import {
+  ask,
+  bodyOf,
+  type clientFlags,
+  jsonOf,
+  requestAndPrint,
+  type Target,
+  targetOf,
+  whileAlive,
+} from '../base/http.ts'
+import { Exit, listed, progressOf, reportFailure } from '../base/output.ts'
+import { printError } from '../base/print-error.ts'
+import type { ParsedInput } from '../base/settings.ts'
+import { stopSignal } from '../base/stop.ts'
+import type { backup } from '../definitions/commands.ts'
+
+/** After this delay, the command explains what it is waiting for. */
+const PREPARING_MS = 1000
+const PREPARING = 'backup: waiting for the replica, which may need to write a checkpoint first'
+
+export async function runBackup(given: ParsedInput<typeof backup.flags>): Promise<number> {
+  const target = targetOf(given)
+  const signal = stopSignal()
+  const { final } = given.settings
+  let file: NewFile | null = null
+  let lastEpoch: number | null = null
+  let mayBeReadOnly = false
+  try {
+    const created = await NewFile.create(given.positionals[0] as string)
+    file = created
+    if (final) {
+      mayBeReadOnly = true
+      lastEpoch = await disableWrites(target).catch((error) => {
+        mayBeReadOnly = (error as CommandError).outcome !== 'refused'
+        throw error
+      })
+    }
+    signal.throwIfAborted()
+    const noticeTimer = setTimeout(() => printError(PREPARING), PREPARING_MS)
+    const progress = progressOf('backup')
+    let sum = 0
+    const reading = { timeoutPolicy: whileAlive, stallMs: target.timeoutMs, signal }
+    try {
+      for await (const { bytes, ofBytes } of bodyOf(target, '/backup', reading)) {
+        clearTimeout(noticeTimer)
+        await created.write(bytes)
+        sum += bytes.length
+        progress(sum, ofBytes)
+      }
+    } finally {
+      clearTimeout(noticeTimer)
+    }
+    let text = ''
+    await created.finish(async (path) => {
+      const backup = await BackupFile.open(path)
+      text = backupText(created.path, backup)
+      const { epoch } = backup.reader.header
+      await backup.close()
+      if (lastEpoch === null || epoch === lastEpoch) return
+      throw new CommandError(
+        ErrorCode.busy,
+        'refused',
+        'the membership changed during the backup, so the backup is not final',
+      )
+    })
+    if (final) text += listed([['writes', 'disabled on all replicas; run `epaxos resume` to re-enable them']])
+    process.stdout.write(text)
+    return Exit.done
+  } catch (error) {
+    await file?.abandon()
+    if (mayBeReadOnly) printError('backup: writes may now be disabled: retry the backup, or run `epaxos resume`')
+    if (signal.aborted) return Exit.failed
+    return reportFailure(error)
+  }
+}
+
+/** The status that an older version returns, because it does not support read-only mode. */
+const BAD_REQUEST = 400
+const NO_FINAL = 'this version does not support final backups: stop all clients, then take a backup without --final'
+
+/** Makes the cluster read-only. Resolves with the first epoch in which no replica applies client writes. */
+async function disableWrites(target: Target): Promise<number> {
+  const response = await ask(target, 'POST', '/members', JSON.stringify({ readOnly: true }), whileAlive)
+  if (response.status === 200) {
+    const { epoch, readOnly } = jsonOf(target, response) as Members
+    if (readOnly) return epoch
+    throw new CommandError(ErrorCode.busy, 'refused', 'writes were re-enabled concurrently; no backup was taken')
+  }
+  const outcome = response.isRefusal && response.status !== UNKNOWN_STATUS ? 'refused' : 'unknown'
+  const why = response.isRefusal && response.status === BAD_REQUEST ? NO_FINAL : response.message
+  throw new CommandError(ErrorCode.notReady, outcome, `${target.url}: ${why}`)
+}
+
+export function backupText(path: string, { about, digest, bytes, reader }: BackupFile): string {
+  const { cluster, clusterId, replicas, takenAt } = about
+  const { id, epoch, executed, beyond } = reader.header
+  const after = beyond.reduce((sum, slots) => sum + slots.length, 0)
+  return listed([
+    ['backup', `${path}, ${bytes} bytes`],
+    ['digest', digest],
+    ['taken', `${takenAt} (replica clock) from replica ${id} of ${replicas}`],
+    ['cluster', `${cluster}, id ${clusterId ?? 'none: never bootstrapped'}`],
+    ['state', `epoch ${epoch}, executed ${executed.join(' ')}${after > 0 ? ` and ${after} after gaps` : ''}`],
+    ['sections', reader.sections.map(({ name, bytes }) => `${name} ${bytes}`).join(', ')],
+  ])
+}
+
+export function runResume(given: ParsedInput<typeof clientFlags>): Promise<number> {
+  const format = ({ epoch }: Members) => `The cluster accepts writes as of epoch ${epoch}.\n`
+  return requestAndPrint('resume', given, ['POST', '/members', JSON.stringify({ readOnly: false }), whileAlive], format)
+}

@@ -1,0 +1,87 @@
+import { MAX_MEMBER_ID, type Members } from '../../consensus/node/base/requests.ts'
+import { clientFlags, requestAndPrint, whileAlive } from '../base/http.ts'
+import { aligned } from '../base/output.ts'
+import type { ParsedInput } from '../base/settings.ts'
+import { configurationError, toggle } from '../base/settings.ts'
+
+const membersFlags = {
+  ...clientFlags,
+  force: toggle('apply the change even if fewer than a quorum of the new members are up'),
+  json: toggle('print the JSON response of GET /members'),
+} as const
+
+export const members = {
+  name: 'members',
+  args: ['[add|remove|replace]', '[WHICH]', '[BY]'],
+  usage: '[add HOST:PORT | remove ID | replace ID [HOST:PORT]] [options]',
+  summary: 'Lists the members, or adds, removes or atomically replaces one.',
+  flags: membersFlags,
+  notes: [
+    'HOST:PORT is the peer address of the new replica. It must be waiting with an empty data directory, either',
+    'because it was started with --join or because it lost its disk. Without HOST:PORT, `replace` uses the replica',
+    "that is waiting at the old member's address.",
+    'The replica at --url coordinates the change. A majority of the old members commits it, and all members then',
+    'start the next epoch. The command returns once the new replica has received the state. Ids are never reused. A',
+    'removed replica exits with code 5 once the others no longer need it: do not stop it earlier.',
+    'Exit codes: 0 success, 1 invalid change, 2 usage error, 3 outcome unknown (check with `epaxos members`) or',
+    'output not writable, 4 no replica reachable, or request refused (not applied).',
+  ].join('\n'),
+  examples: [
+    ['epaxos members', 'the epoch, and each member: id, address, client URL, and whether it is up'],
+    ['epaxos members add d:7100', 'add a member'],
+    ['epaxos members replace 2', 'readmit a replica that lost its disk and was restarted with the same command line'],
+    ['epaxos members replace 2 d:7100', 'replace a member with another machine'],
+    ['epaxos members remove 0 --url http://b:7000', 'send the request to a member that stays'],
+  ],
+} as const
+
+/** Resolves with the exit code. Rejects with an `EpaxosError` with code `configuration` if an argument is wrong. */
+export async function runMembers(given: ParsedInput<typeof membersFlags>): Promise<number> {
+  const { force } = given.settings
+  const change = await changeOf(given.positionals)
+  if (change === null && force) throw configurationError('--force requires add, remove or replace')
+  const body = JSON.stringify({ ...change, ...(force && { force }) })
+  const request = change === null ? (['GET', '/members'] as const) : (['POST', '/members', body, whileAlive] as const)
+  return requestAndPrint('members', given, request, membersTable)
+}
+
+/** The body for `POST /members`; null if no change was requested. */
+async function changeOf([kind, which, by]: readonly string[]): Promise<object | null> {
+  if (kind === undefined) return null
+  if (kind === 'add') {
+    if (by !== undefined) throw configurationError(`unexpected argument ${by}`)
+    return { add: await addressOf(which) }
+  }
+  if (kind === 'remove') {
+    if (by !== undefined) throw configurationError(`unexpected argument ${by}`)
+    return { remove: idOf(which) }
+  }
+  if (kind === 'replace') return { replace: idOf(which), ...(by !== undefined && { by: await addressOf(by) }) }
+  throw configurationError(`invalid subcommand: must be add, remove or replace, got ${kind}`)
+}
+
+function idOf(text: string | undefined): number {
+  if (text === undefined) throw configurationError('the member ID is missing')
+  const id = /^\d{1,10}$/.test(text) ? Number(text) : Number.NaN
+  if (id <= MAX_MEMBER_ID) return id
+  throw configurationError(`invalid member ID: must be an integer from 0 to ${MAX_MEMBER_ID}, got ${text}`)
+}
+
+async function addressOf(text: string | undefined): Promise<string> {
+  if (text === undefined) throw configurationError('the address HOST:PORT of a new member is missing')
+  // Loaded lazily: it imports the limits of peer messages, which no other command here needs.
+  const { peerAddress } = await import('../../consensus/node/base/addresses.ts')
+  return peerAddress(text)
+}
+
+/** The epoch, and one line for each member. */
+function membersTable({ epoch, nextId, members, leaving, readOnly }: Members): string {
+  const rows = members.map(({ id, address, client, up }) => [String(id), address, client || '-', up ? 'yes' : 'no'])
+  return [
+    `epoch ${epoch}, the next id is ${nextId}`,
+    ...aligned([['id', 'address', 'client', 'up'], ...rows]),
+    ...(readOnly ? ['the cluster is read-only after a final backup; run `epaxos resume` to re-enable writes'] : []),
+    ...(leaving ? ['the queried replica is no longer a member'] : []),
+    '',
+  ].join('\n')
+}

@@ -1,0 +1,231 @@
+import { stat } from 'node:fs/promises'
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+import { decodeRecords } from '../../consensus/codec/core.ts'
+import { isReadable, READABLE } from '../../consensus/codec/limits.ts'
+import { epochStartOf } from '../../consensus/node/checkpoints/epoch-start.ts'
+import { POISON_REMEDY, poisonText, readPoison } from '../../consensus/node/checkpoints/poison.ts'
+import { clusterVersionOf } from '../../consensus/protocol/cluster-version.ts'
+import { initialMembership, type Membership } from '../../consensus/protocol/membership.ts'
+import { type JournalRecord, RecordType } from '../../consensus/protocol/records.ts'
+import { BackupFile } from '../../consensus/storage/backup-file.ts'
+import { InspectedDirectory } from '../../consensus/storage/inspected.ts'
+import { Exit, listed, printed, reportFailure } from '../base/output.ts'
+import type { ParsedInput } from '../base/settings.ts'
+import { backupText } from '../cluster/backup.ts'
+import type { inspect } from '../definitions/commands.ts'
+
+export async function runInspect({ settings, positionals }: ParsedInput<typeof inspect.flags>): Promise<number> {
+  const path = positionals[0] as string
+  const isFile = (await stat(path).catch(() => null))?.isFile()
+  let directory: InspectedDirectory | null = null
+  try {
+    if (isFile) return await inspectBackup(path, settings.json)
+    directory = await InspectedDirectory.open(path)
+    const contents = contentsOf(directory)
+    printed(settings, contents, contentsText)
+    return contents.corruption.length === 0 ? Exit.done : Exit.failed
+  } catch (error) {
+    const code = reportFailure(error)
+    // Corruption in a directory is reported as part of its contents.
+    return isFile && (error as EpaxosError).code === ErrorCode.corrupt ? Exit.failed : code
+  } finally {
+    directory?.close()
+  }
+}
+
+async function inspectBackup(path: string, json: boolean): Promise<number> {
+  const backup = await BackupFile.open(path)
+  const { about, digest, bytes, reader } = backup
+  const { header, sections } = reader
+  const contents = { path, bytes, digest, ...about, header, sections }
+  printed({ json }, contents, () => backupText(path, backup))
+  await backup.close()
+  return Exit.done
+}
+
+function contentsText({ path, ...contents }: Contents): string {
+  const { inUse, identity, members, starts, peers, journal, checkpoints, poison, corruption } = contents
+  const { replicas, formatVersion, incarnation, origin } = identity
+  const { first, last, bytes } = journal
+  const records = Object.entries(journal.records).filter(([, count]) => count > 0)
+  return listed([
+    ['directory', path],
+    ['in use', inUse ? 'yes, by a running replica' : 'no'],
+    ['replica', ownerText(contents)],
+    ['epoch', String(members?.epoch ?? 0)],
+    ['members', ...membersText(members, replicas)],
+    ['format', String(formatVersion)],
+    ['incarnation', incarnation],
+    ['origin', origin === undefined ? 'none (started empty)' : `backup ${origin}`],
+    ['starts', String(starts)],
+    ['peers', ...peers.map((peer) => `${peer.id}: ${peer.incarnation}, start ${peer.start}${peer.met ? ', met' : ''}`)],
+    ['journal', last === 0 ? 'no entries' : `entries ${first} to ${last}, ${bytes} bytes`],
+    ['records', records.map(([name, count]) => `${name} ${count}`).join(', ')],
+    ['checkpoints', ...checkpoints.map(checkpointText)],
+    ...(poison.length === 0 ? [] : [['poison', ...poison.map(poisonText), POISON_REMEDY] as const]),
+    ['corruption', ...corruption],
+  ])
+}
+
+/** The identity file never changes, so from epoch 1 on only the checkpoints have the member id. */
+function ownerText({ identity, members, checkpoints }: Omit<Contents, 'path'>): string {
+  const { cluster, id, replicas } = identity
+  const newest = checkpoints.at(-1)
+  if (members !== null && newest !== undefined) return `${newest.header.id} of cluster ${cluster}`
+  return `${id < 0 ? 'a learner' : `${id} of ${replicas}`} of cluster ${cluster}`
+}
+
+/** Until the first membership change, member addresses exist only on the command lines. */
+function membersText(members: Contents['members'], initialMembers: number): string[] {
+  if (members !== null) return members.members.map(({ id, address }) => `${id}: ${address}`)
+  return initialMembers === 0 ? [] : [initialMembers === 1 ? '1 initial member' : `${initialMembers} initial members`]
+}
+
+function checkpointText({ number, header, sections }: CheckpointContents): string {
+  const parts = sections.map(({ name, bytes }) => `${name} ${bytes}`).join(', ')
+  return `${number}: as of entry ${header.journal}, executed ${header.executed.join(' ')}; bytes: ${parts}`
+}
+
+const CORRUPTION_CODES: readonly ErrorCode[] = [ErrorCode.corrupt, ErrorCode.malformed, ErrorCode.tooLarge]
+
+/** At most this many problems are listed. */
+const MAX_LISTED = 20
+
+const RECORD_NAMES = Object.entries(RecordType).map(([name, type]) => [type, name] as const)
+
+type Contents = ReturnType<typeof readOnce>
+type CheckpointContents = ReturnType<DirectoryScan['checkpoint']>[number]
+
+/** Reads the whole directory. Throws an `EpaxosError` if it is unreadable; corruption is part of the result. */
+export function contentsOf(directory: InspectedDirectory): Contents {
+  const contents = readOnce(directory)
+  if (!directory.inUse || contents.corruption.length === 0) return contents
+  // A running replica deletes old checkpoints and journal entries, even while they are being read. Only a problem that
+  // appears in both passes is corruption.
+  const again = readOnce(directory)
+  return { ...again, corruption: again.corruption.filter((report) => contents.corruption.includes(report)) }
+}
+
+function readOnce(directory: InspectedDirectory) {
+  const reading = new DirectoryScan(directory)
+  const { path, inUse, identity } = directory
+  if (!isReadable(identity.formatVersion)) {
+    const why = `${path} has format ${identity.formatVersion}, but this binary reads ${READABLE}`
+    throw new EpaxosError(ErrorCode.foreignDirectory, why)
+  }
+  const checkpoints = directory.checkpoints.flatMap((number) => reading.checkpoint(number))
+  const journal = reading.journal()
+  reading.checkContinuity(checkpoints, journal)
+  const { members, starts, peers, corruption } = reading
+  const poison = readPoison(path, members?.epoch ?? 0)
+  return { path, inUse, identity, members, starts, peers, journal, checkpoints, poison, corruption }
+}
+
+class DirectoryScan {
+  starts = 0
+  readonly corruption: string[] = []
+  readonly #directory: InspectedDirectory
+  readonly #initialMembers: Membership
+  /** The membership in the epoch of the newest checkpoint; null in epoch 0. */
+  members: Membership | null = null
+  /** Journal entries up to this number belong to earlier epochs. */
+  #earlier = 0
+  /** The known peers, each with its latest recorded start number. */
+  readonly #peers = new Map<number, { readonly id: number; readonly incarnation: string; readonly start: number }>()
+  /** Peers that have recorded the same set of members as this replica. */
+  readonly #met = new Set<number>()
+
+  constructor(directory: InspectedDirectory) {
+    this.#directory = directory
+    const { replicas, level: clusterVersion = clusterVersionOf(directory.identity) } = directory.identity
+    // A learner that never became a member has no member count.
+    const addresses = Array.from({ length: Math.max(1, replicas) }, (_, id) => `replica-${id}:1`)
+    this.#initialMembers = initialMembership(addresses, { clusterVersion })
+  }
+
+  get peers() {
+    const peers = [...this.#peers.values()].sort((a, b) => a.id - b.id)
+    return peers.map((peer) => ({ ...peer, met: this.#met.has(peer.id) }))
+  }
+
+  /** Reads and verifies a checkpoint. Returns an empty array if it is corrupt. */
+  checkpoint(number: number) {
+    return this.#try([], () => {
+      const reader = this.#directory.checkpoint(number)
+      const { header } = reader
+      const start = epochStartOf(reader)
+      if (start !== null) {
+        // Older formats did not record their version in checkpoints; it is the same for the whole directory.
+        const { clusterVersion } = start.members.clusterVersion.format > 0 ? start.members : this.#initialMembers
+        this.members = { ...start.members, clusterVersion }
+        this.#earlier = header.journal
+      }
+      const sections = reader.sections.map(({ name, bytes }) => ({ name, bytes }))
+      // Each chunk is checked when it is read.
+      for (const { name } of sections) for (const _ of reader.chunks(name));
+      this.#decode(Buffer.concat([...reader.chunks('members')]))
+      return [{ number, header, sections }]
+    })
+  }
+
+  /** Returns the first and last entry numbers (0 if the journal is empty) and the record count per type. */
+  journal() {
+    let [first, last, bytes] = [0, 0, 0]
+    const counts = new Map<number, number>()
+    this.#try(undefined, () => {
+      for (const { number, value } of this.#directory.journal()) {
+        if (first === 0) first = number
+        else if (number !== last + 1) this.#report(`journal entries ${last + 1} to ${number - 1} are missing`)
+        last = number
+        bytes += value.length
+        if (number <= this.#earlier) continue
+        this.#try(undefined, () => this.#decode(value, counts), `journal entry ${number}: `)
+      }
+    })
+    const records = RECORD_NAMES.map(([type, name]) => [name, counts.get(type) ?? 0] as const)
+    return { first, last, bytes, records: Object.fromEntries(records) }
+  }
+
+  /** A restart needs a whole checkpoint and all of the journal after it. */
+  checkContinuity(checkpoints: readonly CheckpointContents[], { first, last }: Contents['journal']): void {
+    const newest = checkpoints.at(-1)
+    const before = newest?.header.journal ?? 0
+    const beganEmpty = newest !== undefined || this.#directory.identity.origin === undefined
+    if (first <= before + 1 && last >= before && beganEmpty) return
+    const start = newest === undefined ? 'there is no checkpoint' : `the last checkpoint is as of entry ${before}`
+    this.#report(`the journal has entries ${first} to ${last}, but ${start}`)
+  }
+
+  #decode(value: Uint8Array, counts = new Map<number, number>()): void {
+    const handle = (record: JournalRecord) => {
+      counts.set(record.type, (counts.get(record.type) ?? 0) + 1)
+      this.#note(record)
+    }
+    decodeRecords(value, this.members ?? this.#initialMembers, handle)
+  }
+
+  #note(record: JournalRecord): void {
+    if (record.type === RecordType.start) this.starts = Math.max(this.starts, record.number)
+    else if (record.type === RecordType.met) this.#met.add(record.id)
+    else if (record.type === RecordType.peer) {
+      const incarnation = Buffer.from(record.incarnation).toString('hex')
+      this.#peers.set(record.id, { id: record.id, incarnation, start: record.start.number })
+    }
+  }
+
+  /** Returns the result of `read`. On corruption, records it and returns `otherwise`. */
+  #try<T>(otherwise: NoInfer<T>, read: () => T, where = ''): T {
+    try {
+      return read()
+    } catch (error) {
+      if (!(error instanceof EpaxosError) || !CORRUPTION_CODES.includes(error.code)) throw error
+      this.#report(where + error.message)
+      return otherwise
+    }
+  }
+
+  #report(what: string): void {
+    if (this.corruption.length < MAX_LISTED) this.corruption.push(what)
+    else if (this.corruption.length === MAX_LISTED) this.corruption.push('and more')
+  }
+}

@@ -1,0 +1,151 @@
+import { CommandError } from '../../consensus/base/errors.ts'
+import type { Status } from '../../consensus/node/base/requests.ts'
+import { CommandExit } from '../../server/outcomes.ts'
+import { ask, clientFlags, jsonOf, reported, type Target, targetOf } from '../base/http.ts'
+import { aligned, cut, printed } from '../base/output.ts'
+import type { ParsedInput } from '../base/settings.ts'
+import { toggle } from '../base/settings.ts'
+
+const statusFlags = {
+  ...clientFlags,
+  learn: toggle('also query the other replicas, at their advertised URLs', true),
+  json: toggle("print a JSON array with each replica's status or error"),
+} as const
+
+export const status = {
+  name: 'status',
+  summary: 'Prints the status of all replicas.',
+  flags: statusFlags,
+  notes: 'Exit codes: 0 success, 2 usage error, 4 replica unreachable.',
+  examples: [
+    ['epaxos status', 'a table'],
+    ['epaxos status --no-learn', 'only this replica: the secret is not sent to advertised URLs'],
+    ['epaxos status --json --url http://127.0.0.1:7002', "each replica's response to GET /status"],
+  ],
+} as const
+
+/** The timeout for the other replicas, which the first one lists. */
+const OTHERS_TIMEOUT_MS = 3000
+
+export function runStatus(given: ParsedInput<typeof statusFlags>): Promise<number> {
+  const target = targetOf(given)
+  return reported(false, async () => {
+    printed(
+      given.settings,
+      given.settings.learn ? await fetchAllStatuses(target) : [await fetchStatus(target)],
+      statusTable,
+    )
+    return CommandExit.done
+  })
+}
+
+/**
+ * Returns the reports in row order, preceded by the queried replica if it is not a member. Rejects with a
+ * `CommandError` if that replica does not respond.
+ */
+async function fetchAllStatuses(target: Target): Promise<Report[]> {
+  const first = await fetchStatus(target)
+  const isMember = first.replicas.some(({ id }) => id === first.id)
+  const members = await Promise.all(
+    first.replicas.map(async ({ id, client }) => {
+      if (id === first.id) return first
+      if (client === '') return { id, client, error: `replica ${first.id} has not connected to it yet` }
+      if (target.url.startsWith('https:') && !client.startsWith('https:')) {
+        return { id, client, error: 'not queried: its URL is not https, which would expose the secret' }
+      }
+      const timeoutMs = Math.min(target.timeoutMs, OTHERS_TIMEOUT_MS)
+      try {
+        const status = await fetchStatus({ ...target, url: client, timeoutMs })
+        if (status.clusterId === first.clusterId || status.clusterId === null) return status
+        return { id, client, error: 'the replica at this URL belongs to another cluster' }
+      } catch (error) {
+        return { id, client, error: (error as Error).message }
+      }
+    }),
+  )
+  return isMember ? members : [first, ...members]
+}
+
+/** Rejects with a `CommandError` if the replica does not respond. */
+export async function fetchStatus(target: Target): Promise<Status> {
+  const response = await ask(target, 'GET', '/status')
+  const { status, message } = response
+  if (status !== 200) throw new CommandError('not_ready', 'refused', `${target.url}: ${message}`)
+  return jsonOf(target, response) as Status
+}
+
+/** The status of one replica, or the reason why it is unavailable. */
+export type Report = Status | { readonly id: number; readonly client: string; readonly error: string }
+
+type Column = readonly [title: string, of: (status: Status) => string]
+
+/** The maximum table width. Long URLs are truncated to fit. */
+const COLUMNS = 100
+const MIN_CLIENT_COLUMNS = 10
+
+/** Formats one line per replica, followed by errors and warnings. */
+function statusTable(reports: readonly Report[]): string {
+  const known = reports.filter((report): report is Status => !('error' in report))
+  const columns: Column[] = [
+    ['version', ({ version }) => version],
+    // Older versions do not report the format.
+    ['format', ({ format = '' }) => String(format)],
+    ['epoch', ({ epoch }) => String(epoch)],
+    ['sees', ({ replicas }) => idsOf(replicas.filter(({ up }) => up))],
+    ['memory', memoryOf],
+    ['lag', (status) => lagOf(status, known)],
+    ['uncommitted', ({ oldestUncommittedMs }) => `${oldestUncommittedMs} ms`],
+    ['state', ({ stateHash }) => stateHash.slice(0, STATE_DIGITS)],
+  ]
+  const rows = reports.map((report) => {
+    if ('error' in report) return [String(report.id), report.client || '-', 'down', ...columns.map(() => '-')]
+    const { id, ready, replicas } = report
+    const client = replicas.find((replica) => replica.id === id)?.client || '-'
+    return [nameOf(id), client, ready ? 'yes' : 'no', ...columns.map(([, of]) => of(report) || '-')]
+  })
+  const table = [['id', 'client', 'ready', ...columns.map(([title]) => title)], ...rows]
+  const tooWide = Math.max(...aligned(table).map((line) => line.length)) - COLUMNS
+  const widest = Math.max(...rows.map(([, client = '']) => client.length))
+  const narrow = table.map(([id = '', client = '', ...rest]) => {
+    return [id, tooWide > 0 ? shortUrl(client, Math.max(widest - tooWide, MIN_CLIENT_COLUMNS)) : client, ...rest]
+  })
+  return `${[...aligned(narrow), ...reports.flatMap(reasonsOf)].join('\n')}\n`
+}
+
+/** Cuts a URL before its port, which may be all that distinguishes it from the others. */
+function shortUrl(url: string, columns: number): string {
+  const port = /:\d+$/.exec(url)?.[0] ?? ''
+  return cut(url.slice(0, url.length - port.length), columns - port.length) + port
+}
+
+/** Enough hash digits to see whether two states are equal. */
+const STATE_DIGITS = 8
+
+function nameOf(id: number | null): string {
+  return id === null ? 'learner' : String(id)
+}
+
+function reasonsOf(report: Report): string[] {
+  if ('error' in report) return [`${report.id}  down: ${report.error}`]
+  const { id, ready, reason, warnings = [] } = report
+  const reasons = [...(ready ? [] : [`not ready: ${reason}`]), ...warnings.map((warning) => `warning: ${warning}`)]
+  return reasons.map((text) => `${nameOf(id)}  ${text}`)
+}
+
+/** The used share of the memory limit. Older versions do not report it. */
+function memoryOf({ id, memory }: Status): string {
+  if (id === null || memory === undefined) return ''
+  return memory === null ? 'no limit' : `${Math.floor((100 * memory.usedBytes) / memory.limitBytes)}%`
+}
+
+function idsOf(replicas: Status['replicas']): string {
+  return replicas.map(({ id }) => id).join(',')
+}
+
+/** Instances that some replica has executed and this one has not. Slots of two epochs cannot be compared. */
+function lagOf({ epoch, executed }: Status, known: readonly Status[]): string {
+  if (known.some((other) => other.epoch > epoch)) return 'an epoch'
+  const same = known.filter((other) => other.epoch === epoch)
+  const lags = executed.map((slot, row) => Math.max(...same.map((other) => other.executed[row] ?? 0)) - slot)
+  return String(lags.reduce((sum, lag) => sum + lag, 0))
+}

@@ -1,0 +1,161 @@
+import { constants } from 'node:os'
+import { setTimeout as pause } from 'node:timers/promises'
+import type { Client, Lease, LockOptions } from '../../client/index.ts'
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+import { clientOf } from '../base/connect.ts'
+import { printError } from '../base/print-error.ts'
+import { configurationError, LOCK_TOKEN, type ParsedInput } from '../base/settings.ts'
+import { askToStop, endBy } from '../base/stop.ts'
+import type { elect, lock } from '../definitions/client-commands.ts'
+import { ProcessSession } from './process-session.ts'
+
+/** Exit codes that few commands use themselves. The last two follow the shell convention. */
+const LockExit = { lost: 123, held: 124, refused: 125, notExecutable: 126, notFound: 127 } as const
+
+/** Shells report termination by a signal as this value plus the signal number. */
+const BY_SIGNAL = 128
+
+const TTL_MS = 10_000
+
+/** How often the lease is checked; short compared with the minimum TTL. */
+const CHECK_INTERVAL_MS = 50
+
+/** SIGKILL is not instant, so it is sent this long before the lease expires, or a tenth of the TTL if that is less. */
+const KILL_MS = 1000
+
+/** After this delay, the command explains what it is waiting for. */
+const WAITING_MS = 1000
+
+/** Timeout for releasing a lock that will soon expire anyway. */
+const RELEASE_TIMEOUT_MS = 1000
+
+/** Catchable signals that would terminate this process and leave the command unsupervised. */
+const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const
+
+/** Transient errors, after which acquiring the lock is retried. */
+const TRANSIENT_ERRORS: readonly ErrorCode[] = [ErrorCode.timeout, ErrorCode.notReady, ErrorCode.busy, ErrorCode.clock]
+const RETRY_MS = 1000
+
+/** The flags that `lock` and `elect` have in common. */
+type CommonFlags = Omit<typeof lock.flags, 'minHold'>
+type Take = (client: Client, name: string, options: LockOptions) => Promise<Lease>
+
+export function runLock(given: ParsedInput<typeof lock.flags>): Promise<number> {
+  const { minHold: minHoldMs = 0 } = given.settings
+  return runHolding('lock', given, (client, name, options) => client.lock(name, { ...options, minHoldMs }))
+}
+
+export function runElect(given: ParsedInput<typeof elect.flags>): Promise<number> {
+  const { value = '' } = given.settings
+  return runHolding('elect', given, (client, name, options) => client.elect(name, { ...options, value }))
+}
+
+/** Acquires the lock, runs the command, and releases the lock. Resolves with the exit code. */
+async function runHolding(word: string, given: ParsedInput<CommonFlags>, take: Take): Promise<number> {
+  if (process.platform === 'win32')
+    throw configurationError(`${word} needs process groups, which Windows does not have`)
+  const [name = '', ...line] = given.positionals
+  if (line[0] === '') throw configurationError('COMMAND is empty')
+  const asked = new AbortController()
+  let onSignal: (signal: NodeJS.Signals) => void = (signal) => asked.abort(signal)
+  for (const signal of SIGNALS) process.on(signal, () => onSignal(signal))
+  process.on('SIGTSTP', () => printError(`${word}: cannot be suspended, because the lock would be lost`))
+
+  const { ttl: ttlMs = TTL_MS, wait: waitMs, timeoutMs } = given.settings
+  let waiting: ReturnType<typeof setTimeout> | undefined
+  let client: Client | null = null
+  let end: number | NodeJS.Signals
+  try {
+    client = await clientOf(given)
+    if (waitMs !== 0) waiting = setTimeout(() => printError(`${word}: waiting for ${name}`), WAITING_MS)
+    const lease = await acquireWithRetry(word, waitMs, asked.signal, (options) => {
+      return take(client as Client, name, { ...options, ttlMs, signal: asked.signal })
+    })
+    clearTimeout(waiting)
+    const session = new ProcessSession(line, { ...process.env, [LOCK_TOKEN]: String(lease.token) })
+    onSignal = (signal) => session.signal(signal)
+    end = await endOf(word, session, lease, ttlMs)
+  } catch (error) {
+    if (asked.signal.aborted) end = asked.signal.reason
+    else end = reportedEnd(word, error as NodeJS.ErrnoException)
+  }
+  clearTimeout(waiting)
+  onSignal = endBy
+  // Closing the client releases the lock.
+  const isSlow = end === LockExit.lost || asked.signal.aborted
+  if (client !== null) await Promise.race([client.close(), pause(isSlow ? RELEASE_TIMEOUT_MS : timeoutMs)])
+  // Abandon any requests that are still in flight.
+  askToStop()
+  if (typeof end === 'number') return end
+  // After Ctrl-C, a shell aborts its loop or script only if this process also dies from SIGINT.
+  if (end === 'SIGINT' && process.pid !== 1) endBy(end)
+  return BY_SIGNAL + constants.signals[end]
+}
+
+/** Acquires the lock, retrying on transient errors, so that a standby survives a cluster outage. */
+async function acquireWithRetry(
+  word: string,
+  waitMs: number | undefined,
+  signal: AbortSignal,
+  take: (options: LockOptions) => Promise<Lease>,
+): Promise<Lease> {
+  const endMs = performance.now() + (waitMs ?? Number.POSITIVE_INFINITY)
+  for (;;) {
+    const leftMs = Math.max(Math.ceil(endMs - performance.now()), 0)
+    try {
+      const lease = await take(waitMs === undefined ? {} : { waitMs: leftMs })
+      // The response may have arrived after the lease expired. Nothing has run under it yet, so retry.
+      if (lease.held) return lease
+    } catch (error) {
+      if (!TRANSIENT_ERRORS.includes((error as EpaxosError).code) || performance.now() + RETRY_MS >= endMs) throw error
+      printError(`${word}: still waiting: ${(error as EpaxosError).message}`)
+      await pause(RETRY_MS, undefined, { signal })
+    }
+  }
+}
+
+/** Resolves when all processes of the session have ended, which is before the lock may have another holder. */
+async function endOf(
+  word: string,
+  session: ProcessSession,
+  lease: Lease,
+  ttlMs: number,
+): Promise<number | NodeJS.Signals> {
+  let isLost = false
+  const check = () => {
+    if (lease.held && lease.leftMs > ttlMs / 2) return
+    if (!isLost) printError(`${word}: ${lease.held ? 'failed to renew' : 'lost'} ${lease.name}; stopping the command`)
+    const isLate = !lease.held || lease.leftMs < Math.min(KILL_MS, ttlMs / 10)
+    if (isLate || !isLost) session.signal(isLate ? 'SIGKILL' : 'SIGTERM')
+    isLost = true
+  }
+  const checkTimer = setInterval(check, CHECK_INTERVAL_MS)
+  const kill = () => session.signal('SIGKILL')
+  process.on('exit', kill)
+  const left = 'the command has exited; holding the lock until its remaining processes exit'
+  let noticeTimer: ReturnType<typeof setTimeout> | undefined
+  try {
+    const end = await session.commandEnded()
+    noticeTimer = setTimeout(() => printError(`${word}: ${left}`), WAITING_MS)
+    await session.allEnded()
+    return isLost ? LockExit.lost : end
+  } finally {
+    clearTimeout(noticeTimer)
+    clearInterval(checkTimer)
+    process.off('exit', kill)
+  }
+}
+
+function reportedEnd(word: string, error: NodeJS.ErrnoException): number {
+  const { code, message, syscall = '', path = '' } = error
+  if (error instanceof EpaxosError && code !== ErrorCode.configuration) {
+    printError(`${word}: ${message} (${code})`)
+    if (code === ErrorCode.lost) return LockExit.lost
+    return code === ErrorCode.held ? LockExit.held : LockExit.refused
+  }
+  if (!syscall.startsWith('spawn')) throw error
+  const isAbsent = code === 'ENOENT'
+  const shell = path.includes(' ') ? ` (to run a shell command line: sh -c '${path}')` : ''
+  printError(`${word}: ${isAbsent ? `command not found: ${path}${shell}` : `failed to run the command: ${message}`}`)
+  return isAbsent ? LockExit.notFound : LockExit.notExecutable
+}

@@ -1,0 +1,323 @@
+import { EpaxosError, type ErrorCode, type Outcome } from '../../base/errors.ts'
+import type { Consistency } from '../../codec/client-messages.ts'
+import type { InstanceId } from '../../engine/engine.ts'
+import type { ChainStep } from '../../execution/allowance.ts'
+import type { Metrics, StatusMetrics } from '../../metrics/metrics.ts'
+import type { ClusterVersion } from '../../protocol/cluster-version.ts'
+import type { InstanceEvent, InstanceReport, KeyCoverage } from '../../trace/events.ts'
+import type { ServerKind } from '../../transport/server.ts'
+import type { Security } from './security.ts'
+
+export { MAX_NOTICE_BYTES } from '../../codec/limits.ts'
+export { MAX_MEMBER_ID } from '../../protocol/membership.ts'
+
+/** The default limit of the backlog for members that are down: 1 GiB. */
+export const BACKLOG_LIMIT_BYTES = 1 << 30
+
+/** The default delay of an automatic upgrade after all members support a newer version: a day. */
+export const UPGRADE_AFTER_MS = 86_400_000
+
+/** The default session TTL: a day. Clients must not retry a request for longer. */
+export const SESSION_TTL_MS = 86_400_000
+
+/** The minimum session TTL. A duplicate of a request may be in transit for many times the request timeout. */
+export const MIN_SESSION_TTL_MS = 60_000
+
+/**
+ * The response to a group of commands. results.ts describes the layout of `results`, which are only valid until the
+ * callback returns.
+ */
+export type GroupResponse =
+  | { readonly outcome: 'done'; readonly results: Uint8Array }
+  | {
+      readonly outcome: Outcome
+      readonly code: ErrorCode
+      readonly message: string
+      /**
+       * Present if the outcome is unknown and this replica may still execute the group. Call it before the callback
+       * returns: `listener` then gets the results if that happens. They are valid until it returns.
+       */
+      readonly onLateResults?: (listener: LateListener) => void
+    }
+
+export type LateListener = (results: Uint8Array) => void
+
+export type BroadcastListener = (from: number, notice: Uint8Array) => void
+
+export type Respond = (response: GroupResponse) => void
+
+/** What a front end tells the replica about the client that sent a group. */
+export interface Requester {
+  /** Whether replies may be as large as `maxReplyBytes`. Otherwise they are also limited to 8 MiB. */
+  readonly acceptsLargeReplies: boolean
+  /**
+   * Lets the client write into the reserve above the memory limit. The replica records in `owedBytes`, initially 0, how
+   * much of the reserve the client uses. `unlimited` is for writes that restore what was just removed.
+   */
+  readonly credit?: { owedBytes: number } | 'unlimited' | undefined
+  /**
+   * The client has many groups of one command in flight, without a session. The replica then holds later groups while
+   * an earlier one is short of growth, so that they do not overtake it. Use the same object for all of them.
+   */
+  readonly keepsOrder?: boolean
+  /** The place of the group in a {@link Chain}. */
+  readonly step?: ChainStep | undefined
+  /**
+   * Receives the `ResultBuffer.profile` of each command at its index in the group, before the response. A command that
+   * executes several times leaves that of its last attempt. Writes of a session have none.
+   */
+  readonly profiles?: unknown[]
+}
+
+/**
+ * Orders the groups that one client has in flight, without a session. A group takes effect only if the one before it
+ * has executed to its end at the first attempt. Otherwise all its commands get the status `deferred`, as do those of
+ * all later groups, and the client must submit them again in another chain.
+ */
+export interface Chain {
+  /**
+   * Adds a group, which must be submitted at once, through the log, with the returned requester and callback. No group
+   * may be added once all groups have their response.
+   */
+  add(requester: Requester, respond: Respond): { readonly requester: Requester; readonly respond: Respond }
+}
+
+export const ANY_REQUESTER: Requester = { acceptsLargeReplies: false }
+
+/** Converts an `EpaxosError` to a refusal for the client. Rethrows any other error. */
+export function refusalBy(error: unknown): Exclude<GroupResponse, { outcome: 'done' }> {
+  if (!(error instanceof EpaxosError)) throw error
+  return { outcome: 'refused', code: error.code, message: error.message }
+}
+
+/**
+ * The consistency level of a read.
+ *
+ * - `linearizable`: sees every write that any replica acknowledged before the read was submitted. It is a quorum read,
+ *   or goes through the log if a command does not read exactly one key.
+ * - `log`: linearizable, and always goes through the log.
+ * - `stale`: reads the local state, which may lack writes that other replicas have acknowledged.
+ * - `min`: reads the local state once it is at least as new as a token.
+ */
+export type { Consistency }
+
+/**
+ * `ordered` is `linearizable` for a pipeline: each read of the group behaves as if it had been submitted after the
+ * response to the one before. That holds up to the first read without a result (`crowded`, for example); the caller
+ * must repeat that read and all later ones.
+ */
+export type ReadMode = Consistency | 'ordered'
+
+/** The contents of a backup file. */
+export interface Backup {
+  /** The size of the file. */
+  readonly bytes: number
+  /**
+   * The file contents in order. Iterate once; each step reads one chunk. Throws an `EpaxosError` with code `corrupt` or
+   * `closed`, after which the file is unusable.
+   */
+  readonly pieces: Iterable<Uint8Array>
+  /** Releases the backup, whether or not it was read. Idempotent. */
+  close(): void
+}
+
+/** The membership of the current epoch, as one replica sees it. */
+export interface Members {
+  readonly epoch: number
+  /** The id of the next replica that joins. Ids are never reused. */
+  readonly nextId: number
+  /** The members, ordered by row. */
+  readonly members: readonly {
+    readonly id: number
+    /** The peer address, `HOST:PORT`. */
+    readonly address: string
+    /** The URL for clients; empty if unknown. */
+    readonly client: string
+    readonly up: boolean
+  }[]
+  /** Whether this replica was removed. It keeps running until the remaining members no longer need its state. */
+  readonly leaving: boolean
+  /** Whether all replicas refuse client writes because of a final backup. */
+  readonly readOnly: boolean
+  /** The cluster version: the format that all members write and the commands they execute, whatever their binary. */
+  readonly clusterVersion: ClusterVersion
+}
+
+/** One membership change. Addresses are peer addresses, `HOST:PORT`. */
+export type ChangeRequest =
+  | { readonly kind: 'add'; readonly address: string }
+  | { readonly kind: 'remove'; readonly id: number }
+  /** Atomically replaces the member `id` with the replica at `address`, which defaults to the member's address. */
+  | { readonly kind: 'replace'; readonly id: number; readonly address?: string }
+  /** Makes the cluster read-only for clients, or writable again. */
+  | { readonly kind: 'writes'; readonly isReadOnly: boolean }
+  /** Upgrades the cluster to the highest version that all members support. */
+  | { readonly kind: 'upgrade' }
+
+export type Durability = 'fsync' | 'memory'
+export type EngineKind = 'wasm' | 'reference'
+
+/** The response to `GET /status`. */
+export interface Status extends StatusMetrics {
+  /** The member id; null until the replica has joined a cluster. */
+  readonly id: number | null
+  readonly cluster: string
+  /** Equal on all members and unique to the cluster; null until the bootstrap is complete. */
+  readonly clusterId: string | null
+  /** The package version of the binary, and the newest format that it supports. */
+  readonly version: string
+  readonly format: number
+  /** See {@link Members.clusterVersion}. */
+  readonly clusterVersion: ClusterVersion
+  readonly ready: boolean
+  /** Why the replica is not ready; empty if it is ready. */
+  readonly reason: string
+  /** The members, ordered by row like the vectors `committed` and `executed`. */
+  readonly replicas: readonly Pick<Members['members'][number], 'id' | 'client' | 'up'>[]
+  readonly durability: Durability
+  readonly engine: EngineKind
+  /** The server of the peer port. */
+  readonly server: ServerKind
+  /** The measured round-trip time by peer id; 0 if it is unknown or the peer is down. */
+  readonly roundTripMs: Readonly<Record<string, number>>
+  /** Equal on replicas that have executed the same commands; empty if the state cannot be hashed. */
+  readonly stateHash: string
+  /** The expiry time of the certificate, in ISO 8601; null without TLS. */
+  readonly certificateUntil: string | null
+  /** Human-readable warnings for the operator. */
+  readonly warnings: readonly string[]
+}
+
+/** The fields of {@link Status} that are cheap to compute. */
+export type QuickStatus = Omit<Status, 'stateHash'>
+
+/** Diagnostic access to the consensus instances of a replica. */
+export interface Instances {
+  /**
+   * Calls `observer` for each phase that an instance reaches from now on. At most 1,000 instances per second are
+   * sampled, each with all of its phases. `observer` must not throw. Returns a function that unsubscribes.
+   */
+  observe(observer: (event: InstanceEvent) => void): () => void
+  /** The number of instances that executed while there was an observer, but were not sampled. */
+  readonly skipped: number
+  /** Returns what is known about an instance of the current epoch; null if the replica is not a member. */
+  account(row: number, slot: number): InstanceReport | null
+  /** Returns up to `max` recent instances that touch the key, newest first. A few thousand instances are retained. */
+  touching(key: Uint8Array, max: number): readonly InstanceId[]
+  /** How far back the history of {@link touching} reaches. */
+  readonly reach: KeyCoverage
+}
+
+/** The interface through which front ends (HTTP, the client WebSocket, the library) use a replica. */
+export interface Requests {
+  /** The TLS configuration of all servers of the replica. Each server registers its listen address here. */
+  readonly security: Security
+  /** The member id; null until the replica has joined a cluster. */
+  readonly id: number | null
+  /** Equal on all members and unique to the cluster; null until the bootstrap is complete. */
+  readonly clusterId: string | null
+  /** The URL at which clients reach this replica; empty if it advertises none. */
+  readonly clientUrl: string
+  /**
+   * The client URL of each member, by row; empty if unknown. The same array is returned until a URL, the membership or
+   * {@link Members.leaving} changes. Servers push a new array to all clients.
+   */
+  readonly clientUrls: readonly string[]
+  /**
+   * Null if the replica accepts requests; otherwise the reason. A replica that is not ready serves only `stale` and
+   * `min` reads.
+   */
+  readonly notReady: string | null
+
+  /**
+   * Submits a group of commands (groups.ts) and copies its bytes. `respond` is called exactly once, synchronously if
+   * the group is refused. The views that it receives are only valid until it returns. The caller must submit
+   * the commands with the status `deferred` again, before any later ones.
+   */
+  submit(group: Uint8Array, respond: Respond, requester?: Requester): void
+
+  /**
+   * Starts a chain, to which the caller must add a group at once. Returns null if it is better to wait for each
+   * response, as on a LAN.
+   */
+  openChain(): Chain | null
+
+  /**
+   * Runs a group of read-only commands. `respond` is called as for {@link submit}, and for a stale read usually
+   * synchronously. An empty stale group succeeds if the replica is ready. `min` is the token of a `min` read, whose
+   * commands must each read one key.
+   */
+  read(group: Uint8Array, mode: ReadMode, respond: Respond, min?: string, requester?: Requester): void
+
+  /**
+   * A token for everything that has executed on this replica, including the commands whose responses are being sent. A
+   * `min` read with this token sees all of it, on any replica. Empty before the bootstrap.
+   */
+  readonly token: string
+
+  /**
+   * The staleness bound: the local state may lack writes that were acknowledged in the last `ageMs` ms. Null if
+   * unknown.
+   */
+  readonly ageMs: number | null
+
+  /**
+   * Takes a point-in-time backup that contains every write that any replica acknowledged before this call. It writes a
+   * checkpoint. Rejects with an `EpaxosError`: `not_ready`, `not_found` for durability "memory", `disk_full`,
+   * `storage`, or `closed`.
+   */
+  backup(): Promise<Backup>
+
+  /** Returns the membership, even if the replica is not ready. */
+  members(): Members
+
+  /**
+   * The ids of the members that accept client writes, as far as this replica knows: a member whose disk is nearly full
+   * only serves reads. If none accepts writes, the ids of all ready members.
+   */
+  readonly forWrites: readonly number[]
+
+  /**
+   * Changes the membership (protocol.md §11). Resolves with the new membership once its epoch is decided and durable on
+   * this replica.
+   *
+   * Rejects with an `EpaxosError` if nothing was changed: `bad_change` for an invalid change, `busy` if another change
+   * came first, `not_ready`, `no_quorum`. Rejects with a `CommandError` with outcome `unknown` if the change may have
+   * been applied.
+   * @param force apply the change even if fewer than a quorum of the new members are up
+   */
+  change(change: ChangeRequest, force: boolean): Promise<Members>
+
+  /**
+   * Sets the memory limit of this replica until it restarts, or with null restores the configured one. The smallest
+   * limit among the members applies to the cluster. Values above 8 GiB count as 8 GiB. Throws an `EpaxosError` with
+   * code `configuration` unless `bytes` is null or a positive integer.
+   */
+  setMemoryLimit(bytes: number | null): void
+
+  status(): Status
+
+  /** Like {@link status}, without the state hash, which reads the whole state unless the machine maintains one. */
+  quickStatus(): QuickStatus
+
+  readonly instances: Instances
+
+  /** Returns the current metrics, as served by `GET /metrics`. */
+  metrics(): Metrics
+
+  /**
+   * Sends a notice to the same front end on all other connected members, after the protocol messages of this turn.
+   * Delivery is best effort: a member whose link is congested gets nothing. The limit is {@link MAX_NOTICE_BYTES}; the
+   * first byte identifies the front end.
+   */
+  broadcast(notice: Uint8Array): void
+
+  /**
+   * Calls `listener` with the sender's id and each notice that other members {@link broadcast}. The bytes are only
+   * valid until it returns. It must not throw. Returns a function that unsubscribes.
+   */
+  onBroadcast(listener: BroadcastListener): () => void
+
+  /** Calls `listener` when a server should flush its buffered responses. Returns a function that unsubscribes. */
+  onTurn(listener: () => void): () => void
+}

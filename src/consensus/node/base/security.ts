@@ -1,0 +1,88 @@
+import type { Credentials } from '../../tls/credentials.ts'
+import { isLoopback } from './addresses.ts'
+import type { Logger } from './logger.ts'
+
+/** The expiry warning starts when both at most this fraction of the validity and at most this many days are left. */
+const LATE_PART = 1 / 6
+const LATE_DAYS = 30
+
+const DAY_MS = 86_400_000
+
+/** A warning that still applies is logged again after this time. */
+const REPEAT_MS = DAY_MS
+
+/** The TLS state of a replica's ports, and the security warnings for the operator. */
+export class Security {
+  /** Null without TLS. */
+  readonly tls: Credentials | null
+  readonly #logger: Logger
+  /** The kinds of connections that are served on a non-loopback address. */
+  readonly #exposed = new Set<string>()
+  readonly #loggedAtMs = new Map<string, number>()
+  #isRefreshing = false
+
+  constructor(tls: Credentials | null, logger: Logger) {
+    this.tls = tls
+    this.#logger = logger
+  }
+
+  /** Human-readable warnings for the operator. */
+  get warnings(): readonly string[] {
+    return [this.#plain, this.#expiry, this.#refusal].filter((warning) => warning !== null)
+  }
+
+  /** The security fields of `GET /status`. */
+  get status(): { readonly certificateUntil: string | null; readonly warnings: readonly string[] } {
+    const certificateUntil = this.tls === null ? null : new Date(this.tls.expiresAtMs).toISOString()
+    return { certificateUntil, warnings: this.warnings }
+  }
+
+  /** Records that a port is open on the host, for the warning about missing TLS. */
+  recordListener(host: string, audience: 'replicas' | 'clients' | 'Redis clients'): void {
+    if (!isLoopback(host)) this.#exposed.add(audience)
+  }
+
+  /** Loads the TLS files if they have changed. Invalid files result in a warning. */
+  async refresh(): Promise<void> {
+    if (this.#isRefreshing) return
+    this.#isRefreshing = true
+    try {
+      const isNew = await this.tls?.refresh()
+      if (isNew) this.#logger.info({ certificateUntil: this.status.certificateUntil }, 'new certificate loaded')
+    } catch {
+      // `Credentials.refusal` keeps the reason, which becomes a warning.
+    } finally {
+      this.#isRefreshing = false
+    }
+  }
+
+  /** Logs the warnings that are new or were last logged more than {@link REPEAT_MS} ago. */
+  logWarnings(nowMs = Date.now()): void {
+    for (const warning of this.warnings) {
+      if (nowMs - (this.#loggedAtMs.get(warning) ?? Number.NEGATIVE_INFINITY) < REPEAT_MS) continue
+      this.#loggedAtMs.set(warning, nowMs)
+      this.#logger.warn({}, warning)
+    }
+  }
+
+  get #plain(): string | null {
+    if (this.tls !== null || this.#exposed.size === 0) return null
+    const audiences = [...this.#exposed].join(', ')
+    return `no TLS: anyone on the network can read and modify the traffic to and from ${audiences} (--tls-cert)`
+  }
+
+  get #refusal(): string | null {
+    const refusal = this.tls?.refusal ?? null
+    return refusal && `failed to load the new certificate; still using the old one: ${refusal}`
+  }
+
+  get #expiry(): string | null {
+    if (this.tls === null) return null
+    const { expiresAtMs, validityMs } = this.tls
+    const leftMs = expiresAtMs - Date.now()
+    if (leftMs > Math.min(validityMs * LATE_PART, LATE_DAYS * DAY_MS)) return null
+    const when = new Date(expiresAtMs).toISOString()
+    if (leftMs <= 0) return `the certificate expired at ${when}: new connections to this replica fail`
+    return `the certificate expires at ${when}: replace it before then`
+  }
+}

@@ -1,0 +1,197 @@
+import { EpaxosError, ErrorCode } from '../../../base/errors.ts'
+import type { Vector } from '../../../engine/engine.ts'
+import type { KeyHash } from '../../../engine/footprint.ts'
+import { GroupKind, GroupReader } from '../../../execution/groups.ts'
+import type { StateMachine } from '../../../execution/machine.ts'
+import { Prefetcher } from '../../../execution/prefetcher.ts'
+import { NOTHING, ResultWriter, Status } from '../../../execution/results.ts'
+import type { Read } from '../../../protocol/open-reads.ts'
+import type { MaxAllowances } from '../../base/max-allowances.ts'
+import type { Requester, Respond } from '../../base/requests.ts'
+
+/** The maximum number of waiting reads; more are refused. A busy replica serves this many in a fraction of a second. */
+export const MAX_OPEN_READS = 1 << 16
+
+/** The maximum bytes of waiting groups, per kind of read. */
+const MAX_OPEN_BYTES = 32 << 20
+
+/**
+ * A group is read in one turn. Once its reads have cost this many bytes, the rest get the status `crowded`: a small
+ * command may read many large values.
+ */
+const MAX_GROUP_WORK = 8 << 20
+
+/** A read that was submitted to the core. */
+export interface OwnedRead extends Read {
+  /** Called when the state is recent enough for the read. */
+  finished(): void
+}
+
+/** A group of reads that is waiting for its response. */
+export interface ReadGroup {
+  readonly bytes: Uint8Array
+  /** The time from which the timeout of the group counts, in ms. */
+  sinceMs: number
+  readonly respond: Respond
+  readonly requester: Requester
+  readonly queue: ReadQueue
+  /** How much the group counts towards the limit of its queue. */
+  readonly count: number
+  /** The reads that the group waits for: one per command, or one for all queries. */
+  readonly reads: StateRead[]
+  /** The number of unfinished reads. */
+  left: number
+  open: boolean
+  /** The group has waited for so long that it gets a partial response. */
+  partial: boolean
+  /** The executed prefix before the probe was sent, if the reads must take effect in their order; otherwise null. */
+  orderedSince: Vector | null
+}
+
+/** The reads of one key that arrived in one turn (usually just one), or all queries of a turn. */
+export class StateRead implements OwnedRead {
+  readonly lo: number
+  readonly hi: number
+  readonly namespace: KeyHash | null
+  /** The turn in which the read arrived. */
+  readonly turn: number
+  readonly everything: boolean
+  done = false
+  readonly #group: ReadGroup
+  #others: ReadGroup[] | null = null
+  readonly #ready: ReadGroup[]
+
+  constructor(
+    lo: number,
+    hi: number,
+    namespace: KeyHash | null,
+    everything: boolean,
+    turn: number,
+    group: ReadGroup,
+    ready: ReadGroup[],
+  ) {
+    this.lo = lo
+    this.hi = hi
+    this.namespace = namespace
+    this.everything = everything
+    this.turn = turn
+    this.#group = group
+    this.#ready = ready
+  }
+
+  add(group: ReadGroup): void {
+    this.#others ??= []
+    this.#others.push(group)
+  }
+
+  get wanted(): boolean {
+    return this.#group.open || (this.#others?.some(({ open }) => open) ?? false)
+  }
+
+  finished(): void {
+    this.done = true
+    this.#finish(this.#group)
+    if (this.#others !== null) for (const group of this.#others) this.#finish(group)
+  }
+
+  #finish(group: ReadGroup): void {
+    if (--group.left === 0 && group.open) this.#ready.push(group)
+  }
+}
+
+/** The waiting groups of one kind, in arrival order. */
+export class ReadQueue {
+  readonly groups = new Set<ReadGroup>()
+  readonly #name: string
+  readonly #max: number
+  #count = 0
+  #bytes = 0
+
+  constructor(name: string, max: number) {
+    this.#name = name
+    this.#max = max
+  }
+
+  /** Adds a group that counts as `count` reads, and copies its bytes. Throws an `EpaxosError` with code `busy`. */
+  add(bytes: Uint8Array, sinceMs: number, respond: Respond, requester: Requester, count = 1): ReadGroup {
+    if (this.#count + count > this.#max || this.#bytes + bytes.length > MAX_OPEN_BYTES) {
+      throw new EpaxosError(ErrorCode.busy, `too many ${this.#name} are waiting`)
+    }
+    const group = {
+      bytes: bytes.slice(),
+      sinceMs,
+      respond,
+      requester,
+      queue: this,
+      count,
+      reads: [],
+      left: count,
+      open: true,
+      partial: false,
+      orderedSince: null,
+    }
+    this.groups.add(group)
+    this.#count += count
+    this.#bytes += bytes.length
+    return group
+  }
+
+  close(group: ReadGroup): void {
+    group.open = false
+    if (!this.groups.delete(group)) return
+    this.#count -= group.count
+    this.#bytes -= group.bytes.length
+  }
+}
+
+/** Applies groups of reads to the current state. */
+export class AppliedReads {
+  /** The cost of the reads of the last group, in bytes. */
+  work = 0
+  readonly #machine: StateMachine
+  readonly #reader = new GroupReader()
+  readonly #prefetcher: Prefetcher
+  readonly #maxAllowances: MaxAllowances
+  readonly #results: ResultWriter
+
+  constructor(machine: StateMachine, maxAllowances: MaxAllowances) {
+    this.#maxAllowances = maxAllowances
+    this.#results = new ResultWriter(maxAllowances.exceeded)
+    this.#machine = machine
+    this.#prefetcher = new Prefetcher(machine)
+  }
+
+  /**
+   * Applies the first `count` commands of a validated group. The rest get the status `crowded`, as do those whose entry
+   * in `reads` is not done.
+   */
+  apply(
+    bytes: Uint8Array,
+    requester: Requester,
+    reads: readonly StateRead[] | null,
+    count = Number.POSITIVE_INFINITY,
+  ): Uint8Array {
+    const [reader, results] = [this.#reader, this.#results]
+    reader.reopen(bytes, 0)
+    this.#prefetcher.begin(bytes)
+    const allowance = this.#maxAllowances.of(requester)
+    results.beginGroup(allowance.reply, requester.profiles)
+    this.work = 0
+    while (reader.next()) {
+      this.#prefetcher.step()
+      const { commandStart, commandEnd } = reader
+      const isDone = reads === null || (reads[reader.index] as StateRead).done
+      if (isDone && reader.index < count && this.work < MAX_GROUP_WORK) {
+        this.work += results.read(this.#machine, bytes, commandStart, commandEnd, allowance)
+      } else results.add(Status.crowded, NOTHING)
+    }
+    results.endGroup()
+    return results.take()
+  }
+}
+
+/** Opens the group, and returns whether the bytes are exactly one group of commands. */
+export function isOneGroup(reader: GroupReader, bytes: Uint8Array): boolean {
+  reader.openFromClient(bytes)
+  return reader.kind === GroupKind.commands && reader.end === bytes.length
+}

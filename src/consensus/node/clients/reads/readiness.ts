@@ -1,0 +1,190 @@
+import { encodeHashKey } from '../../../execution/groups.ts'
+import type { Core } from '../../../protocol/core.ts'
+import type { Respond } from '../../base/requests.ts'
+import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import type { Proposals } from '../writes/proposals.ts'
+import type { OwnedRead } from './read-groups.ts'
+
+/** The interval between freshness checks while idle, and while stale reads are being served. */
+const IDLE_MS = 1000
+const ASKED_MS = 100
+
+/**
+ * A quorum read of all keys. When it finishes, every write acknowledged before it started has executed here.
+ *
+ * This is a class so that all instances share one shape. An object literal with a getter has a new shape each time,
+ * which made V8 deoptimize the whole turn, since that calls {@link finished}.
+ */
+export class ReadOfAll implements OwnedRead {
+  readonly lo = 0
+  readonly hi = 0
+  readonly namespace = null
+  readonly everything = true
+  wanted = true
+  readonly #ended: () => void
+
+  constructor(ended: () => void) {
+    this.#ended = ended
+  }
+
+  finished(): void {
+    if (!this.wanted) return
+    this.wanted = false
+    this.#ended()
+  }
+}
+
+/**
+ * Bounds the staleness of this replica. The replica periodically does a quorum read of all keys: when that finishes,
+ * its state contains every write acknowledged anywhere before the read started. A check costs two small messages per
+ * peer.
+ */
+export class Freshness implements TurnPart {
+  readonly #core: Pick<Core, 'bootstrapped' | 'read'>
+  /** When the last completed check started, in ms of the local clock; null before the first one. */
+  #freshMs: number | null = null
+  #begunMs = Number.NEGATIVE_INFINITY
+  #running: ReadOfAll | null = null
+  #asked = false
+
+  constructor(core: Pick<Core, 'bootstrapped' | 'read'>) {
+    this.#core = core
+  }
+
+  /**
+   * The state contains every write that any replica acknowledged more than this many ms ago; null before the first
+   * check. Time during which the whole machine is suspended is not counted.
+   */
+  ageMs(nowMs: number): number | null {
+    this.#asked = true
+    return this.#freshMs === null ? null : nowMs - this.#freshMs
+  }
+
+  /** Unless the age is being requested, a check waits for something else to wake the replica, such as a heartbeat. */
+  get dueMs(): number | undefined {
+    return this.#asked ? this.#begunMs + ASKED_MS : undefined
+  }
+
+  turn(nowMs: number): void {
+    if (this.#running !== null || nowMs < this.#begunMs + (this.#asked ? ASKED_MS : IDLE_MS)) return
+    if (!this.#core.bootstrapped) return
+    this.#begunMs = nowMs
+    this.#asked = false
+    const check = new ReadOfAll(() => {
+      this.#running = null
+      this.#freshMs = nowMs
+    })
+    this.#running = check
+    this.#core.read([check])
+  }
+
+  /** Cancels the running check, because earlier responses of peers are no longer valid. */
+  abandon(): void {
+    if (this.#running !== null) this.#running.wanted = false
+    this.#running = null
+  }
+}
+
+/** Each row waits this much longer than the previous one before it proposes a hash key, to avoid conflicts. */
+const HASH_KEY_STAGGER_MS = 100
+
+interface ReadinessOptions extends PartOptions {
+  readonly proposals: Pick<Proposals, 'submitEmpty' | 'submitAlone'>
+  /** Returns at least 8 bytes that no client can guess. */
+  readonly drawHashKey: () => Buffer
+  /** Whether this replica has currently stopped participating. */
+  readonly suspended: () => boolean
+  /** Called each time the readiness check succeeds. */
+  readonly caughtUp: () => void
+}
+
+/**
+ * Decides whether a replica may serve clients. It must be connected to a quorum, and its own instances from before the
+ * restart must be committed. Then it does a quorum read of all keys, so that all acknowledged writes have executed
+ * here, and a trial write, which needs its journal and a quorum. Neither blocks other commands: a barrier would stall
+ * the whole cluster while this replica has a slow disk or a slow network.
+ *
+ * In a new cluster, the trial write carries the key of `StateMachine.hashing`, and is a barrier. So a ready replica has
+ * executed the key, and every command that it proposes follows the key on all replicas.
+ */
+export class Readiness implements TurnPart {
+  readonly #options: ReadinessOptions
+  /** The last own slot that was found in the journal. */
+  #slot = 0
+  #stage: 'begins' | 'reads' | 'waits' | 'writes' | 'done' = 'begins'
+  /** When this replica stops waiting for the hash key of another, in ms. */
+  #drawMs = 0
+  #read: ReadOfAll | null = null
+
+  constructor(options: ReadinessOptions) {
+    this.#options = options
+  }
+
+  /** Called after the journal has been replayed. */
+  begin(): void {
+    this.#slot = this.#options.core.slot
+  }
+
+  /** Called when the replica has fallen behind, and must catch up again. */
+  restart(): void {
+    this.abandon()
+    this.#stage = 'begins'
+  }
+
+  /** Cancels the running read, because earlier responses of peers are no longer valid. */
+  abandon(): void {
+    if (this.#stage !== 'reads' && this.#stage !== 'waits') return
+    if (this.#read !== null) this.#read.wanted = false
+    this.#read = null
+    this.#stage = 'begins'
+  }
+
+  /** Why the replica is not ready; null if it is ready. */
+  get reason(): string | null {
+    const { core } = this.#options
+    if (core.isDiskHung) return 'the disk is unresponsive'
+    if (!core.hasQuorum) return 'no quorum of replicas is connected'
+    if (this.#stage === 'done') return null
+    return this.#decided ? 'catching up' : 'recovering commands from before the restart'
+  }
+
+  get dueMs(): number {
+    return this.reason === null ? Number.POSITIVE_INFINITY : 0
+  }
+
+  /** Starts the readiness check once its preconditions hold. */
+  poll(): void {
+    const { core, clock, suspended, arm } = this.#options
+    if (this.#stage === 'waits') this.#write()
+    if (this.#stage !== 'begins' || suspended() || !core.bootstrapped) return
+    if (core.isDiskHung || !core.hasQuorum || !this.#decided) return
+    this.#stage = 'reads'
+    this.#read = new ReadOfAll(() => {
+      this.#read = null
+      this.#stage = 'waits'
+      this.#drawMs = clock.now() + core.id * HASH_KEY_STAGGER_MS
+      this.#write()
+    })
+    core.read([this.#read])
+    arm()
+  }
+
+  #write(): void {
+    const { machine, clock, proposals, drawHashKey } = this.#options
+    const needsKey = machine.hashing?.hasKey === false
+    if (needsKey && clock.now() < this.#drawMs) return
+    this.#stage = 'writes'
+    const respond: Respond = ({ outcome }) => {
+      if (this.#stage === 'writes') this.#stage = outcome === 'done' ? 'done' : 'begins'
+      if (this.#stage === 'done') this.#options.caughtUp()
+    }
+    if (!needsKey) return proposals.submitEmpty(0, respond)
+    const bytes = drawHashKey()
+    proposals.submitAlone(encodeHashKey(bytes.readUInt32LE(0), bytes.readUInt32LE(4)), respond)
+  }
+
+  get #decided(): boolean {
+    const { core } = this.#options
+    return (core.committed[core.id] as number) >= this.#slot
+  }
+}

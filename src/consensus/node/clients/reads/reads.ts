@@ -1,0 +1,407 @@
+import { EpaxosError, ErrorCode } from '../../../base/errors.ts'
+import type { Vector } from '../../../engine/engine.ts'
+import { FootprintBuilder, hashed, isSameHash, type KeyHash } from '../../../engine/footprint.ts'
+import { type Budget, COMMAND_WORK } from '../../../execution/batch-execution.ts'
+import { GroupReader } from '../../../execution/groups.ts'
+import { addFootprint, addTime, type Queries, refusalOf, type StateMachine } from '../../../execution/machine.ts'
+import { ResultWriter } from '../../../execution/results.ts'
+import type { Core } from '../../../protocol/core.ts'
+import type { ExecutedSet } from '../../../protocol/executed.ts'
+import { ANY_REQUESTER, type Requester, type Respond } from '../../base/requests.ts'
+import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import type { UnexecutedGroup } from '../writes/proposals.ts'
+import { AppliedReads, isOneGroup, MAX_OPEN_READS, type ReadGroup, ReadQueue, StateRead } from './read-groups.ts'
+
+/** The maximum number of waiting groups of queries. */
+const MAX_OPEN_QUERIES = 1 << 12
+
+/**
+ * A group that has waited this long gets a partial response: finished reads have results, and the others the status
+ * `crowded`. So one key with a write in flight does not delay the other keys.
+ */
+export const PARTIAL_AFTER_MS = 100
+
+/** The size of the cache of keys through which reads of the same key in one turn are coalesced. */
+const RECENT_KEYS = 1 << 10
+
+/** The time per turn for queries, including their preparation. */
+const QUERIES_MS = 5
+
+/** How recent the state must be for a query: current, at least as recent as a token, or arbitrary. */
+type Needed = 'linearizable' | Vector | 'stale'
+
+interface ReadsOptions
+  extends Pick<PartOptions, 'machine' | 'maxAllowances' | 'time' | 'clock' | 'arm' | 'requestTimeoutMs'> {
+  readonly core: Pick<Core, 'read' | 'readUpTo' | 'countUnwritten'> & { readonly executed: Pick<ExecutedSet, 'vector'> }
+}
+
+/** A group of reads that the next epoch takes over. */
+export interface CarriedReads extends UnexecutedGroup {
+  readonly isOrdered: boolean
+}
+
+/**
+ * Serves reads that bypass the log (protocol.md §7). They read the local state, between two commands of the log, once
+ * the core reports that the state is recent enough. There are two kinds:
+ *
+ * - Key reads: groups of commands that each read one key. The reads of one turn share one probe, and reads of the same
+ *   key are coalesced.
+ * - Queries of the state machine, which read any number of keys (`Queries`) after a quorum read of all keys: the state
+ *   contains every write acknowledged before the query arrived. So each key is read linearizably, but two replicas may
+ *   show two non-interfering writes in opposite orders.
+ */
+export class Reads implements TurnPart {
+  /** Groups of key reads by outcome. `partial` counts the partial responses that a slow key caused. */
+  readonly counts = { complete: 0, partial: 0, timedOut: 0, abandoned: 0, refused: 0 }
+  readonly #options: ReadsOptions
+  readonly #reader = new GroupReader()
+  readonly #footprint = new FootprintBuilder()
+  readonly #applied: AppliedReads
+  /** The lanes of the keys of one group, and their namespaces. */
+  #lanes = new Uint32Array(64)
+  readonly #namespaces: (KeyHash | null)[] = []
+  #turn = 0
+  /** The reads without a probe so far: the key reads of this turn, and its queries. */
+  #unprobed: StateRead[] = []
+  #all: StateRead | null = null
+  /** The latest read of each key, from any turn, indexed by part of its hash. */
+  readonly #recent: (StateRead | undefined)[] = new Array(RECENT_KEYS).fill(undefined)
+  #upTo: { readonly read: StateRead; readonly vector: Vector }[] = []
+  readonly #keys = new ReadQueue('reads', MAX_OPEN_READS)
+  /** The groups that are ready, and the index of the first one without a response. */
+  readonly #ready: ReadGroup[] = []
+  #next = 0
+  readonly #queries = new ReadQueue('queries', MAX_OPEN_QUERIES)
+  readonly #readyQueries: ReadGroup[] = []
+  /** The group of queries that is partly executed; null if there is none. */
+  #currentQueries: ReadGroup | null = null
+  readonly #queryReader = new GroupReader()
+  readonly #queryResults: ResultWriter
+  readonly #queryMachine: Pick<StateMachine, 'apply'> = {
+    apply: (bytes, start, end, result) => this.#machineQueries.evaluate(bytes, start, end, result),
+  }
+  /** Whether a group is waiting, so that turns must call this part. */
+  hasWork = false
+
+  constructor(options: ReadsOptions) {
+    this.#options = options
+    this.#applied = new AppliedReads(options.machine, options.maxAllowances)
+    this.#queryResults = new ResultWriter(options.maxAllowances.exceeded)
+  }
+
+  /** The number of waiting groups of key reads. */
+  get waiting(): number {
+    return this.#keys.groups.size
+  }
+
+  get dueMs(): number {
+    return this.hasWork ? 0 : Number.POSITIVE_INFINITY
+  }
+
+  /** Whether {@link run} has work to do. */
+  get pending(): boolean {
+    return this.#next < this.#ready.length
+  }
+
+  /**
+   * Accepts a group, stamps it, and copies its bytes; `respond` is then called exactly once, later. Returns false
+   * unless each command of the group only reads one key. Throws an `EpaxosError` if the group is refused.
+   *
+   * @param upTo the state must contain every instance up to this vector, and no peer is asked; null for a quorum read
+   * @param isOrdered the reads take effect in their order: see `ReadMode`
+   */
+  submit(
+    bytes: Uint8Array,
+    nowMs: number,
+    upTo: Vector | null,
+    respond: Respond,
+    isOrdered = false,
+    requester = ANY_REQUESTER,
+  ): boolean {
+    if (!this.#readsSingleKeys(bytes, this.#options.time)) return false
+    this.#add(bytes, nowMs, upTo, respond, isOrdered, requester)
+    return true
+  }
+
+  /** Like {@link submit}, for a group of the previous epoch. It keeps its stamp: the time may not be known yet. */
+  takeOver({ group, deadlineMs, isOrdered, requester }: CarriedReads, respond: Respond): void {
+    this.#readsSingleKeys(group, null)
+    this.#add(group, deadlineMs - this.#options.requestTimeoutMs, null, respond, isOrdered, requester)
+  }
+
+  /** Adds the group that {@link #readsSingleKeys} has opened. */
+  #add(
+    bytes: Uint8Array,
+    nowMs: number,
+    upTo: Vector | null,
+    respond: Respond,
+    isOrdered: boolean,
+    requester: Requester,
+  ): void {
+    const { count } = this.#reader
+    let group: ReadGroup
+    try {
+      group = this.#keys.add(bytes, nowMs, respond, requester, count)
+    } catch (error) {
+      this.counts.refused++
+      throw error
+    }
+    if (isOrdered && count > 1) group.orderedSince = this.#options.core.executed.vector
+    for (let i = 0; i < count; i++) {
+      const lo = this.#lanes[2 * i] as number
+      const hi = this.#lanes[2 * i + 1] as number
+      const namespace = this.#namespaces[i] as KeyHash | null
+      group.reads.push(
+        upTo === null ? this.#keyRead(lo, hi, namespace, group) : this.#readUpTo(lo, hi, namespace, group, upTo),
+      )
+    }
+    this.hasWork = true
+    if (count === 0) this.#ready.push(group)
+  }
+
+  /** Opens the group, and fills `#lanes` and `#namespaces`. Stamps it unless `time` is null. */
+  #readsSingleKeys(bytes: Uint8Array, time: PartOptions['time'] | null): boolean {
+    const reader = this.#reader
+    if (!isOneGroup(reader, bytes)) return false
+    if (2 * reader.count > this.#lanes.length) this.#lanes = new Uint32Array(4 * reader.count)
+    const keys = this.#footprint
+    const { machine } = this.#options
+    while (reader.next()) {
+      keys.clear()
+      addFootprint(machine, bytes, reader.commandStart, reader.commandEnd, keys)
+      if (!keys.isOneRead()) return false
+      // Stamping leaves `hashed` unchanged.
+      if (time !== null) addTime(machine, bytes, reader.commandStart, reader.commandEnd, time)
+      this.#lanes[2 * reader.index] = hashed.lo
+      this.#lanes[2 * reader.index + 1] = hashed.hi
+      this.#namespaces[reader.index] = keys.namespace
+    }
+    return true
+  }
+
+  /**
+   * Reads of the same key in one turn share a `StateRead`, unless a cache collision separates them. Keys with the same
+   * hash, such as `a` and `{a}b`, may differ in their namespace.
+   */
+  #keyRead(lo: number, hi: number, namespace: KeyHash | null, group: ReadGroup): StateRead {
+    const known = this.#recent[lo % RECENT_KEYS]
+    const isKnown = known !== undefined && known.turn === this.#turn && known.lo === lo && known.hi === hi
+    if (isKnown && isSameHash(known.namespace, namespace)) {
+      known.add(group)
+      return known
+    }
+    const read = new StateRead(lo, hi, namespace, false, this.#turn, group, this.#ready)
+    this.#recent[lo % RECENT_KEYS] = read
+    this.#unprobed.push(read)
+    return read
+  }
+
+  #readUpTo(lo: number, hi: number, namespace: KeyHash | null, group: ReadGroup, vector: Vector): StateRead {
+    const read = new StateRead(lo, hi, namespace, false, this.#turn, group, this.#ready)
+    this.#upTo.push({ read, vector })
+    return read
+  }
+
+  /**
+   * Accepts a group of queries, and copies its bytes; `respond` is then called exactly once, later. Throws an
+   * `EpaxosError` if the group is refused.
+   */
+  query(bytes: Uint8Array, needed: Needed, respond: Respond, requester = ANY_REQUESTER): void {
+    this.#checkQueries(bytes)
+    const group = this.#queries.add(bytes, this.#options.clock.now(), respond, requester)
+    this.hasWork = true
+    if (needed === 'stale') {
+      group.left = 0
+      this.#readyQueries.push(group)
+    } else if (needed === 'linearizable' && this.#all !== null) this.#all.add(group)
+    else {
+      const read = new StateRead(0, 0, null, true, this.#turn, group, this.#readyQueries)
+      if (needed === 'linearizable') this.#all = read
+      else this.#upTo.push({ read, vector: needed })
+    }
+  }
+
+  get #machineQueries(): Queries {
+    return this.#options.machine.queries as Queries
+  }
+
+  #checkQueries(bytes: Uint8Array): void {
+    const reader = this.#reader
+    if (!isOneGroup(reader, bytes))
+      throw new EpaxosError(ErrorCode.malformed, 'malformed request: expected a list of queries, and nothing after it')
+    while (reader.next()) {
+      const { commandStart, commandEnd } = reader
+      if (commandStart === commandEnd || !this.#machineQueries.has(bytes, commandStart)) {
+        throw new EpaxosError(ErrorCode.badCommand, 'invalid request: queries cannot be mixed with other commands')
+      }
+      try {
+        this.#machineQueries.prepare(bytes, commandStart, commandEnd)
+      } catch (cause) {
+        throw refusalOf(cause)
+      }
+    }
+  }
+
+  /** Sends one probe for all reads that arrived since the last turn. Later reads need a new probe. */
+  turn(): void {
+    const { core } = this.#options
+    const [unprobed, all, upTo] = [this.#unprobed, this.#all, this.#upTo]
+    this.#clearUnprobed()
+    if (unprobed.length > 0) core.read(unprobed)
+    if (all !== null) core.read([all])
+    for (const { read, vector } of upTo) core.readUpTo(read, vector)
+  }
+
+  #clearUnprobed(): void {
+    if (this.#unprobed.length > 0) this.#unprobed = []
+    if (this.#upTo.length > 0) this.#upTo = []
+    this.#all = null
+    this.#turn++
+  }
+
+  /** Applies the commands of ready groups, until the budget is spent. */
+  run(budget: Budget): void {
+    while (this.pending && !budget.spent) {
+      const group = this.#ready[this.#next++] as ReadGroup
+      if (!group.open) continue
+      if (group.left === 0) this.counts.complete++
+      else this.counts.partial++
+      const { bytes, reads, respond, requester } = group
+      this.#close(group)
+      const results = this.#applied.apply(bytes, requester, reads, this.#countInOrder(group))
+      budget.spend((reads.length - 1) * COMMAND_WORK + bytes.length + this.#applied.work)
+      respond({ outcome: 'done', results })
+    }
+    // Under constant load the list never drains, so served groups are also removed once they make up half of it.
+    if (this.pending && 2 * this.#next < this.#ready.length) return
+    this.#ready.splice(0, this.#next)
+    this.#next = 0
+    this.#updateHasWork()
+  }
+
+  /**
+   * How many reads of the group may be applied now. A read whose key was not written since the probe takes effect at
+   * the time of the probe. The first other read takes effect later, so the probe is too old for the reads after it.
+   */
+  #countInOrder({ reads, orderedSince }: ReadGroup): number {
+    return orderedSince === null ? reads.length : this.#options.core.countUnwritten(reads, orderedSince) + 1
+  }
+
+  /** Executes queries for a time slice at the end of a turn. Their responses are sent with the next turn. */
+  background(): void {
+    if (this.#readyQueries.length === 0) return
+    const { clock, arm } = this.#options
+    const endMs = clock.now() + QUERIES_MS
+    while (this.#readyQueries.length > 0 && this.#continueQueries(this.#readyQueries[0] as ReadGroup, endMs)) {
+      this.#readyQueries.shift()
+    }
+    arm()
+  }
+
+  /** Continues to execute a group of queries, and returns whether it has responded. */
+  #continueQueries(group: ReadGroup, endMs: number): boolean {
+    const { bytes, respond, requester } = group
+    const { clock, maxAllowances } = this.#options
+    const allowance = maxAllowances.of(requester)
+    const [reader, results] = [this.#queryReader, this.#queryResults]
+    if (this.#currentQueries !== group) {
+      this.#currentQueries = group
+      reader.reopen(bytes, 0)
+      results.take()
+      results.beginGroup(allowance.reply, requester.profiles)
+      reader.next()
+    }
+    while (reader.index < reader.count) {
+      if (clock.now() >= endMs) return false
+      const { commandStart, commandEnd } = reader
+      try {
+        const steps = this.#machineQueries.prepare(bytes, commandStart, commandEnd)
+        if (steps !== null) for (const _ of steps) if (clock.now() >= endMs) return false
+        results.read(this.#queryMachine, bytes, commandStart, commandEnd, allowance)
+      } catch (error) {
+        results.fail(error)
+      }
+      reader.next()
+    }
+    results.endGroup()
+    this.#currentQueries = null
+    this.#close(group)
+    respond({ outcome: 'done', results: results.take() })
+    return true
+  }
+
+  discount(ms: number): void {
+    for (const { groups } of [this.#keys, this.#queries]) for (const group of groups) group.sinceMs += ms
+  }
+
+  poll(nowMs: number): void {
+    const { requestTimeoutMs } = this.#options
+    for (const group of this.#keys.groups) {
+      const waitedMs = nowMs - group.sinceMs
+      if (waitedMs < PARTIAL_AFTER_MS) break
+      // A ready group also times out if the epoch is closed, because it must read the state of the next epoch.
+      if (waitedMs >= requestTimeoutMs) {
+        this.counts.timedOut++
+        this.#close(group)
+        group.respond({ outcome: 'unknown', code: ErrorCode.timeout, message: 'request timed out' })
+      } else if (group.left > 0 && group.left < group.reads.length && !group.partial) {
+        group.partial = true
+        this.#ready.push(group)
+      }
+    }
+    // While the disk is full there are no turns.
+    this.background()
+    for (const group of this.#queries.groups) {
+      if (nowMs - group.sinceMs < requestTimeoutMs) break
+      if (group.left > 0) this.#refuse(group, ErrorCode.timeout, 'timed out waiting for the replica to catch up')
+    }
+  }
+
+  /**
+   * Called when the epoch is closed: reads must be repeated in the next one (protocol.md §11). Returns the groups of
+   * key reads; queries are refused when the member stops.
+   */
+  handOver(): CarriedReads[] {
+    const { requestTimeoutMs } = this.#options
+    this.#reset()
+    return [...this.#keys.groups].map((group) => {
+      this.#close(group)
+      const deadlineMs = group.sinceMs + requestTimeoutMs
+      const { bytes, respond, requester, orderedSince } = group
+      return { group: bytes, deadlineMs, waiters: [respond], requester, isOrdered: orderedSince !== null }
+    })
+  }
+
+  /** Reports key reads as unknown, and refuses queries, so that clients can retry on another replica. */
+  abandon(code: ErrorCode, message: string): void {
+    this.#reset()
+    // A client may retry from within its callback. That request waits for the next turn.
+    const [keys, queries] = [[...this.#keys.groups], [...this.#queries.groups]]
+    for (const group of keys) {
+      this.counts.abandoned++
+      this.#close(group)
+      group.respond({ outcome: 'unknown', code, message })
+    }
+    for (const group of queries) this.#refuse(group, ErrorCode.notReady, message)
+  }
+
+  #reset(): void {
+    this.#clearUnprobed()
+    this.#ready.length = this.#readyQueries.length = this.#next = 0
+    this.#currentQueries = null
+  }
+
+  #refuse(group: ReadGroup, code: ErrorCode, message: string): void {
+    this.#close(group)
+    group.respond({ outcome: 'refused', code, message })
+  }
+
+  #close(group: ReadGroup): void {
+    group.queue.close(group)
+    this.#updateHasWork()
+  }
+
+  #updateHasWork(): void {
+    this.hasWork = this.pending || this.#keys.groups.size + this.#queries.groups.size > 0
+  }
+}

@@ -1,0 +1,131 @@
+import { CommandError, EpaxosError, ErrorCode } from '../../../base/errors.ts'
+import { FootprintBuilder } from '../../../engine/footprint.ts'
+import type { Budget } from '../../../execution/batch-execution.ts'
+import { GroupReader } from '../../../execution/groups.ts'
+import { addFootprint, addTime } from '../../../execution/machine.ts'
+import { ResultBuffer } from '../../../execution/result-buffer.ts'
+import { excessError, NO_HALT } from '../../../execution/results.ts'
+import { ANY_REQUESTER, type GroupResponse, type Requester, type Respond, refusalBy } from '../../base/requests.ts'
+import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import { AppliedReads, isOneGroup, MAX_OPEN_READS, ReadQueue } from './read-groups.ts'
+
+interface StaleReadsOptions extends PartOptions {
+  /** A separate budget per turn for stale reads, so that they neither starve other work nor are starved by it. */
+  readonly budget: Budget
+}
+
+/**
+ * Serves reads from the current local state, even while the disk is full. They may see the state between two commands
+ * of a batch, but never a partly applied command.
+ */
+export class StaleReads implements TurnPart {
+  readonly #options: StaleReadsOptions
+  readonly #reader = new GroupReader()
+  readonly #keys = new FootprintBuilder()
+  readonly #applied: AppliedReads
+  /** The groups that did not fit in the budget of their turn. */
+  readonly #waiting = new ReadQueue('reads', MAX_OPEN_READS)
+  /** Whether a read has arrived since the last {@link run}. */
+  hasWork = false
+
+  constructor(options: StaleReadsOptions) {
+    this.#options = options
+    this.#applied = new AppliedReads(options.machine, options.maxAllowances)
+  }
+
+  /**
+   * Serves a group of commands from the current state, immediately if the budget of the turn allows. An empty group is
+   * a health check: it asks whether the replica is ready.
+   */
+  submit(bytes: Uint8Array, respond: Respond, requester = ANY_REQUESTER): void {
+    const { budget, arm } = this.#options
+    this.hasWork = true
+    if (this.#waiting.groups.size === 0 && !budget.spent) return this.#serve(bytes, respond, requester)
+    try {
+      this.#waiting.add(bytes, 0, respond, requester)
+      arm()
+    } catch (error) {
+      respond(refusalBy(error))
+    }
+  }
+
+  /** Starts a new turn: serves waiting groups until the budget is spent. */
+  run(): void {
+    const { budget, arm } = this.#options
+    budget.renew()
+    for (const group of this.#waiting.groups) {
+      if (budget.spent) break
+      this.#waiting.close(group)
+      this.#serve(group.bytes, group.respond, group.requester)
+    }
+    this.hasWork = this.#waiting.groups.size > 0
+    if (this.hasWork) arm()
+  }
+
+  #serve(bytes: Uint8Array, respond: Respond, requester: Requester): void {
+    const { budget } = this.#options
+    let response: GroupResponse
+    budget.resume()
+    this.#applied.work = 0
+    try {
+      response = { outcome: 'done', results: this.#results(bytes, requester) }
+    } catch (error) {
+      response = refusalBy(error)
+    }
+    budget.spend(bytes.length + this.#applied.work)
+    respond(response)
+  }
+
+  #results(bytes: Uint8Array, requester: Requester): Uint8Array {
+    const reader = this.#reader
+    if (!isOneGroup(reader, bytes))
+      throw new EpaxosError(ErrorCode.malformed, 'malformed request: expected a list of commands, and nothing after it')
+    const notReady = reader.count === 0 ? this.#options.notReady() : null
+    if (notReady !== null) throw new EpaxosError(ErrorCode.notReady, notReady)
+    while (reader.next()) this.#check(bytes, reader.commandStart, reader.commandEnd)
+    return this.#applied.apply(bytes, requester, null)
+  }
+
+  /** Stamps the command. Throws an `EpaxosError` if it is not valid as a stale read. */
+  #check(bytes: Uint8Array, start: number, end: number): void {
+    const { machine, time } = this.#options
+    const keys = this.#keys
+    keys.clear()
+    addFootprint(machine, bytes, start, end, keys)
+    if (keys.writes > 0) throw new EpaxosError(ErrorCode.badCommand, 'a stale read must not write')
+    addTime(machine, bytes, start, end, time)
+  }
+
+  /**
+   * Applies one read-only command to the current state, and returns its result. Throws a `CommandError` (`refused`) if
+   * the command is invalid, writes or exceeds a limit, and propagates errors of the state machine.
+   */
+  read(command: Uint8Array): Uint8Array {
+    try {
+      this.#check(command, 0, command.length)
+    } catch (error) {
+      const { code, message } = refusalBy(error)
+      throw new CommandError(code, 'refused', message)
+    }
+    const result = new ResultBuffer()
+    const allowance = this.#options.maxAllowances.of(ANY_REQUESTER)
+    result.begin()
+    result.allow(allowance)
+    const { machine, budget } = this.#options
+    budget.resume()
+    machine.apply(command, 0, command.length, result)
+    this.hasWork = true
+    budget.spend(result.work)
+    if (result.excess !== null) throw excessError(result.excess.resource, allowance[result.excess.resource])
+    if (result.isHalted) throw new CommandError(ErrorCode.badCommand, 'refused', NO_HALT)
+    return result.copy()
+  }
+
+  /** Refuses the waiting reads. They have no effects, so clients can retry on another replica. */
+  abandon(_: ErrorCode, message: string): void {
+    for (const group of [...this.#waiting.groups]) {
+      this.#waiting.close(group)
+      group.respond({ outcome: 'refused', code: ErrorCode.notReady, message })
+    }
+  }
+}

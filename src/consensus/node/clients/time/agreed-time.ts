@@ -1,0 +1,317 @@
+import type { Clock } from '../../base/clock.ts'
+import type { Logger } from '../../base/logger.ts'
+
+/** Clocks that differ by more than this disagree, and a larger jump of the agreed time is not trusted. */
+export const TOLERANCE_MS = 200
+
+/**
+ * The maximum error of the agreed time relative to the median of all clocks. So two members differ by at most twice
+ * this; the remainder up to 200 ms, the bound on which locks rely, covers measurement errors.
+ */
+const MAX_ERROR_MS = 80
+
+/**
+ * Clocks that are not being corrected drift apart by at most this fraction of the time: 500 ppm each. Whatever they
+ * move beyond that is measured (see {@link Baseline}): chrony slews a clock by up to 8.3 %.
+ */
+const DRIFT = 0.001
+
+/** The fastest slew that the error bounds allow for, as a fraction of the time. */
+const MAX_SLEW = 0.1
+
+/** Older measurements are ignored. */
+const FRESH_MS = 1000
+
+/** After a clock jump, the clocks must agree for this long: longer than any earlier measurement stays valid. */
+const SETTLE_MS = 1500
+
+/**
+ * A heartbeat's timestamp is uncertain by half its round trip, unless that round trip is as long as the others. So a
+ * peer's clock is used only after several round trips, or after a short one.
+ */
+const ENOUGH_TRIPS = 3
+const SHORT_TRIP_MS = 20
+
+/** A clock offset that has moved by less than this may be a measurement error: a busy replica reads its clock late. */
+const NOISE_MS = 20
+
+/** The interval between measurements while no heartbeats arrive. */
+const MEASURE_MS = 50
+
+/** An unknown time is logged only after this delay, because it is normal at startup. */
+const LOG_AFTER_MS = 1000
+
+const TOO_FEW = 'too few members are reachable'
+
+/** The clocks of a peer, as offsets in ms from the local monotonic clock. */
+interface ClockSample {
+  wallMs: number
+  /** The peer's monotonic clock; null after a disconnect or reconnect, because the peer may be a new process. */
+  ownMs: number | null
+  atMs: number
+  tripMs: number
+  /** The number of round trips since the link came up. */
+  trips: number
+  /** The shortest recent round trip. */
+  shortestMs: number
+}
+
+/**
+ * The offset of a wall clock from the local monotonic clock, as far as its movement has been accounted for. Comparing
+ * each measurement with the previous one would mistake a steady slew for noise, however far it gets.
+ */
+class Baseline {
+  #offsetMs: number | null = null
+  #atMs = 0
+
+  /**
+   * Takes a measurement. Returns by how many ms the offset has moved beyond {@link DRIFT}, once that is more than
+   * noise, and otherwise 0. Returns infinity for the first measurement: nothing is known about the time before it.
+   */
+  moved(offsetMs: number, nowMs: number): number {
+    const differenceMs = this.#offsetMs === null ? Number.POSITIVE_INFINITY : offsetMs - this.#offsetMs
+    // The allowance of a long silence would hide a recent slew.
+    const driftMs = DRIFT * Math.min(Math.max(nowMs - this.#atMs, 0), FRESH_MS)
+    const excessMs = Math.max(Math.abs(differenceMs) - driftMs, 0)
+    const isNoise = excessMs <= NOISE_MS
+    this.#offsetMs = isNoise ? offsetMs - Math.sign(differenceMs) * excessMs : offsetMs
+    this.#atMs = nowMs
+    return isNoise ? 0 : excessMs
+  }
+}
+
+export interface AgreedTimeOptions {
+  readonly clock: Pick<Clock, 'now' | 'wall'>
+  readonly logger: Logger
+  readonly members: number
+}
+
+/**
+ * The time on which the members agree: the median of their wall clocks, so one wrong clock out of three has no effect.
+ * It advances with the monotonic clock, and heartbeats keep remeasuring it.
+ *
+ * Setting a TTL and expiring a key both rely on it. So the agreed time is unknown:
+ * - while too few members are reachable;
+ * - while their clocks are so far apart that another member, which reaches other peers, may compute a different time;
+ * - after a measurement contradicts the previous time: then a clock has jumped, possibly the local monotonic one.
+ *
+ * One instance serves all consecutive epochs that have the same members.
+ */
+export class AgreedTime {
+  /** The last measurement is valid until this monotonic time, in ms; minus infinity if it failed. */
+  knownUntilMs = Number.NEGATIVE_INFINITY
+  readonly #options: AgreedTimeOptions
+  /** The latest clock sample of each peer, by row. */
+  readonly #heard: (ClockSample | null)[]
+  /** The baseline of each peer, by row. Baselines outlast {@link abandon}, because an unreachable clock also moves. */
+  readonly #baselines: readonly Baseline[]
+  readonly #ownBaseline = new Baseline()
+  /** The offset of the agreed time from the monotonic clock; null if it was never known, or was contradicted. */
+  #aheadMs: number | null = null
+  /** The candidate offset after a contradiction, and since when the clocks have agreed on it. */
+  #next: { readonly aheadMs: number; readonly sinceMs: number } | null = null
+  #wasContradicted = false
+  /** The error bound, as a time: the agreed time is as accurate as if it had been exact then, and had drifted since. */
+  #exactMs = Number.NEGATIVE_INFINITY
+  /** When a clock was last seen to move beyond {@link DRIFT}. */
+  #movedAtMs = Number.NEGATIVE_INFINITY
+  /** The possible error of the oldest measurement in use, if the local clock is the one that has moved since. */
+  #staleMs = 0
+  /** Why the time was not known at the last measurement; null if it was known. */
+  #reason: string | null = TOO_FEW
+  #measuredMs = Number.NEGATIVE_INFINITY
+  /** The offset of the local wall clock from the monotonic clock. */
+  #ownMs: number | null = null
+  /** A majority, including this member, has been heard from since this time. */
+  #confirmedMs = Number.NEGATIVE_INFINITY
+  /** Since when the time has been unknown, and whether that was logged. */
+  #unknownMs = Number.POSITIVE_INFINITY
+  #isLogged = false
+
+  constructor(options: AgreedTimeOptions) {
+    this.#options = options
+    this.#heard = Array.from({ length: options.members }, () => null)
+    this.#baselines = this.#heard.map(() => new Baseline())
+  }
+
+  /** The agreed time as an integer in ms since 1970; null if it is unknown. */
+  now(): number | null {
+    const nowMs = this.#options.clock.now()
+    this.#compareOwn(nowMs)
+    if (Math.abs(nowMs - this.#measuredMs) > MEASURE_MS) this.#measure(nowMs)
+    return this.#reason === null ? Math.floor(nowMs + (this.#aheadMs as number)) : null
+  }
+
+  /** Whether the time is unknown only because too few clocks have been sampled, as after a start. */
+  get isBeingMeasured(): boolean {
+    return this.now() === null && this.#reason === TOO_FEW
+  }
+
+  /**
+   * Expiry times up to the returned time have certainly passed; minus infinity if the time is unknown. If the local
+   * monotonic clock jumps forward, the result does not follow until a majority confirms it.
+   */
+  passed(): number {
+    const timeMs = this.now()
+    if (timeMs === null) return Number.NEGATIVE_INFINITY
+    return Math.min(timeMs, this.#confirmedMs + (this.#aheadMs as number) + TOLERANCE_MS)
+  }
+
+  get metrics(): { readonly timeKnown: number; readonly clockOffsetMs: number } {
+    const timeMs = this.now()
+    const clockOffsetMs = timeMs === null ? 0 : Math.round(this.#options.clock.wall() - timeMs)
+    return { timeKnown: timeMs === null ? 0 : 1, clockOffsetMs }
+  }
+
+  /** See `WallClocks.heard`. */
+  heard(row: number, wallMs: number, ownMs: number, roundTripMs: number): void {
+    // With a long round trip, the one-way delay of the heartbeat is too uncertain.
+    if (roundTripMs > 2 * TOLERANCE_MS) return
+    const nowMs = this.#options.clock.now()
+    this.#compareOwn(nowMs)
+    const before = this.#heard[row] ?? null
+    const sample = { wallMs: wallMs - nowMs, ownMs: ownMs - nowMs, atMs: nowMs, tripMs: roundTripMs }
+    const driftMs = before === null ? 0 : DRIFT * (nowMs - before.atMs)
+    if (Math.abs(sample.ownMs - (before?.ownMs ?? sample.ownMs)) - driftMs > TOLERANCE_MS + roundTripMs / 2) {
+      // One of the two monotonic clocks has paused or jumped: possibly the local one, as when a VM is suspended.
+      this.abandon()
+      this.#contradict()
+    }
+    const heard = mergeSample(this.#heard[row] ?? null, sample)
+    this.#heard[row] = heard
+    if (isUsable(heard, nowMs)) this.#account(this.#baselines[row] as Baseline, heard.wallMs, nowMs)
+    this.#measure(nowMs)
+  }
+
+  /** Called when the link to a peer goes down. */
+  lost(row: number): void {
+    this.knownUntilMs = Number.NEGATIVE_INFINITY
+    const before = this.#heard[row] ?? null
+    if (before !== null) this.#heard[row] = { ...before, ownMs: null, trips: 0, shortestMs: Number.POSITIVE_INFINITY }
+  }
+
+  /**
+   * Called when the link to a peer comes up, possibly to a new process with another monotonic clock. {@link lost} is
+   * not enough: the last heartbeats of the old process arrive on a separate connection, and may be read after it.
+   */
+  linked(row: number): void {
+    const before = this.#heard[row] ?? null
+    if (before !== null) before.ownMs = null
+  }
+
+  /** Discards all samples. */
+  abandon(): void {
+    this.#heard.fill(null)
+    this.#measuredMs = this.knownUntilMs = Number.NEGATIVE_INFINITY
+  }
+
+  /** If the two local clocks diverge, the wall clock was set, or the machine was suspended with its monotonic clock. */
+  #compareOwn(nowMs: number): void {
+    const ownMs = this.#options.clock.wall() - nowMs
+    if (Math.abs(ownMs - (this.#ownMs ?? ownMs)) > TOLERANCE_MS) {
+      this.abandon()
+      this.#contradict()
+    }
+    this.#ownMs = ownMs
+  }
+
+  /** A clock that was set or slewed, here or on a peer, may have moved the median by the same amount. */
+  #account(baseline: Baseline, offsetMs: number, nowMs: number): void {
+    const movedMs = baseline.moved(offsetMs, nowMs)
+    if (movedMs === 0) return
+    this.#exactMs -= movedMs / DRIFT
+    this.#movedAtMs = nowMs
+  }
+
+  #measure(nowMs: number): void {
+    this.#measuredMs = nowMs
+    this.#account(this.#ownBaseline, this.#ownMs as number, nowMs)
+    const why = this.#whyUnknown(nowMs)
+    this.#reason = why
+    const { logger } = this.#options
+    if (why === null) {
+      if (this.#isLogged) logger.info({ offsetMs: this.metrics.clockOffsetMs }, 'agreed time is known again')
+      this.#unknownMs = Number.POSITIVE_INFINITY
+      this.#isLogged = false
+      return
+    }
+    this.knownUntilMs = Number.NEGATIVE_INFINITY
+    this.#unknownMs = Math.min(this.#unknownMs, nowMs)
+    // Without a majority the replica is not ready, which is logged already.
+    if (this.#isLogged || why === TOO_FEW || nowMs - this.#unknownMs < LOG_AFTER_MS) return
+    this.#isLogged = true
+    logger.warn({ reason: why }, 'no agreed time (median of member clocks); cannot set TTLs or expire keys')
+  }
+
+  #whyUnknown(nowMs: number): string | null {
+    const { clock, members } = this.#options
+    const heard = this.#heard.filter((one) => one !== null && isUsable(one, nowMs)) as ClockSample[]
+    const wallsMs = [clock.wall() - nowMs, ...heard.map(({ wallMs }) => wallMs)].sort((a, b) => a - b)
+    // An even number of clocks has two in the middle, and either may be the wrong one.
+    const [lower, upper] = [Math.floor((members - 1) / 2), Math.floor(members / 2)]
+    const silent = members - wallsMs.length
+    // The median of all members lies between these bounds, whatever the clocks of the unreachable members show.
+    const [minMs, maxMs] = [wallsMs[lower - silent], wallsMs[upper]]
+    if (minMs === undefined || maxMs === undefined) return TOO_FEW
+    const heardMs = heard.map(({ atMs }) => atMs).sort((a, b) => b - a)
+    this.#confirmedMs = heardMs[Math.floor(members / 2) - 1] ?? nowMs
+    const oldestMs = heardMs.at(-1) ?? nowMs
+    this.knownUntilMs = oldestMs + FRESH_MS
+    this.#staleMs = oldestMs < this.#movedAtMs ? MAX_SLEW * (nowMs - oldestMs) : 0
+    if (this.#aheadMs === null) return this.#settle(minMs, maxMs, nowMs)
+    const aheadMs = Math.min(Math.max(this.#aheadMs, minMs), maxMs)
+    if (Math.abs(aheadMs - this.#aheadMs) > TOLERANCE_MS) return this.#contradict()
+    const isInexact = DRIFT * (nowMs - this.#exactMs) > MAX_ERROR_MS
+    if (isInexact) return this.#settle(minMs, maxMs, nowMs)
+    this.#follow(aheadMs, minMs, maxMs, nowMs)
+    return null
+  }
+
+  #contradict(): string {
+    this.#aheadMs = null
+    this.#next = null
+    this.#wasContradicted = true
+    return 'a clock has jumped'
+  }
+
+  /** @param minMs the lower bound of the median of all clocks; `maxMs` is the upper bound */
+  #follow(aheadMs: number, minMs: number, maxMs: number, nowMs: number): void {
+    const errorMs = Math.max(aheadMs - minMs, maxMs - aheadMs) + this.#staleMs
+    this.#exactMs = Math.max(this.#exactMs, nowMs - errorMs / DRIFT)
+    this.#aheadMs = aheadMs
+  }
+
+  /**
+   * Establishes the agreed time: immediately at startup, and only after {@link SETTLE_MS} following a contradiction.
+   */
+  #settle(minMs: number, maxMs: number, nowMs: number): string | null {
+    const aheadMs = (minMs + maxMs) / 2
+    if (maxMs - minMs > 2 * MAX_ERROR_MS) {
+      this.#aheadMs = null
+      this.#next = null
+      return 'clock skew between the reachable members is too large'
+    }
+    if (this.#next === null || Math.abs(this.#next.aheadMs - aheadMs) > TOLERANCE_MS) {
+      this.#next = { aheadMs, sinceMs: nowMs }
+    }
+    if (this.#wasContradicted && nowMs - this.#next.sinceMs < SETTLE_MS) return 'a clock has jumped'
+    this.#exactMs = Number.NEGATIVE_INFINITY
+    this.#follow(aheadMs, minMs, maxMs, nowMs)
+    this.#next = null
+    this.#wasContradicted = false
+    return null
+  }
+}
+
+/** Merges a new sample. Delays are assumed to be symmetric, except for the excess over the shortest round trip. */
+function mergeSample(before: ClockSample | null, sample: Omit<ClockSample, 'trips' | 'shortestMs'>): ClockSample {
+  if (before === null) return { ...sample, trips: 1, shortestMs: sample.tripMs }
+  const shortestMs = Math.min(sample.tripMs, before.shortestMs + DRIFT * (sample.atMs - before.atMs))
+  const errorMs = (sample.tripMs - shortestMs) / 2
+  const wallMs = Math.min(Math.max(before.wallMs, sample.wallMs - errorMs), sample.wallMs + errorMs)
+  return { ...sample, wallMs, trips: before.trips + 1, shortestMs }
+}
+
+function isUsable({ atMs, trips, shortestMs }: ClockSample, nowMs: number): boolean {
+  return nowMs - atMs <= FRESH_MS && (trips >= ENOUGH_TRIPS || shortestMs <= SHORT_TRIP_MS)
+}

@@ -1,0 +1,174 @@
+import { EpaxosError } from '../../../base/errors.ts'
+import { encodeGroup, GroupReader } from '../../../execution/groups.ts'
+import type { MachineExpiries } from '../../../execution/machine.ts'
+import type { Core } from '../../../protocol/core.ts'
+import type { Clock } from '../../base/clock.ts'
+import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import type { Proposals } from '../writes/proposals.ts'
+import type { AgreedTime } from './agreed-time.ts'
+
+/** If a member expires nothing for this long although keys are due, the next member takes over its share. */
+export const GRACE_MS = 500
+
+/** The number of commands per round. Clients briefly wait for a round. */
+const ROUND = 200
+
+/**
+ * Members that are farther apart than this, in ms, complete fewer rounds, so their rounds are larger, up to a limit.
+ */
+const FAR_MS = 25
+const MAX_COMMANDS = 2000
+
+/** The maximum number of expiry times that one turn checks. */
+const MAX_CHECKS = 4000
+
+/**
+ * After a round, the member pauses for this fraction of its duration, to leave CPU time for clients. A round that took
+ * longer than {@link FAR_MS} was mostly waiting for the network or for a majority.
+ */
+const REST = 0.8
+
+/** The interval between checks while the due keys belong to other members. */
+const CHECK_MS = 10
+
+/** The expiries of a state machine without TTLs. */
+export const NO_EXPIRIES: MachineExpiries = {
+  nextMs: Number.POSITIVE_INFINITY,
+  due: () => [],
+  isExpireCommand: () => false,
+  before: () => [],
+}
+
+export interface ExpiriesOptions extends Pick<PartOptions, 'notReady' | 'arm'> {
+  readonly expiries: MachineExpiries
+  readonly time: Pick<AgreedTime, 'now' | 'passed'>
+  readonly clock: Pick<Clock, 'now'>
+  readonly core: Pick<Core, 'id'> & { readonly peers: Pick<Core['peers'], 'alive' | 'farthestMs'> }
+  readonly members: number
+  readonly proposals: Pick<Proposals, 'submit'>
+}
+
+/**
+ * Proposes the commands that expire keys, or whatever else is due in the state. Replicas execute commands in different
+ * orders, so only a command can expire a key. If two members propose the same expiry, the second one has no effect.
+ *
+ * Many keys may be due at once. So the members partition them by hash, and each iterates over its share one round at a
+ * time, independently of the others. That leaves capacity for clients, and more of it the busier the cluster is.
+ */
+export class Expiries implements TurnPart {
+  readonly #options: ExpiriesOptions
+  readonly #group = new GroupReader()
+  /** The earliest time of the next check. */
+  #nextCheckMs = 0
+  /** Whether anything was due at the last check. */
+  #isDue = false
+  /** The rest of the current iteration; null between two iterations. */
+  #walk: Iterator<Uint8Array | null> | null = null
+  /** Whether a round is in flight. */
+  #isRunning = false
+  /** When an expiry that each member proposed last executed here, by row. */
+  readonly #endedMs: number[]
+
+  constructor(options: ExpiriesOptions) {
+    this.#options = options
+    this.#endedMs = Array.from({ length: options.members }, () => 0)
+  }
+
+  get dueMs(): number {
+    const { expiries, time, clock } = this.#options
+    const { nextMs } = expiries
+    const timeMs = nextMs === Number.POSITIVE_INFINITY ? null : time.now()
+    return timeMs === null ? Number.POSITIVE_INFINITY : Math.max(clock.now() + nextMs - timeMs, this.#nextCheckMs, 1)
+  }
+
+  turned(nowMs: number): void {
+    const { expiries, time, notReady } = this.#options
+    if (this.#isRunning || expiries.nextMs === Number.POSITIVE_INFINITY || nowMs < this.#nextCheckMs) return
+    const passedMs = time.passed()
+    const isDue = expiries.nextMs <= passedMs
+    // Nothing was due until now, so the grace period of each member starts here.
+    if (isDue && !this.#isDue) this.#endedMs.fill(nowMs)
+    this.#isDue = isDue
+    if (!isDue || notReady() !== null) return
+    this.#walk ??= expiries
+      .due(passedMs, (hash, expiresAt) => this.#isMine(hash, passedMs - expiresAt))
+      [Symbol.iterator]()
+    const commands = this.#next(this.#walk)
+    if (commands.length > 0) this.#propose(commands, nowMs)
+    else if (this.#walk === null) this.#nextCheckMs = nowMs + CHECK_MS
+  }
+
+  #next(walk: Iterator<Uint8Array | null>): Uint8Array[] {
+    const max = Math.min(ROUND * Math.max(this.#options.core.peers.farthestMs / FAR_MS, 1), MAX_COMMANDS)
+    const commands: Uint8Array[] = []
+    for (let checks = 0; checks < MAX_CHECKS && commands.length < max; checks++) {
+      const { done, value } = walk.next()
+      if (done === true) {
+        this.#walk = null
+        break
+      }
+      if (value !== null) commands.push(value)
+    }
+    return commands
+  }
+
+  #propose(commands: readonly Uint8Array[], nowMs: number): void {
+    const { proposals, clock, arm } = this.#options
+    const onResponse = () => {
+      this.#isRunning = false
+      const endedMs = clock.now()
+      this.#nextCheckMs = endedMs + REST * Math.min(endedMs - nowMs, FAR_MS)
+    }
+    try {
+      proposals.submit(encodeGroup(commands), clock.now(), onResponse, undefined, undefined, 'due')
+      arm()
+      this.#isRunning = true
+    } catch (error) {
+      // The proposal queue is full. The next iteration finds these keys again.
+      if (!(error instanceof EpaxosError)) throw error
+      this.#nextCheckMs = nowMs + CHECK_MS
+    }
+  }
+
+  /** Whether this member is the first one, starting at the owner of the hash, that is up and expiring its share. */
+  #isMine(hash: number, lateMs: number): boolean {
+    const { core, members, clock } = this.#options
+    for (let i = 0; ; i++) {
+      const row = (hash + i) % members
+      if (row === core.id) return true
+      if (!core.peers.alive(row)) continue
+      const silentMs = clock.now() - (this.#endedMs[row] as number)
+      if (Math.min(lateMs, silentMs) < (i + 1) * GRACE_MS) return false
+    }
+  }
+
+  /** Called before a batch of the member in `row` executes. */
+  executes(row: number, commands: Uint8Array): void {
+    if (!this.#isDue || commands.length === 0) return
+    const group = this.#group
+    group.reopen(commands, 0)
+    if (!group.next() || !this.#options.expiries.isExpireCommand(commands, group.commandStart)) return
+    this.#endedMs[row] = this.#options.clock.now()
+  }
+
+  /**
+   * The expiries that must execute before a client's group, because it accesses their keys. Null if there are none, or
+   * if the group is malformed.
+   */
+  before(group: Uint8Array): Uint8Array | null {
+    const { expiries, time } = this.#options
+    if (expiries.nextMs === Number.POSITIVE_INFINITY) return null
+    const passedMs = time.passed()
+    if (expiries.nextMs > passedMs) return null
+    const commands: Uint8Array[] = []
+    const reader = this.#group
+    try {
+      reader.open(group, 0)
+    } catch (error) {
+      if (error instanceof EpaxosError) return null
+      throw error
+    }
+    while (reader.next()) commands.push(...expiries.before(group, reader.commandStart, reader.commandEnd, passedMs))
+    return commands.length === 0 ? null : encodeGroup(commands)
+  }
+}

@@ -1,0 +1,134 @@
+import { TTL_TICKS } from '../../../execution/age.ts'
+import { encodeSweep, encodeTick } from '../../../execution/groups.ts'
+import type { SessionRegistry } from '../../../execution/sessions.ts'
+import {
+  isCrowded,
+  isFull,
+  isGenerationDue,
+  isOverfull,
+  SESSION_KINDS,
+  type SessionLimits,
+  type SessionUsage,
+} from '../../../execution/sweep.ts'
+import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import type { Proposals } from '../writes/proposals.ts'
+import type { WriteLimits } from '../writes/write-limits.ts'
+
+export interface SweeperOptions extends Pick<PartOptions, 'notReady'> {
+  readonly sessions: SessionRegistry
+  readonly core: Pick<PartOptions['core'], 'id'>
+  readonly identity: { readonly members: Pick<PartOptions['identity']['members'], 'epoch' | 'isReadOnly'> }
+  /** The minimum time for which a session is retained after its last use. */
+  readonly ttlMs: number
+  readonly proposals: Pick<Proposals, 'submitAlone'>
+  /** The sweeper sets these flags for the kinds of sessions that are over capacity. */
+  readonly limits: Pick<WriteLimits, 'areFull' | 'areCrowded'>
+}
+
+/** The interval between sweeps that only end a generation. Each sweep is a barrier for all commands. */
+const GENERATION_MS = 5000
+
+/** Whether the sessions of one kind need a sweep. */
+class SweepTrigger {
+  /** The minimum usage since the last sweep. */
+  #min: SessionUsage = { bytes: 0, numbers: 0, sessions: 0 }
+  /** Whether the sessions were full after the last sweep, and after the last two: then sweeps free no capacity. */
+  #stayedFull = false
+  #isFutile = false
+
+  /** @param wasFull whether the sessions were full afterwards; commands after the sweep may have refilled them */
+  swept(kept: SessionUsage, wasFull: boolean): void {
+    this.#isFutile = wasFull && this.#stayedFull
+    this.#stayedFull = wasFull
+    this.#min = kept
+  }
+
+  /** @param isLate at least {@link GENERATION_MS} have passed since the last sweep */
+  isDue(kept: SessionLimits, limits: SessionLimits, isLate: boolean): boolean {
+    this.#min = {
+      bytes: Math.min(this.#min.bytes, kept.bytes),
+      numbers: Math.min(this.#min.numbers, kept.numbers),
+      sessions: Math.min(this.#min.sessions, kept.sessions),
+    }
+    if (isLate) return isGenerationDue(kept, limits, this.#min) || isFull(kept, limits)
+    return !this.#isFutile && isFull(kept, limits)
+  }
+}
+
+/**
+ * Proposes sweeps of the session registry when they are due (sessions.ts). Each replica checks its own registry and
+ * proposes a sweep of the current generation; if several do, only the first to execute has an effect. Each member also
+ * claims that the current tick of the session clock has elapsed, when its own clock says so (age.ts).
+ */
+export class Sweeper implements TurnPart {
+  readonly #options: SweeperOptions
+  #sweeping = false
+  #claiming = false
+  readonly #triggers = { opened: new SweepTrigger(), chosen: new SweepTrigger() }
+  #generation = 0
+  #sweptMs = Number.NEGATIVE_INFINITY
+  #ticks = -1
+  #tickMs = 0
+
+  constructor(options: SweeperOptions) {
+    this.#options = options
+  }
+
+  poll(nowMs: number): void {
+    this.#updateLimits()
+    const { notReady, identity } = this.#options
+    // If a session were evicted, a retry of its request would be applied a second time.
+    if (notReady() !== null || identity.members.isReadOnly) return
+    this.#sweepIfDue(nowMs)
+    this.#claimIfElapsed(nowMs)
+  }
+
+  #updateLimits(): void {
+    const { sessions, limits } = this.#options
+    for (const kind of SESSION_KINDS) {
+      const kept = sessions.keptBy(kind)
+      limits.areFull[kind] = isOverfull(kept, sessions.limits)
+      limits.areCrowded[kind] = isCrowded(kept, sessions.limits)
+    }
+  }
+
+  #sweepIfDue(nowMs: number): void {
+    const { sessions, proposals } = this.#options
+    const { generation, limits } = sessions
+    if (generation !== this.#generation) {
+      for (const kind of SESSION_KINDS) {
+        const kept = sessions.keptBy(kind)
+        this.#triggers[kind].swept(kept, this.#sweptMs > 0 && isFull(kept, limits))
+      }
+      this.#generation = generation
+      this.#sweptMs = nowMs
+    }
+    const isLate = nowMs - this.#sweptMs >= GENERATION_MS
+    const due = SESSION_KINDS.filter((kind) => this.#triggers[kind].isDue(sessions.keptBy(kind), limits, isLate))
+    if (this.#sweeping || due.length === 0) return
+    this.#sweeping = true
+    proposals.submitAlone(encodeSweep(generation), () => {
+      this.#sweeping = false
+      // The freed capacity is available immediately.
+      this.#updateLimits()
+    })
+  }
+
+  /** A tick is measured from when its start executed here, or from the start of this process. */
+  #claimIfElapsed(nowMs: number): void {
+    const { sessions, core, identity, ttlMs, proposals } = this.#options
+    const { epoch } = identity.members
+    const { ticks } = sessions
+    if (ticks !== this.#ticks) {
+      this.#ticks = ticks
+      this.#tickMs = nowMs
+    }
+    if (this.#claiming || nowMs - this.#tickMs < ttlMs / TTL_TICKS) return
+    // Without sessions, the clock need not advance.
+    if (sessions.size === 0 || sessions.hasClaimed(core.id, epoch)) return
+    this.#claiming = true
+    proposals.submitAlone(encodeTick(ticks, epoch), () => {
+      this.#claiming = false
+    })
+  }
+}

@@ -1,0 +1,155 @@
+import { EpaxosError, ErrorCode } from '../../../base/errors.ts'
+import { RETRY_ELSEWHERE } from '../../../codec/client-messages.ts'
+import { FootprintBuilder } from '../../../engine/footprint.ts'
+import { prepareGroup } from '../../../execution/groups.ts'
+import { type GroupResponse, type Respond, refusalBy } from '../../base/requests.ts'
+import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import { MAX_WAITING_BYTES } from '../writes/proposals.ts'
+import type { AgreedTime } from './agreed-time.ts'
+
+/** Requests wait for the agreed time for at most this long, and for at most half of the request timeout. */
+export const MAX_HOLD_MS = 1000
+
+/** Requests that ask for the time are held or refused for this long after the first one that finds it unknown. */
+export const REFUSAL_MS = 5000
+
+/** The memory overhead of a held request, in addition to its bytes. */
+const REQUEST_BYTES = 256
+
+interface TimeHoldOptions extends Pick<PartOptions, 'machine' | 'clock' | 'notReady' | 'arm' | 'requestTimeoutMs'> {
+  readonly time: Pick<AgreedTime, 'now' | 'isBeingMeasured'>
+}
+
+/** Submits a request that was held. Its timeout counts from `sinceMs`. */
+type Submit = (group: Uint8Array, sinceMs: number) => void
+
+interface HeldRequest {
+  readonly group: Uint8Array
+  readonly respond: Respond
+  readonly submit: Submit
+  sinceMs: number
+}
+
+/**
+ * Holds the requests that ask for the agreed time while it is being measured. A replica can be ready before that: after
+ * a start, a membership change, a reconnect or a long command, measuring takes up to three heartbeats. Writes that
+ * arrive after a held request are held too, so that they keep their order.
+ *
+ * After {@link MAX_HOLD_MS}, or if the time is unknown for another reason, these requests are refused with `clock`, and
+ * clients retry on another replica: a command that finds out only while it executes that it needs the time would fail
+ * permanently. If the time is still unknown after {@link REFUSAL_MS}, they proceed without it: most commands that ask
+ * for it, such as `HSET` or the calls of a `jsonMachine`, never use it. The cycle restarts once the time has been
+ * known.
+ */
+export class TimeHold implements TurnPart {
+  /** The memory that the held requests take, in bytes; 0 if none is held. */
+  heldBytes = 0
+  readonly #options: TimeHoldOptions
+  #held: HeldRequest[] = []
+  /** When a request first asked for the unknown time, in ms; null if none has since the time was last known. */
+  #sinceMs: number | null = null
+
+  constructor(options: TimeHoldOptions) {
+    this.#options = options
+  }
+
+  /** Whether the group must be passed to {@link hold}. Throws an `EpaxosError` if it is invalid, or with `clock`. */
+  mustHold(group: Uint8Array, isLogged: boolean): boolean {
+    const { time, clock } = this.#options
+    if (this.#held.length > 0 && isLogged) return true
+    if (time.now() !== null) {
+      if (this.#held.length === 0) this.#sinceMs = null
+      return false
+    }
+    const nowMs = clock.now()
+    if (nowMs >= (this.#sinceMs ?? nowMs) + REFUSAL_MS || !this.#asksForTime(group)) return false
+    this.#sinceMs ??= nowMs
+    if (this.#mayWait(nowMs)) return true
+    throw unknownTime()
+  }
+
+  #mayWait(nowMs: number): boolean {
+    const { time, requestTimeoutMs } = this.#options
+    return time.isBeingMeasured && nowMs < (this.#sinceMs as number) + Math.min(MAX_HOLD_MS, requestTimeoutMs / 2)
+  }
+
+  /**
+   * Copies the group, and later either calls `submit` with the copy or refuses the request through `respond`. What
+   * `submit` throws becomes a refusal. Throws an `EpaxosError` with code `busy` if too much is held.
+   */
+  hold(group: Uint8Array, respond: Respond, submit: Submit): void {
+    const bytes = this.heldBytes + group.length + REQUEST_BYTES
+    if (bytes > MAX_WAITING_BYTES)
+      throw new EpaxosError(ErrorCode.busy, 'too many commands are waiting for the agreed time')
+    this.heldBytes = bytes
+    this.#held.push({ group: Uint8Array.from(group), respond, submit, sinceMs: this.#options.clock.now() })
+  }
+
+  discount(ms: number): void {
+    if (this.#sinceMs !== null) this.#sinceMs += ms
+    for (const held of this.#held) held.sinceMs += ms
+  }
+
+  get dueMs(): number {
+    return this.#held.length > 0 ? 0 : Number.POSITIVE_INFINITY
+  }
+
+  poll(nowMs: number): void {
+    if (this.#sinceMs === null || this.#mayWait(nowMs)) return
+    const { time, notReady, arm } = this.#options
+    if (time.now() !== null) this.#sinceMs = null
+    if (this.#held.length === 0) return
+    const reason = notReady()
+    if (reason === null) this.#release()
+    else this.abandon(ErrorCode.notReady, reason)
+    arm()
+  }
+
+  /** Held requests were never proposed, so clients can retry on another replica. */
+  abandon(_: ErrorCode, message: string): void {
+    for (const { respond } of this.#take()) respond({ outcome: 'refused', code: ErrorCode.notReady, message })
+  }
+
+  /** After a refusal that clients retry elsewhere, the later requests are refused too: none may overtake it. */
+  #release(): void {
+    let fence: GroupResponse | null = null
+    const refused: [Respond, GroupResponse][] = []
+    for (const { group, respond, submit, sinceMs } of this.#take()) {
+      if (fence !== null) {
+        refused.push([respond, fence])
+        continue
+      }
+      try {
+        if (this.#options.time.now() === null && this.#asksForTime(group)) throw unknownTime()
+        submit(group, sinceMs)
+      } catch (error) {
+        const refusal = refusalBy(error)
+        if (RETRY_ELSEWHERE.includes(refusal.code)) fence = refusal
+        refused.push([respond, refusal])
+      }
+    }
+    // A client may react immediately, and its next request belongs after all that were held.
+    for (const [respond, refusal] of refused) respond(refusal)
+  }
+
+  #take(): HeldRequest[] {
+    const held = this.#held
+    this.#held = []
+    this.heldBytes = 0
+    return held
+  }
+
+  /** Stamps a copy of the group to find out: only the state machine knows its commands. */
+  #asksForTime(group: Uint8Array): boolean {
+    let asks = false
+    prepareGroup(Uint8Array.from(group), this.#options.machine, new FootprintBuilder(), () => {
+      asks = true
+      return Math.floor(this.#options.clock.wall())
+    })
+    return asks
+  }
+}
+
+function unknownTime(): EpaxosError {
+  return new EpaxosError(ErrorCode.clock, 'agreed time is currently unknown on this replica')
+}

@@ -1,0 +1,157 @@
+import { copyBytes, equalBytes, latin1, readU32 } from '../../../execution/bytes.ts'
+import type { ChunkWriter } from '../../../execution/chunks.ts'
+import type { Queries } from '../../../execution/machine.ts'
+import { CHANGE_HEADER_BYTES, ChangeType, writeChangeHeader } from '../../../execution/watch.ts'
+import { ExecutedSet } from '../../../protocol/executed.ts'
+
+/** The memory overhead per instance, in addition to its changes. */
+const BLOCK_BYTES = 200
+
+/**
+ * The limit for the changes of one instance: a response carries them whole, and an instance has at most 4 MiB of puts.
+ */
+const MAX_BLOCK_BYTES = 7 << 20
+
+const NOTHING = new Uint8Array(0)
+
+/** The changes that an executed instance made, in order. */
+export interface Block {
+  readonly row: number
+  readonly slot: number
+  /** The changes, encoded as in a watch response (execution/watch.ts). */
+  readonly changes: Uint8Array
+}
+
+/**
+ * The recent key changes on one replica, per instance, in local execution order. Instances without changes are
+ * included, so that the log always knows exactly which instances it has evicted.
+ */
+export class ChangeLog {
+  /** The instances that executed before the first block. */
+  readonly evicted: ExecutedSet
+  /** The position of the first block. Each block takes one position. */
+  first = 0
+  /** The position after the last block. */
+  end = 0
+  readonly #blocks: Block[] = []
+  #bytes = 0
+  /** The changes of the instance that is executing. */
+  #open = new Uint8Array(1 << 12)
+  #openBytes = 0
+  #isLost = false
+
+  readonly #limitBytes: number
+
+  /** @param executed the instances that have executed so far */
+  constructor(executed: ExecutedSet, limitBytes: number) {
+    const { vector } = executed
+    this.#limitBytes = limitBytes
+    this.evicted = new ExecutedSet(vector.length)
+    this.evicted.restore(
+      vector,
+      vector.map((_, row) => executed.beyond(row)),
+    )
+  }
+
+  /** @param position at least {@link first}, and below {@link end} */
+  at(position: number): Block {
+    return this.#blocks[position - this.first] as Block
+  }
+
+  /** Records a change by the executing instance. A null value means that the key was removed. */
+  changed(
+    key: Uint8Array,
+    start: number,
+    end: number,
+    value: Uint8Array | null,
+    from: number,
+    to: number,
+    hasExpired: boolean,
+  ): void {
+    const size = CHANGE_HEADER_BYTES + end - start + to - from
+    if (this.#openBytes + size > MAX_BLOCK_BYTES) this.#compact(size)
+    if (this.#isLost) return
+    const at = this.#openBytes
+    this.#reserve(at + size)
+    const type = value !== null ? ChangeType.put : hasExpired ? ChangeType.expired : ChangeType.delete
+    writeChangeHeader(this.#open, at, type, end - start, to - from)
+    copyBytes(key, start, end, this.#open, at + CHANGE_HEADER_BYTES)
+    if (value !== null) copyBytes(value, from, to, this.#open, at + CHANGE_HEADER_BYTES + end - start)
+    this.#openBytes = at + size
+  }
+
+  /** Closes the block of an executed instance. Returns false if it had too many changes: the log then has a gap. */
+  executed(row: number, slot: number): boolean {
+    const changes = this.#openBytes === 0 ? NOTHING : this.#open.slice(0, this.#openBytes)
+    this.#openBytes = 0
+    this.#blocks.push({ row, slot, changes })
+    this.end++
+    this.#bytes += BLOCK_BYTES + changes.length
+    if (this.#bytes > this.#limitBytes) this.#evict()
+    return !this.#isLost
+  }
+
+  /** Evicts many blocks at once, because shifting the remaining ones is slow. */
+  #evict(): void {
+    let count = 0
+    for (; this.#bytes > this.#limitBytes * 0.9; count++) {
+      const { row, slot, changes } = this.#blocks[count] as Block
+      this.evicted.add(row, slot)
+      this.#bytes -= BLOCK_BYTES + changes.length
+    }
+    this.#blocks.splice(0, count)
+    this.first += count
+  }
+
+  #reserve(size: number): void {
+    if (size <= this.#open.length) return
+    const larger = new Uint8Array(Math.max(2 * this.#open.length, size))
+    larger.set(this.#open.subarray(0, this.#openBytes))
+    this.#open = larger
+  }
+
+  /**
+   * Keeps only the last change of each key: repeated appends to a large value would otherwise take unbounded memory.
+   */
+  #compact(size: number): void {
+    const last = new Map<string, Uint8Array>()
+    for (const { key, change } of changesIn(this.#open.subarray(0, this.#openBytes))) {
+      const name = latin1(key)
+      last.delete(name)
+      last.set(name, change.slice())
+    }
+    this.#openBytes = 0
+    for (const change of last.values()) {
+      this.#open.set(change, this.#openBytes)
+      this.#openBytes += change.length
+    }
+    // Require half of the space to be free, so that the compaction is not repeated for each following change.
+    if (this.#openBytes + size <= MAX_BLOCK_BYTES / 2) return
+    this.#isLost = true
+    this.#openBytes = 0
+  }
+}
+
+/** Yields views of the changes of a block, each with its key. */
+function* changesIn(block: Uint8Array): Iterable<{ readonly key: Uint8Array; readonly change: Uint8Array }> {
+  for (let at = 0; at < block.length; ) {
+    const keyStart = at + CHANGE_HEADER_BYTES
+    const keyEnd = keyStart + readU32(block, at + 1)
+    const end = keyEnd + readU32(block, at + 5)
+    yield { key: block.subarray(keyStart, keyEnd), change: block.subarray(at, end) }
+    at = end
+  }
+}
+
+/** Copies the changes of a block whose keys have the prefix, except those that the state machine hides. */
+export function copyChanges(block: Uint8Array, prefix: Uint8Array, out: ChunkWriter, queries?: Queries): void {
+  for (let at = 0; at < block.length; ) {
+    const keyStart = at + CHANGE_HEADER_BYTES
+    const keyLength = readU32(block, at + 1)
+    const end = keyStart + keyLength + readU32(block, at + 5)
+    const isWanted =
+      keyLength >= prefix.length && equalBytes(block, keyStart, keyStart + prefix.length, prefix, 0, prefix.length)
+    if (isWanted && !queries?.hides?.(prefix, block, keyStart, keyStart + keyLength)) out.bytes(block, at, end)
+    at = end
+  }
+}

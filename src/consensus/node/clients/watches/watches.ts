@@ -1,0 +1,369 @@
+import { EpaxosError, ErrorCode } from '../../../base/errors.ts'
+import { decodeWatchToken, encodeWatchToken, type WatchPosition } from '../../../codec/token.ts'
+import { ChunkWriter } from '../../../execution/chunks.ts'
+import type { Executor } from '../../../execution/executor.ts'
+import type { ChangeListener } from '../../../execution/machine.ts'
+import { refusalOf } from '../../../execution/machine.ts'
+import { ResultWriter, Status } from '../../../execution/results.ts'
+import { ChangeType, decodeWatch, FROM_NOW, FROM_PRESENT } from '../../../execution/watch.ts'
+import { ProtocolError } from '../../../protocol/assert.ts'
+import type { Core } from '../../../protocol/core.ts'
+import { contains, type Executed, has, type SlotRange, united } from '../../../protocol/executed.ts'
+import type { Respond } from '../../base/requests.ts'
+import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import { ChangeLog, copyChanges } from './change-log.ts'
+
+/** The size limit of the change log. At 50,000 small writes per second, it covers a few seconds. */
+const LOG_BYTES = 32 << 20
+
+/** The maximum number of watch requests that wait for changes. */
+const MAX_WATCHES = 10_000
+
+/** After this time a request gets a response even without changes, so that the client knows that the watch is alive. */
+const PROGRESS_MS = 5000
+
+/** A response ends after the instance or key that makes it longer than this. */
+const RESPONSE_BYTES = 256 << 10
+
+/** The log bytes scanned at a time for one client. This takes a few ms if no key has its prefix. */
+const SCAN_BYTES = 2 << 20
+
+/** The cost of scanning an instance, in addition to its changes. */
+const BLOCK_WORK = 256
+
+/** Tokens that replicas issue are much shorter. A longer token would make each instance expensive to check. */
+const MAX_TOKEN_LENGTH = 8192
+
+/** The time per turn for watches. */
+const SLICE_MS = 5
+
+/** Changes are retained for this long after the last request, because its client may fail over from another replica. */
+const KEEP_MS = 600_000
+
+/**
+ * During that time, the `WATCHED` notice is broadcast at this interval, so that peers know that a client is watching.
+ */
+const BROADCAST_MS = 10_000
+export const WATCHED: Uint8Array = Uint8Array.of(0x57)
+
+/** A starting replica retains changes for this long in case a client is watching: a few notices may be lost. */
+const START_MS = 3 * BROADCAST_MS
+
+interface WatchRequest {
+  readonly prefix: Uint8Array
+  readonly token: string
+  readonly respond: Respond
+  readonly sinceMs: number
+  /** The cursor advances while there are no matching changes. It is null until the token was looked up in the log. */
+  cursor: WatchPosition | null
+}
+
+export interface WatchesOptions extends Pick<PartOptions, 'machine' | 'clock' | 'arm'> {
+  readonly core: Pick<Core, 'executed'>
+  readonly executor: Pick<Executor, 'unfinished'>
+  readonly random: () => number
+  readonly epoch: number
+  readonly clusterId: () => string
+  /** Notifies the other members that a client is watching. They call {@link Watches.keep}. */
+  readonly broadcast: () => void
+  /** The size limit of the change log; {@link LOG_BYTES} by default. */
+  readonly logBytes?: number
+}
+
+/**
+ * Serves watch requests (execution/watch.ts) from the recent changes on this replica. Replicas execute independent
+ * writes in different orders, so a token names exactly the instances whose changes the client has seen: the other
+ * instances that have executed here come next. If some of those were evicted from the log, the client receives all
+ * current keys instead. For that, the state must contain everything that the client has seen, so that no key reverts to
+ * an earlier value.
+ *
+ * Changes are retained only while a client is watching, or might be, as right after a start.
+ */
+export class Watches implements TurnPart {
+  readonly #options: WatchesOptions
+  #log: ChangeLog | null = null
+  /** The random name that identifies the current log in tokens. */
+  #name = ''
+  readonly #waiting = new Set<WatchRequest>()
+  /** The instances that have executed here, cached for one log position. */
+  #now: { readonly position: number; readonly executed: Executed } | null = null
+  /** The log position up to which all waiting requests have been checked. */
+  #checkedAt = -1
+  dueMs = Number.POSITIVE_INFINITY
+  /** Changes are retained until this time, even without local watch requests. */
+  #keptMs = Number.NEGATIVE_INFINITY
+  #lastAskedMs = Number.NEGATIVE_INFINITY
+  #broadcastMs = Number.NEGATIVE_INFINITY
+  /** The log should start after the instance that is executing. */
+  #isWanted = false
+  /** The previous change listener of the state machine. */
+  #others: ChangeListener | null = null
+  readonly #out = new ChunkWriter()
+  readonly #results = new ResultWriter()
+
+  constructor(options: WatchesOptions) {
+    this.#options = options
+  }
+
+  /** Whether a client has watched recently, so that turns must check for changes to send. */
+  get hasWork(): boolean {
+    return this.#log !== null
+  }
+
+  /** Accepts a watch request; `respond` is called exactly once. Throws an `EpaxosError` if the request is refused. */
+  submit(group: Uint8Array, respond: Respond): void {
+    const { machine, clock, arm } = this.#options
+    const { prefix, token } = decodeWatch(group)
+    if (token.length > MAX_TOKEN_LENGTH) throw new EpaxosError(ErrorCode.malformed, 'invalid watch token')
+    if (this.#waiting.size === MAX_WATCHES) throw new EpaxosError(ErrorCode.busy, 'too many concurrent watches')
+    if (machine.changed === undefined) {
+      throw new EpaxosError(ErrorCode.badCommand, 'this state machine does not support watches')
+    }
+    this.keep()
+    const nowMs = clock.now()
+    this.#lastAskedMs = nowMs
+    this.#waiting.add({ prefix, token, respond, sinceMs: nowMs, cursor: null })
+    this.dueMs = nowMs
+    arm()
+  }
+
+  /**
+   * Called after the checkpoint is loaded and before the journal is replayed. So the log starts at the checkpoint,
+   * whose contents the clients that fail over from another replica have already seen.
+   */
+  starts(): void {
+    this.keep(Number.POSITIVE_INFINITY)
+  }
+
+  /** Retains changes from now on, because a client is watching, or might be, here or on another replica. */
+  keep(forMs = KEEP_MS): void {
+    const { machine, executor, clock } = this.#options
+    this.#keptMs = Math.max(this.#keptMs, clock.now() + forMs)
+    if (machine.changed === undefined) return
+    // A log that started in the middle of an instance would lack its earlier changes.
+    if (this.#log === null && executor.unfinished === null) this.#begin()
+    this.#isWanted = this.#log === null
+  }
+
+  /** Called when an instance has executed. All changes reported since the previous instance belong to it. */
+  executed(row: number, slot: number): void {
+    if (this.#log === null) {
+      if (this.#isWanted) this.keep(0)
+      return
+    }
+    const isWhole = this.#log.executed(row, slot)
+    if (!isWhole || this.#options.machine.changed !== this.#listener) this.restart()
+  }
+
+  /** Called when the state was replaced, or changes are missing: all watchers receive all keys. */
+  restart(): void {
+    if (this.#log === null) return
+    this.#end()
+    this.#begin()
+  }
+
+  turned(nowMs: number): void {
+    const log = this.#log
+    if (log === null) return
+    // This is the first turn after a start.
+    if (this.#keptMs === Number.POSITIVE_INFINITY) this.#keptMs = nowMs + START_MS
+    if (this.#waiting.size === 0 && nowMs > this.#keptMs) return this.#end()
+    // Broadcast even while the client is disconnected: a replica that has restarted meanwhile does not know of it.
+    if (nowMs - this.#broadcastMs > BROADCAST_MS && nowMs - this.#lastAskedMs < KEEP_MS) {
+      this.#broadcastMs = nowMs
+      this.#options.broadcast()
+    }
+    if (log.end === this.#checkedAt && nowMs < this.dueMs) return
+    const { clock } = this.#options
+    const endMs = clock.now() + SLICE_MS
+    const isNews = log.end !== this.#checkedAt
+    this.#checkedAt = log.end
+    this.dueMs = Number.POSITIVE_INFINITY
+    for (const waiting of [...this.#waiting]) {
+      const { cursor, sinceMs } = waiting
+      const isIdle = !isNews && cursor !== null && cursor.after === null
+      if (isIdle && nowMs - sinceMs < PROGRESS_MS) continue
+      // Move the request to the end, so that the others come first in the next turn.
+      this.#waiting.delete(waiting)
+      if (!this.#check(waiting, log, nowMs, endMs)) this.#waiting.add(waiting)
+      if (clock.now() >= endMs) return this.#reschedule()
+    }
+    for (const { sinceMs } of this.#waiting) this.dueMs = Math.min(this.dueMs, sinceMs + PROGRESS_MS)
+  }
+
+  abandon(code: ErrorCode, message: string): void {
+    // For other codes the process was only paused, so the log has no gap.
+    if (code === ErrorCode.closed) this.#end()
+    const waiting = [...this.#waiting]
+    this.#waiting.clear()
+    this.dueMs = Number.POSITIVE_INFINITY
+    for (const { respond } of waiting) respond({ outcome: 'refused', code: ErrorCode.notReady, message })
+  }
+
+  readonly #listener: ChangeListener = (bytes, start, end, value = NOTHING, from = 0, to = 0, hasExpired = false) => {
+    this.#others?.(bytes, start, end, value, from, to, hasExpired)
+    this.#log?.changed(bytes, start, end, value, from, to, hasExpired)
+  }
+
+  #begin(): void {
+    const { machine, core, random } = this.#options
+    this.#others = machine.changed ?? null
+    machine.changed = this.#listener
+    this.#name = Math.floor(random() * 2 ** 32)
+      .toString(16)
+      .padStart(8, '0')
+    this.#now = null
+    this.#checkedAt = -1
+    this.#log = new ChangeLog(core.executed, this.#options.logBytes ?? LOG_BYTES)
+  }
+
+  #end(): void {
+    const { machine } = this.#options
+    if (machine.changed === this.#listener) machine.changed = this.#others
+    this.#log = null
+  }
+
+  /** Returns the log cursor for a token. Throws an `EpaxosError` for an invalid token. */
+  #cursorOf(token: string, log: ChangeLog): WatchPosition {
+    const now = this.#executedAt(log)
+    const end = { seen: now, log: this.#name, position: log.end, after: null }
+    if (token === FROM_NOW) return end
+    if (token === FROM_PRESENT) return { ...end, after: NOTHING }
+    const { epoch, clusterId } = this.#options
+    const given = decodeWatchToken(token, { epoch, clusterId: clusterId() }, now.prefix.length)
+    if (given === null) return this.#allKeys(now, log)
+    if (this.#isIn(given, log)) return given
+    if (contains(given.seen, log.evicted.runs)) return { ...given, log: this.#name, position: log.first }
+    return this.#allKeys(given.seen, log)
+  }
+
+  #isIn({ log: name, position }: WatchPosition, log: ChangeLog): boolean {
+    return name === this.#name && position >= log.first && position <= log.end
+  }
+
+  /**
+   * Switches a client to a listing of all current keys, because the log lacks changes that it has not seen. Everything
+   * that has executed here then counts as seen.
+   */
+  #allKeys(seen: Executed, log: ChangeLog): WatchPosition {
+    this.#writeMark(ChangeType.compacted)
+    return { seen: united(seen, this.#executedAt(log)), log: this.#name, position: log.end, after: NOTHING }
+  }
+
+  /** The instances that have executed here, up to the end of the log. */
+  #executedAt(log: ChangeLog): Executed {
+    if (this.#now?.position !== log.end) this.#now = { position: log.end, executed: this.#options.core.executed.runs }
+    return this.#now.executed
+  }
+
+  /** Checks a waiting request, and returns whether it has responded. */
+  #check(waiting: WatchRequest, log: ChangeLog, nowMs: number, endMs: number): boolean {
+    const { prefix, token, sinceMs, respond } = waiting
+    const refuse = ({ code, message }: EpaxosError) => {
+      respond({ outcome: 'refused', code, message })
+      return true
+    }
+    try {
+      waiting.cursor ??= this.#cursorOf(token, log)
+    } catch (error) {
+      if (!(error instanceof EpaxosError)) throw error
+      return refuse(error)
+    }
+    if (!this.#isIn(waiting.cursor, log)) waiting.cursor = this.#allKeys(waiting.cursor.seen, log)
+    // Output that is already buffered is sent first.
+    if (this.#out.length === 0) waiting.cursor = this.#readOn(prefix, waiting.cursor, log)
+    try {
+      if (waiting.cursor.after !== null) waiting.cursor = this.#readKeys(prefix, waiting.cursor, log, endMs)
+    } catch (cause) {
+      if (cause instanceof ProtocolError) throw cause
+      this.#out.take()
+      return refuse(refusalOf(cause))
+    }
+    // A watch from now responds immediately, so that the client has a token from which it misses nothing.
+    if (this.#out.length === 0 && nowMs - sinceMs < PROGRESS_MS && token !== FROM_NOW) return false
+    this.#respond(waiting.cursor, respond)
+    return true
+  }
+
+  /** Reads the log from a cursor, and returns the new cursor. */
+  #readOn(prefix: Uint8Array, cursor: WatchPosition, log: ChangeLog): WatchPosition {
+    if (cursor.position === log.end) return cursor
+    const { seen } = cursor
+    const read: SlotRange[] = []
+    let { position } = cursor
+    let left = SCAN_BYTES
+    for (; position < log.end && left > 0 && this.#out.length < RESPONSE_BYTES; position++) {
+      const { row, slot, changes } = log.at(position)
+      left -= BLOCK_WORK + changes.length
+      // The client has seen this instance on another replica.
+      if (has(seen, row, slot)) continue
+      read.push({ row, first: slot, count: 1 })
+      copyChanges(changes, prefix, this.#out, this.#options.machine.queries)
+    }
+    if (position < log.end) this.#reschedule()
+    const now = this.#executedAt(log)
+    const isAll = position === log.end && contains(now, seen)
+    return { ...cursor, position, seen: isAll ? now : united(seen, { prefix: now.prefix.map(() => 0), runs: read }) }
+  }
+
+  /**
+   * Lists the next current keys, if the state contains all that the client has seen, and no instance is partly
+   * executed.
+   */
+  #readKeys(prefix: Uint8Array, cursor: WatchPosition, log: ChangeLog, endMs: number): WatchPosition {
+    const { machine, executor, clock } = this.#options
+    const isNow = cursor.position === log.end && contains(this.#executedAt(log), cursor.seen)
+    if (!isNow || executor.unfinished !== null || this.#out.length >= RESPONSE_BYTES) return cursor
+    const { queries } = machine
+    const steps = queries?.order() ?? []
+    for (const _ of steps) {
+      if (clock.now() < endMs) continue
+      this.#reschedule()
+      return cursor
+    }
+    let last = cursor.after as Uint8Array
+    const isEnd = queries?.each(prefix, last, (bytes, start, end, value, valueStart, valueEnd) => {
+      last = bytes.slice(start, end)
+      this.#writeChange(ChangeType.put, last, value.subarray(valueStart, valueEnd))
+      return this.#out.length < RESPONSE_BYTES
+    })
+    if (isEnd === false) return { ...cursor, after: last }
+    this.#writeMark(ChangeType.current)
+    return { ...cursor, after: null }
+  }
+
+  /** Schedules another turn, because work remains even without new changes. */
+  #reschedule(): void {
+    this.#checkedAt = -1
+    this.#options.arm()
+  }
+
+  #writeMark(type: ChangeType): void {
+    this.#writeChange(type, NOTHING, NOTHING)
+  }
+
+  #writeChange(type: ChangeType, key: Uint8Array, value: Uint8Array): void {
+    const out = this.#out
+    out.u8(type)
+    out.u32(key.length)
+    out.u32(value.length)
+    out.bytes(key)
+    out.bytes(value)
+  }
+
+  #respond(cursor: WatchPosition, respond: Respond): void {
+    const { epoch, clusterId } = this.#options
+    const token = encodeWatchToken({ epoch, clusterId: clusterId() }, cursor)
+    const results = this.#results
+    results.beginGroup()
+    const result = results.begin()
+    result.u32(token.length)
+    result.text(token)
+    result.bytes(this.#out.take())
+    results.end(Status.applied)
+    results.endGroup()
+    respond({ outcome: 'done', results: results.take() })
+  }
+}
+
+const NOTHING = new Uint8Array(0)

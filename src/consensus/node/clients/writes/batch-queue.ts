@@ -1,0 +1,299 @@
+import { EpaxosError, ErrorCode } from '../../../base/errors.ts'
+import { EVERYTHING } from '../../../engine/footprint.ts'
+import type { GroupAllowance } from '../../../execution/allowance.ts'
+import type { PreparedGroup } from '../../../execution/groups.ts'
+import type { Core } from '../../../protocol/core.ts'
+import type { Batch } from '../../../protocol/messages.ts'
+import type { GroupResponse, LateListener, Requester, Respond } from '../../base/requests.ts'
+import { ANY_REQUESTER } from '../../base/requests.ts'
+import type { Grant } from './allowances.ts'
+import { type Admission, BatchBuilder, type BatchBuilderOptions, blockedKeys, type FullBatch } from './batching.ts'
+import type { Contention } from './contention.ts'
+import type { Remainder } from './remainder.ts'
+import type { Part, Route } from './splitting.ts'
+
+let arrivals = 0
+let batches = 0
+
+/**
+ * A queued batch holds the arrivals of at most this fraction of the queue timeout, because it is refused as a whole.
+ */
+const BATCH_SPAN = 1 / 8
+
+export interface QueuedBatch {
+  /** The sequence number of the batch. A batch that is proposed again keeps it. */
+  readonly order: number
+  readonly batch: Batch
+  readonly entries: Entry[]
+  /** True for the commands of clients, false for the internal commands of replicas. */
+  readonly ofClients: boolean
+  readonly route: Route
+  /** The batch has copies of batches that this replica forwarded in vain. */
+  readonly hasOwnCopies: boolean
+  /** The execution cost of the batch, as `Budget` counts it. */
+  readonly work: number
+  /**
+   * The time in ms of the first turn that could have proposed the batch; null before that turn. So a long turn of this
+   * replica does not count as queueing time.
+   */
+  sinceMs: number | null
+  /** When the batch was last proposed, in ms; null if never. */
+  proposedMs: number | null
+}
+
+/** Returns a new batch of client commands, whose `order` is after that of all others. */
+export function queuedBatch(
+  batch: Batch,
+  entries: Entry[],
+  route: Route,
+  work: number,
+  sinceMs: number | null = null,
+): QueuedBatch {
+  const order = batches++
+  return { order, batch, entries, ofClients: true, route, hasOwnCopies: false, work, sinceMs, proposedMs: null }
+}
+
+export interface BatchQueueOptions extends BatchBuilderOptions {
+  readonly core: Pick<Core, 'id' | 'unexecutedWriters'>
+  /** A group that must execute before the group of a client, in the same batch; null for none. */
+  readonly before?: (group: Uint8Array) => Uint8Array | null
+}
+
+/** The other parts of `Proposals` that the queue uses. */
+interface QueueParts {
+  readonly admission: Admission
+  /** See `HeldBatches`. */
+  readonly held: {
+    readonly isEmpty: boolean
+    split(fullBatch: FullBatch, blocked: ReadonlySet<number>): Part[]
+    add(queued: QueuedBatch): void
+  }
+  readonly contention: Pick<Contention, 'isTracking'>
+  /** Whether an own unexecuted instance was held. */
+  readonly isHeld: (ownSlot: number) => boolean
+}
+
+/**
+ * The groups that wait to be proposed: the batch that is being filled, and the closed free ones. Closed batches with
+ * another route wait in `HeldBatches`.
+ */
+export class BatchQueue {
+  /** Whether no batch is waiting, closed or not. Only the queue changes it. */
+  isEmpty = true
+  readonly #options: BatchQueueOptions
+  readonly #admission: Admission
+  readonly #parts: QueueParts
+  readonly #builder: BatchBuilder
+  /** The entries of the batch that is being filled, and its {@link QueuedBatch.sinceMs}. */
+  #entries: Entry[] = []
+  #sinceMs: number | null = null
+  /** The closed batches in order: first those that were proposed before, then the others. */
+  readonly #closed: QueuedBatch[] = []
+  #closedBytes = 0
+  #closedWork = 0
+
+  constructor(options: BatchQueueOptions, parts: QueueParts) {
+    this.#options = options
+    this.#admission = parts.admission
+    this.#parts = parts
+    this.#builder = new BatchBuilder(options)
+  }
+
+  get bytes(): number {
+    return this.#closedBytes + this.#builder.length
+  }
+
+  /** The `order` of the first closed batch; infinity if there is none. */
+  get firstOrder(): number {
+    return this.#closed[0]?.order ?? Number.POSITIVE_INFINITY
+  }
+
+  /** Whether a new group would wait here for too long. */
+  isOverloaded(nowMs: number): boolean {
+    const oldest = this.#closed.find(({ proposedMs, work }) => proposedMs === null && work > 0)
+    const oldestMs = (oldest === undefined ? this.#sinceMs : oldest.sinceMs) ?? nowMs
+    return this.#admission.refuses(this.#closedWork + this.#builder.work, oldestMs, nowMs)
+  }
+
+  /**
+   * Adds the expiries that must precede a group, and copies and validates the group. The caller must then {@link add}
+   * or {@link drop} it. Throws like `BatchBuilder.prepare`.
+   */
+  prepare(group: Uint8Array, nowMs: number, isStamped: boolean): PreparedGroup {
+    if (this.#builder.length > 0 && this.#isFull(group, nowMs)) this.close()
+    const first = this.#options.before?.(group) ?? null
+    if (first !== null) {
+      this.#builder.add(this.#prepareSomewhere(first), first.length, null, true)
+      this.#entries.push(new Entry([], null, Number.POSITIVE_INFINITY, ANY_REQUESTER))
+      this.isEmpty = false
+    }
+    return this.#prepareSomewhere(group, isStamped)
+  }
+
+  /** See `BatchBuilder.add`. */
+  add(entry: Entry, prepared: PreparedGroup, bytes: number, allowance: GroupAllowance | null): void {
+    this.#builder.add(prepared, bytes, allowance)
+    this.#entries.push(entry)
+    this.isEmpty = false
+  }
+
+  /** Discards the group that was prepared last. */
+  drop(): void {
+    this.#builder.drop()
+  }
+
+  /** Like {@link drop}, and returns a stamped copy of the group, which has this size. */
+  withdraw(bytes: number): Uint8Array {
+    this.#builder.drop()
+    return this.#builder.copy(bytes)
+  }
+
+  /** Adds the batch of an internal command, after all others or ahead of them. */
+  addAlone(batch: Batch, entry: Entry, isFirst: boolean): void {
+    if (!isFirst) this.close()
+    const last = { ...queuedBatch(batch, [entry], 'free', 0), ofClients: false }
+    const queued = isFirst ? { ...last, order: -1 } : last
+    this.#insert(queued, isFirst ? 0 : this.#closed.length)
+  }
+
+  /** Adds a batch that became a no-op, before all newer ones. */
+  addAgain(queued: QueuedBatch): void {
+    if (queued.route !== 'free') return this.#parts.held.add(queued)
+    const younger = this.#closed.findIndex(({ order }) => order > queued.order)
+    this.#insert(queued, younger < 0 ? this.#closed.length : younger)
+  }
+
+  /**
+   * Closes the current batch. Groups that wait for other replicas get a separate batch: otherwise they would delay all
+   * other groups, and in turn everything that interferes with those.
+   */
+  close(): void {
+    if (this.#builder.length === 0) return
+    const { held, contention, isHeld } = this.#parts
+    const [{ work }, entries, sinceMs] = [this.#builder, this.#entries, this.#sinceMs]
+    const fullBatch = this.#builder.take()
+    this.#entries = []
+    this.#sinceMs = null
+    const blocked = blockedKeys(fullBatch, this.#options.core, isHeld)
+    const isBarrier = (fullBatch.batch.footprint[0] as number) >= EVERYTHING
+    if (held.isEmpty && blocked.size === 0 && (isBarrier || !contention.isTracking)) {
+      return this.#insert(queuedBatch(fullBatch.batch, entries, 'free', work, sinceMs), this.#closed.length)
+    }
+    this.isEmpty = this.#closed.length === 0
+    for (const part of held.split(fullBatch, blocked)) {
+      const own = part.groups.map((i) => entries[i] as Entry)
+      const queued = queuedBatch(part.batch, own, part.route, part.work, sinceMs)
+      if (part.route === 'free') this.#insert(queued, this.#closed.length)
+      else held.add(queued)
+    }
+  }
+
+  /** Removes and returns the first batch; null if there is none, because all groups are held. */
+  take(): QueuedBatch | null {
+    if (this.#closed.length === 0) this.close()
+    return this.#closed.length === 0 ? null : this.#remove(0)
+  }
+
+  /**
+   * Removes and returns a batch that has been queued for too long; null if there is none. A batch that was proposed
+   * before stays: a copy of its requests may have been applied, and protocol.md §4 requires that it is proposed again.
+   */
+  takeOverdue(nowMs: number): QueuedBatch | null {
+    const { queueTimeoutMs } = this.#admission
+    if (this.#builder.length > 0) this.#sinceMs ??= nowMs
+    if (this.#sinceMs !== null && nowMs - this.#sinceMs > queueTimeoutMs) this.close()
+    for (let at = 0; at < this.#closed.length; at++) {
+      const queued = this.#closed[at] as QueuedBatch
+      queued.sinceMs ??= nowMs
+      if (queued.proposedMs === null && nowMs - queued.sinceMs > queueTimeoutMs) return this.#remove(at)
+    }
+    return null
+  }
+
+  /** See `TurnPart.discount`. */
+  discount(ms: number): void {
+    if (this.#sinceMs !== null) this.#sinceMs += ms
+    for (const queued of this.#closed) if (queued.sinceMs !== null) queued.sinceMs += ms
+  }
+
+  *entries(): Generator<Entry> {
+    for (const { entries } of this.#closed) yield* entries
+    yield* this.#entries
+  }
+
+  #insert(queued: QueuedBatch, at: number): void {
+    if (at === this.#closed.length) this.#closed.push(queued)
+    else this.#closed.splice(at, 0, queued)
+    this.#closedBytes += queued.batch.commands.length
+    this.#closedWork += queued.work
+    this.isEmpty = false
+  }
+
+  #remove(at: number): QueuedBatch {
+    const [queued] = this.#closed.splice(at, 1) as [QueuedBatch]
+    this.#closedBytes -= queued.batch.commands.length
+    this.#closedWork -= queued.work
+    this.isEmpty = this.#builder.length === 0 && this.#closed.length === 0
+    return queued
+  }
+
+  /** Prepares the group in the current batch, or in a new one if its keys do not fit. */
+  #prepareSomewhere(group: Uint8Array, isStamped = false): PreparedGroup {
+    try {
+      return this.#builder.prepare(group, isStamped)
+    } catch (error) {
+      const full = error instanceof EpaxosError && error.code === ErrorCode.tooLarge && this.#builder.length > 0
+      if (!full) throw error
+      this.close()
+      return this.#builder.prepare(group, isStamped)
+    }
+  }
+
+  /** Whether the current batch must be closed before the group is added. */
+  #isFull(group: Uint8Array, nowMs: number): boolean {
+    if (this.#builder.isFull(group.length)) return true
+    return nowMs - (this.#sinceMs ?? nowMs) > this.#admission.queueTimeoutMs * BATCH_SPAN
+  }
+}
+
+/**
+ * One group in flight, with the clients that wait for it. A retried request joins the first copy, even if that one was
+ * reported as unknown in the meantime: a proposed group still executes.
+ */
+export class Entry {
+  /** Increases with each new entry. */
+  readonly arrival: number = arrivals++
+  waiters: Respond[]
+  /** The key by which a retry finds this entry; null without a session. */
+  readonly key: string | null
+  deadlineMs: number
+  readonly requester: Requester
+  /** Listeners of clients that received the outcome unknown. They do not keep the group alive. */
+  late: LateListener[] | null = null
+  /** The growth that is reserved for the current attempt. */
+  grant: Grant | null = null
+  /** Whether the current attempt has less growth than it asked for, so that it is likely to halt. */
+  isShort = false
+  /** What is left of the group, if it has halted or waits for one that has; otherwise null. */
+  remainder: Remainder | null = null
+
+  constructor(waiters: Respond[], key: string | null, deadlineMs: number, requester: Requester) {
+    this.waiters = waiters
+    this.key = key
+    this.deadlineMs = deadlineMs
+    this.requester = requester
+  }
+
+  respondAll(response: GroupResponse): void {
+    const { waiters } = this
+    this.waiters = []
+    for (const respond of waiters) respond(response)
+  }
+
+  /** Passes the profiles of an attempt to a requester that wants them. Call it before the remainder advances. */
+  addProfiles(profiles: readonly unknown[]): void {
+    const all = this.requester.profiles as unknown[]
+    const first = this.remainder?.results.count ?? 0
+    for (let at = 0; at < profiles.length; at++) all[first + at] = profiles[at]
+  }
+}

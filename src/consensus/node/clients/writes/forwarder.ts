@@ -1,0 +1,156 @@
+import { FootprintBuilder } from '../../../engine/footprint.ts'
+import type { ChainStep, GroupReports } from '../../../execution/allowance.ts'
+import type { ForwardListener } from '../../../execution/batch-execution.ts'
+import type { StepPosition } from '../../../execution/chains.ts'
+import { chainKey, encodeForwarded } from '../../../execution/chains.ts'
+import { type ExceededCounts, ResultWriter } from '../../../execution/results.ts'
+import type { Batch } from '../../../protocol/messages.ts'
+import type { QueuedBatch } from './batch-queue.ts'
+import { KeyCounts } from './key-counts.ts'
+import { joinBatches } from './splitting.ts'
+import type { Steering } from './steering.ts'
+
+/** A target must have a batch executed within this time plus {@link TIMEOUT_ROUND_TRIPS} of the longest round trip. */
+const TIMEOUT_MS = 500
+const TIMEOUT_ROUND_TRIPS = 4
+
+/** What a forwarder needs from its member. */
+export interface ForwardingOptions {
+  readonly steering: Steering
+  /** Sends a batch to the member in this row. It may be lost. */
+  readonly send: (row: number, batch: Batch) => void
+  /** Returns the id of a chain that no replica has ever used. */
+  readonly newChain: () => number
+  /** Returns `SessionRegistry.ticks`. */
+  readonly ticks: () => number
+}
+
+interface ForwarderOptions extends ForwardingOptions {
+  readonly exceeded: ExceededCounts
+  /** Called when the first copy of a batch has executed. */
+  readonly executed: (queued: QueuedBatch, results: Uint8Array, reports: GroupReports) => void
+}
+
+interface Forwarded {
+  readonly queued: QueuedBatch
+  step: ChainStep
+  /** The batch with its header. */
+  copy: Batch
+}
+
+/**
+ * Sends batches to another member, which proposes them (protocol.md §8, Forwarding). The batches form a chain, so they
+ * execute in order and at most once, however many copies are proposed. If the target fails or loses a batch, this
+ * replica proposes its own copies. It builds the results when it executes the first copy, in whichever row.
+ */
+export class Forwarder implements ForwardListener {
+  /** The keys of the batches in flight. */
+  readonly keys = new KeyCounts()
+  /** The commands that were forwarded, and how often this replica had to propose its own copies. */
+  readonly counts = { commands: 0, fallbacks: 0 }
+  readonly #options: ForwarderOptions
+  readonly #results: ResultWriter
+  /** The batches that have not executed here, in order. */
+  readonly #inFlight: Forwarded[] = []
+  /** The row to which they were sent; null once this replica is responsible for them. */
+  #target: number | null = null
+  /** The last step that was sent; null before the first step of a chain. */
+  #last: ChainStep | null = null
+  /** The tick of the session clock in which the chain was last known to be open. */
+  #openTicks = 0
+
+  constructor(options: ForwarderOptions) {
+    this.#options = options
+    this.#results = new ResultWriter(options.exceeded)
+  }
+
+  get batches(): QueuedBatch[] {
+    return this.#inFlight.map(({ queued }) => queued)
+  }
+
+  get size(): number {
+    return this.#inFlight.length
+  }
+
+  /** Whether a batch may be sent to this row now. It could overtake batches that took another way. */
+  maySendTo(row: number): boolean {
+    return this.#inFlight.length === 0 || this.#target === row
+  }
+
+  /** @param queued a batch whose `proposedMs` is now */
+  send(row: number, queued: QueuedBatch, commands: number): void {
+    const forwarded = { queued, ...this.#nextStep(queued, this.#inFlight[0]?.step) }
+    this.#inFlight.push(forwarded)
+    this.#target = row
+    this.keys.count(queued.batch.footprint, 1)
+    this.counts.commands += commands
+    this.#options.send(row, forwarded.copy)
+  }
+
+  /** @param oldest the first step that has not executed; undefined if all have */
+  #nextStep({ batch }: QueuedBatch, oldest: ChainStep | undefined): Omit<Forwarded, 'queued'> {
+    const { newChain, ticks } = this.#options
+    if (this.#last === null) this.#openTicks = ticks()
+    const number = (this.#last?.number ?? 0) + 1
+    const step = { chain: this.#last?.chain ?? newChain(), number, after: (oldest?.number ?? number) - 1 }
+    this.#last = step
+    const keys = new FootprintBuilder()
+    keys.write(chainKey(step.chain))
+    const header = { commands: encodeForwarded(step, this.#openTicks), footprint: keys.take() }
+    return { step, copy: joinBatches([header, batch]) }
+  }
+
+  /** Whether this replica must propose the batches in flight itself, because their target has failed. */
+  needsOwnCopies(nowMs: number): boolean {
+    const [oldest] = this.#inFlight
+    const target = this.#target
+    if (oldest === undefined || target === null) return oldest !== undefined
+    const { steering } = this.#options
+    const sentMs = oldest.queued.proposedMs as number
+    const isLate = nowMs - sentMs > TIMEOUT_MS + TIMEOUT_ROUND_TRIPS * steering.peers.farthestMs
+    if (isLate) steering.avoid(target, nowMs)
+    return isLate || !steering.accepts(target) || steering.peers.of(target).linkedMs > sentMs
+  }
+
+  /** Returns copies of all batches in flight, which this replica must propose in this order. */
+  ownCopies(): Batch[] {
+    this.#target = null
+    this.counts.fallbacks++
+    return this.#inFlight.map(({ copy }) => copy)
+  }
+
+  /** Removes and returns the batches in flight, whose execution this replica will not see. Copies may still execute. */
+  takeAll(): QueuedBatch[] {
+    const { batches } = this
+    for (const { batch } of batches) this.keys.count(batch.footprint, -1)
+    this.#inFlight.length = 0
+    this.#last = null
+    return batches
+  }
+
+  beforeCopy({ chain, number }: ChainStep, position: StepPosition): ResultWriter | null {
+    const oldest = this.#inFlight[0]?.step
+    if (oldest?.chain !== chain || number < oldest.number) return null
+    if (position === 'next') return this.#results
+    this.#target = null
+    if (position === 'closed') this.#restartChain()
+    return null
+  }
+
+  /** No copy of a batch in flight has taken effect or ever will, so the batches may join a new chain. */
+  #restartChain(): void {
+    this.#last = null
+    let oldest: ChainStep | undefined
+    for (const forwarded of this.#inFlight) {
+      Object.assign(forwarded, this.#nextStep(forwarded.queued, oldest))
+      oldest ??= forwarded.step
+    }
+  }
+
+  afterCopy(reports: GroupReports): void {
+    const { queued } = this.#inFlight.shift() as Forwarded
+    this.#openTicks = this.#options.ticks()
+    this.keys.count(queued.batch.footprint, -1)
+    this.#options.executed(queued, this.#results.take(), reports)
+  }
+}

@@ -1,0 +1,270 @@
+import { areGroups, GROUP_KIND_AT, GroupKind, GroupReader } from '../../../execution/groups.ts'
+import { type Batch, batchBytes } from '../../../protocol/messages.ts'
+import type { PartOptions } from '../../base/turn-part.ts'
+import { type QueuedBatch, queuedBatch } from './batch-queue.ts'
+import { Admission, type FullBatch, isFullBatch, Pacer, WIDE_WINDOWS } from './batching.ts'
+import type { Forwarder } from './forwarder.ts'
+import { KeyCounts } from './key-counts.ts'
+import { joinBatches, type Part, splitBatch } from './splitting.ts'
+import type { Steering } from './steering.ts'
+
+/** The limit on the waiting batches of clients, and separately on those that other members have forwarded. */
+const MAX_HELD_BYTES = 16 << 20
+
+/** The number of forwarded batches in flight, in windows. They use no slots here, and their target merges them. */
+const FORWARDED_WINDOWS = 16
+
+export interface HeldBatchesOptions extends Pick<PartOptions, 'clock' | 'arm' | 'requestTimeoutMs'> {
+  /** See `ProposalsOptions.window`. */
+  readonly window: number
+  readonly steering: Steering
+  readonly forwarder: Forwarder
+  /** The own instances that have not executed, free or held. */
+  readonly running: ReadonlyMap<number, QueuedBatch>
+  /** Proposes a batch, and adds it to {@link running}. */
+  readonly propose: (queued: QueuedBatch, nowMs: number) => void
+}
+
+/**
+ * The batches that depend on other replicas: all but the free ones (`Route`). They have their own queue, window and
+ * admission control, so a key that is contended, or waits for a recovery, does not stall free batches. Waiting batches
+ * are merged when they leave.
+ *
+ * Batches that interfere execute in the order of their arrival. Slots ensure that within one row, and the chain ensures
+ * it for forwarded batches. So a batch waits while one that interferes with it is in flight the other way.
+ */
+export class HeldBatches {
+  /** Whether no batch is waiting or forwarded. Only this class changes it. */
+  isEmpty = true
+  /** The number of own unexecuted instances that were proposed from here. */
+  running = 0
+  /** The size of the waiting batches of clients. */
+  bytes = 0
+  readonly admission: Admission
+  readonly #options: HeldBatchesOptions
+  readonly #proposing: Pacer
+  readonly #forwarding: Pacer
+  readonly #group = new GroupReader()
+  /** The waiting batches of clients, in order. */
+  readonly #waiting: QueuedBatch[] = []
+  #work = 0
+  /** The keys of the waiting batches. Most batches leave at once, so keys are counted only when they are needed. */
+  readonly #keys = { blocked: new KeyCounts(), steered: new KeyCounts() }
+  readonly #uncounted = new Set<QueuedBatch>()
+  /** The batches that did not fit into the queue. */
+  readonly #refused: QueuedBatch[] = []
+  /** The forwarded batches that this replica has yet to propose. */
+  readonly #copies: QueuedBatch[] = []
+  #copiesBytes = 0
+
+  constructor(options: HeldBatchesOptions) {
+    this.#options = options
+    this.admission = new Admission(options.requestTimeoutMs)
+    this.#proposing = new Pacer(options)
+    this.#forwarding = new Pacer(options)
+  }
+
+  /**
+   * Splits a new batch by route.
+   *
+   * @param blocked its keys that wait for instances of other replicas, as the lower lanes of their hashes
+   */
+  split(fullBatch: FullBatch, blocked: ReadonlySet<number>): Part[] {
+    const { steering, forwarder, clock } = this.#options
+    const { contention, peers } = steering
+    const nowMs = clock.now()
+    const likely = peers.floorMs > 0 ? contention.track(fullBatch, blocked, nowMs) : []
+    this.#countKeys()
+    const local = [new KeyCounts([...blocked, ...likely]), this.#keys.blocked]
+    const forwarded = [this.#keys.steered, forwarder.keys]
+    const isSteering = !contention.keys.isEmpty && steering.target(nowMs) !== null
+    // A group follows earlier forwarded ones that it interferes with. So a session is routed as a whole.
+    if (isSteering) return splitBatch(fullBatch, { blocked: local, steered: [contention.keys, ...forwarded] })
+    return splitBatch(fullBatch, { blocked: [...local, ...forwarded], steered: [] })
+  }
+
+  /** Adds a new batch of clients, or one that became a no-op. A new batch is refused if it would wait too long. */
+  add(queued: QueuedBatch): void {
+    const nowMs = this.#options.clock.now()
+    this.isEmpty = false
+    queued.sinceMs ??= nowMs
+    const isOverloaded = this.bytes > MAX_HELD_BYTES || this.admission.refuses(this.#work, nowMs, nowMs)
+    if (queued.route === 'copies') {
+      insertByOrder(this.#copies, queued)
+      this.#copiesBytes += batchBytes(queued.batch)
+    } else if (isOverloaded && queued.proposedMs === null) this.#refused.push(queued)
+    else {
+      insertByOrder(this.#waiting, queued)
+      this.#uncounted.add(queued)
+      this.bytes += queued.batch.commands.length
+      this.#work += queued.work
+    }
+  }
+
+  /**
+   * Queues a batch that another member has forwarded. Returns false if it is malformed. It is dropped if this replica
+   * is not a target or is overloaded: the sender then proposes it.
+   */
+  receive(batch: Batch): boolean {
+    const { commands } = batch
+    if (commands[GROUP_KIND_AT] !== GroupKind.forwarded || !areGroups(commands, this.#group)) return false
+    const isAccepted = this.#options.steering.isTarget && this.#copiesBytes < MAX_HELD_BYTES
+    if (isAccepted) this.add(queuedBatch(batch, [], 'copies', 0))
+    return true
+  }
+
+  /**
+   * Proposes and forwards what may leave.
+   *
+   * @param freeOrder the `order` of the first waiting free batch: a later batch may interfere with it
+   */
+  turn(nowMs: number, freeOrder: number): void {
+    const { forwarder, running } = this.#options
+    if (forwarder.needsOwnCopies(nowMs) && ![...running.values(), ...this.#copies].some((each) => each.hasOwnCopies)) {
+      for (const copy of forwarder.ownCopies()) this.add({ ...queuedBatch(copy, [], 'copies', 0), hasOwnCopies: true })
+    }
+    for (let hasSent = true; hasSent; ) {
+      const areCopiesOlder = (this.#copies[0]?.order ?? Number.POSITIVE_INFINITY) < (this.#waiting[0]?.order ?? 0)
+      hasSent = (!areCopiesOlder && this.#sendWaiting(nowMs, freeOrder)) || this.#proposeCopies(nowMs)
+      if (areCopiesOlder) hasSent ||= this.#sendWaiting(nowMs, freeOrder)
+    }
+    this.isEmpty = this.#waiting.length + this.#refused.length + this.#copies.length + forwarder.size === 0
+  }
+
+  #proposeCopies(nowMs: number): boolean {
+    if (this.#copies.length === 0 || !this.#mayPropose(nowMs)) return false
+    const batches = this.#copies.splice(0, countMergeable(this.#copies))
+    for (const { batch } of batches) this.#copiesBytes -= batchBytes(batch)
+    this.#propose(merged(batches), nowMs)
+    return true
+  }
+
+  /** Proposes or forwards the first waiting batches as one. Returns false if they must wait. */
+  #sendWaiting(nowMs: number, freeOrder: number): boolean {
+    const [first] = this.#waiting
+    if (first === undefined || first.order > freeOrder || !this.admission.open) return false
+    const { steering, forwarder } = this.#options
+    const target = steering.target(nowMs)
+    const isForwarded = ({ route }: QueuedBatch) => route === 'steered' && target !== null
+    const isLocal = (queued: QueuedBatch) => !isForwarded(queued) && !forwarder.keys.interferes(queued.batch.footprint)
+    const row = isForwarded(first) ? target : null
+    if (row === null ? !isLocal(first) || !this.#mayPropose(nowMs) : !this.#mayForward(row, nowMs)) return false
+    const goesAlong = row === null ? isLocal : isForwarded
+    const count = countMergeable(this.#waiting, (queued) => queued.order < freeOrder && goesAlong(queued))
+    const queued = merged(this.#remove(0, count))
+    this.admission.proposed(queued.work)
+    queued.proposedMs = nowMs
+    if (row === null) this.#propose(queued, nowMs)
+    else forwarder.send(row, queued, this.#countCommands(queued.batch))
+    return true
+  }
+
+  #propose(queued: QueuedBatch, nowMs: number): void {
+    this.running++
+    this.#options.propose(queued, nowMs)
+  }
+
+  #mayPropose(nowMs: number): boolean {
+    const { window, running, steering } = this.#options
+    const size = WIDE_WINDOWS * window - Math.max(running.size - this.running, window)
+    return this.running < window || this.#proposing.allows(this.running, size, steering.peers.floorMs, nowMs)
+  }
+
+  #mayForward(row: number, nowMs: number): boolean {
+    const { window, running, steering, forwarder } = this.#options
+    if (!forwarder.maySendTo(row)) return false
+    this.#countKeys()
+    for (const { entries, ofClients, batch } of running.values()) {
+      if (ofClients && entries.length > 0 && this.#keys.steered.interferes(batch.footprint)) return false
+    }
+    const flightMs = steering.peers.of(row).distanceMs + steering.peers.floorMs
+    return (
+      forwarder.size < window || this.#forwarding.allows(forwarder.size, FORWARDED_WINDOWS * window, flightMs, nowMs)
+    )
+  }
+
+  #countCommands({ commands }: Batch): number {
+    let count = 0
+    for (let at = 0; at < commands.length; at = this.#group.end) {
+      this.#group.reopen(commands, at)
+      count += this.#group.count
+    }
+    return count
+  }
+
+  /** See `BatchQueue.takeOverdue`. A batch that was forwarded is never refused: a copy of it may execute. */
+  takeOverdue(nowMs: number): QueuedBatch | null {
+    if (this.#refused.length > 0) return this.#refused.shift() as QueuedBatch
+    const at = this.#waiting.findIndex(({ proposedMs }) => proposedMs === null)
+    const waitedMs = nowMs - (this.#waiting[at]?.sinceMs ?? nowMs)
+    return waitedMs > this.admission.queueTimeoutMs ? (this.#remove(at, 1)[0] as QueuedBatch) : null
+  }
+
+  /** The batches of clients that are waiting or forwarded. */
+  get batches(): QueuedBatch[] {
+    return [...this.#options.forwarder.batches, ...this.#waiting, ...this.#refused]
+  }
+
+  /** Removes and returns all {@link batches}, because the epoch has ended. */
+  takeAll(): QueuedBatch[] {
+    const waiting = this.#remove(0, this.#waiting.length)
+    return [...this.#options.forwarder.takeAll(), ...waiting, ...this.#refused.splice(0)]
+  }
+
+  /** See `TurnPart.discount`. */
+  discount(ms: number): void {
+    for (const queued of this.#waiting) (queued.sinceMs as number) += ms
+    for (const queued of this.#options.forwarder.batches) (queued.proposedMs as number) += ms
+  }
+
+  #remove(at: number, count: number): QueuedBatch[] {
+    const removed = this.#waiting.splice(at, count)
+    for (const queued of removed) {
+      if (!this.#uncounted.delete(queued)) this.#keysOf(queued).count(queued.batch.footprint, -1)
+      this.bytes -= queued.batch.commands.length
+      this.#work -= queued.work
+    }
+    return removed
+  }
+
+  #countKeys(): void {
+    for (const queued of this.#uncounted) this.#keysOf(queued).count(queued.batch.footprint, 1)
+    this.#uncounted.clear()
+  }
+
+  #keysOf({ route }: QueuedBatch): KeyCounts {
+    return route === 'steered' ? this.#keys.steered : this.#keys.blocked
+  }
+}
+
+function insertByOrder(batches: QueuedBatch[], queued: QueuedBatch): void {
+  let at = batches.length
+  while (at > 0 && (batches[at - 1] as QueuedBatch).order > queued.order) at--
+  batches.splice(at, 0, queued)
+}
+
+/** Returns how many of the first batches fit into one instance; at least one. */
+function countMergeable(batches: readonly QueuedBatch[], isWanted = (_: QueuedBatch) => true): number {
+  let [count, bytes, keys, work] = [0, 0, 0, 0]
+  for (const queued of batches) {
+    bytes += queued.batch.commands.length
+    keys += queued.batch.footprint.length >>> 1
+    work += queued.work
+    if (count > 0 && (isFullBatch(bytes, keys, work) || !isWanted(queued))) break
+    count++
+  }
+  return count
+}
+
+/** The result has the order of the last batch, which may interfere with free batches that arrived before it. */
+function merged(batches: readonly QueuedBatch[]): QueuedBatch {
+  const last = batches.at(-1) as QueuedBatch
+  if (batches.length === 1) return last
+  return {
+    ...last,
+    batch: joinBatches(batches.map(({ batch }) => batch)),
+    entries: batches.flatMap(({ entries }) => entries),
+    work: batches.reduce((sum, { work }) => sum + work, 0),
+    hasOwnCopies: batches.some(({ hasOwnCopies }) => hasOwnCopies),
+  }
+}

@@ -1,0 +1,46 @@
+import { latin1, readU16 } from '../../../consensus/execution/bytes.ts'
+import { readDataCommand } from '../../../store/commands/decoding.ts'
+import { shown } from '../../../store/commands/handler/command-context.ts'
+import type { DataCommand, Pop } from '../../../store/commands/handler/definition.ts'
+import { ResultOutcome } from '../../../store/encoding/command-results.ts'
+import { ITEM_HEADER_BYTES, MAX_VALUE_BYTES } from '../../../store/encoding/commands.ts'
+import { dataCommand } from '../../../store/encoding/data-command.ts'
+import { textsOf } from '../resp/reply.ts'
+
+/**
+ * The store commands that put back what a pop has removed, in the order in which they must be applied.
+ *
+ * @param pop a data command whose row has `pops`
+ * @param result its result; the commands do not share its memory
+ */
+export function inverseOf(pop: Uint8Array, result: Uint8Array): Uint8Array[] {
+  const texts = result[0] === ResultOutcome.done ? textsOf(result.subarray(1)) : []
+  if (texts.length === 0) return []
+  const keyEnd = ITEM_HEADER_BYTES + readU16(pop, 2)
+  const { row, keys, args } = readDataCommand(pop, ITEM_HEADER_BYTES, keyEnd, pop.length) as DataCommand
+  const { from, namesKey } = row.pops as Pop
+  const named = namesKey ? texts.shift() : undefined
+  const key = keys.find((one) => named?.equals(shown(one)) ?? true) as Uint8Array
+  const isLeft = from === 'argument' ? args.some((arg) => latin1(arg).toUpperCase() === 'LEFT') : from === 'LEFT'
+  const push = isLeft ? 'lpush' : 'rpush'
+  // The last element that was popped is pushed first. Reversing also puts each score before its member, as ZADD wants.
+  texts.reverse()
+  if (from !== 'scores') return inChunks(texts, 1).map((chunk) => dataCommand(push, [key], chunk))
+  // A member that was added again in the meantime keeps its newer score.
+  return inChunks(texts, 2).map((chunk) => dataCommand('zadd', [key], ['NX', ...chunk]))
+}
+
+/** Splits after a multiple of `stride` texts: a single command for the largest reply would not fit into a group. */
+function inChunks(texts: readonly Buffer[], stride: number): Buffer[][] {
+  const chunks: Buffer[][] = []
+  let bytes = Number.POSITIVE_INFINITY
+  for (const [at, text] of texts.entries()) {
+    if (bytes >= MAX_VALUE_BYTES / 2 && at % stride === 0) {
+      chunks.push([])
+      bytes = 0
+    }
+    chunks.at(-1)?.push(text)
+    bytes += 4 + text.length
+  }
+  return chunks
+}

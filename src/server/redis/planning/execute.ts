@@ -1,0 +1,89 @@
+import { EpaxosError } from '../../../consensus/base/errors.ts'
+import { ReplyError } from '../../../store/commands/handler/arguments.ts'
+import { takes } from '../../../store/commands/handler/definition.ts'
+import { errorText } from '../resp/errors.ts'
+import { type Args, COST_BYTES, MAX_COMMAND_BYTES, MAX_KEPT_ARGUMENTS } from '../resp/parser.ts'
+import { type CallContext, RedisCall, type RedisCommand } from './call.ts'
+import { PendingCall } from './call-recorder.ts'
+import { checkKeys, checkRun } from './permission.ts'
+import { asOne, type Plan, RedisError, refused, replying } from './plan.ts'
+
+const QUEUED: Plan = replying((out) => out.status('QUEUED'), false)
+
+/** The memory limit for the commands queued between `MULTI` and `EXEC`. */
+const MAX_QUEUED_BYTES = 16 << 20
+const TOO_LONG = `ERR command too large: the limit is ${MAX_COMMAND_BYTES} bytes and ${MAX_KEPT_ARGUMENTS} arguments`
+const TOO_MANY = `ERR transaction too large: queued commands must use at most ${MAX_QUEUED_BYTES} bytes of memory`
+
+/**
+ * Plans a command. Returns null if it cannot be planned until all earlier commands have their replies. Never throws:
+ * invalid input gets a plan that replies with an error.
+ * @param isTooLong the command exceeded the size limit, and `args` is truncated
+ * @param pending is filled in for the statistics
+ */
+export function planOf(args: Args, isTooLong: boolean, context: CallContext, pending = new PendingCall()): Plan | null {
+  const { session, port } = context
+  const { queue } = session
+  try {
+    if (isWebPage(args)) {
+      session.isClosing = true
+      return refused('ERR HTTP is not supported on the Redis port')
+    }
+    // Even the command name was too long.
+    if (args.length === 0) throw new RedisError(TOO_LONG)
+    const command = port.table.find(args)
+    pending.command = command
+    session.lastCommand = command.name
+    if (isTooLong) throw new RedisError(TOO_LONG)
+    check(command, args, context)
+    if (queue === null || command.flags.includes('not_queued')) {
+      pending.args = args
+      const plan = run(command, args, context)
+      return plan === null ? null : asOne(plan)
+    }
+    if (command.flags.includes('no_multi')) throw new RedisError('ERR Command not allowed inside a transaction')
+    queue.bytes += args.reduce((sum, { length }) => sum + length + COST_BYTES, COST_BYTES)
+    if (queue.bytes > MAX_QUEUED_BYTES) throw new RedisError(TOO_MANY)
+    // Copy the arguments: views would retain the whole receive buffer.
+    queue.commands.push(args.map((arg) => Buffer.from(arg)))
+    pending.command = null
+    return QUEUED
+  } catch (error) {
+    if (queue !== null) queue.isBroken = true
+    return refusalOf(error)
+  }
+}
+
+/** Plans a command without queueing it. Throws if its arguments are invalid or its keys are forbidden. */
+export function run(command: RedisCommand, args: Args, context: CallContext): Plan | null {
+  const own = command.isSubcommand ? args.slice(1) : args
+  const plan = command.run(new RedisCall(own, context))
+  if (plan !== null) checkKeys(plan, context.session)
+  return plan
+}
+
+export function refusalOf(error: unknown): Plan {
+  if (error instanceof EpaxosError) return refused(errorText(error))
+  const { message } = error as Error
+  return refused(error instanceof ReplyError ? message : `ERR internal: ${message}`)
+}
+
+/** Detects cross-protocol attacks: a web page could send commands in the body of an HTTP request. */
+function isWebPage([name]: Args): boolean {
+  // Fast path: few commands have names of these lengths.
+  if (name?.length !== 4 && name?.length !== 5) return false
+  return /^(post|host:)$/i.test(name.toString('latin1'))
+}
+
+function check(command: RedisCommand, args: Args, { session }: CallContext): void {
+  const { name, flags } = command
+  if (!takes(command, args.length)) throw new RedisError(`ERR wrong number of arguments for '${name}' command`)
+  if (!session.isAdmitted && !flags.includes('no_auth')) throw new RedisError('NOAUTH Authentication required.')
+  checkRun(command, session.principal.roles)
+  if (session.isSubscriberOnly && !flags.includes('pubsub') && !flags.includes('while_subscribed')) {
+    throw new RedisError(
+      `ERR Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this ` +
+        'context',
+    )
+  }
+}

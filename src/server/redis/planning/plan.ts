@@ -1,0 +1,134 @@
+import { GROUP_HEADER_BYTES, MAX_GROUP_BYTES } from '../../../consensus/execution/groups.ts'
+import { NO_INTEGER, ReplyError, SYNTAX } from '../../../store/commands/handler/arguments.ts'
+import type { CommandResult } from '../../../store/encoding/command-results.ts'
+import { type Condition, sequenceCommand } from '../../../store/encoding/commands.ts'
+import type { ScriptCall } from '../../../store/scripting/script-scopes.ts'
+import type { Args } from '../resp/parser.ts'
+import type { RespWriter } from '../resp/reply.ts'
+
+/**
+ * The store operations of a Redis command, and how to write its reply. Plans are made, and their replies written, in
+ * the order in which commands arrive. Side effects outside the store happen when the reply is written.
+ */
+export interface Plan {
+  /** The store commands (store/encoding/commands.ts), applied atomically; empty if the port can reply by itself. */
+  readonly operations: readonly Uint8Array[]
+  /** Unless all conditions hold, nothing is applied, and {@link unmet} writes the reply. */
+  readonly conditions?: readonly Condition[]
+  unmet?(out: RespWriter): void
+  /** The operations and conditions as one store command; absent for a single operation. See {@link asOne}. */
+  readonly command?: Uint8Array
+  /** The plan only reads, so it is safe to retry. */
+  readonly reads: boolean
+  /** The plan must be the only one in its group. */
+  readonly isAlone?: boolean
+  /** The plan must be the first in its group, and only reads may follow it there. */
+  readonly leadsReads?: boolean
+  /** The results cover all keys, and the reply includes only those that the client may read. */
+  readonly isFiltered?: boolean
+  /** Earlier steps of the same command have already written. */
+  readonly isBegun?: boolean
+  /** Writing the reply may take a millisecond or more, so the connection may yield to the replica after it. */
+  readonly isLong?: boolean
+  /** For plans without operations: calls `done` when the reply can be written, or {@link next} is known. */
+  wait?(done: () => void): void
+  /** Called after {@link wait}: returns the follow-up plan to run before replying, or null. */
+  next?(): Plan | null
+  /** The plan of `EXEC`. If there is no room for it, the error says that the transaction was discarded. */
+  readonly isExec?: boolean
+  /** Called when the reply is an error from the replica; neither {@link more} nor {@link reply} follows. */
+  failed?(): void
+  /** The only operation is a pop (`Row.pops`): the elements are put back if the reply is never sent. */
+  readonly isPop?: boolean
+  /** Returns the follow-up plan to run before replying, or null. Only for plans with {@link isAlone}. */
+  more?(result: Uint8Array, results: readonly CommandResult[]): Plan | null
+  /** Per operation, the call of a script; null for other operations. */
+  readonly scripts?: readonly (ScriptCall | null)[]
+  /** How often the plan was retried because a script accessed an undeclared key. */
+  readonly retries?: number
+  /** Looks up the text of a script that an operation refers to by name. */
+  readonly textOf?: (name: Uint8Array) => Uint8Array | undefined
+  /**
+   * @param results one per operation; valid only during the call
+   * @param result the encoded result, if there is exactly one operation
+   */
+  reply(out: RespWriter, results: readonly CommandResult[], result: Uint8Array): void
+  /** Continues the reply, yielding after each part that {@link isLong}. */
+  rest?(out: RespWriter, observer?: TransactionObserver): Iterable<void>
+}
+
+/** Observes the commands that `EXEC` has run. */
+export interface TransactionObserver {
+  /** Called after each reply, with the command's range in {@link Plan.operations} and the offset of its reply. */
+  repliedQueued(args: Args, firstOperation: number, endOperation: number, replyStart: number): void
+}
+
+/** The port refuses a command. */
+export class RedisError extends ReplyError {}
+
+export { NO_INTEGER, SYNTAX }
+
+const NONE: readonly Uint8Array[] = []
+const NOTHING: Uint8Array = new Uint8Array(0)
+
+/** A plan that replies without the store. Nothing meters such a reply, so it counts as {@link Plan.isLong}. */
+export function replying(reply: (out: RespWriter) => void, isLong = true): Plan {
+  return { operations: NONE, reads: true, reply, isLong }
+}
+
+/**
+ * Like {@link replying}, for commands that change how later commands are handled or which messages are delivered. Later
+ * commands wait until this reply is written.
+ */
+export function alone(reply: (out: RespWriter) => void): Plan {
+  return { ...replying(reply, false), isAlone: true }
+}
+
+export const OK: Plan = replying((out) => out.ok(), false)
+
+export function refused(message: string): Plan {
+  return replying((out) => out.error(message))
+}
+
+/** A plan that reads from the store atomically. */
+export function reading(operations: readonly Uint8Array[], reply: Plan['reply']): Plan {
+  return { operations, reads: true, reply }
+}
+
+/** The size limit for a store command that is alone in its group. */
+const MAX_STORE_BYTES = MAX_GROUP_BYTES - GROUP_HEADER_BYTES - 4
+
+/** Combines a plan's operations into one store command for a {@link PlanGroup}. Throws if that is too large. */
+export function asOne(plan: Plan): Plan {
+  const { operations, conditions } = plan
+  const isOne = operations.length < 2 && conditions === undefined
+  const command = isOne ? (operations[0] ?? NOTHING) : sequenceCommand(operations, conditions)
+  if (command.length <= MAX_STORE_BYTES) return isOne ? plan : { ...plan, command }
+  throw new RedisError(
+    `ERR atomic operation too large: must be at most ${MAX_STORE_BYTES} bytes, including per-command overhead`,
+  )
+}
+
+/** A plan that writes to the store atomically. */
+export function writing(operations: readonly Uint8Array[], reply: Plan['reply']): Plan {
+  return { operations, reads: false, reply }
+}
+
+/**
+ * Writes the plan's reply, or an error in its place: nothing may throw within the turn of a replica. An undecodable
+ * result comes from a different state machine.
+ */
+export function replyOf(
+  plan: Plan,
+  results: readonly CommandResult[],
+  out: RespWriter,
+  result: Uint8Array = NOTHING,
+): void {
+  const { length } = out
+  try {
+    plan.reply(out, results, result)
+  } catch (error) {
+    out.rewind(length)
+    out.error(error instanceof ReplyError ? error.message : `ERR ${(error as Error).message}`)
+  }
+}

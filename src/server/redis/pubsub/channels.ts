@@ -1,0 +1,224 @@
+import type { Runtime } from '../../../consensus/base/runtime.ts'
+import { effortOf, matches } from '../../../store/base/glob.ts'
+import { Role } from '../../../store/encoding/roles.ts'
+import { COST_BYTES, MAX_NAME_BYTES } from '../resp/parser.ts'
+import { type RespVersion, RespWriter } from '../resp/reply.ts'
+import type { RedisSession } from '../state/session.ts'
+
+/** The kinds of subscription. A session has a set with each of these names. */
+export const KINDS = ['channels', 'patterns', 'shardChannels'] as const
+export type SubscriptionKind = (typeof KINDS)[number]
+
+/**
+ * The prefix of keyspace notification channels (keyspace.ts) and their patterns. Each message on them is delivered only
+ * to clients that may read its key.
+ */
+export const KEYSPACE_PREFIX = '__key'
+/** The channel on which Sentinels announce a new master. */
+export const SWITCHED = '+switch-master'
+
+/** The cost of a subscription: its memory in bytes, plus the steps that its pattern may take per message. */
+export function costOf(kind: SubscriptionKind, name: string): number {
+  const effort = kind === 'patterns' ? effortOf(Buffer.from(name, 'latin1')) : 0
+  return COST_BYTES + name.length + effort * MAX_NAME_BYTES
+}
+
+function isOfSwitches(kind: SubscriptionKind, name: string): boolean {
+  if (kind === 'patterns') return matches(Buffer.from(name, 'latin1'), Buffer.from(SWITCHED))
+  return kind === 'channels' && name === SWITCHED
+}
+
+/** Messages are delivered for this long per turn of the event loop. Further ones wait for the next turns. */
+const TURN_MS = 50
+
+/** The memory limit for waiting messages. Further ones are dropped, like those on a congested link. */
+const MAX_WAITING_BYTES = 32 << 20
+
+interface Message {
+  readonly kind: 'channels' | 'shardChannels'
+  readonly channel: Buffer
+  readonly payload: Payload
+  readonly about: Uint8Array | null
+}
+
+function bytesOf({ channel, payload, about }: Message): number {
+  return 4 * COST_BYTES + channel.length + payload.length + (about?.length ?? 0)
+}
+
+type Payload = Buffer | ((session: RedisSession) => Buffer)
+type Writer = (out: RespWriter, message: Buffer) => void
+
+/** The pub/sub subscriptions of this replica's clients. Names are Latin-1 strings: one character per byte. */
+export class Channels {
+  readonly #listeners = {
+    channels: new Map<string, Set<RedisSession>>(),
+    patterns: new Map<string, Set<RedisSession>>(),
+    shardChannels: new Map<string, Set<RedisSession>>(),
+  }
+  /** The number of subscriptions to keyspace notifications. */
+  #keyspaceCount = 0
+  /** The number of subscriptions that match {@link SWITCHED}. */
+  #switchCount = 0
+  /** The total cost of the distinct patterns. */
+  #patternCost = 0
+  readonly #out = new RespWriter()
+  readonly #runtime: Runtime
+  readonly #flush: () => void
+  /** The time that deliveries have taken in this turn, in ms; null before the first one. */
+  #spentMs: number | null = null
+  /** The messages that wait for a later turn, in order. */
+  readonly #waiting = new Set<Message>()
+  #waitingBytes = 0
+
+  /** @param flush sends what was delivered in a later turn */
+  constructor(runtime: Runtime, flush: () => void) {
+    this.#runtime = runtime
+    this.#flush = flush
+  }
+
+  /** Whether any client subscribes to keyspace notifications. */
+  get hasKeyspaceSubscribers(): boolean {
+    return this.#keyspaceCount > 0
+  }
+
+  /** Whether any client subscribes to Sentinel's master switches. */
+  get hasSwitchSubscribers(): boolean {
+    return this.#switchCount > 0
+  }
+
+  /** The total cost of the distinct patterns, if these were added. */
+  patternCostWith(names: readonly string[]): number {
+    const added = names.filter((name) => !this.#listeners.patterns.has(name))
+    return added.reduce((sum, name) => sum + costOf('patterns', name), this.#patternCost)
+  }
+
+  add(kind: SubscriptionKind, name: string, session: RedisSession): void {
+    if (session[kind].has(name)) return
+    if (name.startsWith(KEYSPACE_PREFIX)) this.#keyspaceCount++
+    if (isOfSwitches(kind, name)) this.#switchCount++
+    session[kind].add(name)
+    session.subscriptionCost += costOf(kind, name)
+    const listeners = this.#listeners[kind].get(name)
+    if (listeners !== undefined) listeners.add(session)
+    else {
+      this.#listeners[kind].set(name, new Set([session]))
+      if (kind === 'patterns') this.#patternCost += costOf(kind, name)
+    }
+  }
+
+  delete(kind: SubscriptionKind, name: string, session: RedisSession): void {
+    if (!session[kind].delete(name)) return
+    if (name.startsWith(KEYSPACE_PREFIX)) this.#keyspaceCount--
+    if (isOfSwitches(kind, name)) this.#switchCount--
+    session.subscriptionCost -= costOf(kind, name)
+    const listeners = this.#listeners[kind].get(name) as Set<RedisSession>
+    listeners.delete(session)
+    if (listeners.size > 0) return
+    this.#listeners[kind].delete(name)
+    if (kind === 'patterns') this.#patternCost -= costOf(kind, name)
+  }
+
+  /** Removes all subscriptions of a client that has disconnected or sent `RESET`. */
+  leave(session: RedisSession): void {
+    for (const kind of KINDS) {
+      for (const name of [...session[kind]]) this.delete(kind, name, session)
+    }
+  }
+
+  /** The names that have subscribers. */
+  names(kind: SubscriptionKind): Iterable<string> {
+    return this.#listeners[kind].keys()
+  }
+
+  count(kind: SubscriptionKind, name: string): number {
+    return this.#listeners[kind].get(name)?.size ?? 0
+  }
+
+  /**
+   * Delivers a message to the local subscribers that may read `about`; returns the number of deliveries. If `payload`
+   * is a function, it is called for each subscriber. Once deliveries have used up the time of this turn, the message is
+   * copied and waits, and only the subscribers of the channel itself are counted.
+   * @param about the key that the message concerns, by default the channel; null if no permission is required
+   */
+  publish(kind: Message['kind'], channel: Buffer, payload: Payload, about: Uint8Array | null = channel): number {
+    if (this.#listeners[kind].size + this.#listeners.patterns.size === 0) return 0
+    if ((this.#spentMs ?? 0) < TURN_MS) return this.#deliverTimed({ kind, channel, payload, about })
+    const message = {
+      kind,
+      channel: Buffer.from(channel),
+      payload: typeof payload === 'function' ? payload : Buffer.from(payload),
+      about: about === null ? null : Buffer.from(about),
+    }
+    if (this.#waitingBytes + bytesOf(message) > MAX_WAITING_BYTES) return 0
+    this.#waiting.add(message)
+    this.#waitingBytes += bytesOf(message)
+    return this.count(kind, channel.toString('latin1'))
+  }
+
+  #deliverTimed(message: Message): number {
+    if (this.#spentMs === null) this.#runtime.soon(() => this.#nextTurn())
+    const startMs = this.#runtime.now()
+    const count = this.#deliver(message)
+    this.#spentMs = (this.#spentMs ?? 0) + this.#runtime.now() - startMs
+    return count
+  }
+
+  /** Messages are left waiting only if the time of the new turn is used up too, so no later one overtakes them. */
+  #nextTurn(): void {
+    this.#spentMs = null
+    if (this.#waiting.size === 0) return
+    for (const message of this.#waiting) {
+      if ((this.#spentMs ?? 0) >= TURN_MS) break
+      this.#waiting.delete(message)
+      this.#waitingBytes -= bytesOf(message)
+      this.#deliverTimed(message)
+    }
+    this.#flush()
+  }
+
+  #deliver({ kind, channel, payload: message, about }: Message): number {
+    const name = channel.toString('latin1')
+    const word = kind === 'channels' ? 'message' : 'smessage'
+    let count = this.#push(this.#listeners[kind].get(name), about, message, (out, bytes) => {
+      out.push(3)
+      out.text(word)
+      out.bytes(channel)
+      out.bytes(bytes)
+    })
+    if (kind === 'shardChannels') return count
+    for (const [pattern, listeners] of this.#listeners.patterns) {
+      const own = Buffer.from(pattern, 'latin1')
+      if (!matches(own, channel)) continue
+      count += this.#push(listeners, about, message, (out, bytes) => {
+        out.push(4)
+        out.text('pmessage')
+        out.bytes(own)
+        out.bytes(channel)
+        out.bytes(bytes)
+      })
+    }
+    return count
+  }
+
+  /** Encodes a message once per RESP version, and sends it to the subscribers. */
+  #push(listeners: Iterable<RedisSession> = [], about: Uint8Array | null, message: Payload, write: Writer): number {
+    const byVersion = new Map<RespVersion, Buffer>()
+    let count = 0
+    // Iterate over a copy: a subscriber that does not read is disconnected, which removes it.
+    for (const session of [...listeners]) {
+      if (session.isClosing) continue
+      if (about !== null && !session.principal.roles.has(Role.read, about)) continue
+      let bytes = byVersion.get(session.version)
+      if (bytes === undefined) {
+        this.#out.version = session.version
+        const isOwn = typeof message === 'function'
+        write(this.#out, isOwn ? message(session) : message)
+        bytes = this.#out.take()
+        if (!isOwn) byVersion.set(session.version, bytes)
+      }
+      session.wire.push(bytes)
+      count++
+    }
+    return count
+  }
+}

@@ -1,0 +1,88 @@
+import type { Runtime } from '../../../consensus/base/runtime.ts'
+import { type Change, Watch } from '../../../consensus/execution/watch.ts'
+import type { Logger } from '../../../consensus/node/base/logger.ts'
+import { askReplica } from '../../../consensus/node/local-calls.ts'
+import { databaseOf } from '../../../store/encoding/databases.ts'
+import type { StoreRequests } from '../../../store/requests.ts'
+import type { Channels } from './channels.ts'
+
+/** The delay before the watch is restarted after an error. */
+const RETRY_MS = 1000
+
+/**
+ * Publishes keyspace notifications to this replica's clients, as Redis does: the event on `__keyspace@N__:KEY`, and the
+ * key on `__keyevent@N__:EVENT`. They need no setting, and are active while such a channel has subscribers. They cover
+ * writes made through any replica. Every event is `set`, `del` or `expired`, whichever command caused it.
+ */
+export class KeyspaceEvents {
+  readonly #replica: StoreRequests
+  readonly #channels: Channels
+  readonly #flush: () => void
+  readonly #logger: Logger
+  readonly #runtime: Runtime
+  #watch: Watch | null = null
+  #isClosed = false
+
+  /** @param flush sends what was published */
+  constructor(replica: StoreRequests, channels: Channels, flush: () => void, logger: Logger, runtime: Runtime) {
+    this.#replica = replica
+    this.#channels = channels
+    this.#flush = flush
+    this.#logger = logger
+    this.#runtime = runtime
+  }
+
+  /** Starts the watch for the first subscriber, and stops it after the last one has left. */
+  refresh(): void {
+    if (this.#isClosed || this.#channels.hasKeyspaceSubscribers === (this.#watch !== null)) return
+    if (this.#watch !== null) return this.#stop()
+    const watch = new Watch(new Uint8Array(0), {}, askReplica(this.#replica))
+    this.#watch = watch
+    this.#publish(watch).catch((error) => {
+      this.#logger.warn({ error: error.message }, 'failed to watch keys for keyspace notifications; retrying')
+      const retry = () => {
+        if (this.#watch !== watch) return
+        this.#watch = null
+        this.refresh()
+      }
+      this.#runtime.after(RETRY_MS, retry).unref()
+    })
+  }
+
+  /** Stops for good, even if there are subscribers: their connections are about to close. */
+  close(): void {
+    this.#isClosed = true
+    this.#stop()
+  }
+
+  #stop(): void {
+    this.#watch?.close()
+    this.#watch = null
+  }
+
+  async #publish(watch: Watch): Promise<void> {
+    // The keys that the watch lists again after a compaction are not events.
+    let isEvent = true
+    for await (const { changes } of watch.batches()) {
+      for (const change of changes) {
+        if (change.type === 'compacted') isEvent = false
+        else if (change.type === 'current') isEvent = true
+        else if (isEvent) this.#publishChange(change)
+      }
+      this.#flush()
+    }
+  }
+
+  #publishChange({ type, expired, keyBytes }: Change): void {
+    const [database, shown] = databaseOf(keyBytes)
+    const key = Buffer.from(shown)
+    const event = type === 'put' ? 'set' : expired ? 'expired' : 'del'
+    this.#channels.publish(
+      'channels',
+      Buffer.concat([Buffer.from(`__keyspace@${database}__:`), key]),
+      Buffer.from(event),
+      keyBytes,
+    )
+    this.#channels.publish('channels', Buffer.from(`__keyevent@${database}__:${event}`), key, keyBytes)
+  }
+}

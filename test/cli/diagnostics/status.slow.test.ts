@@ -1,0 +1,174 @@
+import { type AddressInfo, createServer, type Server } from 'node:net'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import type { Status } from '../../../src/consensus/node/base/requests.ts'
+import { serveClients } from '../../../src/server/http/server.ts'
+import { killAllCli, runCli } from '../../support/cli.ts'
+import { FakeRequests, fakeMember } from '../../support/clusters/fake-requests.ts'
+import { Replicas } from '../../support/clusters/replicas.ts'
+import { until } from '../../support/until.ts'
+
+const test = suite('epaxos status')
+
+test.after(killAllCli)
+
+test('reports a replica of another cluster at an advertised address', async () => {
+  const other = await Replicas.open({ count: 1 })
+  const replicas = await Replicas.open({ advertise: ['', other.url(0)] })
+  try {
+    await until(() => replicas.replica(0).clientUrls.every((url) => url !== ''), 'addresses learned')
+    const { stdout, code } = await runCli(['status', '--json', '--url', replicas.url(0)])
+    assert.is(code, 0)
+    const reports = JSON.parse(stdout) as { error?: string }[]
+    assert.equal(
+      reports.map(({ error = '' }) => error),
+      ['', 'the replica at this URL belongs to another cluster', ''],
+    )
+  } finally {
+    await replicas.close()
+    await other.close()
+  }
+})
+
+/** Serves fake replicas, and returns the output of `epaxos status` for the first one. */
+async function statusOf(fakes: readonly FakeRequests[], ...args: string[]): Promise<string> {
+  const servers = await Promise.all(fakes.map((fake) => serveClients(fake, { host: '127.0.0.1', port: 0 })))
+  const urls = servers.map(({ port }) => `http://127.0.0.1:${port}`)
+  for (const fake of fakes) {
+    const urlOf = (id: number) => urls[fakes.findIndex((other) => other.id === id)] ?? ''
+    fake.present = fake.present.map((member) => ({ ...member, client: urlOf(member.id) || member.client }))
+  }
+  try {
+    const { code, stdout, stderr } = await runCli(['status', ...args, '--url', urls[0] as string])
+    assert.equal([code, stderr], [0, ''])
+    return stdout
+  } finally {
+    await Promise.all(servers.map((server) => server.close()))
+  }
+}
+
+function fakeOf(id: number | null, epoch: number, members: readonly number[]): FakeRequests {
+  const fake = new FakeRequests(id)
+  fake.enter(
+    epoch,
+    members.map((member) => ({ ...fakeMember(member), up: member !== 9 })),
+  )
+  return fake
+}
+
+const lines = (text: string) => text.trimEnd().split('\n')
+
+/** The cells of the columns, of each replica. */
+function cells(text: string, ...titles: string[]): string[][] {
+  const [head, ...rows] = lines(text).map((line) => line.split(/ {2,}/))
+  return rows.map((row) => titles.map((title) => row[(head as string[]).indexOf(title)] as string))
+}
+
+test("ids are not indexes: it shows the epoch and visible peers, and queries each replica's own URL", async () => {
+  const text = await statusOf([fakeOf(9, 5, [4, 7, 9]), fakeOf(4, 5, [4, 7, 9]), fakeOf(7, 4, [2, 7, 4])])
+  assert.equal(cells(text, 'id', 'epoch', 'sees', 'lag'), [
+    ['4', '5', '4,7', '0'],
+    ['7', '4', '2,7,4', 'an epoch'],
+    ['9', '5', '4,7', '0'],
+  ])
+  const urls = cells(text, 'client').map(([client]) => client as string)
+  assert.is(new Set(urls).size, 3)
+  for (const client of urls) assert.match(client, /^http:/)
+})
+
+test('a learner and a removed replica are shown beside the members', async () => {
+  const learner = fakeOf(null, 0, [])
+  learner.clusterId = null
+  assert.equal(cells(await statusOf([learner]), 'id', 'epoch'), [['learner', '0']])
+  const removed = await statusOf([fakeOf(0, 6, [4]), fakeOf(4, 6, [4])])
+  assert.equal(cells(removed, 'id', 'sees'), [
+    ['0', '4'],
+    ['4', '4'],
+  ])
+  const reports = JSON.parse(await statusOf([fakeOf(0, 6, [4]), fakeOf(4, 6, [4])], '--json')) as Status[]
+  assert.equal(
+    reports.map(({ id, epoch, replicas }) => [id, epoch, replicas.map((member) => member.id)]),
+    [
+      [0, 6, [4]],
+      [4, 6, [4]],
+    ],
+  )
+})
+
+test('the table fits 100 columns however long the URLs are, and problems are listed below it', async () => {
+  const ids = [0, 1, 2, 3, 4, 5, 6, 7, 8]
+  const fakes = ids.slice(0, 8).map((id) => fakeOf(id, 10_000, ids))
+  const why = 'it waits until the disk has space again, and for replicas that are down'
+  Object.assign(fakes[1] as FakeRequests, { notReady: why })
+  const gone = { ...fakeMember(8, 'http://127.0.0.1:1/as-long-as-the-name-of-a-pod-in-a-service'), up: false }
+  for (const fake of fakes) fake.enter(10_000, [...fake.present.slice(0, 8), gone])
+  const [head, ...rest] = lines(await statusOf(fakes))
+  const table = [head as string, ...rest.slice(0, 9)]
+  assert.ok(
+    table.every((line) => line.length <= 100),
+    table.join('\n'),
+  )
+  assert.equal(cells(table.join('\n'), 'id', 'ready')[1], ['1', 'no'])
+  assert.equal(cells(table.join('\n'), 'id', 'ready')[8], ['8', 'down'])
+  assert.is(rest[9], `1  not ready: ${why}`)
+  assert.match(rest[10] ?? '', /^8 {2}down: /)
+})
+
+test('it shows the used share of the memory limit, or that no limit applies', async () => {
+  const fakes = [0, 1].map((id) => fakeOf(id, 0, [0, 1]))
+  Object.assign(fakes[0] as FakeRequests, { liveBytes: 425 })
+  Object.assign(fakes[1] as FakeRequests, { liveBytes: null })
+  assert.equal(cells(await statusOf(fakes), 'memory'), [['42%'], ['no limit']])
+})
+
+test('it shows which replica runs which version, as an upgrade needs to know', async () => {
+  const fakes = [0, 1, 2].map((id) => fakeOf(id, 0, [0, 1, 2]))
+  Object.assign(fakes[1] as FakeRequests, { version: '1.3.0', format: 11 })
+  // A version that does not report it yet.
+  Object.assign(fakes[2] as FakeRequests, { version: undefined, format: undefined })
+  assert.equal(cells(await statusOf(fakes), 'id', 'version', 'format'), [
+    ['0', '1.2.0', '10'],
+    ['1', '1.3.0', '11'],
+    ['2', '-', '-'],
+  ])
+  const reports = JSON.parse(await statusOf(fakes, '--json')) as Status[]
+  assert.equal(
+    reports.map(({ version, format }) => [version, format]),
+    [
+      ['1.2.0', 10],
+      ['1.3.0', 11],
+      [undefined, undefined],
+    ],
+  )
+})
+
+test('reports a URL that names another port of a replica, or has the wrong scheme', async () => {
+  const replicas = await Replicas.open({ count: 1 })
+  const redis = createServer((socket) => socket.once('data', () => socket.end("-ERR unknown command 'GET'\r\n")))
+  const tls = createServer((socket) => socket.once('data', () => socket.end()))
+  try {
+    const [redisPort, tlsPort] = await Promise.all([redis, tls].map(portOf))
+    for (const [url, why] of [
+      [`http://127.0.0.1:${replicas.peerPort(0)}`, /HTTP status 404: the response is not from a replica's client port/],
+      [replicas.url(0).replace('http:', 'https:'), /the server does not use TLS$/m],
+      [`http://127.0.0.1:${redisPort}`, /the response is not HTTP$/m],
+      [`http://127.0.0.1:${tlsPort}`, /the port may require TLS\)$/m],
+    ] as const) {
+      const { code, stderr } = await runCli(['status', '--url', url])
+      assert.is(code, 4)
+      assert.match(stderr, why)
+    }
+  } finally {
+    redis.close()
+    tls.close()
+    await replicas.close()
+  }
+})
+
+function portOf(server: Server): Promise<number> {
+  return new Promise((resolve) => {
+    server.listen(0, '127.0.0.1', () => resolve((server.address() as AddressInfo).port))
+  })
+}
+
+test.run()

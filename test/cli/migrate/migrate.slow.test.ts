@@ -1,0 +1,275 @@
+/** `EPAXOS_LIST_MB=100` runs the round trip and the interruptions with a list of that size. */
+import { join } from 'node:path'
+import { setTimeout as pause } from 'node:timers/promises'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { type Line, RespConnection } from '../../../src/cli/migrate/connection.ts'
+import { Draft } from '../../../src/cli/migrate/draft.ts'
+import { scanBySize } from '../../../src/cli/migrate/keys.ts'
+import { type RedisServer, serveRedis } from '../../../src/server/redis/index.ts'
+import { KeyValueStore } from '../../../src/server/redis/store.ts'
+import { Client, converse } from '../../server/redis/compatibility/conversation.ts'
+import type { RealRedis } from '../../server/redis/real-redis.ts'
+import { Cli, killAllCli, runCli, withFolder } from '../../support/cli.ts'
+import { Replicas } from '../../support/clusters/replicas.ts'
+import { freePorts } from '../../support/ports.ts'
+import { requiring } from '../../support/requirements.ts'
+import { HANG_MS } from '../../support/until.ts'
+import { ask, before, cleanUp, startRedis, untilReply } from './redis-servers.ts'
+
+const test = suite('epaxos export, and import --check')
+const withRedis = requiring(test, 'Redis 8')
+
+/** The number of elements of 1 kB in the large list. */
+const LARGE = 1000 * Number(process.env.EPAXOS_LIST_MB ?? 1)
+const DAY_MS = 86_400_000
+
+let replicas: Replicas
+let server: RedisServer
+
+test.before.each(async () => {
+  // A piece of the usual size exceeds this limit.
+  const commandLimits = { maxReplyBytes: 500_000 }
+  replicas = await Replicas.open({ count: 1, machine: () => new KeyValueStore(), commandLimits })
+  server = await serveRedis(replicas.replica(0), { host: '127.0.0.1', port: 0 })
+})
+test.after.each(async () => {
+  await killAllCli()
+  cleanUp()
+  await replicas.close()
+  await server.close()
+})
+
+const urlOf = (port: number) => `redis://127.0.0.1:${port}`
+const importing = (redis: number, cluster = server.port) => ['import', urlOf(redis), '--to', urlOf(cluster)]
+const exporting = (redis: number, cluster = server.port) => ['export', urlOf(redis), '--from', urlOf(cluster)]
+const startDebuggable = () => startRedis('--enable-debug-command', 'yes')
+
+async function assertRun(args: readonly string[], code: number, output: RegExp): Promise<void> {
+  const result = await runCli(args)
+  assert.is(result.code, code, result.stdout + result.stderr)
+  assert.match(code === 4 ? result.stderr : result.stdout, output)
+}
+
+/** Calls `redis.call` with each of the Lua argument lists, for each `i` up to `count`. `kb` is a unique 1 kB string. */
+async function repeat(redis: RealRedis, count: number, ...calls: string[]): Promise<void> {
+  const body = calls.map((call) => `redis.call(${call})`).join(' ')
+  const script = `for i = 1, ${count} do local kb = '<' .. i .. '>' .. string.rep('\\255', 1000) ${body} end`
+  assert.equal(await redis.ask([['eval', script, '0']]), ['$-1\r\n'])
+}
+
+async function fillWithAllTypes(redis: RealRedis): Promise<void> {
+  await ask(redis, 'select 15', 'set other database', 'select 0', `set text value px ${DAY_MS}`, 'set locks/a 1')
+  await repeat(redis, LARGE, "'rpush', 'list', kb")
+  await repeat(redis, 700, "'sadd', 'set', kb", "'zadd', 'zset', i % 7 / 3, i", "'hset', 'hash', i, kb")
+  await repeat(redis, 1600, "'xadd', 'stream', math.floor(i / 12) .. '-*', 'job', i")
+  await repeat(redis, 300, `'hpexpire', 'hash', ${DAY_MS} + i, 'fields', 1, i`, "'pfadd', 'sparse', i")
+  await repeat(redis, 5000, "'pfadd', 'dense', i")
+  await repeat(redis, 1, "'set', '\\255\\0', ''", "'set', '', kb")
+  await ask(redis, `pexpire list ${DAY_MS}`, 'zadd zset inf top -inf bottom', `hsetex codes px ${DAY_MS} fields 1 a 1`)
+  await ask(redis, 'xgroup create empty g $ mkstream', 'xgroup create stream late $', 'xgroup create stream g 0')
+  await ask(redis, 'xreadgroup group g idle count 1500 streams stream >')
+  const id = "math.floor(i / 12) .. '-' .. i % 12"
+  await repeat(redis, 1500, `'xclaim', 'stream', 'g', 'c' .. i % 3, 0, ${id}, 'idle', 60000 + i, 'retrycount', i`)
+  await ask(redis, 'xtrim stream minid 2', 'xdel stream 9-10 10-9 100-0', 'xack stream g 50-0')
+}
+
+/** The state of a Redis in its own words. `DEBUG DIGEST` covers all values, but no expiry times or consumer groups. */
+async function stateOf(redis: RealRedis): Promise<string[]> {
+  const fields = Array.from({ length: 400 }, (_, i) => i).join(' ')
+  const ttls = [`hpexpiretime hash fields 400 ${fields}`, 'hpexpiretime codes fields 1 a']
+  const lines = ['debug digest', ...ttls, 'xinfo stream stream full count 0', 'xinfo stream empty full']
+  const replies = await redis.ask(lines.map((line) => line.split(' ')))
+  return replies.map((reply) => reply.replace(/(seen-time|active-time|radix-tree-\w+)\r\n:-?\d+/g, ''))
+}
+
+withRedis('a round trip through a cluster that is at its memory limit reproduces the source', async () => {
+  const [source, copy] = [await startDebuggable(), await startDebuggable()]
+  await fillWithAllTypes(source)
+  replicas.replica(0).setMemoryLimit(2 ** 30)
+  const startMs = Date.now()
+  await assertRun(importing(source.port), 0, /^14 keys +copied\n$/)
+  const client = new Client(server.port)
+  await client.ask('config set maxmemory 1mb')
+  await client.untilReply(`append probe ${'v'.repeat(1000)}`, /OOM/)
+  await client.ask('del probe')
+  client.close()
+  await assertRun(exporting(copy.port), 0, /^14 keys +copied\n$/)
+  assert.equal(await stateOf(copy), await stateOf(source))
+  for (const key of ['text', 'list']) {
+    const expiryAt = async (redis: RealRedis) => Number((await ask(redis, `pexpiretime ${key}`)).slice(1))
+    // A TTL is copied as a duration, so it moves by the time that it spends in transit.
+    assert.ok(Math.abs((await expiryAt(copy)) - (await expiryAt(source))) <= Date.now() - startMs, key)
+  }
+
+  const uncounted = await ask(copy, 'debug digest')
+  await ask(copy, 'pfcount sparse', 'pfcount dense')
+  assert.is.not(await ask(copy, 'debug digest'), uncounted)
+  await assertRun(exporting(copy.port), 0, /^14 keys +equal\n$/)
+
+  await ask(copy, 'lmove list list right left', 'spop set', 'sadd set new', 'zadd zset 9 top', 'pfadd sparse x y z')
+  await ask(copy, `hpexpire hash ${2 * DAY_MS} fields 1 7`, 'xclaim stream g c0 0 120-0 justid', 'set extra 1')
+  await assertRun(exporting(copy.port), 1, /^8 keys +equal\n6 keys +differ.*\n1 keys +only in the target/)
+  await ask(copy, 'del dense')
+  await assertRun([...exporting(copy.port), '--replace', '--delete'], 0, /6 keys +replaced\n1 keys +deleted/)
+  assert.equal(await stateOf(copy), await stateOf(source))
+})
+
+withRedis('after the program or a replica is killed halfway, in either direction, a rerun completes', () =>
+  withFolder(async (folder) => {
+    const ports = await freePorts(9)
+    const address = (index: number) => `127.0.0.1:${ports[index]}`
+    const start = (id: number) => {
+      const own = `--id ${id} --client ${address(3 + id)} --redis ${address(6 + id)} --request-timeout-ms ${HANG_MS}`
+      const peers = [0, 1, 2].map(address).join()
+      return new Cli(['replica', ...own.split(' '), '--peers', peers, '--data', join(folder, String(id))])
+    }
+    const readyPort = async (id: number) => {
+      const isReady = () =>
+        fetch(`http://${address(3 + id)}/readyz`).then(
+          ({ ok }) => ok,
+          () => false,
+        )
+      const port = ports[6 + id] as number
+      while (!(await isReady()) || (await converse(port, ['time']))[0]?.startsWith('-')) await pause(50)
+      return port
+    }
+    const members = [0, 1, 2].map(start)
+    const [source, copy] = [await startDebuggable(), await startDebuggable()]
+    await repeat(source, LARGE, "'rpush', 'list', kb")
+
+    /** Kills the victim, or else the program, as the middle of the list is sent to the target. */
+    const interrupt = async (target: number, argsOf: (proxy: number) => string[], victim?: Cli) => {
+      await converse(target, ['set list old'])
+      const proxy = await before(target, '<half>', () => (victim ?? run).kill())
+      const run: Cli = new Cli([...argsOf(proxy), '--replace'])
+      assert.is((await run.exited()).code, victim === undefined ? null : 4, run.stderr)
+    }
+    // The marker is repeated, so that one copy arrives undivided.
+    await ask(source, `lset list ${LARGE / 2} <half><half>`)
+
+    const [first, second] = [await readyPort(0), await readyPort(1), await readyPort(2)]
+    await interrupt(first, (proxy) => importing(source.port, proxy))
+    assert.equal(await converse(second, ['get list', 'dbsize']), ['$3 old', ':2'])
+    await interrupt(first, (proxy) => importing(source.port, proxy), members[0])
+    assert.equal(await converse(await readyPort(1), ['get list']), ['$3 old'])
+    await assertRun([...importing(source.port, second), '--replace'], 0, /^1 keys +replaced\n$/)
+    assert.equal(await converse(second, ['dbsize']), [':1'])
+
+    start(0)
+    await readyPort(0)
+    await interrupt(copy.port, (proxy) => exporting(proxy, second), members[1])
+    assert.equal(await converse(copy.port, ['get list']), ['$3 old'])
+    await readyPort(0)
+    await interrupt(copy.port, (proxy) => exporting(proxy, first))
+    assert.equal(await converse(copy.port, ['get list', 'dbsize']), ['$3 old', ':2'])
+    await assertRun([...exporting(copy.port, first), '--replace'], 0, /^1 keys +replaced\n$/)
+    assert.is(await ask(copy, 'debug digest'), await ask(source, 'debug digest'))
+  }),
+)
+
+withRedis('a hash is copied although all fields of its first piece expire on the way', async () => {
+  const copy = await startRedis()
+  const connection = await RespConnection.open(new URL(urlOf(copy.port)), {})
+  const draft = new Draft(connection.ask)
+  await draft.append([{ command: 'HSET', args: ['gone', '1'], expiryMs: 1 }])
+  await draft.append([{ command: 'HSET', args: ['kept', '1'] }])
+  assert.ok(await draft.finish())
+  await draft.publish(Buffer.from('hash'), Number.POSITIVE_INFINITY, false)
+  connection.close()
+  assert.equal(await converse(copy.port, ['hkeys hash', 'pttl hash']), ['*1 $4 kept', ':-1'])
+})
+
+test('small keys are read together, and a key that is large on either side alone', async () => {
+  const keys = [...'abcdef'].map((name) => Buffer.from(name))
+  const withLarge = (large: string) => async (line: Line) => {
+    if (line[0] === 'SCAN') return [Buffer.from('0'), keys]
+    return String(line[2]) === large ? 8e6 : 100
+  }
+  const batches: string[] = []
+  const { signal } = new AbortController()
+  for await (const batch of scanBySize([withLarge('c'), withLarge('f')], signal)) batches.push(batch.join(''))
+  assert.equal(batches, ['ab', 'c', 'de', 'f'])
+})
+
+withRedis('a list that changes between two pieces is reported, and one that is deleted is not copied', async () => {
+  const copy = await startRedis()
+  const during = (line: string) => before(copy.port, 'RPUSH', () => converse(server.port, [line]))
+  await converse(server.port, [`rpush queue ${Array.from({ length: 300 }, (_, i) => i).join(' ')}`])
+  await assertRun(exporting(await during('lpop queue')), 1, /^1 keys +changed while/)
+  await ask(copy, 'flushall')
+  await assertRun(exporting(await during('del queue')), 0, /^0 keys +copied\n$/)
+  assert.is(await ask(copy, 'dbsize'), ':0\r\n')
+})
+
+withRedis('keys without a Redis name, and pending entries beyond the last ID, are not dropped silently', async () => {
+  const copy = await startRedis()
+  await converse(server.port, ['set "" 1', 'set "\\xffa" 1', 'set locks/a 1'])
+  await assertRun(exporting(copy.port), 0, /^3 keys +copied/)
+  for (const key of [[0xff], [0xff, 0, 1], [0xff, 16, 1]]) await replicas.replica(0).put(Uint8Array.from(key), '1')
+  await assertRun(exporting(copy.port), 1, /3 keys +not copied/)
+
+  const delivered = ['xadd s 1 f v', 'xadd s 2 f v', 'xgroup create s g 0', 'xreadgroup group g c streams s >']
+  await converse(server.port, ['flushall', ...delivered, 'xtrim s maxlen 0', 'xsetid s 1'])
+  await assertRun(exporting(copy.port), 1, /1 keys +refused/)
+})
+
+withRedis('fails if the target lacks a database, evicts keys, or is a replica', async () => {
+  const copy = await startRedis('--databases', '2', '--maxmemory-policy', 'allkeys-random')
+  await converse(server.port, ['set a 1', 'select 2', 'set b 1'])
+  await assertRun(exporting(copy.port), 4, /failed to select database 2/)
+
+  await converse(server.port, ['select 2', 'move b 1'])
+  const evict = () => ask(copy, 'config set maxmemory 1', 'ping', 'config set maxmemory 0')
+  await assertRun(exporting(await before(copy.port, 'SET', evict)), 4, /has evicted keys/)
+
+  const primary = await startRedis('--repl-diskless-sync-delay', '0')
+  await ask(copy, `replicaof 127.0.0.1 ${primary.port}`)
+  await untilReply(copy, 'info replication', /master_link_status:up/)
+  await assertRun(exporting(copy.port), 4, /the target must be a primary/)
+})
+
+withRedis(
+  'import --check lists what is unsupported, and a plain import warns of the keys that it refuses',
+  async () => {
+    const source = await startRedis('--databases', '17', '--enable-debug-command', 'yes')
+    const check = ['import', urlOf(source.port), '--check']
+    await ask(source, `set ${'k'.repeat(1024)} 1`, 'hset hash a 1', 'xadd stream * a 1', 'debug sleep 0')
+    await assertRun(importing(source.port), 0, /^3 keys +copied/)
+    await assertRun(check, 0, /\nwarnings +none\nnotes +unsupported administrative command DEBUG: 1 calls\n$/)
+
+    const [large, long] = ['v'.repeat(2 ** 20 + 1), 'k'.repeat(1023)]
+    await ask(source, 'geoadd geo 1 1 a', 'geoadd geo 2 2 b', 'client tracking off', 'object freq hash')
+    await ask(source, 'config set maxmemory-policy allkeys-lru', `set page ${large}`, 'select 1', `set ${long} 1`)
+    await ask(source, `rpush list ${'a '.repeat(200)}${large}`, `xgroup create named ${long} 0 mkstream`)
+    await ask(source, `xadd wide *${` f ${large.slice(1)}`.repeat(4)}`)
+    const warnings = [
+      'unsupported command GEOADD: 2 calls',
+      'unsupported command CLIENT TRACKING: 1 calls',
+      'unsupported command OBJECT FREQ: 1 calls',
+      'unsupported eviction policy allkeys-lru: 0 keys evicted; a full cluster refuses writes instead',
+      'cannot copy a group or consumer name above 256 bytes: 1 keys, such as database 1: "named"',
+      `cannot copy a name above 1022 bytes: 1 keys, such as database 1: "${long.slice(0, 199)}…"`,
+      'cannot copy a stream entry above 4194304 bytes: 1 keys, such as database 1: "wide"',
+      'cannot copy a value or element above 1048576 bytes: 2 keys, such as database 0: "page"',
+    ]
+    const checked = await runCli(check)
+    assert.equal([checked.code, /\nwarnings +(.*)\nnotes/s.exec(checked.stdout)?.[1]?.split(/\n +/)], [1, warnings])
+    assert.match(checked.stdout, /3 of type stream\n +3 of type string\n +1 of type zset\ndata +6\.0 MiB/)
+
+    await converse(server.port, ['config set maxmemory 5mb'])
+    const { stdout, stderr } = await runCli(importing(source.port))
+    const expected = [...warnings, '6.0 MiB of data exceed the memory limit of 5.0 MiB']
+    const lines = stderr.split('\n').filter((line) => !line.includes('checking the source'))
+    assert.equal(
+      lines.slice(0, expected.length),
+      expected.map((warning) => `epaxos: warning: ${warning}`),
+    )
+    assert.match(stdout, /^1 keys +copied\n3 keys +equal\n5 keys +refused\n$/)
+
+    await ask(source, 'select 16', 'set far 1', 'acl setuser default -hscan')
+    await assertRun(check, 1, /a database above 15: 1 keys.*unreadable contents \(NOPERM\): 1 keys/s)
+  },
+)
+
+test.run()

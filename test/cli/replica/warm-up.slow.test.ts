@@ -1,0 +1,104 @@
+import { existsSync } from 'node:fs'
+import { mkdir } from 'node:fs/promises'
+import { Server, Socket } from 'node:net'
+import { join } from 'node:path'
+import { setTimeout as pause } from 'node:timers/promises'
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { ask } from '../../../src/cli/base/http.ts'
+import { warmUp } from '../../../src/cli/replica/warm-up.ts'
+import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
+import { Cli, killAllCli, withFolder } from '../../support/cli.ts'
+import { freePorts } from '../../support/ports.ts'
+import { rejects } from '../../support/throws.ts'
+import { until } from '../../support/until.ts'
+
+const test = suite('the warm-up of a replica')
+
+test.after(killAllCli)
+
+const LONG_MS = '60000'
+const POLL_MS = 20
+
+for (const durability of ['fsync', 'memory']) {
+  test(`durability ${durability}: it serves clients meanwhile, /readyz waits, and nothing is left of it`, async () => {
+    await withFolder(async (folder) => {
+      const data = join(folder, 'data')
+      const warmUpPath = join(data, 'warm-up')
+      const [client, peer] = await freePorts(2)
+      const url = `http://127.0.0.1:${client}`
+      const where = ['--peers', `127.0.0.1:${peer}`, '--client', `127.0.0.1:${client}`, '--data', data]
+      const start = (ms: string) =>
+        new Cli(['replica', '--id', '0', ...where, '--durability', durability, '--warm-up-ms', ms])
+      const statusOf = async (method: string, path: string) => {
+        const response = await ask({ url, timeoutMs: 5000 }, method, path).catch(() => null)
+        return response === null ? '' : `${response.status} ${response.message}`
+      }
+
+      const first = start(LONG_MS)
+      while (!/^503 .*warming up/.test(await statusOf('GET', '/readyz'))) await pause(POLL_MS)
+      assert.match(await statusOf('PUT', '/kv/a'), /^204/)
+      // The warm-up directory is created when the warm-up starts.
+      if (durability === 'fsync') await until(() => existsSync(warmUpPath), 'its folder')
+      assert.is((await first.kill('SIGTERM')).code, 0)
+      assert.not(existsSync(warmUpPath))
+
+      // As if the process had been killed meanwhile.
+      if (durability === 'fsync') await mkdir(join(warmUpPath, '0', 'journal'), { recursive: true })
+      const second = start('1000')
+      while (!(await statusOf('GET', '/readyz')).startsWith('200')) await pause(POLL_MS)
+      await until(() => !existsSync(warmUpPath), 'the end of its folder')
+      assert.not(/warm-up failed/.test(second.stderr), second.stderr)
+      assert.is((await second.kill('SIGTERM')).code, 0)
+    })
+  })
+}
+
+test('if no port may be used, the warm-up gives up and logs why', async () => {
+  const { listen } = Server.prototype
+  Server.prototype.listen = function (this: Server) {
+    setImmediate(() => this.emit('error', Object.assign(new Error('listen EPERM'), { code: 'EPERM' })))
+    return this
+  }
+  try {
+    const warmUpPath = warmUp({ durability: 'memory', machine: new KeyValueMachine() }, 60_000, new AbortController())
+    await rejects(warmUpPath, /failed to find 6 consecutive free ports: listen EPERM/)
+  } finally {
+    Server.prototype.listen = listen
+  }
+})
+
+test('connection resets at the end of the warm-up are harmless', async () => {
+  const { destroy } = Socket.prototype
+  Socket.prototype.destroy = function (this: Socket & { resetAndClosing?: boolean }, error) {
+    this.resetAndClosing = true
+    return destroy.call(this, error)
+  }
+  try {
+    await warmUp({ durability: 'memory', machine: new KeyValueMachine() }, 700, new AbortController())
+    // What a socket reports comes later.
+    await pause(100)
+  } finally {
+    Socket.prototype.destroy = destroy
+  }
+})
+
+test('it ends after enough writes, without a time limit', async () => {
+  const maxTimerMs = 2 ** 31 - 1
+  await warmUp({ durability: 'memory', machine: new KeyValueMachine() }, maxTimerMs, new AbortController())
+})
+
+test('it ends in time, whatever is collected meanwhile', async () => {
+  setFlagsFromString('--expose-gc')
+  const collect = runInNewContext('gc') as () => void
+  const collecting = setInterval(collect, 50)
+  try {
+    await warmUp({ durability: 'memory', machine: new KeyValueMachine() }, 500, new AbortController())
+  } finally {
+    clearInterval(collecting)
+  }
+})
+
+test.run()

@@ -1,0 +1,170 @@
+import { randomBytes } from 'node:crypto'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { EpaxosError } from '../../../../src/consensus/base/errors.ts'
+import { FORMAT_VERSION, START_NONCE_BYTES } from '../../../../src/consensus/codec/limits.ts'
+import type { StateMachine } from '../../../../src/consensus/execution/machine.ts'
+import { realClock } from '../../../../src/consensus/node/base/clock.ts'
+import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
+import type { CheckpointLimits } from '../../../../src/consensus/node/checkpoints/write-checkpoint.ts'
+import { EpochRunner } from '../../../../src/consensus/node/epochs/epoch-runner.ts'
+import { DataDirectory } from '../../../../src/consensus/storage/directory.ts'
+import { openCheckpoints } from '../../../../src/consensus/storage/lmdb-checkpoints.ts'
+import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
+import { wasmEngine } from '../../../support/clusters/engine-makers.ts'
+import { memberAddress, members } from '../../../support/clusters/members.ts'
+import { MemoryNetwork, MemoryTransport } from '../../../support/memory/memory-links.ts'
+import { until } from '../../../support/until.ts'
+import { fill, LIMITS } from '../on-disk.ts'
+
+/** A replica in a real directory that returns after its peers have truncated what it missed (protocol.md §10). */
+const test = suite('catching up on real disks')
+
+const REPLICAS = 3
+
+/** This replica takes checkpoints only when it must, so its journal is not trimmed otherwise. */
+const LAGGARD = 2
+
+function limitsOf(id: number): CheckpointLimits {
+  return id === LAGGARD ? { ...LIMITS, minBytes: 2 ** 30 } : LIMITS
+}
+
+class Trio {
+  readonly folder = mkdtempSync(join(tmpdir(), 'epaxos-catch-up-'))
+  readonly failures: Error[] = []
+  readonly #network = new MemoryNetwork({ schedule: (ms, action) => setTimeout(action, ms).unref() })
+  readonly #running = new Map<number, { member: EpochRunner; directory: DataDirectory }>()
+
+  async start(id: number, machine: StateMachine = new KeyValueMachine()): Promise<void> {
+    const owner = { cluster: 'catch-up', id, replicas: REPLICAS, formatVersion: FORMAT_VERSION }
+    const directory = await DataDirectory.open(join(this.folder, `${id}`), owner)
+    const { incarnation } = directory
+    const identity = {
+      cluster: 'catch-up',
+      members: members(REPLICAS),
+      id,
+      incarnation,
+      address: memberAddress(id),
+      clientUrl: '',
+    }
+    const member = new EpochRunner({
+      startNonce: randomBytes(START_NONCE_BYTES),
+      identity,
+      engine: wasmEngine.make(REPLICAS),
+      machine,
+      journal: await directory.openJournal(),
+      checkpoints: await openCheckpoints(directory.checkpointsPath),
+      checkpointLimits: limitsOf(id),
+      transport: new MemoryTransport(this.#network, { identity }),
+      clock: realClock,
+      random: Math.random,
+      logger: SILENT,
+      requestTimeoutMs: 5000,
+      failed: (error) => this.failures.push(error),
+    })
+    this.#running.set(id, { member, directory })
+    await member.start()
+  }
+
+  member(id: number): EpochRunner {
+    return (this.#running.get(id) as { member: EpochRunner }).member
+  }
+
+  async stop(id: number): Promise<void> {
+    const { member, directory } = this.#running.get(id) as { member: EpochRunner; directory: DataDirectory }
+    this.#running.delete(id)
+    await member.close()
+    await directory.close()
+  }
+
+  async ready(...ids: number[]): Promise<void> {
+    const isReady = () => ids.every((id) => this.member(id).notReady === null) || this.failures.length > 0
+    await until(isReady, 'the members to be ready')
+    assert.equal(this.failures, [])
+  }
+
+  async close(): Promise<void> {
+    for (const id of [...this.#running.keys()]) await this.stop(id)
+    rmSync(this.folder, { recursive: true, force: true })
+  }
+}
+
+/** Replicas 0 and 1 write until 0 has taken the given number of further checkpoints, while 2 is down. */
+async function leaveBehind(trio: Trio, checkpoints: number): Promise<void> {
+  for (let id = 0; id < REPLICAS; id++) await trio.start(id)
+  await trio.ready(0, 1, 2)
+  await fill(trio.member(0), 0, 50)
+  await trio.stop(LAGGARD)
+  const enough = trio.member(0).metrics.checkpoints + checkpoints
+  for (let i = 0; trio.member(0).metrics.checkpoints < enough; i += 50) await fill(trio.member(0), i, 50)
+}
+
+/** The journal of this many checkpoints exceeds what is retained for a member that is down. */
+const LONG = 8
+
+test('a member that was down briefly catches up from the journals of its peers', async () => {
+  const trio = new Trio()
+  try {
+    await leaveBehind(trio, 1)
+    await trio.start(LAGGARD)
+    await trio.ready(0, 1, 2)
+    assert.is(trio.member(LAGGARD).metrics.checkpointsInstalled, 0)
+  } finally {
+    await trio.close()
+  }
+})
+
+test('after a long outage, a member installs a checkpoint from a peer, and all members truncate', async () => {
+  const trio = new Trio()
+  try {
+    await leaveBehind(trio, LONG)
+    await trio.start(2)
+    await trio.ready(0, 1, 2)
+    assert.ok(trio.member(2).metrics.checkpointsInstalled > 0)
+    await fill(trio.member(2), 0, 20)
+    const states = () => new Set([0, 1, 2].map((id) => trio.member(id).stateHash))
+    await until(() => states().size === 1, 'equal states')
+    const isTruncated = (id: number) => {
+      const { truncated, executed } = trio.member(id).member.core
+      return truncated.every((slot, row) => slot === executed.vector[row])
+    }
+    await until(() => [0, 1, 2].every(isTruncated), 'everything to be forgotten')
+    // The replica restarts from its own disk alone.
+    await trio.stop(2)
+    await trio.start(2)
+    await trio.ready(2)
+    assert.is(trio.member(2).metrics.checkpointsInstalled, 0)
+    await until(() => states().size === 1, 'equal states')
+    // The journal does not hold what was installed, so without the checkpoint it is not enough.
+    await trio.stop(2)
+    rmSync(join(trio.folder, '2', 'checkpoints'), { recursive: true })
+    const error = await trio.start(2).then(
+      () => null,
+      (reason) => reason,
+    )
+    assert.is(error?.code, 'corrupt', String(error))
+  } finally {
+    await trio.close()
+  }
+})
+
+test('a machine that fails to restore the state stops the replica, since the rest is already replaced', async () => {
+  const trio = new Trio()
+  const restore = () => {
+    throw new EpaxosError('corrupt', 'a state that this machine does not know')
+  }
+  const machine: StateMachine = Object.assign(new KeyValueMachine(), { beginRestore: undefined, restore })
+  try {
+    await leaveBehind(trio, LONG)
+    await trio.start(LAGGARD, machine)
+    await until(() => trio.failures.length > 0, 'the member to end')
+    assert.is((trio.failures[0] as EpaxosError).code, 'corrupt')
+  } finally {
+    await trio.close()
+  }
+})
+
+test.run()

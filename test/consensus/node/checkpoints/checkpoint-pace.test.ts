@@ -1,0 +1,146 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { ReferenceEngine } from '../../../../src/consensus/engine/index.ts'
+import { encodeGroup } from '../../../../src/consensus/execution/groups.ts'
+import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
+import { EpochRunner } from '../../../../src/consensus/node/epochs/epoch-runner.ts'
+import { putCommand } from '../../../../src/store/encoding/commands.ts'
+import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
+import { SimulatedProcess } from '../../../simulator/cluster/process.ts'
+import { VirtualTime } from '../../../simulator/cluster/time.ts'
+import { MemoryCheckpoints } from '../../../support/memory/memory-checkpoints.ts'
+import { MemoryDisk } from '../../../support/memory/memory-disk.ts'
+import { MemoryNetwork, MemoryTransport } from '../../../support/memory/memory-links.ts'
+import { identityOf } from '../../transport/observer.ts'
+
+const test = suite('the pace of a checkpoint')
+
+const BYTES_PER_MS = 1000
+
+/** Opens a single-member replica in virtual time; `rates` has the bytes per ms of each checkpoint that it took. */
+async function opened(minBytes: number, minInstances: number) {
+  const time = new VirtualTime()
+  const schedule = (written: () => void) => time.after(1, written)
+  const identity = identityOf(0, 1)
+  const checkpoints = new MemoryCheckpoints({ schedule })
+  const rates: number[] = []
+  const info = ({ bytes, ms }: { bytes?: number; ms?: number }, message: string) => {
+    if (message === 'checkpoint taken') rates.push((bytes as number) / (ms as number))
+  }
+  const member = new EpochRunner({
+    identity,
+    startNonce: new Uint8Array(16),
+    engine: new ReferenceEngine(1),
+    machine: new KeyValueMachine(),
+    journal: new MemoryDisk({ schedule }).open(),
+    checkpoints: checkpoints.open(),
+    checkpointLimits: {
+      minBytes: minBytes,
+      minInstances: minInstances,
+      sliceBytes: 4000,
+      sliceMs: 3,
+      bytesPerMs: BYTES_PER_MS,
+      longFactor: 4,
+    },
+    transport: new MemoryTransport(new MemoryNetwork({ schedule: time.after.bind(time) }), { identity }),
+    clock: new SimulatedProcess(time, { rate: 1, turnMs: 0.1 }),
+    random: () => 0.5,
+    logger: { ...SILENT, info },
+    requestTimeoutMs: 60_000,
+    failed: assert.unreachable,
+  })
+  const until = async (condition: () => boolean) => {
+    for (const end = time.now + 60_000; !condition(); await time.run(time.now + 1)) {
+      assert.ok(time.now < end, 'it takes too long')
+      await new Promise((resolve) => setImmediate(resolve))
+    }
+  }
+  const put = async (keys: number, value: string) => {
+    let isDone = false
+    const puts = Array.from({ length: keys }, (_, i) => putCommand(`key ${i}`, value))
+    member.requests.submit(encodeGroup(puts), ({ outcome }) => {
+      isDone = outcome === 'done'
+    })
+    await until(() => isDone)
+  }
+  void member.start()
+  await until(() => member.notReady === null)
+  return { member, time, checkpoints, rates, until, put }
+}
+
+test('a checkpoint yields the disk to the journal, and is four times as fast if it is awaited', async () => {
+  const { member, rates, until, put } = await opened(1_000_000, Number.POSITIVE_INFINITY)
+  await put(200, 'x'.repeat(10_000))
+  await until(() => rates.length === 1)
+  const backup = member.backup('')
+  await until(() => rates.length === 2)
+  void backup.then(({ close }) => close())
+
+  const [alone, awaited] = rates as [number, number]
+  assert.ok(alone > 0.8 * BYTES_PER_MS && alone < 1.2 * BYTES_PER_MS, `${alone} bytes a ms`)
+  assert.ok(awaited > 3.2 * BYTES_PER_MS && awaited < 4.8 * BYTES_PER_MS, `${awaited} bytes a ms`)
+  await member.close()
+})
+
+test('a request in the middle speeds up only the remainder', async () => {
+  const { member, time, rates, until, put } = await opened(1 << 30, 50)
+  await put(200, 'x'.repeat(10_000))
+  for (let i = 0; i < 49; i++) await put(1, 'v')
+  const { now } = time
+  await until(() => time.now > now + 1000)
+  assert.is(rates.length, 0)
+  const backup = member.backup('')
+  await until(() => rates.length === 2)
+  void backup.then(({ close }) => close())
+  // Half of it at the first pace, and half at four times that.
+  const expected = (2 * BYTES_PER_MS) / (1 + 1 / 4)
+  assert.ok(Math.abs((rates[0] as number) / expected - 1) < 0.1, `${rates[0]} bytes a ms`)
+  await member.close()
+})
+
+test('a checkpoint is due after enough instances, if the journal is half the size of the last one', async () => {
+  const { member, time, rates, until, put } = await opened(1 << 30, 50)
+  for (let i = 0; i < 40; i++) await put(1, 'v')
+  assert.is(rates.length, 0)
+  for (let i = 0; i < 15; i++) await put(1, 'v')
+  await until(() => rates.length === 1)
+
+  await put(200, 'x'.repeat(10_000))
+  for (let i = 0; i < 55; i++) await put(1, 'v')
+  await until(() => rates.length === 2)
+  for (let i = 0; i < 100; i++) await put(1, 'v')
+  const { now } = time
+  await until(() => time.now > now + 10_000)
+  assert.is(rates.length, 2, 'the last one has 2 MB, and the journal much less')
+  await put(110, 'x'.repeat(10_000))
+  await until(() => rates.length === 3)
+  await member.close()
+})
+
+test('a large state waits until the journal reaches its size, however many instances there were', async () => {
+  const { member, time, rates, until, put } = await opened(1_000_000, 50)
+  await put(200, 'x'.repeat(10_000))
+  await until(() => rates.length === 1)
+  await put(110, 'x'.repeat(10_000))
+  for (let i = 0; i < 55; i++) await put(1, 'v')
+  const { now } = time
+  await until(() => time.now > now + 10_000)
+  assert.is(rates.length, 1)
+  await put(110, 'x'.repeat(10_000))
+  await until(() => rates.length === 2)
+  await member.close()
+})
+
+test('a checkpoint that failed is due again, even without further writes', async () => {
+  const { member, time, checkpoints, rates, until, put } = await opened(1 << 30, 50)
+  checkpoints.full = true
+  for (let i = 0; i < 55; i++) await put(1, 'v')
+  const { now } = time
+  await until(() => time.now > now + 1000)
+  assert.is(member.metrics.checkpointFailures, 1)
+  checkpoints.full = false
+  await until(() => rates.length === 1)
+  await member.close()
+})
+
+test.run()

@@ -1,0 +1,84 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { encodeRecords } from '../../../../src/consensus/codec/core.ts'
+import { INCARNATION_BYTES } from '../../../../src/consensus/codec/limits.ts'
+import { realClock } from '../../../../src/consensus/node/base/clock.ts'
+import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
+import { EpochRunner } from '../../../../src/consensus/node/epochs/epoch-runner.ts'
+import { OWN_CLUSTER_VERSION } from '../../../../src/consensus/protocol/cluster-version.ts'
+import { CommandKind } from '../../../../src/consensus/protocol/messages.ts'
+import { RecordType } from '../../../../src/consensus/protocol/records.ts'
+import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
+import { wasmEngine } from '../../../support/clusters/engine-makers.ts'
+import { memberAddress, members } from '../../../support/clusters/members.ts'
+import { batch } from '../../../support/formats/batches.ts'
+import { MemoryDisk } from '../../../support/memory/memory-disk.ts'
+import { MemoryNetwork, MemoryTransport } from '../../../support/memory/memory-links.ts'
+
+const test = suite('a replica that replays a long journal')
+
+const NOOPS = 100_000
+const CHECK_MS = 5
+
+/** 1.1 is open; no-ops of another row follow. */
+function longJournal(disk: MemoryDisk): void {
+  const journal = disk.open()
+  const deps = [0, 0, 0]
+  const pre = { type: RecordType.pre, epoch: 0, row: 1, slot: 1, mode: 0, ok: true, initDeps: deps, deps } as const
+  journal.append(encodeRecords([{ ...pre, batch: batch('open', 'a') }], OWN_CLUSTER_VERSION))
+  const com = {
+    type: RecordType.com,
+    epoch: 0,
+    row: 2,
+    ballot: 3,
+    command: CommandKind.noop,
+    deps,
+    batch: null,
+  } as const
+  for (let slot = 1; slot <= NOOPS; slot++) journal.append(encodeRecords([{ ...com, slot }], OWN_CLUSTER_VERSION))
+  disk.sync()
+  disk.crash()
+}
+
+test('starts nothing before the replay has finished, however often its disk has space', async () => {
+  const disk = new MemoryDisk({ schedule: (written) => setImmediate(written) })
+  longJournal(disk)
+  const failures: string[] = []
+  const impatient = { ...realClock, every: (_: number, action: () => void) => realClock.every(CHECK_MS, action) }
+  let checks = 0
+  const space = {
+    nearlyFullBytes: 2,
+    fullBytes: 1,
+    // Once full, then with space again, and so on.
+    free: async () => 2 * (checks++ % 2),
+  }
+  const identity = {
+    cluster: 'replay',
+    members: members(3),
+    id: 0,
+    address: memberAddress(0),
+    clientUrl: '',
+    incarnation: new Uint8Array(INCARNATION_BYTES),
+  }
+  const network = new MemoryNetwork({ schedule: (ms, action) => setTimeout(action, ms).unref() })
+  const member = new EpochRunner({
+    startNonce: new Uint8Array(16),
+    identity,
+    engine: wasmEngine.make(3),
+    machine: new KeyValueMachine(),
+    journal: disk.open(),
+    space,
+    transport: new MemoryTransport(network, { identity }),
+    clock: impatient,
+    random: Math.random,
+    logger: SILENT,
+    requestTimeoutMs: 100,
+    failed: (error) => failures.push(error.message),
+  })
+  await member.start()
+  assert.is(member.member.core.committed[2], NOOPS)
+  await member.close()
+  assert.equal(failures, [])
+})
+
+test.run()

@@ -1,0 +1,115 @@
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
+import * as assert from 'uvu/assert'
+import { ErrorCode } from '../../../../../src/consensus/base/errors.ts'
+import { Budget, UNLIMITED } from '../../../../../src/consensus/execution/batch-execution.ts'
+import { encodeGroup } from '../../../../../src/consensus/execution/groups.ts'
+import { ResultReader, Status } from '../../../../../src/consensus/execution/results.ts'
+import { realClock } from '../../../../../src/consensus/node/base/clock.ts'
+import { MaxAllowances } from '../../../../../src/consensus/node/base/max-allowances.ts'
+import type { Respond } from '../../../../../src/consensus/node/base/requests.ts'
+import type { OwnedRead } from '../../../../../src/consensus/node/clients/reads/read-groups.ts'
+import { Reads } from '../../../../../src/consensus/node/clients/reads/reads.ts'
+import { getCommand } from '../../../../../src/store/encoding/commands.ts'
+import { KeyValueMachine } from '../../../../../src/store/key-value/machine.ts'
+import { suite } from '../../../../support/suite.ts'
+
+const test = suite('groups of reads')
+
+const TURNS = 500
+const READS_PER_TURN = 10
+
+/** Reads, and what they have asked the core for since the last turn. */
+function openReads() {
+  const opened = {
+    asked: [] as readonly OwnedRead[],
+    submit: (keys: readonly string[], respond: Respond) =>
+      opened.reads.submit(encodeGroup(keys.map((key) => getCommand(key))), 0, null, respond),
+    reads: new Reads({
+      maxAllowances: new MaxAllowances(),
+      core: {
+        read(reads: readonly OwnedRead[]) {
+          opened.asked = reads
+        },
+        readUpTo() {},
+        countUnwritten: () => 0,
+        executed: { vector: [] },
+      },
+      machine: new KeyValueMachine(),
+      time: () => null,
+      clock: realClock,
+      arm: () => {},
+      requestTimeoutMs: 1e9,
+    }),
+  }
+  return opened
+}
+
+test('a group is served when all of its keys may be read, in whichever order', () => {
+  for (const first of [0, 1]) {
+    const opened = openReads()
+    const responses: number[][] = []
+    opened.submit(['a', 'b'], (response) => {
+      const reader = new ResultReader(response.outcome === 'done' ? response.results : new Uint8Array())
+      const statuses: number[] = []
+      while (reader.next()) statuses.push(reader.status)
+      responses.push(statuses)
+    })
+    opened.reads.turn()
+    for (const at of [first, 1 - first]) {
+      opened.asked[at]?.finished()
+      opened.reads.run(UNLIMITED)
+    }
+    assert.equal(responses, [[Status.applied, Status.applied]])
+  }
+})
+
+test('served groups are released, although there are always more to serve', async () => {
+  setFlagsFromString('--expose-gc')
+  const collect = runInNewContext('gc') as () => void
+  const opened = openReads()
+  const { reads } = opened
+  const waiters: WeakRef<() => void>[] = []
+  const submit = (key: string): void => {
+    const respond = (): void => {}
+    waiters.push(new WeakRef(respond))
+    opened.submit([key], respond)
+  }
+  submit('one more than ever gets a response')
+  for (let turn = 0; turn < TURNS; turn++) {
+    for (let i = 0; i < READS_PER_TURN; i++) submit(`${turn} ${i}`)
+    reads.turn()
+    for (const read of opened.asked) read.finished()
+    const budget = new Budget({ work: 1, ms: 1e9, now: () => 0 })
+    for (let i = 0; i < READS_PER_TURN; i++) {
+      budget.renew()
+      reads.run(budget)
+    }
+    assert.ok(reads.pending)
+  }
+  opened.asked = []
+  // Until this turn of the event loop ends, every target of a WeakRef is kept.
+  await new Promise((resolve) => setImmediate(resolve))
+  collect()
+  const kept = waiters.filter((waiter) => waiter.deref() !== undefined).length
+  assert.is(reads.counts.complete, TURNS * READS_PER_TURN)
+  // The last read of each part of the hash is kept.
+  assert.ok(kept < waiters.length / 2, `${kept} of ${waiters.length} are kept`)
+})
+
+test('a request submitted from the callback of an abandoned read is not abandoned with it', () => {
+  const { reads, submit } = openReads()
+  const outcomes: string[] = []
+  const ask = (key: string) =>
+    submit([key], ({ outcome }) => {
+      outcomes.push(`${key} ${outcome}`)
+      // Like a Redis client with a long pipeline, submit the next commands immediately.
+      if (outcomes.length < 5) ask(`behind ${key}`)
+    })
+  ask('a')
+  reads.abandon(ErrorCode.timeout, 'the process of the replica was paused during the request')
+  assert.equal(outcomes, ['a unknown'])
+  assert.is(reads.waiting, 1)
+})
+
+test.run()

@@ -1,0 +1,324 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { hashed, hashKey } from '../../../../../src/consensus/engine/footprint.ts'
+import { Budget, UNLIMITED } from '../../../../../src/consensus/execution/batch-execution.ts'
+import { fromLatin1 } from '../../../../../src/consensus/execution/bytes.ts'
+import {
+  encodeGroup,
+  encodeOpen,
+  type GroupOptions,
+  GroupReader,
+} from '../../../../../src/consensus/execution/groups.ts'
+import { ResultWriter, Status } from '../../../../../src/consensus/execution/results.ts'
+import { realClock } from '../../../../../src/consensus/node/base/clock.ts'
+import type { GroupResponse } from '../../../../../src/consensus/node/base/requests.ts'
+import { Proposals } from '../../../../../src/consensus/node/clients/writes/proposals.ts'
+import { WriteLimits } from '../../../../../src/consensus/node/clients/writes/write-limits.ts'
+import { Instance } from '../../../../../src/consensus/protocol/instance.ts'
+import type { Batch } from '../../../../../src/consensus/protocol/messages.ts'
+import { putCommand } from '../../../../../src/store/encoding/commands.ts'
+import { KeyValueMachine } from '../../../../../src/store/key-value/machine.ts'
+import { utf8 } from '../../../../store/support.ts'
+import { onLan } from '../../../../support/clusters/lan.ts'
+import { throws } from '../../../../support/throws.ts'
+
+const test = suite('proposals of clients')
+
+const WINDOW = 16
+const TIMEOUT_MS = 1000
+
+class Client {
+  readonly responses: string[] = []
+  slot = 0
+  last: Batch | null = null
+  /** Words of the footprints of what was proposed. */
+  #words: number[] = []
+  readonly limits = new WriteLimits({ has: () => true, areFinal: () => false }, false)
+  readonly proposals = new Proposals({
+    core: {
+      id: 2,
+      bootstrapped: true,
+      unexecutedWriters: (keys) => this.#writersOf(keys),
+      propose: (batch: Batch) => {
+        this.#words.push(batch.footprint.length)
+        this.last = batch
+        return new Instance(2, ++this.slot)
+      },
+    },
+    machine: new KeyValueMachine(),
+    time: () => null,
+    clock: realClock,
+    arm: () => {},
+    window: WINDOW,
+    forwarding: onLan(),
+    requestTimeoutMs: TIMEOUT_MS,
+    limits: this.limits,
+    nameParts: (count) => ({
+      row: 2,
+      slot: 2 ** 40 + 7,
+      count,
+      epoch: 0,
+      tail: Buffer.from('a1b2c3d4e5f60718', 'hex'),
+    }),
+  })
+
+  /** Instances that have not executed, `row.slot`, by the key that they write. */
+  readonly unexecuted = new Map<string, readonly [row: number, slot: number]>()
+
+  #writersOf(keys: Uint32Array): Float64Array {
+    const found = [...this.unexecuted].flatMap(([key, instance]) => {
+      hashKey(utf8(key))
+      const at = keys.findIndex((lane, i) => i % 2 === 0 && lane === hashed.lo)
+      return at < 0 ? [] : [at / 2, ...instance]
+    })
+    return Float64Array.from(found)
+  }
+
+  submit(keys: readonly string[], session?: GroupOptions, nowMs = 0): void {
+    const group = encodeGroup(
+      // A key with a hash tag adds no namespace to the footprint, whose words these tests count.
+      keys.map((key) => putCommand(`{${key}}`, 'v')),
+      session,
+    )
+    this.proposals.submit(group, nowMs, (response: GroupResponse) => this.responses.push(response.outcome))
+  }
+
+  /** Executes the instance, and responds to its clients. */
+  executed(slot: number, results: Uint8Array, nowMs: number): void {
+    this.proposals.executed(slot, results, nowMs)
+    this.proposals.run(UNLIMITED)
+  }
+
+  /** Words of the footprints of all that can be proposed, which is proposed. */
+  propose(nowMs = 0): number[] {
+    this.#words = []
+    this.proposals.turn(nowMs)
+    return this.#words
+  }
+}
+
+const FIRST: GroupOptions = { session: 's', first: 1, acknowledged: 0 }
+
+function resultsOf(groups: number): Uint8Array {
+  const results = new ResultWriter()
+  for (let group = 0; group < groups; group++) {
+    results.beginGroup()
+    results.add(Status.applied, new Uint8Array(1))
+    results.endGroup()
+  }
+  return results.take()
+}
+
+test('a retry of a request in flight joins it, and leaves none of its keys to the next batch', () => {
+  const client = new Client()
+  const keys = Array.from({ length: 1000 }, (_, i) => `k${i}`)
+  client.submit(keys, FIRST)
+  assert.equal(client.propose(), [1 + 2 * 1001])
+  for (let retry = 0; retry < 3; retry++) client.submit(keys, FIRST)
+  client.submit(['a'])
+  assert.equal(client.propose(), [1 + 2 * 1])
+})
+
+test('a retry after an unknown outcome also joins it, and gets a response when it has executed', () => {
+  const client = new Client()
+  client.submit(['a'], FIRST)
+  client.propose()
+  client.proposals.poll(1000)
+  assert.equal(client.responses, ['unknown'])
+  client.submit(['a'], FIRST, 2000)
+  assert.equal(client.propose(), [])
+  client.proposals.poll(2999)
+  assert.equal(client.responses, ['unknown'])
+  client.executed(1, resultsOf(1), 0)
+  assert.equal(client.responses, ['unknown', 'done'])
+  client.submit(['a'], FIRST, 2000)
+  assert.is(client.propose(2000).length, 1)
+})
+
+test('waiting requests are counted, and abandoned, once', () => {
+  const client = new Client()
+  client.submit(['a'])
+  client.submit(['b'])
+  assert.is(client.proposals.waiting, 2)
+  client.propose()
+  client.proposals.abandon('closed', 'closed')
+  assert.is(client.proposals.waiting, 0)
+  client.executed(1, resultsOf(2), 0)
+  assert.equal(client.responses, ['unknown', 'unknown'])
+})
+
+/** Three groups have executed; the turn had time to respond to one. */
+function withPendingResponses(): Client {
+  const client = new Client()
+  for (const key of ['a', 'b', 'c']) client.submit([key])
+  client.propose()
+  client.proposals.executed(1, resultsOf(3), 0)
+  client.proposals.run(new Budget({ work: 1, ms: Number.POSITIVE_INFINITY, now: () => 0 }))
+  assert.equal(client.responses, ['done'])
+  assert.is(client.proposals.waiting, 2)
+  return client
+}
+
+test('an executed request has no deadline, and gets its response before the epoch ends', () => {
+  const client = withPendingResponses()
+  client.proposals.poll(2 * TIMEOUT_MS)
+  assert.equal(client.responses, ['done'])
+  assert.equal(client.proposals.handOver(true), [])
+  assert.equal(client.responses, ['done', 'done', 'done'])
+  assert.not.ok(client.proposals.pending)
+})
+
+test('an executed request without a response yet is unknown after a process pause', () => {
+  const client = withPendingResponses()
+  client.proposals.abandon('timeout', 'the process of the replica was paused during the request')
+  client.proposals.run(UNLIMITED)
+  assert.equal(client.responses, ['done', 'unknown', 'unknown'])
+})
+
+test('while only reads are accepted, a write is refused without side effects, unless it is already in flight', () => {
+  const client = new Client()
+  client.submit(['running'], FIRST)
+  client.propose()
+  client.limits.onlyReads = true
+  throws(() => client.submit(['a']), 'disk_full')
+  client.submit(['running'], FIRST)
+  client.executed(1, resultsOf(1), 0)
+  assert.equal(client.responses, ['done', 'done'])
+  client.limits.onlyReads = false
+  client.submit(['b'])
+  assert.equal(client.propose(), [1 + 2 * 1])
+})
+
+test('each opened session gets a unique name from row, slot, count and cluster', () => {
+  const client = new Client()
+  const names: string[] = []
+  for (let i = 0; i < 3; i++) client.proposals.submit(encodeOpen(), 0, () => {})
+  client.propose()
+  const { commands } = client.last as Batch
+  const reader = new GroupReader()
+  for (let at = 0; at < commands.length; at = reader.end) {
+    reader.open(commands, at)
+    names.push(Buffer.from(fromLatin1(reader.session())).toString('hex'))
+  }
+  const slot = '000107000000'
+  assert.equal(
+    names,
+    ['00000000', '01000000', '02000000'].map((count) => `0002${slot}${count}00000000a1b2c3d4e5f60718`),
+  )
+})
+
+/** A client whose window is full, so that what it submits waits. */
+function stalled(): Client {
+  const client = new Client()
+  for (let i = 0; i < WINDOW; i++) {
+    client.submit([`first ${i}`])
+    client.propose()
+  }
+  return client
+}
+
+test('while the oldest command has waited for long, new ones are refused, and retries join the first', () => {
+  const client = stalled()
+  client.submit(['old'], FIRST, 0)
+  client.propose()
+  client.submit(['young'], undefined, TIMEOUT_MS / 4)
+  throws(() => client.submit(['late'], undefined, TIMEOUT_MS / 4 + 1), 'busy')
+  client.submit(['old'], FIRST, TIMEOUT_MS / 4 + 1)
+  client.executed(1, resultsOf(1), 0)
+  client.executed(2, resultsOf(1), 0)
+  assert.is(client.propose(TIMEOUT_MS / 4 + 1).length, 2)
+  client.submit(['late'], undefined, TIMEOUT_MS / 4 + 1)
+})
+
+test('a long turn does not count as queueing time', () => {
+  const client = new Client()
+  client.submit(['a'], undefined, 0)
+  client.submit(['b'], undefined, 2 * TIMEOUT_MS)
+  assert.equal(client.propose(4 * TIMEOUT_MS), [1 + 2 * 2])
+  assert.equal(client.responses, [])
+})
+
+test('batches that became no-ops are proposed again in order, here or in the next epoch', () => {
+  const client = new Client()
+  const batches = [['k'], ['k', 'a'], ['k', 'a', 'b']]
+  for (const keys of batches) {
+    client.submit(keys)
+    client.propose()
+  }
+  client.submit(['k', 'a', 'b', 'c'])
+  for (const slot of [1, 2]) client.proposals.rejected(slot)
+  const again = client.propose()
+  assert.equal(
+    again,
+    again.toSorted((a, b) => a - b),
+  )
+  assert.is(again.length, 3)
+  client.proposals.rejected(4)
+  const sizes = client.proposals.handOver(true).map(({ group }) => group.length)
+  assert.equal(
+    sizes,
+    sizes.toSorted((a, b) => a - b),
+  )
+  assert.is(sizes.length, 4)
+})
+
+test('a batch queued for too long is refused and never proposed, unless it was proposed before', () => {
+  const client = stalled()
+  client.submit(['a'], FIRST, 0)
+  client.propose()
+  client.submit(['b'], undefined, TIMEOUT_MS / 4)
+  client.propose(TIMEOUT_MS / 4)
+  client.proposals.rejected(1)
+  client.proposals.poll(TIMEOUT_MS / 2 + 1)
+  assert.equal(client.responses, ['refused'])
+  client.proposals.poll(TIMEOUT_MS)
+  assert.equal(client.responses.slice(0, 2), ['refused', 'refused'], 'b waited, too')
+  client.submit(['a'], FIRST, TIMEOUT_MS)
+  assert.equal(new Set(client.responses.slice(2)), new Set(['unknown']), 'the rest was proposed')
+  assert.is(client.responses.length, 2 + WINDOW)
+  for (let slot = 2; slot <= WINDOW; slot++) client.executed(slot, resultsOf(1), TIMEOUT_MS)
+  assert.is(client.propose(TIMEOUT_MS).length, 2, 'what became a no-op, and the repetition of a')
+})
+
+test('groups that wait for other replicas get their own, later instance, with the groups that follow them', () => {
+  const client = new Client()
+  client.unexecuted.set('hot', [0, 7])
+  for (const keys of [['a'], ['b', 'hot'], ['c'], ['b'], ['d', 'e']]) client.submit(keys)
+  assert.equal(client.propose(), [1 + 2 * 4, 1 + 2 * 3])
+  client.executed(2, resultsOf(2), 0)
+  assert.equal(client.responses, ['done', 'done'])
+  client.executed(1, resultsOf(3), 0)
+  assert.is(client.responses.length, 5)
+})
+
+test('a group that waits for an own instance is blocked only if that instance waits for other replicas', () => {
+  const client = new Client()
+  client.unexecuted.set('hot', [0, 7])
+  client.submit(['a'], { session: 's', first: 1, acknowledged: 0 })
+  client.submit(['hot'], { session: 't', first: 1, acknowledged: 0 })
+  assert.is(client.propose().length, 2)
+  client.unexecuted.clear()
+  client.unexecuted.set('session:s', [2, 1])
+  client.unexecuted.set('session:t', [2, 2])
+  client.submit(['b'], { session: 's', first: 2, acknowledged: 0 })
+  client.submit(['c'], { session: 't', first: 2, acknowledged: 0 })
+  client.submit(['d'])
+  assert.equal(client.propose(), [1 + 2 * 3, 1 + 2 * 2])
+})
+
+test('a request submitted from the callback of an abandoned write is not abandoned with it', () => {
+  const { proposals } = new Client()
+  const outcomes: string[] = []
+  const write = (key: string) =>
+    proposals.submit(encodeGroup([putCommand(key, 'v')]), 0, ({ outcome }) => {
+      outcomes.push(`${key} ${outcome}`)
+      // Like a Redis client with a long pipeline, submit the next commands immediately.
+      if (outcomes.length < 5) write(`behind ${key}`)
+    })
+  write('a')
+  proposals.abandon('timeout', 'the process of the replica was paused during the request')
+  assert.equal(outcomes, ['a unknown'])
+  assert.is(proposals.waiting, 1)
+})
+
+test.run()

@@ -1,0 +1,239 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { encodeGroup, type GroupOptions } from '../../../../../src/consensus/execution/groups.ts'
+import { onlyResult } from '../../../../../src/consensus/execution/results.ts'
+import { readResult } from '../../../../../src/store/encoding/command-results.ts'
+import { incrementCommand } from '../../../../../src/store/encoding/commands.ts'
+import { KeyValueMachine } from '../../../../../src/store/key-value/machine.ts'
+import { Random } from '../../../../support/random.ts'
+import { type PausableCluster, withPausableCluster } from '../../pausable-cluster.ts'
+
+const test = suite('across regions, in virtual time')
+
+/** Virginia, Ireland and Tokyo. Virginia is the best place for a leader. */
+const ROUND_TRIP_MS = [
+  [0, 70, 152],
+  [70, 0, 200],
+  [152, 200, 0],
+]
+const FLOOR_MS = [70, 70, 152]
+const VIA_LEADER_MS = [70, 140, 222]
+const SITES = [0, 1, 2]
+
+interface Write {
+  readonly site: number
+  readonly key: string
+  readonly sentMs: number
+  endedMs: number
+  /** The value of the counter after this write, or why it failed. */
+  result: number | string
+}
+
+/** Increments counters, and records each write. */
+class Load {
+  readonly writes: Write[] = []
+  readonly cluster: PausableCluster
+  readonly #random = new Random(1)
+
+  constructor(cluster: PausableCluster) {
+    this.cluster = cluster
+  }
+
+  get nowMs(): number {
+    return this.cluster.time.now
+  }
+
+  increment(site: number, key: string, then = () => {}, session?: GroupOptions): void {
+    const write: Write = { site, key, sentMs: this.nowMs, endedMs: Number.POSITIVE_INFINITY, result: 'open' }
+    this.writes.push(write)
+    this.cluster.processes[site]?.run(() =>
+      this.cluster.members[site]?.requests.submit(encodeGroup([incrementCommand(key, 1)], session), (response) => {
+        write.endedMs = this.nowMs
+        const isDone = response.outcome === 'done'
+        write.result = isDone ? Number(Buffer.from(readResult(onlyResult(response.results)).value)) : response.message
+        then()
+      }),
+    )
+  }
+
+  /** Starts a client that rests for `restMs` on average between a response and its next write. */
+  client(site: number, key: string, restMs: number, forMs: number): void {
+    const endMs = this.nowMs + forMs
+    const rest = () => this.cluster.time.after(2 * restMs * this.#random.next(), next)
+    const next = () => this.nowMs < endMs && this.increment(site, key, rest)
+    rest()
+  }
+
+  /** Calls `send` every `gapMs` on average, without waiting for responses. */
+  stream(gapMs: number, forMs: number, send: (count: number) => void): void {
+    for (let [ms, count] = [0, 0]; ms < forMs; ms += gapMs * (0.5 + this.#random.next())) {
+      const own = count++
+      this.cluster.time.after(ms, () => send(own))
+    }
+  }
+
+  /** Returns the latencies of some writes in ascending order, and asserts that none of them has failed. */
+  latencies(which: (write: Write) => boolean): number[] {
+    const writes = this.writes.filter(which)
+    assert.equal(writes.filter(({ result }) => typeof result === 'string').slice(0, 3), [])
+    return writes.map(({ sentMs, endedMs }) => endedMs - sentMs).sort((a, b) => a - b)
+  }
+
+  forwarded(site: number): number {
+    return this.cluster.members[site]?.member.proposals.load.forwardedCommands as number
+  }
+}
+
+function withLoad(body: (load: Load) => Promise<void>, forwarding = true): Promise<void> {
+  const options = { roundTripMs: ROUND_TRIP_MS, forwarding }
+  const machine = () => new KeyValueMachine()
+  return withPausableCluster(machine, 2000, (cluster) => body(new Load(cluster)), options)
+}
+
+function assertAtMost(latencies: readonly number[], quantile: number, maxMs: number, what: string): void {
+  const ms = latencies[Math.floor(quantile * (latencies.length - 1))] as number
+  assert.ok(ms <= maxMs, `${what}: quantile ${quantile} is ${ms} ms, above ${maxMs} ms`)
+}
+
+/** Asserts that no increment of the key was lost or applied twice, unless its outcome is unknown. */
+function assertCounted({ writes }: Load, key: string): void {
+  const all = writes.filter((write) => write.key === key).map(({ result }) => result)
+  const values = all.filter((result) => typeof result === 'number')
+  assert.is(new Set(values).size, values.length)
+  assert.ok(Math.max(...values) <= all.length, `${Math.max(...values)} after ${all.length} increments`)
+}
+
+for (const [clients, restMs] of [
+  [1, 50],
+  [20, 200],
+] as const) {
+  test(`a key that ${clients} clients per site write is as fast as with a leader, and slows no other key`, () =>
+    withLoad(async (load) => {
+      const warmMs = load.nowMs + 5000
+      for (const site of SITES) for (let i = 0; i < clients; i++) load.client(site, 'hot', restMs, 10_000)
+      await load.cluster.wait(4000)
+      for (const site of SITES) load.client(site, `own${site}`, 20, 6000)
+      await load.cluster.wait(7000)
+      for (const site of SITES) {
+        const hot = load.latencies((write) => write.site === site && write.key === 'hot' && write.sentMs > warmMs)
+        assertAtMost(hot, 0.99, 1.1 * (VIA_LEADER_MS[site] as number), `the contended key at ${site}`)
+        const own = load.latencies(({ key }) => key === `own${site}`)
+        assertAtMost(own, 1, 1.1 * (FLOOR_MS[site] as number), `the own key at ${site}`)
+      }
+      assertCounted(load, 'hot')
+    }))
+}
+
+test('forwarding ends some seconds after the contention, although one site goes on writing', () =>
+  withLoad(async (load) => {
+    const startMs = load.nowMs
+    for (let i = 0; i < 5; i++) for (const site of SITES) load.client(site, 'hot', 50, site === 2 ? 9000 : 3000)
+    await load.cluster.wait(10_000)
+    assert.ok(load.forwarded(2) > 0)
+    const late = load.latencies(({ sentMs }) => sentMs > startMs + 7500)
+    assertAtMost(late, 1, 1.1 * (FLOOR_MS[2] as number), 'the last site')
+  }))
+
+test('sites that use a key in turn do not forward it', () =>
+  withLoad(async (load) => {
+    const turn = (left: number) => left > 0 && load.increment(left % 3, 'k', () => turn(left - 1))
+    turn(60)
+    await load.cluster.wait(12_000)
+    assert.is(load.writes.at(-1)?.result, 60)
+    assert.equal(
+      SITES.map((site) => load.forwarded(site)),
+      [0, 0, 0],
+    )
+  }))
+
+test('nothing is forwarded if forwarding is turned off', () =>
+  withLoad(async (load) => {
+    for (let i = 0; i < 5; i++) for (const site of SITES) load.client(site, 'hot', 50, 4000)
+    await load.cluster.wait(5000)
+    assert.equal(
+      SITES.map((site) => load.forwarded(site)),
+      [0, 0, 0],
+    )
+  }, false))
+
+test('the writes of a site keep their order while forwarding starts and ends', () =>
+  withLoad(async (load) => {
+    for (const site of [0, 1]) load.stream(30, 3000, () => load.increment(site, 'hot'))
+    load.stream(10, 8000, (count) => {
+      load.increment(2, count % 2 === 0 ? 'hot' : 'other', undefined, {
+        session: 's',
+        first: count + 1,
+        acknowledged: 0,
+      })
+    })
+    await load.cluster.wait(9000)
+    assert.ok(load.forwarded(2) > 100)
+    for (const key of ['hot', 'other']) {
+      const values = load.writes.filter((write) => write.site === 2 && write.key === key).map(({ result }) => result)
+      assert.equal(
+        values,
+        [...(values as number[])].sort((a, b) => a - b),
+      )
+      assert.ok(values.every((value) => typeof value === 'number'))
+    }
+  }))
+
+test('a write does not overtake a forwarded one that its target has yet to propose', () =>
+  withLoad(async (load) => {
+    const { processes, members, wait } = load.cluster
+    for (const site of SITES) load.stream(30, 3000, () => load.increment(site, 'hot'))
+    await wait(3500)
+    processes[0]?.pause()
+    const forwarded = load.forwarded(1)
+    const group = encodeGroup([incrementCommand('hot', 1), incrementCommand('x', 1)])
+    processes[1]?.run(() => members[1]?.requests.submit(group, () => {}))
+    await wait(10)
+    assert.is(load.forwarded(1), forwarded + 2)
+    load.increment(1, 'x')
+    await wait(100)
+    processes[0]?.resume()
+    await wait(500)
+    assert.is(load.writes.at(-1)?.result, 2)
+  }))
+
+for (const forwarding of [true, false]) {
+  test(`a frozen site stalls only the shared key, with forwarding ${forwarding ? 'on' : 'off'}`, () =>
+    withLoad(async (load) => {
+      const { processes, wait } = load.cluster
+      for (const site of SITES) load.stream(30, site === 0 ? 3000 : 9000, () => load.increment(site, 'hot'))
+      await wait(1000)
+      for (const site of [1, 2]) load.stream(50, 8000, (count) => load.increment(site, `new${site}.${count}`))
+      await wait(2000)
+      processes[0]?.pause()
+      await wait(4000)
+      processes[0]?.resume()
+      await wait(4000)
+      assertAtMost(
+        load.latencies(({ key }) => key !== 'hot'),
+        1,
+        250,
+        'new keys',
+      )
+      for (const site of [1, 2]) {
+        const done = load.writes.filter((write) => write.site === site && write.key === 'hot')
+        const times = done.flatMap(({ result, endedMs }) => (typeof result === 'number' ? [endedMs] : []))
+        const silences = times.slice(1).map((ms, at) => ms - (times[at] as number))
+        assertAtMost([Math.max(...silences)], 1, forwarding ? 1500 : 2000, `the silence of the shared key at ${site}`)
+      }
+      assertCounted(load, 'hot')
+    }, forwarding))
+}
+
+test('no write of a burst waits for an earlier one', () =>
+  withLoad(async (load) => {
+    load.stream(1, 400, (count) => load.increment(0, `k${count}`))
+    await load.cluster.wait(1000)
+    assertAtMost(
+      load.latencies(() => true),
+      0.99,
+      1.1 * (FLOOR_MS[0] as number),
+      'the burst',
+    )
+  }))
+
+test.run()

@@ -1,0 +1,295 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { UNLIMITED } from '../../../../../src/consensus/execution/batch-execution.ts'
+import { encodeGroup, type GroupOptions, OPENED_NAME_BYTES } from '../../../../../src/consensus/execution/groups.ts'
+import { realClock } from '../../../../../src/consensus/node/base/clock.ts'
+import { MaxAllowances } from '../../../../../src/consensus/node/base/max-allowances.ts'
+import type { Requester, Respond } from '../../../../../src/consensus/node/base/requests.ts'
+import type { Grant } from '../../../../../src/consensus/node/clients/writes/allowances.ts'
+import { Proposals } from '../../../../../src/consensus/node/clients/writes/proposals.ts'
+import { WriteLimits } from '../../../../../src/consensus/node/clients/writes/write-limits.ts'
+import { Instance } from '../../../../../src/consensus/protocol/instance.ts'
+import type { Batch } from '../../../../../src/consensus/protocol/messages.ts'
+import { onLan } from '../../../../support/clusters/lan.ts'
+import { MeteredMachine, type Needs, needing, statusesOf } from '../../../../support/machines/metered-machine.ts'
+import { freshSeed, Random } from '../../../../support/random.ts'
+import { Replica } from '../../../execution/support.ts'
+
+const test = suite('resending halted groups')
+
+const TIMEOUT_MS = 1000
+const MAX_WORK = 1e6
+const MIB = 1 << 20
+
+/** The proposals of one replica. Its instances execute on `log` when the test says so. */
+class Proposer {
+  nowMs = 0
+  /** The growth that is left; null while attempts must wait for room. */
+  room: number | null = Number.POSITIVE_INFINITY
+  /** Returns the most that the next attempt gets of that room. */
+  share = () => Number.POSITIVE_INFINITY
+  readonly grants = new Set<Grant>()
+  readonly inFlight: { slot: number; batch: Batch }[] = []
+  instances = 0
+  journalBytes = 0
+  readonly responses: string[] = []
+  readonly log: Replica
+  readonly limits = new WriteLimits({ has: () => true, areFinal: () => false }, false)
+  readonly proposals = new Proposals({
+    core: {
+      id: 0,
+      bootstrapped: true,
+      unexecutedWriters: () => new Float64Array(0),
+      propose: (batch) => {
+        this.journalBytes += batch.commands.length
+        this.inFlight.push({ slot: ++this.instances, batch })
+        return new Instance(0, this.instances)
+      },
+    },
+    machine: new MeteredMachine(),
+    time: () => null,
+    clock: { ...realClock, now: () => this.nowMs },
+    arm: () => {},
+    window: 16,
+    forwarding: onLan(),
+    requestTimeoutMs: TIMEOUT_MS,
+    limits: this.limits,
+    nameParts: () => assert.unreachable() as never,
+    maxAllowances: new MaxAllowances({ maxCommandWorkMs: 1, maxCommandMemoryBytes: MIB, maxReplyBytes: MIB }),
+    grants: {
+      grant: (wanted) => {
+        if (this.room === null) return null
+        const grant = { bytes: Math.min(wanted, this.room, this.share()), isFinal: wanted >= this.room }
+        this.grants.add(grant)
+        return grant
+      },
+      release: (grant) => assert.ok(this.grants.delete(grant), 'a grant is released once'),
+    },
+  })
+
+  constructor(log = new Replica(new MeteredMachine())) {
+    this.log = log
+  }
+
+  get applied(): string[] {
+    return (this.log.machine as MeteredMachine).applied
+  }
+
+  submit(needs: readonly Needs[], session?: GroupOptions, requester?: Requester): void {
+    const respond: Respond = (response) => {
+      const { outcome } = response
+      this.responses.push(outcome === 'done' ? statusesOf(response.results) : `${outcome} ${response.code}`)
+    }
+    this.proposals.submit(encodeGroup(needs.map(needing), session), this.nowMs, respond, requester)
+    this.proposals.turn(this.nowMs)
+  }
+
+  /** Executes the oldest instance in flight, if there is one, and lets `ms` pass. */
+  step(ms = 1): void {
+    const { slot, batch } = this.inFlight.shift() ?? {}
+    if (slot !== undefined && batch !== undefined) {
+      this.proposals.executed(slot, this.log.resultsOf(batch) as Uint8Array, this.nowMs, this.log.executor.reports)
+    }
+    this.nowMs += ms
+    this.proposals.turn(this.nowMs)
+    this.proposals.poll(this.nowMs)
+    this.proposals.run(UNLIMITED)
+  }
+
+  /** Goes on until nothing is left to do, and returns the responses. */
+  drain(ms = 1): string[] {
+    while (this.proposals.dueMs === 0) this.step(ms)
+    assert.is(this.grants.size, 0, 'all grants are released')
+    return this.responses.splice(0)
+  }
+}
+
+function many(count: number, needs: Needs): Needs[] {
+  return Array.from({ length: count }, (_, i) => ({ ...needs, name: `${i}` }))
+}
+
+function repeated(count: number, status: string): string {
+  return new Array(count).fill(status).join(' ')
+}
+
+test('a write that needs more growth is resent once, and the client gets the results of all attempts', () => {
+  const proposer = new Proposer()
+  proposer.submit([{ name: 'a' }, { name: 'b', growth: 100 * MIB }, { memory: 2 * MIB }])
+  assert.equal(proposer.drain(), ['applied applied exceeded:memory'])
+  assert.equal(proposer.applied, ['a', 'b'])
+  assert.is(proposer.instances, 2)
+  assert.equal(proposer.proposals.load.resends, { work: 0, reply: 0, growth: 1, order: 0 })
+})
+
+test('a pipeline at a full cluster takes one instance', () => {
+  const proposer = new Proposer()
+  proposer.room = 0
+  proposer.submit(many(1000, { growth: 1 }))
+  assert.equal(proposer.drain(), [repeated(1000, 'exceeded:growth')])
+  assert.is(proposer.instances, 1)
+})
+
+test('a long pipeline that halts at every command is journaled only a few times, and does not time out', () => {
+  const proposer = new Proposer()
+  proposer.submit(many(300, { work: MAX_WORK }))
+  const groupBytes = proposer.journalBytes
+  assert.equal(proposer.drain(TIMEOUT_MS / 4), [repeated(300, 'applied')])
+  assert.ok(proposer.journalBytes < 6 * groupBytes, `${proposer.journalBytes} of ${groupBytes} bytes`)
+})
+
+test('the growth of a pipeline of large writes is found in a few attempts', () => {
+  const proposer = new Proposer()
+  proposer.submit(many(1000, { growth: MIB }))
+  assert.equal(proposer.drain(), [repeated(1000, 'applied')])
+  assert.ok(proposer.instances <= 12, `${proposer.instances} instances`)
+})
+
+test('a response is limited over all attempts: the commands that do not fit are deferred', () => {
+  const proposer = new Proposer()
+  proposer.submit(many(5, { work: MAX_WORK, reply: 0.4 * 1e6 }))
+  assert.equal(proposer.drain(), ['applied applied deferred deferred deferred'])
+  assert.equal(proposer.applied, ['0', '1'])
+})
+
+test('a resent read has room for half of the largest response', () => {
+  const proposer = new Proposer()
+  proposer.submit([{ work: MAX_WORK, reply: 600_000 }, {}, { reads: true, reply: 500_000 }, {}])
+  assert.equal(proposer.drain(), ['applied deferred deferred deferred'])
+})
+
+test('a group that cannot go on is refused only if none of it has executed', () => {
+  const obstacles: ((proposer: Proposer) => unknown)[] = [
+    (proposer) => Object.assign(proposer.limits, { maxWriteBytes: 0 }),
+    (proposer) => Object.assign(proposer, { room: null }),
+  ]
+  for (const obstruct of obstacles) {
+    const proposer = new Proposer()
+    proposer.submit([{ name: 'a' }, { growth: MIB }])
+    proposer.submit([{ growth: MIB }])
+    obstruct(proposer)
+    assert.equal(proposer.drain(100).sort(), ['applied deferred', 'refused busy'])
+    assert.equal(proposer.applied, ['a'])
+  }
+})
+
+test('a resend that times out is unknown, and the group then goes no further', () => {
+  const proposer = new Proposer()
+  proposer.submit(many(4, { work: MAX_WORK }))
+  proposer.step()
+  proposer.proposals.poll(2 * TIMEOUT_MS)
+  assert.equal(proposer.drain(), ['unknown timeout'])
+  assert.equal(proposer.applied, ['0', '1'])
+})
+
+test('at the end of an epoch, a partly executed group gets its results, and another halted one is carried over', () => {
+  const proposer = new Proposer()
+  const untouched = [{ growth: MIB }, {}, {}, {}]
+  proposer.submit([{}, { growth: MIB }])
+  proposer.submit(untouched)
+  proposer.step()
+  proposer.step()
+  proposer.submit([{}])
+  const carried = proposer.proposals.handOver(true).map(({ group }) => Uint8Array.from(group))
+  assert.equal(proposer.drain(), ['applied deferred'])
+  assert.equal(carried, [encodeGroup(untouched.map(needing)), encodeGroup([needing({})])])
+})
+
+test('a command that halts its group for good refuses the rest, also beyond the current attempt', () => {
+  const proposer = new Proposer()
+  proposer.submit([{ growth: MIB }, { halts: true }, {}, {}])
+  assert.equal(proposer.drain(), ['applied applied refused refused'])
+})
+
+test('a write that its client has abandoned delays a named session for half the timeout', () => {
+  const failed = new Proposer()
+  failed.submit([{ growth: MIB }], { session: 's', first: 1, acknowledged: 0 })
+  failed.step()
+  const proposer = new Proposer(failed.log)
+  proposer.submit([{}], { session: 's', first: 2, acknowledged: 0 })
+  assert.equal(proposer.drain(10), ['applied'])
+  assert.ok(proposer.nowMs >= TIMEOUT_MS / 2)
+})
+
+test('in a session of the client library, only an acknowledgement lets writes pass a halted one', () => {
+  const failed = new Proposer()
+  const session = new Uint8Array(OPENED_NAME_BYTES)
+  failed.log.executor.sessions.openNew('\0'.repeat(OPENED_NAME_BYTES))
+  failed.submit([{ growth: MIB }], { session, first: 1, acknowledged: 0 })
+  failed.step()
+  const proposer = new Proposer(failed.log)
+  proposer.submit([{}], { session, first: 2, acknowledged: 0 })
+  assert.match(proposer.drain(10).join(), /^(refused busy|unknown timeout)$/)
+  assert.equal(proposer.applied, [])
+  proposer.submit([{}], { session, first: 2, acknowledged: 0 })
+  proposer.step()
+  proposer.submit([{}], { session, first: 3, acknowledged: 1 })
+  assert.equal(proposer.drain(10), ['applied', 'applied'])
+})
+
+test('after a halt, a session under constant load returns to one attempt per group', () => {
+  const proposer = new Proposer()
+  const submit = (first: number, needs: Needs = {}) =>
+    proposer.submit([needs], { session: 's', first, acknowledged: 0 })
+  submit(1, { growth: MIB })
+  for (let first = 2; first <= 200; first++) {
+    submit(first)
+    if (first > 10) proposer.step()
+  }
+  assert.is(proposer.drain().length, 200)
+  assert.ok((proposer.proposals.load.resends.order as number) <= 11)
+})
+
+test('the groups of a requester that keeps its order do not overtake one that is short of growth', () => {
+  const seed = freshSeed()
+  const random = new Random(seed)
+  const requester = { acceptsLargeReplies: false, keepsOrder: true }
+  const proposer = new Proposer()
+  proposer.share = () => random.pick([0, 100, MIB, MIB, MIB, MIB])
+  const writes = many(300, {}).map((needs) => ({ ...needs, growth: random.pick([0, 100, 1000]) }))
+  for (const needs of writes) {
+    proposer.submit([needs], undefined, requester)
+    while (random.chance(0.5)) proposer.step()
+  }
+  proposer.drain()
+  assert.equal(
+    proposer.applied,
+    writes.map(({ name }) => name),
+    `seed ${seed}`,
+  )
+})
+
+test('the writes of a session are applied once and in order, also if two replicas resend them', () => {
+  const seed = freshSeed()
+  const random = new Random(seed)
+  for (let round = 0; round < 40; round++) {
+    const old = new Proposer()
+    const next = new Proposer(old.log)
+    const groups: [Needs[], GroupOptions][] = []
+    const names: string[] = []
+    for (let first = 1; first < 30; ) {
+      const needs = Array.from({ length: 1 + random.below(5) }, (_, i) => ({
+        name: `${first + i}`,
+        ...random.pick<Needs>([{}, {}, { reads: true }, { work: MAX_WORK }, { growth: MIB << random.below(8) }]),
+      }))
+      names.push(...needs.filter(({ reads }) => !reads).map(({ name }) => name as string))
+      groups.push([needs, { session: 's', first, acknowledged: 0 }])
+      first += needs.length
+    }
+    for (const group of groups) {
+      old.submit(...group)
+      while (random.chance(0.5)) old.step()
+    }
+    for (const group of groups) {
+      next.submit(...group)
+      while (random.chance(0.7)) random.pick([old, next]).step()
+    }
+    while (next.proposals.dueMs === 0) random.pick([old, next]).step()
+    const where = `seed ${seed}, round ${round}`
+    assert.equal(next.applied, names, where)
+    assert.match(next.drain().join(' '), /^((applied|kept) ?)+$/, where)
+    old.drain()
+    assert.equal(old.applied, names, where)
+  }
+})
+
+test.run()

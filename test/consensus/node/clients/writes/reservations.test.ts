@@ -1,0 +1,121 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { SILENT } from '../../../../../src/consensus/node/base/logger.ts'
+import { ANY_REQUESTER, type Requester } from '../../../../../src/consensus/node/base/requests.ts'
+import type { Grant } from '../../../../../src/consensus/node/clients/writes/allowances.ts'
+import { MemoryLimit, Reservations } from '../../../../../src/consensus/node/clients/writes/memory-limit.ts'
+import { initialMembership } from '../../../../../src/consensus/protocol/membership.ts'
+import { defaultMemoryLimit, MAX_MEMORY_LIMIT_BYTES } from '../../../../../src/consensus/system/memory.ts'
+import { Requesters } from '../../../../../src/server/redis/connection/requesters.ts'
+
+const test = suite('The memory limit at admission')
+const MIB = 1 << 20
+const LIMIT = 96 * MIB
+
+/** One of three members, whose state has this size. */
+function member(liveBytes: number) {
+  const machine = { liveBytes }
+  const reservations = new Reservations(new MemoryLimit(machine, SILENT, LIMIT), 3)
+  /** Runs a write that grows the state by `bytes`; returns whether it was allowed to. */
+  const write = (bytes: number, requester: Requester) => {
+    const grant = reservations.grant(4 * Math.abs(bytes), Math.max(bytes, 0), requester) as Grant
+    const growth = bytes <= grant.bytes ? bytes : 0
+    assert.ok(growth === bytes || grant.isFinal)
+    machine.liveBytes += growth
+    reservations.release(grant, growth, requester)
+    return growth === bytes
+  }
+  return { machine, reservations, write }
+}
+
+const withCredit = (): Requester => ({ ...ANY_REQUESTER, credit: { owedBytes: 0 } })
+
+test('a thousand groups in flight reserve a third of the free room, and none of them is refused', () => {
+  const { reservations } = member(LIMIT - 30 * MIB)
+  const grants = Array.from({ length: 1000 }, () => reservations.grant(MIB, 0, ANY_REQUESTER) as Grant)
+  assert.is(
+    grants.reduce((sum, { bytes }) => sum + bytes, 0),
+    10 * MIB,
+  )
+  assert.not(grants.some(({ isFinal }) => isFinal))
+  for (const grant of grants) reservations.release(grant, 0, ANY_REQUESTER)
+  assert.is(reservations.grant(MIB, MIB, ANY_REQUESTER)?.bytes, MIB)
+})
+
+test('a write that needs more than the share of its member waits, is not overtaken, and then runs alone', () => {
+  const { reservations } = member(LIMIT - 30 * MIB)
+  const earlier = reservations.grant(MIB, 0, ANY_REQUESTER) as Grant
+  assert.is(reservations.grant(100 * MIB, 25 * MIB, ANY_REQUESTER), null)
+  assert.equal(reservations.grant(MIB, 0, ANY_REQUESTER), { bytes: 0, isFinal: false })
+  assert.is(reservations.grant(MIB, 100, ANY_REQUESTER), null)
+  reservations.release(earlier, 0, ANY_REQUESTER)
+  assert.is(reservations.grant(100 * MIB, 25 * MIB, ANY_REQUESTER)?.bytes, 25 * MIB)
+  assert.is(reservations.grant(MIB, 0, ANY_REQUESTER)?.bytes, 0)
+})
+
+test('a write for which there is no room is refused without waiting for others', () => {
+  const { reservations } = member(LIMIT - 30 * MIB)
+  reservations.grant(MIB, 0, ANY_REQUESTER)
+  assert.is(reservations.grant(200 * MIB, 31 * MIB, ANY_REQUESTER)?.isFinal, true)
+  assert.equal(member(LIMIT).reservations.grant(MIB, 0, ANY_REQUESTER), { bytes: 0, isFinal: true })
+})
+
+test('a client without credit fills the state exactly to the limit', () => {
+  const { machine, write } = member(0)
+  while (write(MIB, ANY_REQUESTER));
+  assert.is(machine.liveBytes, LIMIT)
+})
+
+test('a thousand producers that keep trying leave credit for a worker, which regains what it frees', () => {
+  const { machine, write } = member(LIMIT)
+  const producers = Array.from({ length: 1000 }, withCredit)
+  for (let round = 0; round < 100; round++) for (const producer of producers) write(1000, producer)
+  assert.ok(machine.liveBytes < 1.125 * LIMIT)
+  const worker = withCredit()
+  for (let job = 0; job < 100; job++) assert.ok(write(5000, worker) && write(-5000, worker))
+})
+
+test('a producer that connects once per job gets one credit, and a worker gets a new one after it has stopped', () => {
+  const { machine, write } = member(LIMIT)
+  const requesters = new Requesters()
+  const connectedAt = (ms: number) => requesters.of({ sinceMs: ms, lastMs: ms })
+  for (let ms = 0; ms < 50_000; ms += 10) write(1000, connectedAt(ms))
+  assert.ok(machine.liveBytes < 1.01 * LIMIT)
+  assert.ok(write(100_000, requesters.of({ sinceMs: 0, lastMs: 50_000 })), 'an older connection has its own credit')
+  assert.ok(write(100_000, connectedAt(51_000)))
+})
+
+test('no limit applies to a state machine that does not report its size', () => {
+  const limit = new MemoryLimit({}, SILENT, 1)
+  assert.is(new Reservations(limit, 3).grant(MIB, 0, ANY_REQUESTER)?.bytes, Number.POSITIVE_INFINITY)
+  assert.is(limit.metrics.memoryLimitBytes, null)
+})
+
+test('the limit of a member counts until the member is removed', () => {
+  const limit = new MemoryLimit({ liveBytes: 0 }, SILENT, LIMIT)
+  limit.heard(1, 2 * LIMIT)
+  limit.heard(2, MIB)
+  limit.keepOnly(initialMembership(['a:1', 'b:1', 'c:1']))
+  assert.is(limit.bytes, MIB)
+  limit.keepOnly(initialMembership(['a:1', 'b:1']))
+  assert.is(limit.bytes, LIMIT)
+})
+
+test('the log reports once that the cluster is full, and once that it has room again', () => {
+  const lines: string[] = []
+  const machine = { liveBytes: 0 }
+  const limit = new MemoryLimit(machine, { ...SILENT, warn: (_: object, line: string) => lines.push(line) }, 1000)
+  for (const bytes of [980, 999, 980, 1010, 900, 980]) {
+    machine.liveBytes = bytes
+    limit.poll()
+  }
+  assert.match(lines.join('\n'), /^the memory limit is reached.*\n.*below the memory limit again$/)
+})
+
+test('the default leaves room for a second state, and is never above what the store can address', () => {
+  assert.ok(defaultMemoryLimit(4096 * MIB) < 1024 * MIB)
+  assert.ok(defaultMemoryLimit(128 * MIB) > 0)
+  assert.is(defaultMemoryLimit(2 ** 40), MAX_MEMORY_LIMIT_BYTES)
+})
+
+test.run()

@@ -1,0 +1,51 @@
+import * as assert from 'uvu/assert'
+import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
+import { EpochLinks, type EpochLinksOptions } from '../../../../src/consensus/node/epochs/epoch-links.ts'
+import type { Claim } from '../../../../src/consensus/transport/transport.ts'
+import { memberAddress, members } from '../../../support/clusters/members.ts'
+import { suite } from '../../../support/suite.ts'
+
+const test = suite('the links of a replica over its epochs')
+
+/** Returns the links of replica 1 of epoch 0, which is adding a learner as replica 2. */
+function links(): EpochLinks {
+  const current = {
+    identity: { members: members(2), id: 1 },
+    member: { handshakes: { admit: async () => 'yes', handshakeState: { bootstrapped: true, clusterId: 'c' } } },
+    leaving: null,
+    reconfiguration: { expects: ({ replicas }: Claim) => replicas === 0 },
+    beginning: Promise.resolve(),
+  }
+  return new EpochLinks({
+    current,
+    startNonce: new Uint8Array(16),
+    transport: { dial: () => {} },
+    logger: SILENT,
+    linked: () => {},
+    known: () => {},
+  } as unknown as EpochLinksOptions)
+}
+
+/** Where a replica that calls itself replica 2 is, and which directory it has. */
+const machine = (number: number) => ({ address: memberAddress(number), incarnation: new Uint8Array(16).fill(number) })
+
+const learner = { id: 2, epoch: 0, replicas: 0, bootstrapped: false, clusterId: null, ...machine(4) }
+const member = { id: 2, epoch: 1, replicas: 3, bootstrapped: true, clusterId: 'c', ...machine(5) }
+
+test('a learner does not displace the links of a replica that got its id in a later epoch', async () => {
+  const { handlers } = links()
+  const admit = (claim: object, dialled = false) => handlers.admit(2, claim as Claim, dialled, 1)
+  assert.is(await admit(learner), 'yes', 'it is to become replica 2')
+  assert.is(await admit(member), 'yes', 'this one is')
+  for (const dialled of [true, false]) assert.is(await admit(learner, dialled), 'row')
+  assert.is(await admit(member), 'yes')
+})
+
+test('in the next epoch each id may be used again', async () => {
+  const replica = links()
+  await replica.handlers.admit(2, member as unknown as Claim, false, 1)
+  replica.reset()
+  assert.is(await replica.handlers.admit(2, learner as unknown as Claim, false, 1), 'yes')
+})
+
+test.run()

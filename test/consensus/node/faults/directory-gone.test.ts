@@ -1,0 +1,65 @@
+import { cp, mkdir, mkdtemp, rename, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import * as assert from 'uvu/assert'
+import { DEFAULT_JOURNAL, type JournalKind } from '../../../../src/consensus/storage/journal.ts'
+import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
+import { Replica } from '../../../../src/store/replica.ts'
+import { freePorts } from '../../../support/ports.ts'
+import { sideBySide } from '../../../support/side-by-side.ts'
+
+const test = sideBySide('a replica that loses its data directory', 8)
+
+const LOSSES: readonly [what: string, lose: (data: string) => Promise<void>, journal?: JournalKind][] = [
+  ['the directory', (data) => rm(data, { recursive: true })],
+  ['the folder of the journal', (data) => rm(join(data, 'journal'), { recursive: true })],
+  ['the file of the journal', (data) => rm(join(data, 'journal/data.mdb')), 'lmdb'],
+  ['the file of the journal in files', (data) => rm(join(data, 'journal/1')), 'file'],
+  ['the checkpoints', (data) => rm(join(data, 'checkpoints'), { recursive: true })],
+  ['its identity', (data) => rm(join(data, 'identity.json'))],
+  [
+    'the directory to a copy of it',
+    async (data) => {
+      await cp(data, `${data}.copy`, { recursive: true, filter: (path) => !/\/lock\/./.test(path) })
+      await rename(data, `${data}.old`)
+      await rename(`${data}.copy`, data)
+    },
+  ],
+]
+
+for (const [what, lose, journal = DEFAULT_JOURNAL] of LOSSES) {
+  test(`stops and logs why, because its writes would be reported as durable: ${what}`, async () => {
+    const folder = await mkdtemp(join(tmpdir(), 'epaxos-gone-'))
+    const data = join(folder, 'data')
+    const [port] = (await freePorts(1)) as [number]
+    const failure = new Promise<Error & { code?: string }>((resolve) => {
+      const place = { id: 0, peers: [`127.0.0.1:${port}`], data, journal }
+      const options = { ...place, machine: new KeyValueMachine(), onFailure: resolve }
+      void Replica.open(options).then(() => lose(data), resolve)
+    })
+    const { code, message } = await failure
+    assert.is(code, 'storage')
+    assert.match(message, /^the data directory is no longer accessible: .*epaxos-gone-/)
+    await rm(folder, { recursive: true })
+  })
+}
+
+test('also stops while it waits for a cluster: a disk that was mounted late hides the directory', async () => {
+  const folder = await mkdtemp(join(tmpdir(), 'epaxos-hidden-'))
+  const data = join(folder, 'data')
+  const [port] = (await freePorts(1)) as [number]
+  const failure = new Promise<Error & { code?: string }>((resolve) => {
+    const place = { id: 0, peers: [`127.0.0.1:${port}`], data, bootstrap: false }
+    const options = { ...place, machine: new KeyValueMachine(), onFailure: resolve }
+    void Replica.open(options).then(async () => {
+      await rename(data, `${data}.hidden`)
+      await mkdir(data)
+    }, resolve)
+  })
+  const { code, message } = await failure
+  assert.is(code, 'storage')
+  assert.match(message, /^the data directory is no longer accessible: .*epaxos-hidden-/)
+  await rm(folder, { recursive: true })
+})
+
+test.run()

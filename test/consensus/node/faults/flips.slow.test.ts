@@ -1,0 +1,107 @@
+import { type ChildProcess, spawn } from 'node:child_process'
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { createInterface } from 'node:readline'
+import { fileURLToPath } from 'node:url'
+import * as assert from 'uvu/assert'
+import { JOURNAL_KINDS } from '../../../../src/consensus/storage/journal.ts'
+import { programLine } from '../../../support/program.ts'
+import { freshSeed, Random } from '../../../support/random.ts'
+import { sideBySide } from '../../../support/side-by-side.ts'
+import { rounds, volume } from '../../../support/volumes.ts'
+import { fill, openMember } from '../on-disk.ts'
+
+const test = sideBySide('flipped bits in data files')
+
+/** The number of bit flips per kind of journal. */
+const FLIPS = rounds(25)
+
+const CHILD = await programLine(fileURLToPath(new URL('flip-child.ts', import.meta.url)))
+
+/** The error codes that a replica may report for a modified directory. */
+const FOUND = new Set(['corrupt', 'foreign_directory', 'storage'])
+
+/** Starts replicas on directories in a child process, which is replaced when a corrupt file crashes it. */
+class Starter {
+  #child: ChildProcess | null = null
+  #lines: AsyncIterator<string> | null = null
+
+  /** Returns the outcome; "ended" if the process crashed. */
+  async outcomeOf(directory: string): Promise<string> {
+    if (this.#child === null) {
+      this.#child = spawn(process.execPath, CHILD, { stdio: ['pipe', 'pipe', 'ignore'] })
+      this.#child.stdin?.on('error', () => {})
+      this.#lines = createInterface({ input: this.#child.stdout as NodeJS.ReadableStream })[Symbol.asyncIterator]()
+    }
+    this.#child.stdin?.write(`${directory}\n`)
+    const line = await (this.#lines as AsyncIterator<string>).next()
+    if (!line.done) return line.value
+    this.#child = null
+    return 'ended'
+  }
+
+  close(): void {
+    this.#child?.kill()
+  }
+}
+
+/** All files that hold data, by path. */
+function dataFiles(directory: string): string[] {
+  return readdirSync(directory, { recursive: true, encoding: 'utf8' })
+    .map((name) => join(directory, name))
+    .filter((path) => statSync(path).isFile() && !path.endsWith('lock.mdb'))
+}
+
+function flip(path: string, random: Random): string {
+  const bytes = readFileSync(path)
+  const bit = random.below(bytes.length * 8)
+  bytes[bit >>> 3] = (bytes[bit >>> 3] as number) ^ (1 << (bit & 7))
+  writeFileSync(path, bytes)
+  return `bit ${bit} of ${path}`
+}
+
+for (const kind of JOURNAL_KINDS) {
+  test(`each bit flip is detected, or loses nothing, now or after more writes: ${kind}`, async () => {
+    const seed = freshSeed()
+    const random = new Random(seed)
+    const folder = mkdtempSync(join(tmpdir(), 'epaxos-flips-'))
+    const starter = new Starter()
+    try {
+      const good = join(folder, 'good')
+      const { member, close } = await openMember(good, kind)
+      await fill(member, 0, 300)
+      assert.ok(member.metrics.checkpoints > 0)
+      await close()
+      const copy = join(folder, 'copy')
+      const copied = () => {
+        rmSync(copy, { recursive: true, force: true })
+        cpSync(good, copy, { recursive: true, filter: (path) => !/\/lock\/./.test(path) })
+      }
+      copied()
+      const expected = await starter.outcomeOf(copy)
+      assert.match(expected, /^[0-9a-f-]+ [0-9a-f-]+$/)
+      const counts = { found: 0, harmless: 0, ended: 0 }
+      for (let i = 0; i < FLIPS; i++) {
+        copied()
+        const where = flip(random.pick(dataFiles(copy)), random)
+        const outcome = await starter.outcomeOf(copy)
+        if (FOUND.has(outcome)) counts.found++
+        else if (outcome === 'ended') counts.ended++
+        else {
+          assert.is(outcome, expected, `seed ${seed}: ${where}`)
+          counts.harmless++
+        }
+      }
+      assert.ok(counts.found > FLIPS / 20, `${JSON.stringify(counts)}, seed ${seed}`)
+      volume('flipped bits found', counts.found)
+      volume('flipped bits without effect', counts.harmless)
+      volume('flipped bits that LMDB ended the process for', counts.ended)
+    } finally {
+      starter.close()
+      rmSync(folder, { recursive: true })
+    }
+  })
+}
+
+test.run()

@@ -1,0 +1,54 @@
+import { spawnSync } from 'node:child_process'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { connect } from '../../../src/client/index.ts'
+import { NODES } from '../../support/nodes.ts'
+import { requiring } from '../../support/requirements.ts'
+import { volume } from '../../support/volumes.ts'
+import { LiveCluster } from '../cluster.ts'
+import { load } from '../load.ts'
+
+const test = suite('live cluster, versions of Node')
+
+const INCREMENTS = 1500
+
+const title = 'replicas on several versions of Node end with equal state, one of them after kill -9'
+requiring(test, 'three versions of Node')(title, () =>
+  // The first one runs its first choice, which is uWebSockets.js if its binary loads.
+  LiveCluster.use({ replicas: NODES.length, nodes: NODES, servers: [undefined, 'node', 'node'] }, async (cluster) => {
+    const statuses = await Promise.all(cluster.ids.map((id) => cluster.status(id)))
+    console.log(NODES.map((node, id) => `Node ${versionOf(node)} with ${statuses[id]?.server}`).join(', '))
+    const clients = await Promise.all(cluster.ids.map((id) => connect(cluster.urls(id))))
+    const last = cluster.ids.length - 1
+    const loads = clients.map((client) =>
+      load(
+        client,
+        8,
+        () => client.increment('hot'),
+        (n) => n >= INCREMENTS,
+      ),
+    )
+    await cluster.stop(last)
+    cluster.start(last)
+    const tallies = await Promise.all(loads)
+    await cluster.allReady()
+    await cluster.converged()
+    // An increment whose outcome is unknown may have been applied.
+    const acknowledged = tallies.reduce((sum, tally) => sum + tally.acknowledged, 0)
+    const unknown = tallies.reduce((sum, tally) => sum + tally.unknown, 0)
+    const counter = Number(await clients[0]?.get('hot'))
+    assert.ok(acknowledged > INCREMENTS, `${acknowledged} increments were acknowledged`)
+    assert.ok(
+      counter >= acknowledged && counter <= acknowledged + unknown,
+      `${acknowledged} + ${unknown} gave ${counter}`,
+    )
+    volume('live commands', acknowledged)
+    await Promise.all(clients.map((client) => client.close()))
+  }),
+)
+
+function versionOf(node: string): string {
+  return spawnSync(node, ['--version'], { encoding: 'utf8' }).stdout.trim()
+}
+
+test.run()

@@ -1,0 +1,108 @@
+import { setTimeout as pause } from 'node:timers/promises'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { type RedisServer, serveRedis } from '../../../../src/server/redis/index.ts'
+import { KeyValueStore } from '../../../../src/server/redis/store.ts'
+import { Replicas } from '../../../support/clusters/replicas.ts'
+import { Client } from '../compatibility/conversation.ts'
+
+const test = suite('WATCH')
+
+let replicas: Replicas
+let servers: RedisServer[]
+const clients: Client[] = []
+
+function client(id: number): Client {
+  const opened = new Client((servers[id] as RedisServer).port)
+  clients.push(opened)
+  return opened
+}
+
+test.before(async () => {
+  replicas = await Replicas.open({ count: 3, machine: () => new KeyValueStore() })
+  servers = await Promise.all([0, 1, 2].map((id) => serveRedis(replicas.replica(id), { host: '127.0.0.1', port: 0 })))
+})
+test.after.each(() => {
+  for (const opened of clients.splice(0)) opened.close()
+})
+test.after(async () => {
+  await replicas.close()
+  await Promise.all(servers.map((server) => server.close()))
+})
+
+const NOTHING = '*-1'
+const DONE = '*1 +OK'
+
+test('a key that was changed and changed back counts as changed for a client that read it in between', async () => {
+  const [one, other] = [client(0), client(1)]
+  await other.ask('set n 5')
+  await one.ask('watch n')
+  await other.ask('set n 6')
+  assert.is(await one.ask('get n'), '$1 6')
+  await other.ask('set n 5')
+  // Another client's write is executed here before this client's next read gets its reply.
+  assert.is(await one.ask('get n'), '$1 5')
+  for (const command of ['multi', 'set n 7']) await one.ask(command)
+  assert.is(await one.ask('exec'), NOTHING)
+})
+
+/** The reply of Redis 7.0 to an `EXEC` after these commands; `>` marks a command of another client. */
+const CASES: readonly (readonly [commands: string, reply: string])[] = [
+  ['> set n 5; watch n; > set n 5', NOTHING],
+  ['> set n 5; watch n; set n 5', NOTHING],
+  ['> set n 5; watch n; > expire n 100', NOTHING],
+  ['> set n 5 px 300; watch n; wait', NOTHING],
+  ['watch n; > set n 5; > del n', NOTHING],
+  ['watch n; > del n', DONE],
+  ['> set other 1; watch n; > flushall', DONE],
+  ['> set n 5; watch n; > flushall; > set n 5', NOTHING],
+  ["> set n 5; watch n; > eval \"redis.call('set','n',6) redis.call('set','n',5)\" 1 n", NOTHING],
+  ['> set n 5; watch n; select 1; > set n 5', NOTHING],
+  ['> set n 5; watch n; select 1; set n 5; select 0', DONE],
+  ['> set n 5; watch n; > set n 5; unwatch', DONE],
+  ['> set n 5; watch n; > set n 5; watch n', NOTHING],
+  ['> set n 5; watch n; > set n 5; multi; discard', DONE],
+  ['> set n 5; watch n; > persist n; > getex n; > setnx n 6', DONE],
+  ['> set n 5; watch n; > rename n m; > rename m n', NOTHING],
+]
+
+test('EXEC replies as Redis does, whatever has happened to the watched key', async () => {
+  const [one, other] = [client(0), client(1)]
+  for (const [commands, reply] of CASES) {
+    await other.ask('flushall')
+    for (const command of commands.split('; ')) {
+      if (command === 'wait') {
+        // It was agreed that the key has expired.
+        await one.untilReply('exists n', /^:0$/)
+        await pause(0)
+      } else if (command.startsWith('> ')) await other.ask(command.slice(2))
+      else await one.ask(command)
+    }
+    // A read brings this replica up to date.
+    await one.ask('get n')
+    for (const command of ['multi', 'set done 1']) await one.ask(command)
+    assert.is(await one.ask('exec'), reply, commands)
+    await one.ask('select 0')
+  }
+})
+
+test('FLUSHALL of very many keys notifies watchers to start again', async () => {
+  const one = client(0)
+  for (let from = 0; from < 30_000; from += 5000) {
+    await one.ask(`mset ${Array.from({ length: 5000 }, (_, i) => `many${from + i} v`).join(' ')}`)
+  }
+  const watch = replicas.replica(0).watch('', { present: true })
+  let first: string | null = null
+  for await (const { type } of watch) {
+    if (type === 'put') continue
+    if (type !== 'current') {
+      first = type
+      break
+    }
+    await one.ask('flushall')
+  }
+  watch.close()
+  assert.is(first, 'compacted')
+})
+
+test.run()

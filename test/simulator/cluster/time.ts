@@ -1,0 +1,44 @@
+import { EventQueue } from '../../../src/tools/planner/world.ts'
+
+interface Planned {
+  readonly action: () => void
+  readonly settles: boolean
+}
+
+/**
+ * Virtual time: scheduled actions run in the order of their times, and in the order of scheduling if the times are
+ * equal. Nothing here depends on how long anything takes.
+ */
+export class VirtualTime {
+  /** In ms. */
+  now = 0
+  /** While above 0, promises settle after every event; otherwise only after events that request it. */
+  unsettled = 0
+  readonly #agenda = new EventQueue<Planned>()
+
+  /** Runs `action` after `ms`. With `settles`, its promises settle before the next event. */
+  after(ms: number, action: () => void, settles = false): void {
+    this.#agenda.enter(this.now + Math.max(0, ms), { action, settles })
+  }
+
+  /** Advances time until the condition holds (returns true), or until `endMs` (returns false). */
+  async run(endMs: number, condition: () => boolean = () => false): Promise<boolean> {
+    while (!condition()) {
+      const { next } = this.#agenda
+      if (next === undefined || next.atMs > endMs) {
+        this.now = Math.max(this.now, endMs)
+        return false
+      }
+      this.#agenda.remove()
+      this.now = next.atMs
+      next.what.action()
+      if (next.what.settles || this.unsettled > 0) await settled()
+    }
+    return true
+  }
+}
+
+/** Resolves when all promises so far have settled, and everything that follows from them without time advancing. */
+function settled(): Promise<void> {
+  return new Promise((resolve) => setImmediate(resolve))
+}

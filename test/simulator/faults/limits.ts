@@ -1,0 +1,63 @@
+import type { CommandLimits } from '../../../src/consensus/execution/allowance.ts'
+import { MaxAllowances } from '../../../src/consensus/node/base/max-allowances.ts'
+import type { Member } from '../../../src/consensus/node/member/member.ts'
+import type { Random } from '../../support/random.ts'
+import type { World } from '../cluster/world.ts'
+import { type Options, stream } from '../options.ts'
+import { withBetterNetwork } from '../variants.ts'
+
+/** The small limits of one replica. They are lifted when the faults end, as an operator would raise them. */
+export interface ReplicaLimits {
+  readonly commandLimits: CommandLimits
+  readonly memoryLimitBytes: number
+}
+
+/** The clients of collections and scripts. A few of them would spend most of a run waiting for timeouts. */
+const MIN_STRING_CLIENTS = 8
+
+/** Gives the replicas small allowances and a small memory limit, in half of the runs of a metered state machine. */
+export function withLimits(options: Options): Options {
+  const isDrawn = ['kv', 'json'].includes(options.machine) && stream(options.seed, 'limits or not').chance(0.5)
+  return isDrawn ? withSmallLimits(options) : options
+}
+
+/** Like {@link withLimits}, for every run. */
+export function withSmallLimits(options: Options): Options {
+  const random = stream(options.seed, 'limits')
+  const draw = () => drawLimits(random, options.strings !== undefined)
+  // In some runs, the replicas have different flags.
+  const limits = Array.from({ length: random.pick([1, 1, 3]) }, draw)
+  const { strings } = options
+  const limited = {
+    ...options,
+    limits,
+    ...(strings !== undefined && { strings: { ...strings, clients: Math.max(strings.clients, MIN_STRING_CLIENTS) } }),
+  }
+  return random.chance(0.25) ? limited : withBetterNetwork(limited)
+}
+
+/** Draws limits near what the commands of the run need. Scripts and collections need far more than single keys. */
+function drawLimits(random: Random, hasScripts: boolean): ReplicaLimits {
+  const commandLimits = {
+    maxCommandWorkMs: random.pick(hasScripts ? [0.03, 0.2, 1, 3] : [0.002, 0.006, 0.012, 0.03]),
+    maxCommandMemoryBytes: random.pick(hasScripts ? [4 << 10, 256 << 10, 8 << 20, 8 << 20] : [400, 1 << 20]),
+    maxReplyBytes: random.pick(hasScripts ? [100, 400, 1 << 20] : [64, 200, 1 << 20]),
+  }
+  return {
+    commandLimits,
+    memoryLimitBytes: random.pick(hasScripts ? [4000, 20_000, 100_000, 1e6] : [300, 800, 2000, 1e6]),
+  }
+}
+
+/** The options of the `EpochRunner` of a replica that starts now. */
+export function limitsOf({ options: { limits }, healed }: World, id: number): Partial<ReplicaLimits> {
+  return limits === undefined || healed ? {} : (limits[id % limits.length] as ReplicaLimits)
+}
+
+const DEFAULT_ALLOWANCES = new MaxAllowances()
+
+/** Makes a member use the default limits for commands once the faults have ended. */
+export function liftWhenHealed(world: World, { maxAllowances }: Member): void {
+  const small = maxAllowances.of.bind(maxAllowances)
+  maxAllowances.of = (requester) => (world.healed ? DEFAULT_ALLOWANCES.of(requester) : small(requester))
+}

@@ -1,0 +1,185 @@
+import { readU32 } from '../../../src/consensus/execution/bytes.ts'
+import { Status as ResultStatus, ResultWriter } from '../../../src/consensus/execution/results.ts'
+import { METRICS } from '../../../src/consensus/metrics/definitions.ts'
+import { DurationHistogram } from '../../../src/consensus/metrics/durations.ts'
+import { type Metrics, statusOf } from '../../../src/consensus/metrics/metrics.ts'
+import { SILENT } from '../../../src/consensus/node/base/logger.ts'
+import type {
+  Backup,
+  ChangeRequest,
+  Instances,
+  Members,
+  QuickStatus,
+  ReadMode,
+  Respond,
+  Status,
+} from '../../../src/consensus/node/base/requests.ts'
+import { Security } from '../../../src/consensus/node/base/security.ts'
+import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
+import type { StoreRequests } from '../../../src/store/requests.ts'
+import { Users } from '../../../src/store/users/users.ts'
+
+const PUT_DONE = Uint8Array.of(0)
+
+export type FakeMember = Members['members'][number]
+
+/** A member that is up. */
+export function fakeMember(id: number, client = ''): FakeMember {
+  return { id, address: `127.0.0.1:${7100 + id}`, client, up: true }
+}
+
+/** A fake replica for front ends that need no cluster: it reports what a test sets, and executes every command. */
+export class FakeRequests implements StoreRequests {
+  id: number | null
+  clusterId: string | null = 'c1'
+  clientUrl = ''
+  clientUrls: readonly string[] = []
+  notReady: string | null = null
+  readonly token = ''
+  readonly security = new Security(null, SILENT)
+  readonly ageMs = null
+  readonly users = new Users()
+  readonly keys = null
+  version = '1.2.0'
+  format = 10
+  epoch = 0
+  nextId = 3
+  present: readonly FakeMember[] = [0, 1, 2].map((id) => fakeMember(id))
+  leaving = false
+  /** The size of the state, with a memory limit of 1,000 bytes; null if it is not reported. */
+  liveBytes: number | null = 0
+  /** The changes that were requested. */
+  readonly changes: { readonly change: ChangeRequest; readonly force: boolean }[] = []
+  /** The number of command groups executed. */
+  done = 0
+  /** The number of command groups refused. */
+  refused = 0
+  /** If true, groups are queued in {@link waiting} instead of being executed. */
+  waits = false
+  readonly waiting: (() => void)[] = []
+  /** Handles a membership change. */
+  onChange: () => Promise<void> = async () => {}
+  readonly #listeners = new Set<() => void>()
+
+  constructor(id: number | null) {
+    this.id = id
+  }
+
+  members(): Members {
+    const { epoch, nextId, present: members, leaving } = this
+    return { epoch, nextId, members, leaving, readOnly: false, clusterVersion: OWN_CLUSTER_VERSION }
+  }
+
+  /** The members that are up; this replica is included only if it is ready. */
+  get forWrites(): readonly number[] {
+    return this.present.filter(({ id, up }) => (id === this.id ? this.notReady === null : up)).map(({ id }) => id)
+  }
+
+  async change(change: ChangeRequest, force: boolean): Promise<Members> {
+    this.changes.push({ change, force })
+    await this.onChange()
+    return this.members()
+  }
+
+  /** Enters an epoch with these members; those with a URL advertise it. */
+  enter(epoch: number, members: readonly FakeMember[], leaving = false): void {
+    this.epoch = epoch
+    this.present = members
+    this.clientUrls = members.map(({ client }) => client)
+    this.leaving = leaving
+    if (leaving) this.notReady = 'this replica was removed from the cluster'
+    this.turn()
+  }
+
+  /** Ends a turn. */
+  turn(): void {
+    for (const listener of this.#listeners) listener()
+  }
+
+  openChain(): null {
+    return null
+  }
+
+  submit(group: Uint8Array, respond: Respond): void {
+    if (this.notReady !== null) {
+      this.refused++
+      return respond({ outcome: 'refused', code: 'not_ready', message: this.notReady })
+    }
+    const commands = readU32(group, 8)
+    const execute = () => {
+      this.done++
+      const results = new ResultWriter()
+      results.beginGroup()
+      for (let i = 0; i < commands; i++) results.add(ResultStatus.applied, PUT_DONE)
+      results.endGroup()
+      respond({ outcome: 'done', results: results.take() })
+      this.turn()
+    }
+    if (this.waits) this.waiting.push(execute)
+    else setImmediate(execute)
+  }
+
+  read(group: Uint8Array, _: ReadMode, respond: Respond): void {
+    this.submit(group, respond)
+  }
+
+  async backup(): Promise<Backup> {
+    throw new Error('there are no backups of a fake')
+  }
+
+  status(): Status {
+    return { ...this.quickStatus(), stateHash: '00' }
+  }
+
+  quickStatus(): QuickStatus {
+    return {
+      id: this.id,
+      cluster: 'local',
+      clusterId: this.clusterId,
+      version: this.version,
+      format: this.format,
+      clusterVersion: OWN_CLUSTER_VERSION,
+      ready: this.notReady === null,
+      reason: this.notReady ?? '',
+      replicas: this.present.map(({ id, client, up }) => ({ id, client, up })),
+      ...statusOf(this.metrics()),
+      roundTripMs: {},
+      durability: 'fsync',
+      engine: 'wasm',
+      server: 'node',
+      ...this.security.status,
+    }
+  }
+
+  readonly instances: Instances = {
+    skipped: 0,
+    observe: () => () => {},
+    account: () => null,
+    touching: () => [],
+    reach: { lastMs: 0, isTruncated: false },
+  }
+
+  metrics(): Metrics {
+    const numbers = Object.entries(METRICS).map(([name, { kind, by }]) => {
+      return [
+        name,
+        kind === 'histogram' ? new DurationHistogram() : by === undefined ? 0 : by === 'row' ? [0, 0, 0] : {},
+      ]
+    })
+    const { epoch, liveBytes } = this
+    return { ...(Object.fromEntries(numbers) as Metrics), epoch, liveBytes, memoryLimitBytes: 1000 }
+  }
+
+  setMemoryLimit(): void {}
+
+  broadcast(): void {}
+
+  onBroadcast(): () => void {
+    return () => {}
+  }
+
+  onTurn(listener: () => void): () => void {
+    this.#listeners.add(listener)
+    return () => this.#listeners.delete(listener)
+  }
+}
