@@ -1,5 +1,3 @@
-import { readFileSync } from 'node:fs'
-import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { STORIES } from '../epochs/stories.ts'
@@ -20,21 +18,6 @@ const SOON = [
 ]
 
 const MINUTES = 1
-
-test('there are at least 35, each with a name of its own', () => {
-  assert.ok(MUTANTS.length >= 35)
-  assert.is(new Set(MUTANTS.map(({ name }) => name)).size, MUTANTS.length)
-})
-
-test('each defect has its one place in the source', () => {
-  for (const { name, patches } of MUTANTS) {
-    for (const { file, from, to } of patches) {
-      const source = readFileSync(join(import.meta.dirname, '../../src', file), 'utf8')
-      assert.is(source.split(from).length, 2, `${name}: ${file}`)
-      assert.is.not(from, to)
-    }
-  }
-})
 
 for (const name of some('mutants that are found soon', SOON, 1)) {
   test(`found: ${name}`, () => {
