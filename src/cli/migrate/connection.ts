@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { connect, isIP, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
-import { RespWriter as Writer } from '../../server/redis/resp/reply.ts'
+import { RespWriter } from '../../store/encoding/resp-writer.ts'
 
 const CONNECT_MS = 5000
 
@@ -49,7 +49,7 @@ export interface Login {
 export class RespConnection {
   readonly #socket: Socket
   readonly #pending: PendingReply[] = []
-  readonly #writer = new Writer()
+  readonly #writer = new RespWriter()
   #ended: Error | null = null
   /** Unparsed input, its size, and the size needed before parsing can continue. */
   #chunks: Buffer[] = []

@@ -10,6 +10,7 @@ import { sizes } from '../../consensus/storage/space.ts'
 import { type ClientServer, serveClients } from '../../server/http/server.ts'
 import { type RedisServer, serveRedis } from '../../server/redis/server.ts'
 import { KeyValueStore } from '../../server/redis/store.ts'
+import { RespWriter } from '../../store/encoding/resp-writer.ts'
 import { Replica } from '../../store/replica.ts'
 import { freePortRange } from '../base/ports.ts'
 import { defined } from '../base/settings.ts'
@@ -134,11 +135,14 @@ function writeHttp(load: Load): Promise<void> {
 }
 
 function writeRedis(load: Load): Promise<void> {
-  const encode = (...words: string[]) => `*${words.length}\r\n${words.map((w) => `$${w.length}\r\n${w}\r\n`).join('')}`
-  return write(load, (key, i) => (i === 0 ? encode('AUTH', load.secret) : encode('SET', key, 'value')))
+  const out = new RespWriter()
+  return write(load, (key, i) => {
+    out.texts(i === 0 ? ['AUTH', load.secret] : ['SET', key, 'value'])
+    return out.take()
+  })
 }
 
-async function write(load: Load, request: (key: string, i: number) => string): Promise<void> {
+async function write(load: Load, request: (key: string, i: number) => string | Buffer): Promise<void> {
   const { port, connection, finished, wrote } = load
   const socket = connect(port, HOST)
   // The server may close the socket between two writes, and an unhandled error would crash the process.

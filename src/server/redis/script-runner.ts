@@ -3,10 +3,10 @@ import { meter } from '../../store/base/meter.ts'
 import { executing } from '../../store/base/profiler.ts'
 import { Arguments, ReplyError } from '../../store/commands/handler/arguments.ts'
 import { takes } from '../../store/commands/handler/definition.ts'
-import { ReplyWriter } from '../../store/commands/handler/reply-writer.ts'
 import { databaseAt } from '../../store/commands/keys/keys.ts'
 import { MAX_VALUE_BYTES } from '../../store/encoding/commands.ts'
 import { shownKey } from '../../store/encoding/databases.ts'
+import { Mark, type RespVersion, RespWriter } from '../../store/encoding/resp-writer.ts'
 import { ALL_ROLES } from '../../store/encoding/roles.ts'
 import { MAY_RUN } from '../../store/scripting/lua/prelude.ts'
 import type { FoundScript, ScriptResult, ScriptRunner } from '../../store/scripting/script.ts'
@@ -15,7 +15,6 @@ import { TABLE } from './commands/index.ts'
 import { checkMessage } from './commands/pubsub.ts'
 import type { RedisCommand } from './planning/call.ts'
 import { checkRun, Forbidden } from './planning/permission.ts'
-import { ERROR_MARK, type RespVersion } from './resp/reply.ts'
 import { lua } from './scripting/lua.ts'
 import { type ScriptMessage, withMessages } from './scripting/script-messages.ts'
 
@@ -56,7 +55,7 @@ interface Run {
   readonly messages: ScriptMessage[]
 }
 
-const out = new ReplyWriter()
+const out = new RespWriter({ isMetered: true, encoding: 'latin1' })
 
 /** Runs a command for a script, and returns its reply. Anything that it throws ends the script. */
 function call(run: Run, args: readonly Uint8Array[], version: RespVersion): Uint8Array {
@@ -64,7 +63,7 @@ function call(run: Run, args: readonly Uint8Array[], version: RespVersion): Uint
   const { profile } = executing
   const startMs = profile?.now() ?? 0
   const reply = dispatch(run, command, args, version)
-  if (command !== undefined) profile?.addScriptCall(command.name, startMs, reply[0] === ERROR_MARK)
+  if (command !== undefined) profile?.addScriptCall(command.name, startMs, reply[0] === Mark.error)
   return reply
 }
 

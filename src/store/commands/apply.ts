@@ -4,12 +4,12 @@ import { type CommandProfile, executing } from '../base/profiler.ts'
 import { scratch } from '../base/spans.ts'
 import { type ItemRange, ResultOutcome, writeOutcome } from '../encoding/command-results.ts'
 import { isReserved } from '../encoding/reserved-keys.ts'
+import { RespWriter } from '../encoding/resp-writer.ts'
 import type { Table } from '../keyspace/keyspace.ts'
 import { readDataCommand } from './decoding.ts'
 import { ReplyError } from './handler/arguments.ts'
 import { CommandContext } from './handler/command-context.ts'
 import type { DataCommand } from './handler/definition.ts'
-import { ReplyWriter } from './handler/reply-writer.ts'
 
 /** The cost of a data command that does nothing, in ns. */
 const CALL_WORK = 1000
@@ -18,7 +18,7 @@ const ERROR_WORK = 3000
 /** The memory of the view of one key or argument. */
 const ARGUMENT_BYTES = 128
 
-const reply = new ReplyWriter()
+const reply = new RespWriter({ isMetered: true, encoding: 'latin1' })
 
 const isReservedKey = (key: Uint8Array) => isReserved(key)
 

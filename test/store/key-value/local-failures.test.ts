@@ -5,9 +5,9 @@ import { ChunkWriter } from '../../../src/consensus/execution/chunks.ts'
 import { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
 import { TABLE } from '../../../src/server/redis/commands/index.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
-import { ReplyWriter } from '../../../src/store/commands/handler/reply-writer.ts'
 import { deleteCommand, getCommand, putCommand, sequenceCommand } from '../../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../../src/store/encoding/data-command.ts'
+import { RespWriter } from '../../../src/store/encoding/resp-writer.ts'
 import { scriptCommand } from '../../../src/store/encoding/script-command.ts'
 import { jsonCall } from '../../../src/store/json/call.ts'
 import { jsonMachine } from '../../../src/store/json/machine.ts'
@@ -152,7 +152,7 @@ test('a failed allocation for the reply to a command of a script stops the repli
   apply(store, putCommand('k', 'x'.repeat(100_000)))
   const command = script("redis.pcall('get', KEYS[1]) return 1")
   apply(store, script('return 1'))
-  withMethod(ReplyWriter.prototype, 'bytes', failAllocation, () => throws(() => apply(store, command), RangeError))
+  withMethod(RespWriter.prototype, 'bytes', failAllocation, () => throws(() => apply(store, command), RangeError))
 })
 
 test('a failed allocation while a script looks up a command stops the replica', () => {

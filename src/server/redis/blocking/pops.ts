@@ -5,7 +5,7 @@ import type { DataCommand, Pop } from '../../../store/commands/handler/definitio
 import { ResultOutcome } from '../../../store/encoding/command-results.ts'
 import { ITEM_HEADER_BYTES, MAX_VALUE_BYTES } from '../../../store/encoding/commands.ts'
 import { dataCommand } from '../../../store/encoding/data-command.ts'
-import { textsOf } from '../resp/reply.ts'
+import { textsOf } from '../resp/reply-texts.ts'
 
 /**
  * The store commands that put back what a pop has removed, in the order in which they must be applied.

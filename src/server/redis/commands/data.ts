@@ -4,10 +4,10 @@ import type { BoundArguments } from '../../../store/commands/handler/key-specs.t
 import { type CommandResult, ResultOutcome } from '../../../store/encoding/command-results.ts'
 import { Code, deleteCommand, getCommand, putCommand } from '../../../store/encoding/commands.ts'
 import { dataCommand } from '../../../store/encoding/data-command.ts'
+import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { RedisCall } from '../planning/call.ts'
 import { type Plan, reading, writing } from '../planning/plan.ts'
 import { failed } from '../resp/errors.ts'
-import type { RespWriter } from '../resp/reply.ts'
 
 /** Plans a command of the store's command table. The store runs its handler, and encodes its reply. */
 export function dataPlan(row: Row, call: RedisCall): Plan {
@@ -31,7 +31,7 @@ export function boundPlan(row: Row, bound: BoundArguments, { session }: RedisCal
 
 /** Writes a result that the store has already encoded as RESP. */
 function writeEncoded(out: RespWriter, [result]: readonly CommandResult[]): void {
-  if (result?.outcome === ResultOutcome.done) out.written(result.value)
+  if (result?.outcome === ResultOutcome.done) out.append(result.value)
   else out.error(failed(result?.outcome ?? ResultOutcome.invalid))
 }
 

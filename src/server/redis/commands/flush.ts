@@ -5,9 +5,9 @@ import { deleteCommand } from '../../../store/encoding/commands.ts'
 import { dataCommand } from '../../../store/encoding/data-command.ts'
 import { shownKey } from '../../../store/encoding/databases.ts'
 import { readScan } from '../../../store/encoding/queries.ts'
+import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { RedisCall } from '../planning/call.ts'
 import { type Plan, writing } from '../planning/plan.ts'
-import type { RespWriter } from '../resp/reply.ts'
 import { MAX_KEYS, query, step } from './scans.ts'
 
 const ok = (out: RespWriter) => out.ok()

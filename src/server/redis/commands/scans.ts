@@ -3,10 +3,10 @@ import { Arguments } from '../../../store/commands/handler/arguments.ts'
 import { CURSORS, FEW_KEYS, scanOptions } from '../../../store/commands/keys/whole-databases.ts'
 import { databasePrefix, databaseSizes, shownKey } from '../../../store/encoding/databases.ts'
 import { readScan, readSizes, ScanType, scanCommand, sizesCommand } from '../../../store/encoding/queries.ts'
+import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import { Role } from '../../../store/encoding/roles.ts'
 import type { RedisCall } from '../planning/call.ts'
 import type { Plan } from '../planning/plan.ts'
-import type { RespWriter } from '../resp/reply.ts'
 import type { RedisSession } from '../state/session.ts'
 
 // The plans for commands that read many keys. Each step is a query, which runs alone in its group.

@@ -99,7 +99,7 @@ function evaluate(call: RedisCall, find: (call: RedisCall) => CachedScript, isRe
     reply(out, [result]) {
       if (result?.outcome !== ResultOutcome.done) return out.error(failed(result?.outcome ?? ResultOutcome.invalid))
       const send = ({ kind, channel, message }: ScriptMessage) => void call.port.publish(kind, channel, message)
-      out.written(takeMessages(result.value, send))
+      out.append(takeMessages(result.value, send))
     },
   }
 }
@@ -110,7 +110,7 @@ function load(call: RedisCall): Plan {
   return replying((out) => {
     const problem = lua().check(text, name)
     if (problem === null) out.text(sha)
-    else out.written(problem)
+    else out.append(problem)
   })
 }
 

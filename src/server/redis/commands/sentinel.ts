@@ -1,8 +1,8 @@
+import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { CommandGroup, Port, RedisCall } from '../planning/call.ts'
 import { type Plan, replying } from '../planning/plan.ts'
 import { container, row } from '../planning/table.ts'
 import { partsOf } from '../resp/address.ts'
-import type { RespWriter } from '../resp/reply.ts'
 
 /**
  * Every replica acts as a Sentinel, so that clients can find a ready replica. Any master name is accepted, because

@@ -1,7 +1,7 @@
+import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { RedisCall, RedisCommand } from '../planning/call.ts'
 import { type Plan, RedisError, replying } from '../planning/plan.ts'
 import { container, row } from '../planning/table.ts'
-import type { RespWriter } from '../resp/reply.ts'
 import type { SlowEntry } from '../state/slow-log.ts'
 
 const DEFAULT_COUNT = 10

@@ -1,6 +1,6 @@
 import type { CommandProfile } from '../../../store/base/profiler.ts'
+import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { Args } from '../resp/parser.ts'
-import type { RespWriter } from '../resp/reply.ts'
 import type { RedisSession } from '../state/session.ts'
 import { loggedWords } from '../state/slow-log.ts'
 import type { Port, RedisCommand } from './call.ts'

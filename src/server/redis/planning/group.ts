@@ -11,12 +11,12 @@ import {
   readTransactionResult,
 } from '../../../store/encoding/command-results.ts'
 import { Code, MAX_VALUE_BYTES } from '../../../store/encoding/commands.ts'
+import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import { missingScope, type Scope, withScope, withText } from '../../../store/encoding/script-command.ts'
 import type { StoreRequests } from '../../../store/requests.ts'
 import type { Principal } from '../../auth/accounts.ts'
 import type { PutBacks } from '../blocking/put-backs.ts'
 import { discarded, failed, missing, NO_TIME, notDone, OUT_OF_MEMORY } from '../resp/errors.ts'
-import type { RespWriter } from '../resp/reply.ts'
 import type { CallRecorder } from './call-recorder.ts'
 import { asOne, type Plan, RedisError, replyOf } from './plan.ts'
 

@@ -2,9 +2,9 @@ import { GROUP_HEADER_BYTES, MAX_GROUP_BYTES } from '../../../consensus/executio
 import { NO_INTEGER, ReplyError, SYNTAX } from '../../../store/commands/handler/arguments.ts'
 import type { CommandResult } from '../../../store/encoding/command-results.ts'
 import { type Condition, sequenceCommand } from '../../../store/encoding/commands.ts'
+import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { ScriptCall } from '../../../store/scripting/script-scopes.ts'
 import type { Args } from '../resp/parser.ts'
-import type { RespWriter } from '../resp/reply.ts'
 
 /**
  * The store operations of a Redis command, and how to write its reply. Plans are made, and their replies written, in

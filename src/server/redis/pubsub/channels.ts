@@ -1,8 +1,8 @@
 import type { Runtime } from '../../../consensus/base/runtime.ts'
 import { effortOf, matches } from '../../../store/base/glob.ts'
+import { type RespVersion, RespWriter } from '../../../store/encoding/resp-writer.ts'
 import { Role } from '../../../store/encoding/roles.ts'
 import { COST_BYTES, MAX_NAME_BYTES } from '../resp/parser.ts'
-import { type RespVersion, RespWriter } from '../resp/reply.ts'
 import type { RedisSession } from '../state/session.ts'
 
 /** The kinds of subscription. A session has a set with each of these names. */

@@ -1,10 +1,10 @@
 import { type Runtime, systemRuntime, type Timer } from '../../../consensus/base/runtime.ts'
 import { formatAddress, isAnyHost, isLoopback } from '../../../consensus/node/base/addresses.ts'
 import { MAX_NOTICE_BYTES, type Members } from '../../../consensus/node/base/requests.ts'
+import { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { StoreRequests } from '../../../store/requests.ts'
 import { partsOf } from '../resp/address.ts'
 import { type Args, Parser } from '../resp/parser.ts'
-import { RespWriter } from '../resp/reply.ts'
 import { type Channels, KINDS, type SubscriptionKind } from './channels.ts'
 
 /** A member that does not respond to a query within this time is left out. */

@@ -1,8 +1,8 @@
+import type { RespVersion } from '../../../store/encoding/resp-writer.ts'
 import type { KeyWatch, WatchedKey } from '../../../store/keyspace/key-watches.ts'
 import type { Principal } from '../../auth/accounts.ts'
 import type { Woken } from '../blocking/waiting.ts'
 import { type Args, COST_BYTES, MAX_NAME_BYTES } from '../resp/parser.ts'
-import type { RespVersion } from '../resp/reply.ts'
 
 /** The memory of a key that a client watches or is blocked on, at most. */
 export const WATCHED_KEY_BYTES: number = MAX_NAME_BYTES + 4 * COST_BYTES

@@ -1,11 +1,11 @@
 import { executing } from '../../base/profiler.ts'
 import { databaseOf } from '../../encoding/databases.ts'
+import type { RespWriter } from '../../encoding/resp-writer.ts'
 import type { Roles } from '../../encoding/roles.ts'
 import { Collection, type TypeName } from '../../keyspace/collection.ts'
 import type { Table } from '../../keyspace/keyspace.ts'
 import { Arguments, NO_INTEGER, parseInteger, ReplyError, SYNTAX } from './arguments.ts'
 import type { BoundArguments } from './key-specs.ts'
-import type { ReplyWriter } from './reply-writer.ts'
 import { readScore } from './scores.ts'
 
 export { NO_INTEGER, ReplyError, SYNTAX }
@@ -33,7 +33,7 @@ export class CommandContext extends Arguments {
   readonly database: number
   /** See {@link CommandInput.roles}. */
   readonly roles: Roles | null
-  readonly out: ReplyWriter
+  readonly out: RespWriter
   /** The command has read {@link nowMs}, and was stamped without a time: its outcome is `noTime`. */
   lacksTime = false
   readonly #table: Table
@@ -42,7 +42,7 @@ export class CommandContext extends Arguments {
   readonly #isWrite: boolean
   #random = 0
 
-  constructor(table: Table, command: CommandInput, out: ReplyWriter) {
+  constructor(table: Table, command: CommandInput, out: RespWriter) {
     super(command.row.name, command.args)
     this.#table = table
     this.#moment = command

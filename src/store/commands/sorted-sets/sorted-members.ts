@@ -1,4 +1,5 @@
 import { compareBytes, copyBytes } from '../../../consensus/execution/bytes.ts'
+import type { RespWriter } from '../../encoding/resp-writer.ts'
 import type { Collection } from '../../keyspace/collection.ts'
 import { ENTRY_OVERHEAD } from '../../keyspace/collection-root.ts'
 import { type Entry, entryOf, type Walk } from '../../tree/entries.ts'
@@ -6,7 +7,6 @@ import type { Tree } from '../../tree/tree.ts'
 import type { CommandContext } from '../handler/command-context.ts'
 import { EntryBuffer } from '../handler/entry-buffer.ts'
 import { HASH_BYTES, memberKey, writeMemberHash } from '../handler/members.ts'
-import type { ReplyWriter } from '../handler/reply-writer.ts'
 import { SCORE_BYTES, scoreAt, scoreText, writeScore } from '../handler/scores.ts'
 
 // A sorted set has two trees. The first maps each member to its score. The keys of the second, the rank tree, are a
@@ -120,18 +120,18 @@ export function storeRanked(context: CommandContext, ranked: Walk, count: number
 }
 
 /** Writes the member of a rank entry. */
-export function writeRankedMember(out: ReplyWriter, { bytes, keyStart, keyEnd }: Entry): void {
+export function writeRankedMember(out: RespWriter, { bytes, keyStart, keyEnd }: Entry): void {
   out.bytes(bytes, keyStart + SCORE_BYTES, keyEnd)
 }
 
 /** Writes the member of a rank entry, and then its score. */
-export function writeRankedPair(out: ReplyWriter, entry: Entry): void {
+export function writeRankedPair(out: RespWriter, entry: Entry): void {
   writeRankedMember(out, entry)
   out.double(scoreText(scoreAt(entry.bytes, entry.keyStart)))
 }
 
 /** Writes `count` rank entries as an array of members, or of pairs with their scores. */
-export function writeRanked(out: ReplyWriter, entries: Iterable<Entry>, count: number, hasScores: boolean): void {
+export function writeRanked(out: RespWriter, entries: Iterable<Entry>, count: number, hasScores: boolean): void {
   if (!hasScores) {
     out.array(count)
     for (const entry of entries) writeRankedMember(out, entry)

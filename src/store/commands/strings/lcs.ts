@@ -1,9 +1,9 @@
 import { allocateBytes, allocateRanks } from '../../base/scratch.ts'
+import type { RespWriter } from '../../encoding/resp-writer.ts'
 import { ReplyError, SYNTAX } from '../handler/arguments.ts'
 import type { CommandContext } from '../handler/command-context.ts'
 import type { Rows } from '../handler/definition.ts'
 import { reads } from '../handler/key-specs.ts'
-import type { ReplyWriter } from '../handler/reply-writer.ts'
 import { findKey, valueAt } from '../handler/values.ts'
 
 export const LCS: Rows = {
@@ -53,7 +53,7 @@ function lcs(context: CommandContext): void {
   out.integer(bytes.length)
 }
 
-function writeMatch([inA, inB]: Match, withLength: boolean, out: ReplyWriter): void {
+function writeMatch([inA, inB]: Match, withLength: boolean, out: RespWriter): void {
   out.array(withLength ? 3 : 2)
   for (const [first, last] of [inA, inB]) {
     out.array(2)

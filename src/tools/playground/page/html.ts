@@ -1,10 +1,10 @@
 import { wordsOf } from '../chapters/chapter.ts'
 import { CHAPTERS } from '../chapters/index.ts'
+import type { Tour } from '../chapters/tour.ts'
 import { MAX_TEXT, textOf, valueIn } from '../command.ts'
 import { htmlOf } from '../diagram.ts'
 import type { Sent } from '../history.ts'
 import type { Known, Replica } from '../replica.ts'
-import type { Tour } from '../tour.ts'
 import { comesAfter, messageText, PHASES, recordText } from '../words.ts'
 import type { World } from '../world.ts'
 

@@ -9,7 +9,7 @@ import { SessionRegistry } from '../../../../src/consensus/execution/sessions.ts
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
 import type { Respond } from '../../../../src/consensus/node/base/requests.ts'
 import { PutBacks } from '../../../../src/server/redis/blocking/put-backs.ts'
-import { textsOf } from '../../../../src/server/redis/resp/reply.ts'
+import { textsOf } from '../../../../src/server/redis/resp/reply-texts.ts'
 import { deleteCommand, MAX_VALUE_BYTES, putCommand } from '../../../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../../../src/store/encoding/data-command.ts'
 import { storedKey } from '../../../../src/store/encoding/databases.ts'

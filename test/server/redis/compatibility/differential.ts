@@ -1,4 +1,4 @@
-import type { RespVersion } from '../../../../src/server/redis/resp/reply.ts'
+import type { RespVersion } from '../../../../src/store/encoding/resp-writer.ts'
 import type { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
 import { LocalClient } from '../local-client.ts'
 import type { RealRedis } from '../real-redis.ts'

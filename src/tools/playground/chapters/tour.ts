@@ -1,9 +1,9 @@
-import { EpaxosError } from '../../consensus/base/errors.ts'
-import type { Core } from '../../consensus/protocol/core.ts'
-import { type Action, linkOf, type Rule, readLink, type Setup } from './actions.ts'
-import { type Acts, type Chapter, playBeats } from './chapters/chapter.ts'
-import { CHAPTERS } from './chapters/index.ts'
-import { openLab, PlaygroundRun } from './run.ts'
+import { EpaxosError } from '../../../consensus/base/errors.ts'
+import type { Core } from '../../../consensus/protocol/core.ts'
+import { type Action, linkOf, type Rule, readLink, type Setup } from '../actions.ts'
+import { openLab, PlaygroundRun } from '../run.ts'
+import { type Acts, type Chapter, playBeats } from './chapter.ts'
+import { CHAPTERS } from './index.ts'
 
 /** The user's position in the chapters and runs. */
 export class Tour {
