@@ -6,10 +6,9 @@ FROM node AS package
 WORKDIR /package
 COPY . .
 RUN if [ -e package.json ]; then npm ci && npm pack; fi
-RUN npm install --no-audit --no-fund --prefix /opt/epaxos ./epaxos-*.tgz uWebSockets.js@npm:uwebsockets@3.0.6
+RUN npm install --no-audit --no-fund --prefix /opt/epaxos ./epaxos-*.tgz
 # Remove the native binaries for other platforms and other Node.js versions.
-RUN find /opt/epaxos -name '*.node' ! -name '*.napi.glibc.node' \
-  ! -name "uws_$(node -p '`${process.platform}_${process.arch}_${process.versions.modules}`').node" -delete
+RUN find /opt/epaxos -name '*.node' ! -name '*.napi.glibc.node' -delete
 
 # Remove the build tools. A layer cannot shrink the layers below it, so the final stage copies what remains.
 FROM node AS system

@@ -138,8 +138,11 @@ test('its tarball works as a command and as a library, with types, and again wit
     const steps = installSteps('.')
     assert.is(steps.length, 2)
     for (const step of steps) await install(step)
-    const binaries = readdirSync(join(folder, 'node_modules/uWebSockets.js')).filter((name) => name.endsWith('.node'))
-    assert.is(binaries.length, 1, 'those for other systems are gone')
+    const installed = readdirSync(join(folder, 'node_modules'), { recursive: true, encoding: 'utf8' })
+    assert.not(
+      installed.some((path) => /uwebsockets/i.test(path)),
+      'the image has no copy of uWebSockets.js',
+    )
     assert.is(await run(folder, process.execPath, 'library.js', String(port)), 'works\n')
   }))
 

@@ -150,9 +150,8 @@ test('the files and the binary name the version of the package', () => {
   assert.is(VERSION, version)
 })
 
-test('the image has the same version of uWebSockets.js as the tests', () => {
-  const { devDependencies } = JSON.parse(readFileSync(new URL('../../package.json', import.meta.url), 'utf8'))
-  assert.ok(textOf('Dockerfile').includes(` uWebSockets.js@${devDependencies['uWebSockets.js']}\n`))
+test('the image does not install uWebSockets.js, whose copy on npm is only for tests', () => {
+  assert.not.match(textOf('Dockerfile'), /uwebsockets/i)
 })
 
 test('errors in a file are detected', async () => {
