@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import { setTimeout as pause } from 'node:timers/promises'
-import type { Span } from '../peers/server.ts'
+import type { Span } from '../comparisons/drivers/server.ts'
 import type { Cluster, Writer } from './systems.ts'
 
 /** Each writer has its own connection, and one write in flight. */

@@ -3,9 +3,9 @@ import { join } from 'node:path'
 import { freePortRange } from '../../src/cli/base/ports.ts'
 import { allReady } from '../../src/cli/cluster/cluster.ts'
 import { connect } from '../../src/client/index.ts'
-import { EtcdClient, etcd, etcdArgs, moveLeader } from '../peers/etcd.ts'
-import { endServers, type PeerSystem, pidsOf, startServers } from '../peers/server.ts'
-import { PROGRAM } from '../replicas.ts'
+import { EtcdClient, etcd, etcdArgs, moveLeader } from '../comparisons/drivers/etcd.ts'
+import { endServers, type PeerSystem, pidsOf, startServers } from '../comparisons/drivers/server.ts'
+import { PROGRAM } from '../harness/replicas.ts'
 import { delayLinks, HOST, type Network } from './links.ts'
 
 const READY_LIMIT_MS = 60_000

@@ -6,7 +6,7 @@
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
 import { parseArgs } from 'node:util'
-import { type PartResult, RESULTS, ROOT } from '../result.ts'
+import { type PartResult, RESULTS, ROOT } from '../harness/result.ts'
 import { reportPage } from './page.ts'
 import { publish } from './summary.ts'
 

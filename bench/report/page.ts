@@ -1,4 +1,4 @@
-import type { PartResult, Row } from '../result.ts'
+import type { PartResult, Row } from '../harness/result.ts'
 import { CHART_STYLE, drawChart, escaped, shown } from './chart.ts'
 import { inOrder, sectionOf } from './sections.ts'
 

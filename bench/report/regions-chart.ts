@@ -1,4 +1,4 @@
-import type { PartResult, Row } from '../result.ts'
+import type { PartResult, Row } from '../harness/result.ts'
 import { escaped, shown } from './chart.ts'
 
 /** A pair of bars: the rows of the systems at one site. */

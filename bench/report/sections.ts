@@ -1,4 +1,4 @@
-import type { PartResult, Row } from '../result.ts'
+import type { PartResult, Row } from '../harness/result.ts'
 import type { Chart, Series } from './chart.ts'
 import { drawRegions } from './regions-chart.ts'
 

@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { type PartResult, RESULTS, ROOT, type Row } from '../result.ts'
+import { type PartResult, RESULTS, ROOT, type Row } from '../harness/result.ts'
 import { CHART_STYLE } from './chart.ts'
 import { aboutText, cellText, words } from './page.ts'
 import { drawRegions } from './regions-chart.ts'

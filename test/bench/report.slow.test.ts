@@ -1,11 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { edgesOf } from '../../bench/engine-work.ts'
+import { edgesOf } from '../../bench/components/engine-work.ts'
+import { median, type PartResult } from '../../bench/harness/result.ts'
 import { longestGap } from '../../bench/regions/loads.ts'
 import { drawChart, scaleOf, shown } from '../../bench/report/chart.ts'
 import { reportPage, words } from '../../bench/report/page.ts'
 import { drawRegions } from '../../bench/report/regions-chart.ts'
-import { median, type PartResult } from '../../bench/result.ts'
 
 const test = suite('the report of the benchmarks')
 

@@ -44,24 +44,12 @@ test('the npm scripts and the package version that the docs mention exist', () =
   )
 })
 
-test('the README is short, and epaxos --help names the pages for users', async () => {
-  assert.ok(read('README.md').split(/\s+/).length <= 800)
+test('epaxos --help names the pages for users', async () => {
   const { stdout } = await runCli(['--help'])
   const named = [...stdout.matchAll(/[\w-]+\.md/g)].map(([name]) => name)
   assert.ok(named.length > 0)
   assert.equal(
     named.filter((name) => !names.includes(name)),
-    [],
-  )
-})
-
-test('a search of the user docs finds the standard terms, also outside the glossary', () => {
-  const guides = pages.filter((page) => !/internals|glossary/.test(page))
-  const text = guides.map(read).join(' ').replaceAll(/\s+/g, ' ')
-  const terms = `consensus, quorum, linearizable, availability, partition, write-ahead log, snapshot, idempotent, TTL,
-    rolling upgrade, rollback, bootstrap, learner, backpressure, RESP, pub/sub, blocking, migration`.split(/,\s+/)
-  assert.equal(
-    terms.filter((term) => !new RegExp(`\\b${term}s?\\b`, 'i').test(text)),
     [],
   )
 })

@@ -1,7 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { RedisClient } from '../../../bench/peers/redis.ts'
+import { RedisClient } from '../../../bench/comparisons/drivers/redis.ts'
 import { type Client, connect } from '../../../src/client/index.ts'
 import { setCommand } from '../../../src/store/encoding/string-commands.ts'
 import { volume } from '../../support/volumes.ts'

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { VirtualCluster } from '../../../../../bench/virtual-cluster.ts'
+import { VirtualCluster } from '../../../../../bench/harness/virtual-cluster.ts'
 import { encodeGroup } from '../../../../../src/consensus/execution/groups.ts'
 import { onlyResult } from '../../../../../src/consensus/execution/results.ts'
 import { ResultOutcome, readResult } from '../../../../../src/store/encoding/command-results.ts'

@@ -1,0 +1,55 @@
+import { execFile, execFileSync } from 'node:child_process'
+import { existsSync, mkdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { ROOT } from '../../harness/result.ts'
+
+const PROGRAM = join(ROOT, 'build', 'load')
+
+/** The load generator needs this in addition to etcd. */
+export const COMPILER = { program: 'go', package: 'golang-go golang-etcd-server-dev' }
+
+/** Where Debian installs Go packages. */
+const GOPATH = '/usr/share/gocode'
+
+export function canBuildLoad(): boolean {
+  try {
+    execFileSync(COMPILER.program, ['version'], { stdio: 'ignore' })
+    return existsSync(join(GOPATH, 'src/go.etcd.io/etcd'))
+  } catch {
+    return false
+  }
+}
+
+export function buildLoad(): void {
+  mkdirSync(join(ROOT, 'build'), { recursive: true })
+  execFileSync('go', ['build', '-o', PROGRAM, join(import.meta.dirname, 'load.go')], {
+    stdio: 'inherit',
+    env: { ...process.env, GO111MODULE: 'off', GOPATH },
+  })
+}
+
+/** Sends single writes with `load.go`; returns their latencies in ms. */
+export async function runLoad(
+  system: 'epaxos' | 'etcd',
+  at: readonly string[],
+  flags: Readonly<Record<string, number>>,
+): Promise<number[]> {
+  const args = Object.entries({ system, at: at.join(), ...flags }).map(([flag, value]) => `-${flag}=${value}`)
+  const { stdout } = await promisify(execFile)(PROGRAM, args, { maxBuffer: 1 << 28 })
+  return JSON.parse(stdout) as number[]
+}
+
+/**
+ * Sends one write to each cluster in turn with `load.go`; returns the latencies in ms, by cluster.
+ *
+ * @param flags `gap`: the total rest in a round, in ms; `seconds`: the duration
+ */
+export async function runPaired(
+  clusters: readonly { readonly system: 'epaxos' | 'etcd'; readonly at: readonly string[] }[],
+  { gap, seconds }: { readonly gap: number; readonly seconds: number },
+): Promise<number[][]> {
+  const args = [`-gap=${gap}`, `-seconds=${seconds}`, ...clusters.map(({ system, at }) => `${system}=${at.join()}`)]
+  const { stdout } = await promisify(execFile)(PROGRAM, args, { maxBuffer: 1 << 28 })
+  return JSON.parse(stdout) as number[][]
+}

@@ -1,0 +1,79 @@
+/**
+ * Compares the engines on the same workload: `npm run bench -- engine`. Measures the time per key to compute
+ * dependencies, the time per edge to order committed instances, and how both scale. All engines must return the same
+ * results; otherwise the figures would compare different work.
+ */
+import type { Engine } from '../../src/consensus/engine/engine.ts'
+import { loadEngine, ReferenceEngine } from '../../src/consensus/engine/index.ts'
+import { minMs } from '../harness/mean.ts'
+import { type Run, runPart, type Step } from '../harness/part.ts'
+import { type Row, round, type Tables } from '../harness/result.ts'
+import { Dependencies, type EngineCase, type EngineWork, Order, REPLICAS } from './engine-work.ts'
+import { typedArrays } from './typed-arrays.ts'
+
+/** The reference searches everything in every call: more instances, or more keys in them, would take it minutes. */
+const MAX_FOR_REFERENCE = { instances: 1000, keys: 1e4 }
+
+const sizes = [1e2, 1e3, 1e4, 1e5, 1e6]
+const cases = {
+  dependencies: [
+    // Enough instances are in flight that the index holds most of the keys.
+    ...sizes.map((keys) => ({ keysPerInstance: 300, keys, inFlight: Math.max(30, Math.ceil(keys / 300)) })),
+    ...sizes.map((inFlight) => ({ keysPerInstance: 1, keys: 1e6, inFlight })),
+  ],
+  order: ([1, REPLICAS] as const).flatMap((component) =>
+    sizes.map((inFlight) => ({ keysPerInstance: 3, keys: inFlight, inFlight, component })),
+  ),
+}
+
+await runPart('engine', measure)
+
+async function measure({ smoke, steps }: Run): Promise<Tables> {
+  const inJavaScript = await typedArrays(smoke)
+  const engines: Readonly<Record<string, () => Promise<Engine> | Engine>> = {
+    wasm: () => loadEngine({ replicas: REPLICAS }),
+    'typed arrays': () => inJavaScript(REPLICAS),
+    reference: () => new ReferenceEngine(REPLICAS),
+  }
+  const tables = { dependencies: [] as Row[], order: [] as Row[] }
+  const planned: Step[] = []
+  for (const job of ['dependencies', 'order'] as const) {
+    const chosen = smoke ? cases[job].filter(({ inFlight, keys }) => inFlight <= 100 && keys <= 1e3) : cases[job]
+    for (const work of chosen) {
+      let expectedHash: number | null = null
+      for (const [engine, make] of Object.entries(engines)) {
+        if (engine === 'reference' && isTooLarge(work)) continue
+        const name = [job, ...Object.entries(work).map(([what, count]) => `${what} ${count}`), engine].join(', ')
+        const run = async () => {
+          const subject = job === 'order' ? new Order(await make(), work) : new Dependencies(await make(), work)
+          const { ns, hash } = timed(subject, smoke)
+          expectedHash ??= hash
+          if (hash !== expectedHash) throw new Error(`${name}: results differ from those of the first engine`)
+          tables[job].push(rowOf(job, engine, work, ns))
+        }
+        planned.push({ name, seconds: work.inFlight < 1e5 ? 0.7 : work.inFlight / 5e4, run })
+      }
+    }
+  }
+  await steps(planned)
+  return tables
+}
+
+function isTooLarge({ inFlight, keysPerInstance }: EngineCase): boolean {
+  return inFlight > MAX_FOR_REFERENCE.instances || inFlight * keysPerInstance > MAX_FOR_REFERENCE.keys
+}
+
+function rowOf(job: string, engine: string, work: EngineCase, ns: number): Row {
+  return { engine, ...work, [job === 'order' ? 'nsPerEdge' : 'nsPerKey']: round(ns) }
+}
+
+/** Returns the minimum time per key or edge, and the hash of the first results. */
+function timed(work: EngineWork, smoke: boolean): { ns: number; hash: number } {
+  let first: number | null = null
+  const sample = () => {
+    work.sample()
+    first ??= work.hash
+  }
+  const ms = minMs(sample, { smoke, beforeEach: () => work.before(), afterEach: () => work.after() })
+  return { ns: (ms * 1e6) / work.unitsPerSample, hash: first ?? 0 }
+}

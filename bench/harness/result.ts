@@ -1,0 +1,86 @@
+import { execFileSync, type StdioOptions } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+import { availableParallelism, cpus, release, totalmem, type } from 'node:os'
+import { join } from 'node:path'
+
+export const ROOT = join(import.meta.dirname, '../..')
+
+/** Where the results of the last full run are kept: one file per part. */
+export const RESULTS = join(ROOT, 'bench', 'results')
+
+/** A measurement: the parameters, then the results. Column names include the units. */
+export type Row = Readonly<Record<string, string | number | null>>
+
+export type Tables = Readonly<Record<string, readonly Row[]>>
+
+/** What one part of the benchmarks has measured. */
+export interface PartResult {
+  readonly part: string
+  readonly command: string
+  /** `smoke` shows that the part works; its figures mean nothing. */
+  readonly size: 'full' | 'smoke'
+  readonly startedAt: string
+  readonly seconds: number
+  readonly machine: Readonly<{ cpu: string; cores: number; memoryGiB: number; system: string }>
+  readonly versions: Readonly<{ epaxos: string; commit: string; node: string }>
+  readonly tables: Tables
+  /** Notes that explain the figures. */
+  readonly notes: readonly string[]
+}
+
+export function machine(): PartResult['machine'] {
+  return {
+    cpu: cpus()[0]?.model.trim() || process.arch,
+    cores: availableParallelism(),
+    memoryGiB: Math.round(totalmem() / 2 ** 30),
+    system: `${type()} ${release().split('.').slice(0, 2).join('.')}`,
+  }
+}
+
+export function versions(): PartResult['versions'] {
+  const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { version: string }
+  return { epaxos: version, commit: commit(), node: process.versions.node }
+}
+
+/** Returns the current commit, or an empty string outside a git clone. */
+function commit(): string {
+  try {
+    const stdio: StdioOptions = ['ignore', 'pipe', 'ignore']
+    return execFileSync('git', ['rev-parse', '--short', 'HEAD'], { cwd: ROOT, encoding: 'utf8', stdio }).trim()
+  } catch {
+    return ''
+  }
+}
+
+export function round(value: number, digits = 3): number {
+  return Number(value.toPrecision(digits))
+}
+
+/** Returns the median, or null if there are no values. */
+export function median(values: readonly number[]): number | null {
+  return [...values].sort((a, b) => a - b)[values.length >> 1] ?? null
+}
+
+/** Collects the rows of several runs, and reports the median of each result by parameters. */
+export class MedianRows {
+  readonly #runs = new Map<string, { readonly about: Row; readonly figures: Row[] }>()
+
+  add(about: Row, figures: Row): void {
+    const key = JSON.stringify(about)
+    const runs = this.#runs.get(key) ?? { about, figures: [] }
+    this.#runs.set(key, runs)
+    runs.figures.push(figures)
+  }
+
+  get rows(): Row[] {
+    return [...this.#runs.values()].map(({ about, figures }) => {
+      const middle = (name: string) =>
+        median(figures.flatMap((row) => (Number.isFinite(row[name]) ? [Number(row[name])] : [])))
+      const names = Object.keys(figures[0] ?? {}).map((name) => [name, middle(name)] as const)
+      return {
+        ...about,
+        ...Object.fromEntries(names.map(([name, value]) => [name, value === null ? null : round(value)])),
+      }
+    })
+  }
+}

@@ -1,0 +1,108 @@
+import { SILENT } from '../../src/consensus/node/base/logger.ts'
+import type { Respond } from '../../src/consensus/node/base/requests.ts'
+import { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
+import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
+import { SimulatedProcess } from '../../test/simulator/cluster/process.ts'
+import { VirtualTime } from '../../test/simulator/cluster/time.ts'
+import { wasmEngine } from '../../test/support/clusters/engine-makers.ts'
+import { memberAddress, members } from '../../test/support/clusters/members.ts'
+import { MemoryCheckpoints } from '../../test/support/memory/memory-checkpoints.ts'
+import { MemoryDisk } from '../../test/support/memory/memory-disk.ts'
+import { MemoryNetwork, MemoryTransport } from '../../test/support/memory/memory-links.ts'
+
+const REPLICAS = 3
+const WRITE_MS = 1
+const TURN_MS = 0.05
+const START_LIMIT_MS = 10_000
+
+/** Three replicas in one process, on virtual time, with in-memory disks, so they use only CPU time. */
+export class VirtualCluster {
+  readonly time = new VirtualTime()
+  readonly network: MemoryNetwork
+  readonly replicas = Array.from({ length: REPLICAS }, (_, id) => new VirtualReplica(this, id))
+
+  /** @param delayMs the network delay of each frame */
+  constructor(delayMs = 1) {
+    const schedule = (ms: number, action: () => void) => this.time.after(ms, action, true)
+    this.network = new MemoryNetwork({ schedule, delayMs: () => delayMs })
+  }
+
+  async start(): Promise<void> {
+    for (const replica of this.replicas) replica.start()
+    // Without this event, virtual time would advance before the replicas listen.
+    this.time.after(0, () => {}, true)
+    await this.ready(START_LIMIT_MS)
+  }
+
+  async ready(limitMs: number): Promise<void> {
+    const areReady = () => this.replicas.every(({ member }) => member.notReady === null)
+    if (!(await this.time.run(this.time.now + limitMs, areReady))) throw new Error('the replicas are not ready')
+  }
+}
+
+/** A replica across restarts. */
+class VirtualReplica {
+  readonly disk: MemoryDisk
+  readonly checkpoints: MemoryCheckpoints
+  member!: EpochRunner
+  machine!: KeyValueMachine
+  process!: SimulatedProcess
+  #transport!: MemoryTransport
+  readonly #cluster: VirtualCluster
+  readonly #id: number
+  #starts = 0
+
+  constructor(cluster: VirtualCluster, id: number) {
+    const { time } = cluster
+    this.#cluster = cluster
+    this.#id = id
+    this.disk = new MemoryDisk({ schedule: (written) => time.after(WRITE_MS, written, true) })
+    this.checkpoints = new MemoryCheckpoints({ schedule: (written) => time.after(WRITE_MS, written, true) })
+  }
+
+  start(): void {
+    const { time, network } = this.#cluster
+    this.process = new SimulatedProcess(time, { rate: 1, turnMs: TURN_MS })
+    const identity = {
+      cluster: 'bench',
+      members: members(REPLICAS),
+      id: this.#id,
+      address: memberAddress(this.#id),
+      clientUrl: '',
+      incarnation: new Uint8Array(16).fill(this.#id + 1),
+    }
+    this.#transport = new MemoryTransport(network, { identity })
+    this.machine = new KeyValueMachine()
+    this.member = new EpochRunner({
+      identity,
+      startNonce: new Uint8Array(16).fill(++this.#starts),
+      clock: this.process,
+      logger: SILENT,
+      engine: wasmEngine.make(REPLICAS),
+      machine: this.machine,
+      random: Math.random,
+      journal: this.disk.open(),
+      checkpoints: this.checkpoints.open(),
+      transport: this.#transport,
+      requestTimeoutMs: 10_000,
+      failed: (error) => {
+        throw error
+      },
+    })
+    this.member.start().catch((error) => {
+      throw error
+    })
+  }
+
+  kill(): void {
+    this.process.end()
+    this.disk.crash()
+    this.checkpoints.crash()
+    void this.#transport.close()
+  }
+
+  /** Submits a group of commands; `respond` may submit the next one. */
+  submit(group: Uint8Array, respond: Respond): void {
+    this.process.run(() => this.member.requests.submit(group, respond))
+  }
+}

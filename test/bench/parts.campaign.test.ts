@@ -1,0 +1,137 @@
+import { join } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { canBuildLoad } from '../../bench/comparisons/drivers/load.ts'
+import type { PartResult } from '../../bench/harness/result.ts'
+import { reportPage } from '../../bench/report/page.ts'
+import { Cli, killAllCli } from '../support/cli.ts'
+import { some } from '../support/volumes.ts'
+
+const test = suite('the benchmarks, at their smoke size')
+
+test.after(killAllCli)
+
+const RUN = [process.execPath, ...process.execArgv, join(import.meta.dirname, '../../bench/run.ts')]
+
+const LATENCIES = ['what', 'site', 'paperMs', 'medianMs', 'p99Ms', 'hastyMedianMs', 'hastyP99Ms']
+const FIGURES = [
+  ...['commandsPerSecond', 'p50Ms', 'p90Ms', 'p99Ms', 'p999Ms', 'p9999Ms', 'maxMs', 'readsP50Ms', 'readsP99Ms'],
+  ...['cpuMicrosPerCommand', 'fastPathRatio', 'failed'],
+]
+
+const expected: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
+  engine: {
+    dependencies: ['engine', 'keysPerInstance', 'keys', 'inFlight', 'nsPerKey'],
+    order: ['engine', 'keysPerInstance', 'keys', 'inFlight', 'component', 'nsPerEdge'],
+  },
+  codec: { codec: ['what', 'work', 'ns'] },
+  storage: {
+    writes: [
+      ...['journal', 'valueBytes', 'inFlight', 'valuesPerSecond', 'mbPerSecond'],
+      ...['p50Ms', 'p99Ms', 'p999Ms', 'cpuMicrosPerValue'],
+    ],
+    reads: ['journal', 'valueBytes', 'values', 'ms', 'mbPerSecond'],
+  },
+  wan: {
+    writes: ['sites', 'from', 'conflictsPercent', 'decidedMs', 'acknowledgedMs', 'acknowledgedP99Ms'],
+    choices: ['sites', 'choice', 'meanMs', 'worstMs'],
+    endless: ['sites', 'bound', 'seconds', 'executed', 'medianMs', 'p99Ms'],
+    sites3: LATENCIES,
+    sites5: LATENCIES,
+  },
+  core: { core: ['outstanding', 'conflictsPercent', 'cpuMicrosPerCommand', 'fastPathRatio'] },
+  cluster: {
+    cases: [
+      ...[
+        'case',
+        'replicas',
+        'durability',
+        'journal',
+        'conflictsPercent',
+        'zipf',
+        'valueBytes',
+        'readsPercent',
+        'load',
+      ],
+      ...FIGURES,
+    ],
+    conflicts: ['seconds', 'donePerSecond', 'p50Ms', 'p99Ms'],
+  },
+  ...(canBuildLoad() && {
+    rates: { rates: ['system', 'replicas', 'load', 'writesPerSecond', 'p50Ms', 'p99Ms'] },
+  }),
+  ...(process.platform === 'linux' && {
+    regions: {
+      latencies: ['system', 'keys', 'site', 'floorMs', 'writes', 'p50Ms', 'p99Ms'],
+      pauses: ['system', 'frozen', 'times', 'pauseMs', 'failed'],
+    },
+  }),
+  failure: {
+    gaps: ['scenario', 'times', 'medianMs', 'longestMs', 'cpuMicrosPerCommand', 'fastPathRatio'],
+    events: ['scenario', 'seconds', 'event'],
+    timeline: ['scenario', 'seconds', 'donePerSecond', 'p50Ms', 'p99Ms', 'maxMs'],
+  },
+  peers: {
+    peers: [
+      'system',
+      'durability',
+      'work',
+      'inFlight',
+      'commandsPerSecond',
+      'p50Ms',
+      'p99Ms',
+      'cpuMicrosPerCommand',
+      'fastPathRatio',
+    ],
+  },
+  redis: {
+    writes: ['system', 'clients', 'pipeline', 'commandsPerSecond', 'p50Ms', 'p99Ms', 'cpuMicrosPerCommand'],
+  },
+}
+/** Filled by the tests. */
+const results: PartResult[] = []
+
+for (const [part, tables] of some('benchmarks', Object.entries(expected), 2)) {
+  test(`${part} measures, and prints one line of JSON`, async () => {
+    // This part saturates cold replicas and stops at the first error, so a busy machine must not cause timeouts.
+    const env = part === 'redis' ? { EPAXOS_REQUEST_TIMEOUT_MS: '30000' } : {}
+    const { code, stdout, stderr } = await new Cli([part, '--smoke', '--json'], { env }, RUN).exited()
+    assert.is(code, 0, stderr)
+    const [line = '', ...more] = stdout.trimEnd().split('\n')
+    assert.equal(more, [])
+    const result = JSON.parse(line) as PartResult
+    assert.equal([result.part, result.size, result.command], [part, 'smoke', `npm run bench -- ${part}`])
+    assert.ok(result.machine.cores > 0 && result.versions.node === process.versions.node)
+    results.push(result)
+    for (const [name, columns] of Object.entries(tables)) {
+      const rows = result.tables[name] ?? []
+      assert.ok(rows.length > 0, name)
+      for (const row of rows) {
+        assert.equal(Object.keys(row), columns)
+        const bad = Object.entries(row).filter(([, value]) => typeof value === 'number' && !(value >= 0))
+        assert.equal(bad, [], name)
+      }
+    }
+  })
+}
+
+test('the report accepts the results of the parts', () => {
+  const page = reportPage(results)
+  for (const { part, tables } of results) {
+    assert.ok(page.includes(`<section id="${part}">`))
+    for (const [name, rows] of Object.entries(tables)) {
+      assert.ok(rows.length === 0 || page.includes(`${name}, ${rows.length} rows`), `${part}: ${name}`)
+    }
+  }
+})
+
+test('an unknown part and an unsupported flag are errors', async () => {
+  const unknown = await new Cli(['nonsense'], {}, RUN).exited()
+  assert.is(unknown.code, 2)
+  assert.match(unknown.stderr, /no part matches nonsense; available parts: .*engine/)
+  const plain = await new Cli(['tls', '--json'], {}, RUN).exited()
+  assert.is(plain.code, 2)
+  assert.match(plain.stderr, /--json is not supported by tls/)
+})
+
+test.run()
