@@ -8,7 +8,8 @@
 import { TTL_TICKS } from './age.ts'
 import type { ChainStep } from './allowance.ts'
 import { readU64, writeU64 } from './bytes.ts'
-import { encodeHeader, FORWARDED_ID_BYTES, GroupKind, type GroupReader, MAX_SESSION_ID_BYTES } from './groups.ts'
+import type { GroupReader } from './group-reader.ts'
+import { encodeHeader, FORWARDED_ID_BYTES, GroupKind, MAX_SESSION_ID_BYTES } from './groups.ts'
 import type { SessionRegistry } from './sessions.ts'
 
 /**

@@ -11,7 +11,7 @@ import {
   UNLIMITED,
 } from './batch-execution.ts'
 import { hashChunks } from './chunks.ts'
-import { areGroups, GroupReader } from './groups.ts'
+import { areGroups, GroupReader } from './group-reader.ts'
 import type { IncrementalRestore, StateMachine } from './machine.ts'
 import { type ExceededCounts, ResultWriter } from './results.ts'
 import { SessionRegistry } from './sessions.ts'

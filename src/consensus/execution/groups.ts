@@ -1,11 +1,6 @@
 import { EpaxosError, ErrorCode } from '../base/errors.ts'
-import type { FootprintBuilder } from '../engine/footprint.ts'
 import { MAX_FOOTPRINT_KEYS } from '../engine/footprint.ts'
-import type { GroupAllowance } from './allowance.ts'
-import { latin1, readU16, readU32, readU64, writeU16, writeU32, writeU64 } from './bytes.ts'
-import { ALLOWANCE_SIZES, areAllowanceFlags, GROUP_FLAGS_AT, ReusedAllowance } from './group-allowance.ts'
-import type { StateMachine } from './machine.ts'
-import { refusalOf } from './machine.ts'
+import { readU32, writeU16, writeU32, writeU64 } from './bytes.ts'
 
 /**
  * A group is what a client sends at once: commands of one session, or without a session. `Batch.commands` is a
@@ -207,173 +202,16 @@ function sessionBytes(session: string | Uint8Array): Uint8Array {
   )
 }
 
-/**
- * Iterates over the groups of a batch and their commands without allocating: {@link open} a group, then call
- * {@link next} repeatedly.
- */
-export class GroupReader {
-  kind: GroupKind = GroupKind.commands
-  count = 0
-  /** Request number of the first command. */
-  first = 0
-  acknowledged = 0
-  /** Where the session id is; an empty range if there is none. */
-  sessionStart = 0
-  sessionEnd = 0
-  hasSession = false
-  /** Where the group ends and the next one begins. */
-  end = 0
-
-  /** The command that {@link next} found: its bytes are `bytes[commandStart, commandEnd)`. */
-  commandStart = 0
-  commandEnd = 0
-  onlyReads = false
-  /** The index of that command in the group, from 0. */
-  index = -1
-
-  #flags = 0
-  /** Where the allowance begins, or else the next group. */
-  #commandsEnd = 0
-  #bytes: Uint8Array = new Uint8Array(0)
-  readonly #allowance = new ReusedAllowance()
-
-  /**
-   * Opens the group at `at`. Throws an {@link EpaxosError} with code `malformed` or `too_large` unless its whole layout
-   * is valid, including the lengths of all its commands, so that {@link next} needs no checks.
-   */
-  open(bytes: Uint8Array, at: number): void {
-    const size = at + GROUP_HEADER_BYTES <= bytes.length ? readU32(bytes, at) : 0
-    if (size < GROUP_HEADER_BYTES || at + size > bytes.length) throw malformed('invalid size')
-    this.reopen(bytes, at)
-    if (this.#commandsEnd - at > MAX_GROUP_BYTES) throw tooLarge(size)
-    const hasAllowance = areAllowanceFlags(this.#flags) && this.kind === GroupKind.commands
-    if (this.#flags !== 0 && !hasAllowance) throw malformed('invalid flags')
-    if (this.sessionEnd - this.sessionStart > MAX_SESSION_ID_BYTES || this.sessionEnd > this.#commandsEnd) {
-      throw malformed('invalid session id')
-    }
-    if (this.count > MAX_GROUP_COMMANDS) throw tooManyCommands()
-    const step = hasAllowance ? this.readAllowance()?.step : undefined
-    if (step !== undefined && !areValidRequestNumbers(step.number, step.after, 0)) throw malformed('invalid chain step')
-    this.#checkNumbers()
-    this.#checkCommands()
-  }
-
-  /** Like {@link open}, for the group of a client, which must not choose its own allowance. */
-  openFromClient(bytes: Uint8Array): void {
-    this.open(bytes, 0)
-    if (this.#flags !== 0) throw malformed('invalid flags')
-  }
-
-  /** Opens a group that {@link open} has accepted before, without checking it again. */
-  reopen(bytes: Uint8Array, at: number): void {
-    this.#bytes = bytes
-    this.end = at + readU32(bytes, at)
-    this.kind = bytes[at + 4] as GroupKind
-    this.#flags = readU16(bytes, at + GROUP_FLAGS_AT)
-    this.#commandsEnd = this.end - (ALLOWANCE_SIZES[this.#flags] ?? 0)
-    this.count = readU32(bytes, at + 8)
-    this.first = readU64(bytes, at + 12)
-    this.acknowledged = readU64(bytes, at + 20)
-    this.sessionStart = at + GROUP_HEADER_BYTES
-    this.sessionEnd = this.sessionStart + (bytes[at + 5] as number)
-    this.hasSession = this.sessionEnd > this.sessionStart
-    this.index = -1
-    this.commandStart = this.commandEnd = this.sessionEnd
-  }
-
-  /** Advances to the next command of the group. Returns false after the last one. */
-  next(): boolean {
-    if (++this.index >= this.count) return false
-    const word = readU32(this.#bytes, this.commandEnd)
-    this.onlyReads = word >= ONLY_READS
-    this.commandStart = this.commandEnd + 4
-    this.commandEnd = this.commandStart + (word % ONLY_READS)
-    return true
-  }
-
-  /**
-   * Advances over the next commands and stores their start and end offsets in `ranges`, from entry `count` on, up to
-   * `max` entries in total. Returns the new number of entries.
-   */
-  collect(ranges: Int32Array, count: number, max: number): number {
-    const bytes = this.#bytes
-    const last = Math.min(max, count + this.count - this.index - 1)
-    let end = this.commandEnd
-    for (let i = count; i < last; i++) {
-      const start = end + 4
-      end = start + (readU32(bytes, end) & ~ONLY_READS)
-      ranges[2 * i] = start
-      ranges[2 * i + 1] = end
-    }
-    this.index += last - count
-    this.commandEnd = end
-    return last
-  }
-
-  /** Returns the allowance of the group, which is valid until the next call; null if it has none. */
-  readAllowance(): GroupAllowance | null {
-    return this.#flags === 0 ? null : this.#allowance.read(this.#bytes, this.end, this.#flags)
-  }
-
-  /** The session id, one character per byte; empty for none. */
-  session(): string {
-    return latin1(this.#bytes, this.sessionStart, this.sessionEnd)
-  }
-
-  /** Request numbers of a session count from 1, all below 2⁵³; without a session, and in an expiry, there are none. */
-  #checkNumbers(): void {
-    const { first, acknowledged, count } = this
-    if (this.kind === GroupKind.commands && this.hasSession) {
-      if (!areValidRequestNumbers(first, acknowledged, count)) throw malformed('invalid request numbers')
-    } else if (this.kind === GroupKind.forwarded) {
-      const hasId = this.sessionEnd - this.sessionStart === FORWARDED_ID_BYTES
-      if (!hasId || count !== 0 || !areValidRequestNumbers(first, acknowledged, 0))
-        throw malformed('invalid chain step')
-    } else if (this.kind === GroupKind.sweep) {
-      if (this.hasSession || count !== 0 || acknowledged !== 0 || !Number.isSafeInteger(first))
-        throw malformed('invalid sweep')
-    } else if (this.kind === GroupKind.tick) {
-      const areIntegers = Number.isSafeInteger(first) && Number.isSafeInteger(acknowledged)
-      if (this.hasSession || count !== 0 || !areIntegers) throw malformed('invalid tick')
-    } else if (this.kind === GroupKind.hashKey) {
-      if (this.hasSession || count !== 0 || Math.max(first, acknowledged) >= 2 ** 32)
-        throw malformed('invalid hash key')
-    } else if (this.kind === GroupKind.reconfigure) {
-      if (this.hasSession || count !== 1 || first !== 0 || acknowledged !== 0)
-        throw malformed('invalid membership change')
-    } else if (this.kind === GroupKind.open) {
-      const isName =
-        this.sessionEnd - this.sessionStart === OPENED_NAME_BYTES && this.#bytes[this.sessionStart] === OPENED_MARK
-      if (!isName || count !== 0 || first !== 0 || acknowledged !== 0)
-        throw malformed('invalid request to open a session')
-    } else if (this.kind === GroupKind.commands || (this.kind === GroupKind.expire && this.hasSession && count === 0)) {
-      if (first !== 0 || acknowledged !== 0) throw malformed('invalid request numbers')
-    } else {
-      throw malformed('invalid kind')
-    }
-  }
-
-  #checkCommands(): void {
-    const end = this.#commandsEnd
-    let at = this.sessionEnd
-    for (let i = 0; i < this.count; i++) {
-      if (at + 4 > end) throw malformed('invalid command lengths')
-      at += 4 + (readU32(this.#bytes, at) % ONLY_READS)
-    }
-    if (at !== end) throw malformed('invalid command lengths')
-  }
-}
-
 /** Whether `count` commands of a session may have these request numbers, which start at 1 and are below 2⁵³. */
-function areValidRequestNumbers(first: number, acknowledged: number, count: number): boolean {
+export function areValidRequestNumbers(first: number, acknowledged: number, count: number): boolean {
   return first >= 1 && acknowledged < first && Number.isSafeInteger(first + count)
 }
 
-function tooLarge(bytes: number): EpaxosError {
+export function tooLarge(bytes: number): EpaxosError {
   return new EpaxosError(ErrorCode.tooLarge, `command group too large: at most ${MAX_GROUP_BYTES} bytes, got ${bytes}`)
 }
 
-function tooManyCommands(): EpaxosError {
+export function tooManyCommands(): EpaxosError {
   return new EpaxosError(ErrorCode.tooLarge, `too many commands in a group: at most ${MAX_GROUP_COMMANDS}`)
 }
 
@@ -382,116 +220,6 @@ export function groupSize(bytes: Uint8Array, at: number): number {
   return readU32(bytes, at)
 }
 
-function malformed(what: string): EpaxosError {
+export function malformed(what: string): EpaxosError {
   return new EpaxosError(ErrorCode.malformed, `malformed command group: ${what}`)
-}
-
-/**
- * Whether `commands` is a concatenation of well-formed groups. A membership change must be alone in its batch. The
- * state of `reader` is overwritten.
- */
-export function areGroups(commands: Uint8Array, reader: GroupReader): boolean {
-  try {
-    for (let at = 0; at < commands.length; at = reader.end) {
-      reader.open(commands, at)
-      const isAlone = at === 0 && reader.end === commands.length
-      if (reader.kind === GroupKind.reconfigure && !isAlone) return false
-    }
-    return true
-  } catch (error) {
-    if (error instanceof EpaxosError) return false
-    throw error
-  }
-}
-
-export interface PreparedGroup {
-  readonly kind: GroupKind
-  readonly count: number
-  /** How many of the commands may write. */
-  readonly writeCommands: number
-  /** How many of those may modify the state. A read-only script counts as a write, but only for ordering. */
-  readonly changes: number
-  /** The session id, one character per byte; empty for none. */
-  readonly session: string
-  /** Request number of the first command; 0 without a session. */
-  readonly first: number
-}
-
-const prepareReader = new GroupReader()
-
-/** Only replicas create groups of the other kinds. */
-const CLIENT_KINDS: ReadonlySet<GroupKind> = new Set([GroupKind.commands, GroupKind.expire, GroupKind.open])
-
-/**
- * Prepares a group for proposal, on the replica that received it: validates the group, marks its read-only commands in
- * place, and adds its footprint to `keys`. If the group writes within a session, the pseudo-key of the session is added
- * as a written key, so that the writes of one session execute in the same order everywhere (protocol.md §8).
- *
- * @param group the bytes of exactly one group
- * @param now see `StateMachine.stamp`; null if the group is already stamped and keeps that time
- * @throws EpaxosError with code `malformed`, `too_large`, or what the machine's `footprint` throws; `keys` is then
- *   unchanged
- */
-export function prepareGroup(
-  group: Uint8Array,
-  machine: StateMachine,
-  keys: FootprintBuilder,
-  now: (() => number | null) | null = () => null,
-): PreparedGroup {
-  const reader = prepareReader
-  const mark = keys.mark()
-  try {
-    reader.openFromClient(group)
-    if (reader.end !== group.length) throw malformed('invalid size')
-    if (!CLIENT_KINDS.has(reader.kind)) throw malformed('invalid kind')
-    const [writeCommands, changes] = prepareCommands(group, reader, machine, keys, now)
-    if (reader.hasSession && (writeCommands > 0 || reader.kind !== GroupKind.commands))
-      writeSessionKey(group, reader, keys)
-    if (keys.keys > MAX_GROUP_KEYS) {
-      throw new EpaxosError(ErrorCode.tooLarge, `too many keys in a command group: at most ${MAX_GROUP_KEYS}`)
-    }
-    return {
-      kind: reader.kind,
-      count: reader.count,
-      writeCommands,
-      changes,
-      session: reader.session(),
-      first: reader.first,
-    }
-  } catch (error) {
-    keys.rewind(mark)
-    throw refusalOf(error)
-  }
-}
-
-function prepareCommands(
-  group: Uint8Array,
-  reader: GroupReader,
-  machine: StateMachine,
-  keys: FootprintBuilder,
-  now: (() => number | null) | null,
-): readonly [writeCommands: number, changes: number] {
-  let [writeCommands, changes] = [0, 0]
-  while (reader.next()) {
-    const { commandStart, commandEnd } = reader
-    const { writes, unchanging } = keys
-    machine.footprint(group, commandStart, commandEnd, keys)
-    if (now !== null) machine.stamp?.(group, commandStart, commandEnd, now)
-    const onlyReads = keys.writes === writes
-    if (!onlyReads) writeCommands++
-    if (keys.writes - writes > keys.unchanging - unchanging) changes++
-    writeU32(group, commandStart - 4, commandEnd - commandStart + (onlyReads ? ONLY_READS : 0))
-  }
-  return [writeCommands, changes]
-}
-
-const SESSION_KEY_PREFIX = new TextEncoder().encode('session:')
-const sessionKey = new Uint8Array(SESSION_KEY_PREFIX.length + MAX_SESSION_ID_BYTES)
-sessionKey.set(SESSION_KEY_PREFIX)
-
-/** A machine key with the same bytes only adds interference. */
-function writeSessionKey(group: Uint8Array, reader: GroupReader, keys: FootprintBuilder): void {
-  const { sessionStart, sessionEnd } = reader
-  sessionKey.set(group.subarray(sessionStart, sessionEnd), SESSION_KEY_PREFIX.length)
-  keys.write(sessionKey, 0, SESSION_KEY_PREFIX.length + sessionEnd - sessionStart)
 }

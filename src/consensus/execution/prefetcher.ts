@@ -1,4 +1,4 @@
-import { GroupReader } from './groups.ts'
+import { GroupReader } from './group-reader.ts'
 import type { StateMachine } from './machine.ts'
 
 /** The prefetch window, in commands: more than a CPU can load in parallel, and few enough to stay in its cache. */

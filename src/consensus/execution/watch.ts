@@ -1,7 +1,8 @@
 import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { assertNames } from './arguments.ts'
 import { isBytes, latin1, readU32, writeU32 } from './bytes.ts'
-import { encodeGroup, GROUP_KIND_AT, GroupKind, GroupReader } from './groups.ts'
+import { GroupReader } from './group-reader.ts'
+import { encodeGroup, GROUP_KIND_AT, GroupKind } from './groups.ts'
 
 /**
  * A watch is a long poll: the client repeatedly asks a replica for the changes since a token. The request has the

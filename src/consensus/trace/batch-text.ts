@@ -1,6 +1,7 @@
 import { EpaxosError } from '../base/errors.ts'
 import { FootprintBuilder } from '../engine/footprint.ts'
-import { GROUP_KIND_AT, GroupKind, GroupReader } from '../execution/groups.ts'
+import { GroupReader } from '../execution/group-reader.ts'
+import { GROUP_KIND_AT, GroupKind } from '../execution/groups.ts'
 import type { StateMachine } from '../execution/machine.ts'
 import { addFootprint } from '../execution/machine.ts'
 import { commandKeys, commandName } from '../execution/traits.ts'

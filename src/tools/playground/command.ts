@@ -1,5 +1,6 @@
 import { FootprintBuilder } from '../../consensus/engine/footprint.ts'
-import { encodeGroup, prepareGroup } from '../../consensus/execution/groups.ts'
+import { encodeGroup } from '../../consensus/execution/groups.ts'
+import { prepareGroup } from '../../consensus/execution/prepare-group.ts'
 import { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { onlyResult } from '../../consensus/execution/results.ts'
 import type { Batch } from '../../consensus/protocol/messages.ts'

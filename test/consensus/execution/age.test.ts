@@ -2,13 +2,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
 import { SessionClock, TTL_TICKS } from '../../../src/consensus/execution/age.ts'
-import {
-  encodeTick,
-  GroupKind,
-  GroupReader,
-  OPENED_MARK,
-  prepareGroup,
-} from '../../../src/consensus/execution/groups.ts'
+import { GroupReader } from '../../../src/consensus/execution/group-reader.ts'
+import { encodeTick, GroupKind, OPENED_MARK } from '../../../src/consensus/execution/groups.ts'
+import { prepareGroup } from '../../../src/consensus/execution/prepare-group.ts'
 import { Status } from '../../../src/consensus/execution/results.ts'
 import { type ExpiredSessions, SessionRegistry } from '../../../src/consensus/execution/sessions.ts'
 import { isCrowded, SESSION_LIMITS } from '../../../src/consensus/execution/sweep.ts'

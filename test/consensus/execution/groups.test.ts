@@ -2,15 +2,10 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { EpaxosError, ErrorCode } from '../../../src/consensus/base/errors.ts'
 import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
-import {
-  areGroups,
-  encodeExpire,
-  encodeGroup,
-  GroupKind,
-  GroupReader,
-  prepareGroup,
-} from '../../../src/consensus/execution/groups.ts'
+import { areGroups, GroupReader } from '../../../src/consensus/execution/group-reader.ts'
+import { encodeExpire, encodeGroup, GroupKind } from '../../../src/consensus/execution/groups.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
+import { prepareGroup } from '../../../src/consensus/execution/prepare-group.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { interferes } from '../../support/machines/interference.ts'

@@ -1,13 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
-import {
-  encodeSweep,
-  GroupKind,
-  GroupReader,
-  OPENED_MARK,
-  prepareGroup,
-} from '../../../src/consensus/execution/groups.ts'
+import { GroupReader } from '../../../src/consensus/execution/group-reader.ts'
+import { encodeSweep, GroupKind, OPENED_MARK } from '../../../src/consensus/execution/groups.ts'
+import { prepareGroup } from '../../../src/consensus/execution/prepare-group.ts'
 import { Status } from '../../../src/consensus/execution/results.ts'
 import { RESULT_COST_BYTES, type Session } from '../../../src/consensus/execution/session.ts'
 import { SessionRegistry } from '../../../src/consensus/execution/sessions.ts'

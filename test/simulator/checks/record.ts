@@ -1,5 +1,6 @@
 import { latin1 } from '../../../src/consensus/execution/bytes.ts'
-import { GroupKind, GroupReader } from '../../../src/consensus/execution/groups.ts'
+import { GroupReader } from '../../../src/consensus/execution/group-reader.ts'
+import { GroupKind } from '../../../src/consensus/execution/groups.ts'
 import type { ClientInput } from '../workloads/workload.ts'
 import { checkSessionOrder, type SessionWrite } from './session-order.ts'
 import { Violation } from './violation.ts'

@@ -7,7 +7,8 @@ import {
   namespaceOf,
   withoutRepeatedReads,
 } from '../../../src/consensus/engine/footprint.ts'
-import { encodeGroup, prepareGroup } from '../../../src/consensus/execution/groups.ts'
+import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
+import { prepareGroup } from '../../../src/consensus/execution/prepare-group.ts'
 import { batchText } from '../../../src/consensus/trace/batch-text.ts'
 import { RedisScripts } from '../../../src/server/redis/script-runner.ts'
 import { ResultOutcome } from '../../../src/store/encoding/command-results.ts'

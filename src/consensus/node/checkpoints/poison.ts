@@ -1,6 +1,6 @@
 import type { ExecutionObserver } from '../../execution/batch-execution.ts'
 import type { Executor } from '../../execution/executor.ts'
-import { GroupReader } from '../../execution/groups.ts'
+import { GroupReader } from '../../execution/group-reader.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { AttemptsFile, type UnfinishedInstance } from '../../storage/attempts-file.ts'
 import { commandText } from '../../trace/batch-text.ts'

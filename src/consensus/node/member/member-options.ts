@@ -18,10 +18,10 @@ import type { BroadcastListener } from '../base/requests.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import type { CheckpointLimits } from '../checkpoints/write-checkpoint.ts'
 import type { AgreedTime } from '../clients/time/agreed-time.ts'
-import { WIDE_WINDOWS } from '../clients/writes/batching.ts'
 import type { MemoryLimit } from '../clients/writes/memory-limit.ts'
+import { WIDE_WINDOWS } from '../clients/writes/pacer.ts'
 import type { BootstrapRules } from '../identity/bootstrap-guard.ts'
-import type { InstanceObservers } from './recorder.ts'
+import type { InstanceObservers } from './instance-observers.ts'
 import type { Space } from './space.ts'
 
 export interface MemberOptions {

@@ -1,6 +1,6 @@
 import { EpaxosError } from '../../base/errors.ts'
 import type { Engine, InstanceId } from '../../engine/engine.ts'
-import { EVERYTHING, type Footprint, hashed, hashOrder, type KeyHash, namespaceOf } from '../../engine/footprint.ts'
+import { hashed, hashOrder, namespaceOf } from '../../engine/footprint.ts'
 import { readU32 } from '../../execution/bytes.ts'
 import type { Executor } from '../../execution/executor.ts'
 import { GROUP_HEADER_BYTES, groupSize } from '../../execution/groups.ts'
@@ -17,9 +17,10 @@ import {
   PHASES,
   type Phase,
 } from '../../trace/events.ts'
-import type { Instances } from '../base/requests.ts'
 import type { PartOptions } from '../base/turn-part.ts'
 import type { AgreedTime } from '../clients/time/agreed-time.ts'
+import { InstanceObservers } from './instance-observers.ts'
+import { KeyTrail } from './key-trail.ts'
 
 /** The maximum number of entries, which covers a few seconds under load. */
 const ENTRIES = 1 << 14
@@ -308,181 +309,4 @@ function isInternalBatch({ commands }: Batch): boolean {
 
 function nameOf(instance: InstanceId | null): string {
   return instance === null ? '' : `${instance.row}.${instance.slot}`
-}
-
-/** The ring size: 8 MiB, a few seconds at 200,000 keys per second. */
-const WORDS = 1 << 21
-
-/** The initial ring size. The ring grows before it overwrites anything; most members never write 8 MiB. */
-const FIRST_WORDS = 1 << 13
-
-/** A larger footprint is truncated at a key boundary, so that it does not evict all others. */
-const MAX_FOOTPRINT_WORDS = WORDS / 64 - 1
-
-/**
- * The footprints of recent instances, stored consecutively in a ring buffer. Adding one costs a copy; a key lookup
- * scans them.
- */
-export class KeyTrail {
-  #words = new Uint32Array(FIRST_WORDS)
-  /** The total number of words written. Only the last `WORDS` of them are retained. */
-  #written = 0
-  /** The position of the last footprint that was truncated. */
-  #lastTruncated = Number.NEGATIVE_INFINITY
-
-  /** Returns the position of the footprint, for {@link touches}. */
-  add(footprint: Footprint): number {
-    const length = Math.min(footprint.length, MAX_FOOTPRINT_WORDS)
-    const left = WORDS - (this.#written % WORDS)
-    if (left < length + 1) this.#written += left
-    const at = this.#written
-    if (at + length >= this.#words.length && this.#words.length < WORDS) this.#grow(at + length)
-    if (length < footprint.length) this.#lastTruncated = at
-    this.#words[at % WORDS] = length
-    const words = length === footprint.length ? footprint : footprint.subarray(0, length)
-    this.#words.set(words, (at % WORDS) + 1)
-    this.#written += length + 1
-    return at
-  }
-
-  /** Grows the ring to include the position. Nothing is overwritten until the ring has its full size. */
-  #grow(position: number): void {
-    let length = this.#words.length
-    while (length <= position && length < WORDS) length *= 2
-    const words = new Uint32Array(length)
-    words.set(this.#words)
-    this.#words = words
-  }
-
-  /** Whether a retained footprint was truncated. */
-  get isTruncated(): boolean {
-    return this.has(this.#lastTruncated)
-  }
-
-  /** Whether the footprint at the position is still retained. */
-  has(at: number): boolean {
-    return this.#written - at <= WORDS
-  }
-
-  /** Whether the footprint at the position touches the key, or writes its namespace; false if it is gone. */
-  touches(at: number, lo: number, hi: number, namespace: KeyHash): boolean {
-    if (!this.has(at)) return false
-    const start = (at % WORDS) + 1
-    const end = start + (this.#words[start - 1] as number)
-    const header = this.#words[start] as number
-    if (header >= EVERYTHING) return true
-    for (let i = start + 1; i < end; i += 2) {
-      if (this.#words[i] === lo && this.#words[i + 1] === hi) return true
-      if (i < start + 2 * header && this.#words[i] === namespace.lo && this.#words[i + 1] === namespace.hi) return true
-    }
-    return false
-  }
-
-  /** Whether the retained parts of the footprints at two positions interfere; false if one is gone. */
-  interfere(one: number, other: number): boolean {
-    if (!this.has(one) || !this.has(other)) return false
-    const [a, b] = [this.#footprintAt(one), this.#footprintAt(other)]
-    return writesKeyOf(a, b) || writesKeyOf(b, a)
-  }
-
-  #footprintAt(at: number): Footprint {
-    const start = (at % WORDS) + 1
-    return this.#words.subarray(start, start + (this.#words[start - 1] as number))
-  }
-}
-
-function writesKeyOf(writer: Footprint, other: Footprint): boolean {
-  const header = writer[0] as number
-  if (header >= EVERYTHING) return true
-  const written = new Set(hashesOf(writer).subarray(0, header))
-  return hashesOf(other).some((hash) => written.has(hash))
-}
-
-function hashesOf(footprint: Footprint): BigUint64Array {
-  return new BigUint64Array(footprint.slice(1).buffer)
-}
-
-/** The maximum number of new instances sampled per {@link WINDOW_MS}: 1,000 a second. The others are only counted. */
-const MAX_SAMPLED = 100
-const WINDOW_MS = 100
-
-/** The maximum number of tracked unexecuted instances; beyond it the oldest are dropped. */
-const MAX_OPEN = 16_384
-
-/** An upper bound on the number of members. */
-const MAX_ROWS = 32
-
-type InstanceObserver = (event: InstanceEvent) => void
-
-/**
- * The observers of a replica's instances, across epochs. An instance is sampled with all its steps or not at all. No
- * events are created while there is no observer.
- */
-export class InstanceObservers {
-  /** The number of instances that executed while there was an observer, but exceeded the sampling rate. */
-  skipped = 0
-  readonly #callbacks = new Set<InstanceObserver>()
-  /** The unexecuted instances, and whether each is sampled. */
-  readonly #open = new Map<number, boolean>()
-  #begun = 0
-  #windowMs = 0
-
-  isObserved = false
-
-  observe(observer: InstanceObserver): () => void {
-    this.#callbacks.add(observer)
-    this.isObserved = true
-    return () => {
-      this.#callbacks.delete(observer)
-      this.isObserved = this.#callbacks.size > 0
-      if (!this.isObserved) this.#open.clear()
-    }
-  }
-
-  /** Whether a step of the instance is sampled; `isLast` marks its final step. */
-  samples(row: number, slot: number, isLast: boolean, nowMs: number): boolean {
-    const id = slot * MAX_ROWS + row
-    // An instance that is first seen at its final step started before the observer subscribed, and is skipped.
-    const isSampled = this.#open.get(id) ?? (!isLast && this.#begin(id, nowMs))
-    if (isLast && this.#open.delete(id) && !isSampled) this.skipped++
-    return isSampled
-  }
-
-  emit(event: InstanceEvent): void {
-    for (const observer of this.#callbacks) observer(event)
-  }
-
-  #begin(id: number, nowMs: number): boolean {
-    if (nowMs - this.#windowMs >= WINDOW_MS) {
-      this.#windowMs = nowMs
-      this.#begun = 0
-    }
-    const isSampled = ++this.#begun <= MAX_SAMPLED
-    this.#open.set(id, isSampled)
-    if (this.#open.size > MAX_OPEN) this.#open.delete(this.#open.keys().next().value as number)
-    return isSampled
-  }
-}
-
-/** Gives front ends access to the instances of the current epoch. */
-export class CurrentInstances extends InstanceObservers implements Instances {
-  readonly #recorder: () => Recorder | null
-
-  /** @param recorder returns the recorder of the current member, or null if there is none */
-  constructor(recorder: () => Recorder | null) {
-    super()
-    this.#recorder = recorder
-  }
-
-  account(row: number, slot: number): InstanceReport | null {
-    return this.#recorder()?.account(row, slot) ?? null
-  }
-
-  touching(key: Uint8Array, max: number): readonly InstanceId[] {
-    return this.#recorder()?.touching(key, max) ?? []
-  }
-
-  get reach(): KeyCoverage {
-    return this.#recorder()?.reach ?? { lastMs: 0, isTruncated: false }
-  }
 }

@@ -1,7 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FootprintBuilder, hashed, hashKey, namespaceOf } from '../../../../src/consensus/engine/footprint.ts'
-import { InstanceObservers, KeyTrail, type Recorded, Recorder } from '../../../../src/consensus/node/member/recorder.ts'
+import { InstanceObservers } from '../../../../src/consensus/node/member/instance-observers.ts'
+import { KeyTrail } from '../../../../src/consensus/node/member/key-trail.ts'
+import { type Recorded, Recorder } from '../../../../src/consensus/node/member/recorder.ts'
 import type { Instance } from '../../../../src/consensus/protocol/instance.ts'
 
 const test = suite('the instance recorder')

@@ -1,7 +1,7 @@
 import { CommandError, EpaxosError, ErrorCode } from '../../../base/errors.ts'
 import { FootprintBuilder } from '../../../engine/footprint.ts'
 import type { Budget } from '../../../execution/batch-execution.ts'
-import { GroupReader } from '../../../execution/groups.ts'
+import { GroupReader } from '../../../execution/group-reader.ts'
 import { addFootprint, addTime } from '../../../execution/machine.ts'
 import { ResultBuffer } from '../../../execution/result-buffer.ts'
 import { excessError, NO_HALT } from '../../../execution/results.ts'

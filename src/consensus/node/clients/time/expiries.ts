@@ -1,5 +1,6 @@
 import { EpaxosError } from '../../../base/errors.ts'
-import { encodeGroup, GroupReader } from '../../../execution/groups.ts'
+import { GroupReader } from '../../../execution/group-reader.ts'
+import { encodeGroup } from '../../../execution/groups.ts'
 import type { MachineExpiries } from '../../../execution/machine.ts'
 import type { Core } from '../../../protocol/core.ts'
 import type { Clock } from '../../base/clock.ts'

@@ -1,7 +1,7 @@
 import { EpaxosError, ErrorCode } from '../../../base/errors.ts'
 import { RETRY_ELSEWHERE } from '../../../codec/client-messages.ts'
 import { FootprintBuilder } from '../../../engine/footprint.ts'
-import { prepareGroup } from '../../../execution/groups.ts'
+import { prepareGroup } from '../../../execution/prepare-group.ts'
 import { type GroupResponse, type Respond, refusalBy } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
 import { MAX_WAITING_BYTES } from '../writes/proposals.ts'

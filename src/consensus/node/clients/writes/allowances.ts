@@ -1,6 +1,6 @@
 import type { ChainStep, GroupAllowance } from '../../../execution/allowance.ts'
 import { ReusedAllowance } from '../../../execution/group-allowance.ts'
-import type { PreparedGroup } from '../../../execution/groups.ts'
+import type { PreparedGroup } from '../../../execution/prepare-group.ts'
 import type { MaxAllowances } from '../../base/max-allowances.ts'
 import type { Requester } from '../../base/requests.ts'
 import type { Remainder } from './remainder.ts'

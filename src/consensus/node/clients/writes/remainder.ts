@@ -1,5 +1,6 @@
 import type { Halt } from '../../../execution/allowance.ts'
-import { encodeGroup, GroupReader } from '../../../execution/groups.ts'
+import { GroupReader } from '../../../execution/group-reader.ts'
+import { encodeGroup } from '../../../execution/groups.ts'
 import { MergedResults, type Status } from '../../../execution/results.ts'
 
 /** After a halt, an attempt asks for this multiple of the growth that is known to be needed. */

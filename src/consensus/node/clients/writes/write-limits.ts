@@ -1,5 +1,6 @@
 import { EpaxosError, ErrorCode } from '../../../base/errors.ts'
-import { GroupKind, type PreparedGroup } from '../../../execution/groups.ts'
+import { GroupKind } from '../../../execution/groups.ts'
+import type { PreparedGroup } from '../../../execution/prepare-group.ts'
 import type { SessionRegistry } from '../../../execution/sessions.ts'
 import { kindOf } from '../../../execution/sweep.ts'
 import type { TurnPart } from '../../base/turn-part.ts'

@@ -3,12 +3,8 @@ import * as assert from 'uvu/assert'
 import { hashed, hashKey } from '../../../../../src/consensus/engine/footprint.ts'
 import { Budget, UNLIMITED } from '../../../../../src/consensus/execution/batch-execution.ts'
 import { fromLatin1 } from '../../../../../src/consensus/execution/bytes.ts'
-import {
-  encodeGroup,
-  encodeOpen,
-  type GroupOptions,
-  GroupReader,
-} from '../../../../../src/consensus/execution/groups.ts'
+import { GroupReader } from '../../../../../src/consensus/execution/group-reader.ts'
+import { encodeGroup, encodeOpen, type GroupOptions } from '../../../../../src/consensus/execution/groups.ts'
 import { ResultWriter, Status } from '../../../../../src/consensus/execution/results.ts'
 import { realClock } from '../../../../../src/consensus/node/base/clock.ts'
 import type { GroupResponse } from '../../../../../src/consensus/node/base/requests.ts'

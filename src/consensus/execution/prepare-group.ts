@@ -1,0 +1,99 @@
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
+import type { FootprintBuilder } from '../engine/footprint.ts'
+import { writeU32 } from './bytes.ts'
+import { GroupReader } from './group-reader.ts'
+import { GroupKind, MAX_GROUP_KEYS, MAX_SESSION_ID_BYTES, malformed, ONLY_READS } from './groups.ts'
+import type { StateMachine } from './machine.ts'
+import { refusalOf } from './machine.ts'
+
+export interface PreparedGroup {
+  readonly kind: GroupKind
+  readonly count: number
+  /** How many of the commands may write. */
+  readonly writeCommands: number
+  /** How many of those may modify the state. A read-only script counts as a write, but only for ordering. */
+  readonly changes: number
+  /** The session id, one character per byte; empty for none. */
+  readonly session: string
+  /** Request number of the first command; 0 without a session. */
+  readonly first: number
+}
+
+const prepareReader = new GroupReader()
+
+/** Only replicas create groups of the other kinds. */
+const CLIENT_KINDS: ReadonlySet<GroupKind> = new Set([GroupKind.commands, GroupKind.expire, GroupKind.open])
+
+/**
+ * Prepares a group for proposal, on the replica that received it: validates the group, marks its read-only commands in
+ * place, and adds its footprint to `keys`. If the group writes within a session, the pseudo-key of the session is added
+ * as a written key, so that the writes of one session execute in the same order everywhere (protocol.md §8).
+ *
+ * @param group the bytes of exactly one group
+ * @param now see `StateMachine.stamp`; null if the group is already stamped and keeps that time
+ * @throws EpaxosError with code `malformed`, `too_large`, or what the machine's `footprint` throws; `keys` is then
+ *   unchanged
+ */
+export function prepareGroup(
+  group: Uint8Array,
+  machine: StateMachine,
+  keys: FootprintBuilder,
+  now: (() => number | null) | null = () => null,
+): PreparedGroup {
+  const reader = prepareReader
+  const mark = keys.mark()
+  try {
+    reader.openFromClient(group)
+    if (reader.end !== group.length) throw malformed('invalid size')
+    if (!CLIENT_KINDS.has(reader.kind)) throw malformed('invalid kind')
+    const [writeCommands, changes] = prepareCommands(group, reader, machine, keys, now)
+    if (reader.hasSession && (writeCommands > 0 || reader.kind !== GroupKind.commands))
+      writeSessionKey(group, reader, keys)
+    if (keys.keys > MAX_GROUP_KEYS) {
+      throw new EpaxosError(ErrorCode.tooLarge, `too many keys in a command group: at most ${MAX_GROUP_KEYS}`)
+    }
+    return {
+      kind: reader.kind,
+      count: reader.count,
+      writeCommands,
+      changes,
+      session: reader.session(),
+      first: reader.first,
+    }
+  } catch (error) {
+    keys.rewind(mark)
+    throw refusalOf(error)
+  }
+}
+
+function prepareCommands(
+  group: Uint8Array,
+  reader: GroupReader,
+  machine: StateMachine,
+  keys: FootprintBuilder,
+  now: (() => number | null) | null,
+): readonly [writeCommands: number, changes: number] {
+  let [writeCommands, changes] = [0, 0]
+  while (reader.next()) {
+    const { commandStart, commandEnd } = reader
+    const { writes, unchanging } = keys
+    machine.footprint(group, commandStart, commandEnd, keys)
+    if (now !== null) machine.stamp?.(group, commandStart, commandEnd, now)
+    const onlyReads = keys.writes === writes
+    if (!onlyReads) writeCommands++
+    if (keys.writes - writes > keys.unchanging - unchanging) changes++
+    writeU32(group, commandStart - 4, commandEnd - commandStart + (onlyReads ? ONLY_READS : 0))
+  }
+  return [writeCommands, changes]
+}
+
+const SESSION_KEY_PREFIX = new TextEncoder().encode('session:')
+const sessionKey = new Uint8Array(SESSION_KEY_PREFIX.length + MAX_SESSION_ID_BYTES)
+sessionKey.set(SESSION_KEY_PREFIX)
+
+/** A machine key with the same bytes only adds interference. */
+function writeSessionKey(group: Uint8Array, reader: GroupReader, keys: FootprintBuilder): void {
+  const { sessionStart, sessionEnd } = reader
+  sessionKey.set(group.subarray(sessionStart, sessionEnd), SESSION_KEY_PREFIX.length)
+  keys.write(sessionKey, 0, SESSION_KEY_PREFIX.length + sessionEnd - sessionStart)
+}

@@ -1,0 +1,90 @@
+/** Queued work below this amount, in the units of `Budget`, never causes a refusal. */
+const FREE_WORK = 4 << 20
+
+/** The limit on proposed but unexecuted work: its initial, minimum and maximum value. */
+const INITIAL_LIMIT = 8 << 20
+const MIN_LIMIT = 1 << 20
+const MAX_LIMIT = 64 << 20
+
+/** The weight of a new flight time in the average. */
+const FLIGHT_WEIGHT = 0.25
+
+/** Flights below this fraction of the target raise the limit; between it and the target the limit stays. */
+const GROWS_BELOW = 0.75
+
+/**
+ * Admission control: how much work a replica has in flight, and when it refuses more. Commands wait in two places: in
+ * the queue before they are proposed, and in flight until they have executed. A proposed command executes even if its
+ * client has given up, so only a short flight time keeps the work useful: the limit on work in flight adapts to the
+ * flight time that it causes. Queued commands are refused if they would wait too long.
+ */
+export class Admission {
+  /** A command that has been queued for this long is refused instead of proposed, so it is certainly not applied. */
+  readonly queueTimeoutMs: number
+  /** New commands are refused while the oldest one has been queued for this long, or a new one would be. */
+  readonly maxWaitMs: number
+  readonly #flightMs: number
+  #limit = INITIAL_LIMIT
+  #running = 0
+  #averageFlightMs = 0
+  #minFlightMs = Number.POSITIVE_INFINITY
+  #loweredMs = Number.NEGATIVE_INFINITY
+
+  /** @param requestTimeoutMs the time after which the outcome of a command is reported as unknown */
+  constructor(requestTimeoutMs: number) {
+    this.queueTimeoutMs = requestTimeoutMs / 2
+    this.maxWaitMs = requestTimeoutMs / 4
+    this.#flightMs = requestTimeoutMs / 8
+  }
+
+  /** The work in flight, its limit, and the average flight time, for metrics. */
+  get load(): { readonly work: number; readonly limit: number; readonly flightMs: number } {
+    return { work: this.#running, limit: this.#limit, flightMs: this.#averageFlightMs }
+  }
+
+  /** Whether one more batch may be proposed. */
+  get open(): boolean {
+    return this.#running === 0 || this.#running < this.#limit
+  }
+
+  /**
+   * Whether a new command must be refused. `oldestMs` is the arrival time of the oldest queued command, or `nowMs` if
+   * the queue is empty.
+   */
+  refuses(waitingWork: number, oldestMs: number, nowMs: number): boolean {
+    if (nowMs - oldestMs > this.maxWaitMs) return true
+    if (waitingWork <= FREE_WORK) return false
+    return (waitingWork / this.#limit) * this.#averageFlightMs > this.maxWaitMs
+  }
+
+  proposed(work: number): void {
+    this.#running += work
+  }
+
+  /** The batch became a no-op: its flight says nothing about the load. */
+  rejected(work: number): void {
+    this.#running -= work
+  }
+
+  executed(work: number, proposedMs: number, nowMs: number): void {
+    const flightMs = nowMs - proposedMs
+    const wasBusy = this.#running >= this.#limit / 2
+    this.#running -= work
+    this.#averageFlightMs += FLIGHT_WEIGHT * (flightMs - this.#averageFlightMs)
+    this.#minFlightMs = Math.min(this.#minFlightMs, flightMs)
+    if (flightMs > this.#targetMs) this.#lower(flightMs, proposedMs, nowMs)
+    else if (wasBusy && flightMs < GROWS_BELOW * this.#targetMs) this.#limit = Math.min(MAX_LIMIT, this.#limit + work)
+  }
+
+  /** The target flight time. It is higher for replicas that are far apart, where even the shortest flight is long. */
+  get #targetMs(): number {
+    return Math.min(Math.max(this.#flightMs, 2 * this.#minFlightMs), 2 * this.#flightMs)
+  }
+
+  /** Lowers the limit, but only once for all batches that were proposed under the same limit. */
+  #lower(flightMs: number, proposedMs: number, nowMs: number): void {
+    if (proposedMs < this.#loweredMs) return
+    this.#loweredMs = nowMs
+    this.#limit = Math.max(MIN_LIMIT, this.#limit * Math.max(0.5, this.#targetMs / flightMs))
+  }
+}
