@@ -100,7 +100,7 @@ export const EXECUTION: readonly Mutant[] = [
         to: '  acknowledged = 0\n  private highest = 0\n',
       },
       {
-        file: 'consensus/execution/groups.ts',
+        file: 'consensus/execution/prepare-group.ts',
         from: '  keys.write(sessionKey, 0,',
         to: '  if (group.length < 0) keys.write(sessionKey, 0,',
       },
@@ -111,7 +111,7 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'writes of one session do not interfere',
     patches: [
       {
-        file: 'consensus/execution/groups.ts',
+        file: 'consensus/execution/prepare-group.ts',
         from: '  keys.write(sessionKey, 0,',
         to: '  if (group.length < 0) keys.write(sessionKey, 0,',
       },
@@ -210,7 +210,7 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'the opening of a session does not interfere with its updates',
     patches: [
       {
-        file: 'consensus/execution/groups.ts',
+        file: 'consensus/execution/prepare-group.ts',
         from: 'reader.kind !== GroupKind.commands))\n      writeSessionKey',
         to: 'reader.kind === GroupKind.expire)) writeSessionKey',
       },

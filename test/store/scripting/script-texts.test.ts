@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { ScriptCache } from '../../../src/server/redis/planning/script-cache.ts'
+import { ScriptCache } from '../../../src/server/redis/scripting/script-cache.ts'
 import { ScriptTexts } from '../../../src/store/scripting/script-texts.ts'
 
 const test = suite('script texts that are used once')

@@ -2,8 +2,9 @@ import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import { Role } from '../../../store/encoding/roles.ts'
 import { applyToClients, type ClientRequest, clientId, concerns } from '../admin/clients.ts'
 import type { RedisCall, RedisCommand } from '../planning/call.ts'
-import { type Plan, RedisError, replying, SYNTAX } from '../planning/plan.ts'
+import { type Plan, replying, SYNTAX } from '../planning/plan.ts'
 import { row } from '../planning/table.ts'
+import { RedisError } from '../resp/errors.ts'
 
 /** The subcommands of `CLIENT` that reach the clients of all replicas. */
 export const CLUSTER_CLIENTS: readonly RedisCommand[] = [

@@ -4,10 +4,11 @@ import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import { Role, type Roles } from '../../../store/encoding/roles.ts'
 import type { CommandGroup, RedisCall } from '../planning/call.ts'
 import { checkChannel } from '../planning/permission.ts'
-import { alone, type Plan, RedisError, replying } from '../planning/plan.ts'
+import { alone, type Plan, replying } from '../planning/plan.ts'
 import { container, row } from '../planning/table.ts'
 import { type Channels, costOf, KINDS, type SubscriptionKind } from '../pubsub/channels.ts'
 import { MAX_NOTICE_PAYLOAD_BYTES } from '../pubsub/notices.ts'
+import { RedisError } from '../resp/errors.ts'
 import type { RedisSession } from '../state/session.ts'
 
 /** Subscribing is not allowed in a transaction, because messages would come between its replies. */

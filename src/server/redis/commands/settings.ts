@@ -1,6 +1,6 @@
 import { DATABASES } from '../../../store/encoding/databases.ts'
 import type { Port } from '../planning/call.ts'
-import { RedisError } from '../planning/plan.ts'
+import { RedisError } from '../resp/errors.ts'
 import { MAX_COMMAND_BYTES } from '../resp/parser.ts'
 import { MAX_SLOW_LOG_LENGTH } from '../state/slow-log.ts'
 

@@ -1,7 +1,8 @@
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { RedisCall, RedisCommand } from '../planning/call.ts'
-import { type Plan, RedisError, replying } from '../planning/plan.ts'
+import { type Plan, replying } from '../planning/plan.ts'
 import { container, row } from '../planning/table.ts'
+import { RedisError } from '../resp/errors.ts'
 import type { SlowEntry } from '../state/slow-log.ts'
 
 const DEFAULT_COUNT = 10

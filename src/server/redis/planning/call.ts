@@ -10,12 +10,13 @@ import type { Accounts, Principal } from '../../auth/accounts.ts'
 import type { PutBacks } from '../blocking/put-backs.ts'
 import type { BlockedClients } from '../blocking/waiting.ts'
 import type { Channels } from '../pubsub/channels.ts'
+import { RedisError } from '../resp/errors.ts'
 import type { Args } from '../resp/parser.ts'
+import type { ScriptCache } from '../scripting/script-cache.ts'
 import type { RedisSession } from '../state/session.ts'
 import type { SlowLog } from '../state/slow-log.ts'
 import type { Statistics } from '../state/statistics.ts'
-import { NO_INTEGER, type Plan, RedisError } from './plan.ts'
-import type { ScriptCache } from './script-cache.ts'
+import { NO_INTEGER, type Plan } from './plan.ts'
 
 /** Plans a command. Returns null if it cannot be planned until all earlier commands have their replies. */
 export type CommandHandler = (call: RedisCall) => Plan | null

@@ -1,12 +1,12 @@
 import { EpaxosError } from '../../../consensus/base/errors.ts'
 import { ReplyError } from '../../../store/commands/handler/arguments.ts'
 import { takes } from '../../../store/commands/handler/definition.ts'
-import { errorText } from '../resp/errors.ts'
+import { errorText, RedisError } from '../resp/errors.ts'
 import { type Args, COST_BYTES, MAX_COMMAND_BYTES, MAX_KEPT_ARGUMENTS } from '../resp/parser.ts'
 import { type CallContext, RedisCall, type RedisCommand } from './call.ts'
 import { PendingCall } from './call-recorder.ts'
 import { checkKeys, checkRun } from './permission.ts'
-import { asOne, type Plan, RedisError, refused, replying } from './plan.ts'
+import { asOne, type Plan, refused, replying } from './plan.ts'
 
 const QUEUED: Plan = replying((out) => out.status('QUEUED'), false)
 

@@ -16,9 +16,9 @@ import { missingScope, type Scope, withScope, withText } from '../../../store/en
 import type { StoreRequests } from '../../../store/requests.ts'
 import type { Principal } from '../../auth/accounts.ts'
 import type { PutBacks } from '../blocking/put-backs.ts'
-import { discarded, failed, missing, NO_TIME, notDone, OUT_OF_MEMORY } from '../resp/errors.ts'
+import { discarded, failed, missing, NO_TIME, notDone, OUT_OF_MEMORY, RedisError } from '../resp/errors.ts'
 import type { CallRecorder } from './call-recorder.ts'
-import { asOne, type Plan, RedisError, replyOf } from './plan.ts'
+import { asOne, type Plan, replyOf } from './plan.ts'
 
 /** A group is closed at this many commands or bytes; later commands go into the next group. */
 const MAX_COMMANDS = 4096

@@ -1,9 +1,10 @@
 import { ALL_ROLES, Role, type Roles } from '../../../store/encoding/roles.ts'
 import { KEYSPACE_PREFIX, SWITCHED } from '../pubsub/channels.ts'
+import { RedisError } from '../resp/errors.ts'
 import type { RedisSession } from '../state/session.ts'
 import type { RedisCommand } from './call.ts'
 import { commandOf } from './group.ts'
-import { type Plan, RedisError } from './plan.ts'
+import type { Plan } from './plan.ts'
 
 const REFUSED = 'NOPERM this user has no permissions to'
 

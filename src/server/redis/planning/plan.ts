@@ -4,6 +4,7 @@ import type { CommandResult } from '../../../store/encoding/command-results.ts'
 import { type Condition, sequenceCommand } from '../../../store/encoding/commands.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { ScriptCall } from '../../../store/scripting/script-scopes.ts'
+import { RedisError } from '../resp/errors.ts'
 import type { Args } from '../resp/parser.ts'
 
 /**
@@ -62,9 +63,6 @@ export interface TransactionObserver {
   /** Called after each reply, with the command's range in {@link Plan.operations} and the offset of its reply. */
   repliedQueued(args: Args, firstOperation: number, endOperation: number, replyStart: number): void
 }
-
-/** The port refuses a command. */
-export class RedisError extends ReplyError {}
 
 export { NO_INTEGER, SYNTAX }
 

@@ -1,7 +1,11 @@
 import { type EpaxosError, ErrorCode } from '../../../consensus/base/errors.ts'
 import { errorOf, type Status } from '../../../consensus/execution/results.ts'
 import type { GroupResponse } from '../../../consensus/node/base/requests.ts'
+import { ReplyError } from '../../../store/commands/handler/arguments.ts'
 import { failureOf, ResultOutcome } from '../../../store/encoding/command-results.ts'
+
+/** The port refuses a command. */
+export class RedisError extends ReplyError {}
 
 /** The RESP error prefixes that Redis clients act on; all other codes use `ERR`. */
 const PREFIXES: { readonly [code in ErrorCode]?: string } = {

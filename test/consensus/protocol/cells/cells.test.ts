@@ -8,7 +8,7 @@ import { STATES } from './states.ts'
 import { VARIANTS } from './variants.ts'
 
 /**
- * Every message in every state. `cells/*.txt` hold the expected results, in blocks:
+ * Every message in every state. The `.txt` files here hold the expected results, in blocks:
  *
  *     when MESSAGE
  *       given STATE, STATE, …

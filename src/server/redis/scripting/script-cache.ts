@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { ScriptScopes } from '../../../store/scripting/script-scopes.ts'
 import { SCRIPT_ENTRY_BYTES } from '../../../store/scripting/script-texts.ts'
-import { RedisError } from './plan.ts'
+import { RedisError } from '../resp/errors.ts'
 
 /** The size limit of the script cache, in bytes. Clients send the text again after `NOSCRIPT`. */
 const KEPT_BYTES = 32 << 20
