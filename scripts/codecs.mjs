@@ -23,10 +23,10 @@ export function codecModule(name, { objects, enums, identifier, root }, types) {
 
 import type * as messages from '../../protocol/messages.ts'
 import type * as types from '../../protocol/${types.file}'
-import * as limits from '../limits.ts'
-import { malformed } from '../limits.ts'
-import type { Reader } from '../reader.ts'
-import { type Shape, shape, type Writer } from '../writer.ts'
+import * as limits from '../primitives/limits.ts'
+import { malformed } from '../primitives/limits.ts'
+import type { Reader } from '../primitives/reader.ts'
+import { type Shape, shape, type Writer } from '../primitives/writer.ts'
 
 /** The one at \`[start, end)\`, in any valid layout. Throws \`malformed\`. */
 export function read(from: Reader, start: number, end: number): ${any} {

@@ -1,36 +1,30 @@
 /**
- * Fails if a layer of `src` imports from a layer that it must not depend on; type imports count. Lists each such import
- * and exits with 1. `node scripts/layers.mjs [DIR]`; without DIR, it checks this project. (Import cycles are detected
- * by biome.json.)
+ * Checks the imports of `src`, including those of types: a layer imports only what {@link LAYERS} allows, and no
+ * folders import each other in a cycle. Lists each violation and exits with 1. `node scripts/layers.mjs [DIR]`; without
+ * DIR, it checks this project. (Cycles between files are detected by biome.json.)
  */
-import { spawnSync } from 'node:child_process'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { dirname, join, posix } from 'node:path'
+import { readdirSync, readFileSync } from 'node:fs'
+import { join, posix, sep } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
 const within = (folder, ...names) => names.map((name) => `${folder}/${name}`)
 const consensus = (...names) => within('consensus', ...names)
 
-/** Every file may import these. They import nothing. */
-const COMMON = consensus('errors.ts', 'runtime.ts', 'version.ts')
+/** Every layer may import this one. */
+const BASE = 'consensus/base'
 
-const NODE = ['node:*', 'node:*/**']
+const NODE = ['node:*']
 
 const CORE = consensus('engine', 'protocol', 'execution')
 
 /** The parts of `src/store` that need Node. A layer that may import the store must name these to import them. */
-const STORE_ON_NODE = within('store', 'lua', 'replica.ts', 'requests.ts')
+const STORE_ON_NODE = within('store', 'scripting/lua', 'replica.ts', 'requests.ts')
 
 const BELOW_NODE = [...CORE, ...consensus('codec', 'system', 'tls', 'transport', 'storage', 'metrics', 'trace')]
 
-/**
- * The shared files of `src/consensus/node` that each of its subdirectories may import. The other files there import the
- * subdirectories.
- */
-const NODE_SHARED = within('consensus/node', 'clock.ts', 'logger.ts', 'turn-part.ts', 'requests.ts')
+const nodePart = (...others) => [[...BELOW_NODE, ...within('consensus/node', 'base', ...others)], NODE]
 
-const nodePart = (...others) => [[...BELOW_NODE, ...NODE_SHARED, ...within('consensus/node', ...others)], NODE]
+const storePart = (...below) => [[...CORE, ...within('store', ...below)]]
 
 const STORE = [...CORE, 'store']
 const DASHBOARD = [...STORE, 'consensus/trace', 'tools/planner', 'tools/dashboard']
@@ -45,6 +39,7 @@ const HTTP = [...SERVER, ...consensus('codec', 'metrics', 'trace'), 'client', 't
  */
 const LAYERS = {
   consensus: [[]],
+  'consensus/base': [[]],
   'consensus/engine': [[]],
   'consensus/protocol': [consensus('engine')],
   'consensus/execution': [consensus('engine', 'protocol')],
@@ -59,6 +54,7 @@ const LAYERS = {
   ],
   'consensus/metrics': [[], ['prom-client']],
   'consensus/node': [BELOW_NODE, NODE],
+  'consensus/node/base': nodePart(),
   'consensus/node/identity': nodePart(),
   'consensus/node/checkpoints': nodePart('identity'),
   'consensus/node/clients': nodePart('identity'),
@@ -66,14 +62,23 @@ const LAYERS = {
   'consensus/node/epochs': nodePart('identity', 'checkpoints', 'clients', 'member'),
 
   store: [CORE],
-  // The command table collects the rows of the collection handlers, which use its declarations.
-  'store/collections': [[...STORE, 'store/redis']],
-  'store/redis': [[...STORE, ...within('store', 'collections', 'hyperloglog')]],
-  'store/hyperloglog': [[...STORE, 'store/commands/handler/arguments.ts']],
-  'store/json': [STORE],
-  'store/lua': [[...consensus('execution/bytes.ts'), ...within('store', 'meter.ts', 'script-texts.ts')], NODE],
-  'store/requests.ts': [['consensus/node']],
-  'store/replica.ts': [[...consensus('execution', 'node'), 'store/requests.ts']],
+  'store/base': storePart(),
+  'store/encoding': storePart('base'),
+  'store/tree': storePart('base'),
+  'store/keyspace': storePart('base', 'encoding', 'tree'),
+  'store/users': storePart('base', 'encoding'),
+  'store/commands': storePart('base', 'encoding', 'tree', 'keyspace', 'users'),
+  'store/scripting': storePart('base', 'encoding', 'keyspace', 'commands'),
+  'store/scripting/lua': [
+    ['consensus/execution/bytes.ts', 'store/base/meter.ts', 'store/scripting/script-texts.ts'],
+    NODE,
+  ],
+  'store/key-value': storePart('base', 'encoding', 'keyspace', 'users', 'commands', 'scripting'),
+  'store/json': storePart('encoding', 'keyspace'),
+  'store/requests.ts': [['consensus/node', ...within('store', 'users', 'key-value')]],
+  'store/replica.ts': [
+    [...consensus('execution', 'node'), ...within('store', 'encoding', 'users', 'key-value', 'json', 'requests.ts')],
+  ],
 
   'tools/planner': [consensus('engine', 'protocol')],
   'tools/dashboard': [DASHBOARD],
@@ -88,61 +93,83 @@ const LAYERS = {
 
   server: [[]],
   'server/auth': [SERVER, NODE],
-  'server/redis': [[...SERVER, 'consensus/system', 'store/lua'], NODE],
-  'server/redis/commands': [[...SERVER, 'store/lua', 'server/redis']],
+  'server/redis': [[...SERVER, 'consensus/system', 'store/scripting/lua'], NODE],
+  'server/redis/commands': [[...SERVER, 'store/scripting/lua', 'server/redis']],
   'server/http': [[...HTTP, 'server/json.ts', 'server/outcomes.ts'], NODE],
 }
 
-const root = join(dirname(fileURLToPath(import.meta.url)), '..')
-process.exitCode = check(process.argv[2] ?? root)
+/** Matches an import, a re-export or an `import()`, as the formatter writes them. */
+const IMPORT = /(?:^(?:import|export) [^'=]*? from |^import |\bimport\(\s*)'([^']+)'/gm
 
-function check(folder) {
-  const place = mkdtempSync(join(tmpdir(), 'epaxos-layers-'))
-  try {
-    const config = join(place, 'biome.json')
-    writeFileSync(config, JSON.stringify(configuration()))
-    const biome = join(root, 'node_modules/@biomejs/biome/bin/biome')
-    const args = [biome, 'lint', `--config-path=${config}`, join(folder, 'src')]
-    return spawnSync(process.execPath, args, { cwd: folder, stdio: 'inherit' }).status ?? 1
-  } finally {
-    rmSync(place, { recursive: true })
+const imports = importsIn(join(process.argv[2] ?? fileURLToPath(new URL('..', import.meta.url)), 'src'))
+const violations = [...imports.flatMap(layerViolations), ...folderCycles(imports)]
+for (const violation of violations) console.error(violation)
+process.exitCode = violations.length === 0 ? 0 : 1
+
+/** Lists all imports. `file` is a path within `src`, and so is `target` unless it is a package. */
+function importsIn(src) {
+  const paths = readdirSync(src, { recursive: true }).map((path) => path.replaceAll(sep, '/'))
+  const files = paths.filter((path) => path.endsWith('.ts')).sort()
+  return files.flatMap((file) => {
+    const text = readFileSync(join(src, file), 'utf8')
+    return Array.from(text.matchAll(IMPORT), ({ 1: specifier, index }) => {
+      const isPackage = !specifier.startsWith('.')
+      const target = isPackage ? specifier : posix.join(posix.dirname(file), specifier)
+      const line = text.slice(0, index).split('\n').length
+      return { file, target, isPackage, description: `src/${file}:${line}: imports ${specifier}` }
+    })
+  })
+}
+
+function contains(part, path) {
+  return path === part || path.startsWith(`${part}/`)
+}
+
+function layerViolations({ file, target, isPackage, description }) {
+  const layer = Object.keys(LAYERS).findLast((part) => contains(part, file))
+  if (layer === undefined) return []
+  const [parts, packages = []] = LAYERS[layer]
+  if (isPackage ? packages.includes(target.replace(/^node:.*/, 'node:*')) : mayImport(layer, parts, target)) return []
+  const names = [...parts.map((part) => `src/${part}`), ...packages]
+  return [`${description}, but src/${layer} imports only from ${names.join(', ') || 'itself'}`]
+}
+
+function mayImport(layer, parts, target) {
+  const allowed = [layer, BASE, ...parts]
+  const onNode = STORE_ON_NODE.find((part) => contains(part, target))
+  return onNode === undefined ? allowed.some((part) => contains(part, target)) : allowed.includes(onNode)
+}
+
+/**
+ * Maps each part of a folder to the other parts of that folder that it imports, each with one such import. The parts of
+ * a folder are each subfolder with all that it contains, and its own files together.
+ */
+function folderGraph(imports) {
+  const graph = new Map()
+  for (const { file, target, description } of imports.filter(({ isPackage }) => !isPackage)) {
+    const paths = [file, target].map((path) => `src/${path}`.split('/'))
+    const depth = paths[0].findIndex((name, at) => name !== paths[1][at])
+    const [from, to] = paths.map((names) => {
+      const isOwnFile = depth === names.length - 1
+      return [...names.slice(0, depth), isOwnFile ? '*.ts' : names[depth]].join('/')
+    })
+    if (from !== to) graph.set(from, (graph.get(from) ?? new Map()).set(to, description))
   }
+  return graph
 }
 
-function configuration() {
-  const common = COMMON.map((name) => `**/src/${name}`)
-  return {
-    files: { includes: ['**', '!**/generated'] },
-    linter: { rules: { preset: 'none' } },
-    overrides: [
-      ...Object.entries(LAYERS).map(([layer, [paths, packages]]) => overrideOf(layer, paths, packages)),
-      restricted(common, ['**'], 'every file imports this one, so it imports none'),
-    ],
+function folderCycles(imports) {
+  const graph = folderGraph(imports)
+  const visited = new Set()
+  const visit = (part, path) => {
+    if (path.includes(part)) {
+      const cycle = [...path.slice(path.indexOf(part)), part]
+      const steps = cycle.slice(1).map((to, at) => graph.get(cycle[at]).get(to))
+      return [[`cycle between folders: ${cycle.join(' -> ')}`, ...steps].join('\n  ')]
+    }
+    if (visited.has(part)) return []
+    visited.add(part)
+    return [...(graph.get(part)?.keys() ?? [])].flatMap((next) => visit(next, [...path, part]))
   }
-}
-
-function overrideOf(layer, paths, packages = []) {
-  const folder = layer.endsWith('.ts') ? posix.dirname(layer) : layer
-  const specifier = (path) => {
-    const relative = posix.relative(folder, path) || '.'
-    // A subdirectory may import the files of its parent. `../**` would also match `../../x`.
-    if (relative === '..') return '../*.ts'
-    return globOf(relative.startsWith('.') ? relative : `./${relative}`)
-  }
-  const allowed = ['./**', ...[...COMMON, ...paths].map(specifier), ...packages]
-  const denied = STORE_ON_NODE.filter((path) => path !== layer && !paths.includes(path)).map(specifier)
-  const group = ['**', ...allowed.map((glob) => `!${glob}`), ...denied]
-  const names = [...paths.map((path) => `src/${path}`), ...packages].filter((name) => !name.endsWith('/**'))
-  const message = `src/${layer} imports only from ${names.length === 0 ? 'itself' : names.join(', ')}`
-  return restricted([`**/src/${globOf(layer)}`], group, message)
-}
-
-function globOf(path) {
-  return path.endsWith('.ts') ? path : `${path}/**`
-}
-
-/** `group` lists forbidden imports, and with `!` allowed ones. As in a .gitignore, the last match wins. */
-function restricted(includes, group, message) {
-  const noRestrictedImports = { level: 'error', options: { patterns: [{ group, message }] } }
-  return { includes, linter: { rules: { style: { noRestrictedImports } } } }
+  return [...graph.keys()].flatMap((part) => visit(part, []))
 }

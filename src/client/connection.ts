@@ -11,7 +11,7 @@ import {
   type Welcome,
 } from '../consensus/codec/client.ts'
 import { frames } from '../consensus/codec/frame.ts'
-import { ORDERED_SINCE_VERSION } from '../consensus/codec/limits.ts'
+import { ORDERED_SINCE_VERSION } from '../consensus/codec/primitives/limits.ts'
 import { assertNames } from '../consensus/execution/arguments.ts'
 import { encodeGroup } from '../consensus/execution/groups.ts'
 import { ClientHandshake } from './handshake.ts'

@@ -1,7 +1,7 @@
 import { CommandError, EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
 import type { Timer } from '../consensus/base/runtime.ts'
 import { RETRY_ELSEWHERE } from '../consensus/codec/client-messages.ts'
-import { MAX_GROUP_BYTES } from '../consensus/codec/limits.ts'
+import { MAX_GROUP_BYTES } from '../consensus/codec/primitives/limits.ts'
 import { encodeExpire, encodeOpen } from '../consensus/execution/groups.ts'
 import { Status } from '../consensus/execution/results.ts'
 import { Congestion, costAt } from './congestion.ts'

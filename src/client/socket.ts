@@ -1,5 +1,5 @@
 import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
-import { MAX_FRAME_BYTES } from '../consensus/codec/limits.ts'
+import { MAX_FRAME_BYTES } from '../consensus/codec/primitives/limits.ts'
 import { assertNames } from '../consensus/execution/arguments.ts'
 import { systemSchedule } from '../consensus/transport/backoff.ts'
 import { type NetLookup, netLookup, Resolver } from '../consensus/transport/resolver.ts'

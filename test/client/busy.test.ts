@@ -14,7 +14,7 @@ import {
   encodeNotDone,
   encodeWelcome,
 } from '../../src/consensus/codec/client.ts'
-import { CLIENT_VERSION, NONCE_BYTES } from '../../src/consensus/codec/limits.ts'
+import { CLIENT_VERSION, NONCE_BYTES } from '../../src/consensus/codec/primitives/limits.ts'
 import { readU32 } from '../../src/consensus/execution/bytes.ts'
 import { ResultWriter, Status } from '../../src/consensus/execution/results.ts'
 

@@ -31,7 +31,7 @@ async function check(
 
 const GOOD = {
   'consensus/base/errors.ts': 'export const ErrorCode = 1\n',
-  'consensus/engine/engine.ts': "import { ErrorCode } from '../errors.ts'\nexport const engine = ErrorCode\n",
+  'consensus/engine/engine.ts': "import { ErrorCode } from '../base/errors.ts'\nexport const engine = ErrorCode\n",
   'consensus/protocol/core.ts': "export { engine } from '../engine/engine.ts'\n",
   'consensus/node/status.ts': "export { writeSync } from 'node:fs'\nexport * from '../protocol/core.ts'\n",
   'store/replica.ts': "export * from '../consensus/node/status.ts'\n",
@@ -55,12 +55,13 @@ test('an import outwards fails with its location, in any syntax', async () => {
     ['consensus/execution/bad.ts', "export const a = import('../node/status.ts')\n", 'src/consensus/protocol'],
     ['consensus/execution/bad.ts', "export { now } from 'node:perf_hooks'\n", 'src/consensus/protocol'],
     ['consensus/storage/bad.ts', "export * from '../transport/links.ts'\n", 'only from src/consensus/engine'],
-    ['consensus/base/errors.ts', "export * from './version.ts'\n", 'it imports none'],
-    ['consensus/index.ts', "export * from '../store/key-value.ts'\n", 'only from itself'],
+    ['consensus/base/bad.ts', "export * from '../engine/engine.ts'\n", 'only from itself'],
+    ['consensus/index.ts', "export * from '../store/key-value/machine.ts'\n", 'only from itself'],
     ['consensus/new/bad.ts', "export * from '../../server/json.ts'\n", 'only from itself'],
-    ['consensus/node/bad.ts', "export * from '../../store/users.ts'\n", 'src/consensus/node imports only'],
+    ['consensus/node/bad.ts', "export * from '../../store/users/users.ts'\n", 'src/consensus/node imports only'],
     ['consensus/node/member/bad.ts', "export * from '../../../tools/dashboard/life.ts'\n", 'node/member imports only'],
     ['store/bad.ts', "import 'lmdb'\n", 'src/consensus/execution'],
+    ['store/tree/bad.ts', "import {\n  a,\n} from '../keyspace/keyspace.ts'\n", 'src/store/tree imports only'],
     ['store/json/bad.ts', "export * from '../../server/json.ts'\n", 'src/store/json imports only'],
     ['client/bad.ts', "export * from '../store/replica.ts'\n", 'src/client imports only'],
     ['client/deep/bad.ts', "export * from '../../consensus/node/status.ts'\n", 'src/consensus/execution'],
@@ -72,7 +73,27 @@ test('an import outwards fails with its location, in any syntax', async () => {
   }
 })
 
-test('an import cycle fails, even of types; acyclic imports pass', async () => {
+test('a cycle between folders fails at any depth, although its files form none', async () => {
+  const cycles: Record<string, Record<string, string>> = {
+    'src/a -> src/b -> src/a': { 'a/x.ts': '../b/y.ts', 'b/x.ts': '../a/y.ts' },
+    'src/a/*.ts -> src/a/z -> src/a/*.ts': { 'a/index.ts': './z/y.ts', 'a/z/x.ts': '../y.ts' },
+    'src/client/a -> src/client/b -> src/client/c -> src/client/a': {
+      'client/a/deep/x.ts': '../../b/y.ts',
+      'client/b/x.ts': '../c/deep/y.ts',
+      'client/c/x.ts': '../a/y.ts',
+    },
+  }
+  for (const [cycle, imports] of Object.entries(cycles)) {
+    const files = Object.entries(imports).map(([path, target]) => [path, `import type { Y } from '${target}'\n`])
+    const closed = await check(Object.fromEntries(files))
+    assert.is(closed.status, 1, cycle)
+    assert.match(closed.said, `cycle between folders: ${cycle}\n`)
+    const open = await check(Object.fromEntries(files.slice(1)))
+    assert.is(open.status, 0, open.said)
+  }
+})
+
+test('a cycle between files fails, even of types; acyclic imports pass', async () => {
   const a = "import type { B } from './b.ts'\n\nexport interface A extends B {}\n"
   const b = "import type { C } from './c.ts'\n\nexport interface B extends C {}\n"
   const c = "import type { A } from './a.ts'\n\nexport interface C {\n  readonly a: A\n}\n"

@@ -1,7 +1,7 @@
 import { stat } from 'node:fs/promises'
 import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { decodeRecords } from '../../consensus/codec/core.ts'
-import { isReadable, READABLE } from '../../consensus/codec/limits.ts'
+import { isReadable, READABLE } from '../../consensus/codec/primitives/limits.ts'
 import { epochStartOf } from '../../consensus/node/checkpoints/epoch-start.ts'
 import { POISON_REMEDY, poisonText, readPoison } from '../../consensus/node/checkpoints/poison.ts'
 import { clusterVersionOf } from '../../consensus/protocol/cluster-version.ts'

@@ -15,7 +15,7 @@ import {
   MAX_USER_BYTES,
   NONCE_BYTES,
   tooLarge,
-} from './limits.ts'
+} from './primitives/limits.ts'
 
 /** Encodes the client messages that are off the hot path, the handshake and error responses, with flatc's builders. */
 

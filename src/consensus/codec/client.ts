@@ -25,9 +25,9 @@ import {
   MAX_USER_BYTES,
   malformed,
   NONCE_BYTES,
-} from './limits.ts'
-import { Reader } from './reader.ts'
-import { shape, Writer } from './writer.ts'
+} from './primitives/limits.ts'
+import { Reader } from './primitives/reader.ts'
+import { shape, Writer } from './primitives/writer.ts'
 
 export { encodeChallenge, encodeHello, encodeNotDone, encodeWelcome } from './client-generated.ts'
 export * from './client-messages.ts'

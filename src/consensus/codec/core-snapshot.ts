@@ -7,7 +7,7 @@ import type { Membership } from '../protocol/membership.ts'
 import type { InstanceRecord } from '../protocol/records.ts'
 import type { CoreSnapshot, ExecutedPart, SnapshotHead, SnapshotPart } from '../protocol/snapshot.ts'
 import { decodeRecords, encodeRecords } from './core.ts'
-import { MAX_BATCH_BYTES, MAX_FOOTPRINT_WORDS, MAX_FRAME_BYTES } from './limits.ts'
+import { MAX_BATCH_BYTES, MAX_FOOTPRINT_WORDS, MAX_FRAME_BYTES } from './primitives/limits.ts'
 
 /**
  * Encodes the snapshot of the protocol core in a checkpoint. It needs no checksums: checkpoints have their own.

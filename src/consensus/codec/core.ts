@@ -6,9 +6,9 @@ import { type JournalRecord, RecordType } from '../protocol/records.ts'
 import { crc32, eachMessage } from './frame.ts'
 import { read as readRecord, write as writeRecord } from './generated/journal.ts'
 import { read as readMessage, write as writeMessage } from './generated/peer.ts'
-import { MAX_RECORDS, malformed, tooLarge } from './limits.ts'
-import { Reader } from './reader.ts'
-import { Writer } from './writer.ts'
+import { MAX_RECORDS, malformed, tooLarge } from './primitives/limits.ts'
+import { Reader } from './primitives/reader.ts'
+import { Writer } from './primitives/writer.ts'
 
 /** Encodes and decodes the peer messages and journal records of the protocol core. */
 

@@ -1,4 +1,4 @@
-import { MAX_FRAME_BYTES, malformed, tooLarge } from './limits.ts'
+import { MAX_FRAME_BYTES, malformed, tooLarge } from './primitives/limits.ts'
 
 /** A sealed frame begins with the CRC-32 of all that follows. */
 const CRC_BYTES = 4

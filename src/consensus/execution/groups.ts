@@ -38,7 +38,7 @@ export const GROUP_HEADER_BYTES = 28
 export const GROUP_KIND_AT = 4
 
 /**
- * The largest group that a client may send: half the largest batch (codec/limits.ts), so that any group fits into a
+ * The largest group that a client may send: half the largest batch (see the codec), so that any group fits into a
  * batch that is less than half full.
  */
 export const MAX_GROUP_BYTES = 4 << 20

@@ -1,6 +1,6 @@
 /** Opens and wires what a `Replica` runs on: the data directory, engine, TLS credentials, transport and clock. */
 import { randomBytes } from 'node:crypto'
-import { INCARNATION_BYTES, START_NONCE_BYTES } from '../codec/limits.ts'
+import { INCARNATION_BYTES, START_NONCE_BYTES } from '../codec/primitives/limits.ts'
 import type { Engine } from '../engine/engine.ts'
 import { loadEngine, ReferenceEngine } from '../engine/index.ts'
 import type { Membership } from '../protocol/membership.ts'

@@ -1,7 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { VERSION } from '../base/version.ts'
-import { FORMAT_VERSION } from '../codec/limits.ts'
+import { FORMAT_VERSION } from '../codec/primitives/limits.ts'
 import { Watch, type WatchOptions } from '../execution/watch.ts'
 import { type Metrics, statusOf } from '../metrics/metrics.ts'
 import { clusterVersionText, isSameClusterVersion, MIN_CLUSTER_VERSION } from '../protocol/cluster-version.ts'

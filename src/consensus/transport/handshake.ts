@@ -9,7 +9,7 @@ import {
   NONCE_BYTES,
   ORIGIN_BYTES,
   START_NONCE_BYTES,
-} from '../codec/limits.ts'
+} from '../codec/primitives/limits.ts'
 import { type ClusterVersion, FORMAT_VERSION, OLDEST_MEMBER_FORMAT } from '../protocol/cluster-version.ts'
 import { MAX_ADDRESS_BYTES } from '../protocol/membership-bytes.ts'
 import { isLearner } from './handshake-rules.ts'

@@ -2,7 +2,7 @@ import { type ClusterVersion, OWN_CLUSTER_VERSION } from '../protocol/cluster-ve
 import type { Membership } from '../protocol/membership.ts'
 import type { Start } from '../protocol/records.ts'
 
-export { MAX_FRAME_BYTES } from '../codec/limits.ts'
+export { MAX_FRAME_BYTES } from '../codec/primitives/limits.ts'
 
 /**
  * Links between replicas: a frame goes to one peer, in order while the link is open, or not at all. What was in flight

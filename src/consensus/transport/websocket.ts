@@ -1,7 +1,12 @@
 import { lookup } from 'node:dns/promises'
 import type { WebSocket } from 'ws'
 import { EpaxosError, ErrorCode, reasonOf } from '../base/errors.ts'
-import { CLUSTER_ID_BYTES, EARLIER_START_BYTES, MAX_EARLIER_STARTS, START_NONCE_BYTES } from '../codec/limits.ts'
+import {
+  CLUSTER_ID_BYTES,
+  EARLIER_START_BYTES,
+  MAX_EARLIER_STARTS,
+  START_NONCE_BYTES,
+} from '../codec/primitives/limits.ts'
 import type { Credentials } from '../tls/credentials.ts'
 import { type Schedule, systemSchedule } from './backoff.ts'
 import { type Dialled, Dialler, dialPeer, greet } from './dialler.ts'

@@ -21,7 +21,7 @@ import {
   NONCE_BYTES,
   OLDEST_CLIENT_VERSION,
   RESENDS_SINCE_VERSION,
-} from '../../consensus/codec/limits.ts'
+} from '../../consensus/codec/primitives/limits.ts'
 import { readToken, union } from '../../consensus/codec/token.ts'
 import { MAX_GROUP_COMMANDS } from '../../consensus/execution/groups.ts'
 import { errorOf, ResultReader, ResultWriter, SMALL_RESULT_BYTES, Status } from '../../consensus/execution/results.ts'

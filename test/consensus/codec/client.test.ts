@@ -20,7 +20,7 @@ import {
   MAX_MESSAGE_BYTES,
   MAX_RESULTS_BYTES,
   MAX_TOKEN_BYTES,
-} from '../../../src/consensus/codec/limits.ts'
+} from '../../../src/consensus/codec/primitives/limits.ts'
 import { buildHotClient } from '../../support/formats/builders.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'

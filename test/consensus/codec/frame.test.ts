@@ -1,7 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { eachMessage, epochOf, frame, frames, sealedFrames, unsealed } from '../../../src/consensus/codec/frame.ts'
-import { MAX_BATCH_BYTES, MAX_FOOTPRINT_WORDS, MAX_GROUP_BYTES } from '../../../src/consensus/codec/limits.ts'
+import {
+  MAX_BATCH_BYTES,
+  MAX_FOOTPRINT_WORDS,
+  MAX_GROUP_BYTES,
+} from '../../../src/consensus/codec/primitives/limits.ts'
 import { MAX_FRAME_BYTES } from '../../../src/consensus/transport/transport.ts'
 import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../../../src/store/encoding/commands.ts'
 import { throws } from '../../support/throws.ts'

@@ -8,7 +8,7 @@ import {
   MAX_FOOTPRINT_WORDS,
   MAX_PROBE_WORDS,
   MAX_PROBE_WRITERS,
-} from '../../../src/consensus/codec/limits.ts'
+} from '../../../src/consensus/codec/primitives/limits.ts'
 import {
   type AnyMessage,
   CommandKind,

@@ -2,7 +2,11 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { decodeFromClient, encodeHello, encodeRequest } from '../../../src/consensus/codec/client.ts'
 import { decodeFrame, encodeMessage } from '../../../src/consensus/codec/core.ts'
-import { MAX_BATCH_BYTES, MAX_FOOTPRINT_WORDS, MAX_GROUP_BYTES } from '../../../src/consensus/codec/limits.ts'
+import {
+  MAX_BATCH_BYTES,
+  MAX_FOOTPRINT_WORDS,
+  MAX_GROUP_BYTES,
+} from '../../../src/consensus/codec/primitives/limits.ts'
 import { type Message, MessageType } from '../../../src/consensus/protocol/messages.ts'
 import { members } from '../../support/clusters/members.ts'
 import { throws } from '../../support/throws.ts'

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { FORMAT_VERSION, START_NONCE_BYTES } from '../../../src/consensus/codec/limits.ts'
+import { FORMAT_VERSION, START_NONCE_BYTES } from '../../../src/consensus/codec/primitives/limits.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { realClock } from '../../../src/consensus/node/base/clock.ts'
 import { SILENT } from '../../../src/consensus/node/base/logger.ts'

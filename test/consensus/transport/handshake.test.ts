@@ -2,7 +2,7 @@ import { createHash, createHmac } from 'node:crypto'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { EpaxosError } from '../../../src/consensus/base/errors.ts'
-import { FORMAT_VERSION, MAX_URL_BYTES } from '../../../src/consensus/codec/limits.ts'
+import { FORMAT_VERSION, MAX_URL_BYTES } from '../../../src/consensus/codec/primitives/limits.ts'
 import { MIN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import { MAX_ADDRESS_BYTES } from '../../../src/consensus/protocol/membership-bytes.ts'
 import {

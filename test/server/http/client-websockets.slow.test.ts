@@ -10,7 +10,7 @@ import {
   type Welcome,
 } from '../../../src/consensus/codec/client.ts'
 import { frame } from '../../../src/consensus/codec/frame.ts'
-import { CLIENT_VERSION, OLDEST_CLIENT_VERSION } from '../../../src/consensus/codec/limits.ts'
+import { CLIENT_VERSION, OLDEST_CLIENT_VERSION } from '../../../src/consensus/codec/primitives/limits.ts'
 import { encodeExpire, encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { ResultReader } from '../../../src/consensus/execution/results.ts'
 import { MAX_UNAUTHENTICATED_BYTES } from '../../../src/consensus/transport/ws-acceptor.ts'

@@ -1,6 +1,6 @@
 import { encodeRecords } from '../../../src/consensus/codec/core.ts'
 import { encodeCoreSnapshot } from '../../../src/consensus/codec/core-snapshot.ts'
-import { FORMAT_VERSION } from '../../../src/consensus/codec/limits.ts'
+import { FORMAT_VERSION } from '../../../src/consensus/codec/primitives/limits.ts'
 import { SessionRegistry } from '../../../src/consensus/execution/sessions.ts'
 import { captureExecution } from '../../../src/consensus/execution/snapshot.ts'
 import { EPOCH_SECTION, encodeEpochStart } from '../../../src/consensus/node/checkpoints/epoch-start.ts'

@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert'
-import { CLIENT_VERSION } from '../../../src/consensus/codec/limits.ts'
+import { CLIENT_VERSION } from '../../../src/consensus/codec/primitives/limits.ts'
 import {
   type ClusterVersion,
   FORMAT_VERSION,

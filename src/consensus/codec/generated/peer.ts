@@ -2,10 +2,10 @@
 
 import type * as messages from '../../protocol/messages.ts'
 import type * as types from '../../protocol/messages.ts'
-import * as limits from '../limits.ts'
-import { malformed } from '../limits.ts'
-import type { Reader } from '../reader.ts'
-import { type Shape, shape, type Writer } from '../writer.ts'
+import * as limits from '../primitives/limits.ts'
+import { malformed } from '../primitives/limits.ts'
+import type { Reader } from '../primitives/reader.ts'
+import { type Shape, shape, type Writer } from '../primitives/writer.ts'
 
 /** The one at `[start, end)`, in any valid layout. Throws `malformed`. */
 export function read(from: Reader, start: number, end: number): types.AnyMessage {

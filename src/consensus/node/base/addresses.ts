@@ -1,5 +1,5 @@
 import { EpaxosError } from '../../base/errors.ts'
-import { MAX_URL_BYTES } from '../../codec/limits.ts'
+import { MAX_URL_BYTES } from '../../codec/primitives/limits.ts'
 import { MAX_ADDRESS_BYTES } from '../../protocol/membership-bytes.ts'
 import { formatAddress, parseAddress } from '../../transport/links.ts'
 

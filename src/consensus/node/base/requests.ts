@@ -8,7 +8,7 @@ import type { InstanceEvent, InstanceReport, KeyCoverage } from '../../trace/eve
 import type { ServerKind } from '../../transport/server.ts'
 import type { Security } from './security.ts'
 
-export { MAX_NOTICE_BYTES } from '../../codec/limits.ts'
+export { MAX_NOTICE_BYTES } from '../../codec/primitives/limits.ts'
 export { MAX_MEMBER_ID } from '../../protocol/membership.ts'
 
 /** The default limit of the backlog for members that are down: 1 GiB. */

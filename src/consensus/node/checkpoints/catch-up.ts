@@ -1,6 +1,6 @@
 import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import { decodeCoreSnapshot } from '../../codec/core-snapshot.ts'
-import { MAX_RUNS } from '../../codec/limits.ts'
+import { MAX_RUNS } from '../../codec/primitives/limits.ts'
 import type { IncrementalRestore } from '../../execution/machine.ts'
 import { clusterVersionOf, isSameClusterVersion } from '../../protocol/cluster-version.ts'
 import { coarse, contains, type Executed, plus } from '../../protocol/executed.ts'

@@ -1,5 +1,5 @@
 import { EpaxosError, ErrorCode } from '../../base/errors.ts'
-import { CLUSTER_ID_BYTES } from '../../codec/limits.ts'
+import { CLUSTER_ID_BYTES } from '../../codec/primitives/limits.ts'
 import { readU32, writeU32 } from '../../execution/bytes.ts'
 import { addressesOf, type MemberInfo, type Membership, rowOf } from '../../protocol/membership.ts'
 import { decodeMembership, encodeMembership } from '../../protocol/membership-bytes.ts'

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { START_NONCE_BYTES } from '../../codec/limits.ts'
+import { START_NONCE_BYTES } from '../../codec/primitives/limits.ts'
 import type { Engine } from '../../engine/engine.ts'
 import type { Membership } from '../../protocol/membership.ts'
 import type { Announcement, Identity, Transport } from '../../transport/transport.ts'

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { CLUSTER_ID_BYTES, EARLIER_START_BYTES, MAX_EARLIER_STARTS } from '../../codec/limits.ts'
+import { CLUSTER_ID_BYTES, EARLIER_START_BYTES, MAX_EARLIER_STARTS } from '../../codec/primitives/limits.ts'
 import { type Membership, rowOf } from '../../protocol/membership.ts'
 import { type MemberRecord, type PeerRecord, RecordType, type Start } from '../../protocol/records.ts'
 import { isLearner } from '../../transport/handshake-rules.ts'

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { EpaxosError } from '../../../../src/consensus/base/errors.ts'
-import { INCARNATION_BYTES, START_NONCE_BYTES } from '../../../../src/consensus/codec/limits.ts'
+import { INCARNATION_BYTES, START_NONCE_BYTES } from '../../../../src/consensus/codec/primitives/limits.ts'
 import { encodeGroup } from '../../../../src/consensus/execution/groups.ts'
 import type { StateMachine } from '../../../../src/consensus/execution/machine.ts'
 import { realClock } from '../../../../src/consensus/node/base/clock.ts'

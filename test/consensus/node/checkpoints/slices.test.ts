@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { INCARNATION_BYTES, START_NONCE_BYTES } from '../../../../src/consensus/codec/limits.ts'
+import { INCARNATION_BYTES, START_NONCE_BYTES } from '../../../../src/consensus/codec/primitives/limits.ts'
 import { COMMAND_WORK } from '../../../../src/consensus/execution/batch-execution.ts'
 import { encodeGroup } from '../../../../src/consensus/execution/groups.ts'
 import type { ResultBuffer } from '../../../../src/consensus/execution/result-buffer.ts'

@@ -1,7 +1,7 @@
 import { setImmediate as turn } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { INCARNATION_BYTES } from '../../../../src/consensus/codec/limits.ts'
+import { INCARNATION_BYTES } from '../../../../src/consensus/codec/primitives/limits.ts'
 import { encodeGroup } from '../../../../src/consensus/execution/groups.ts'
 import { realClock } from '../../../../src/consensus/node/base/clock.ts'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { INCARNATION_BYTES, START_NONCE_BYTES } from '../../../../../src/consensus/codec/limits.ts'
+import { INCARNATION_BYTES, START_NONCE_BYTES } from '../../../../../src/consensus/codec/primitives/limits.ts'
 import { FootprintBuilder } from '../../../../../src/consensus/engine/footprint.ts'
 import { encodeGroup } from '../../../../../src/consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../../../../src/consensus/execution/results.ts'

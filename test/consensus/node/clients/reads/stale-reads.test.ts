@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { INCARNATION_BYTES, START_NONCE_BYTES } from '../../../../../src/consensus/codec/limits.ts'
+import { INCARNATION_BYTES, START_NONCE_BYTES } from '../../../../../src/consensus/codec/primitives/limits.ts'
 import { realClock } from '../../../../../src/consensus/node/base/clock.ts'
 import { SILENT } from '../../../../../src/consensus/node/base/logger.ts'
 import { EpochRunner } from '../../../../../src/consensus/node/epochs/epoch-runner.ts'

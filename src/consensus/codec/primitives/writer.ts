@@ -1,5 +1,5 @@
-import type { Vector } from '../engine/engine.ts'
-import type { Batch } from '../protocol/messages.ts'
+import type { Vector } from '../../engine/engine.ts'
+import type { Batch } from '../../protocol/messages.ts'
 import { MAX_BATCH_BYTES, MAX_FOOTPRINT_WORDS, MAX_REPLICAS, tooLarge } from './limits.ts'
 
 /** Messages share a slab, so each costs a view and no allocation. A slab holds several batches of a busy turn. */

@@ -1,7 +1,7 @@
-import type { EpaxosError } from '../base/errors.ts'
-import type { Vector } from '../engine/engine.ts'
-import { isFootprint } from '../engine/footprint.ts'
-import type { Batch } from '../protocol/messages.ts'
+import type { EpaxosError } from '../../base/errors.ts'
+import type { Vector } from '../../engine/engine.ts'
+import { isFootprint } from '../../engine/footprint.ts'
+import type { Batch } from '../../protocol/messages.ts'
 import { MAX_BATCH_BYTES, MAX_FOOTPRINT_WORDS, MAX_REPLICAS, MAX_UPPER_LANE, malformed } from './limits.ts'
 
 /** The position of an optional field that the message leaves out. */

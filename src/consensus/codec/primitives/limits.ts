@@ -1,10 +1,10 @@
-import { EpaxosError } from '../base/errors.ts'
-import { MAX_FOOTPRINT_KEYS } from '../engine/footprint.ts'
-import { MAX_GROUP_BYTES } from '../execution/groups.ts'
-import { FORMAT_VERSION } from '../protocol/cluster-version.ts'
-import { INCARNATION_BYTES } from '../protocol/membership.ts'
-import { MAX_PROBE_KEYS } from '../protocol/messages.ts'
-import { MAX_REPLICAS } from '../protocol/quorums.ts'
+import { EpaxosError } from '../../base/errors.ts'
+import { MAX_FOOTPRINT_KEYS } from '../../engine/footprint.ts'
+import { MAX_GROUP_BYTES } from '../../execution/groups.ts'
+import { FORMAT_VERSION } from '../../protocol/cluster-version.ts'
+import { INCARNATION_BYTES } from '../../protocol/membership.ts'
+import { MAX_PROBE_KEYS } from '../../protocol/messages.ts'
+import { MAX_REPLICAS } from '../../protocol/quorums.ts'
 
 export { FORMAT_VERSION, INCARNATION_BYTES, MAX_GROUP_BYTES, MAX_REPLICAS }
 
