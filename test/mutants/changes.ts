@@ -46,9 +46,9 @@ export const CHANGES: readonly Mutant[] = [
       },
       {
         file: PROPOSALS,
-        from: "import { groupEnd, NOTHING, Status } from '../../execution/results.ts'\n",
+        from: "import { groupEnd, NOTHING, Status } from '../../../execution/results.ts'\n",
         to:
-          "import { groupEnd, NOTHING, ResultWriter, Status } from '../../execution/results.ts'\n" +
+          "import { groupEnd, NOTHING, ResultWriter, Status } from '../../../execution/results.ts'\n" +
           'const writer = new ResultWriter()\nwriter.beginGroup()\nwriter.add(Status.applied, new Uint8Array([49]))\n' +
           'writer.endGroup()\nconst DONE = writer.take().slice()\n',
       },
