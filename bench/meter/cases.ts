@@ -1,7 +1,7 @@
-import type { Row } from '../../src/store/commands/handler/definition.ts'
+import type { CommandDefinition } from '../../src/store/commands/handler/definition.ts'
 
-// Derives calls of a command from the syntax in its row. A new command needs an entry here only if its syntax has a new
-// placeholder, or if none of the derived calls does real work.
+// Derives calls of a command from the syntax in its definition. A new command needs an entry here only if its syntax
+// has a new placeholder, or if none of the derived calls does real work.
 
 /** The data that a call runs on. */
 export interface Shape {
@@ -71,7 +71,7 @@ const EXTRA: readonly (readonly [names: RegExp, syntax: string])[] = [
   [/^set(range|bit)$/, 'new-key 1000000 1'],
 ]
 
-/** The rows whose only reply is an error. */
+/** The commands whose only reply is an error. */
 export const ALWAYS_FAIL: readonly string[] = ['object|freq']
 
 /** A word with its alternatives, or a group in brackets with its alternatives. */
@@ -84,12 +84,15 @@ type Choice = readonly [part: Part, alternative: number]
  * The calls of a command, without its name: the shortest one, and a long one for each option and each alternative.
  * Many are errors, which must be metered too. Throws if the syntax has an unknown placeholder.
  */
-export function callsOf(row: Row, shape: Shape): string[][] {
-  const syntaxes = [row.syntax, ...EXTRA.filter(([names]) => names.test(row.name)).map(([, syntax]) => syntax)]
+export function callsOf(definition: CommandDefinition, shape: Shape): string[][] {
+  const syntaxes = [
+    definition.syntax,
+    ...EXTRA.filter(([names]) => names.test(definition.name)).map(([, syntax]) => syntax),
+  ]
   const calls = syntaxes.flatMap((syntax) => {
     const [parts = []] = parse(syntax.match(/[[\]]|[^\s[\]]+/g) ?? [])
     // Each repeated key multiplies the work by the size of a collection.
-    const repeats = /\[(key|GET)/.test(syntax) && row.group !== 'bitmap' ? 3 : Math.min(shape.count >>> 1, 200)
+    const repeats = /\[(key|GET)/.test(syntax) && definition.group !== 'bitmap' ? 3 : Math.min(shape.count >>> 1, 200)
     const long = [[], ...choicesIn(parts)].map((path) => fill(expand(parts, path, repeats), shape, repeats + 1))
     return [fill(expand(parts, [], 0), shape, 1), ...long]
   })

@@ -3,7 +3,7 @@ import { fromLatin1 } from '../../src/consensus/execution/bytes.ts'
 import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
 import { KeyValueStore } from '../../src/server/redis/store.ts'
 import { Arguments, ReplyError } from '../../src/store/commands/handler/arguments.ts'
-import { type Row, takes } from '../../src/store/commands/handler/definition.ts'
+import { type CommandDefinition, takes } from '../../src/store/commands/handler/definition.ts'
 import { MAX_VALUE_BYTES, sequenceCommand } from '../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../src/store/encoding/data-command.ts'
 import { scriptCommand, wideScript } from '../../src/store/encoding/script-command.ts'
@@ -37,8 +37,8 @@ const FILLS: { readonly [type: string]: (run: Run, key: string, shape: Shape, in
   },
 }
 
-/** The types of data on which the commands of a row are measured. */
-export function typesFor({ group }: Row): readonly string[] {
+/** The types of data on which a command is measured. */
+export function typesFor({ group }: CommandDefinition): readonly string[] {
   if (group in FILLS) return [group]
   return group === 'bitmap' ? ['string'] : ['string', 'list', 'sorted-set']
 }
@@ -88,12 +88,12 @@ export class Fixture {
   }
 
   /** Encodes a call; null if the Redis port would refuse it before it reaches the store. */
-  encode(row: Row, args: readonly string[]): Uint8Array | null {
-    const call = new Arguments(row.name, [row.name, ...args].map(fromLatin1))
-    if (!takes(row, call.args.length)) return null
+  encode(definition: CommandDefinition, args: readonly string[]): Uint8Array | null {
+    const call = new Arguments(definition.name, [definition.name, ...args].map(fromLatin1))
+    if (!takes(definition, call.args.length)) return null
     try {
-      const bound = row.keys.bind(call, 0)
-      return this.#stamped(dataCommand(row.name, bound.keys, bound.args, 2, bound.isWide))
+      const bound = definition.keys.bind(call, 0)
+      return this.#stamped(dataCommand(definition.name, bound.keys, bound.args, 2, bound.isWide))
     } catch (error) {
       if (error instanceof ReplyError) return null
       throw error
@@ -101,8 +101,8 @@ export class Fixture {
   }
 
   /** Encodes a script that makes a call `times` times. */
-  encodeLoop(row: Row, args: readonly string[], times: number): Uint8Array {
-    const words = [...row.name.split('|'), ...args, String(times)].map(fromLatin1)
+  encodeLoop(definition: CommandDefinition, args: readonly string[], times: number): Uint8Array {
+    const words = [...definition.name.split('|'), ...args, String(times)].map(fromLatin1)
     const script = { text: fromLatin1(LOOP), keys: [], args: words, database: 0, seed: 1, version: 2 } as const
     return this.#stamped(wideScript(scriptCommand({ ...script, isReadOnly: false })))
   }

@@ -1,14 +1,14 @@
 /**
- * Checks the meter against reality: `npm run bench -- meter`. For every row of the command table, at three sizes, with
- * tiny and with large elements, alone and in a script loop, the CPU time and the heap must stay below ten times what
- * the meter counted. The process exits with 1 otherwise. `ROWS=regexp` selects rows by name.
+ * Checks the meter against reality: `npm run bench -- meter`. For every command in the command table, at three sizes,
+ * with tiny and with large elements, alone and in a script loop, the CPU time and the heap must stay below ten times
+ * what the meter counted. The process exits with 1 otherwise. `COMMANDS=regexp` selects commands by name.
  *
- * All calls that meter/cases.ts derives for a row are tried briefly, and the worst one is measured for 50 ms.
+ * All calls that meter/cases.ts derives for a command are tried briefly, and the worst one is measured for 50 ms.
  */
 
-import { ROWS } from '../../src/store/commands/command-table.ts'
+import { DEFINITIONS } from '../../src/store/commands/command-table.ts'
 import type { CommandContext } from '../../src/store/commands/handler/command-context.ts'
-import type { Row } from '../../src/store/commands/handler/definition.ts'
+import type { CommandDefinition } from '../../src/store/commands/handler/definition.ts'
 import { median, round } from '../harness/result.ts'
 import { ALWAYS_FAIL, callsOf, type Shape } from './cases.ts'
 import { Fixture, typesFor } from './fixture.ts'
@@ -24,7 +24,7 @@ const LARGE: readonly Shape[] = [4, 32, 256].map((count) => ({ count, bytes: 409
 const HEAP_SHAPES = [TINY.at(-1), LARGE.at(-1)]
 
 interface Call {
-  readonly row: Row
+  readonly definition: CommandDefinition
   readonly args: readonly string[]
   readonly command: Uint8Array
   readonly fixture: Fixture
@@ -36,7 +36,7 @@ interface Finding {
   readonly label: string
 }
 
-/** What was measured for one row. */
+/** What was measured for one command. */
 class Findings {
   readonly alone: Finding[] = []
   readonly script: Finding[] = []
@@ -45,16 +45,16 @@ class Findings {
 }
 
 const fixtures = new Map<string, Fixture>()
-const filter = new RegExp(process.env.ROWS ?? '')
-const rows = ROWS.filter(({ name }) => filter.test(name))
-if (rows.length === 0) throw new Error(`no row matches ${filter}`)
+const filter = new RegExp(process.env.COMMANDS ?? '')
+const definitions = DEFINITIONS.filter(({ name }) => filter.test(name))
+if (definitions.length === 0) throw new Error(`no command matches ${filter}`)
 const failures: string[] = []
 
 // The first write would otherwise pay for compiling the code that all writes share.
-measureTimes(ROWS.find(({ name }) => name === 'set') as Row, new Findings())
+measureTimes(DEFINITIONS.find(({ name }) => name === 'set') as CommandDefinition, new Findings())
 
-const findings = new Map(rows.map((row) => [row, new Findings()]))
-const heavy = [...findings].map(([row, found]) => [found, measureTimes(row, found)] as const)
+const findings = new Map(definitions.map((definition) => [definition, new Findings()]))
+const heavy = [...findings].map(([definition, found]) => [found, measureTimes(definition, found)] as const)
 const plantedLoop = planted((context) => {
   const { count } = context.open(context.keys[0], 'list')
   let sum = 0
@@ -68,13 +68,13 @@ const plantedHeap = planted((context) => {
 }, confirmedHeap)
 report()
 
-/** Measures a row on all its fixtures. Returns the calls whose heap is worth measuring. */
-function measureTimes(row: Row, found: Findings): Call[] {
-  process.stderr.write(`${row.name} `)
+/** Measures a command on all its fixtures. Returns the calls whose heap is worth measuring. */
+function measureTimes(definition: CommandDefinition, found: Findings): Call[] {
+  process.stderr.write(`${definition.name} `)
   const heavyCalls: Call[] = []
   for (const shape of [...TINY, ...LARGE]) {
-    const trials = typesFor(row).flatMap((type) =>
-      callsOn(row, type, shape).map((call) => {
+    const trials = typesFor(definition).flatMap((type) =>
+      callsOn(definition, type, shape).map((call) => {
         // The first run may compile the handler.
         if (shape === TINY[0]) time(call.fixture, call.command, TRIAL_MS)
         const timing = time(call.fixture, call.command, TRIAL_MS)
@@ -88,9 +88,9 @@ function measureTimes(row: Row, found: Findings): Call[] {
     for (const { call } of [worst, ...others.filter(({ ratio }) => ratio >= MAX_RATIO)]) {
       found.alone.push({ label: call.label, ratio: confirmedTime(call) })
     }
-    if (!row.flags.includes('internal')) {
+    if (!definition.flags.includes('internal')) {
       const { call, work } = worst
-      const command = call.fixture.encodeLoop(row, call.args, Math.max(2, Math.ceil(5e6 / (work + 3000))))
+      const command = call.fixture.encodeLoop(definition, call.args, Math.max(2, Math.ceil(5e6 / (work + 3000))))
       found.script.push({ label: call.label, ratio: confirmedTime({ ...call, command }) })
     }
     // A command that counts less work than this cannot fill much heap without failing the check of its time.
@@ -99,14 +99,14 @@ function measureTimes(row: Row, found: Findings): Call[] {
   return heavyCalls
 }
 
-function callsOn(row: Row, type: string, shape: Shape): Call[] {
+function callsOn(definition: CommandDefinition, type: string, shape: Shape): Call[] {
   const name = `${type} of ${shape.count} × ${shape.bytes} B`
   const fixture = fixtures.get(name) ?? new Fixture(type, shape)
   fixtures.set(name, fixture)
-  return callsOf(row, shape).flatMap((args) => {
-    const command = fixture.encode(row, args)
+  return callsOf(definition, shape).flatMap((args) => {
+    const command = fixture.encode(definition, args)
     const shown = args.slice(0, 9).map((arg) => arg.replace(/^0{9,}/, '0…'))
-    return command === null ? [] : { row, args, command, fixture, label: `${shown.join(' ')} (${name})` }
+    return command === null ? [] : { definition, args, command, fixture, label: `${shown.join(' ')} (${name})` }
   })
 }
 
@@ -124,19 +124,19 @@ function confirmedHeap({ fixture, command }: Call): number {
 
 /** Measures `LLEN` with a defective handler, to prove that the benchmark finds the defect. */
 function planted(run: (context: CommandContext) => void, measure: (call: Call) => number): number {
-  const row = ROWS.find(({ name }) => name === 'llen') as Row
-  const original = row.run
-  Object.assign(row, { run })
+  const definition = DEFINITIONS.find(({ name }) => name === 'llen') as CommandDefinition
+  const original = definition.run
+  Object.assign(definition, { run })
   try {
-    return measure(callsOn(row, 'list', TINY.at(-1) as Shape)[0] as Call)
+    return measure(callsOn(definition, 'list', TINY.at(-1) as Shape)[0] as Call)
   } finally {
-    Object.assign(row, { run: original })
+    Object.assign(definition, { run: original })
   }
 }
 
 function report(): void {
   console.log('\nMeasured divided by counted: the lowest and the highest for CPU alone, and the highest for the rest.')
-  console.log(`${'row'.padEnd(22)}   CPU alone  script    heap  worst call alone`)
+  console.log(`${'command'.padEnd(22)}   CPU alone  script    heap  worst call alone`)
   for (const [{ name }, found] of findings) {
     const { alone, script, heap, hasSucceeded } = found
     if (!hasSucceeded && !ALWAYS_FAIL.includes(name))
@@ -152,7 +152,7 @@ function report(): void {
     console.log(`${name.padEnd(22)}${figures.slice(0, 2).join('')}  ${figures.slice(2).join('  ')}  ${alone[0]?.label}`)
   }
   const all = [...findings.values()].flatMap(({ alone }) => alone.map(({ ratio }) => ratio))
-  console.log(`\n${rows.length} rows; the median ratio of CPU time alone is ${round(median(all) ?? 0)}`)
+  console.log(`\n${definitions.length} commands; the median ratio of CPU time alone is ${round(median(all) ?? 0)}`)
   console.log(`planted defects: ${round(plantedLoop)} for an unmetered loop, ${round(plantedHeap)} for unmetered heap`)
   if (!(plantedLoop >= MAX_RATIO && plantedHeap >= MAX_RATIO)) failures.push('a planted defect was not found')
   for (const failure of failures) console.error(`FAILED ${failure}`)

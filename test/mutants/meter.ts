@@ -19,7 +19,7 @@ export const METER: readonly Mutant[] = [
     'onlyDeletes ? NO_LIMITS : result.allowance',
     'result.allowance',
   ),
-  mutant('a trim that consults groups is not limited', APPLIER, 'row?.deletesIf === undefined', 'true'),
+  mutant('a trim that consults groups is not limited', APPLIER, 'definition?.deletesIf === undefined', 'true'),
   mutant(
     'a script that is rolled back leaves its text',
     APPLIER,

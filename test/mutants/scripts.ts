@@ -104,12 +104,12 @@ export const SCRIPTS: readonly Mutant[] = [
   },
   {
     name: 'a command on all keys interferes with them only if its client says so',
-    patches: [{ file: 'store/commands/decoding.ts', from: ' || row.keys.all !== null', to: '' }],
+    patches: [{ file: 'store/commands/decoding.ts', from: ' || definition.keys.all !== null', to: '' }],
     hunter: { by: 'test', file: 'store/commands/command-table.test.ts' },
   },
   {
-    name: 'a handler runs with fewer arguments than its row needs',
-    patches: [{ file: 'store/commands/decoding.ts', from: ' || !row.accepts(keys.length, count)', to: '' }],
+    name: 'a handler runs with fewer arguments than its definition needs',
+    patches: [{ file: 'store/commands/decoding.ts', from: ' || !definition.accepts(keys.length, count)', to: '' }],
     hunter: { by: 'test', file: 'store/commands/command-table.test.ts' },
   },
   {

@@ -123,9 +123,9 @@ function areSame(`,
   // A new command: ATTACH key value.
   {
     file: 'store/commands/operations.ts',
-    from: '  const { row, keys, isWide } = command\n',
-    to: `  const { row, keys, isWide } = command
-  if (row.name === 'attach' && !present.isNext) {
+    from: '  const { definition, keys, isWide } = command\n',
+    to: `  const { definition, keys, isWide } = command
+  if (definition.name === 'attach' && !present.isNext) {
     throw new EpaxosError('bad_command', 'ATTACH needs format ${NEXT_FORMAT}: epaxos upgrade')
   }\n`,
   },

@@ -69,7 +69,7 @@ async function checkCommands({ shards }: Source): Promise<Pick<Findings, 'warnin
   return { warnings, notes }
 }
 
-/** Some rows of the command table exist only to explain why their command is refused. */
+/** Some definitions in the command table exist only to explain why their command is refused. */
 function isSupported(name: string): boolean {
   const command = TABLE.named(name)
   return command !== undefined && !command.summary.startsWith('Not supported')

@@ -54,9 +54,9 @@ export class Migration {
 
   report(): string {
     const names = Object.keys(OUTCOMES) as Outcome[]
-    const rows = names.filter((name) => this.#counts.has(name))
-    if (rows.length === 0) return listed([['0 keys', OUTCOMES.copied]])
-    return listed(rows.map((name) => [`${this.#counts.get(name)} keys`, OUTCOMES[name]]))
+    const counted = names.filter((name) => this.#counts.has(name))
+    if (counted.length === 0) return listed([['0 keys', OUTCOMES.copied]])
+    return listed(counted.map((name) => [`${this.#counts.get(name)} keys`, OUTCOMES[name]]))
   }
 
   /** The counts so far, on one line. */

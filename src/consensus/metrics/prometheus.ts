@@ -16,17 +16,17 @@ let processRegistry: Registry | null = null
  */
 export async function prometheusText(info: Readonly<Record<string, string>>, metrics: AllMetrics): Promise<string> {
   const families = new Map<string, string[]>()
-  const show = (row: MetricDefinition, value: AllMetrics[keyof AllMetrics], scale = 1) => {
-    const { name, kind, help } = row
+  const show = (definition: MetricDefinition, value: AllMetrics[keyof AllMetrics], scale = 1) => {
+    const { name, kind, help } = definition
     const lines = families.get(name) ?? [`# HELP ${name} ${help}`, `# TYPE ${name} ${kind}`]
-    families.set(name, [...lines, ...samplesOf(row, value, scale)])
+    families.set(name, [...lines, ...samplesOf(definition, value, scale)])
   }
   show(
     { name: 'epaxos_info', kind: 'gauge', help: 'Identity, version and configuration of this replica.', labels: info },
     1,
   )
-  for (const [key, row] of Object.entries(METRICS)) {
-    show(row, metrics[key as keyof AllMetrics], key.endsWith('Ms') ? 1e-3 : 1)
+  for (const [key, definition] of Object.entries(METRICS)) {
+    show(definition, metrics[key as keyof AllMetrics], key.endsWith('Ms') ? 1e-3 : 1)
   }
   processRegistry ??= createProcessRegistry()
   // Two back-to-back scrapes leave no event loop samples to average, which yields NaN.

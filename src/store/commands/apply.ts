@@ -49,7 +49,7 @@ function call(table: Table, command: DataCommand): boolean {
   if (executing.profile !== null) countLookups(executing.profile, command, context)
   // A write may find an error, or read the time, after its first change. A deletion does not, and its undo log would
   // have no limit.
-  if (command.row.isWrite && !command.row.onlyDeletes) runAtomically(table, command, context)
+  if (command.definition.isWrite && !command.definition.onlyDeletes) runAtomically(table, command, context)
   else run(command, context)
   meter.releaseScratch()
   return !context.lacksTime
@@ -65,13 +65,13 @@ function charge({ keys, args }: DataCommand): void {
 }
 
 /** Counts keyspace hits and misses. Only one replica does so, and therefore it must not charge the meter. */
-function countLookups(profile: CommandProfile, { row, keys }: DataCommand, context: CommandContext): void {
+function countLookups(profile: CommandProfile, { definition, keys }: DataCommand, context: CommandContext): void {
   for (let at = 0; at < keys.length; at++) {
-    const isRead = !row.keys.isWritten(at, keys.length)
-    if (!isRead && row.countsHitsIf === undefined) continue
+    const isRead = !definition.keys.isWritten(at, keys.length)
+    if (!isRead && definition.countsHitsIf === undefined) continue
     const key = keys[at] as Uint8Array
     meter.unmetered(() => {
-      if (isRead || row.countsHitsIf?.(context)) profile.addLookup(context.table.find(key, 0, key.length) >= 0)
+      if (isRead || definition.countsHitsIf?.(context)) profile.addLookup(context.table.find(key, 0, key.length) >= 0)
     })
   }
 }
@@ -87,10 +87,10 @@ function runAtomically({ undo }: Table, command: DataCommand, context: CommandCo
 }
 
 /** Returns whether the command succeeded; otherwise the reply is its error. */
-function run({ row, version }: DataCommand, context: CommandContext): boolean {
+function run({ definition, version }: DataCommand, context: CommandContext): boolean {
   reply.begin(version)
   try {
-    row.run(context)
+    definition.run(context)
     return true
   } catch (error) {
     if (!(error instanceof ReplyError)) throw error

@@ -1,4 +1,4 @@
-import { Row, type Rows } from './handler/definition.ts'
+import { CommandDefinition, type Declarations } from './handler/definition.ts'
 import { FIELD_TTLS } from './hashes/field-ttls.ts'
 import { HASHES } from './hashes/hashes.ts'
 import { HYPERLOGLOGS } from './hyperloglogs/hyperloglogs.ts'
@@ -23,7 +23,7 @@ import { LCS } from './strings/lcs.ts'
 import { STRINGS } from './strings/strings.ts'
 
 /** The declarations of each section of the help. */
-const GROUPS: { readonly [group: string]: readonly Rows[] } = {
+const GROUPS: { readonly [group: string]: readonly Declarations[] } = {
   string: [STRINGS, LCS],
   bitmap: [BITS, BIT_FIELDS],
   hyperloglog: [HYPERLOGLOGS],
@@ -44,8 +44,12 @@ export const CONTAINERS: { readonly [name: string]: string } = {
 }
 
 /** The command table: all Redis data commands. */
-export const ROWS: readonly Row[] = Object.entries(GROUPS).flatMap(([group, files]) =>
-  files.flatMap((rows) => Object.entries(rows).map(([name, declaration]) => new Row(name, group, declaration))),
+export const DEFINITIONS: readonly CommandDefinition[] = Object.entries(GROUPS).flatMap(([group, files]) =>
+  files.flatMap((file) =>
+    Object.entries(file).map(([name, declaration]) => new CommandDefinition(name, group, declaration)),
+  ),
 )
 
-export const ROWS_BY_NAME: NameIndex<Row> = new NameIndex(ROWS.map((row) => [row.name, row]))
+export const DEFINITIONS_BY_NAME: NameIndex<CommandDefinition> = new NameIndex(
+  DEFINITIONS.map((definition) => [definition.name, definition]),
+)

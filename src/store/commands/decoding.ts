@@ -2,31 +2,31 @@ import { readU16, readU32, readU64 } from '../../consensus/execution/bytes.ts'
 import { ITEM_HEADER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES, TIME_BYTES } from '../encoding/commands.ts'
 import { DATABASE_SHIFT, FLAGS_AT, NAME_AT, VERSION_MASK, WIDE } from '../encoding/data-command.ts'
 import { DATABASES } from '../encoding/databases.ts'
-import { ROWS_BY_NAME } from './command-table.ts'
-import type { DataCommand, Row } from './handler/definition.ts'
+import { DEFINITIONS_BY_NAME } from './command-table.ts'
+import type { CommandDefinition, DataCommand } from './handler/definition.ts'
 
 // Decodes the items that ../encoding/data-command.ts builds. It is separate so that clients do not import the handlers.
 
-/** The row that the item at `start` names; undefined if there is none. The rest of the item is not validated. */
-export function rowAt(bytes: Uint8Array, start: number): Row | undefined {
-  return rowInPayload(bytes, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2))
+/** The definition that the item at `start` names; undefined if there is none. The rest of the item is not validated. */
+export function definitionAt(bytes: Uint8Array, start: number): CommandDefinition | undefined {
+  return definitionInPayload(bytes, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2))
 }
 
-function rowInPayload(bytes: Uint8Array, payload: number): Row | undefined {
+function definitionInPayload(bytes: Uint8Array, payload: number): CommandDefinition | undefined {
   const nameStart = payload + NAME_AT
-  return ROWS_BY_NAME.find(bytes, nameStart, nameStart + (bytes[nameStart - 1] ?? 0))
+  return DEFINITIONS_BY_NAME.find(bytes, nameStart, nameStart + (bytes[nameStart - 1] ?? 0))
 }
 
 /**
  * Parses an item with the key `bytes[keyStart, keyEnd)` and the payload `bytes[keyEnd, end)` into views. Returns null
- * if it is malformed, or its row does not accept so many keys and arguments.
+ * if it is malformed, or its definition does not accept so many keys and arguments.
  */
 export function readDataCommand(bytes: Uint8Array, keyStart: number, keyEnd: number, end: number): DataCommand | null {
   return read(bytes, keyStart, keyEnd, end, true)
 }
 
 /** The part of a data command that determines what it may access. */
-export type DataKeys = Pick<DataCommand, 'row' | 'keys' | 'isWide'>
+export type DataKeys = Pick<DataCommand, 'definition' | 'keys' | 'isWide'>
 
 /** Validates an item exactly like {@link readDataCommand}, but saves the time of creating views of its arguments. */
 export function readDataKeys(bytes: Uint8Array, keyStart: number, keyEnd: number, end: number): DataKeys | null {
@@ -36,12 +36,12 @@ export function readDataKeys(bytes: Uint8Array, keyStart: number, keyEnd: number
 const NO_ARGUMENTS: Uint8Array[] = []
 
 function read(bytes: Uint8Array, keyStart: number, keyEnd: number, end: number, hasArgs: boolean): DataCommand | null {
-  const row = rowInPayload(bytes, keyEnd)
-  if (row === undefined || keyEnd - keyStart > MAX_KEY_BYTES) return null
+  const definition = definitionInPayload(bytes, keyEnd)
+  if (definition === undefined || keyEnd - keyStart > MAX_KEY_BYTES) return null
   const flags = bytes[keyEnd + FLAGS_AT] as number
   const version = flags & VERSION_MASK
   const database = (flags & ~WIDE) >>> DATABASE_SHIFT
-  let at = keyEnd + NAME_AT + row.name.length + 4
+  let at = keyEnd + NAME_AT + definition.name.length + 4
   if (at > end || (version !== 2 && version !== 3) || database >= DATABASES) return null
   // The constructor is faster than `subarray`, and never returns a Buffer, which would make the handlers polymorphic.
   const { buffer, byteOffset } = bytes
@@ -53,7 +53,7 @@ function read(bytes: Uint8Array, keyStart: number, keyEnd: number, end: number, 
     keys.push(new Uint8Array(buffer, byteOffset + from, at - from))
   }
   const count = countArguments(bytes, at, end)
-  if (count < 0 || !row.accepts(keys.length, count)) return null
+  if (count < 0 || !definition.accepts(keys.length, count)) return null
   const args = hasArgs ? new Array<Uint8Array>(count) : NO_ARGUMENTS
   for (let i = 0; i < args.length; i++) {
     const from = at + 4
@@ -61,10 +61,10 @@ function read(bytes: Uint8Array, keyStart: number, keyEnd: number, end: number, 
     args[i] = new Uint8Array(buffer, byteOffset + from, at - from)
   }
   return {
-    row,
+    definition,
     keys,
     args,
-    isWide: (flags & WIDE) !== 0 || row.keys.all !== null,
+    isWide: (flags & WIDE) !== 0 || definition.keys.all !== null,
     database,
     version,
     roles: null,

@@ -147,8 +147,8 @@ interface NamedKey {
 /** The keys that an item names. Not for scripts, which list their keys separately. */
 export function keysOf({ code, bytes, keyStart, keyEnd, end }: CheckedItem): readonly NamedKey[] {
   if (code === Code.data) {
-    const { row, keys } = readDataKeys(bytes, keyStart, keyEnd, end) as DataKeys
-    return keys.map((key, at) => ({ key, isWritten: row.keys.isWritten(at, keys.length) }))
+    const { definition, keys } = readDataKeys(bytes, keyStart, keyEnd, end) as DataKeys
+    return keys.map((key, at) => ({ key, isWritten: definition.keys.isWritten(at, keys.length) }))
   }
   return [{ key: bytes.subarray(keyStart, keyEnd), isWritten: !(KINDS[code] as Kind).reads }]
 }
@@ -278,15 +278,15 @@ function checkItem(bytes: Uint8Array, start: number, end: number, keys: Footprin
 
 function checkDataCommand(command: DataKeys | null, footprint: FootprintBuilder | null): void {
   if (command === null) throw bad('malformed payload')
-  const { row, keys, isWide } = command
+  const { definition, keys, isWide } = command
   if (isWide && footprint !== null) {
     footprint.everything()
-    if (row.keys.all !== 'writes') footprint.unchanging++
+    if (definition.keys.all !== 'writes') footprint.unchanging++
   }
   for (let at = 0; at < keys.length; at++) {
     const key = keys[at] as Uint8Array
     if (isReserved(key)) throw reserved()
-    if (row.keys.isWritten(at, keys.length)) footprint?.write(key, 0, key.length, true)
+    if (definition.keys.isWritten(at, keys.length)) footprint?.write(key, 0, key.length, true)
     else footprint?.read(key, 0, key.length, true)
   }
 }

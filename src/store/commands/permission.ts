@@ -5,7 +5,7 @@ import { Role, type Roles } from '../encoding/roles.ts'
 import { readScript } from '../encoding/script-command.ts'
 import { isCheckedFor, readUser, type Users } from '../users/users.ts'
 import { readDataCommand } from './decoding.ts'
-import type { DataCommand, Row } from './handler/definition.ts'
+import type { CommandDefinition, DataCommand } from './handler/definition.ts'
 import type { BoundArguments } from './handler/key-specs.ts'
 import { type CheckedItem, checkCommand, itemsOf, keysOf } from './operations.ts'
 
@@ -45,15 +45,15 @@ function mayDoItem(roles: Roles, item: CheckedItem, users: Users | null): boolea
   }
   if (code === Code.data) {
     const command = readDataCommand(bytes, keyStart, keyEnd, end) as DataCommand
-    return mayAccess(roles, command.row, command)
+    return mayAccess(roles, command.definition, command)
   }
   return keysOf(item).every(({ key, isWritten }) => roles.has(isWritten ? Role.write : Role.read, key))
 }
 
 /** Whether a user with these roles may access the keys of a data command. */
-export function mayAccess(roles: Roles, row: Row, { keys, isWide }: BoundArguments): boolean {
-  if (isWide && !roles.has(row.keys.all === 'writes' ? Role.write : Role.read)) return false
-  return keys.every((key, at) => roles.has(row.keys.isWritten(at, keys.length) ? Role.write : Role.read, key))
+export function mayAccess(roles: Roles, definition: CommandDefinition, { keys, isWide }: BoundArguments): boolean {
+  if (isWide && !roles.has(definition.keys.all === 'writes' ? Role.write : Role.read)) return false
+  return keys.every((key, at) => roles.has(definition.keys.isWritten(at, keys.length) ? Role.write : Role.read, key))
 }
 
 /** A script is authorized while it runs, against the roles that it carries. The user must hold those roles. */

@@ -3,7 +3,7 @@ import { readU16 } from '../../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { AllowanceExceeded, meter } from '../base/meter.ts'
 import type { Profiler } from '../base/profiler.ts'
-import { readDataCommand, rowAt } from '../commands/decoding.ts'
+import { definitionAt, readDataCommand } from '../commands/decoding.ts'
 import { Arguments } from '../commands/handler/arguments.ts'
 import { useHashKey } from '../commands/handler/members.ts'
 import { applyOperation } from '../commands/operations.ts'
@@ -88,11 +88,11 @@ export class Applier {
 function isDeletion(bytes: Uint8Array, start: number, end: number): boolean {
   const code = bytes[start]
   if (code !== Code.data) return code === Code.delete || code === Code.deleteExpired
-  const row = rowAt(bytes, start)
-  if (row?.deletesIf === undefined) return row?.onlyDeletes === true
+  const definition = definitionAt(bytes, start)
+  if (definition?.deletesIf === undefined) return definition?.onlyDeletes === true
   const keyStart = start + ITEM_HEADER_BYTES
   const command = readDataCommand(bytes, keyStart, keyStart + readU16(bytes, start + 2), end)
-  return command !== null && row.deletesIf(new Arguments(row.name, command.args))
+  return command !== null && definition.deletesIf(new Arguments(definition.name, command.args))
 }
 
 /** The length of the longest safe integer in decimal, with its sign. */

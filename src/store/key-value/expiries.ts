@@ -1,6 +1,6 @@
 import { hashed, hashKey } from '../../consensus/engine/footprint.ts'
 import type { MachineExpiries } from '../../consensus/execution/machine.ts'
-import { rowAt } from '../commands/decoding.ts'
+import { definitionAt } from '../commands/decoding.ts'
 import { MAX_REMOVED } from '../commands/hashes/field-ttls.ts'
 import { type CheckedItem, isCommand, itemsOf, keysOf } from '../commands/operations.ts'
 import { Code } from '../encoding/commands.ts'
@@ -71,7 +71,7 @@ export class KeyExpiries implements MachineExpiries {
 
   isExpireCommand(bytes: Uint8Array, start: number): boolean {
     if (bytes[start] !== Code.data) return bytes[start] === Code.deleteExpired
-    return rowAt(bytes, start)?.name === EXPIRE_FIELDS
+    return definitionAt(bytes, start)?.name === EXPIRE_FIELDS
   }
 
   before(bytes: Uint8Array, start: number, end: number, timeMs: number): Uint8Array[] {

@@ -13,7 +13,7 @@ import type {
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { COMMAND_KEYS, COMMAND_NAME, IS_KEY_VALUE_STORE } from '../../consensus/execution/traits.ts'
 import { Profiler } from '../base/profiler.ts'
-import { rowAt } from '../commands/decoding.ts'
+import { definitionAt } from '../commands/decoding.ts'
 import { isUnchanged } from '../commands/keys/ttl-operations.ts'
 import { checkCommand, Seeds, stampCommand } from '../commands/operations.ts'
 import { undeliveredOf } from '../commands/streams/consumer-group.ts'
@@ -81,7 +81,7 @@ export class KeyValueMachine implements StateMachine {
   [COMMAND_NAME](bytes: Uint8Array, start: number): string | undefined {
     const code = bytes[start]
     if (code !== Code.data) return Object.entries(Code).find(([, value]) => value === code)?.[0]
-    return rowAt(bytes, start)?.name
+    return definitionAt(bytes, start)?.name
   }
 
   /** The footprint of a script also has keys that no client has named: for the script cache, or made from its seed. */

@@ -1,7 +1,7 @@
 import { hashed, hashOrder, type KeyHash, namespaceOf } from '../../consensus/engine/footprint.ts'
 import { runCommand } from '../commands/apply.ts'
 import { type Arguments, ReplyError } from '../commands/handler/arguments.ts'
-import { type Row, timeoutOf } from '../commands/handler/definition.ts'
+import { type CommandDefinition, timeoutOf } from '../commands/handler/definition.ts'
 import type { BoundArguments } from '../commands/handler/key-specs.ts'
 import { mayAccess } from '../commands/permission.ts'
 import { ResultOutcome } from '../encoding/command-results.ts'
@@ -53,22 +53,22 @@ export class ScriptCalls {
   /**
    * Runs a command, and returns its RESP reply, which is valid until the next one.
    *
-   * @param call as for `Row.bind`; no argument may be longer than a value
+   * @param call as for `CommandDefinition.bind`; no argument may be longer than a value
    * @throws ReplyError if the command is refused before its handler runs. Any other error must end the script.
    */
-  run(row: Row, call: Arguments, version: 2 | 3): Uint8Array {
+  run(definition: CommandDefinition, call: Arguments, version: 2 | 3): Uint8Array {
     const { isReadOnly, roles, nowMs, ownSeed } = this.#script
-    if (isReadOnly && row.isWrite) throw new ReplyError(READ_ONLY)
+    if (isReadOnly && definition.isWrite) throw new ReplyError(READ_ONLY)
     const { database } = this
-    const bound = row.bind(call, database)
+    const bound = definition.bind(call, database)
     checkKeys(bound)
-    if (row.blocks !== null && row.blocks.type !== 'stream') timeoutOf(call, row.blocks.timeoutAt)
-    if (!this.#isAuthorized(row, bound)) throw new ReplyError(NO_ACCESS)
+    if (definition.blocks !== null && definition.blocks.type !== 'stream') timeoutOf(call, definition.blocks.timeoutAt)
+    if (!this.#isAuthorized(definition, bound)) throw new ReplyError(NO_ACCESS)
     this.#footprint?.check(bound)
     // The replica increments the first word for its next commands, so the script increments the other one.
     const seed = [(ownSeed[1] + ++this.#count) >>> 0, ownSeed[0]] as const
     const { keys, args, isWide } = bound
-    const command = { row, keys, args, isWide, database, version, roles, nowMs: nowMs ?? 0, seed }
+    const command = { definition, keys, args, isWide, database, version, roles, nowMs: nowMs ?? 0, seed }
     const reply = runCommand(this.#table, command)
     // Scripts do not expect the agreed time to be unavailable, so they do not see this error.
     if (reply === null) throw new ScriptRefused(ResultOutcome.noTime)
@@ -76,13 +76,13 @@ export class ScriptCalls {
   }
 
   /** Whether the roles of the script allow a command. Throws a `ReplyError` if its keys cannot be located. */
-  mayRun(row: Row, call: Arguments): boolean {
-    return this.#isAuthorized(row, row.bind(call, this.database))
+  mayRun(definition: CommandDefinition, call: Arguments): boolean {
+    return this.#isAuthorized(definition, definition.bind(call, this.database))
   }
 
-  #isAuthorized(row: Row, bound: BoundArguments): boolean {
+  #isAuthorized(definition: CommandDefinition, bound: BoundArguments): boolean {
     const { roles } = this.#script
-    return roles === null || row.isFiltered || mayAccess(roles, row, bound)
+    return roles === null || definition.isFiltered || mayAccess(roles, definition, bound)
   }
 }
 

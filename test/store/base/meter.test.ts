@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { ALWAYS_FAIL, callsOf } from '../../../bench/meter/cases.ts'
 import { Fixture, typesFor } from '../../../bench/meter/fixture.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
-import { ROWS } from '../../../src/store/commands/command-table.ts'
+import { DEFINITIONS } from '../../../src/store/commands/command-table.ts'
 import { EntryBuffer } from '../../../src/store/commands/handler/entry-buffer.ts'
 import { deleteCommand, getCommand, putCommand, sequenceCommand } from '../../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../../src/store/encoding/data-command.ts'
@@ -169,21 +169,21 @@ test('an entry buffer sorts by key and then by value, like a comparison of bytes
   }
 })
 
-test('the benchmark of the meter has a call that succeeds for every row of the command table', () => {
+test('the benchmark of the meter has a call that succeeds for every command in the command table', () => {
   const shape = { count: 8, bytes: 1 }
   const fixtures = new Map<string, Fixture>()
-  const succeeds = (row: (typeof ROWS)[number], type: string) => {
+  const succeeds = (definition: (typeof DEFINITIONS)[number], type: string) => {
     const fixture = fixtures.get(type) ?? new Fixture(type, shape)
     fixtures.set(type, fixture)
-    return callsOf(row, shape).some((args) => {
-      const command = fixture.encode(row, args)
+    return callsOf(definition, shape).some((args) => {
+      const command = fixture.encode(definition, args)
       if (command === null) return false
       fixture.apply(command)
-      if (row.isWrite) fixture.reset()
+      if (definition.isWrite) fixture.reset()
       return fixture.hasSucceeded
     })
   }
-  const without = ROWS.filter((row) => !typesFor(row).some((type) => succeeds(row, type)))
+  const without = DEFINITIONS.filter((definition) => !typesFor(definition).some((type) => succeeds(definition, type)))
   assert.equal(
     without.map(({ name }) => name),
     ALWAYS_FAIL,

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { EVERYTHING, FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
-import { ROWS } from '../../../src/store/commands/command-table.ts'
+import { DEFINITIONS } from '../../../src/store/commands/command-table.ts'
 import { parseInteger } from '../../../src/store/commands/handler/arguments.ts'
 import { mayDo } from '../../../src/store/commands/permission.ts'
 import { ResultOutcome } from '../../../src/store/encoding/command-results.ts'
@@ -27,9 +27,9 @@ function evaluate(client: LocalClient, text: string, ...keys: string[]): string 
     .trim()
 }
 
-test('each name has one row, and a row may change keys exactly if it has the flag write', () => {
-  assert.is(new Set(ROWS.map(({ name }) => name)).size, ROWS.length)
-  for (const { name, flags, keys, isWrite } of ROWS) {
+test('each name has one definition, and a command may change keys exactly if it has the flag write', () => {
+  assert.is(new Set(DEFINITIONS.map(({ name }) => name)).size, DEFINITIONS.length)
+  for (const { name, flags, keys, isWrite } of DEFINITIONS) {
     const changes = [1, 2].some((count) => keys.max >= count && [0, count - 1].some((at) => keys.isWritten(at, count)))
     assert.is(changes || keys.all === 'writes', isWrite, name)
     assert.is(flags.includes('readonly'), !isWrite, name)
@@ -53,13 +53,13 @@ test('the Redis port sends plain GET, SET and DEL as compact opcodes', () => {
   assert.equal(codes, [Code.put, Code.get, Code.delete, Code.data, Code.data])
 })
 
-test('a command with fewer keys or arguments than its row needs is refused', () => {
+test('a command with fewer keys or arguments than its definition needs is refused', () => {
   const commands = [
     dataCommand('lmove', ['a'], ['LEFT', 'LEFT']),
     dataCommand('get', [], ['a']),
     dataCommand('set', ['a']),
     dataCommand('flushall', ['a']),
-    dataCommand('no such row', ['a']),
+    dataCommand('no such command', ['a']),
   ]
   for (const command of commands) throws(() => footprint(new KeyValueMachine(), command), 'bad_command')
 })
@@ -120,12 +120,12 @@ const UNCOMPARED = /rand|^spop$|^scan$|^keys$/
 test('a script and a client get the same errors and leave the same state, for any arguments', () => {
   const seed = freshSeed()
   const random = new Random(seed)
-  const rows = ROWS.filter(({ name, flags }) => !flags.includes('internal') && !UNCOMPARED.test(name))
+  const definitions = DEFINITIONS.filter(({ name, flags }) => !flags.includes('internal') && !UNCOMPARED.test(name))
   const [client, script] = [new LocalClient(), new LocalClient()]
   const call = "local reply = redis.pcall(unpack(ARGV)) return type(reply) == 'table' and reply.err and reply or 0"
   for (let i = 0; i < rounds(500); i++) {
     if (i % 30 === 0) for (const one of [client, script]) one.say(`flushall; ${SETUP}`)
-    const { name, arity } = random.pick(rows)
+    const { name, arity } = random.pick(definitions)
     const count = Math.abs(arity) - 1 + (arity < 0 ? random.below(3) : 0)
     const args = [...name.split('|'), ...Array.from({ length: count }, () => random.pick(WORDS))]
     // Nothing blocks in a transaction.

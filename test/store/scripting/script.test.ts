@@ -4,9 +4,9 @@ import { EVERYTHING, FootprintBuilder, hashed, hashKey, namespaceOf } from '../.
 import { NO_LIMITS } from '../../../src/consensus/execution/allowance.ts'
 import { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
 import { meter } from '../../../src/store/base/meter.ts'
-import { ROWS_BY_NAME } from '../../../src/store/commands/command-table.ts'
+import { DEFINITIONS_BY_NAME } from '../../../src/store/commands/command-table.ts'
 import { Arguments } from '../../../src/store/commands/handler/arguments.ts'
-import type { Row } from '../../../src/store/commands/handler/definition.ts'
+import type { CommandDefinition } from '../../../src/store/commands/handler/definition.ts'
 import { readResult, readTransactionResult } from '../../../src/store/encoding/command-results.ts'
 import { getCommand, incrementCommand, putCommand, sequenceCommand } from '../../../src/store/encoding/commands.ts'
 import {
@@ -34,7 +34,11 @@ const runner: ScriptRunner = {
   nameOf: (text) => text.slice(0, 20),
   run(script, calls) {
     const call = (name: string, ...args: Uint8Array[]) =>
-      calls.run(ROWS_BY_NAME.find(utf8(name)) as Row, new Arguments(name, [utf8(name), ...args]), 3)
+      calls.run(
+        DEFINITIONS_BY_NAME.find(utf8(name)) as CommandDefinition,
+        new Arguments(name, [utf8(name), ...args]),
+        3,
+      )
     const names = text(script.text)
     const keys = names.replace('!', '').split(' ').map(utf8)
     const reply = utf8(text(call('get', keys[0] as Uint8Array)).split('\r\n')[1] as string)

@@ -10,15 +10,15 @@ import { textsOf } from '../resp/reply-texts.ts'
 /**
  * The store commands that put back what a pop has removed, in the order in which they must be applied.
  *
- * @param pop a data command whose row has `pops`
+ * @param pop a data command whose definition has `pops`
  * @param result its result; the commands do not share its memory
  */
 export function inverseOf(pop: Uint8Array, result: Uint8Array): Uint8Array[] {
   const texts = result[0] === ResultOutcome.done ? textsOf(result.subarray(1)) : []
   if (texts.length === 0) return []
   const keyEnd = ITEM_HEADER_BYTES + readU16(pop, 2)
-  const { row, keys, args } = readDataCommand(pop, ITEM_HEADER_BYTES, keyEnd, pop.length) as DataCommand
-  const { from, namesKey } = row.pops as Pop
+  const { definition, keys, args } = readDataCommand(pop, ITEM_HEADER_BYTES, keyEnd, pop.length) as DataCommand
+  const { from, namesKey } = definition.pops as Pop
   const named = namesKey ? texts.shift() : undefined
   const key = keys.find((one) => named?.equals(shown(one)) ?? true) as Uint8Array
   const isLeft = from === 'argument' ? args.some((arg) => latin1(arg).toUpperCase() === 'LEFT') : from === 'LEFT'

@@ -2,18 +2,18 @@ import { Role } from '../../../store/encoding/roles.ts'
 import { DEFAULT_USER, type User } from '../../../store/users/users.ts'
 import type { CommandGroup, Port, RedisCall } from '../planning/call.ts'
 import { type Plan, replying } from '../planning/plan.ts'
-import { container, row } from '../planning/table.ts'
+import { container, define } from '../planning/table.ts'
 
 /** Users are changed by `epaxos users`, not here. */
 export const ACL: CommandGroup = {
   name: 'server',
   commands: [
     container('acl', 'Inspects users.', [
-      row(['whoami', 1, 'any_user'], ['', 'Returns the user of this connection.'], whoAmI),
-      row(['users', 1], ['', 'Lists all usernames.'], ({ port }) =>
+      define(['whoami', 1, 'any_user'], ['', 'Returns the user of this connection.'], whoAmI),
+      define(['users', 1], ['', 'Lists all usernames.'], ({ port }) =>
         replying((out) => out.texts([DEFAULT_USER, ...names(port)])),
       ),
-      row(['list', 1], ['', 'Lists all users and their permissions.'], list),
+      define(['list', 1], ['', 'Lists all users and their permissions.'], list),
     ]),
   ],
 }

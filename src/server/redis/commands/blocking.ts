@@ -2,7 +2,7 @@ import type { Timer } from '../../../consensus/base/runtime.ts'
 import { latin1 } from '../../../consensus/execution/bytes.ts'
 import { runCommand } from '../../../store/commands/apply.ts'
 import { Arguments } from '../../../store/commands/handler/arguments.ts'
-import { type Blocking, type Row, timeoutOf } from '../../../store/commands/handler/definition.ts'
+import { type Blocking, type CommandDefinition, timeoutOf } from '../../../store/commands/handler/definition.ts'
 import { type BoundArguments, optionAt } from '../../../store/commands/handler/key-specs.ts'
 import { type CommandResult, ResultOutcome } from '../../../store/encoding/command-results.ts'
 import { dataCommand } from '../../../store/encoding/data-command.ts'
@@ -24,11 +24,11 @@ const MAX_TIMER_MS = 2 ** 31 - 1
 const NO_DATA = new Table()
 
 /** Plans a command that may block. In a transaction it does not. */
-export function blockingPlan(row: Row, blocks: Blocking, call: RedisCall): Plan | null {
-  const bound = bind(row, call)
-  const attempt = boundPlan(row, bound, call)
-  const words = new Arguments(row.name, call.args)
-  if (blocks.type === 'stream') return blockingRead(row, blocks.hasGroup, call, words, bound, attempt)
+export function blockingPlan(definition: CommandDefinition, blocks: Blocking, call: RedisCall): Plan | null {
+  const bound = bind(definition, call)
+  const attempt = boundPlan(definition, bound, call)
+  const words = new Arguments(definition.name, call.args)
+  if (blocks.type === 'stream') return blockingRead(definition, blocks.hasGroup, call, words, bound, attempt)
   const timeoutMs = timeoutOf(words, blocks.timeoutAt)
   if (call.isQueued) return attempt
   // The client is enqueued only after its earlier commands have completed, so that it sees their writes.
@@ -36,7 +36,17 @@ export function blockingPlan(row: Row, blocks: Blocking, call: RedisCall): Plan 
   // Without data, the handler reports errors in the arguments, or else gives the reply for a timeout.
   const { keys, args } = bound
   const { version, database } = call.session
-  const command = { row, keys, args, isWide: false, database, version, roles: null, nowMs: 0, seed: [0, 0] } as const
+  const command = {
+    definition,
+    keys,
+    args,
+    isWide: false,
+    database,
+    version,
+    roles: null,
+    nowMs: 0,
+    seed: [0, 0],
+  } as const
   const empty = latin1(runCommand(NO_DATA, command) as Uint8Array)
   if (empty.startsWith('-')) throw new RedisError(empty.slice(1, -2))
   const wait = new Wait(call, attempt, blocks.isOnFirstKey ? keys.slice(0, 1) : keys, blocks.type, timeoutMs)
@@ -46,7 +56,7 @@ export function blockingPlan(row: Row, blocks: Blocking, call: RedisCall): Plan 
 
 /** Plans `XREAD` and `XREADGROUP`, which block with the option `BLOCK`. */
 function blockingRead(
-  row: Row,
+  definition: CommandDefinition,
   hasGroup: boolean,
   call: RedisCall,
   words: Arguments,
@@ -71,7 +81,7 @@ function blockingRead(
     const ids = result?.outcome === ResultOutcome.done ? textsOf(result.value) : []
     if (ids.length < keys.length) return null
     const resolved = args.map((arg, index) => (isOpen(arg, index) ? (ids[index - firstId] as Buffer) : arg))
-    return wait(boundPlan(row, { ...bound, args: resolved }, call))
+    return wait(boundPlan(definition, { ...bound, args: resolved }, call))
   }
   return { ...attempt, operations: [dataCommand('xlast', keys, [], 2)], isAlone: true, more }
 }

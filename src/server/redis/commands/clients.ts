@@ -3,14 +3,14 @@ import { Role } from '../../../store/encoding/roles.ts'
 import { applyToClients, type ClientRequest, clientId, concerns } from '../admin/clients.ts'
 import type { RedisCall, RedisCommand } from '../planning/call.ts'
 import { type Plan, replying, SYNTAX } from '../planning/plan.ts'
-import { row } from '../planning/table.ts'
+import { define } from '../planning/table.ts'
 import { RedisError } from '../resp/errors.ts'
 
 /** The subcommands of `CLIENT` that reach the clients of all replicas. */
 export const CLUSTER_CLIENTS: readonly RedisCommand[] = [
-  row(['list', -1], ['[TYPE type | ID id …]', 'Lists the connections to all replicas, one per line.'], list),
-  row(['kill', -2], ['[address] [ID id] [ADDR address] [TYPE type] [SKIPME yes|no]', 'Closes connections.'], kill),
-  row(['unblock', -2, 'any_user'], ['client-id [TIMEOUT | ERROR]', 'Unblocks a blocked client.'], unblock),
+  define(['list', -1], ['[TYPE type | ID id …]', 'Lists the connections to all replicas, one per line.'], list),
+  define(['kill', -2], ['[address] [ID id] [ADDR address] [TYPE type] [SKIPME yes|no]', 'Closes connections.'], kill),
+  define(['unblock', -2, 'any_user'], ['client-id [TIMEOUT | ERROR]', 'Unblocks a blocked client.'], unblock),
 ]
 
 const TYPES: readonly string[] = ['normal', 'pubsub', 'master', 'replica', 'slave']

@@ -7,7 +7,7 @@ import { clientId, clientLine } from '../admin/clients.ts'
 import { REDIS_VERSION } from '../admin/version.ts'
 import type { CommandGroup, RedisCall } from '../planning/call.ts'
 import { alone, OK, type Plan, refused, replying, SYNTAX } from '../planning/plan.ts'
-import { container, row } from '../planning/table.ts'
+import { container, define } from '../planning/table.ts'
 import { partsOf } from '../resp/address.ts'
 import { RedisError } from '../resp/errors.ts'
 import { CLUSTER_CLIENTS } from './clients.ts'
@@ -16,41 +16,41 @@ import { endWatch } from './transactions.ts'
 export const CONNECTION: CommandGroup = {
   name: 'connection',
   commands: [
-    row(['ping', -1, 'fast any_user while_subscribed'], ['[message]', 'Returns PONG, or the message.'], ping),
-    row(['echo', 2, 'fast any_user'], ['message', 'Returns the message.'], (call) =>
+    define(['ping', -1, 'fast any_user while_subscribed'], ['[message]', 'Returns PONG, or the message.'], ping),
+    define(['echo', 2, 'fast any_user'], ['message', 'Returns the message.'], (call) =>
       replying((out) => out.bytes(call.bytes(1))),
     ),
-    row(
+    define(
       ['hello', -1, 'fast no_auth sensitive'],
       ['[2 | 3] [AUTH username password] [SETNAME name]', 'Selects the RESP version.'],
       hello,
     ),
-    row(['auth', -2, 'fast no_auth sensitive'], ['[username] password', 'Authenticates the connection.'], auth),
-    row(['select', 2, 'fast any_user'], ['index', 'Selects one of 16 databases.'], select),
-    row(
+    define(['auth', -2, 'fast no_auth sensitive'], ['[username] password', 'Authenticates the connection.'], auth),
+    define(['select', 2, 'fast any_user'], ['index', 'Selects one of 16 databases.'], select),
+    define(
       ['reset', 1, 'fast no_auth not_queued while_subscribed'],
       ['', 'Resets the connection to its initial state.'],
       reset,
     ),
-    row(['quit', 1, 'fast no_auth not_queued while_subscribed'], ['', 'Closes the connection.'], quit),
+    define(['quit', 1, 'fast no_auth not_queued while_subscribed'], ['', 'Closes the connection.'], quit),
     container('client', 'Manages client connections.', [
-      row(['id', 1, 'any_user'], ['', 'Returns the ID of this connection.'], ({ session, port }) =>
+      define(['id', 1, 'any_user'], ['', 'Returns the ID of this connection.'], ({ session, port }) =>
         replying((out) => out.integer(clientId(port, session))),
       ),
-      row(['getname', 1, 'any_user'], ['', 'Returns the name of this connection.'], ({ session }) =>
+      define(['getname', 1, 'any_user'], ['', 'Returns the name of this connection.'], ({ session }) =>
         textOrNothing(session.name),
       ),
-      row(['setname', 2, 'any_user'], ['name', 'Names this connection.'], setName),
-      row(
+      define(['setname', 2, 'any_user'], ['name', 'Names this connection.'], setName),
+      define(
         ['setinfo', 3, 'any_user'],
         ['LIB-NAME|LIB-VER value', 'Records the name or version of the client library.'],
         setInfo,
       ),
-      row(['info', 1, 'any_user'], ['', 'Describes this connection in one line.'], ({ session, port }) =>
+      define(['info', 1, 'any_user'], ['', 'Describes this connection in one line.'], ({ session, port }) =>
         replying((out) => out.verbatim(clientLine(port, session))),
       ),
       ...CLUSTER_CLIENTS,
-      row(['no-evict', 2, 'any_user'], ['ON|OFF', 'No-op, accepted for compatibility.'], () => OK),
+      define(['no-evict', 2, 'any_user'], ['ON|OFF', 'No-op, accepted for compatibility.'], () => OK),
     ]),
   ],
 }

@@ -1,5 +1,5 @@
 import { Arguments } from '../../../store/commands/handler/arguments.ts'
-import type { Row } from '../../../store/commands/handler/definition.ts'
+import type { CommandDefinition } from '../../../store/commands/handler/definition.ts'
 import type { BoundArguments } from '../../../store/commands/handler/key-specs.ts'
 import { type CommandResult, ResultOutcome } from '../../../store/encoding/command-results.ts'
 import { Code, deleteCommand, getCommand, putCommand } from '../../../store/encoding/commands.ts'
@@ -10,21 +10,22 @@ import { type Plan, reading, writing } from '../planning/plan.ts'
 import { failed } from '../resp/errors.ts'
 
 /** Plans a command of the store's command table. The store runs its handler, and encodes its reply. */
-export function dataPlan(row: Row, call: RedisCall): Plan {
-  if (row.opcode !== undefined && call.count === Math.abs(row.arity)) return compactPlan(row.opcode, call)
-  return boundPlan(row, bind(row, call), call)
+export function dataPlan(definition: CommandDefinition, call: RedisCall): Plan {
+  if (definition.opcode !== undefined && call.count === Math.abs(definition.arity))
+    return compactPlan(definition.opcode, call)
+  return boundPlan(definition, bind(definition, call), call)
 }
 
-export function bind(row: Row, { args, session }: RedisCall): BoundArguments {
-  return row.bind(new Arguments(row.name, args), session.database)
+export function bind(definition: CommandDefinition, { args, session }: RedisCall): BoundArguments {
+  return definition.bind(new Arguments(definition.name, args), session.database)
 }
 
-export function boundPlan(row: Row, bound: BoundArguments, { session }: RedisCall): Plan {
+export function boundPlan(definition: CommandDefinition, bound: BoundArguments, { session }: RedisCall): Plan {
   const { keys, args, isWide } = bound
   return {
-    operations: [dataCommand(row.name, keys, args, session.version, isWide, session.database)],
-    reads: !isWide && !row.changes(bound),
-    isPop: row.pops !== null,
+    operations: [dataCommand(definition.name, keys, args, session.version, isWide, session.database)],
+    reads: !isWide && !definition.changes(bound),
+    isPop: definition.pops !== null,
     reply: writeEncoded,
   }
 }
@@ -35,7 +36,7 @@ function writeEncoded(out: RespWriter, [result]: readonly CommandResult[]): void
   else out.error(failed(result?.outcome ?? ResultOutcome.invalid))
 }
 
-function compactPlan(opcode: Row['opcode'], call: RedisCall): Plan {
+function compactPlan(opcode: CommandDefinition['opcode'], call: RedisCall): Plan {
   if (opcode === Code.get) return reading([getCommand(call.key(1))], writeValue)
   if (opcode === Code.put) return writing([putCommand(call.key(1), call.bytes(2))], writeOk)
   return writing([deleteCommand(call.key(1))], writeDeleted)

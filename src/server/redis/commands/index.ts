@@ -1,10 +1,10 @@
-import { CONTAINERS, ROWS } from '../../../store/commands/command-table.ts'
+import { CONTAINERS, DEFINITIONS } from '../../../store/commands/command-table.ts'
 import { Arguments } from '../../../store/commands/handler/arguments.ts'
-import type { Row } from '../../../store/commands/handler/definition.ts'
+import type { CommandDefinition } from '../../../store/commands/handler/definition.ts'
 import { NameIndex } from '../../../store/commands/name-index.ts'
 import type { CommandGroup, CommandHandler, CommandTable, RedisCall, RedisCommand } from '../planning/call.ts'
 import type { Plan } from '../planning/plan.ts'
-import { container, dataRow } from '../planning/table.ts'
+import { container, defineData } from '../planning/table.ts'
 import { RedisError } from '../resp/errors.ts'
 import type { Args } from '../resp/parser.ts'
 import { ACL } from './acl.ts'
@@ -34,26 +34,28 @@ const STEPWISE: { readonly [name: string]: (call: RedisCall) => Plan } = {
   flushdb: flushDb,
 }
 
-function plannerOf(row: Row): CommandHandler {
-  const stepwise = STEPWISE[row.name]
-  if (stepwise !== undefined) return (call) => (call.isQueued ? dataPlan(row, call) : stepwise(call))
-  const { blocks } = row
-  return blocks === null ? (call) => dataPlan(row, call) : (call) => blockingPlan(row, blocks, call)
+function plannerOf(definition: CommandDefinition): CommandHandler {
+  const stepwise = STEPWISE[definition.name]
+  if (stepwise !== undefined) return (call) => (call.isQueued ? dataPlan(definition, call) : stepwise(call))
+  const { blocks } = definition
+  return blocks === null ? (call) => dataPlan(definition, call) : (call) => blockingPlan(definition, blocks, call)
 }
 
-/** The entries for the rows of the store's command table that belong to a section of the help. */
+/** The entries for the definitions in the store's command table that belong to a section of the help. */
 function dataGroup(name: string): CommandGroup {
-  const rows = ROWS.filter(({ group, flags }) => group === name && !flags.includes('internal'))
+  const definitions = DEFINITIONS.filter(({ group, flags }) => group === name && !flags.includes('internal'))
   const entriesIn = (parent: string | null) =>
-    rows.filter(({ container }) => container === parent).map((row) => dataRow(row, plannerOf(row)))
+    definitions
+      .filter(({ container }) => container === parent)
+      .map((definition) => defineData(definition, plannerOf(definition)))
   const containers = Object.entries(CONTAINERS)
-    .filter(([parent]) => rows.some(({ container }) => container === parent))
+    .filter(([parent]) => definitions.some(({ container }) => container === parent))
     .map(([parent, summary]) => container(parent, summary, entriesIn(parent)))
   return { name, commands: [...entriesIn(null), ...containers] }
 }
 
 const GROUPS: readonly CommandGroup[] = [
-  ...[...new Set(ROWS.map(({ group }) => group))].map(dataGroup),
+  ...[...new Set(DEFINITIONS.map(({ group }) => group))].map(dataGroup),
   TRANSACTIONS,
   SCRIPTS,
   PUBSUB,

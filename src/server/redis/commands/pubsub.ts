@@ -5,7 +5,7 @@ import { Role, type Roles } from '../../../store/encoding/roles.ts'
 import type { CommandGroup, RedisCall } from '../planning/call.ts'
 import { checkChannel } from '../planning/permission.ts'
 import { alone, type Plan, replying } from '../planning/plan.ts'
-import { container, row } from '../planning/table.ts'
+import { container, define } from '../planning/table.ts'
 import { type Channels, costOf, KINDS, type SubscriptionKind } from '../pubsub/channels.ts'
 import { MAX_NOTICE_PAYLOAD_BYTES } from '../pubsub/notices.ts'
 import { RedisError } from '../resp/errors.ts'
@@ -15,48 +15,50 @@ import type { RedisSession } from '../state/session.ts'
 export const PUBSUB: CommandGroup = {
   name: 'pubsub',
   commands: [
-    row(['subscribe', -2, 'pubsub no_multi any_user'], ['channel [channel …]', 'Subscribes to channels.'], (call) =>
+    define(['subscribe', -2, 'pubsub no_multi any_user'], ['channel [channel …]', 'Subscribes to channels.'], (call) =>
       subscribe(call, 'channels'),
     ),
-    row(['psubscribe', -2, 'pubsub no_multi any_user'], ['pattern [pattern …]', 'Subscribes to patterns.'], (call) =>
+    define(['psubscribe', -2, 'pubsub no_multi any_user'], ['pattern [pattern …]', 'Subscribes to patterns.'], (call) =>
       subscribe(call, 'patterns'),
     ),
-    row(
+    define(
       ['ssubscribe', -2, 'pubsub no_multi any_user'],
       ['channel [channel …]', 'Subscribes to shard channels.'],
       (call) => subscribe(call, 'shardChannels'),
     ),
-    row(['unsubscribe', -1, 'pubsub no_multi any_user'], ['[channel …]', 'Unsubscribes from channels.'], (call) =>
+    define(['unsubscribe', -1, 'pubsub no_multi any_user'], ['[channel …]', 'Unsubscribes from channels.'], (call) =>
       unsubscribe(call, 'channels'),
     ),
-    row(['punsubscribe', -1, 'pubsub no_multi any_user'], ['[pattern …]', 'Unsubscribes from patterns.'], (call) =>
+    define(['punsubscribe', -1, 'pubsub no_multi any_user'], ['[pattern …]', 'Unsubscribes from patterns.'], (call) =>
       unsubscribe(call, 'patterns'),
     ),
-    row(
+    define(
       ['sunsubscribe', -1, 'pubsub no_multi any_user'],
       ['[channel …]', 'Unsubscribes from shard channels.'],
       (call) => unsubscribe(call, 'shardChannels'),
     ),
-    row(['publish', 3, 'fast any_user'], ['channel message', 'Publishes to a channel.'], (call) =>
+    define(['publish', 3, 'fast any_user'], ['channel message', 'Publishes to a channel.'], (call) =>
       publish(call, 'channels'),
     ),
-    row(['spublish', 3, 'fast any_user'], ['channel message', 'Publishes to a shard channel.'], (call) =>
+    define(['spublish', 3, 'fast any_user'], ['channel message', 'Publishes to a shard channel.'], (call) =>
       publish(call, 'shardChannels'),
     ),
     container('pubsub', 'Inspects the subscriptions on all replicas.', [
-      row(['channels', -1, 'no_multi'], ['[pattern]', 'Lists the channels that have subscribers.'], (call) =>
+      define(['channels', -1, 'no_multi'], ['[pattern]', 'Lists the channels that have subscribers.'], (call) =>
         names(call, 'channels'),
       ),
-      row(['shardchannels', -1, 'no_multi'], ['[pattern]', 'Lists the shard channels that have subscribers.'], (call) =>
-        names(call, 'shardChannels'),
+      define(
+        ['shardchannels', -1, 'no_multi'],
+        ['[pattern]', 'Lists the shard channels that have subscribers.'],
+        (call) => names(call, 'shardChannels'),
       ),
-      row(['numsub', -1, 'no_multi'], ['[channel …]', 'Counts subscribers per channel.'], (call) =>
+      define(['numsub', -1, 'no_multi'], ['[channel …]', 'Counts subscribers per channel.'], (call) =>
         counts(call, 'channels'),
       ),
-      row(['shardnumsub', -1, 'no_multi'], ['[channel …]', 'Counts subscribers per shard channel.'], (call) =>
+      define(['shardnumsub', -1, 'no_multi'], ['[channel …]', 'Counts subscribers per shard channel.'], (call) =>
         counts(call, 'shardChannels'),
       ),
-      row(['numpat', 1, 'no_multi'], ['', 'Counts the subscribed patterns.'], numPat),
+      define(['numpat', 1, 'no_multi'], ['', 'Counts the subscribed patterns.'], numPat),
     ]),
   ],
 }

@@ -4,7 +4,7 @@ import { Role } from '../../../store/encoding/roles.ts'
 import { scriptCommand, TextForm, wideScript } from '../../../store/encoding/script-command.ts'
 import type { CommandGroup, RedisCall } from '../planning/call.ts'
 import { OK, type Plan, replying } from '../planning/plan.ts'
-import { container, row } from '../planning/table.ts'
+import { container, define } from '../planning/table.ts'
 import { failed, RedisError } from '../resp/errors.ts'
 import { lua } from '../scripting/lua.ts'
 import type { CachedScript } from '../scripting/script-cache.ts'
@@ -26,23 +26,23 @@ const SCRIPT_KEYS: KeyPositions = {
 export const SCRIPTS: CommandGroup = {
   name: 'scripting',
   commands: [
-    row(['eval', -3, 'any_user', SCRIPT_KEYS], [`script ${INPUT}`, 'Runs a Lua script.'], (call) =>
+    define(['eval', -3, 'any_user', SCRIPT_KEYS], [`script ${INPUT}`, 'Runs a Lua script.'], (call) =>
       evaluate(call, textOf),
     ),
-    row(['eval_ro', -3, 'readonly', SCRIPT_KEYS], [`script ${INPUT}`, 'Read-only variant of EVAL.'], (call) =>
+    define(['eval_ro', -3, 'readonly', SCRIPT_KEYS], [`script ${INPUT}`, 'Read-only variant of EVAL.'], (call) =>
       evaluate(call, textOf, true),
     ),
-    row(['evalsha', -3, 'any_user', SCRIPT_KEYS], [`sha1 ${INPUT}`, 'Runs a cached script by its SHA-1.'], (call) =>
+    define(['evalsha', -3, 'any_user', SCRIPT_KEYS], [`sha1 ${INPUT}`, 'Runs a cached script by its SHA-1.'], (call) =>
       evaluate(call, shaOf),
     ),
-    row(['evalsha_ro', -3, 'readonly', SCRIPT_KEYS], [`sha1 ${INPUT}`, 'Read-only variant of EVALSHA.'], (call) =>
+    define(['evalsha_ro', -3, 'readonly', SCRIPT_KEYS], [`sha1 ${INPUT}`, 'Read-only variant of EVALSHA.'], (call) =>
       evaluate(call, shaOf, true),
     ),
     container('script', 'Manages the script cache of this replica.', [
-      row(['load', 2, 'any_user'], ['script', 'Caches a script and returns its SHA-1.'], load),
-      row(['exists', -2, 'any_user'], ['sha1 [sha1 …]', 'Checks which scripts are cached.'], exists),
-      row(['flush', -1], ['[ASYNC | SYNC]', 'Empties the script cache.'], flush),
-      row(['kill', 1], ['', 'Always fails with NOTBUSY: scripts have a work limit.'], kill),
+      define(['load', 2, 'any_user'], ['script', 'Caches a script and returns its SHA-1.'], load),
+      define(['exists', -2, 'any_user'], ['sha1 [sha1 …]', 'Checks which scripts are cached.'], exists),
+      define(['flush', -1], ['[ASYNC | SYNC]', 'Empties the script cache.'], flush),
+      define(['kill', 1], ['', 'Always fails with NOTBUSY: scripts have a work limit.'], kill),
     ]),
   ],
 }

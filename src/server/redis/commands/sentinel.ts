@@ -1,7 +1,7 @@
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { CommandGroup, Port, RedisCall } from '../planning/call.ts'
 import { type Plan, replying } from '../planning/plan.ts'
-import { container, row } from '../planning/table.ts'
+import { container, define } from '../planning/table.ts'
 import { partsOf } from '../resp/address.ts'
 
 /**
@@ -12,22 +12,22 @@ export const SENTINEL: CommandGroup = {
   name: 'sentinel',
   commands: [
     container('sentinel', 'Finds a ready replica for Sentinel-aware clients.', [
-      row(['get-master-addr-by-name', 2, 'any_user'], ['name', 'Returns the address of a ready replica.'], address),
-      row(['master', 2, 'any_user'], ['name', 'Describes a ready replica as a Sentinel master.'], (call) =>
+      define(['get-master-addr-by-name', 2, 'any_user'], ['name', 'Returns the address of a ready replica.'], address),
+      define(['master', 2, 'any_user'], ['name', 'Describes a ready replica as a Sentinel master.'], (call) =>
         masters(call, call.name(1).toString()),
       ),
-      row(['masters', 1, 'any_user'], ['', 'Describes a ready replica under each known master name.'], (call) =>
+      define(['masters', 1, 'any_user'], ['', 'Describes a ready replica under each known master name.'], (call) =>
         masters(call, null),
       ),
-      row(['sentinels', 2, 'any_user'], ['name', 'Lists the other replicas as Sentinels.'], sentinels),
-      row(['replicas', 2, 'any_user'], ['name', 'Returns no replicas: each one is a master.'], () =>
+      define(['sentinels', 2, 'any_user'], ['name', 'Lists the other replicas as Sentinels.'], sentinels),
+      define(['replicas', 2, 'any_user'], ['name', 'Returns no replicas: each one is a master.'], () =>
         replying((out) => out.array(0)),
       ),
-      row(['slaves', 2, 'any_user'], ['name', 'Alias of SENTINEL REPLICAS.'], () => replying((out) => out.array(0))),
-      row(['myid', 1, 'any_user'], ['', 'Returns the ID of this replica.'], ({ port }) =>
+      define(['slaves', 2, 'any_user'], ['name', 'Alias of SENTINEL REPLICAS.'], () => replying((out) => out.array(0))),
+      define(['myid', 1, 'any_user'], ['', 'Returns the ID of this replica.'], ({ port }) =>
         replying((out) => out.text(idOf(port.replica.id ?? 0))),
       ),
-      row(['ckquorum', 2, 'any_user'], ['name', 'Checks whether the cluster is accepting commands.'], quorum),
+      define(['ckquorum', 2, 'any_user'], ['name', 'Checks whether the cluster is accepting commands.'], quorum),
     ]),
   ],
 }

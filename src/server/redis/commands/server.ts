@@ -8,7 +8,7 @@ import { EVERYTHING, Role } from '../../../store/encoding/roles.ts'
 import { infoOf } from '../admin/info.ts'
 import { type CommandGroup, REPORTED_FLAGS, type RedisCall, type RedisCommand } from '../planning/call.ts'
 import { OK, type Plan, reading, refused, replying } from '../planning/plan.ts'
-import { container, row } from '../planning/table.ts'
+import { container, define } from '../planning/table.ts'
 import { NO_TIME, RedisError } from '../resp/errors.ts'
 import { Statistics } from '../state/statistics.ts'
 import { changeSetting, settingsOf } from './settings.ts'
@@ -21,42 +21,42 @@ const NO_SHUTDOWN = 'ERR SHUTDOWN is not supported: stop the replica process wit
 export const SERVER: CommandGroup = {
   name: 'server',
   commands: [
-    row(['info', -1, 'any_user'], ['[section …]', 'Returns information about this replica.'], info),
-    row(['time', 1, 'fast any_user'], ['', 'Returns the time that the replicas have agreed on.'], time),
-    row(['role', 1, 'fast any_user'], ['', 'Returns master on every replica.'], role),
-    row(
+    define(['info', -1, 'any_user'], ['[section …]', 'Returns information about this replica.'], info),
+    define(['time', 1, 'fast any_user'], ['', 'Returns the time that the replicas have agreed on.'], time),
+    define(['role', 1, 'fast any_user'], ['', 'Returns master on every replica.'], role),
+    define(
       ['wait', 3, 'any_user'],
       ['numreplicas timeout', 'Returns at once: acknowledged writes are already on a majority.'],
       wait,
     ),
-    row(['save', 1, 'no_multi any_user'], ['', 'No-op: acknowledged writes are already on a majority.'], () => OK),
-    row(['bgsave', -1, 'any_user'], ['[SCHEDULE]', 'No-op, like SAVE.'], () =>
+    define(['save', 1, 'no_multi any_user'], ['', 'No-op: acknowledged writes are already on a majority.'], () => OK),
+    define(['bgsave', -1, 'any_user'], ['[SCHEDULE]', 'No-op, like SAVE.'], () =>
       replying((out) => out.status('Background saving started')),
     ),
-    row(['lastsave', 1, 'fast any_user'], ['', 'Returns the current time.'], lastSave),
-    row(['monitor', 1], ['', 'Not supported.'], () => refused(NO_MONITOR)),
-    row(['shutdown', -1, 'no_multi'], ['[NOSAVE | SAVE]', 'Not supported.'], () => refused(NO_SHUTDOWN)),
+    define(['lastsave', 1, 'fast any_user'], ['', 'Returns the current time.'], lastSave),
+    define(['monitor', 1], ['', 'Not supported.'], () => refused(NO_MONITOR)),
+    define(['shutdown', -1, 'no_multi'], ['[NOSAVE | SAVE]', 'Not supported.'], () => refused(NO_SHUTDOWN)),
     container('config', 'Reads and changes Redis settings.', [
-      row(['get', -2, 'any_user'], ['pattern [pattern …]', 'Returns the settings that match.'], configGet),
-      row(['set', -3, 'sensitive'], ['name value [name value …]', 'Changes maxmemory or the slow log.'], configSet),
-      row(['resetstat', 1], ['', 'Resets the counters of INFO on this replica.'], resetStatistics),
-      row(['rewrite', 1], ['', 'No-op: there is no Redis configuration file.'], () => OK),
+      define(['get', -2, 'any_user'], ['pattern [pattern …]', 'Returns the settings that match.'], configGet),
+      define(['set', -3, 'sensitive'], ['name value [name value …]', 'Changes maxmemory or the slow log.'], configSet),
+      define(['resetstat', 1], ['', 'Resets the counters of INFO on this replica.'], resetStatistics),
+      define(['rewrite', 1], ['', 'No-op: there is no Redis configuration file.'], () => OK),
     ]),
     container(
       'command',
       'Describes commands.',
       [
-        row(['count', 1, 'any_user'], ['', 'Counts the commands.'], (call) =>
+        define(['count', 1, 'any_user'], ['', 'Counts the commands.'], (call) =>
           replying((out) => out.integer(call.port.table.commands.length)),
         ),
-        row(['list', 1, 'any_user'], ['', 'Lists the command names.'], (call) =>
+        define(['list', 1, 'any_user'], ['', 'Lists the command names.'], (call) =>
           replying((out) => out.texts(call.port.table.commands.map(nameOf))),
         ),
-        row(['info', -1, 'any_user'], ['[command …]', 'Returns arity, flags and key positions.'], (call) =>
+        define(['info', -1, 'any_user'], ['[command …]', 'Returns arity, flags and key positions.'], (call) =>
           details(call, 1),
         ),
-        row(['docs', -1, 'any_user'], ['[command …]', 'Returns summaries and syntax.'], docs),
-        row(
+        define(['docs', -1, 'any_user'], ['[command …]', 'Returns summaries and syntax.'], docs),
+        define(
           ['getkeys', -3, 'any_user sensitive'],
           ['command argument [argument …]', 'Extracts the keys from a command.'],
           getKeys,
@@ -65,16 +65,18 @@ export const SERVER: CommandGroup = {
       (call) => details(call, 1),
     ),
     container('function', 'Redis functions are not supported.', [
-      row(['flush', -1], ['[ASYNC | SYNC]', 'No-op.'], () => OK),
-      row(['list', 1, 'any_user'], ['', 'Returns an empty list.'], () => replying((out) => out.array(0))),
+      define(['flush', -1], ['[ASYNC | SYNC]', 'No-op.'], () => OK),
+      define(['list', 1, 'any_user'], ['', 'Returns an empty list.'], () => replying((out) => out.array(0))),
     ]),
     // Exporters send these with every scrape, so errors would fill `INFO errorstats`.
     container('latency', 'The latency monitor is always off: see SLOWLOG and GET /metrics.', [
-      row(['latest', 1, 'any_user'], ['', 'Returns an empty list.'], () => replying((out) => out.array(0))),
-      row(['histogram', -1, 'any_user'], ['[command …]', 'Returns an empty map.'], () => replying((out) => out.map(0))),
+      define(['latest', 1, 'any_user'], ['', 'Returns an empty list.'], () => replying((out) => out.array(0))),
+      define(['histogram', -1, 'any_user'], ['[command …]', 'Returns an empty map.'], () =>
+        replying((out) => out.map(0)),
+      ),
     ]),
     container('module', 'Redis modules are not supported.', [
-      row(['list', 1, 'any_user'], ['', 'Returns an empty list.'], () => replying((out) => out.array(0))),
+      define(['list', 1, 'any_user'], ['', 'Returns an empty list.'], () => replying((out) => out.array(0))),
     ]),
     SLOWLOG,
   ],

@@ -1,7 +1,7 @@
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { RedisCall, RedisCommand } from '../planning/call.ts'
 import { type Plan, replying } from '../planning/plan.ts'
-import { container, row } from '../planning/table.ts'
+import { container, define } from '../planning/table.ts'
 import { RedisError } from '../resp/errors.ts'
 import type { SlowEntry } from '../state/slow-log.ts'
 
@@ -10,11 +10,11 @@ const BAD_COUNT = 'ERR count should be greater than or equal to -1'
 
 /** Entries contain the keys and values of all users, so every subcommand requires the admin role. */
 export const SLOWLOG: RedisCommand = container('slowlog', 'Reads the slow log of this replica.', [
-  row(['get', -1], ['[count]', 'Returns the newest entries: 10 by default, and all for -1.'], get),
-  row(['len', 1], ['', 'Counts the entries.'], ({ port }) =>
+  define(['get', -1], ['[count]', 'Returns the newest entries: 10 by default, and all for -1.'], get),
+  define(['len', 1], ['', 'Counts the entries.'], ({ port }) =>
     replying((out) => out.integer(port.slowLog.entries.length)),
   ),
-  row(['reset', 1], ['', 'Removes all entries.'], ({ port }) =>
+  define(['reset', 1], ['', 'Removes all entries.'], ({ port }) =>
     replying((out) => {
       port.slowLog.entries.length = 0
       out.ok()

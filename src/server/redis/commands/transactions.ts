@@ -6,7 +6,7 @@ import type { CommandGroup, Port, RedisCall } from '../planning/call.ts'
 import { refusalOf, run } from '../planning/execute.ts'
 import { checkKeys, Forbidden } from '../planning/permission.ts'
 import { OK, type Plan, reading, refused, replying, replyOf } from '../planning/plan.ts'
-import { row } from '../planning/table.ts'
+import { define } from '../planning/table.ts'
 import { discarded, RedisError } from '../resp/errors.ts'
 import type { Args } from '../resp/parser.ts'
 import type { RedisSession } from '../state/session.ts'
@@ -14,15 +14,19 @@ import type { RedisSession } from '../state/session.ts'
 export const TRANSACTIONS: CommandGroup = {
   name: 'transactions',
   commands: [
-    row(['multi', 1, 'fast any_user not_queued'], ['', 'Starts a transaction: commands are queued until EXEC.'], multi),
-    row(['exec', 1, 'any_user not_queued'], ['', 'Executes the queued commands atomically.'], exec),
-    row(['discard', 1, 'fast any_user not_queued'], ['', 'Discards the queued commands.'], discard),
-    row(
+    define(
+      ['multi', 1, 'fast any_user not_queued'],
+      ['', 'Starts a transaction: commands are queued until EXEC.'],
+      multi,
+    ),
+    define(['exec', 1, 'any_user not_queued'], ['', 'Executes the queued commands atomically.'], exec),
+    define(['discard', 1, 'fast any_user not_queued'], ['', 'Discards the queued commands.'], discard),
+    define(
       ['watch', -2, 'fast any_user not_queued', reads(1, -1)],
       ['key [key …]', 'Makes EXEC abort if one of the keys changes.'],
       watch,
     ),
-    row(['unwatch', 1, 'fast any_user'], ['', 'Stops watching all keys.'], unwatch),
+    define(['unwatch', 1, 'fast any_user'], ['', 'Stops watching all keys.'], unwatch),
   ],
 }
 

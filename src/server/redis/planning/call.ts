@@ -1,7 +1,7 @@
 import type { Runtime } from '../../../consensus/base/runtime.ts'
 import type { Subscribers } from '../../../consensus/node/subscribers.ts'
 import { parseInteger } from '../../../store/commands/handler/arguments.ts'
-import type { Row } from '../../../store/commands/handler/definition.ts'
+import type { CommandDefinition } from '../../../store/commands/handler/definition.ts'
 import type { KeyPositions } from '../../../store/commands/handler/key-specs.ts'
 import { checkedName, checkedPattern } from '../../../store/commands/keys/whole-databases.ts'
 import { storedKey } from '../../../store/encoding/databases.ts'
@@ -52,8 +52,8 @@ export interface RedisCommand {
   readonly arity: number
   /** Which arguments are keys, counted from the name of the command or subcommand. */
   readonly keys: KeyPositions
-  /** The row of the store's command table; null for the port's own commands. */
-  readonly data: Row | null
+  /** The definition in the store's command table; null for the port's own commands. */
+  readonly data: CommandDefinition | null
   readonly run: CommandHandler
   /** The subcommands by lower-case name. */
   readonly subcommands: ReadonlyMap<string, RedisCommand>

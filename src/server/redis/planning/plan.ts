@@ -39,7 +39,7 @@ export interface Plan {
   readonly isExec?: boolean
   /** Called when the reply is an error from the replica; neither {@link more} nor {@link reply} follows. */
   failed?(): void
-  /** The only operation is a pop (`Row.pops`): the elements are put back if the reply is never sent. */
+  /** The only operation is a pop (`CommandDefinition.pops`): the elements are put back if the reply is never sent. */
   readonly isPop?: boolean
   /** Returns the follow-up plan to run before replying, or null. Only for plans with {@link isAlone}. */
   more?(result: Uint8Array, results: readonly CommandResult[]): Plan | null

@@ -1,4 +1,4 @@
-import type { Row } from '../../../store/commands/handler/definition.ts'
+import type { CommandDefinition } from '../../../store/commands/handler/definition.ts'
 import { type KeyPositions, NO_KEYS } from '../../../store/commands/handler/key-specs.ts'
 import type { CommandHandler, RedisCommand } from './call.ts'
 import { replying } from './plan.ts'
@@ -11,7 +11,7 @@ const NO_SUBCOMMANDS: ReadonlyMap<string, RedisCommand> = new Map()
  * @param spec see {@link RedisCommand}; the arity of a subcommand does not count its container
  * @param help is only shown, never parsed
  */
-export function row(
+export function define(
   [name, arity, flags = '', keys = NO_KEYS]: readonly [
     name: string,
     arity: number,
@@ -36,9 +36,9 @@ export function row(
 }
 
 /** Builds the entry of a data command, under its name without a container. */
-export function dataRow(data: Row, run: CommandHandler): RedisCommand {
+export function defineData(data: CommandDefinition, run: CommandHandler): RedisCommand {
   const name = data.name.slice(data.name.indexOf('|') + 1)
-  return { ...row([name, data.arity, data.flags.join(' '), data.keys], [data.syntax, data.summary], run), data }
+  return { ...define([name, data.arity, data.flags.join(' '), data.keys], [data.syntax, data.summary], run), data }
 }
 
 /**
@@ -48,22 +48,22 @@ export function dataRow(data: Row, run: CommandHandler): RedisCommand {
 export function container(
   name: string,
   summary: string,
-  rows: readonly RedisCommand[],
+  commands: readonly RedisCommand[],
   run?: CommandHandler,
 ): RedisCommand {
-  const help = row(['help', 1, 'any_user'], ['', 'Prints this help.'], () =>
-    replying((out) => out.texts(helpOf(name, rows))),
+  const help = define(['help', 1, 'any_user'], ['', 'Prints this help.'], () =>
+    replying((out) => out.texts(helpOf(name, commands))),
   )
-  const subcommands = [...rows, help].map((command): [string, RedisCommand] => {
+  const subcommands = [...commands, help].map((command): [string, RedisCommand] => {
     const arity = command.arity + Math.sign(command.arity)
     return [command.name, { ...command, name: `${name}|${command.name}`, arity, isSubcommand: true }]
   })
   const spec = run === undefined ? ([name, -2] as const) : ([name, -1, 'any_user'] as const)
-  return { ...row(spec, ['[argument …]', summary], run ?? (() => null)), subcommands: new Map(subcommands) }
+  return { ...define(spec, ['[argument …]', summary], run ?? (() => null)), subcommands: new Map(subcommands) }
 }
 
-function helpOf(name: string, rows: readonly RedisCommand[]): string[] {
-  const lines = rows.flatMap((command) => [
+function helpOf(name: string, commands: readonly RedisCommand[]): string[] {
+  const lines = commands.flatMap((command) => [
     `${command.name.toUpperCase()} ${command.syntax}`.trim(),
     `    ${command.summary}`,
   ])

@@ -15,7 +15,7 @@ export const WRONG_TYPE = 'WRONGTYPE Operation against a key holding the wrong k
 
 /** The decoded command from which a {@link CommandContext} is built. */
 export interface CommandInput extends BoundArguments {
-  readonly row: { readonly name: string; readonly isWrite: boolean }
+  readonly definition: { readonly name: string; readonly isWrite: boolean }
   readonly database: number
   /** The RESP version of the reply. */
   readonly version: 2 | 3
@@ -43,18 +43,18 @@ export class CommandContext extends Arguments {
   #random = 0
 
   constructor(table: Table, command: CommandInput, out: RespWriter) {
-    super(command.row.name, command.args)
+    super(command.definition.name, command.args)
     this.#table = table
     this.#moment = command
     this.#isWide = command.isWide
-    this.#isWrite = command.row.isWrite
+    this.#isWrite = command.definition.isWrite
     this.keys = command.keys
     this.database = command.database
     this.roles = command.roles
     this.out = out
   }
 
-  /** The table of all keys. A handler may access only {@link keys}, unless its row covers all keys. */
+  /** The table of all keys. A handler may access only {@link keys}, unless its definition covers all keys. */
   get table(): Table {
     return this.#table
   }

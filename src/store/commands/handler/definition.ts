@@ -24,7 +24,7 @@ export interface Pop {
 }
 
 /** The declaration of a Redis data command. Everything that the project knows about the command is here. */
-export interface RowDeclaration {
+export interface Declaration {
   /**
    * - `arity`: the number of arguments, including the name of the command or subcommand; -N means at least N.
    * - `keys`: see key-specs.ts.
@@ -48,10 +48,10 @@ export interface RowDeclaration {
 }
 
 /** Declarations by lower-case name; `container|name` for a subcommand. */
-export type Rows = { readonly [name: string]: RowDeclaration }
+export type Declarations = { readonly [name: string]: Declaration }
 
-/** A row of the command table: see {@link RowDeclaration}. */
-export class Row {
+/** A definition in the command table: see {@link Declaration}. */
+export class CommandDefinition {
   readonly name: string
   /** The command of which this is a subcommand; null if it is none. */
   readonly container: string | null
@@ -64,15 +64,15 @@ export class Row {
   readonly summary: string
   readonly blocks: Blocking | null
   readonly pops: Pop | null
-  readonly opcode: RowDeclaration['opcode']
-  readonly run: RowDeclaration['run']
+  readonly opcode: Declaration['opcode']
+  readonly run: Declaration['run']
   readonly isWrite: boolean
   readonly isFiltered: boolean
   readonly onlyDeletes: boolean
-  readonly deletesIf: RowDeclaration['deletesIf']
-  readonly countsHitsIf: RowDeclaration['countsHitsIf']
+  readonly deletesIf: Declaration['deletesIf']
+  readonly countsHitsIf: Declaration['countsHitsIf']
 
-  constructor(name: string, group: string, declaration: RowDeclaration) {
+  constructor(name: string, group: string, declaration: Declaration) {
     const { spec, help, blocks, pops, deletesIf, countsHitsIf, opcode, run } = declaration
     this.name = name
     this.container = name.includes('|') ? name.slice(0, name.indexOf('|')) : null
@@ -95,7 +95,7 @@ export class Row {
 
   /**
    * Separates the keys of a call from its other arguments. Throws a {@link ReplyError} if the keys cannot be located.
-   * @param call as many arguments as the row takes, starting with the name of the command or subcommand
+   * @param call as many arguments as the command takes, starting with the name of the command or subcommand
    */
   bind(call: Arguments, database: number): BoundArguments {
     const bound = this.keys.bind(call, database)
@@ -122,7 +122,7 @@ export class Row {
 
 /** A call of a data command, from an item of the log or from a script. */
 export interface DataCommand extends CommandInput {
-  readonly row: Row
+  readonly definition: CommandDefinition
 }
 
 /** Whether a command with this arity accepts `count` arguments, including its name. */

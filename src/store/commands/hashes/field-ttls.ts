@@ -4,7 +4,7 @@ import type { Collection } from '../../keyspace/collection.ts'
 import { expiredUntil, TIME_BYTES, timeAt, timeBytes } from '../../keyspace/collection-root.ts'
 import { type Entry, entryOf } from '../../tree/entries.ts'
 import { type CommandContext, ReplyError } from '../handler/command-context.ts'
-import type { Rows } from '../handler/definition.ts'
+import type { Declarations } from '../handler/definition.ts'
 import { reads, writes } from '../handler/key-specs.ts'
 import { memberKey } from '../handler/members.ts'
 
@@ -27,7 +27,7 @@ export interface FieldTtl {
 }
 
 /** `HEXPIRE` and its family: the commands on the TTLs of hash fields. */
-export const FIELD_TTLS: Rows = {
+export const FIELD_TTLS: Declarations = {
   hexpire: {
     spec: [-6, writes(1), 'write fast'],
     help: ['key seconds [NX | XX | GT | LT] FIELDS numfields field [field …]', 'Sets field TTLs in seconds.'],

@@ -5,7 +5,7 @@ import { expiredUntil } from '../../keyspace/collection-root.ts'
 import { type Entry, entryOf } from '../../tree/entries.ts'
 import { type CommandContext, NO_FLOAT, ReplyError, SYNTAX } from '../handler/command-context.ts'
 import { addDecimals, INFINITE, MAX_NUMBER_LENGTH } from '../handler/counters.ts'
-import type { Rows } from '../handler/definition.ts'
+import type { Declarations } from '../handler/definition.ts'
 import { reads, writes } from '../handler/key-specs.ts'
 import { entriesAt, memberKey, randomRanks, scan, writeMember } from '../handler/members.ts'
 import {
@@ -25,7 +25,7 @@ import {
 const INTEGER = /^(0|-?[1-9]\d{0,18})$/
 
 /** The commands on hashes. The first tree of a hash maps the member key of each field to its value. */
-export const HASHES: Rows = {
+export const HASHES: Declarations = {
   hset: {
     spec: [-4, writes(1), 'write denyoom fast'],
     help: ['key field value [field value …]', 'Sets fields of a hash.'],

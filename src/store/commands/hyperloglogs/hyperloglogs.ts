@@ -1,12 +1,12 @@
 import type { CommandContext } from '../handler/command-context.ts'
 import { replaceValue } from '../handler/counters.ts'
-import type { Rows } from '../handler/definition.ts'
+import type { Declarations } from '../handler/definition.ts'
 import { reads, stores, writes } from '../handler/key-specs.ts'
 import { findString, valueAt } from '../handler/values.ts'
 import { Sketch } from './sketch.ts'
 
 /** The commands on HyperLogLogs, which are strings in the format of Redis. A changed key keeps its TTL. */
-export const HYPERLOGLOGS: Rows = {
+export const HYPERLOGLOGS: Declarations = {
   pfadd: {
     spec: [-2, writes(1), 'write denyoom fast'],
     help: ['key [element …]', 'Adds elements to a HyperLogLog.'],

@@ -1,7 +1,7 @@
 import { latin1 } from '../../../consensus/execution/bytes.ts'
 import type { Collection } from '../../keyspace/collection.ts'
 import { type CommandContext, ReplyError } from '../handler/command-context.ts'
-import type { Rows } from '../handler/definition.ts'
+import type { Declarations } from '../handler/definition.ts'
 import { reads } from '../handler/key-specs.ts'
 
 /** The longest string for which Redis reports the encoding `embstr`. */
@@ -14,7 +14,7 @@ const INTEGER = /^(0|-?[1-9]\d{0,18})$/
 const isInteger = (text: string) => INTEGER.test(text) && BigInt(text) === BigInt.asIntN(64, BigInt(text))
 
 /** The commands that describe a key of any type. */
-export const INTROSPECTION: Rows = {
+export const INTROSPECTION: Declarations = {
   type: {
     spec: [2, reads(1), 'readonly fast'],
     help: ['key', 'Returns the type of a key, or none.'],

@@ -4,7 +4,7 @@ import { DATABASES, storedKey } from '../../encoding/databases.ts'
 import { copyCollection } from '../../keyspace/collection.ts'
 import { type Arguments, ReplyError, SYNTAX } from '../handler/arguments.ts'
 import type { CommandContext } from '../handler/command-context.ts'
-import type { Rows } from '../handler/definition.ts'
+import type { Declarations } from '../handler/definition.ts'
 import { type KeySpec, reads, writes } from '../handler/key-specs.ts'
 import { findKey } from '../handler/values.ts'
 
@@ -31,7 +31,7 @@ const MOVE_KEYS: KeySpec = {
 }
 
 /** The commands on keys of any type. */
-export const KEYS: Rows = {
+export const KEYS: Declarations = {
   del: {
     spec: [-2, writes(1, -1), 'write deletes'],
     help: ['key [key …]', 'Deletes keys.'],

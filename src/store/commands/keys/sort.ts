@@ -5,7 +5,7 @@ import type { Collection } from '../../keyspace/collection.ts'
 import { Entry } from '../../tree/entries.ts'
 import type { Tree } from '../../tree/tree.ts'
 import { type CommandContext, ReplyError, SYNTAX, WRONG_TYPE } from '../handler/command-context.ts'
-import type { Rows } from '../handler/definition.ts'
+import type { Declarations } from '../handler/definition.ts'
 import { EntryBuffer } from '../handler/entry-buffer.ts'
 import { SORT_KEYS, SORT_RO_KEYS } from '../handler/key-specs.ts'
 import { HASH_BYTES, memberKey } from '../handler/members.ts'
@@ -15,7 +15,7 @@ import { walkOf } from '../sets/member-walks.ts'
 import { rankTree } from '../sorted-sets/sorted-members.ts'
 
 /** `SORT`, which also reads other keys if one of its patterns has a star. */
-export const SORTING: Rows = {
+export const SORTING: Declarations = {
   sort: {
     spec: [-2, SORT_KEYS, 'write denyoom'],
     help: [

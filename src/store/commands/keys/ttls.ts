@@ -1,7 +1,7 @@
 import { OnlyIfExpiry, TtlKind } from '../../encoding/commands.ts'
 import { ReplyError } from '../handler/arguments.ts'
 import type { CommandContext } from '../handler/command-context.ts'
-import type { Rows } from '../handler/definition.ts'
+import type { Declarations } from '../handler/definition.ts'
 import { reads, writes } from '../handler/key-specs.ts'
 import { findKey } from '../handler/values.ts'
 import { changeTtl, NO_TTL, type TtlChange } from './ttl-operations.ts'
@@ -23,7 +23,7 @@ const PXAT: TtlUnit = { ms: 1, kind: TtlKind.at }
 export const TTL_OPTIONS: ReadonlyMap<string, TtlUnit> = new Map(Object.entries({ EX, PX, EXAT, PXAT }))
 
 /** The commands on the TTLs of keys. */
-export const TTLS: Rows = {
+export const TTLS: Declarations = {
   expire: {
     spec: [-3, writes(1), 'write fast'],
     help: [`key seconds ${ONLY_IF}`, 'Sets a TTL in seconds.'],

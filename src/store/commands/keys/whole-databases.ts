@@ -7,14 +7,14 @@ import { TYPES } from '../../keyspace/collection.ts'
 import { scanTypeOf, visitKeys } from '../../keyspace/key-queries.ts'
 import { type Arguments, ReplyError, SYNTAX } from '../handler/arguments.ts'
 import type { CommandContext } from '../handler/command-context.ts'
-import type { Rows } from '../handler/definition.ts'
+import type { Declarations } from '../handler/definition.ts'
 import { READS_ALL, WRITES_ALL } from '../handler/key-specs.ts'
 
 /**
  * The commands on a whole database. These handlers serve scripts and transactions. For a client's own scans, the Redis
  * port uses queries instead (../../encoding/queries.ts), which bypass the log.
  */
-export const KEYSPACE: Rows = {
+export const KEYSPACE: Declarations = {
   scan: {
     spec: [-2, READS_ALL, 'readonly filtered'],
     help: ['cursor [MATCH pattern] [COUNT count] [TYPE type]', 'Iterates over the keys.'],

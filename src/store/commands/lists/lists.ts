@@ -2,7 +2,7 @@ import { equalBytes } from '../../../consensus/execution/bytes.ts'
 import type { Collection } from '../../keyspace/collection.ts'
 import { type Entry, entryOf } from '../../tree/entries.ts'
 import { type CommandContext, ReplyError, rangeOf, SYNTAX, shown } from '../handler/command-context.ts'
-import type { Rows } from '../handler/definition.ts'
+import type { Declarations } from '../handler/definition.ts'
 import { counted, reads, writes } from '../handler/key-specs.ts'
 
 type End = 'LEFT' | 'RIGHT'
@@ -15,7 +15,7 @@ const RUN_COST = 40
 const FEW_RUNS = 4
 
 /** The commands on lists. A list is a tree without keys, whose elements are found by rank. */
-export const LISTS: Rows = {
+export const LISTS: Declarations = {
   lpush: {
     spec: [-3, writes(1), 'write denyoom fast'],
     help: ['key element [element …]', 'Prepends elements to a list.'],

@@ -3,7 +3,7 @@ import { sortRanks } from '../../base/scratch.ts'
 import type { Collection } from '../../keyspace/collection.ts'
 import { entryOf, type Walk } from '../../tree/entries.ts'
 import { type CommandContext, ReplyError, SYNTAX } from '../handler/command-context.ts'
-import type { Rows } from '../handler/definition.ts'
+import type { Declarations } from '../handler/definition.ts'
 import { counted, reads, stores, writes } from '../handler/key-specs.ts'
 import { memberKey, randomRanks, scan, writeMember } from '../handler/members.ts'
 import { difference, EMPTY_WALK, intersection, union } from './member-walks.ts'
@@ -12,7 +12,7 @@ const NOTHING = new Uint8Array(0)
 const ALL = Number.POSITIVE_INFINITY
 
 /** The commands on sets. A set is a tree whose keys are its members, with empty values. */
-export const SETS: Rows = {
+export const SETS: Declarations = {
   sadd: {
     spec: [-3, writes(1), 'write denyoom fast'],
     help: ['key member [member …]', 'Adds members.'],

@@ -1,7 +1,7 @@
 import type { Collection } from '../../keyspace/collection.ts'
 import type { Entry, Walk } from '../../tree/entries.ts'
 import { type CommandContext, ReplyError, SYNTAX } from '../handler/command-context.ts'
-import type { Rows } from '../handler/definition.ts'
+import type { Declarations } from '../handler/definition.ts'
 import { EntryBuffer } from '../handler/entry-buffer.ts'
 import { inputs, reads, stores, withDestination } from '../handler/key-specs.ts'
 import { HASH_BYTES } from '../handler/members.ts'
@@ -11,7 +11,7 @@ import { limitOf, writeCount } from '../sets/sets.ts'
 import { storeRanked, writeRankedMember } from './sorted-members.ts'
 
 /** The commands that combine sorted sets. They accept plain sets too, whose members have the score 1. */
-export const COMBINED_SETS: Rows = {
+export const COMBINED_SETS: Declarations = {
   zunion: {
     spec: [-3, reads(inputs(1)), 'readonly'],
     help: [

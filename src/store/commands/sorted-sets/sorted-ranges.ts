@@ -4,7 +4,7 @@ import type { Collection } from '../../keyspace/collection.ts'
 import { MANY_ENTRIES } from '../../keyspace/collection-root.ts'
 import type { Tree } from '../../tree/tree.ts'
 import { type CommandContext, ReplyError, rangeOf, SYNTAX } from '../handler/command-context.ts'
-import type { Rows } from '../handler/definition.ts'
+import type { Declarations } from '../handler/definition.ts'
 import { reads, stores, writes } from '../handler/key-specs.ts'
 import { readScore, SCORE_BYTES } from '../handler/scores.ts'
 import { EMPTY_WALK } from '../sets/member-walks.ts'
@@ -14,7 +14,7 @@ const NOTHING = new Uint8Array(0)
 const ALL = Number.POSITIVE_INFINITY
 
 /** The commands on a range of a sorted set, which is given by ranks, by scores or by members. */
-export const SORTED_RANGES: Rows = {
+export const SORTED_RANGES: Declarations = {
   zcount: {
     spec: [4, reads(1), 'readonly fast'],
     help: ['key min max', 'Counts the members in a score range.'],

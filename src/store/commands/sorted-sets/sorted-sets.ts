@@ -1,7 +1,7 @@
 import type { Collection } from '../../keyspace/collection.ts'
 import type { Entry } from '../../tree/entries.ts'
 import { type CommandContext, ReplyError, SYNTAX, shown } from '../handler/command-context.ts'
-import type { Rows } from '../handler/definition.ts'
+import type { Declarations } from '../handler/definition.ts'
 import { counted, reads, writes } from '../handler/key-specs.ts'
 import { entriesAt, memberKey, randomRanks, scan, writeMember } from '../handler/members.ts'
 import { scoreAt, scoreText } from '../handler/scores.ts'
@@ -20,7 +20,7 @@ import {
 const NO_NUMBER = 'ERR resulting score is not a number (NaN)'
 
 /** The commands on single members and on the ends of a sorted set. sorted-members.ts describes its trees. */
-export const SORTED_SETS: Rows = {
+export const SORTED_SETS: Declarations = {
   zadd: {
     spec: [-4, writes(1), 'write denyoom fast'],
     help: [

@@ -1,5 +1,5 @@
 import { type CommandContext, ReplyError, SYNTAX } from '../handler/command-context.ts'
-import type { Rows } from '../handler/definition.ts'
+import type { Declarations } from '../handler/definition.ts'
 import { writes } from '../handler/key-specs.ts'
 import { type ConsumerGroup, findGroup, groupsOf } from './consumer-group.ts'
 import { Stream } from './stream.ts'
@@ -8,7 +8,7 @@ import { compareIds, type Id, readId } from './stream-ids.ts'
 const ALL = Number.POSITIVE_INFINITY
 
 /** The commands that remove stream entries, by ID or by trimming. */
-export const REMOVED_ENTRIES: Rows = {
+export const REMOVED_ENTRIES: Declarations = {
   xdel: {
     spec: [-3, writes(1), 'write fast'],
     help: ['key id [id …]', 'Deletes entries.'],

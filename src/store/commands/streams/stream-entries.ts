@@ -1,7 +1,7 @@
 import { scratch } from '../../base/spans.ts'
 import { afterLength, type Entry, entryOf, readLength, sizeOfLength, writeBytes } from '../../tree/entries.ts'
 import { type CommandContext, NO_INTEGER, ReplyError, SYNTAX, shown } from '../handler/command-context.ts'
-import type { Rows } from '../handler/definition.ts'
+import type { Declarations } from '../handler/definition.ts'
 import { afterStreams, reads, writes } from '../handler/key-specs.ts'
 import { trimmed, trimOf } from './removed-entries.ts'
 import { MAX_ENTRIES, Stream } from './stream.ts'
@@ -10,7 +10,7 @@ import { compareIds, endOf, FIRST_ID, type Id, idIn, idText, keyOf, newId, readI
 const ALL = Number.POSITIVE_INFINITY
 
 /** The commands on stream entries. The value of an entry holds its fields and values, each after its length. */
-export const STREAMS: Rows = {
+export const STREAMS: Declarations = {
   xadd: {
     spec: [-5, writes(1), 'write denyoom fast'],
     help: [

@@ -3,7 +3,7 @@ import { meter } from '../../base/meter.ts'
 import { MANY_ENTRIES } from '../../keyspace/collection-root.ts'
 import type { Entry } from '../../tree/entries.ts'
 import { badOptions, type CommandContext, ReplyError, SYNTAX } from '../handler/command-context.ts'
-import type { Rows } from '../handler/definition.ts'
+import type { Declarations } from '../handler/definition.ts'
 import { EntryBuffer } from '../handler/entry-buffer.ts'
 import { afterStreams, reads, writes } from '../handler/key-specs.ts'
 import {
@@ -30,7 +30,7 @@ const ALL = Number.POSITIVE_INFINITY
  * and the pending entries by ID and by consumer. The keys of the last three start with the length and the name of the
  * group.
  */
-export const STREAM_GROUPS: Rows = {
+export const STREAM_GROUPS: Declarations = {
   'xgroup|create': {
     spec: [-4, writes(1), 'write denyoom'],
     help: ['key group id|$ [MKSTREAM] [ENTRIESREAD entries-read]', 'Creates a consumer group.'],

@@ -1,5 +1,5 @@
 import { badOptions, type CommandContext, ReplyError } from '../handler/command-context.ts'
-import type { Rows } from '../handler/definition.ts'
+import type { Declarations } from '../handler/definition.ts'
 import { reads } from '../handler/key-specs.ts'
 import { type ConsumerGroup, groupOf, groupsOf, type Pending, UNKNOWN } from './consumer-group.ts'
 import { Stream } from './stream.ts'
@@ -9,7 +9,7 @@ import { idText } from './stream-ids.ts'
 const ALL = Number.POSITIVE_INFINITY
 
 /** `XINFO`: describes a stream, its groups and their consumers. */
-export const STREAM_INFO: Rows = {
+export const STREAM_INFO: Declarations = {
   'xinfo|stream': {
     spec: [-2, reads(1), 'readonly'],
     help: ['key [FULL [COUNT count]]', 'Describes a stream.'],

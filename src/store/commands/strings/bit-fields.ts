@@ -1,6 +1,6 @@
 import { allocateBytes, traversed } from '../../base/scratch.ts'
 import { type CommandContext, ReplyError, SYNTAX } from '../handler/command-context.ts'
-import type { Rows } from '../handler/definition.ts'
+import type { Declarations } from '../handler/definition.ts'
 import { reads, stores, writes } from '../handler/key-specs.ts'
 
 const NOTHING = new Uint8Array(0)
@@ -24,7 +24,7 @@ const BIT_OPERATIONS: ReadonlyMap<string, Combine> = new Map<string, Combine>([
 ])
 
 /** `BITOP` and `BITFIELD`. */
-export const BIT_FIELDS: Rows = {
+export const BIT_FIELDS: Declarations = {
   bitop: {
     spec: [-4, stores(2, -1), 'write denyoom'],
     help: [

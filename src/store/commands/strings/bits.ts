@@ -2,12 +2,12 @@ import { traversed } from '../../base/scratch.ts'
 import { ReplyError, SYNTAX } from '../handler/arguments.ts'
 import type { CommandContext } from '../handler/command-context.ts'
 import { replaceValue } from '../handler/counters.ts'
-import type { Rows } from '../handler/definition.ts'
+import type { Declarations } from '../handler/definition.ts'
 import { reads, writes } from '../handler/key-specs.ts'
 import { checkLength, findString, padded, valueAt } from '../handler/values.ts'
 
 /** The commands on single bits of strings. Bit 0 is the most significant bit of the first byte. */
-export const BITS: Rows = {
+export const BITS: Declarations = {
   setbit: {
     spec: [4, writes(1), 'write denyoom'],
     help: ['key offset value', 'Sets a bit of a string and returns its previous value.'],

@@ -2,11 +2,11 @@ import { allocateBytes, allocateRanks } from '../../base/scratch.ts'
 import type { RespWriter } from '../../encoding/resp-writer.ts'
 import { ReplyError, SYNTAX } from '../handler/arguments.ts'
 import type { CommandContext } from '../handler/command-context.ts'
-import type { Rows } from '../handler/definition.ts'
+import type { Declarations } from '../handler/definition.ts'
 import { reads } from '../handler/key-specs.ts'
 import { findKey, valueAt } from '../handler/values.ts'
 
-export const LCS: Rows = {
+export const LCS: Declarations = {
   lcs: {
     spec: [-3, reads(1, 2), 'readonly'],
     help: [

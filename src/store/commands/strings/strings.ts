@@ -5,7 +5,7 @@ import { Code } from '../../encoding/commands.ts'
 import { NO_INTEGER, ReplyError, SYNTAX } from '../handler/arguments.ts'
 import { type CommandContext, NO_FLOAT } from '../handler/command-context.ts'
 import { addDecimals, addInteger, INFINITE, MAX_NUMBER_LENGTH, replaceValue } from '../handler/counters.ts'
-import type { Rows } from '../handler/definition.ts'
+import type { Declarations } from '../handler/definition.ts'
 import { COUNTED_PAIRS, MISSING_PAIRS, reads, writes } from '../handler/key-specs.ts'
 import { findKey, findString, padded, replyWithValue, valueAt } from '../handler/values.ts'
 import { changeTtl, KEEP_TTL, NO_TTL, putWithTtl, type TtlChange } from '../keys/ttl-operations.ts'
@@ -14,7 +14,7 @@ import { EX, PX, positiveTtlAt, TTL_OPTIONS, type TtlUnit } from '../keys/ttls.t
 const TTL = 'EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds'
 
 /** The commands on strings. A command that changes a part of a value, or a counter, keeps the TTL. */
-export const STRINGS: Rows = {
+export const STRINGS: Declarations = {
   get: {
     spec: [2, reads(1), 'readonly fast'],
     help: ['key', 'Returns the value of a key.'],

@@ -31,7 +31,7 @@ interface Entry {
   readonly type?: KeyPage['type']
 }
 
-interface Row {
+interface KeyView {
   readonly item: HTMLElement
   readonly value: HTMLElement
   seen: string | null
@@ -40,7 +40,7 @@ interface Row {
 
 /** The key browser: lists, filters and opens keys, and highlights changes. */
 
-let rows: ReadonlyMap<string, Row> = new Map()
+let views: ReadonlyMap<string, KeyView> = new Map()
 /** The `after` query parameter of the current page; empty for the first page. */
 let after = ''
 let next = ''
@@ -80,7 +80,7 @@ function prefix(): string {
 function turnTo(behind: string): void {
   after = behind
   withValues = true
-  rows = new Map()
+  views = new Map()
   void readKeys()
 }
 
@@ -112,9 +112,9 @@ async function askForKeys(): Promise<{ readonly keys: readonly Entry[]; readonly
 }
 
 function show(entries: readonly Entry[], nextQuery: string): void {
-  const isFirst = rows.size === 0
-  rows = new Map(entries.map((entry) => [nameOf(entry), rowOf(entry, isFirst)]))
-  const [list, items] = [the('keys'), [...rows.values()].map(({ item }) => item)]
+  const isFirst = views.size === 0
+  views = new Map(entries.map((entry) => [nameOf(entry), viewOf(entry, isFirst)]))
+  const [list, items] = [the('keys'), [...views.values()].map(({ item }) => item)]
   if (items.length !== list.children.length || items.some((item, i) => item !== list.children[i])) {
     const focused = document.activeElement as HTMLElement
     list.replaceChildren(...items)
@@ -137,19 +137,19 @@ function emptyText(): string {
   return 'There are no keys yet. To create one, choose “New key”, or run: epaxos put greeting hello'
 }
 
-function rowOf(entry: Entry, isFirst: boolean): Row {
-  const row = rows.get(nameOf(entry)) ?? newRow(bytesOf(entry.key, entry.key64), isFirst)
-  const seen = entry.type ?? entry.value ?? entry.value64 ?? row.seen
-  if (row.seen !== seen) {
-    if (row.seen !== null) row.changedMs = performance.now()
-    row.seen = seen
-    row.value.textContent = previewOf(entry)
+function viewOf(entry: Entry, isFirst: boolean): KeyView {
+  const view = views.get(nameOf(entry)) ?? newView(bytesOf(entry.key, entry.key64), isFirst)
+  const seen = entry.type ?? entry.value ?? entry.value64 ?? view.seen
+  if (view.seen !== seen) {
+    if (view.seen !== null) view.changedMs = performance.now()
+    view.seen = seen
+    view.value.textContent = previewOf(entry)
   }
-  row.item.classList.toggle('changed', performance.now() - row.changedMs < MARKED_MS)
-  return row
+  view.item.classList.toggle('changed', performance.now() - view.changedMs < MARKED_MS)
+  return view
 }
 
-function newRow(key: Uint8Array, isFirst: boolean): Row {
+function newView(key: Uint8Array, isFirst: boolean): KeyView {
   const [item, button, value] = [element('li'), element('button'), element('span', '', 'value')]
   button.append(element('span', keyText(key, MAX_KEY_CHARACTERS), 'name'), value, element('span', 'changed', 'mark'))
   button.addEventListener('click', () => void editKey(key))
@@ -167,7 +167,7 @@ function previewOf({ value, value64, type }: Entry): string {
 function showProblem(error: Error): void {
   if (!(error instanceof Refusal)) return
   the('keys').replaceChildren()
-  rows = new Map()
+  views = new Map()
   for (const id of ['more', 'first']) the(id).hidden = true
   if (error.code === 'forbidden') {
     showMessage('You may not read these keys. Enter a prefix that you may read, or sign in as another user.')

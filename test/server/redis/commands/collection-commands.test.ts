@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { type EpaxosError, ErrorCode } from '../../../../src/consensus/base/errors.ts'
 import { FootprintBuilder } from '../../../../src/consensus/engine/footprint.ts'
 import { KeyValueStore } from '../../../../src/server/redis/store.ts'
-import { ROWS } from '../../../../src/store/commands/command-table.ts'
+import { DEFINITIONS } from '../../../../src/store/commands/command-table.ts'
 import { dataCommand } from '../../../../src/store/encoding/data-command.ts'
 import { scriptCommand, TextForm } from '../../../../src/store/encoding/script-command.ts'
 import { apply } from '../../../support/machines/apply.ts'
@@ -68,8 +68,8 @@ test('any command from a custom client is refused or has a result: nothing throw
     }
     const some = (max: number, all: readonly string[]) =>
       Array.from({ length: random.below(max + 1) }, () => random.pick(all))
-    const { name, arity, keys: spec } = random.pick(ROWS)
-    // Half of the commands have as many keys and arguments as their rows need.
+    const { name, arity, keys: spec } = random.pick(DEFINITIONS)
+    // Half of the commands have as many keys and arguments as their definitions need.
     const isShaped = random.chance(0.5)
     const draw = (count: number, all: readonly string[]) => Array.from({ length: count }, () => random.pick(all))
     const keys = isShaped ? draw(spec.min, KEYS) : some(3, KEYS)

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { KeyValueStore } from '../../../../src/server/redis/store.ts'
-import { ROWS } from '../../../../src/store/commands/command-table.ts'
+import { DEFINITIONS } from '../../../../src/store/commands/command-table.ts'
 import type { RespVersion } from '../../../../src/store/encoding/resp-writer.ts'
 import { Random } from '../../../support/random.ts'
 import { requiring } from '../../../support/requirements.ts'
@@ -33,16 +33,16 @@ for (const version of [2, 3] as const) {
 /** Redis computes the keys of these commands, and also reports their first fixed key. */
 const PARTLY_FIXED = ['zunionstore', 'zinterstore', 'zdiffstore']
 
-const sameRows = 'every row of the command table has the arity and the key positions that Redis reports'
-withRedis(sameRows, () => compareRows(program))
+const sameDefinitions = 'every command in the command table has the arity and the key positions that Redis reports'
+withRedis(sameDefinitions, () => compareDefinitions(program))
 
-async function compareRows(program: string): Promise<void> {
+async function compareDefinitions(program: string): Promise<void> {
   const redis = await RealRedis.start(program)
   const summary = (reply: unknown) =>
     /:(-?\d+)\r\n[^:]*:(\d+)\r\n:(-?\d+)\r\n:(\d+)/.exec(String(reply))?.slice(1).join(' ')
   try {
     const differences: string[] = []
-    for (const { name, flags } of ROWS) {
+    for (const { name, flags } of DEFINITIONS) {
       if (flags.includes('internal') || PARTLY_FIXED.includes(name)) continue
       const args = ['command', 'info', name]
       const [ours, theirs] = [summary(new LocalClient().ask(args)), summary(await redis.ask([args]))]
