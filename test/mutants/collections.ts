@@ -31,7 +31,11 @@ export const COLLECTIONS: readonly Mutant[] = [
   {
     name: 'a collection changes before the snapshot has frozen it',
     patches: [
-      { file: 'store/commands/handler/command-context.ts', from: 'if (this.#isWrite) table.preserve(record)', to: '' },
+      {
+        file: 'store/commands/handler/command-context.ts',
+        from: 'if (this.#isWrite) keyspace.preserve(record)',
+        to: '',
+      },
     ],
     hunter: TWINS,
   },

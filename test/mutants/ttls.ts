@@ -30,7 +30,7 @@ export const TTLS: readonly Mutant[] = [
     patches: [
       {
         file: 'store/commands/keys/ttl-operations.ts',
-        from: 'isAfter ? Math.max(sentMs, table.records.stamp(entry)) : sentMs',
+        from: 'isAfter ? Math.max(sentMs, keyspace.records.stamp(entry)) : sentMs',
         to: 'sentMs',
       },
     ],

@@ -1,6 +1,6 @@
 import { SESSION_TTL_MS } from '../../src/consensus/node/base/requests.ts'
 import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
-import type { Table } from '../../src/store/keyspace/keyspace.ts'
+import type { Keyspace } from '../../src/store/keyspace/keyspace.ts'
 import type { EngineMaker } from '../support/clusters/engine-makers.ts'
 import { strayTrees } from '../support/store/stray-trees.ts'
 import { Applications } from './applications/applications.ts'
@@ -215,7 +215,7 @@ export class Simulation {
     const machines = members.map(({ run }) => run?.machine)
     const sizes = machines.map((machine) => machine?.liveBytes)
     if (new Set(sizes).size > 1) throw new Violation('State', `equal states have different live bytes: ${sizes}`)
-    const keys = machines.map((machine) => JSON.stringify((machine?.hashing as Table | undefined)?.hashKey))
+    const keys = machines.map((machine) => JSON.stringify((machine?.hashing as Keyspace | undefined)?.hashKey))
     if (new Set(keys).size > 1) throw new Violation('State', `replicas have different hash keys: ${keys}`)
     for (const replica of replicas) replica.run?.checkAll()
     const [machine] = members.map(({ run }) => run?.machine)

@@ -115,9 +115,9 @@ function areSame(`,
   },
   {
     file: 'store/scripting/script.ts',
-    from: "import type { Table } from '../keyspace/keyspace.ts'\n",
+    from: "import type { Keyspace } from '../keyspace/keyspace.ts'\n",
     to:
-      "import type { Table } from '../keyspace/keyspace.ts'\n" +
+      "import type { Keyspace } from '../keyspace/keyspace.ts'\n" +
       "import { present } from '../../consensus/protocol/cluster-version.ts'\n",
   },
   // A new command: ATTACH key value.
@@ -131,9 +131,9 @@ function areSame(`,
   },
   {
     file: 'store/commands/operations.ts',
-    from: "import type { Table } from '../keyspace/keyspace.ts'\n",
+    from: "import type { Keyspace } from '../keyspace/keyspace.ts'\n",
     to:
-      "import type { Table } from '../keyspace/keyspace.ts'\n" +
+      "import type { Keyspace } from '../keyspace/keyspace.ts'\n" +
       "import { present } from '../../consensus/protocol/cluster-version.ts'\n",
   },
   {

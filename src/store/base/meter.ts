@@ -25,8 +25,8 @@ export class AllowanceExceeded extends Error implements Excess {
 }
 
 /**
- * Counts what the current command uses, and stops it at its allowance. Only primitives charge it (the table, the trees,
- * the reply writer, scratch memory and Lua), so a command handler cannot forget to.
+ * Counts what the current command uses, and stops it at its allowance. Only primitives charge it (the keyspace, the
+ * trees, the reply writer, scratch memory and Lua), so a command handler cannot forget to.
  *
  * All replicas must stop at the same point. So a charge may depend on elements and their bytes, but never on page
  * layout, caches, snapshots, or whether a client is waiting for the result.

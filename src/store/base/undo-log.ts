@@ -13,7 +13,7 @@ const KEPT_CHANGES = 1024
 
 /**
  * The changes of the current attempts, which may be nested. An attempt that changes nothing allocates nothing. The
- * tables of a store and the trees of their collections share one log.
+ * keyspaces of a store and the trees of their collections share one log.
  */
 export class UndoLog {
   /** Holds the bytes that changes have removed, until the outermost attempt ends. */

@@ -5,7 +5,7 @@ import { scratch } from '../base/spans.ts'
 import { type ItemRange, ResultOutcome, writeOutcome } from '../encoding/command-results.ts'
 import { isReserved } from '../encoding/reserved-keys.ts'
 import { RespWriter } from '../encoding/resp-writer.ts'
-import type { Table } from '../keyspace/keyspace.ts'
+import type { Keyspace } from '../keyspace/keyspace.ts'
 import { readDataCommand } from './decoding.ts'
 import { ReplyError } from './handler/arguments.ts'
 import { CommandContext } from './handler/command-context.ts'
@@ -23,11 +23,11 @@ const reply = new RespWriter({ isMetered: true, encoding: 'latin1' })
 const isReservedKey = (key: Uint8Array) => isReserved(key)
 
 /** Applies an encoded data command. Its result is the reply that Redis would send. */
-export function applyDataCommand(table: Table, item: ItemRange, result: ResultBuffer): ResultOutcome {
+export function applyDataCommand(keyspace: Keyspace, item: ItemRange, result: ResultBuffer): ResultOutcome {
   const command = readDataCommand(item.bytes, item.keyStart, item.keyEnd, item.end)
-  // Only a faulty replica proposes a reserved key. In this table, it would make every snapshot unreadable.
+  // Only a faulty replica proposes a reserved key. In this keyspace, it would make every snapshot unreadable.
   if (command === null || command.keys.some(isReservedKey)) return writeOutcome(ResultOutcome.invalid, result)
-  if (!call(table, command)) return writeOutcome(ResultOutcome.noTime, result)
+  if (!call(keyspace, command)) return writeOutcome(ResultOutcome.noTime, result)
   result.u8(ResultOutcome.done)
   reply.copyTo(result)
   return ResultOutcome.done
@@ -37,19 +37,19 @@ export function applyDataCommand(table: Table, item: ItemRange, result: ResultBu
  * Calls the handler of a data command. Returns its RESP reply, which is valid until the next command; or null if it
  * needs the agreed time and has none. After null or an error reply, nothing has changed.
  */
-export function runCommand(table: Table, command: DataCommand): Uint8Array | null {
-  return call(table, command) ? reply.written : null
+export function runCommand(keyspace: Keyspace, command: DataCommand): Uint8Array | null {
+  return call(keyspace, command) ? reply.written : null
 }
 
 /** Writes the reply. Returns false if the command lacks the time. */
-function call(table: Table, command: DataCommand): boolean {
+function call(keyspace: Keyspace, command: DataCommand): boolean {
   scratch.clear()
   charge(command)
-  const context = new CommandContext(table, command, reply)
+  const context = new CommandContext(keyspace, command, reply)
   if (executing.profile !== null) countLookups(executing.profile, command, context)
   // A write may find an error, or read the time, after its first change. A deletion does not, and its undo log would
   // have no limit.
-  if (command.definition.isWrite && !command.definition.onlyDeletes) runAtomically(table, command, context)
+  if (command.definition.isWrite && !command.definition.onlyDeletes) runAtomically(keyspace, command, context)
   else run(command, context)
   meter.releaseScratch()
   return !context.lacksTime
@@ -71,12 +71,13 @@ function countLookups(profile: CommandProfile, { definition, keys }: DataCommand
     if (!isRead && definition.countsHitsIf === undefined) continue
     const key = keys[at] as Uint8Array
     meter.unmetered(() => {
-      if (isRead || definition.countsHitsIf?.(context)) profile.addLookup(context.table.find(key, 0, key.length) >= 0)
+      if (isRead || definition.countsHitsIf?.(context))
+        profile.addLookup(context.keyspace.find(key, 0, key.length) >= 0)
     })
   }
 }
 
-function runAtomically({ undo }: Table, command: DataCommand, context: CommandContext): void {
+function runAtomically({ undo }: Keyspace, command: DataCommand, context: CommandContext): void {
   let isDone = false
   undo.begin()
   try {

@@ -28,7 +28,7 @@ import {
 } from '../encoding/commands.ts'
 import { isReserved, RESERVED_FIRST_BYTE, RESERVED_PREFIXES, reservedPrefixOf } from '../encoding/reserved-keys.ts'
 import { declaredKeys, readScript, type SentScript, TextForm } from '../encoding/script-command.ts'
-import type { Table } from '../keyspace/keyspace.ts'
+import type { Keyspace } from '../keyspace/keyspace.ts'
 import { isUserName, readGivenUser } from '../users/users.ts'
 import { applyDataCommand } from './apply.ts'
 import { type DataKeys, readDataKeys } from './decoding.ts'
@@ -46,10 +46,10 @@ interface Kind {
   /** Validates the payload `bytes[start, end)` after the size check; null if every payload is valid. */
   readonly isValid: ((bytes: Uint8Array, start: number, end: number) => boolean) | null
   /** Writes the result, and returns the outcome. */
-  readonly apply: (table: Table, item: Item, result: ResultBuffer) => ResultOutcome
+  readonly apply: (keyspace: Keyspace, item: Item, result: ResultBuffer) => ResultOutcome
 }
 
-const invalid: Kind['apply'] = (_table, _item, result) => writeOutcome(ResultOutcome.invalid, result)
+const invalid: Kind['apply'] = (_keyspace, _item, result) => writeOutcome(ResultOutcome.invalid, result)
 /** Most timed payloads have a TTL after the time. */
 const hasValidTtl: Kind['isValid'] = (bytes, start) => (bytes[start + TIME_BYTES] as number) <= TtlKind.at
 
@@ -104,20 +104,20 @@ function expectedLength(bytes: Uint8Array, at: number): number {
   return length === ABSENT ? 0 : length
 }
 
-function compareAndSet(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
+function compareAndSet(keyspace: Keyspace, item: Item, result: ResultBuffer): ResultOutcome {
   const { bytes, keyStart, keyEnd, end, entry } = item
   const expectedStart = keyEnd + 4
   const expectedEnd = expectedStart + expectedLength(bytes, keyEnd)
   if (expectedEnd > end) return writeOutcome(ResultOutcome.invalid, result)
   const isMet =
-    readU32(bytes, keyEnd) === ABSENT ? entry < 0 : hasValue(table, entry, bytes, expectedStart, expectedEnd)
+    readU32(bytes, keyEnd) === ABSENT ? entry < 0 : hasValue(keyspace, entry, bytes, expectedStart, expectedEnd)
   if (!isMet) return writeOutcome(ResultOutcome.unmet, result)
-  table.put(bytes, keyStart, keyEnd, bytes, expectedEnd, end)
+  keyspace.put(bytes, keyStart, keyEnd, bytes, expectedEnd, end)
   return writeOutcome(ResultOutcome.done, result)
 }
 
 /** Whether there is an entry, and its value is `bytes[start, end)`. */
-export function hasValue({ records }: Table, entry: number, bytes: Uint8Array, start: number, end: number): boolean {
+export function hasValue({ records }: Keyspace, entry: number, bytes: Uint8Array, start: number, end: number): boolean {
   if (entry < 0 || records.isCollection(entry)) return false
   return equalBytes(records.bytes(entry), records.valueStart(entry), records.valueEnd(entry), bytes, start, end)
 }
@@ -158,7 +158,7 @@ export function keysOf({ code, bytes, keyStart, keyEnd, end }: CheckedItem): rea
  * validated it; if a faulty replica proposed an invalid one, the outcome is `invalid`.
  */
 export function applyOperation(
-  keys: Table,
+  keys: Keyspace,
   bytes: Uint8Array,
   start: number,
   end: number,
@@ -171,25 +171,25 @@ export function applyOperation(
   if (code === Code.data) return applyDataCommand(keys, { bytes, keyStart, keyEnd, end }, result)
   const isKey = keyLength > 0 && keyLength <= MAX_KEY_BYTES
   if (keyEnd > end || !isKey) return writeOutcome(ResultOutcome.invalid, result)
-  const table = keys.tableFor(bytes, keyStart, keyEnd)
+  const keyspace = keys.keyspaceFor(bytes, keyStart, keyEnd)
   // Fast path for the most frequent operations.
   if (code === Code.put) {
-    table.put(bytes, keyStart, keyEnd, bytes, keyEnd, end)
+    keyspace.put(bytes, keyStart, keyEnd, bytes, keyEnd, end)
     return writeOutcome(ResultOutcome.done, result)
   }
   if (code === Code.get) {
-    const found = table.find(bytes, keyStart, keyEnd)
+    const found = keyspace.find(bytes, keyStart, keyEnd)
     executing.profile?.addLookup(found >= 0)
-    return writeValueResult(table, found, result)
+    return writeValueResult(keyspace, found, result)
   }
   if (code === Code.delete)
-    return writeOutcome(table.remove(bytes, keyStart, keyEnd) ? ResultOutcome.done : ResultOutcome.absent, result)
+    return writeOutcome(keyspace.remove(bytes, keyStart, keyEnd) ? ResultOutcome.done : ResultOutcome.absent, result)
   const known = KINDS[code]
   if (known === undefined || end - keyEnd < known.minBytes) return writeOutcome(ResultOutcome.invalid, result)
-  const entry = table.find(bytes, keyStart, keyEnd)
-  if (entry >= 0 && table.records.isCollection(entry) && !OF_ANY_TYPE.has(code))
+  const entry = keyspace.find(bytes, keyStart, keyEnd)
+  if (entry >= 0 && keyspace.records.isCollection(entry) && !OF_ANY_TYPE.has(code))
     return writeOutcome(ResultOutcome.wrongType, result)
-  return known.apply(table, { bytes, keyStart, keyEnd, end, entry }, result)
+  return known.apply(keyspace, { bytes, keyStart, keyEnd, end, entry }, result)
 }
 
 /** The operations that also accept a key that holds a collection. */

@@ -212,7 +212,7 @@ export interface ItemRange {
   readonly end: number
 }
 
-/** The key `bytes[keyStart, keyEnd)` with its table entry, which is -1 if the key does not exist. */
+/** The key `bytes[keyStart, keyEnd)` with its entry, which is -1 if the key does not exist. */
 export interface FoundKey {
   readonly bytes: Uint8Array
   readonly keyStart: number
@@ -220,7 +220,7 @@ export interface FoundKey {
   readonly entry: number
 }
 
-/** An operation with the table entry of its key. */
+/** An operation with the entry of its key. */
 export interface Item extends ItemRange, FoundKey {}
 
 /** Writes a result without a payload. Like the other result writers, this returns the outcome. */

@@ -51,7 +51,7 @@ export function shownKey(database: number, stored: Uint8Array): Uint8Array | nul
 
 /**
  * The number of keys in each database.
- * @param marked the counts of `Table.marked`
+ * @param marked the counts of `Keyspace.marked`
  */
 export function databaseSizes(all: number, marked: ArrayLike<number>): number[] {
   const sizes = [all]

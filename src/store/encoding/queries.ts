@@ -19,7 +19,7 @@ import { type Bytes, MAX_KEY_BYTES } from './commands.ts'
  * |---|---|
  * | page | u32 whether there are more; per key: u32 key length, u24 value length, u8 type or 0, key, value |
  * | scan | u32 cursor; per key: u32 key length, key |
- * | sizes | u32 total number of keys, and the 256 counts of `Table.marked` |
+ * | sizes | u32 total number of keys, and the 256 counts of `Keyspace.marked` |
  */
 export const Query = { page: 0x80, scan: 0x81, sizes: 0x82 } as const
 export type Query = (typeof Query)[keyof typeof Query]

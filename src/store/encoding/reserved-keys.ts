@@ -2,7 +2,7 @@ import { equalBytes, fromLatin1 } from '../../consensus/execution/bytes.ts'
 
 /**
  * The prefixes of the reserved keyspace, which holds locks, elections and their fencing tokens. The store keeps these
- * keys in a table of their own (`Table.reserved`), so an operation on "all keys" cannot reach them.
+ * keys in a keyspace of their own (`Keyspace.reserved`), so an operation on "all keys" cannot reach them.
  *
  * The key that equals a prefix holds the token floor: an increment of any key with that prefix starts at or above it.
  */

@@ -13,10 +13,10 @@ import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { COMMAND_NAME, NEW_INSTANCE } from '../../consensus/execution/traits.ts'
 import type { ClusterVersion } from '../../consensus/protocol/cluster-version.ts'
 import { KeyQueries } from '../keyspace/key-queries.ts'
-import { Table } from '../keyspace/keyspace.ts'
-import { TableMaintenance } from '../keyspace/maintenance.ts'
+import { Keyspace } from '../keyspace/keyspace.ts'
+import { KeyspaceMaintenance } from '../keyspace/maintenance.ts'
 import { ENTRY_BYTES } from '../keyspace/records/records.ts'
-import { readTable, writeTable } from '../keyspace/snapshot.ts'
+import { readKeyspace, writeKeyspace } from '../keyspace/snapshot.ts'
 import { readCall, timeOf, writeFailure, writeSuccess, writeTime } from './call.ts'
 import { checkCommands } from './check.ts'
 import { imitatesOutOfMemory } from './imitation.ts'
@@ -53,10 +53,10 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
   readonly version: number
   readonly names: Readonly<Record<string, number>>
   readonly #byName: ReadonlyMap<string, JsonWrite | JsonRead>
-  readonly #table = new Table()
-  readonly queries = new KeyQueries(this.#table)
-  readonly hashing: KeyedHashing = this.#table
-  readonly maintenance: Maintenance = new TableMaintenance([this.#table])
+  readonly #keyspace = new Keyspace()
+  readonly queries = new KeyQueries(this.#keyspace)
+  readonly hashing: KeyedHashing = this.#keyspace
+  readonly maintenance: Maintenance = new KeyspaceMaintenance([this.#keyspace])
   /** The state machine version that the cluster uses. */
   #version = Number.POSITIVE_INFINITY
 
@@ -88,15 +88,15 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
   }
 
   get liveBytes(): number {
-    return this.#table.liveBytes
+    return this.#keyspace.liveBytes
   }
 
   get changed(): ChangeListener | null {
-    return this.#table.changed
+    return this.#keyspace.changed
   }
 
   set changed(listener: ChangeListener | null) {
-    this.#table.changed = listener
+    this.#keyspace.changed = listener
   }
 
   useVersion({ machine }: ClusterVersion): void {
@@ -128,7 +128,7 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
   }
 
   apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
-    const table = this.#table
+    const keyspace = this.#keyspace
     const { name, args } = readCall(bytes, start, end)
     const command = this.#byName.get(name)
     if (command === undefined) {
@@ -158,8 +158,8 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
       effects = null
     }
     for (const [key, value] of effects?.changes ?? []) {
-      if (value === null) table.remove(key, 0, key.length)
-      else table.put(key, 0, key.length, value, 0, value.length)
+      if (value === null) keyspace.remove(key, 0, key.length)
+      else keyspace.put(key, 0, key.length, value, 0, value.length)
       work += value?.length ?? 0
     }
     if (effects !== null) writeSuccess(effects.result, 'read' in command, result)
@@ -168,10 +168,10 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
 
   /** By how much the changes would increase {@link liveBytes}. */
   #growthOf(changes: readonly Change[]): number {
-    const { records } = this.#table
+    const { records } = this.#keyspace
     let growth = 0
     for (const [key, value] of changes) {
-      const entry = this.#table.find(key, 0, key.length)
+      const entry = this.#keyspace.find(key, 0, key.length)
       if (entry >= 0) growth -= ENTRY_BYTES + key.length + records.valueEnd(entry) - records.valueStart(entry)
       if (value !== null) growth += ENTRY_BYTES + key.length + value.length
     }
@@ -179,18 +179,18 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
   }
 
   #textOf(key: Uint8Array): string | undefined {
-    const { records } = this.#table
-    const entry = this.#table.find(key, 0, key.length)
+    const { records } = this.#keyspace
+    const entry = this.#keyspace.find(key, 0, key.length)
     if (entry < 0) return undefined
     return decoder.decode(records.bytes(entry).subarray(records.valueStart(entry), records.valueEnd(entry)))
   }
 
   snapshot(): Iterable<Uint8Array> {
-    return writeTable(this.#table)
+    return writeKeyspace(this.#keyspace)
   }
 
   capture(): IncrementalSnapshot {
-    return this.#table.capture()
+    return this.#keyspace.capture()
   }
 
   /** Throws an `EpaxosError` with code `corrupt` for an invalid snapshot, and leaves the state unchanged. */
@@ -201,21 +201,21 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
   }
 
   beginRestore(chunks: Iterable<Uint8Array>): IncrementalRestore {
-    const table = new Table()
-    return { steps: read(table, new ChunkReader(chunks)), finish: () => this.#table.replaceWith(table) }
+    const keyspace = new Keyspace()
+    return { steps: read(keyspace, new ChunkReader(chunks)), finish: () => this.#keyspace.replaceWith(keyspace) }
   }
 
   stateHash(): string {
-    return this.#table.hash
+    return this.#keyspace.hash
   }
 
   stateSum(): number {
-    return this.#table.sumLo
+    return this.#keyspace.sumLo
   }
 }
 
-function* read(table: Table, source: ChunkReader): Iterable<void> {
-  yield* readTable(table, source)
+function* read(keyspace: Keyspace, source: ChunkReader): Iterable<void> {
+  yield* readKeyspace(keyspace, source)
   source.end()
 }
 

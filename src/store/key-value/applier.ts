@@ -26,18 +26,18 @@ export class Applier {
   }
 
   apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
-    const { table, users, texts } = this.#state
+    const { keyspace, users, texts } = this.#state
     const onlyDeletes = isDeletion(bytes, start, end)
     const allowance = onlyDeletes ? NO_LIMITS : result.allowance
     const code = bytes[start] as number
-    if (code !== Code.put && code !== Code.get) useHashKey(table.hashKey)
+    if (code !== Code.put && code !== Code.get) useHashKey(keyspace.hashKey)
     const isProfiled = result.acceptsProfile && this.#profiler.now !== null
     if (isProfiled) this.#profiler.begin()
     meter.begin(allowance, code === Code.data)
     try {
       if (isUserCommand(code)) users.apply(bytes, start, end, result)
       else if (onlyDeletes || needsNoUndoLog(code, end - start, allowance)) {
-        applyOperation(table, bytes, start, end, result)
+        applyOperation(keyspace, bytes, start, end, result)
         meter.check('reply', result.written)
       } else this.#applyAtomically(bytes, start, end, result)
     } catch (error) {
@@ -55,13 +55,13 @@ export class Applier {
   }
 
   #applyAtomically(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
-    const { table, texts } = this.#state
+    const { keyspace, texts } = this.#state
     const liveBytes = liveBytesOf(this.#state)
     let isDone = false
-    table.undo.begin()
+    keyspace.undo.begin()
     try {
-      if (isList(bytes[start] as number)) applyTransaction(table, bytes, start, end, result, this.#applyItem)
-      else this.#applyItem(table, bytes, start, end, result)
+      if (isList(bytes[start] as number)) applyTransaction(keyspace, bytes, start, end, result, this.#applyItem)
+      else this.#applyItem(keyspace, bytes, start, end, result)
       meter.check('reply', result.written)
       // Caching is optional, so a script that only reads or deletes also runs when there is no room for its text.
       if (liveBytesOf(this.#state) - liveBytes > result.allowance.growth) texts.rollBack()
@@ -70,14 +70,14 @@ export class Applier {
     } finally {
       // Nothing may interrupt the commit or the rollback.
       meter.end()
-      table.undo.end(isDone)
+      keyspace.undo.end(isDone)
     }
     texts.commit()
   }
 
-  readonly #applyItem: ApplyItem = (table, bytes, start, end, result) => {
-    if (bytes[start] !== Code.script) return applyOperation(table, bytes, start, end, result)
-    return applyScript(table, this.#scripts, this.#state.texts, { bytes, start, end }, result)
+  readonly #applyItem: ApplyItem = (keyspace, bytes, start, end, result) => {
+    if (bytes[start] !== Code.script) return applyOperation(keyspace, bytes, start, end, result)
+    return applyScript(keyspace, this.#scripts, this.#state.texts, { bytes, start, end }, result)
   }
 }
 

@@ -9,7 +9,7 @@ import { declaredKeys, readScript, type SentScript } from '../encoding/script-co
 import { deleteExpiredCommand } from '../encoding/string-commands.ts'
 import { fieldsDue } from '../keyspace/collection.ts'
 import { nextFieldExpiry } from '../keyspace/collection-storage.ts'
-import type { Table } from '../keyspace/keyspace.ts'
+import type { Keyspace } from '../keyspace/keyspace.ts'
 
 /** The command that deletes the expired fields of a hash. Its name is part of the journal format. */
 const EXPIRE_FIELDS = 'hlapse'
@@ -20,23 +20,23 @@ function expireFieldsCommand(key: Uint8Array, timeMs: number, ...options: readon
 
 /** Builds the commands that delete expired keys and hash fields. */
 export class KeyExpiries implements MachineExpiries {
-  readonly #table: Table
-  readonly #reserved: Table
+  readonly #keyspace: Keyspace
+  readonly #reserved: Keyspace
 
-  constructor(table: Table, reserved: Table) {
-    this.#table = table
+  constructor(keyspace: Keyspace, reserved: Keyspace) {
+    this.#keyspace = keyspace
     this.#reserved = reserved
   }
 
   get nextMs(): number {
-    const keysMs = Math.min(this.#table.records.expiries.nextMs, this.#reserved.records.expiries.nextMs)
-    return Math.min(keysMs, this.#table.collections.nextExpiryMs)
+    const keysMs = Math.min(this.#keyspace.records.expiries.nextMs, this.#reserved.records.expiries.nextMs)
+    return Math.min(keysMs, this.#keyspace.collections.nextExpiryMs)
   }
 
   *due(timeMs: number, isWanted: (hash: number, expiresAt: number) => boolean): Iterable<Uint8Array | null> {
     yield* this.#dueIn(this.#reserved, timeMs, isWanted)
-    yield* this.#dueIn(this.#table, timeMs, isWanted)
-    for (const { key, expiresAt } of this.#table.collections.due(timeMs)) {
+    yield* this.#dueIn(this.#keyspace, timeMs, isWanted)
+    for (const { key, expiresAt } of this.#keyspace.collections.due(timeMs)) {
       hashKey(key)
       if (isWanted(hashed.lo, expiresAt)) yield* this.#purge(key, timeMs)
       else yield null
@@ -45,20 +45,20 @@ export class KeyExpiries implements MachineExpiries {
 
   /** Each field takes a step, as each key does: so a round of expiries stays short, however many fields are due. */
   *#purge(key: Uint8Array, timeMs: number): Iterable<Uint8Array | null> {
-    const count = Math.min(fieldsDue(this.#table, key, Math.floor(timeMs)), MAX_REMOVED)
+    const count = Math.min(fieldsDue(this.#keyspace, key, Math.floor(timeMs)), MAX_REMOVED)
     yield expireFieldsCommand(key, timeMs, 'PURGE')
     for (let step = 1; step < count; step++) yield null
   }
 
   *#dueIn(
-    table: Table,
+    keyspace: Keyspace,
     timeMs: number,
     isWanted: (hash: number, expiresAt: number) => boolean,
   ): Iterable<Uint8Array | null> {
     const open = [0]
     for (;;) {
-      // `table.records` may be replaced between two steps.
-      const { records } = table
+      // `keyspace.records` may be replaced between two steps.
+      const { records } = keyspace
       const position = records.expiries.next(open, timeMs)
       if (position < 0) return
       const [record, expiresAt] = [records.expiries.recordAt(position), records.expiries.at(position)]
@@ -78,11 +78,11 @@ export class KeyExpiries implements MachineExpiries {
     const commands: Uint8Array[] = []
     for (const item of isCommand(bytes, start, end) ? itemsOf(bytes, start, end) : []) {
       for (const key of touchedKeys(item)) {
-        const table = this.#table.tableFor(key)
-        const record = table.find(key, 0, key.length)
-        const expiresAt = table.records.expiresAt(record)
+        const keyspace = this.#keyspace.keyspaceFor(key)
+        const record = keyspace.find(key, 0, key.length)
+        const expiresAt = keyspace.records.expiresAt(record)
         if (expiresAt > 0 && expiresAt <= timeMs) commands.push(deleteExpiredCommand(key, expiresAt))
-        const fieldsMs = nextFieldExpiry(table.records, record)
+        const fieldsMs = nextFieldExpiry(keyspace.records, record)
         if (fieldsMs > 0 && fieldsMs <= timeMs) commands.push(expireFieldsCommand(key, timeMs))
       }
     }

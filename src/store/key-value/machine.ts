@@ -23,8 +23,8 @@ import { readScript } from '../encoding/script-command.ts'
 import { progressOf, sizeOf, type TypeName, typeAt } from '../keyspace/collection.ts'
 import { KeyQueries } from '../keyspace/key-queries.ts'
 import { KeyWatch, type WatchedKey } from '../keyspace/key-watches.ts'
-import { Table } from '../keyspace/keyspace.ts'
-import { TableMaintenance } from '../keyspace/maintenance.ts'
+import { Keyspace } from '../keyspace/keyspace.ts'
+import { KeyspaceMaintenance } from '../keyspace/maintenance.ts'
 import type { ScriptRunner } from '../scripting/script.ts'
 import type { ScriptTexts } from '../scripting/script-texts.ts'
 import type { Users } from '../users/users.ts'
@@ -50,28 +50,32 @@ export class KeyValueMachine implements StateMachine {
   readonly users: Users
   readonly texts: ScriptTexts
   readonly profiler: Profiler = new Profiler()
-  readonly #makeTable: () => Table
+  readonly #makeKeyspace: () => Keyspace
   readonly #state: StoreState
   readonly #applier: Applier
   readonly #seeds: Seeds
 
   /**
-   * @param makeTable creates an empty table; tests pass one that records accesses
+   * @param makeKeyspace creates an empty keyspace; tests pass one that records accesses
    * @param scripts runs Redis scripts, which are refused without it; all replicas must have it, or none
    * @param random returns a number from 0 to 1; tests pass a seeded generator
    */
-  constructor(makeTable: () => Table = () => new Table(), scripts: ScriptRunner | null = null, random = Math.random) {
-    this.#makeTable = makeTable
-    this.#state = emptyState(makeTable)
-    const { table, reserved, users, texts } = this.#state
+  constructor(
+    makeKeyspace: () => Keyspace = () => new Keyspace(),
+    scripts: ScriptRunner | null = null,
+    random = Math.random,
+  ) {
+    this.#makeKeyspace = makeKeyspace
+    this.#state = emptyState(makeKeyspace)
+    const { keyspace, reserved, users, texts } = this.#state
     this.users = users
     this.texts = texts
     this.#applier = new Applier(this.#state, scripts, this.profiler)
     this.#seeds = new Seeds(random() * 2 ** 32, random() * 2 ** 32)
-    this.hashing = table
-    this.maintenance = new TableMaintenance([table, reserved])
-    this.queries = new KeyQueries(table, this.profiler)
-    this.expiries = new KeyExpiries(table, reserved)
+    this.hashing = keyspace
+    this.maintenance = new KeyspaceMaintenance([keyspace, reserved])
+    this.queries = new KeyQueries(keyspace, this.profiler)
+    this.expiries = new KeyExpiries(keyspace, reserved)
   }
 
   get [IS_KEY_VALUE_STORE](): boolean {
@@ -96,12 +100,12 @@ export class KeyValueMachine implements StateMachine {
   }
 
   get size(): number {
-    return this.#state.table.size + this.#state.reserved.size
+    return this.#state.keyspace.size + this.#state.reserved.size
   }
 
   /** The totals of the Redis databases, by number. */
   get databases(): DatabaseTotals[] {
-    const { size, marked, records } = this.#state.table
+    const { size, marked, records } = this.#state.keyspace
     return databaseSizes(size, marked).map((keys, database) => ({
       keys,
       expiring: records.expiryTotals.countOf(database),
@@ -111,55 +115,55 @@ export class KeyValueMachine implements StateMachine {
 
   /** The number of keys that no Redis client can name, other than reserved ones. */
   get unnamedKeys(): number {
-    return this.#state.table.unnamed
+    return this.#state.keyspace.unnamed
   }
 
   /** The number of keys, other than reserved ones, whose expiry this process has executed. */
   get expiredKeys(): number {
-    return this.#state.table.expiredKeys
+    return this.#state.keyspace.expiredKeys
   }
 
   /** The number of collections that are too large to be stored in their records. */
   get largeCollections(): number {
-    return this.#state.table.collections.size
+    return this.#state.keyspace.collections.size
   }
 
   /** The memory of the keys and their indexes, in bytes. It differs between replicas. */
   get allocatedBytes(): number {
-    return this.#state.table.allocatedBytes + this.#state.reserved.allocatedBytes
+    return this.#state.keyspace.allocatedBytes + this.#state.reserved.allocatedBytes
   }
 
   get changed(): ChangeListener | null {
-    return this.#state.table.changed
+    return this.#state.keyspace.changed
   }
 
   set changed(listener: ChangeListener | null) {
-    this.#state.table.changed = listener
+    this.#state.keyspace.changed = listener
     this.#state.reserved.changed = listener
   }
 
   has(key: Uint8Array): boolean {
-    return this.#state.table.tableFor(key).find(key, 0, key.length) >= 0
+    return this.#state.keyspace.keyspaceFor(key).find(key, 0, key.length) >= 0
   }
 
   /** The type of the collection at a key; null if the key holds none. */
   typeOf(key: Uint8Array): TypeName | null {
-    return typeAt(this.#state.table, key)
+    return typeAt(this.#state.keyspace, key)
   }
 
   /** A value that changes when the stream at a key gains entries or loses a group; empty if the key holds no stream. */
   progressOf(key: Uint8Array): string {
-    return progressOf(this.#state.table, key)
+    return progressOf(this.#state.keyspace, key)
   }
 
   /** How many entries of a stream are not yet delivered to a consumer group; null if either does not exist. */
   undeliveredOf(key: Uint8Array, group: Uint8Array): number | null {
-    return undeliveredOf(this.#state.table, key, group)
+    return undeliveredOf(this.#state.keyspace, key, group)
   }
 
   /** The number of elements of the collection at a key; 0 if the key holds none of this type. */
   sizeOf(key: Uint8Array, type: TypeName): number {
-    return sizeOf(this.#state.table, key, type)
+    return sizeOf(this.#state.keyspace, key, type)
   }
 
   /**
@@ -168,21 +172,21 @@ export class KeyValueMachine implements StateMachine {
    * @param onChange see {@link KeyWatch.onChange}
    */
   watch(keys: readonly WatchedKey[], onChange?: () => void): KeyWatch {
-    const { table } = this.#state
+    const { keyspace } = this.#state
     const watch = new KeyWatch(
       keys.map(({ key }) => key),
       onChange,
     )
-    table.watches.add(watch)
+    keyspace.watches.add(watch)
     watch.hasChanged = keys.some(({ key, unchanged }) => {
       const bytes = Uint8Array.of(...key, ...unchanged)
-      return !isUnchanged(table, { bytes, keyStart: 0, keyEnd: key.length, end: bytes.length })
+      return !isUnchanged(keyspace, { bytes, keyStart: 0, keyEnd: key.length, end: bytes.length })
     })
     return watch
   }
 
   unwatch(watch: KeyWatch): void {
-    this.#state.table.watches.remove(watch)
+    this.#state.keyspace.watches.remove(watch)
   }
 
   footprint(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder): void {
@@ -199,16 +203,16 @@ export class KeyValueMachine implements StateMachine {
   }
 
   prefetch(bytes: Uint8Array, ranges: Int32Array, count: number): void {
-    const { prefetched } = this.#state.table
+    const { prefetched } = this.#state.keyspace
     prefetched.begin(bytes, count)
     for (let i = 0; i < count; i++) {
       const start = ranges[2 * i] as number
       const keyStart = start + ITEM_HEADER_BYTES
       const keyEnd = keyStart + readU16(bytes, start + 2)
       if (!isList(bytes[start] as number) && keyEnd <= (ranges[2 * i + 1] as number))
-        prefetched.add(this.#state.table.hashKey, keyStart, keyEnd)
+        prefetched.add(this.#state.keyspace.hashKey, keyStart, keyEnd)
     }
-    this.#state.table.prefetch()
+    this.#state.keyspace.prefetch()
   }
 
   snapshot(): Iterable<Uint8Array> {
@@ -227,17 +231,17 @@ export class KeyValueMachine implements StateMachine {
   }
 
   beginRestore(chunks: Iterable<Uint8Array>): IncrementalRestore {
-    const restored = emptyState(this.#makeTable)
+    const restored = emptyState(this.#makeKeyspace)
     return { steps: readState(restored, chunks), finish: () => replaceState(this.#state, restored) }
   }
 
   stateHash(): string {
-    const parts = [this.#state.table.totals, this.#state.reserved.totals, this.users.hash, this.texts.hash]
+    const parts = [this.#state.keyspace.totals, this.#state.reserved.totals, this.users.hash, this.texts.hash]
     return hex(parts.reduce((total, { hi }) => (total + hi) | 0, 0)) + hex(this.stateSum())
   }
 
   /** All changes of users interfere with each other, and so do all changes of script texts: each is like one key. */
   stateSum(): number {
-    return (this.#state.table.sumLo + this.#state.reserved.sumLo + this.users.hash.lo + this.texts.hash.lo) | 0
+    return (this.#state.keyspace.sumLo + this.#state.reserved.sumLo + this.users.hash.lo + this.texts.hash.lo) | 0
   }
 }

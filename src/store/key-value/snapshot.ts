@@ -1,6 +1,6 @@
 import { ChunkReader } from '../../consensus/execution/chunks.ts'
 import type { IncrementalSnapshot } from '../../consensus/execution/machine.ts'
-import { readTable, writeTable } from '../keyspace/snapshot.ts'
+import { readKeyspace, writeKeyspace } from '../keyspace/snapshot.ts'
 import type { ScriptTexts } from '../scripting/script-texts.ts'
 import type { StoreState } from './state.ts'
 
@@ -13,16 +13,16 @@ const HAS_RESERVED = 0xffff_fffe
 const RESERVED = Uint8Array.of(0xfe, 0xff, 0xff, 0xff)
 
 /** Writes a snapshot: the keys, the reserved keys, the users and the scripts. */
-export function* writeState({ table, reserved, users, texts }: StoreState): Iterable<Uint8Array> {
-  yield* writeTable(table)
-  if (reserved.size > 0) yield* joined([RESERVED], writeTable(reserved))
+export function* writeState({ keyspace, reserved, users, texts }: StoreState): Iterable<Uint8Array> {
+  yield* writeKeyspace(keyspace)
+  if (reserved.size > 0) yield* joined([RESERVED], writeKeyspace(reserved))
   yield* users.snapshot()
   yield* writeTexts(texts)
 }
 
 /** Like {@link writeState}, but the state may change while the chunks are read. */
-export function captureState({ table, reserved, users, texts }: StoreState): IncrementalSnapshot {
-  const keys = table.capture()
+export function captureState({ keyspace, reserved, users, texts }: StoreState): IncrementalSnapshot {
+  const keys = keyspace.capture()
   const reservedKeys = reserved.size === 0 ? null : reserved.capture()
   if (reservedKeys === null && users.size === 0 && texts.size === 0) return keys
   const reservedChunks = reservedKeys === null ? [] : joined([RESERVED], reservedKeys.chunks)
@@ -45,14 +45,14 @@ function writeTexts(texts: ScriptTexts): Iterable<Uint8Array> {
 
 /** Snapshots of older versions end after the keys. The sections for users and scripts are omitted if empty. */
 export function* readState(
-  { table, reserved, users, texts }: StoreState,
+  { keyspace, reserved, users, texts }: StoreState,
   chunks: Iterable<Uint8Array>,
 ): Iterable<void> {
   const source = new ChunkReader(chunks)
-  yield* readTable(table, source)
+  yield* readKeyspace(keyspace, source)
   let count = source.hasEnded ? 0 : source.u32()
   if (count === HAS_RESERVED) {
-    yield* readTable(reserved, source)
+    yield* readKeyspace(reserved, source)
     count = source.hasEnded ? 0 : source.u32()
   }
   if (count !== 0 && count !== HAS_MORE) {

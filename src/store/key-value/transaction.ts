@@ -6,12 +6,12 @@ import { isUnchanged } from '../commands/keys/ttl-operations.ts'
 import { hasValue, isCommand } from '../commands/operations.ts'
 import { isFailure, isHalted, ResultOutcome, writeFailedTransaction } from '../encoding/command-results.ts'
 import { Code, ITEM_HEADER_BYTES, TRANSACTION_HEADER_BYTES } from '../encoding/commands.ts'
-import type { Table } from '../keyspace/keyspace.ts'
+import type { Keyspace } from '../keyspace/keyspace.ts'
 import { writeMissingScope } from '../scripting/script.ts'
 
 /** Applies one item, writes its result, and returns the outcome. */
 export type ApplyItem = (
-  table: Table,
+  keyspace: Keyspace,
   bytes: Uint8Array,
   start: number,
   end: number,
@@ -25,7 +25,7 @@ export type ApplyItem = (
  * as a whole.
  */
 export function applyTransaction(
-  table: Table,
+  keyspace: Keyspace,
   bytes: Uint8Array,
   start: number,
   end: number,
@@ -38,7 +38,7 @@ export function applyTransaction(
   let succeeded = true
   for (let left = readU16(bytes, start + 2); left > 0; left--) {
     const next = itemEnd(bytes, at)
-    succeeded = succeeded && conditionHolds(table, bytes, at + 4, next)
+    succeeded = succeeded && conditionHolds(keyspace, bytes, at + 4, next)
     at = next
   }
   const isSequence = bytes[start] === Code.sequence
@@ -53,12 +53,12 @@ export function applyTransaction(
   result.restart()
   result.u8(ResultOutcome.done)
   result.u8(succeeded ? 1 : 0)
-  const isDone = table.attempt(() => {
+  const isDone = keyspace.attempt(() => {
     for (; failedAt < operations; failedAt++, at = itemEnd(bytes, at)) {
       const size = result.written
       result.u32(0)
       const startMs = executing.profile?.now() ?? 0
-      outcome = apply(table, bytes, at + 4, itemEnd(bytes, at), result)
+      outcome = apply(keyspace, bytes, at + 4, itemEnd(bytes, at), result)
       executing.profile?.addOperation(startMs)
       if (isHalted(outcome) || outcome === ResultOutcome.noTime || (isFailure(outcome) && !isSequence)) return false
       result.patchU32(size, result.written - size - 4)
@@ -77,12 +77,12 @@ function itemEnd(bytes: Uint8Array, at: number): number {
   return at + 4 + readU32(bytes, at)
 }
 
-function conditionHolds(keys: Table, bytes: Uint8Array, start: number, end: number): boolean {
+function conditionHolds(keys: Keyspace, bytes: Uint8Array, start: number, end: number): boolean {
   const keyStart = start + ITEM_HEADER_BYTES
   const keyEnd = keyStart + readU16(bytes, start + 2)
-  const table = keys.tableFor(bytes, keyStart, keyEnd)
-  if (bytes[start] === Code.unchanged) return isUnchanged(table, { bytes, keyStart, keyEnd, end })
-  const entry = table.find(bytes, keyStart, keyEnd)
-  if (bytes[start] === Code.equals) return hasValue(table, entry, bytes, keyEnd, end)
+  const keyspace = keys.keyspaceFor(bytes, keyStart, keyEnd)
+  if (bytes[start] === Code.unchanged) return isUnchanged(keyspace, { bytes, keyStart, keyEnd, end })
+  const entry = keyspace.find(bytes, keyStart, keyEnd)
+  if (bytes[start] === Code.equals) return hasValue(keyspace, entry, bytes, keyEnd, end)
   return entry >= 0 === (bytes[start] === Code.present)
 }

@@ -5,7 +5,7 @@ import type { Records } from './records/records.ts'
 /** Represents an absent record. */
 export const NONE = -1
 
-/** The records of a table, and the trees that they refer to. A clear replaces both. */
+/** The records of a keyspace, and the trees that they refer to. A clear replaces both. */
 export interface RecordSpace {
   readonly records: Records
   readonly collections: CollectionStorage
@@ -16,8 +16,8 @@ export function freeRecord({ records, collections }: RecordSpace, record: number
   records.free(record)
 }
 
-/** What a table does for its changes when their attempt ends. */
-export interface ChangedTable {
+/** What a keyspace does for its changes when their attempt ends. */
+export interface ChangedKeyspace {
   /** Gives the key its previous record back, and frees the new one. */
   rollBack(change: RecordChange): void
   /** Notifies the listeners; see {@link RecordChange} for the parameters. */
@@ -52,29 +52,29 @@ export class RecordChange implements Change, RecordSpace {
 
   rollBack(): void {
     this.#owner.forget()
-    if (this.before !== this.after) this.#owner.table.rollBack(this)
+    if (this.before !== this.after) this.#owner.keyspace.rollBack(this)
   }
 
   commit(): void {
     this.#owner.forget()
-    if (this.before !== this.after) this.#owner.table.report(this.records, this.before, this.after, this.isNotified)
+    if (this.before !== this.after) this.#owner.keyspace.report(this.records, this.before, this.after, this.isNotified)
     if (this.before !== NONE) freeRecord(this, this.before)
   }
 }
 
 /**
- * Logs the changes of the records of one table. Each change of a small collection creates a record, so successive
+ * Logs the changes of the records of one keyspace. Each change of a small collection creates a record, so successive
  * changes of the same one are merged: a script that changes it a million times retains three of its records.
  */
 export class RecordChanges {
-  readonly table: ChangedTable
+  readonly keyspace: ChangedKeyspace
   /** The latest change of a collection. */
   #last: RecordChange | null = null
   /** The latest changes of the other collections, by their new records. */
   readonly #latest = new Map<number, RecordChange>()
 
-  constructor(table: ChangedTable) {
-    this.table = table
+  constructor(keyspace: ChangedKeyspace) {
+    this.keyspace = keyspace
   }
 
   /** Logs a change, which the caller then describes. */

@@ -7,13 +7,13 @@ import { haveSameTrees, isLarge, logicalSize, sumHi, sumLo } from './collection-
 import { type Listeners, notifyCollection, report } from './listeners.ts'
 import { collectionShare, ENTRY_BYTES, type Records } from './records/records.ts'
 
-/** The public members of `Table` that this file uses. */
-interface CollectionTable extends RecordSpace, Listeners {
+/** The public members of `Keyspace` that this file uses. */
+interface CollectionKeyspace extends RecordSpace, Listeners {
   readonly undo: UndoLog
   find(key: Uint8Array, start: number, end: number): number
 }
 
-/** The private steps by which a table changes a record. */
+/** The private steps by which a keyspace changes a record. */
 export interface RecordWriter {
   /** The generation of new records; see {@link Records}. */
   generation(): number
@@ -21,32 +21,32 @@ export interface RecordWriter {
   beforeChange(record: number): void
   /** Adds to the hash and to the logical size. */
   add(shareLo: number, shareHi: number, bytes: number): void
-  /** Replaces the record of the key that `Table.find` saw last. Returns null if the change is not logged. */
+  /** Replaces the record of the key that `Keyspace.find` saw last. Returns null if the change is not logged. */
   replaceFound(before: number, after: number, isNotified: boolean): RecordChange | null
 }
 
-/** Writes the records of the collections of one table. */
+/** Writes the records of the collections of one keyspace. */
 export class CollectionRecords {
-  readonly #table: CollectionTable
+  readonly #keyspace: CollectionKeyspace
   readonly #changes: RecordChanges
   readonly #writer: RecordWriter
 
-  constructor(table: CollectionTable, changes: RecordChanges, writer: RecordWriter) {
-    this.#table = table
+  constructor(keyspace: CollectionKeyspace, changes: RecordChanges, writer: RecordWriter) {
+    this.#keyspace = keyspace
     this.#changes = changes
     this.#writer = writer
   }
 
-  /** See `Table.saveCollection`. */
+  /** See `Keyspace.saveCollection`. */
   save(key: Uint8Array, opened: number, { bytes, start, end }: Span, isQuiet: boolean): void {
-    const { records } = this.#table
-    const isInPlace = isLarge(bytes, start) && this.#table.undo.isOpen && records.isOf(opened, key, 0, key.length)
+    const { records } = this.#keyspace
+    const isInPlace = isLarge(bytes, start) && this.#keyspace.undo.isOpen && records.isOf(opened, key, 0, key.length)
     if (isInPlace && this.#overwrite(opened, bytes, start, end, isQuiet)) return
-    const present = this.#table.find(key, 0, key.length)
+    const present = this.#keyspace.find(key, 0, key.length)
     this.put(key, 0, key.length, present, bytes, start, end, records.expiresAt(present), 0, isQuiet)
   }
 
-  /** Like `Table.put`, after `Table.find` has returned `present`. */
+  /** Like `Keyspace.put`, after `Keyspace.find` has returned `present`. */
   put(
     bytes: Uint8Array,
     start: number,
@@ -59,7 +59,7 @@ export class CollectionRecords {
     stampMs: number,
     isQuiet: boolean,
   ): void {
-    const { records } = this.#table
+    const { records } = this.#keyspace
     const length = valueEnd - valueStart
     // The undo log does not retain all the records that a small collection goes through.
     if (this.#changes.creatorOf(present) !== null) meter.visit(length)
@@ -71,29 +71,29 @@ export class CollectionRecords {
     if (present >= 0) this.#writer.beforeChange(present)
     const record = records.make(bytes, start, end, length, this.#writer.generation(), expiresAt, latestMs, true)
     records.fill(record, value, valueStart, valueEnd, shareLo, shareHi)
-    this.#table.collections.retain(value, valueStart)
+    this.#keyspace.collections.retain(value, valueStart)
     this.#writer.add(shareLo, shareHi, ENTRY_BYTES + end - start + logicalSize(value, valueStart))
     const change = this.#writer.replaceFound(present, record, !isQuiet)
-    if (change !== null && !isLarge(value, valueStart)) this.#changes.chain(this.#table.undo, change)
-    if (change === null) notifyCollection(this.#table, bytes, start, end, isQuiet)
+    if (change !== null && !isLarge(value, valueStart)) this.#changes.chain(this.#keyspace.undo, change)
+    if (change === null) notifyCollection(this.#keyspace, bytes, start, end, isQuiet)
   }
 
   /** Updates the record of a large collection in place, if no index is affected. Returns whether it has. */
   #overwrite(record: number, value: Uint8Array, start: number, end: number, isQuiet: boolean): boolean {
-    const { records, undo } = this.#table
+    const { records, undo } = this.#keyspace
     const bytes = records.bytes(record)
     const at = records.valueStart(record)
     if (!records.isCollection(record) || !haveSameTrees(bytes, at, value, start)) return false
     meter.write(end - start)
     const previous = undo.arena.copy(bytes, at, at + end - start)
-    undo.add(new RecordUpdate(this, this.#table, record, previous, isQuiet))
+    undo.add(new RecordUpdate(this, this.#keyspace, record, previous, isQuiet))
     this.refill(record, value, start, end)
     return true
   }
 
   /** Replaces the value of a collection record by one of the same length. */
   refill(record: number, value: Uint8Array, start: number, end: number): void {
-    const { records } = this.#table
+    const { records } = this.#keyspace
     const bytes = records.bytes(record)
     const at = records.valueStart(record)
     const expiresAt = records.expiresAt(record)
@@ -110,17 +110,23 @@ export class CollectionRecords {
 /** The undo log entry for the record of a large collection that was updated in place. */
 class RecordUpdate implements Change {
   readonly #owner: CollectionRecords
-  readonly #table: CollectionTable
-  /** The table has other records by the time of the commit if a later command of the attempt clears it. */
+  readonly #keyspace: CollectionKeyspace
+  /** The keyspace has other records by the time of the commit if a later command of the attempt clears it. */
   readonly #records: Records
   readonly #record: number
   readonly #previous: Span
   readonly #isQuiet: boolean
 
-  constructor(owner: CollectionRecords, table: CollectionTable, record: number, previous: Span, isQuiet: boolean) {
+  constructor(
+    owner: CollectionRecords,
+    keyspace: CollectionKeyspace,
+    record: number,
+    previous: Span,
+    isQuiet: boolean,
+  ) {
     this.#owner = owner
-    this.#table = table
-    this.#records = table.records
+    this.#keyspace = keyspace
+    this.#records = keyspace.records
     this.#record = record
     this.#previous = previous
     this.#isQuiet = isQuiet
@@ -132,6 +138,6 @@ class RecordUpdate implements Change {
   }
 
   commit(): void {
-    report(this.#table, this.#records, this.#record, this.#record, !this.#isQuiet)
+    report(this.#keyspace, this.#records, this.#record, this.#record, !this.#isQuiet)
   }
 }

@@ -1,7 +1,7 @@
 /**
- * The trees of large collections in a snapshot of a table. They are written in pieces, `u32 PIECE, u8 tree, u32 length,
- * entries`, and the entry of the collection follows its last piece, without the id. Other entries may come between the
- * pieces, but not those of another large collection. The pieces depend on the entries alone.
+ * The trees of large collections in a snapshot of a keyspace. They are written in pieces, `u32 PIECE, u8 tree, u32
+ * length, entries`, and the entry of the collection follows its last piece, without the id. Other entries may come
+ * between the pieces, but not those of another large collection. The pieces depend on the entries alone.
  */
 import { equalBytes, readU16 } from '../../consensus/execution/bytes.ts'
 import type { ChunkReader, ChunkWriter } from '../../consensus/execution/chunks.ts'

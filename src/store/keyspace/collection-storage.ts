@@ -18,9 +18,9 @@ export interface FieldTimer {
 }
 
 /**
- * What a table keeps for its collections outside their records: the trees of the large ones, and an index of the hashes
- * by the expiry time of their next field. The table reports what happens to its records, and both follow from that. So
- * neither needs an undo log, and trees become garbage together with their last record.
+ * What a keyspace keeps for its collections outside their records: the trees of the large ones, and an index of the
+ * hashes by the expiry time of their next field. The keyspace reports what happens to its records, and both follow from
+ * that. So neither needs an undo log, and trees become garbage together with their last record.
  */
 export class CollectionStorage {
   /** The earliest expiry time of any field, in ms since 1970; infinity if there is none. */
@@ -83,7 +83,7 @@ export class CollectionStorage {
     this.nextExpiryMs = this.#timerAt(0)?.expiresAt ?? Number.POSITIVE_INFINITY
   }
 
-  /** Yields the hashes with a field that is due at `timeMs`. The table may change between two steps. */
+  /** Yields the hashes with a field that is due at `timeMs`. The keyspace may change between two steps. */
   *due(timeMs: number): Iterable<FieldTimer> {
     for (let timer = this.#timerAt(0); timer !== null && timer.expiresAt <= timeMs; ) {
       yield timer

@@ -19,7 +19,7 @@ import {
   timeBytes,
   writeRoot,
 } from './collection-root.ts'
-import type { Table } from './keyspace.ts'
+import type { Keyspace } from './keyspace.ts'
 
 export { TYPES, type TypeName }
 
@@ -40,7 +40,7 @@ const NO_ID = 0
 export class Collection {
   /** What the type keeps besides the trees: at most 127 bytes. Replace the array instead of changing it. */
   extra: Uint8Array
-  readonly #table: Table
+  readonly #keyspace: Keyspace
   readonly #key: Uint8Array
   readonly #type: number
   readonly #nodes: Trees
@@ -53,9 +53,9 @@ export class Collection {
   readonly #firstExtra: Uint8Array
   readonly #firstCount: number
 
-  private constructor(table: Table, key: Uint8Array, type: number, extra: Uint8Array, nodes: Trees, id: number) {
+  private constructor(keyspace: Keyspace, key: Uint8Array, type: number, extra: Uint8Array, nodes: Trees, id: number) {
     this.extra = extra
-    this.#table = table
+    this.#keyspace = keyspace
     this.#key = key
     this.#type = type
     this.#nodes = nodes
@@ -64,27 +64,34 @@ export class Collection {
     this.#firstCount = nodes[0]?.root.count ?? 0
   }
 
-  /** Opens the collection of a record. Call `Table.preserve` first in order to change it. */
-  static of(table: Table, key: Uint8Array, record: number): Collection {
-    const { records } = table
+  /** Opens the collection of a record. Call `Keyspace.preserve` first in order to change it. */
+  static of(keyspace: Keyspace, key: Uint8Array, record: number): Collection {
+    const { records } = keyspace
     const bytes = records.bytes(record)
     const start = records.valueStart(record)
     const end = extraEnd(bytes, start)
     const type = bytes[start] as number
     const extra = end === start + HEADER_BYTES ? NOTHING : bytes.slice(start + HEADER_BYTES, end)
     if (isLarge(bytes, start)) {
-      const large = new Collection(table, key, type, extra, table.collections.treesOf(bytes, start), idOf(bytes, start))
+      const large = new Collection(
+        keyspace,
+        key,
+        type,
+        extra,
+        keyspace.collections.treesOf(bytes, start),
+        idOf(bytes, start),
+      )
       large.#record = record
       return large
     }
     const valueEnd = records.valueEnd(record)
     meter.reserveScratch(valueEnd - start)
-    return new Collection(table, key, type, extra, readInlineTrees(bytes, start, valueEnd), NO_ID)
+    return new Collection(keyspace, key, type, extra, readInlineTrees(bytes, start, valueEnd), NO_ID)
   }
 
   /** Creates an empty collection, which no key has before {@link save}. */
-  static make(table: Table, key: Uint8Array, type: TypeName): Collection {
-    return new Collection(table, key, TYPES.indexOf(type), NOTHING, [], NO_ID)
+  static make(keyspace: Keyspace, key: Uint8Array, type: TypeName): Collection {
+    return new Collection(keyspace, key, TYPES.indexOf(type), NOTHING, [], NO_ID)
   }
 
   get type(): TypeName {
@@ -118,21 +125,21 @@ export class Collection {
 
   /** Writes the record after a change. A collection without elements is deleted, unless it is a stream. */
   save(): void {
-    const table = this.#table
+    const keyspace = this.#keyspace
     const key = this.#key
     if (this.count === 0 && this.type !== 'stream') {
       this.#id = NO_ID
-      table.remove(key, 0, key.length)
+      keyspace.remove(key, 0, key.length)
       return
     }
     const value = writeRoot(this.#type, this.extra, this.#nodes)
     const { bytes, start } = value
     if (!isLarge(bytes, start)) this.#id = NO_ID
     else {
-      if (this.#id === NO_ID) this.#id = table.collections.offer(this.#nodes)
+      if (this.#id === NO_ID) this.#id = keyspace.collections.offer(this.#nodes)
       setId(bytes, start, this.#id)
     }
-    table.saveCollection(key, this.#record, value, this.#hasOnlyGroupChanges)
+    keyspace.saveCollection(key, this.#record, value, this.#hasOnlyGroupChanges)
   }
 
   /** A hash of the entries and the extra bytes of a stream, without its consumer groups. */
@@ -146,7 +153,7 @@ export class Collection {
     const wasLarge = this.#record >= 0
     const nodes = this.#nodes[index] ?? new BTree(this.#type !== LIST, !wasLarge && this.#id === NO_ID)
     this.#nodes[index] = nodes
-    return new Tree(nodes, wasLarge ? this.#table.undo : null)
+    return new Tree(nodes, wasLarge ? this.#keyspace.undo : null)
   }
 
   /** Whether this is a stream whose entries are unchanged: an addition changes `extra`, and a removal the count. */
@@ -157,8 +164,8 @@ export class Collection {
 }
 
 /** Returns the value for a copy of a collection record, which must be put next. The two share their nodes at first. */
-export function copyCollection(table: Table, record: number): Uint8Array {
-  const { records, collections } = table
+export function copyCollection(keyspace: Keyspace, record: number): Uint8Array {
+  const { records, collections } = keyspace
   const value = records.bytes(record).slice(records.valueStart(record), records.valueEnd(record))
   // Later changes of either collection may copy all nodes.
   meter.reserve(logicalSize(value, 0))
@@ -170,41 +177,41 @@ export function copyCollection(table: Table, record: number): Uint8Array {
  * The 64-bit hash by which `WATCH` and the condition `unchanged` recognize the contents of a record. For a stream it
  * leaves out the consumer groups, as Redis does: even a consumer that polls in vain changes its idle time.
  */
-export function contentHash(table: Table, record: number): readonly [lo: number, hi: number] {
-  const { records } = table
-  if (typeOf(table, record) === 'stream') return Collection.of(table, NOTHING, record).entriesHash
+export function contentHash(keyspace: Keyspace, record: number): readonly [lo: number, hi: number] {
+  const { records } = keyspace
+  if (typeOf(keyspace, record) === 'stream') return Collection.of(keyspace, NOTHING, record).entriesHash
   return [records.shareLo(record), records.shareHi(record)]
 }
 
 /** Opens the collection at a key; null if the key holds none of this type. */
-export function collectionAt(table: Table, key: Uint8Array, type: TypeName): Collection | null {
-  const record = table.find(key, 0, key.length)
-  return typeOf(table, record) === type ? Collection.of(table, key, record) : null
+export function collectionAt(keyspace: Keyspace, key: Uint8Array, type: TypeName): Collection | null {
+  const record = keyspace.find(key, 0, key.length)
+  return typeOf(keyspace, record) === type ? Collection.of(keyspace, key, record) : null
 }
 
 /** A value that changes when the stream at a key gains entries or loses a group; empty if the key holds no stream. */
-export function progressOf(table: Table, key: Uint8Array): string {
-  const stream = collectionAt(table, key, 'stream')
+export function progressOf(keyspace: Keyspace, key: Uint8Array): string {
+  const stream = collectionAt(keyspace, key, 'stream')
   // The extra bytes hold the last id, and how many entries were ever added.
   return stream === null ? '' : `${latin1(stream.extra)} ${stream.tree(1).count}`
 }
 
 /** How many stored fields of the hash at a key have an expiry time up to `timeMs`. */
-export function fieldsDue(table: Table, key: Uint8Array, timeMs: number): number {
-  return collectionAt(table, key, 'hash')?.fieldsDueAt(timeMs) ?? 0
+export function fieldsDue(keyspace: Keyspace, key: Uint8Array, timeMs: number): number {
+  return collectionAt(keyspace, key, 'hash')?.fieldsDueAt(timeMs) ?? 0
 }
 
 /** The type of the collection at a key; null if the key holds none. */
-export function typeAt(table: Table, key: Uint8Array): TypeName | null {
-  return typeOf(table, table.find(key, 0, key.length))
+export function typeAt(keyspace: Keyspace, key: Uint8Array): TypeName | null {
+  return typeOf(keyspace, keyspace.find(key, 0, key.length))
 }
 
 /** The number of stored elements of the collection at a key; 0 if the key holds none of this type. */
-export function sizeOf(table: Table, key: Uint8Array, type: TypeName): number {
-  return collectionAt(table, key, type)?.elements.count ?? 0
+export function sizeOf(keyspace: Keyspace, key: Uint8Array, type: TypeName): number {
+  return collectionAt(keyspace, key, type)?.elements.count ?? 0
 }
 
-function typeOf({ records }: Table, record: number): TypeName | null {
+function typeOf({ records }: Keyspace, record: number): TypeName | null {
   if (record < 0 || !records.isCollection(record)) return null
   return TYPES[records.bytes(record)[records.valueStart(record)] as number] as TypeName
 }

@@ -1,14 +1,14 @@
 import { CollectionStorage } from './collection-storage.ts'
-import type { IncrementalTableSnapshot, TableTotals } from './incremental-snapshot.ts'
+import type { IncrementalKeyspaceSnapshot, KeyspaceTotals } from './incremental-snapshot.ts'
 import { KeyOrder } from './key-order.ts'
 import type { HashKey } from './records/hash-index.ts'
 import { GrowingHashIndex } from './records/hash-index.ts'
 import { Records } from './records/records.ts'
 
-/** The initial size of the hash index of a table. */
+/** The initial size of the hash index of a keyspace. */
 export const FIRST_HOMES = 128
 
-/** The whole contents of a table, which `Table.clear` and a restore replace. */
+/** The whole contents of a keyspace, which `Keyspace.clear` and a restore replace. */
 export interface Contents {
   readonly hashKey: HashKey
   readonly records: Records
@@ -17,9 +17,9 @@ export interface Contents {
   readonly marked: Uint32Array
   readonly unnamed: number
   readonly order: KeyOrder | null
-  readonly totals: TableTotals
+  readonly totals: KeyspaceTotals
   readonly liveBytes: number
-  readonly snapshot: IncrementalTableSnapshot | null
+  readonly snapshot: IncrementalKeyspaceSnapshot | null
 }
 
 /** Returns contents without keys. They keep the hash key, and have a sorted index if the given contents do. */

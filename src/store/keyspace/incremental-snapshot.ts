@@ -20,8 +20,8 @@ export const IS_COLLECTION = 0x2000_0000
 /** This marker precedes the hash key, at the position of the entry count. Snapshots of 0.1.0 have no hash key. */
 export const HAS_HASH_KEY = 0xffff_fffd
 
-/** The entry count and the hash of a table at the start of a snapshot. */
-export interface TableTotals {
+/** The entry count and the hash of a keyspace at the start of a snapshot. */
+export interface KeyspaceTotals {
   readonly count: number
   /** The hash of all entries, two lanes. */
   readonly lo: number
@@ -29,9 +29,9 @@ export interface TableTotals {
 }
 
 /** What a snapshot stores before the entries. */
-interface TableHeader {
+interface KeyspaceHeader {
   readonly hashKey: HashKey
-  readonly totals: TableTotals
+  readonly totals: KeyspaceTotals
 }
 
 /** A large collection that waits for its turn. */
@@ -41,21 +41,22 @@ interface Saved {
 }
 
 /**
- * A point-in-time snapshot of a table, written while the table keeps changing (copy-on-write).
+ * A point-in-time snapshot of a keyspace, written while the keyspace keeps changing (copy-on-write).
  *
  * The snapshot iterates over the memory of the records and writes each one. A record that changes before it is reached
- * is written first: the table calls {@link save} before each change. Records that were written or created later carry
- * the generation of the snapshot. So each record is written once, before its first change, and the only extra memory is
- * for the records saved since the last step.
+ * is written first: the keyspace calls {@link save} before each change. Records that were written or created later
+ * carry the generation of the snapshot. So each record is written once, before its first change, and the only extra
+ * memory is for the records saved since the last step.
  *
- * Entries appear in memory order, interleaved with the changed ones: equal tables give different snapshots, which
- * restore to equal tables. Format: `u32 count, u32 lo, u32 hi` of the table, and per entry `u32 key length, u32 value
- * length, key, value`. An entry with a TTL has {@link HAS_EXPIRY} in its key length, and `u64 expiry time` before the
- * key; with {@link HAS_STAMP}, `u64 stamp` follows the expiry time. The key length may also have {@link IS_COLLECTION}.
- * A table with a hash key starts with {@link HAS_HASH_KEY}, the two words of the key, and their XOR as a checksum.
- * The entry of a large collection follows its trees, which are written in several steps (collection-snapshot.ts).
+ * Entries appear in memory order, interleaved with the changed ones: equal keyspaces give different snapshots, which
+ * restore to equal keyspaces. Format: `u32 count, u32 lo, u32 hi` of the keyspace, and per entry `u32 key length, u32
+ * value length, key, value`. An entry with a TTL has {@link HAS_EXPIRY} in its key length, and `u64 expiry time` before
+ * the key; with {@link HAS_STAMP}, `u64 stamp` follows the expiry time. The key length may also have
+ * {@link IS_COLLECTION}. A keyspace with a hash key starts with {@link HAS_HASH_KEY}, the two words of the key, and
+ * their XOR as a checksum. The entry of a large collection follows its trees, which are written in several steps
+ * (collection-snapshot.ts).
  */
-export class IncrementalTableSnapshot implements IncrementalSnapshot {
+export class IncrementalKeyspaceSnapshot implements IncrementalSnapshot {
   readonly chunks: Iterable<Uint8Array>
   readonly #space: RecordSpace
   readonly #generation: number
@@ -73,16 +74,16 @@ export class IncrementalTableSnapshot implements IncrementalSnapshot {
   #hi: number
   #open = true
 
-  constructor(table: RecordSpace & TableHeader, generation: number, released: () => void) {
-    const { records, collections } = table
-    const { count, lo, hi } = table.totals
+  constructor(keyspace: RecordSpace & KeyspaceHeader, generation: number, released: () => void) {
+    const { records, collections } = keyspace
+    const { count, lo, hi } = keyspace.totals
     this.#space = { records, collections }
     this.#generation = generation
     this.#released = released
     this.#left = count
     this.#lo = lo
     this.#hi = hi
-    writeHeader(table, this.#out)
+    writeHeader(keyspace, this.#out)
     this.chunks = this.#walk(records.blocks())
   }
 
@@ -115,7 +116,10 @@ export class IncrementalTableSnapshot implements IncrementalSnapshot {
     }
     yield* this.#writeSaved()
     if (!this.#open) return
-    assert(this.#left === 0 && this.#lo === 0 && this.#hi === 0, 'a snapshot contains exactly the entries of its table')
+    assert(
+      this.#left === 0 && this.#lo === 0 && this.#hi === 0,
+      'a snapshot contains exactly the entries of its keyspace',
+    )
     yield* this.#take()
     if (this.#out.length > 0) yield this.#out.take()
     this.release()
@@ -174,7 +178,7 @@ function hasId(records: Records, record: number): boolean {
   return records.isCollection(record) && isLarge(records.bytes(record), records.valueStart(record))
 }
 
-export function writeHeader({ hashKey, totals }: TableHeader, out: ChunkWriter): void {
+export function writeHeader({ hashKey, totals }: KeyspaceHeader, out: ChunkWriter): void {
   if (hashKey !== NO_HASH_KEY) {
     for (const word of [HAS_HASH_KEY, hashKey.lo, hashKey.hi, hashKey.lo ^ hashKey.hi]) out.u32(word)
   }

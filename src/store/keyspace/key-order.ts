@@ -7,8 +7,8 @@ const LEAF_RECORDS = 256
 const RECORDS_PER_STEP = 32
 
 /**
- * An index of the records of a table, sorted by key bytes. A table creates it on the first request for keys in order.
- * It is built in small steps while the table keeps changing, and is maintained from then on.
+ * An index of the records of a keyspace, sorted by key bytes. A keyspace creates it on the first request for keys in
+ * order. It is built in small steps while the keyspace keeps changing, and is maintained from then on.
  *
  * The index is a list of leaves, and a leaf is a sorted array of handles: 4.5 to 7 bytes per key. Two levels are
  * enough, because a leaf is added to the list less than once per hundred new keys.
@@ -35,8 +35,9 @@ export class KeyOrder {
   }
 
   /**
-   * Inserts the missing records. A caller may stop early and resume with another call. Records that the table creates
-   * or frees meanwhile are inserted and removed immediately, so the build may visit a record that is already indexed.
+   * Inserts the missing records. A caller may stop early and resume with another call. Records that the keyspace
+   * creates or frees meanwhile are inserted and removed immediately, so the build may visit a record that is already
+   * indexed.
    */
   *build(): Iterable<void> {
     for (let i = 1; this.#left !== null; i++) {
@@ -116,7 +117,7 @@ export class KeyOrder {
     this.#counts.splice(at, 1)
   }
 
-  /** Yields the records whose keys are at least `key[start, end)`. The iterator is valid until the table changes. */
+  /** Yields the records whose keys are at least `key[start, end)`. The iterator is valid until the keyspace changes. */
   *from(key: Uint8Array, start = 0, end = key.length): Iterable<number> {
     if (this.#leaves.length === 0) return
     const first = this.#leafOf(key, start, end)

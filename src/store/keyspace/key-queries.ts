@@ -17,7 +17,7 @@ import {
   WITH_VALUES,
 } from '../encoding/queries.ts'
 import { KeyOrder } from './key-order.ts'
-import type { Table } from './keyspace.ts'
+import type { Keyspace } from './keyspace.ts'
 import { POSITIONS, reversed } from './records/hash-index.ts'
 
 /** A page ends after the value that makes it longer than this. */
@@ -26,13 +26,13 @@ const PAGE_BYTES = 1 << 20
 /** Buckets that one scan step visits. This takes about 1 ms if few keys have the prefix. */
 const HOMES_PER_SCAN = 1 << 13
 
-/** Executes the queries of queries.ts on a table. Only a page with a reserved prefix shows reserved keys. */
+/** Executes the queries of queries.ts on a keyspace. Only a page with a reserved prefix shows reserved keys. */
 export class KeyQueries implements Queries {
-  readonly #table: Table
+  readonly #keyspace: Keyspace
   readonly #profiler: Profiler
 
-  constructor(table: Table, profiler: Profiler = new Profiler()) {
-    this.#table = table
+  constructor(keyspace: Keyspace, profiler: Profiler = new Profiler()) {
+    this.#keyspace = keyspace
     this.#profiler = profiler
   }
 
@@ -46,27 +46,27 @@ export class KeyQueries implements Queries {
   }
 
   evaluate(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
-    const table = this.#table
+    const keyspace = this.#keyspace
     const isProfiled = result.acceptsProfile && this.#profiler.now !== null
     if (isProfiled) this.#profiler.begin()
     try {
       result.u8(ResultOutcome.done)
       if (bytes[start] === Query.page) this.#page(bytes, start, end, result)
-      else if (bytes[start] === Query.scan) scan(table, bytes, start, end, result)
-      else writeSizes(table, result)
+      else if (bytes[start] === Query.scan) scan(keyspace, bytes, start, end, result)
+      else writeSizes(keyspace, result)
     } finally {
       if (isProfiled) this.#profiler.end(result, NO_LIMITS)
     }
   }
 
   order(): Iterable<unknown> | null {
-    const table = this.#table
-    const orders = [table, table.reserved ?? table].map((one) => (one.order ??= new KeyOrder(one.records)))
+    const keyspace = this.#keyspace
+    const orders = [keyspace, keyspace.reserved ?? keyspace].map((one) => (one.order ??= new KeyOrder(one.records)))
     return orders.every(({ isComplete }) => isComplete) ? null : build(orders)
   }
 
   hides(prefix: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
-    return this.#table.tableFor(bytes, start, end) !== this.#table.tableFor(prefix)
+    return this.#keyspace.keyspaceFor(bytes, start, end) !== this.#keyspace.keyspaceFor(prefix)
   }
 
   each(
@@ -74,7 +74,7 @@ export class KeyQueries implements Queries {
     after: Uint8Array,
     visit: (...entry: [...Parameters<EntryListener>, type: number]) => boolean,
   ): boolean {
-    const { records, order } = this.#table.tableFor(prefix)
+    const { records, order } = this.#keyspace.keyspaceFor(prefix)
     // Start at `after` or at the prefix, whichever is greater.
     const isAfter = compareBytes(after, 0, after.length, prefix, 0, prefix.length) >= 0
     for (const record of (order as KeyOrder).from(isAfter ? after : prefix)) {
@@ -113,9 +113,9 @@ function* build(orders: readonly KeyOrder[]): Iterable<void> {
   for (const order of orders) yield* order.build()
 }
 
-function writeSizes(table: Table, result: ResultBuffer): void {
-  result.u32(table.size)
-  for (const count of table.marked) result.u32(count)
+function writeSizes(keyspace: Keyspace, result: ResultBuffer): void {
+  result.u32(keyspace.size)
+  for (const count of keyspace.marked) result.u32(count)
 }
 
 /** The cost of starting a scan step, which may pass all buckets of an almost empty index, in ns. */
@@ -125,23 +125,25 @@ const KEY_WORK = 400
 
 /**
  * Performs a metered scan step within a command. It visits about `count` records from `cursor` on, in the same order on
- * every replica that has the same keys. Returns the next cursor, or 0 at the end. The table must not change meanwhile.
+ * every replica that has the same keys. Returns the next cursor, or 0 at the end. The keyspace must not change
+ * meanwhile.
  */
-export function visitKeys(table: Table, cursor: number, count: number, visit: (record: number) => void): number {
+export function visitKeys(keyspace: Keyspace, cursor: number, count: number, visit: (record: number) => void): number {
   meter.spend(STEP_WORK)
   let visited = 0
   for (let from = cursor; from < POSITIONS; ) {
     const found: number[] = []
-    from = table.index.collect(from, found)
+    from = keyspace.index.collect(from, found)
     // Home buckets are visited in cursor order, but how many hashes share one differs between replicas.
     const isLast = visited + found.length >= count
-    if (found.length > 1) found.sort((a, b) => positionOf(table, a) - positionOf(table, b) || table.compareKeys(a, b))
-    const last = isLast ? positionOf(table, found[count - visited - 1] as number) : POSITIONS
+    if (found.length > 1)
+      found.sort((a, b) => positionOf(keyspace, a) - positionOf(keyspace, b) || keyspace.compareKeys(a, b))
+    const last = isLast ? positionOf(keyspace, found[count - visited - 1] as number) : POSITIONS
     for (const record of found) {
-      if (isLast && positionOf(table, record) > last) break
+      if (isLast && positionOf(keyspace, record) > last) break
       visited++
       meter.spend(KEY_WORK)
-      meter.visit(table.records.keyLength(record))
+      meter.visit(keyspace.records.keyLength(record))
       visit(record)
     }
     if (isLast) return (last + 1) % POSITIONS
@@ -150,12 +152,12 @@ export function visitKeys(table: Table, cursor: number, count: number, visit: (r
 }
 
 /** The cursor position of an entry, as defined by {@link GrowingHashIndex.collect}. */
-function positionOf(table: Table, entry: number): number {
-  return reversed(table.hashOf(entry))
+function positionOf(keyspace: Keyspace, entry: number): number {
+  return reversed(keyspace.hashOf(entry))
 }
 
-function scan(table: Table, bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
-  const { records } = table
+function scan(keyspace: Keyspace, bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
+  const { records } = keyspace
   const prefix = bytes.subarray(start + SCAN_HEADER_BYTES, end)
   const cursorAt = result.length
   result.u32(0)
@@ -163,7 +165,7 @@ function scan(table: Table, bytes: Uint8Array, start: number, end: number, resul
   let position = readU32(bytes, start + 4)
   let left = readU16(bytes, start + 8)
   for (let homes = 0; position < POSITIONS && left > 0 && homes < HOMES_PER_SCAN; homes++) {
-    position = table.index.collect(position, found)
+    position = keyspace.index.collect(position, found)
     for (const record of found.splice(0)) {
       if (writeFound(records, record, bytes[start + 1] as number, prefix, result)) left--
     }
@@ -172,14 +174,14 @@ function scan(table: Table, bytes: Uint8Array, start: number, end: number, resul
 }
 
 /** Returns the {@link ScanType} of a record. */
-export function scanTypeOf(records: Table['records'], record: number): number {
+export function scanTypeOf(records: Keyspace['records'], record: number): number {
   if (!records.isCollection(record)) return ScanType.string
   return ScanType.collection + (records.bytes(record)[records.valueStart(record)] as number)
 }
 
 /** Writes the key of a record if it matches the type and the prefix of a scan, and returns whether it does. */
 function writeFound(
-  records: Table['records'],
+  records: Keyspace['records'],
   record: number,
   type: number,
   prefix: Uint8Array,

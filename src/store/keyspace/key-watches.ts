@@ -52,7 +52,7 @@ export class KeyWatches {
     }
   }
 
-  /** Reports that the table is being cleared: each watched key for which `has` is true counts as changed. */
+  /** Reports that the keyspace is being cleared: each watched key for which `has` is true counts as changed. */
   cleared(has: (key: Uint8Array) => boolean): void {
     for (const key of this.byKey.keys()) if (has(fromLatin1(key))) this.changed(key)
   }

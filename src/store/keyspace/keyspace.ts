@@ -12,35 +12,35 @@ import { CollectionRecords } from './collection-records.ts'
 import { logicalSize } from './collection-root.ts'
 import { CollectionStorage } from './collection-storage.ts'
 import { type Contents, emptied, FIRST_HOMES } from './contents.ts'
-import { IncrementalTableSnapshot, type TableTotals } from './incremental-snapshot.ts'
+import { IncrementalKeyspaceSnapshot, type KeyspaceTotals } from './incremental-snapshot.ts'
 import type { KeyOrder } from './key-order.ts'
 import { KeyWatches } from './key-watches.ts'
 import { notify, notifyCleared, report } from './listeners.ts'
 import { GrowingHashIndex, type HashKey, keyedHash, NO_HASH_KEY, PrefetchedKeys } from './records/hash-index.ts'
 import { ENTRY_BYTES, GENERATIONS, Records, scramble, ttlShare } from './records/records.ts'
 
-/** See {@link Table.marked}. */
+/** See {@link Keyspace.marked}. */
 export const MARK = 0xff
 
 /** What a clear is charged for the new structures, including the part of a first page of records that is touched. */
-const EMPTY_TABLE_BYTES = 256 << 10
+const EMPTY_KEYSPACE_BYTES = 256 << 10
 
 /**
  * A hash table of byte keys and values. Its records live in a slab, so a put allocates neither a string nor an object.
  * With a million keys, a put is bound by memory latency, not by the CPU. It touches one bucket, which points to the
- * record, and the record, which holds everything else. The table maintains an order-independent hash of all entries.
+ * record, and the record, which holds everything else. The keyspace maintains an order-independent hash of all entries.
  *
  * Keys are passed as ranges of larger arrays, and copied. Only {@link find}, {@link put}, {@link expire} and {@link
  * remove} access a key. An entry is the handle of its record, a non-negative number; the entry and its bytes stay valid
  * until the next change or {@link compact}.
  */
-export class Table implements KeyedHashing {
+export class Keyspace implements KeyedHashing {
   /** Called after each change of a key. Changes within an {@link attempt} are reported when it commits. */
   changed: ChangeListener | null = null
   collections: CollectionStorage = new CollectionStorage()
   /** Watches are notified of the same changes as {@link changed}. */
   readonly watches = new KeyWatches()
-  /** The log of the current attempts, which the table shares with {@link reserved} and with its collections. */
+  /** The log of the current attempts, which the keyspace shares with {@link reserved} and with its collections. */
   undo: UndoLog = new UndoLog()
   /** The sorted index; null until keys are first requested in order. */
   order: KeyOrder | null = null
@@ -56,14 +56,14 @@ export class Table implements KeyedHashing {
   index = new GrowingHashIndex(FIRST_HOMES)
   /** Determines the positions of the keys in the index. It is part of the state, and survives {@link clear}. */
   hashKey: HashKey = NO_HASH_KEY
-  /** The low 32 bits of {@link hash}. Only the table changes them. */
+  /** The low 32 bits of {@link hash}. Only the keyspace changes them. */
   sumLo = 0
   #sumHi = 0
-  /** The logical size of all entries, in bytes. Only the table changes it. */
+  /** The logical size of all entries, in bytes. Only the keyspace changes it. */
   liveBytes = 0
   /** The number of keys that this process has removed because they expired. It is not part of the state. */
   expiredKeys = 0
-  #reserved: Table | null = null
+  #reserved: Keyspace | null = null
   readonly #changes = new RecordChanges({
     rollBack: (change) => this.#rollBack(change),
     report: (records, before, after, isNotified) => report(this, records, before, after, isNotified),
@@ -75,7 +75,7 @@ export class Table implements KeyedHashing {
     replaceFound: (before, after, isNotified) => this.#replace(this.#foundHash[0] as number, before, after, isNotified),
   })
   /** The snapshot that is being written. */
-  #snapshot: IncrementalTableSnapshot | null = null
+  #snapshot: IncrementalKeyspaceSnapshot | null = null
   /** The generation of the latest snapshot. */
   #generation = 0
   /** The keyed hash of the key that {@link find} saw last. */
@@ -92,22 +92,24 @@ export class Table implements KeyedHashing {
     return hex(this.#sumHi) + hex(this.sumLo)
   }
 
-  get totals(): TableTotals {
+  get totals(): KeyspaceTotals {
     return { count: this.size, lo: this.sumLo, hi: this.#sumHi }
   }
 
-  /** The table of the reserved keys (reserved-keys.ts), if there is one. It takes part in each {@link attempt}. */
-  get reserved(): Table | null {
+  /** The keyspace of the reserved keys (reserved-keys.ts), if there is one. It takes part in each {@link attempt}. */
+  get reserved(): Keyspace | null {
     return this.#reserved
   }
 
-  set reserved(table: Table) {
-    this.#reserved = table
-    table.undo = this.undo
+  set reserved(keyspace: Keyspace) {
+    this.#reserved = keyspace
+    keyspace.undo = this.undo
   }
 
-  /** The table that holds the key `bytes[start, end)`, or the keys with this prefix: this one or {@link reserved}. */
-  tableFor(bytes: Uint8Array, start = 0, end = bytes.length): Table {
+  /**
+   * The keyspace that holds the key `bytes[start, end)`, or the keys with this prefix: this one or {@link reserved}.
+   */
+  keyspaceFor(bytes: Uint8Array, start = 0, end = bytes.length): Keyspace {
     if (bytes[start] !== RESERVED_FIRST_BYTE || this.reserved === null) return this
     return isReserved(bytes, start, end) ? this.reserved : this
   }
@@ -279,7 +281,7 @@ export class Table implements KeyedHashing {
 
   /** Removes all keys in constant time, by replacing the data structures. */
   clear(): void {
-    meter.reserve(EMPTY_TABLE_BYTES)
+    meter.reserve(EMPTY_KEYSPACE_BYTES)
     this.#changes.forget()
     const before = this.#contents
     // A snapshot in progress continues with the records that it started with.
@@ -357,10 +359,10 @@ export class Table implements KeyedHashing {
   }
 
   /** Starts an incremental snapshot of the current state. Only one can be in progress at a time. */
-  capture(): IncrementalTableSnapshot {
-    assert(this.#snapshot === null, 'one snapshot of a table is written at a time')
+  capture(): IncrementalKeyspaceSnapshot {
+    assert(this.#snapshot === null, 'one snapshot of a keyspace is written at a time')
     this.#generation = (this.#generation + 1) % GENERATIONS
-    const snapshot = new IncrementalTableSnapshot(this, this.#generation, () => {
+    const snapshot = new IncrementalKeyspaceSnapshot(this, this.#generation, () => {
       if (this.#snapshot === snapshot) this.#snapshot = null
     })
     this.#snapshot = snapshot
@@ -443,13 +445,13 @@ export class Table implements KeyedHashing {
   /** Reports the deletion of all keys of the previous contents. */
   #notifyCleared(cleared: Contents): void {
     if (!this.#hasListeners) return
-    const former = new Table()
+    const former = new Keyspace()
     former.#contents = cleared
     notifyCleared(this, former)
   }
 
   /** Takes over the contents of `other`, which must not be used afterwards. The listener and the watches remain. */
-  replaceWith(other: Table): void {
+  replaceWith(other: Keyspace): void {
     // Any key may have changed, even if it has the same value again.
     this.watches.cleared(() => true)
     this.#generation = other.#generation

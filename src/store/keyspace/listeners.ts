@@ -1,4 +1,4 @@
-// Reports the changes of a table to its listener and watches. These differ between replicas, so nothing is metered.
+// Reports the changes of a keyspace to its listener and watches. These differ between replicas, so nothing is metered.
 import { latin1 } from '../../consensus/execution/bytes.ts'
 import type { ChangeListener } from '../../consensus/execution/machine.ts'
 import { meter } from '../base/meter.ts'
@@ -9,13 +9,13 @@ import type { Records } from './records/records.ts'
 /** Notifying the listener of this many keys takes tens of ms. */
 const MAX_NOTIFIED = 20_000
 
-/** The fields of a table that hold its listeners. */
+/** The fields of a keyspace that hold its listeners. */
 export interface Listeners {
   changed: ChangeListener | null
   readonly watches: KeyWatches
 }
 
-/** The keys that a table had before it was cleared. */
+/** The keys that a keyspace had before it was cleared. */
 interface FormerKeys {
   readonly records: Records
   readonly size: number
@@ -28,20 +28,26 @@ function hasListeners({ changed, watches }: Listeners): boolean {
 }
 
 /** Reports a committed change. `RecordChange` describes the parameters. */
-export function report(table: Listeners, records: Records, before: number, after: number, isNotified: boolean): void {
-  if (!hasListeners(table)) return
+export function report(
+  keyspace: Listeners,
+  records: Records,
+  before: number,
+  after: number,
+  isNotified: boolean,
+): void {
+  if (!hasListeners(keyspace)) return
   const record = after === NONE ? before : after
   const bytes = records.bytes(record)
   const start = records.keyStart(record)
   const end = records.valueStart(record)
-  if (after !== NONE && records.isCollection(after)) notifyCollection(table, bytes, start, end, !isNotified)
-  else if (after !== NONE) notify(table, bytes, start, end, bytes, end, records.valueEnd(record))
-  else if (isNotified) notify(table, bytes, start, end, null, end, end)
+  if (after !== NONE && records.isCollection(after)) notifyCollection(keyspace, bytes, start, end, !isNotified)
+  else if (after !== NONE) notify(keyspace, bytes, start, end, bytes, end, records.valueEnd(record))
+  else if (isNotified) notify(keyspace, bytes, start, end, null, end, end)
 }
 
 /** See `ChangeListener`. The parameters are spelled out, because rest parameters would cost as much as half a put. */
 export function notify(
-  table: Listeners,
+  keyspace: Listeners,
   bytes: Uint8Array,
   start: number,
   end: number,
@@ -51,35 +57,35 @@ export function notify(
   hasExpired?: boolean,
 ): void {
   meter.unmetered(() => {
-    if (table.watches.byKey.size > 0) table.watches.changed(latin1(bytes, start, end))
-    table.changed?.(bytes, start, end, value, valueStart, valueEnd, hasExpired)
+    if (keyspace.watches.byKey.size > 0) keyspace.watches.changed(latin1(bytes, start, end))
+    keyspace.changed?.(bytes, start, end, value, valueStart, valueEnd, hasExpired)
   })
 }
 
 /** @param isQuiet the change does not abort a `WATCH` */
 export function notifyCollection(
-  table: Listeners,
+  keyspace: Listeners,
   key: Uint8Array,
   start: number,
   end: number,
   isQuiet: boolean,
 ): void {
-  if (!hasListeners(table)) return
+  if (!hasListeners(keyspace)) return
   meter.unmetered(() => {
-    if (table.watches.byKey.size > 0) table.watches.changed(latin1(key, start, end), isQuiet)
-    table.changed?.(key, start, end)
+    if (keyspace.watches.byKey.size > 0) keyspace.watches.changed(latin1(key, start, end), isQuiet)
+    keyspace.changed?.(key, start, end)
   })
 }
 
 /** Reports that all keys of `former` are deleted. If that would take too long, the listener is detached instead. */
-export function notifyCleared(table: Listeners, former: FormerKeys): void {
+export function notifyCleared(keyspace: Listeners, former: FormerKeys): void {
   const { records } = former
   meter.unmetered(() => {
-    table.watches.cleared((key) => former.find(key, 0, key.length) !== NONE)
-    if (former.size > MAX_NOTIFIED) table.changed = null
-    if (table.changed === null) return
+    keyspace.watches.cleared((key) => former.find(key, 0, key.length) !== NONE)
+    if (former.size > MAX_NOTIFIED) keyspace.changed = null
+    if (keyspace.changed === null) return
     for (const one of former.entries()) {
-      table.changed(records.bytes(one), records.keyStart(one), records.valueStart(one), null)
+      keyspace.changed(records.bytes(one), records.keyStart(one), records.valueStart(one), null)
     }
   })
 }

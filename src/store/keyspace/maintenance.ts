@@ -1,5 +1,5 @@
 import type { Maintenance } from '../../consensus/execution/machine.ts'
-import type { Table } from './keyspace.ts'
+import type { Keyspace } from './keyspace.ts'
 
 /** The limit of one step of compaction, in units of 16 bytes: 4 MiB of large records, or 14,000 small ones. */
 const IDLE_WORK = 1 << 18
@@ -8,23 +8,23 @@ const BUSY_WORK = 1 << 21
 /** The buckets that one idle step rehashes. */
 const IDLE_BUCKETS = 1 << 16
 
-/** Releases the memory that deletions have left unused in the tables of a state machine. */
-export class TableMaintenance implements Maintenance {
-  readonly #tables: readonly Table[]
+/** Releases the memory that deletions have left unused in the keyspaces of a state machine. */
+export class KeyspaceMaintenance implements Maintenance {
+  readonly #keyspaces: readonly Keyspace[]
 
-  constructor(tables: readonly Table[]) {
-    this.#tables = tables
+  constructor(keyspaces: readonly Keyspace[]) {
+    this.#keyspaces = keyspaces
   }
 
   get isDue(): boolean {
-    for (const { records, index } of this.#tables) if (records.isSparse || index.isRehashing) return true
+    for (const { records, index } of this.#keyspaces) if (records.isSparse || index.isRehashing) return true
     return false
   }
 
   step(isIdle: boolean): void {
-    for (const table of this.#tables) {
-      if (table.records.isSparse) table.compact(isIdle ? IDLE_WORK : BUSY_WORK, isIdle)
-      if (isIdle) table.index.rehash(IDLE_BUCKETS)
+    for (const keyspace of this.#keyspaces) {
+      if (keyspace.records.isSparse) keyspace.compact(isIdle ? IDLE_WORK : BUSY_WORK, isIdle)
+      if (isIdle) keyspace.index.rehash(IDLE_BUCKETS)
     }
   }
 }

@@ -11,36 +11,36 @@ import {
   writeEntry,
   writeHeader,
 } from './incremental-snapshot.ts'
-import type { Table } from './keyspace.ts'
+import type { Keyspace } from './keyspace.ts'
 
 /** Entries that are read in one step: a fraction of a millisecond, unless they are large. */
 const ENTRIES_PER_STEP = 256
 
 /**
- * Writes all entries in the format of incremental-snapshot.ts, sorted by key, so that equal tables give equal bytes.
+ * Writes all entries in the format of incremental-snapshot.ts, sorted by key, so that equal keyspaces give equal bytes.
  */
-export function* writeTable(table: Table): Iterable<Uint8Array> {
+export function* writeKeyspace(keyspace: Keyspace): Iterable<Uint8Array> {
   const out = new ChunkWriter()
-  writeHeader(table, out)
-  for (const entry of table.sorted()) {
-    const trees = treesOf(table, entry)
+  writeHeader(keyspace, out)
+  for (const entry of keyspace.sorted()) {
+    const trees = treesOf(keyspace, entry)
     if (trees !== null) for (const _ of writeTrees(trees, out)) if (out.full) yield out.take()
-    writeEntry(table.records, entry, out)
+    writeEntry(keyspace.records, entry, out)
     if (out.full) yield out.take()
   }
   if (out.length > 0) yield out.take()
 }
 
 /**
- * Reads the output of {@link writeTable} or of an incremental snapshot into an empty table. Each step does a small
- * amount of work. Throws an `EpaxosError` with code `corrupt`.
+ * Reads the output of {@link writeKeyspace} or of an incremental snapshot into an empty keyspace. Each step does a
+ * small amount of work. Throws an `EpaxosError` with code `corrupt`.
  */
-export function* readTable(table: Table, source: ChunkReader): Iterable<void> {
+export function* readKeyspace(keyspace: Keyspace, source: ChunkReader): Iterable<void> {
   let count = source.u32()
   if (count === HAS_HASH_KEY) {
     const [keyLo, keyHi] = [source.u32(), source.u32()]
     if ((keyLo ^ keyHi) !== (source.u32() | 0)) throw corrupt('invalid hash key')
-    table.setKey(keyLo, keyHi)
+    keyspace.setKey(keyLo, keyHi)
     count = source.u32()
   }
   const lo = source.u32() | 0
@@ -62,7 +62,7 @@ export function* readTable(table: Table, source: ChunkReader): Iterable<void> {
     const stampMs = hasStamp ? source.u64() : 0
     const entry = source.view(keyLength + valueLength)
     // Snapshots of 0.1.0 have the reserved keys among the others.
-    const owner = table.tableFor(entry, 0, keyLength)
+    const owner = keyspace.keyspaceFor(entry, 0, keyLength)
     if (isCollection) {
       const value = collections.recordOf(owner.collections, entry, keyLength, entry.length)
       if (value === null) throw corrupt('invalid collection')
@@ -70,8 +70,8 @@ export function* readTable(table: Table, source: ChunkReader): Iterable<void> {
     } else owner.put(entry, 0, keyLength, entry, keyLength, entry.length, expiresAt, stampMs)
     if (left % ENTRIES_PER_STEP === 0) yield
   }
-  const { totals } = table
-  const reserved = table.reserved?.totals ?? { count: 0, lo: 0, hi: 0 }
+  const { totals } = keyspace
+  const reserved = keyspace.reserved?.totals ?? { count: 0, lo: 0, hi: 0 }
   const hasSameHash = ((totals.lo + reserved.lo) | 0) === lo && ((totals.hi + reserved.hi) | 0) === hi
   if (totals.count + reserved.count !== count || !hasSameHash) throw corrupt('entry count or hash mismatch')
 }

@@ -7,7 +7,7 @@ import { mayAccess } from '../commands/permission.ts'
 import { ResultOutcome } from '../encoding/command-results.ts'
 import { MAX_KEY_BYTES } from '../encoding/commands.ts'
 import { addNamespace, declaredKeys, MAX_NAMESPACES, type SentScript } from '../encoding/script-command.ts'
-import type { Table } from '../keyspace/keyspace.ts'
+import type { Keyspace } from '../keyspace/keyspace.ts'
 
 export const READ_ONLY = 'ERR Write commands are not allowed from read-only scripts.'
 const NO_ACCESS =
@@ -30,15 +30,15 @@ export class ScriptRefused extends Error {
 export class ScriptCalls {
   /** The selected database. */
   database: number
-  readonly #table: Table
+  readonly #keyspace: Keyspace
   readonly #script: SentScript
   /** Null if the script may access any key. */
   readonly #footprint: ScriptFootprint | null
   #count = 0
 
-  constructor(table: Table, script: SentScript) {
+  constructor(keyspace: Keyspace, script: SentScript) {
     this.database = script.database
-    this.#table = table
+    this.#keyspace = keyspace
     this.#script = script
     this.#footprint = script.isWide ? null : new ScriptFootprint(script)
   }
@@ -69,7 +69,7 @@ export class ScriptCalls {
     const seed = [(ownSeed[1] + ++this.#count) >>> 0, ownSeed[0]] as const
     const { keys, args, isWide } = bound
     const command = { definition, keys, args, isWide, database, version, roles, nowMs: nowMs ?? 0, seed }
-    const reply = runCommand(this.#table, command)
+    const reply = runCommand(this.#keyspace, command)
     // Scripts do not expect the agreed time to be unavailable, so they do not see this error.
     if (reply === null) throw new ScriptRefused(ResultOutcome.noTime)
     return reply

@@ -3,7 +3,7 @@ import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { ResultOutcome, writeOutcome } from '../encoding/command-results.ts'
 import { EMPTY, ITEM_HEADER_BYTES } from '../encoding/commands.ts'
 import { encodeNamespaces, readScript, type SentScript, TextForm } from '../encoding/script-command.ts'
-import type { Table } from '../keyspace/keyspace.ts'
+import type { Keyspace } from '../keyspace/keyspace.ts'
 import { ScriptCalls, ScriptRefused } from './script-calls.ts'
 import type { ScriptTexts } from './script-texts.ts'
 
@@ -29,7 +29,7 @@ export interface ScriptRunner {
 
 /** Applies the script `bytes[start, end)`, writes its reply, and returns the outcome. */
 export function applyScript(
-  table: Table,
+  keyspace: Keyspace,
   runner: ScriptRunner | null,
   texts: ScriptTexts,
   { bytes, start, end }: { bytes: Uint8Array; start: number; end: number },
@@ -46,8 +46,8 @@ export function applyScript(
   if (sent.form === TextForm.kept) texts.keep(name, text)
   const script = Object.assign(sent, { text, name })
   try {
-    table.attempt(() => {
-      const { reply, isAborted } = runner.run(script, new ScriptCalls(table, script))
+    keyspace.attempt(() => {
+      const { reply, isAborted } = runner.run(script, new ScriptCalls(keyspace, script))
       result.u8(ResultOutcome.done)
       result.bytes(reply)
       return !isAborted

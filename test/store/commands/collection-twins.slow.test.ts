@@ -7,7 +7,7 @@ import { sequenceCommand } from '../../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../../src/store/encoding/data-command.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { Collection, collectionAt, sizeOf } from '../../../src/store/keyspace/collection.ts'
-import { Table } from '../../../src/store/keyspace/keyspace.ts'
+import { Keyspace } from '../../../src/store/keyspace/keyspace.ts'
 import { entryOf } from '../../../src/store/tree/entries.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { suite } from '../../support/suite.ts'
@@ -218,18 +218,18 @@ test('a transaction that changes a small collection very often retains few of it
 })
 
 test('a nested attempt that fails keeps what the attempt around it has done to the same small collection', () => {
-  const table = new Table()
+  const keyspace = new Keyspace()
   const key = Buffer.from('list')
   const push = (times: number) => {
     for (let left = times; left > 0; left--) {
-      const list = collectionAt(table, key, 'list') ?? Collection.make(table, key, 'list')
+      const list = collectionAt(keyspace, key, 'list') ?? Collection.make(keyspace, key, 'list')
       list.elements.insert(0, entryOf(null, key))
       list.save()
     }
     return true
   }
-  table.attempt(() => push(4) && !table.attempt(() => !push(4)) && push(1))
-  assert.is(sizeOf(table, key, 'list'), 5)
+  keyspace.attempt(() => push(4) && !keyspace.attempt(() => !push(4)) && push(1))
+  assert.is(sizeOf(keyspace, key, 'list'), 5)
 })
 
 test('a range of millions of bytes is removed with little work and memory', () => {

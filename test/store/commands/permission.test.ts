@@ -14,7 +14,7 @@ import * as strings from '../../../src/store/encoding/string-commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { ITERATIONS } from '../../../src/store/users/credentials.ts'
 import { deleteUserCommand, putUserCommand, Users } from '../../../src/store/users/users.ts'
-import { WatchedTable } from '../../support/machines/checked-machine.ts'
+import { WatchedKeyspace } from '../../support/machines/checked-machine.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import {
   appendCommand,
@@ -120,7 +120,7 @@ test('an allowed command accesses only keys that the roles cover', () => {
     assert.ok(roles.has(role, bytes, start, end), `${key} with ${roles.grants.map(grantText)}, seed ${seed}`)
     counts[role === Role.read ? 'reads' : 'writes']++
   }
-  const store = new KeyValueMachine(() => new WatchedTable({ read: check(Role.read), write: check(Role.write) }))
+  const store = new KeyValueMachine(() => new WatchedKeyspace({ read: check(Role.read), write: check(Role.write) }))
   const result = new ResultBuffer()
   for (let i = 0; i < 20_000; i++) {
     const [command, prefixes] = random.chance(0.5)

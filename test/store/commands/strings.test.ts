@@ -27,7 +27,7 @@ import {
 import { dataCommand } from '../../../src/store/encoding/data-command.ts'
 import { expireCommand, setCommand } from '../../../src/store/encoding/string-commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
-import { Table } from '../../../src/store/keyspace/keyspace.ts'
+import { Keyspace } from '../../../src/store/keyspace/keyspace.ts'
 import { apply, applyPart } from '../../support/machines/apply.ts'
 import { checkedKeyValueStore } from '../../support/machines/checked-machine.ts'
 import { applyMetered } from '../../support/machines/metered.ts'
@@ -253,7 +253,7 @@ test('a transaction whose small operations rewrite too many large values changes
 })
 
 /** Counts the iterations over all keys. */
-class CountedTable extends Table {
+class CountedKeyspace extends Keyspace {
   stats = 0
 
   override entries(): number[] {
@@ -263,9 +263,9 @@ class CountedTable extends Table {
 }
 
 test('a clear is atomic beside a snapshot, a watch and the sorted index; a failure restores the keys', () => {
-  const table = new CountedTable()
-  const tables: Table[] = [table]
-  const store = new KeyValueMachine(() => tables.pop() ?? new Table())
+  const keyspace = new CountedKeyspace()
+  const keyspaces: Keyspace[] = [keyspace]
+  const store = new KeyValueMachine(() => keyspaces.pop() ?? new Keyspace())
   const gone: string[] = []
   const fill = () => {
     for (let i = 0; i < 300; i++) apply(store, putCommand(`k${i}`, `v${i}`))
@@ -289,7 +289,7 @@ test('a clear is atomic beside a snapshot, a watch and the sorted index; a failu
     readResult(apply(store, sequenceCommand([...clearAll, putCommand('new', '1')]))).outcome,
     ResultOutcome.done,
   )
-  assert.equal([store.size, gone.length, table.stats], [1, 300, 0])
+  assert.equal([store.size, gone.length, keyspace.stats], [1, 300, 0])
   const restored = new KeyValueMachine()
   restored.restore(chunks)
   assert.is(restored.stateHash(), before)
@@ -299,9 +299,9 @@ test('a clear is atomic beside a snapshot, a watch and the sorted index; a failu
 })
 
 test('a clear after other changes in a sequence is rolled back together with them', () => {
-  const table = new CountedTable()
-  const tables: Table[] = [table]
-  const store = new KeyValueMachine(() => tables.pop() ?? new Table())
+  const keyspace = new CountedKeyspace()
+  const keyspaces: Keyspace[] = [keyspace]
+  const store = new KeyValueMachine(() => keyspaces.pop() ?? new Keyspace())
   const ttl = { inMs: 5000 }
   for (const key of ['a', 'b', 'c']) applyAt(store, setCommand(key, 'old', { ttl }), 1)
   const before = store.stateHash()
@@ -324,7 +324,7 @@ test('a clear after other changes in a sequence is rolled back together with the
     ['d', 'gone'],
     ['e', '2'],
   ])
-  assert.equal([store.size, store.expiries.nextMs, table.stats], [1, Number.POSITIVE_INFINITY, 0])
+  assert.equal([store.size, store.expiries.nextMs, keyspace.stats], [1, Number.POSITIVE_INFINITY, 0])
   const same = new KeyValueMachine()
   apply(same, putCommand('e', '2'))
   assert.is(store.stateHash(), same.stateHash())

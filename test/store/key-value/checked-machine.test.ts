@@ -4,7 +4,7 @@ import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import { getCommand, putCommand } from '../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { apply, footprint } from '../../support/machines/apply.ts'
-import { checkedKeyValueStore, checkedMachine, WatchedTable } from '../../support/machines/checked-machine.ts'
+import { checkedKeyValueStore, checkedMachine, WatchedKeyspace } from '../../support/machines/checked-machine.ts'
 import { throws } from '../../support/throws.ts'
 import { utf8 } from '../support.ts'
 
@@ -13,7 +13,7 @@ const test = suite('checked machine')
 /** A key-value store whose footprint names the keys of another command. */
 function lying(command: Uint8Array): StateMachine {
   return checkedMachine((access) => {
-    const machine = new KeyValueMachine(() => new WatchedTable(access))
+    const machine = new KeyValueMachine(() => new WatchedKeyspace(access))
     return {
       footprint: (_bytes, _start, _end, keys) => footprint(machine, command, keys),
       apply: (bytes, start, end, result) => machine.apply(bytes, start, end, result),

@@ -11,7 +11,7 @@ import { RespWriter } from '../../../src/store/encoding/resp-writer.ts'
 import { scriptCommand } from '../../../src/store/encoding/script-command.ts'
 import { jsonCall } from '../../../src/store/json/call.ts'
 import { jsonMachine } from '../../../src/store/json/machine.ts'
-import { Table } from '../../../src/store/keyspace/keyspace.ts'
+import { Keyspace } from '../../../src/store/keyspace/keyspace.ts'
 import { apply } from '../../support/machines/apply.ts'
 import { strayTrees } from '../../support/store/stray-trees.ts'
 import { throws } from '../../support/throws.ts'
@@ -101,14 +101,14 @@ test('an allocation that fails only once stops the replica', () => {
 })
 
 test('an attempt that throws is rolled back', () => {
-  const table = new Table()
+  const keyspace = new Keyspace()
   const key = utf8('k')
-  table.put(key, 0, 1, key, 0, 1)
-  const before = table.hash
-  const removeAndFail = () => table.remove(key, 0, 1) && failAllocation()
-  throws(() => table.attempt(() => table.attempt(removeAndFail)), RangeError)
-  assert.is(table.hash, before)
-  assert.ok(table.find(key, 0, 1) >= 0)
+  keyspace.put(key, 0, 1, key, 0, 1)
+  const before = keyspace.hash
+  const removeAndFail = () => keyspace.remove(key, 0, 1) && failAllocation()
+  throws(() => keyspace.attempt(() => keyspace.attempt(removeAndFail)), RangeError)
+  assert.is(keyspace.hash, before)
+  assert.ok(keyspace.find(key, 0, 1) >= 0)
 })
 
 test('a failed allocation in a read-only transaction leaves no undo log open', () => {

@@ -108,7 +108,7 @@ test('pages are what a sorted array gives, while the order is built and afterwar
   }
 })
 
-test('a scan returns each surviving key once, while the table grows and other keys are added and removed', () => {
+test('a scan returns each surviving key once, while the keyspace grows and other keys are added and removed', () => {
   const seed = freshSeed()
   const random = new Random(seed)
   const store = new KeyValueMachine()
@@ -121,11 +121,11 @@ test('a scan returns each surviving key once, while the table grows and other ke
       if (random.chance(0.5)) apply(store, deleteCommand(`comes ${random.below(added)}`))
     }
   })
-  assert.ok(store.size > 4 * staying.length, 'the table has grown')
+  assert.ok(store.size > 4 * staying.length, 'the keyspace has grown')
   assert.equal(found.sort(), staying.sort(), `seed ${seed}`)
 })
 
-test('a scan continues on another replica, whose table has another size', () => {
+test('a scan continues on another replica, whose hash table has another size', () => {
   const [small, large] = [new KeyValueMachine(), new KeyValueMachine()]
   for (let i = 0; i < 50_000; i++) apply(large, putCommand(`gone ${i}`, ''))
   for (let i = 0; i < 50_000; i++) apply(large, deleteCommand(`gone ${i}`))

@@ -7,7 +7,7 @@ import { readResult } from '../../../src/store/encoding/command-results.ts'
 import { getCommand, putCommand } from '../../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../../src/store/encoding/data-command.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
-import { Table } from '../../../src/store/keyspace/keyspace.ts'
+import { Keyspace } from '../../../src/store/keyspace/keyspace.ts'
 import { keyedHash } from '../../../src/store/keyspace/records/hash-index.ts'
 import { apply } from '../../support/machines/apply.ts'
 import { throws } from '../../support/throws.ts'
@@ -80,15 +80,15 @@ test('keys that were restored without a hash key are found once it is set, reser
 })
 
 test('a clear keeps the hash key, and marks the watches of the keys that it deletes', () => {
-  const table = new Table()
-  const tables = [table]
-  const store = new KeyValueMachine(() => tables.pop() ?? new Table())
+  const keyspace = new Keyspace()
+  const keyspaces = [keyspace]
+  const store = new KeyValueMachine(() => keyspaces.pop() ?? new Keyspace())
   store.hashing.setKey(3, 4)
   apply(store, putCommand('k', 'v'))
   const watch = store.watch([{ key: utf8('k'), unchanged: new Uint8Array(0) }])
   watch.hasChanged = false
-  table.clear()
-  assert.equal(table.hashKey, { lo: 3, hi: 4 })
+  keyspace.clear()
+  assert.equal(keyspace.hashKey, { lo: 3, hi: 4 })
   assert.ok(watch.hasChanged)
 })
 

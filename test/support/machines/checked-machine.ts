@@ -2,7 +2,7 @@ import { FootprintBuilder, hashed, hashOrder, namespaceOf } from '../../../src/c
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import { isReserved } from '../../../src/store/encoding/reserved-keys.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
-import { Table } from '../../../src/store/keyspace/keyspace.ts'
+import { Keyspace } from '../../../src/store/keyspace/keyspace.ts'
 import type { ScriptRunner } from '../../../src/store/scripting/script.ts'
 
 /** Called for every key that a state machine touches: a range of a larger array. */
@@ -70,8 +70,8 @@ function allowedBy(machine: StateMachine, bytes: Uint8Array, start: number, end:
   return { read, write, everything: header >= 0x8000_0000 }
 }
 
-/** A table that reports its accesses. */
-export class WatchedTable extends Table {
+/** A keyspace that reports its accesses. */
+export class WatchedKeyspace extends Keyspace {
   readonly #access: Access
 
   constructor(access: Access) {
@@ -103,7 +103,7 @@ export class WatchedTable extends Table {
     super.expire(bytes, start, end, deadlineMs, stampMs)
   }
 
-  override saveCollection(...args: Parameters<Table['saveCollection']>): void {
+  override saveCollection(...args: Parameters<Keyspace['saveCollection']>): void {
     this.#access.write(args[0], 0, args[0].length)
     super.saveCollection(...args)
   }
@@ -117,7 +117,7 @@ export class WatchedTable extends Table {
 /** The key-value store under {@link checkedMachine}. */
 export function checkedKeyValueStore(scripts: ScriptRunner | null = null): StateMachine {
   return checkedMachine(
-    (access) => new KeyValueMachine(() => new WatchedTable(access), scripts),
+    (access) => new KeyValueMachine(() => new WatchedKeyspace(access), scripts),
     (bytes, start, end) => !isReserved(bytes, start, end),
   )
 }

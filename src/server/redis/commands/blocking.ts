@@ -7,7 +7,7 @@ import { type BoundArguments, optionAt } from '../../../store/commands/handler/k
 import { type CommandResult, ResultOutcome } from '../../../store/encoding/command-results.ts'
 import { dataCommand } from '../../../store/encoding/data-command.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
-import { Table } from '../../../store/keyspace/keyspace.ts'
+import { Keyspace } from '../../../store/keyspace/keyspace.ts'
 import type { Awaited, BlockedClient, Woken } from '../blocking/waiting.ts'
 import type { RedisCall } from '../planning/call.ts'
 import { checkKeys } from '../planning/permission.ts'
@@ -21,7 +21,7 @@ import { bind, boundPlan } from './data.ts'
 const MAX_TIMER_MS = 2 ** 31 - 1
 
 /** A store without keys. */
-const NO_DATA = new Table()
+const NO_DATA = new Keyspace()
 
 /** Plans a command that may block. In a transaction it does not. */
 export function blockingPlan(definition: CommandDefinition, blocks: Blocking, call: RedisCall): Plan | null {

@@ -3,7 +3,7 @@ import { databaseOf } from '../../encoding/databases.ts'
 import type { RespWriter } from '../../encoding/resp-writer.ts'
 import type { Roles } from '../../encoding/roles.ts'
 import { Collection, type TypeName } from '../../keyspace/collection.ts'
-import type { Table } from '../../keyspace/keyspace.ts'
+import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { Arguments, NO_INTEGER, parseInteger, ReplyError, SYNTAX } from './arguments.ts'
 import type { BoundArguments } from './key-specs.ts'
 import { readScore } from './scores.ts'
@@ -36,15 +36,15 @@ export class CommandContext extends Arguments {
   readonly out: RespWriter
   /** The command has read {@link nowMs}, and was stamped without a time: its outcome is `noTime`. */
   lacksTime = false
-  readonly #table: Table
+  readonly #keyspace: Keyspace
   readonly #moment: Pick<CommandInput, 'nowMs' | 'seed'>
   readonly #isWide: boolean
   readonly #isWrite: boolean
   #random = 0
 
-  constructor(table: Table, command: CommandInput, out: RespWriter) {
+  constructor(keyspace: Keyspace, command: CommandInput, out: RespWriter) {
     super(command.definition.name, command.args)
-    this.#table = table
+    this.#keyspace = keyspace
     this.#moment = command
     this.#isWide = command.isWide
     this.#isWrite = command.definition.isWrite
@@ -54,9 +54,9 @@ export class CommandContext extends Arguments {
     this.out = out
   }
 
-  /** The table of all keys. A handler may access only {@link keys}, unless its definition covers all keys. */
-  get table(): Table {
-    return this.#table
+  /** All keys. A handler may access only {@link keys}, unless its definition covers all keys. */
+  get keyspace(): Keyspace {
+    return this.#keyspace
   }
 
   /** The agreed time of the command, in ms since 1970. Throws a {@link ReplyError} if it has none. */
@@ -91,7 +91,7 @@ export class CommandContext extends Arguments {
 
   /** Creates an empty collection. The key holds it only after it is saved. */
   make(key: Uint8Array, type: TypeName): Collection {
-    return Collection.make(this.#table, key, type)
+    return Collection.make(this.#keyspace, key, type)
   }
 
   /** Stores a result at the first key, without a TTL, and replies with its size. An empty result deletes the key. */
@@ -99,8 +99,8 @@ export class CommandContext extends Arguments {
     const key = this.keys[0] as Uint8Array
     const size = made instanceof Uint8Array ? made.length : made.count
     this.out.integer(size)
-    if (size === 0) return void this.#table.remove(key, 0, key.length)
-    this.#table.removeSilently(key, 0, key.length)
+    if (size === 0) return void this.#keyspace.remove(key, 0, key.length)
+    this.#keyspace.removeSilently(key, 0, key.length)
     if (made instanceof Uint8Array) this.putString(key, made)
     else made.save()
   }
@@ -122,9 +122,9 @@ export class CommandContext extends Arguments {
 
   /** Stores a string. An existing key keeps its TTL. */
   putString(key: Uint8Array, value: Uint8Array): void {
-    const table = this.#table
-    const expiresAt = table.records.expiresAt(table.find(key, 0, key.length))
-    table.put(key, 0, key.length, value, 0, value.length, expiresAt)
+    const keyspace = this.#keyspace
+    const expiresAt = keyspace.records.expiresAt(keyspace.find(key, 0, key.length))
+    keyspace.put(key, 0, key.length, value, 0, value.length, expiresAt)
   }
 
   /** Like {@link look}, for a key that the command does not name. The command must interfere with all others. */
@@ -137,15 +137,15 @@ export class CommandContext extends Arguments {
 
   /** Returns the collection at a key, or a view of its string; null if there is no such key. */
   look(key: Uint8Array): Collection | Uint8Array | null {
-    const table = this.#table
-    const { records } = table
-    const record = table.find(key, 0, key.length)
+    const keyspace = this.#keyspace
+    const { records } = keyspace
+    const record = keyspace.find(key, 0, key.length)
     if (record < 0) return null
     if (!records.isCollection(record)) {
       return records.bytes(record).subarray(records.valueStart(record), records.valueEnd(record))
     }
-    if (this.#isWrite) table.preserve(record)
-    return Collection.of(table, key, record)
+    if (this.#isWrite) keyspace.preserve(record)
+    return Collection.of(keyspace, key, record)
   }
 
   score(at: number, problem = NO_FLOAT): number {

@@ -11,7 +11,7 @@ import {
 } from '../../encoding/command-results.ts'
 import { STEP_BYTES } from '../../encoding/commands.ts'
 import { reservedPrefixOf } from '../../encoding/reserved-keys.ts'
-import type { Table } from '../../keyspace/keyspace.ts'
+import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { parseInteger } from './arguments.ts'
 
 const DECIMAL = /^([+-]?)(\d*)\.?(\d*)(?:e([+-]?\d{1,4}))?$/i
@@ -85,13 +85,13 @@ function write(number: bigint): string {
 // The counters. A changed value keeps its TTL.
 
 /** Parses the value of an entry as a 64-bit integer: see `parseInteger`. An absent key counts as 0. */
-function integerAt({ records }: Table, entry: number): number | bigint | null {
+function integerAt({ records }: Keyspace, entry: number): number | bigint | null {
   return entry < 0 ? 0 : parseInteger(records.bytes(entry), records.valueStart(entry), records.valueEnd(entry))
 }
 
 /** Like {@link integerAt}, but returns NaN for anything that is not an integer within ±(2⁵³−1). */
-function counterOf(table: Table, entry: number): number {
-  const number = Number(integerAt(table, entry) ?? Number.NaN)
+function counterOf(keyspace: Keyspace, entry: number): number {
+  const number = Number(integerAt(keyspace, entry) ?? Number.NaN)
   return Number.isSafeInteger(number) ? number : Number.NaN
 }
 
@@ -103,50 +103,54 @@ export function readStep(bytes: Uint8Array, at: number): number {
 }
 
 /** Adds to a counter within ±(2⁵³−1). */
-export function increment(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
+export function increment(keyspace: Keyspace, item: Item, result: ResultBuffer): ResultOutcome {
   const { bytes, keyEnd, end, entry } = item
   if (end - keyEnd !== STEP_BYTES) return writeOutcome(ResultOutcome.invalid, result)
-  const sum = Math.max(counterOf(table, entry), floorOf(table, item)) + readStep(bytes, keyEnd)
+  const sum = Math.max(counterOf(keyspace, entry), floorOf(keyspace, item)) + readStep(bytes, keyEnd)
   if (!Number.isSafeInteger(sum)) return writeOutcome(ResultOutcome.notCounter, result)
   const value = fromLatin1(String(sum))
-  replaceValue(table, item, value)
+  replaceValue(keyspace, item, value)
   result.u8(ResultOutcome.done)
   result.bytes(value)
   return ResultOutcome.done
 }
 
 /** The token floor that applies to a reserved key (reserved-keys.ts); −∞ if there is none, and for other keys. */
-function floorOf(table: Table, { bytes, keyStart, keyEnd }: ItemRange): number {
+function floorOf(keyspace: Keyspace, { bytes, keyStart, keyEnd }: ItemRange): number {
   const key = reservedPrefixOf(bytes, keyStart, keyEnd)
-  const floor = key === null ? 0 : counterOf(table, table.find(key, 0, key.length))
+  const floor = key === null ? 0 : counterOf(keyspace, keyspace.find(key, 0, key.length))
   return floor > 0 ? floor : Number.NEGATIVE_INFINITY
 }
 
 /** Adds the 64-bit step of an item. */
-export function add(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
+export function add(keyspace: Keyspace, item: Item, result: ResultBuffer): ResultOutcome {
   const { bytes, keyEnd } = item
   const step = (BigInt(readU32(bytes, keyEnd + 4) | 0) << 32n) + BigInt(readU32(bytes, keyEnd))
-  const sum = addInteger(table, item, step)
+  const sum = addInteger(keyspace, item, step)
   return typeof sum === 'number' ? writeOutcome(sum, result) : writeTextResult(String(sum.value), result)
 }
 
 /** Adds to the 64-bit integer at a key. Returns the sum, or the reason why nothing was changed. */
 export function addInteger(
-  table: Table,
+  keyspace: Keyspace,
   key: FoundKey,
   step: number | bigint,
 ): { readonly value: number | bigint } | typeof ResultOutcome.notCounter | typeof ResultOutcome.overflow {
-  const present = integerAt(table, key.entry)
+  const present = integerAt(keyspace, key.entry)
   if (present === null) return ResultOutcome.notCounter
   // Two numbers of at most 15 digits have an exact sum.
   const value =
     typeof present === 'number' && typeof step === 'number' ? present + step : BigInt(present) + BigInt(step)
   if (typeof value === 'bigint' && value !== BigInt.asIntN(64, value)) return ResultOutcome.overflow
-  replaceValue(table, key, fromLatin1(String(value)))
+  replaceValue(keyspace, key, fromLatin1(String(value)))
   return { value }
 }
 
 /** Sets the value of a key, and keeps its TTL. */
-export function replaceValue(table: Table, { bytes, keyStart, keyEnd, entry }: FoundKey, value: Uint8Array): void {
-  table.put(bytes, keyStart, keyEnd, value, 0, value.length, table.records.expiresAt(entry))
+export function replaceValue(
+  keyspace: Keyspace,
+  { bytes, keyStart, keyEnd, entry }: FoundKey,
+  value: Uint8Array,
+): void {
+  keyspace.put(bytes, keyStart, keyEnd, value, 0, value.length, keyspace.records.expiresAt(entry))
 }

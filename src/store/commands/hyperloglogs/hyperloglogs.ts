@@ -35,7 +35,7 @@ function add(context: CommandContext): void {
   if (key.entry >= 0) sketch.merge(valueAt(context, key))
   let isChanged = key.entry < 0
   for (const element of context.args) if (sketch.add(element)) isChanged = true
-  if (isChanged) replaceValue(context.table, key, sketch.encode())
+  if (isChanged) replaceValue(context.keyspace, key, sketch.encode())
   context.out.integer(isChanged ? 1 : 0)
 }
 

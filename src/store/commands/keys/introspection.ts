@@ -26,11 +26,11 @@ export const INTROSPECTION: Declarations = {
   'memory|usage': {
     spec: [-2, reads(1), 'readonly'],
     help: ['key [SAMPLES count]', 'Returns the logical size of a key in bytes.'],
-    run: ({ table, keys, out }) => {
+    run: ({ keyspace, keys, out }) => {
       const key = keys[0] as Uint8Array
-      const entry = table.find(key, 0, key.length)
+      const entry = keyspace.find(key, 0, key.length)
       if (entry < 0) out.nothing()
-      else out.integer(table.sizeOf(entry))
+      else out.integer(keyspace.sizeOf(entry))
     },
   },
   'object|encoding': {

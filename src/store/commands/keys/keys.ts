@@ -92,15 +92,15 @@ export const KEYS: Declarations = {
 
 const SAME = 'ERR source and destination objects are the same'
 
-function deleteAll({ table, keys, out }: CommandContext): void {
+function deleteAll({ keyspace, keys, out }: CommandContext): void {
   let count = 0
-  for (const key of keys) if (table.remove(key, 0, key.length)) count++
+  for (const key of keys) if (keyspace.remove(key, 0, key.length)) count++
   out.integer(count)
 }
 
-function countExisting({ table, keys, out }: CommandContext): void {
+function countExisting({ keyspace, keys, out }: CommandContext): void {
   let count = 0
-  for (const key of keys) if (table.find(key, 0, key.length) >= 0) count++
+  for (const key of keys) if (keyspace.find(key, 0, key.length) >= 0) count++
   out.integer(count)
 }
 
@@ -134,18 +134,18 @@ function isSameKey({ keys }: CommandContext): boolean {
 
 /** Moves or copies the value and the TTL of the first key to the second. Returns whether it did. */
 function transfer(context: CommandContext, { replaces, isCopy }: { replaces: boolean; isCopy: boolean }): boolean {
-  const { table } = context
+  const { keyspace } = context
   const [source, target] = context.keys as [Uint8Array, Uint8Array]
   const { entry } = findKey(context)
   if (entry < 0 || (!replaces && findKey(context, 1).entry >= 0)) return false
   if (isSameKey(context)) return true
-  const { records } = table
+  const { records } = keyspace
   const isCollection = records.isCollection(entry)
   // Any previous value of the target key is deleted as a whole.
-  if (isCollection) table.removeSilently(target, 0, target.length)
+  if (isCollection) keyspace.removeSilently(target, 0, target.length)
   const present = records.bytes(entry).subarray(records.valueStart(entry), records.valueEnd(entry))
-  const value = isCollection && isCopy ? copyCollection(table, entry) : present
-  table.put(
+  const value = isCollection && isCopy ? copyCollection(keyspace, entry) : present
+  keyspace.put(
     target,
     0,
     target.length,
@@ -156,6 +156,6 @@ function transfer(context: CommandContext, { replaces, isCopy }: { replaces: boo
     records.stamp(entry),
     isCollection,
   )
-  if (!isCopy) table.remove(source, 0, source.length)
+  if (!isCopy) keyspace.remove(source, 0, source.length)
   return true
 }

@@ -10,7 +10,7 @@ import {
 } from '../../encoding/command-results.ts'
 import { OnlyIf, OnlyIfExpiry, StatFlag, TAG_BYTES, TIME_BYTES, TTL_BYTES, TtlKind } from '../../encoding/commands.ts'
 import { contentHash } from '../../keyspace/collection.ts'
-import type { Table } from '../../keyspace/keyspace.ts'
+import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { writeValue } from '../handler/values.ts'
 
 // The operations that read or change the expiry time of a key.
@@ -42,63 +42,68 @@ function ttlOf({ bytes, keyEnd: at }: ItemRange): TtlChange {
  * other replicas. The delayed command must not undo their renewals. So time never goes backwards for a key with a TTL:
  * a relative TTL counts from the latest command that set one.
  */
-function expiryFrom(table: Table, entry: number, { kind, ms, sentMs }: TtlChange): number {
+function expiryFrom(keyspace: Keyspace, entry: number, { kind, ms, sentMs }: TtlChange): number {
   if (kind === TtlKind.none) return 0
-  if (kind === TtlKind.keep) return table.records.expiresAt(entry)
+  if (kind === TtlKind.keep) return keyspace.records.expiresAt(entry)
   const isAfter = kind === TtlKind.after
-  const nowMs = isAfter ? Math.max(sentMs, table.records.stamp(entry)) : sentMs
+  const nowMs = isAfter ? Math.max(sentMs, keyspace.records.stamp(entry)) : sentMs
   const expiresAt = Math.min(isAfter ? nowMs + ms : ms, Number.MAX_SAFE_INTEGER)
   return expiresAt > nowMs ? expiresAt : PASSED
 }
 
 /** Sets a key to `value[start, end)`. An expiry time in the past deletes it instead. */
 export function putWithTtl(
-  table: Table,
+  keyspace: Keyspace,
   { bytes, keyStart, keyEnd, entry }: FoundKey,
   ttl: TtlChange,
   value: Uint8Array,
   start = 0,
   end: number = value.length,
 ): void {
-  const expiresAt = expiryFrom(table, entry, ttl)
-  if (expiresAt === PASSED) table.remove(bytes, keyStart, keyEnd)
-  else table.put(bytes, keyStart, keyEnd, value, start, end, expiresAt, ttl.kind === TtlKind.keep ? 0 : ttl.sentMs)
+  const expiresAt = expiryFrom(keyspace, entry, ttl)
+  if (expiresAt === PASSED) keyspace.remove(bytes, keyStart, keyEnd)
+  else keyspace.put(bytes, keyStart, keyEnd, value, start, end, expiresAt, ttl.kind === TtlKind.keep ? 0 : ttl.sentMs)
 }
 
 /**
  * Changes the TTL of a key. An expiry time in the past deletes it. Returns false if the key does not exist, the {@link
  * OnlyIfExpiry} does not hold, or there is no TTL to remove.
  */
-export function changeTtl(table: Table, key: FoundKey, ttl: TtlChange, onlyIf: number = OnlyIfExpiry.always): boolean {
+export function changeTtl(
+  keyspace: Keyspace,
+  key: FoundKey,
+  ttl: TtlChange,
+  onlyIf: number = OnlyIfExpiry.always,
+): boolean {
   const { bytes, keyStart, keyEnd, entry } = key
   if (entry < 0) return false
-  const presentMs = table.records.expiresAt(entry)
-  const expiresAt = expiryFrom(table, entry, ttl)
+  const presentMs = keyspace.records.expiresAt(entry)
+  const expiresAt = expiryFrom(keyspace, entry, ttl)
   if ((expiresAt === 0 && presentMs === 0) || !allows(onlyIf, presentMs, expiresAt)) return false
-  if (expiresAt === PASSED) table.remove(bytes, keyStart, keyEnd)
-  else table.expire(bytes, keyStart, keyEnd, expiresAt, ttl.sentMs)
+  if (expiresAt === PASSED) keyspace.remove(bytes, keyStart, keyEnd)
+  else keyspace.expire(bytes, keyStart, keyEnd, expiresAt, ttl.sentMs)
   return true
 }
 
-export function set(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
+export function set(keyspace: Keyspace, item: Item, result: ResultBuffer): ResultOutcome {
   const { bytes, keyEnd, end, entry } = item
   const onlyIf = bytes[keyEnd + TTL_BYTES]
   const isMet = onlyIf === OnlyIf.always || entry < 0 === (onlyIf === OnlyIf.absent)
   const outcome = isMet ? ResultOutcome.done : ResultOutcome.unmet
   const returnsOld = entry >= 0 && bytes[keyEnd + TTL_BYTES + 1] === 1
-  if (returnsOld && table.records.isCollection(entry)) return writeOutcome(ResultOutcome.wrongType, result)
+  if (returnsOld && keyspace.records.isCollection(entry)) return writeOutcome(ResultOutcome.wrongType, result)
   result.u8(outcome)
   if (returnsOld) {
     result.u8(1)
-    writeValue(table, entry, result)
+    writeValue(keyspace, entry, result)
   }
-  if (isMet) putWithTtl(table, item, ttlOf(item), bytes, keyEnd + TTL_BYTES + 2, end)
+  if (isMet) putWithTtl(keyspace, item, ttlOf(item), bytes, keyEnd + TTL_BYTES + 2, end)
   return outcome
 }
 
-export function expire(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
+export function expire(keyspace: Keyspace, item: Item, result: ResultBuffer): ResultOutcome {
   if (item.entry < 0) return writeOutcome(ResultOutcome.absent, result)
-  const isChanged = changeTtl(table, item, ttlOf(item), item.bytes[item.keyEnd + TTL_BYTES] as number)
+  const isChanged = changeTtl(keyspace, item, ttlOf(item), item.bytes[item.keyEnd + TTL_BYTES] as number)
   return writeOutcome(isChanged ? ResultOutcome.done : ResultOutcome.unmet, result)
 }
 
@@ -113,47 +118,48 @@ function allows(onlyIf: number, presentMs: number, expiresAt: number): boolean {
 }
 
 /** Deletes the key if its expiry time is still the one in the command. */
-export function deleteExpired(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
+export function deleteExpired(keyspace: Keyspace, item: Item, result: ResultBuffer): ResultOutcome {
   const { bytes, keyStart, keyEnd, entry } = item
   if (entry < 0) return writeOutcome(ResultOutcome.absent, result)
-  const expiresAt = table.records.expiresAt(entry)
+  const expiresAt = keyspace.records.expiresAt(entry)
   if (expiresAt === 0 || expiresAt !== readU64(bytes, keyEnd)) return writeOutcome(ResultOutcome.unmet, result)
-  table.remove(bytes, keyStart, keyEnd, true)
+  keyspace.remove(bytes, keyStart, keyEnd, true)
   return writeOutcome(ResultOutcome.done, result)
 }
 
 const tag = new Uint8Array(TAG_BYTES)
 const time = new Uint8Array(TIME_BYTES)
 
-function tagOf(table: Table, entry: number): Uint8Array {
-  const { records } = table
+function tagOf(keyspace: Keyspace, entry: number): Uint8Array {
+  const { records } = keyspace
   writeU64(tag, 0, records.expiresAt(entry))
-  const [lo, hi] = contentHash(table, entry)
+  const [lo, hi] = contentHash(keyspace, entry)
   writeU32(tag, 8, lo)
   writeU32(tag, 12, hi)
   writeU32(tag, 16, records.isCollection(entry) ? NO_STRING : records.valueEnd(entry) - records.valueStart(entry))
   return tag
 }
 
-export function stat(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
+export function stat(keyspace: Keyspace, item: Item, result: ResultBuffer): ResultOutcome {
   const { bytes, keyEnd, entry } = item
   const outcome = entry < 0 ? ResultOutcome.absent : ResultOutcome.done
   const isWanted = ((bytes[keyEnd + TIME_BYTES] as number) & StatFlag.value) !== 0
-  if (isWanted && entry >= 0 && table.records.isCollection(entry)) return writeOutcome(ResultOutcome.wrongType, result)
+  if (isWanted && entry >= 0 && keyspace.records.isCollection(entry))
+    return writeOutcome(ResultOutcome.wrongType, result)
   result.u8(outcome)
   const sentMs = readU64(bytes, keyEnd)
   // Without the agreed time, the result must not suggest a remaining TTL.
-  writeU64(time, 0, sentMs === 0 ? 0 : Math.max(sentMs, table.records.stamp(entry)))
+  writeU64(time, 0, sentMs === 0 ? 0 : Math.max(sentMs, keyspace.records.stamp(entry)))
   result.bytes(time)
   if (entry < 0) return outcome
-  result.bytes(tagOf(table, entry))
-  if (isWanted) writeValue(table, entry, result)
+  result.bytes(tagOf(keyspace, entry))
+  if (isWanted) writeValue(keyspace, entry, result)
   return outcome
 }
 
 /** Whether the key still has the tag `bytes[keyEnd, end)`. */
-export function isUnchanged(table: Table, { bytes, keyStart, keyEnd, end }: ItemRange): boolean {
-  const entry = table.find(bytes, keyStart, keyEnd)
+export function isUnchanged(keyspace: Keyspace, { bytes, keyStart, keyEnd, end }: ItemRange): boolean {
+  const entry = keyspace.find(bytes, keyStart, keyEnd)
   if (entry < 0 || keyEnd === end) return entry < 0 && keyEnd === end
-  return equalBytes(tagOf(table, entry), 0, TAG_BYTES, bytes, keyEnd, end)
+  return equalBytes(tagOf(keyspace, entry), 0, TAG_BYTES, bytes, keyEnd, end)
 }

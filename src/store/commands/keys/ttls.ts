@@ -47,7 +47,7 @@ export const TTLS: Declarations = {
   persist: {
     spec: [2, writes(1), 'write fast'],
     help: ['key', 'Removes the TTL of a key.'],
-    run: (context) => context.out.integer(changeTtl(context.table, findKey(context), NO_TTL) ? 1 : 0),
+    run: (context) => context.out.integer(changeTtl(context.keyspace, findKey(context), NO_TTL) ? 1 : 0),
   },
   ttl: {
     spec: [2, reads(1), 'readonly fast'],
@@ -97,7 +97,7 @@ function invalidTtl({ name }: CommandContext): ReplyError {
 function expire(context: CommandContext, unit: TtlUnit): void {
   const onlyIf = conditionOf(context)
   const ttl = ttlAt(context, 0, unit)
-  context.out.integer(changeTtl(context.table, findKey(context), ttl, onlyIf) ? 1 : 0)
+  context.out.integer(changeTtl(context.keyspace, findKey(context), ttl, onlyIf) ? 1 : 0)
 }
 
 /** Parses the options of `EXPIRE` into an {@link OnlyIfExpiry}. */
@@ -123,7 +123,7 @@ const NO_EXPIRY = -1
 
 function replyWithExpiry(context: CommandContext, unit: TtlUnit): void {
   const { entry } = findKey(context)
-  const { records } = context.table
+  const { records } = context.keyspace
   const expiresAt = records.expiresAt(entry)
   if (expiresAt === 0) return context.out.integer(entry < 0 ? NO_KEY : NO_EXPIRY)
   // An expired key exists until its deletion has executed.

@@ -48,7 +48,7 @@ export const KEYSPACE: Declarations = {
     help: ['[ASYNC | SYNC]', 'Deletes all keys of all databases.'],
     run: (context) => {
       checkFlushMode(context)
-      if (context.table.size > 0) context.table.clear()
+      if (context.keyspace.size > 0) context.keyspace.clear()
       context.out.ok()
     },
   },
@@ -133,12 +133,12 @@ export function checkFlushMode(call: Arguments): void {
 
 /** Performs a scan step. Returns the next cursor, and copies of the matching store keys that the user may read. */
 function findKeys(
-  { table, database, roles }: CommandContext,
+  { keyspace, database, roles }: CommandContext,
   { cursor, count, pattern, type }: ScanOptions,
 ): { readonly cursor: number; readonly keys: readonly Uint8Array[] } {
-  const { records } = table
+  const { records } = keyspace
   const keys: Uint8Array[] = []
-  const next = visitKeys(table, cursor, count, (record) => {
+  const next = visitKeys(keyspace, cursor, count, (record) => {
     const key = records.bytes(record).subarray(records.keyStart(record), records.valueStart(record))
     const shown = shownKey(database, key)
     if (shown === null || (type !== ScanType.any && type !== scanTypeOf(records, record))) return
@@ -165,17 +165,17 @@ function randomKey(context: CommandContext): void {
   context.out.nothing()
 }
 
-function sizeOf({ table, database }: CommandContext): number {
-  return databaseSizes(table.size, table.marked)[database] as number
+function sizeOf({ keyspace, database }: CommandContext): number {
+  return databaseSizes(keyspace.size, keyspace.marked)[database] as number
 }
 
 /** Deletes the keys of the database. Returns false, and deletes none, if that has to visit more than `maxKeys`. */
 function flush(context: CommandContext, maxKeys: number): boolean {
-  const { table } = context
+  const { keyspace } = context
   const size = sizeOf(context)
   if (size === 0) return true
-  if (size === table.size) table.clear()
-  else if (table.size > maxKeys) return false
-  else for (const key of findKeys(context, ALL_KEYS).keys) table.remove(key, 0, key.length)
+  if (size === keyspace.size) keyspace.clear()
+  else if (keyspace.size > maxKeys) return false
+  else for (const key of findKeys(context, ALL_KEYS).keys) keyspace.remove(key, 0, key.length)
   return true
 }

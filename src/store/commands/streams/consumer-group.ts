@@ -11,7 +11,7 @@ import { meter } from '../../base/meter.ts'
 import { concatenated } from '../../base/scratch.ts'
 import { collectionAt } from '../../keyspace/collection.ts'
 import { ENTRY_OVERHEAD } from '../../keyspace/collection-root.ts'
-import type { Table } from '../../keyspace/keyspace.ts'
+import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { type Entry, entryOf } from '../../tree/entries.ts'
 import type { Tree } from '../../tree/tree.ts'
 import { type CommandContext, ReplyError } from '../handler/command-context.ts'
@@ -285,8 +285,8 @@ export function findGroup(
  * How many entries of the stream of a key are not yet delivered to a group; null if there is no such stream or group.
  * Call it between commands.
  */
-export function undeliveredOf(table: Table, key: Uint8Array, name: Uint8Array): number | null {
-  const found = collectionAt(table, key, 'stream')
+export function undeliveredOf(keyspace: Keyspace, key: Uint8Array, name: Uint8Array): number | null {
+  const found = collectionAt(keyspace, key, 'stream')
   const value = found?.tree(1).get(name) ?? null
   if (found === null || value === null) return null
   const stream = new Stream(found)

@@ -56,7 +56,7 @@ function setBit(context: CommandContext): void {
   if (at < present.length && old === bit) return
   const value = padded(present, at + 1)
   if (old !== bit) value[at] = (value[at] as number) ^ (0x80 >>> (offset & 7))
-  replaceValue(context.table, key, value)
+  replaceValue(context.keyspace, key, value)
 }
 
 /** Parses `start end [BYTE | BIT]` from argument `at`; returns a function from a value to its range of bits. */

@@ -17,16 +17,16 @@ export const LCS: Declarations = {
   },
 }
 
-/** The limit on the product of both lengths, whatever the allowance. As in Redis, the table has at most 512 MiB. */
+/** The limit on the product of both lengths, whatever the allowance. As in Redis, the matrix has at most 512 MiB. */
 const MAX_CELLS = 1 << 27
 
 /** A run of bytes common to both values: its first and last index in each. */
 type Match = readonly [readonly [number, number], readonly [number, number]]
 
 function lcs(context: CommandContext): void {
-  const { args, out, table } = context
+  const { args, out, keyspace } = context
   const keys = [findKey(context, 0), findKey(context, 1)]
-  if (keys.some(({ entry }) => entry >= 0 && table.records.isCollection(entry))) {
+  if (keys.some(({ entry }) => entry >= 0 && keyspace.records.isCollection(entry))) {
     throw new ReplyError('ERR The specified keys must contain string values')
   }
   let [wantsLength, wantsIndexes, withLengths, min] = [false, false, false, 0]

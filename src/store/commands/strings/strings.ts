@@ -59,7 +59,7 @@ export const STRINGS: Declarations = {
     run: (context) => {
       const key = findString(context)
       replyWithValue(context, key)
-      context.table.remove(key.bytes, key.keyStart, key.keyEnd)
+      context.keyspace.remove(key.bytes, key.keyStart, key.keyEnd)
     },
   },
   getex: {
@@ -225,23 +225,23 @@ function set(context: CommandContext): void {
   if (returnsOld) replyWithValue(context, key)
   else if (isMet) out.ok()
   else out.nothing()
-  if (isMet) putWithTtl(context.table, key, ttl, args[0] as Uint8Array)
+  if (isMet) putWithTtl(context.keyspace, key, ttl, args[0] as Uint8Array)
 }
 
 /** The arguments are the number of keys, their values, and the options. */
 function mSetEx(context: CommandContext): void {
-  const { table, keys, args, out } = context
+  const { keyspace, keys, args, out } = context
   // The Redis port has checked this, but other clients can send any encoded command.
   if (args.length <= keys.length) throw new ReplyError(MISSING_PAIRS)
   const options = setOptionsOf(context, 1 + keys.length, MSETEX_OPTIONS)
   if (!keys.every((_, at) => meetsCondition(context, findKey(context, at), options))) return out.integer(0)
-  for (const at of keys.keys()) putWithTtl(table, findKey(context, at), options.ttl, args[1 + at] as Uint8Array)
+  for (const at of keys.keys()) putWithTtl(keyspace, findKey(context, at), options.ttl, args[1 + at] as Uint8Array)
   out.integer(1)
 }
 
 function setEx(context: CommandContext, unit: TtlUnit): void {
   const ttl = positiveTtlAt(context, 0, unit)
-  putWithTtl(context.table, findKey(context), ttl, context.args[1] as Uint8Array)
+  putWithTtl(context.keyspace, findKey(context), ttl, context.args[1] as Uint8Array)
   context.out.ok()
 }
 
@@ -255,7 +255,7 @@ function getEx(context: CommandContext): void {
   else if (length > 0) throw new ReplyError(SYNTAX)
   const key = findString(context)
   replyWithValue(context, key)
-  if (ttl !== null) changeTtl(context.table, key, ttl)
+  if (ttl !== null) changeTtl(context.keyspace, key, ttl)
 }
 
 function checkPairs({ name, keys, args }: CommandContext): void {
@@ -263,10 +263,10 @@ function checkPairs({ name, keys, args }: CommandContext): void {
 }
 
 /** Sets each key to the argument with the same index, without a TTL. */
-function putAll({ table, keys, args }: CommandContext): void {
+function putAll({ keyspace, keys, args }: CommandContext): void {
   for (const [at, key] of keys.entries()) {
     const value = args[at] as Uint8Array
-    table.put(key, 0, key.length, value, 0, value.length)
+    keyspace.put(key, 0, key.length, value, 0, value.length)
   }
 }
 
@@ -297,12 +297,12 @@ function overwrite(context: CommandContext, offset: number | null, part: Uint8Ar
   const at = offset ?? present.length
   const value = padded(present, at + part.length)
   value.set(part, at)
-  replaceValue(context.table, key, value)
+  replaceValue(context.keyspace, key, value)
   context.out.integer(value.length)
 }
 
 function add(context: CommandContext, step: number | bigint): void {
-  const sum = addInteger(context.table, findString(context), step)
+  const sum = addInteger(context.keyspace, findString(context), step)
   if (sum === ResultOutcome.notCounter) throw new ReplyError(NO_INTEGER)
   if (sum === ResultOutcome.overflow) throw new ReplyError('ERR increment or decrement would overflow')
   context.out.integer(sum.value)
@@ -315,6 +315,6 @@ function addFloat(context: CommandContext): void {
   const sum = addDecimals(key.entry < 0 ? '0' : textOf(valueAt(context, key)), textOf(context.args[0] as Uint8Array))
   if (sum === null) throw new ReplyError(NO_FLOAT)
   if (sum === INFINITE) throw new ReplyError('ERR increment would produce NaN or Infinity')
-  replaceValue(context.table, key, fromLatin1(sum))
+  replaceValue(context.keyspace, key, fromLatin1(sum))
   context.out.text(sum)
 }

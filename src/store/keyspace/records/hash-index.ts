@@ -80,7 +80,7 @@ class HashIndex {
     return -1
   }
 
-  /** Prefetches the home buckets of hashes; see {@link Table.prefetch}. The return value is meaningless. */
+  /** Prefetches the home buckets of hashes; see {@link Keyspace.prefetch}. The return value is meaningless. */
   touch(hashes: Int32Array, count: number): number {
     const words = this.#words
     const mask = this.homes - 1
@@ -208,7 +208,7 @@ export class GrowingHashIndex {
     return previous !== null && previous.home(hash) >= this.#moved ? previous : this.#current
   }
 
-  /** Prefetches the home buckets of hashes, in both indexes during rehashing; see {@link Table.prefetch}. */
+  /** Prefetches the home buckets of hashes, in both indexes during rehashing; see {@link Keyspace.prefetch}. */
   touch(hashes: Int32Array, count: number): number {
     const sink = this.#current.touch(hashes, count)
     return this.#previous === null ? sink : sink ^ this.#previous.touch(hashes, count)
@@ -285,7 +285,7 @@ const NOTHING = new Uint8Array(0)
 
 /**
  * The keys of the commands that are likely to be applied next, in order. Each key is hashed and looked up only once. A
- * command may be skipped, and the table may have changed by the time a key is used.
+ * command may be skipped, and the keyspace may have changed by the time a key is used.
  */
 export class PrefetchedKeys {
   /** The keyed hash of each key. */

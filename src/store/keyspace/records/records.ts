@@ -10,7 +10,7 @@ const HEAD = 0
  * The length of the value. The sign bit is set if the record has a TTL, and the next bit if it is a collection.
  */
 const VALUE = 1
-/** The record's share of the table hash, in two lanes. */
+/** The record's share of the keyspace hash, in two lanes. */
 const SHARE_LO = 2
 const SHARE_HI = 3
 const HEADER_BYTES = 16
@@ -28,12 +28,12 @@ const COLLECTION = 0x4000_0000
 const TIMED_BYTES = 12
 const NOT_IN_HEAP = -1
 
-/** What a key adds to `Table.liveBytes` besides its name and value: its header, TTL and index entries. */
+/** What a key adds to `Keyspace.liveBytes` besides its name and value: its header, TTL and index entries. */
 export const ENTRY_BYTES = 80
 
 /**
- * The records of a table: each holds a key, its value, and their metadata. A record is identified by its slab handle,
- * and its bytes move only in {@link compact}.
+ * The records of a keyspace: each holds a key, its value, and their metadata. A record is identified by its slab
+ * handle, and its bytes move only in {@link compact}.
  *
  * Incremental snapshots (incremental-snapshot.ts) use the generation of a record: the number of the last snapshot that
  * contains it, or that started before the record was created.
@@ -139,7 +139,7 @@ export class Records implements BlockOwner {
     return (this.#slab.word(record, VALUE) & COLLECTION) !== 0
   }
 
-  /** Writes the value, which has the length that the record was created for, and the share of the table hash. */
+  /** Writes the value, which has the length that the record was created for, and the share of the keyspace hash. */
   fill(record: number, value: Uint8Array, start: number, end: number, shareLo: number, shareHi: number): void {
     const words = this.#slab.words(record)
     const at = this.#slab.offset(record)
@@ -175,7 +175,7 @@ export class Records implements BlockOwner {
     return equalBytes(this.#slab.bytes(record), keyStart, keyStart + end - start, key, start, end)
   }
 
-  /** Prefetches the headers of records; see {@link Table.prefetch}. */
+  /** Prefetches the headers of records; see {@link Keyspace.prefetch}. */
   touch(records: Int32Array, count: number): number {
     return this.#slab.touch(records, count)
   }
@@ -301,7 +301,7 @@ export class Records implements BlockOwner {
 /** Generations wrap around to 0 at this number. */
 export const GENERATIONS = GENERATION_MASK + 1
 
-// The hash of a table is the sum of one share per key. These functions compute one 32-bit lane of a share, from the
+// The hash of a keyspace is the sum of one share per key. These functions compute one 32-bit lane of a share, from the
 // same lane of the unkeyed hashes of the key and of its value.
 
 /** Mixes the hashes of a key and a value asymmetrically, so that swapping two values changes the sum. */

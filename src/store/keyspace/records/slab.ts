@@ -142,7 +142,7 @@ export class Slab {
     return words[((handle & (UNITS_PER_PAGE - 1)) << (UNIT_BITS - 2)) + word] as number
   }
 
-  /** Prefetches the first word of blocks in shared pages; see {@link Table.prefetch}. The result is meaningless. */
+  /** Prefetches the first word of blocks in shared pages; see {@link Keyspace.prefetch}. The result is meaningless. */
   touch(handles: Int32Array, count: number): number {
     const pages = this.#wordPages
     let sink = 0

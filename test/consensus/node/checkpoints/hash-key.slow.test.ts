@@ -4,7 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { restoreBackup } from '../../../../src/consensus/node/checkpoints/restore-backup.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
-import type { Table } from '../../../../src/store/keyspace/keyspace.ts'
+import type { Keyspace } from '../../../../src/store/keyspace/keyspace.ts'
 import type { HashKey } from '../../../../src/store/keyspace/records/hash-index.ts'
 import { Replica } from '../../../../src/store/replica.ts'
 import { withFolder } from '../../../support/cli.ts'
@@ -13,7 +13,7 @@ import { freePorts } from '../../../support/ports.ts'
 
 const test = suite('the hash key of a cluster')
 
-const keyOf = ({ hashing }: KeyValueMachine): HashKey => (hashing as Table).hashKey
+const keyOf = ({ hashing }: KeyValueMachine): HashKey => (hashing as Keyspace).hashKey
 
 /** Runs a cluster of one in a directory, and returns its hash key. */
 async function keyIn(data: string, body: (replica: Replica) => Promise<void> = async () => {}): Promise<HashKey> {
