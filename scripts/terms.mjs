@@ -9,7 +9,10 @@ import { readFileSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
-/** Only words without a second, legitimate meaning belong here: "level", "image" and "held" need a reviewer. */
+/**
+ * Only words without a second, legitimate meaning belong here: "level", "image" and "held" need a reviewer. A third
+ * element limits an entry to the folders in which the word cannot have the meaning that the glossary gives it.
+ */
 const REPLACEMENTS = [
   ['(un)?answer(s|ed|ing|er)?', 'response, reply, result or acknowledge'],
   ['lifetimes?', 'TTL'],
@@ -30,12 +33,23 @@ const REPLACEMENTS = [
   ['whole numbers?', 'integer'],
   ['clients? of redis', 'Redis client'],
   ['protocol of redis', 'RESP'],
+  ['valves?', 'proxy'],
+  ['(client|library) links?', 'connection'],
+  ['(?<!@)links?', 'connection', /src\/client\//],
+  ['(?<!@)links?', 'step (of a chain)', /src\/consensus\/execution\//],
+  ['(?<!in a )rows?', 'definition (of a command)', /src\/(store|server\/redis)\//],
+  ['session tables?', 'session registry'],
+  ['(?<!hash |command )tables?', 'keyspace', /src\/store\/keyspace\//],
   ['he|his|him|somebody|nobody|whoever', 'the name of the actor: the client, the operator, the replica'],
-].map(([words, term]) => ({ pattern: new RegExp(`(?<![a-z])(${words.replaceAll(' ', '[ _-]')})(?![a-z])`, 'g'), term }))
+].map(([words, term, folders]) => ({
+  pattern: new RegExp(`(?<![a-z])(${words.replaceAll(' ', '[ _-]')})(?![a-z])`, 'g'),
+  term,
+  folders,
+}))
 
 const EXEMPT = [
   // These two must spell the rejected words.
-  /^(scripts\/terms\.mjs|test\/runner\/terms\.test\.ts)$/,
+  /^(scripts\/terms\.mjs|test\/scripts\/terms\.test\.ts)$/,
   // These are not written by hand, or pin the output of other programs.
   /^(LICENSE$|findings\/|bench\/results\/)|\/generated\/|package-lock\.json$|\.png$/,
 ]
@@ -46,10 +60,11 @@ const files = given.length > 0 ? given : tracked().map((path) => join(root, path
 if (files.length === 0) throw new Error('no file to check')
 
 for (const file of files) {
+  const replacements = REPLACEMENTS.filter(({ folders }) => folders?.test(relative(root, file)) ?? true)
   for (const [i, line] of textOf(file).split('\n').entries()) {
     if (line.includes('terms-ignore:')) continue
     const words = line.replaceAll(/(?<=[a-z\d])(?=[A-Z])/g, ' ').toLowerCase()
-    for (const { pattern, term } of REPLACEMENTS) {
+    for (const { pattern, term } of replacements) {
       for (const [word] of words.matchAll(pattern)) {
         console.log(`${relative('', file)}:${i + 1}: "${word}": use ${term}`)
         process.exitCode = 1

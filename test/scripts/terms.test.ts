@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process'
-import { writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { mkdirSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { withFolder } from '../support/cli.ts'
@@ -10,6 +10,7 @@ const test = suite('the terminology check')
 /** Checks a file with these lines. Returns the exit code, and each report as `LINE word`. */
 function check(name: string, lines: readonly string[]) {
   return withFolder(async (folder) => {
+    mkdirSync(dirname(join(folder, name)), { recursive: true })
     writeFileSync(join(folder, name), lines.join('\n'))
     const { status, stdout } = spawnSync(process.execPath, ['scripts/terms.mjs', join(folder, name)], {
       encoding: 'utf8',
@@ -37,6 +38,13 @@ test('accepts words that only contain one, an explained exception, and old names
   assert.equal(await check('good.ts', lines), passed)
   assert.equal(await check('changes.md', ['`--no-founding` is now `--no-bootstrap`.']), passed)
   assert.is((await check('start.md', ['Pass `--no-founding`.'])).status, 1)
+})
+
+test('rejects a term of the glossary only in folders where it would mean something else', async () => {
+  const lines = ['/** See {@link open}. */', 'const link = rows[0]']
+  assert.equal((await check('src/client/a.ts', lines)).reports, ['2 link'])
+  assert.equal((await check('src/store/a.ts', lines)).reports, ['2 rows'])
+  assert.equal(await check('src/consensus/transport/a.ts', lines), { status: 0, reports: [] })
 })
 
 test.run()
