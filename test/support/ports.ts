@@ -1,35 +1,37 @@
 import { createServer } from 'node:net'
 
 /**
- * Below the range that systems use for outgoing connections, so that a dial never takes a port that a test is about to
- * listen on.
+ * Nothing else draws ports from this range: `demo`, `bench` and the warm-up start at 15,000, and the ports of outgoing
+ * connections are higher still. It begins above 10,080, to which `fetch` and browsers refuse to connect.
  */
-const FIRST = 15_000
-const LAST = 32_000
+const FIRST = 10_100
+const LAST = 15_000
 
 /** The number of ports in a block. Tests run concurrently, so a process reserves a block by binding its first port. */
-const BLOCK = 100
+const BLOCK = 50
 
 const BLOCKS = (LAST - FIRST) / BLOCK
 
 let next = 0
 let end = 0
 
+/** The search for a new block, which concurrent callers share. */
+let taking: Promise<void> | null = null
+
 /** Loopback ports that nothing listens on; one process gets none twice, and two processes never the same. */
 export async function freePorts(count: number): Promise<number[]> {
   const ports: number[] = []
-  while (ports.length < count) {
-    if (next === end) await takeBlock()
-    const port = next++
-    if (await isFree(port)) ports.push(port)
-  }
+  while (ports.length < count) ports.push(await reservePortRange(1))
   return ports
 }
 
 /** Like {@link freePorts}, but for consecutive ports, fewer than a block has. Returns the first. */
 export async function reservePortRange(count: number): Promise<number> {
   for (;;) {
-    while (end - next < count) await takeBlock()
+    while (end - next < count) {
+      taking ??= takeBlock().finally(() => (taking = null))
+      await taking
+    }
     const first = next
     next += count
     const free = await Promise.all(Array.from({ length: count }, (_, i) => isFree(first + i)))
@@ -38,13 +40,15 @@ export async function reservePortRange(count: number): Promise<number> {
 }
 
 async function takeBlock(): Promise<void> {
-  for (;;) {
-    const first = FIRST + BLOCK * Math.floor(Math.random() * BLOCKS)
+  const start = Math.floor(Math.random() * BLOCKS)
+  for (let i = 0; i < BLOCKS; i++) {
+    const first = FIRST + BLOCK * ((start + i) % BLOCKS)
     if (!(await holds(first))) continue
     next = first + 1
     end = first + BLOCK
     return
   }
+  throw new Error(`all ports from ${FIRST} to ${LAST} are reserved; run fewer files at once with --jobs`)
 }
 
 function holds(port: number): Promise<boolean> {

@@ -4,10 +4,9 @@ import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { freePortRange } from '../../../src/cli/base/ports.ts'
 import { allReadyAt } from '../../live/cluster.ts'
 import { Cli, killAllCli, PROGRAM, runCli, withFolder } from '../../support/cli.ts'
-import { isFree } from '../../support/ports.ts'
+import { isFree, reservePortRange } from '../../support/ports.ts'
 import { requiring } from '../../support/requirements.ts'
 import { isRunning } from '../../support/running.ts'
 import { until } from '../../support/until.ts'
@@ -26,7 +25,7 @@ async function bash(line: string): Promise<{ code: number | null; stderr: string
 }
 
 async function clusterFlags(folder: string): Promise<{ flags: string[]; firstPort: number }> {
-  const firstPort = await freePortRange(6)
+  const firstPort = await reservePortRange(6)
   const ports = ['--client-port', String(firstPort), '--peer-port', String(firstPort + 3), '--redis-port', '0']
   return { flags: [...ports, '--data', join(folder, 'data')], firstPort }
 }
@@ -34,7 +33,7 @@ async function clusterFlags(folder: string): Promise<{ flags: string[]; firstPor
 withProc('a replica survives SIGHUP at any moment, and logs it once', () =>
   withFolder(async (folder) => {
     for (const delayMs of some('moments of signals', [0, 100, null], 1)) {
-      const port = await freePortRange(2)
+      const port = await reservePortRange(2)
       const where = ['--peers', `127.0.0.1:${port}`, '--client', `127.0.0.1:${port + 1}`]
       const cli = new Cli(['replica', '--id', '0', ...where, '--data', join(folder, String(delayMs))])
       const started = () => until(() => /"started"/.test(cli.stderr) || cli.ended, 'the start')
@@ -84,7 +83,7 @@ for (const name of ['SIGINT', 'SIGTERM'] as const) {
   withProc(`a replica that gets ${name} while it is being loaded, or at any moment of its start, ends with 0`, () =>
     withFolder(async (folder) => {
       for (const delayMs of some('moments of signals', MOMENTS_MS[name], 1)) {
-        const port = await freePortRange(2)
+        const port = await reservePortRange(2)
         const where = ['--peers', `127.0.0.1:${port}`, '--client', `127.0.0.1:${port + 1}`]
         const cli = new Cli(['replica', '--id', '0', ...where, '--data', join(folder, String(delayMs))])
         await untilCaught(cli.pid)
@@ -149,7 +148,7 @@ withProc('output on a full disk is reported, with 3, and ends no cluster', () =>
 
 withProc('a log that cannot be written ends no replica, and what is lost is logged when it can be written again', () =>
   withFolder(async (folder) => {
-    const port = await freePortRange(2)
+    const port = await reservePortRange(2)
     const where = `--peers 127.0.0.1:${port} --client 127.0.0.1:${port + 1} --data ${join(folder, '0')}`
     const url = `http://127.0.0.1:${port + 1}`
     for (const target of some('logs that cannot be written', ['2> /dev/full', '2>&-', '2> >(true)'], 1)) {

@@ -2,11 +2,10 @@ import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { freePortRange } from '../../../src/cli/base/ports.ts'
 import type { Status } from '../../../src/consensus/node/base/requests.ts'
 import { availableMemory, defaultMemoryLimit } from '../../../src/consensus/system/memory.ts'
 import { Cli, type CliResult, killAllCli, runCli, withFolder } from '../../support/cli.ts'
-import { isFree } from '../../support/ports.ts'
+import { isFree, reservePortRange } from '../../support/ports.ts'
 import { isRunning } from '../../support/running.ts'
 import { until } from '../../support/until.ts'
 
@@ -22,7 +21,7 @@ interface Running {
 }
 
 async function start(folder: string, ...args: string[]): Promise<Running> {
-  return await startAt(await freePortRange(9), folder, ...args)
+  return await startAt(await reservePortRange(9), folder, ...args)
 }
 
 async function startAt(firstPort: number, folder: string, ...args: string[]): Promise<Running> {
@@ -162,7 +161,7 @@ test('a replica whose state was in memory is not to be started again; all stop w
 
 test('refuses taken and overlapping ports, and the flags of a single replica, with 2, before it starts anything', () =>
   withFolder(async (folder) => {
-    const first = await freePortRange(9)
+    const first = await reservePortRange(9)
     const server = createServer()
     await new Promise<void>((resolve) => server.listen(first + 1, '127.0.0.1', resolve))
     const others = ['--redis-port', `${first + 6}`, '--data', folder]
@@ -188,7 +187,7 @@ test('refuses taken and overlapping ports, and the flags of a single replica, wi
 
 test('reports which replica the bootstrap waits for; if no replica starts, exits with their code', () =>
   withFolder(async (folder) => {
-    const ports = portsFrom(await freePortRange(9))
+    const ports = portsFrom(await reservePortRange(9))
     const cli = new Cli(['cluster', '--data', join(folder, 'data'), ...ports], { group: true })
     await cli.says(/^replica 2 {2}pid/m)
     const [, pid] = /^replica 2 {2}pid (\d+)/m.exec(cli.stdout) as RegExpExecArray
@@ -199,7 +198,7 @@ test('reports which replica the bootstrap waits for; if no replica starts, exits
       process.kill(Number(pid), 'SIGCONT')
     }
     await cli.says(/^ready/m)
-    const otherPorts = portsFrom(await freePortRange(9))
+    const otherPorts = portsFrom(await reservePortRange(9))
     const second = await runCli(['cluster', '--data', join(folder, 'data'), ...otherPorts])
     assert.is(second.code, 3)
     assert.match(second.stdout, /replica 0 exited with code 3/)

@@ -2,8 +2,8 @@ import { readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { freePortRange } from '../../../src/cli/base/ports.ts'
 import { Cli, killAllCli, runCli, withFolder } from '../../support/cli.ts'
+import { reservePortRange } from '../../support/ports.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('TLS on the command line')
@@ -40,7 +40,7 @@ test('a cluster with TLS serves every command, and reads its certificate again a
     const certs = join(folder, 'certs')
     const file = (name: string) => join(certs, name)
     assert.is((await runCli(['certs', certs, '127.0.0.1'])).code, 0)
-    const port = await freePortRange(9)
+    const port = await reservePortRange(9)
     const env = { EPAXOS_TLS_CA: file('ca.crt'), EPAXOS_URL: `https://127.0.0.1:${port}` }
     const flags = {
       data: join(folder, 'data'),
@@ -99,7 +99,7 @@ test('a cluster with TLS serves every command, and reads its certificate again a
 test('TLS that is only half set up is an error, never a port without it', () =>
   withFolder(async (folder) => {
     assert.is((await runCli(['certs', folder, 'a', '127.0.0.1'])).code, 0)
-    const port = await freePortRange(2)
+    const port = await reservePortRange(2)
     const start = (...more: string[]) => {
       const where = ['--peers', `127.0.0.1:${port}`, '--client', `127.0.0.1:${port + 1}`, '--durability', 'memory']
       return runCli(['replica', '--id', '0', ...where, ...more])

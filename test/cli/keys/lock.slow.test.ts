@@ -2,8 +2,8 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { freePortRange } from '../../../src/cli/base/ports.ts'
 import { Cli, killAllCli, runCli, withFolder } from '../../support/cli.ts'
+import { reservePortRange } from '../../support/ports.ts'
 import { requiring } from '../../support/requirements.ts'
 import { isRunning } from '../../support/running.ts'
 import { until } from '../../support/until.ts'
@@ -13,7 +13,7 @@ let cluster: Cli
 let url: string
 
 test.before(async () => {
-  const port = await freePortRange(6)
+  const port = await reservePortRange(6)
   const ports = ['--client-port', `${port}`, '--peer-port', `${port + 3}`, '--redis-port', '0']
   cluster = new Cli(['cluster', '--durability', 'memory', ...ports], { group: true })
   await cluster.says(/^ready/m)

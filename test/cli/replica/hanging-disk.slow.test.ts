@@ -2,9 +2,9 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
-import { freePortRange } from '../../../src/cli/base/ports.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS, type JournalKind } from '../../../src/consensus/storage/journal.ts'
 import { Cli, killAllCli, withFolder } from '../../support/cli.ts'
+import { reservePortRange } from '../../support/ports.ts'
 import { requiring } from '../../support/requirements.ts'
 import { isRunning } from '../../support/running.ts'
 import { sideBySide } from '../../support/side-by-side.ts'
@@ -44,7 +44,7 @@ async function endOf(
   stop: (cli: Cli) => Promise<void>,
 ): Promise<string | null> {
   return await withFolder(async (folder) => {
-    const port = await freePortRange(2)
+    const port = await reservePortRange(2)
     const where = ['--peers', `127.0.0.1:${port}`, '--client', `127.0.0.1:${port + 1}`, '--data', join(folder, '0')]
     const how = ['--journal', journal, '--request-timeout-ms', String(requestTimeoutMs)]
     const cli = new Cli(['replica', '--id', '0', ...where, ...how])
@@ -86,7 +86,7 @@ withStrace('ends at once at a second signal', async () => {
 
 test('a cluster whose replicas do not stop ends at once at a second signal, and they with it', () =>
   withFolder(async (folder) => {
-    const port = await freePortRange(4)
+    const port = await reservePortRange(4)
     const ports = ['--client-port', `${port}`, '--peer-port', `${port + 2}`, '--redis-port', '0', '--replicas', '2']
     const cli = new Cli(['cluster', ...ports, '--data', folder, '--request-timeout-ms', String(LONG_MS)])
     await cli.says(/^ready/m)
