@@ -4,6 +4,7 @@ import type { Members } from '../../src/consensus/node/base/requests.ts'
 import { type ChangingCluster, membersAt, type Site } from '../live/changing-cluster.ts'
 import { allReadyAt, convergedAt, until } from '../live/cluster.ts'
 import type { Random } from '../support/random.ts'
+import { timeoutFor } from '../support/time-limits.ts'
 import { Clients } from './clients.ts'
 import { writeHistory } from './history-file.ts'
 import { CONVERGE_MS, judge, promised, type Round, roundOf, Violation } from './round.ts'
@@ -48,12 +49,12 @@ export async function playGrowth(cluster: ChangingCluster, options: GrowthOption
     if (options.waves > 0) await growth.storm(clients)
     await clients.stop()
     const urls = growth.urls
-    await promised('all members execute the same', () => convergedAt(urls, CONVERGE_MS))
+    await promised('all members execute the same', () => convergedAt(urls, timeoutFor(CONVERGE_MS)))
     const counter = await clients.readAll()
     writeHistory(history, clients.history)
     judge(clients, counter)
     if (cluster.crashes.length > 0) throw new Violation(cluster.crashes.join('\n'))
-    await promised('all members have executed the same', () => convergedAt(urls, CONVERGE_MS))
+    await promised('all members have executed the same', () => convergedAt(urls, timeoutFor(CONVERGE_MS)))
     return { ...roundOf(clients), longestMs }
   } catch (error) {
     writeHistory(history, clients.history)

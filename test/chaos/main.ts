@@ -31,6 +31,9 @@ mkdirSync(folder, { recursive: true })
 
 console.log(`seed ${seed}, histories in ${folder}`)
 if (!hasSlowDisk) console.log('skipped: strace is missing, so disks cannot be slowed down')
+// Unlike a test file, this program has the machine to itself.
+process.env.EPAXOS_TIME_LIMITS ??= '1'
+
 const end = performance.now() + Number(values.minutes) * 60_000
 try {
   const options = {

@@ -2,6 +2,7 @@ import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { check } from '../linearizability/checker.ts'
 import { keyValueModel } from '../simulator/workloads/key-value-model.ts'
+import { timeoutFor } from '../support/time-limits.ts'
 import { Clients } from './clients.ts'
 import { type Arena, FAULTS } from './faults.ts'
 import { writeHistory } from './history-file.ts'
@@ -49,11 +50,11 @@ export async function playRound(arena: Arena, { name, faults, folder }: RoundOpt
     await clients.stop()
     const { crashes } = cluster
     if (crashes.length > 0) throw new Violation(crashes.join('\n'))
-    await promised('all replicas execute the same', () => cluster.converged(CONVERGE_MS))
+    await promised('all replicas execute the same', () => cluster.converged(timeoutFor(CONVERGE_MS)))
     const counter = await clients.readAll()
     writeHistory(history, clients.history)
     judge(clients, counter)
-    await promised('all replicas have executed the same', () => cluster.converged(CONVERGE_MS))
+    await promised('all replicas have executed the same', () => cluster.converged(timeoutFor(CONVERGE_MS)))
   } catch (error) {
     writeHistory(history, clients.history)
     if (error instanceof Violation) error.message += `\nthe history: ${history}`

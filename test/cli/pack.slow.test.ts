@@ -10,6 +10,7 @@ import { installSteps } from '../deploy/files.ts'
 import { blocksOf } from '../docs/page.ts'
 import { withFolder } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
+import { assertWithin } from '../support/time-limits.ts'
 import { some } from '../support/volumes.ts'
 
 const test = suite('the package')
@@ -121,7 +122,7 @@ test('its tarball works as a command and as a library, with types, and again wit
     writeFileSync(join(pasted, 'hello.mjs'), program.replace('7201', String(port)))
     const startedAt = performance.now()
     assert.is((await run(pasted, process.execPath, 'hello.mjs')).trim(), output.trim())
-    assert.ok(performance.now() - startedAt < EXAMPLE_MS)
+    assertWithin(performance.now() - startedAt, EXAMPLE_MS, 'the example')
 
     writeFileSync(join(folder, 'library.js'), LIBRARY)
     assert.is(await run(folder, process.execPath, 'library.js', String(port)), 'works\n')

@@ -8,7 +8,8 @@ import { encodeExpire, GroupKind } from '../../src/consensus/execution/groups.ts
 import { getCommand, incrementCommand, putCommand } from '../../src/store/encoding/commands.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
 import { throws } from '../support/throws.ts'
-import { until } from '../support/until.ts'
+import { assertWithin, enforcesTimeLimits } from '../support/time-limits.ts'
+import { HANG_MS, until } from '../support/until.ts'
 
 const test = suite('Client')
 let replicas: Replicas
@@ -129,7 +130,13 @@ test('each call gets its full timeout, even behind an older one that waits for t
   try {
     const old = rejection(client.put('old', 'x'))
     await new Promise((resolve) => setTimeout(resolve, 900))
-    await client.put('young', 'x')
+    const calledMs = performance.now()
+    // On a slow machine this call may time out too, but not at the deadline of the older one.
+    await client.put('young', 'x').catch(({ code }) => {
+      assert.is(code, 'timeout')
+      assert.not(enforcesTimeLimits(), 'it timed out on an idle machine')
+      assert.ok(performance.now() - calledMs >= 1690, 'it timed out early')
+    })
     assert.is((await old).code, 'timeout')
   } finally {
     replica.submit = submit
@@ -199,7 +206,7 @@ test('a call under fake timers completes, in the client and in a replica, and bo
     const first = used.increment('fake timers')
     Object.assign(globalThis, { setImmediate, setTimeout, setInterval })
     const both = first.then(async (number) => [number, await used.increment('fake timers')])
-    assert.equal(await Promise.race([both, pause(5000)]), used === client ? [1, 2] : [3, 4])
+    assert.equal(await Promise.race([both, pause(HANG_MS, 'hangs', { ref: false })]), used === client ? [1, 2] : [3, 4])
   }
   await client.close()
 })
@@ -364,7 +371,8 @@ test('a stale read reports its staleness', async () => {
   const client = await connect(replicas.url(1))
   await until(() => replicas.replica(1).ageMs !== null, 'the age to be known')
   const { ageMs } = await client.read('age', { consistency: 'stale' })
-  assert.ok(ageMs !== null && ageMs >= 0 && ageMs < 5000, `${ageMs}`)
+  assert.ok(ageMs !== null && ageMs >= 0, `${ageMs}`)
+  assertWithin(ageMs, 5000, 'the age')
   assert.is((await client.read('age')).ageMs, null)
   await client.close()
 })

@@ -4,10 +4,10 @@ import { type Client, type CommandError, connect } from '../../src/client/index.
 import { serveClients } from '../../src/server/http/server.ts'
 import { FakeRequests } from '../support/clusters/fake-requests.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
-import { LONGEST_CALL_MS } from '../support/clusters/waits.ts'
 import { serverSuite } from '../support/servers.ts'
 import { TcpProxy } from '../support/tcp-proxy.ts'
-import { until } from '../support/until.ts'
+import { assertWithin, LONGEST_CALL_MS } from '../support/time-limits.ts'
+import { until, untilDone } from '../support/until.ts'
 import { volume } from '../support/volumes.ts'
 
 const test = serverSuite('Client fail-over')
@@ -60,7 +60,7 @@ test('with sessions no increment is lost or doubled when replicas go and come ba
     await Promise.all(runs.map(({ done }) => done))
     for (const { tally } of runs) {
       assert.equal([tally.acknowledged, tally.unknown, tally.refused], [calls, 0, 0])
-      assert.ok(tally.longestMs < LONGEST_CALL_MS, `the longest call took ${tally.longestMs} ms`)
+      assertWithin(tally.longestMs, LONGEST_CALL_MS, 'the longest call')
     }
     const client = clients[1] as Client
     assert.is(await client.get('n'), String(3 * calls))
@@ -117,7 +117,7 @@ test('the client fails over within a second from a silent replica whose connecti
     proxy.shut()
     await done
     assert.is(tally.acknowledged, 400)
-    assert.ok(tally.longestMs < LONGEST_CALL_MS, `the longest call took ${tally.longestMs} ms`)
+    assertWithin(tally.longestMs, LONGEST_CALL_MS, 'the longest call')
     assert.is(await client.get('n'), '400')
     await client.close()
   } finally {
@@ -157,7 +157,7 @@ test('the client fails over from a partitioned replica, although it responds', a
     replicas.cutOff(0)
     await done
     assert.is(tally.acknowledged, 400)
-    assert.ok(tally.longestMs < LONGEST_CALL_MS, `the longest call took ${tally.longestMs} ms`)
+    assertWithin(tally.longestMs, LONGEST_CALL_MS, 'the longest call')
     assert.is(await client.get('n'), '400')
     await client.close()
   } finally {
@@ -218,7 +218,7 @@ test('commands in flight when the last replica goes down are unknown (scenario 2
   const proxy = await TcpProxy.open(replicas.port(0))
   try {
     const client = await connect(`http://127.0.0.1:${proxy.port}`, { requestTimeoutMs: 500 })
-    await client.put('k', 'v')
+    await untilDone(() => client.put('k', 'v'))
     proxy.shut()
     await assertRejects(client.increment('n'), 'timeout', 'unknown')
     await client.close()
@@ -240,7 +240,7 @@ test('commands that expire during an outage free the queue for later ones', asyn
   await Promise.all(tries)
   assert.equal([...codes].sort(), ['busy', 'timeout'])
   const second = await serveClients(fake, { host: '127.0.0.1', port: first.port })
-  await client.put('k', value)
+  await untilDone(() => client.put('k', value))
   await client.close()
   await second.close()
 })

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { type Client, type CommandError, Connection, connect } from '../../src/client/index.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
 import { TcpProxy } from '../support/tcp-proxy.ts'
-import { until } from '../support/until.ts'
+import { until, untilDone } from '../support/until.ts'
 
 const test = suite('Client and the wrong cluster')
 
@@ -45,7 +45,7 @@ test('a client never follows a learned address into another cluster', async () =
   const before = doneByB()
   const proxy = await TcpProxy.open(a.port(0))
   const client = await connect(`http://127.0.0.1:${proxy.port}`, { requestTimeoutMs: 1000 })
-  await client.put('k', 'v')
+  await untilDone(() => client.put('k', 'v'))
   await proxy.close()
   const errors = await putsAfterTheCut(client)
   assert.equal(
@@ -104,7 +104,7 @@ test('a client with discovery disabled uses only the given addresses', async () 
   const replicas = await Replicas.open()
   await until(() => replicas.replica(2).clientUrls.every((url) => url !== ''), 'addresses learned')
   const client = await connect(replicas.url(2), { learn: false, requestTimeoutMs: 500 })
-  await client.put('k', 'v')
+  await untilDone(() => client.put('k', 'v'))
   await replicas.stop(2)
   assert.is((await rejection(client.get('k'))).code, 'timeout')
   await client.close()

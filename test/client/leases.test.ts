@@ -3,16 +3,17 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Elapsed, Lease, type LeaseStore, leaseKeys } from '../../src/client/lease.ts'
 import { Leases } from '../../src/client/leases.ts'
-import { systemRuntime } from '../../src/consensus/base/runtime.ts'
+import { systemRuntime, type Timer } from '../../src/consensus/base/runtime.ts'
 import type { TransactionResponse } from '../../src/store/encoding/calls.ts'
 import type { Transaction } from '../../src/store/encoding/commands.ts'
+import { SimulatedTime } from '../consensus/transport/simulated-time.ts'
 import { until } from '../support/until.ts'
 
 /** A lock that was just acquired. */
-function leaseOf(store: LeaseStore, ttlMs: number, minHoldMs = 0): Lease {
+function leaseOf(store: LeaseStore, ttlMs: number, minHoldMs = 0, runtime = systemRuntime): Lease {
   const claim = {
     store,
-    runtime: systemRuntime,
+    runtime,
     name: 'x',
     keys: leaseKeys('locks', 'x'),
     id: 'me',
@@ -20,7 +21,7 @@ function leaseOf(store: LeaseStore, ttlMs: number, minHoldMs = 0): Lease {
     ttlMs,
     minHoldMs,
   }
-  return new Lease(claim, { token: 1, since: new Elapsed(systemRuntime) }, () => {})
+  return new Lease(claim, { token: 1, since: new Elapsed(runtime) }, () => {})
 }
 
 const test = suite('a lock that is won at the moment when its caller gives up')
@@ -113,8 +114,14 @@ test('a renewal without a response does not lose the lock, because the next one 
   const response = store.transaction.bind(store)
   let renewals = 0
   store.transaction = (transaction) => (renewals++ === 0 ? new Promise(() => {}) : response(transaction))
-  const lease = leaseOf(store, 1500)
-  await pause(2000)
+  const time = new SimulatedTime()
+  const now = () => time.nowMs
+  const after = (ms: number, action: () => void) => {
+    const timer: Timer = { cancel: time.schedule(ms, action), unref: () => timer }
+    return timer
+  }
+  const lease = leaseOf(store, 1500, 0, { ...systemRuntime, now, wall: now, after })
+  await time.pass(2000)
   assert.ok(lease.held)
   await lease.release()
 })

@@ -9,7 +9,7 @@ import { Replicas } from '../support/clusters/replicas.ts'
 import { programLine } from '../support/program.ts'
 import { sideBySide } from '../support/side-by-side.ts'
 import { rejects, throws } from '../support/throws.ts'
-import { until } from '../support/until.ts'
+import { HANG_MS, until } from '../support/until.ts'
 
 const test = sideBySide('locks, leaders and limits', 4)
 
@@ -209,16 +209,16 @@ test('a released lock is free when its minimum hold time is over, not when its T
 
 test('closing a client releases its locks and cancels its waiters', async () => {
   const client = await connect(replicas.urls)
-  const lock = await client.lock('closed')
-  const [waiting] = await inLine('closed', () => [client.lock('closed')])
+  // Neither the lock nor the waiter expires during the test.
+  const options = { ttlMs: 10 * HANG_MS }
+  const lock = await client.lock('closed', options)
+  const [waiting] = await inLine('closed', () => [client.lock('closed', options)])
   waiting.catch(() => {})
   await client.close()
   assert.is(lock.held, false)
   assert.ok(lock.signal.aborted, 'the holder is notified')
   await rejects(waiting, 'closed')
-  const started = performance.now()
-  await (await db.lock('closed')).release()
-  assert.ok(performance.now() - started < 9000, 'before the TTL ends')
+  await (await db.lock('closed', { waitMs: HANG_MS })).release()
 })
 
 test('a rate limit is exact across all replicas, and reports when to retry', async () => {
@@ -237,9 +237,9 @@ test('a rate limit is exact across all replicas, and reports when to retry', asy
   const refused = await db.rateLimit('api', limit)
   assert.ok(refused.retryAfterMs > 10_000 && refused.retryAfterMs <= 60_000, `${refused.retryAfterMs}`)
   const brief = { limit: 1, windowMs: 700 }
+  const startedMs = performance.now()
   const first = await db.rateLimit('brief', brief)
   assert.equal(first, { allowed: true, remaining: 0, retryAfterMs: 700 })
-  const startedMs = performance.now()
   // A key may outlive its TTL slightly.
   for (let use = first; ; ) {
     await pause(use.retryAfterMs)

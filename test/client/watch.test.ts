@@ -7,6 +7,7 @@ import { Replicas } from '../support/clusters/replicas.ts'
 import { freePorts } from '../support/ports.ts'
 import { serverSuite } from '../support/servers.ts'
 import { rejects } from '../support/throws.ts'
+import { timeoutFor } from '../support/time-limits.ts'
 import { until } from '../support/until.ts'
 
 const test = serverSuite('watching')
@@ -56,7 +57,7 @@ test('a stream that is made of a watch ends when it is destroyed, not at the nex
       // By then the watch waits for a change.
       await pause(50)
       stream.destroy(error)
-      await until(() => stream.closed, 'the end of the stream', 10_000)
+      await until(() => stream.closed, 'the end of the stream', timeoutFor(10_000))
     }
   }
   await db.close()
@@ -73,7 +74,7 @@ test('a waiter acquires the lock even if its replica is at the watch limit', asy
   }
   const [holder, other] = await Promise.all([connect(replicas.url(1)), connect(replicas.urls)])
   const held = await holder.lock('job')
-  const next = other.lock('job', { waitMs: 8000 })
+  const next = other.lock('job', { waitMs: timeoutFor(8000) })
   await pause(500)
   await held.release()
   await (await next).release()

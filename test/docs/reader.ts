@@ -41,9 +41,11 @@ const PASSIVE = ['', 'text', 'json', 'dockerfile', 'diff']
  * @throws Error with the line of the first block that does not behave as documented
  */
 export async function follow(markdown: string): Promise<void> {
+  const blocks = blocksOf(markdown)
+  // Ports stay reserved until the process exits, so a page that runs nothing takes none.
+  if (blocks.every(({ language }) => PASSIVE.includes(language))) return
   const reader = new Reader(await reservePortRange(40))
   try {
-    const blocks = blocksOf(markdown)
     for (const [i, block] of blocks.entries()) {
       const next = blocks[i + 1]
       await reader.read(block, next?.language === 'text' ? next : null).catch((error) => {

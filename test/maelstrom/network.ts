@@ -5,6 +5,7 @@ import { fileURLToPath } from 'node:url'
 import { plainEnvironment } from '../support/cli.ts'
 import { programLine } from '../support/program.ts'
 import type { Random } from '../support/random.ts'
+import { HANG_MS } from '../support/until.ts'
 import type { Body, Message } from './messages.ts'
 
 const NODE = await programLine(fileURLToPath(new URL('main.ts', import.meta.url)))
@@ -26,7 +27,6 @@ export interface NetworkOptions {
 
 /** A client gives up a request after this many ms; its outcome is then unknown. */
 const TIMEOUT_MS = 6000
-const READY_MS = 15_000
 
 /**
  * The small part of Maelstrom that a test needs: it starts the nodes and carries every message between nodes and
@@ -125,7 +125,7 @@ export class MaelstromNetwork {
 
   /** Resolves when the node serves requests: it is connected to a quorum and has caught up with it. */
   async ready(node: string): Promise<void> {
-    const end = performance.now() + READY_MS
+    const end = performance.now() + HANG_MS
     while ((await this.rpc('c0', node, { type: 'txn', txn: [] })).type !== 'txn_ok') {
       if (performance.now() > end) throw new Error(`${node} is not ready: ${this.complaints.join('\n')}`)
       await pause(10)

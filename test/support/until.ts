@@ -11,3 +11,15 @@ export async function until(condition: () => boolean, what: string, timeoutMs = 
     await pause(5)
   }
 }
+
+/** Repeats an idempotent call while it times out. Use it where a test gives its client a short timeout. */
+export async function untilDone<Result>(call: () => Promise<Result>): Promise<Result> {
+  const deadline = performance.now() + HANG_MS
+  for (;;) {
+    try {
+      return await call()
+    } catch (error) {
+      if ((error as { code?: string }).code !== 'timeout' || performance.now() > deadline) throw error
+    }
+  }
+}

@@ -24,6 +24,7 @@ import { SeenCounters } from '../support/clusters/seen-counters.ts'
 import { freePorts } from '../support/ports.ts'
 import { programLine } from '../support/program.ts'
 import { freshSeed, Random } from '../support/random.ts'
+import { assertWithin, timeoutFor } from '../support/time-limits.ts'
 import { some, volume } from '../support/volumes.ts'
 import { NEXT, NEXT_FORMAT } from './next.ts'
 import { SteadyCalls } from './steady-calls.ts'
@@ -43,8 +44,8 @@ async function programOf(copy: string): Promise<readonly string[]> {
 const LATER = await programOf(folder)
 
 /**
- * Clients fail over immediately, so no response takes longer than a second. The default is higher because other tests
- * run concurrently; use `EPAXOS_UPGRADE_MS=1000` on an otherwise idle machine.
+ * Clients fail over immediately, so no response takes longer than a second. The default leaves room for a slow
+ * machine; set `EPAXOS_UPGRADE_MS=1000` and `EPAXOS_TIME_LIMITS=1` on a fast one.
  */
 const LONGEST_MS = Number(process.env.EPAXOS_UPGRADE_MS ?? 5000)
 
@@ -69,7 +70,7 @@ class Counting {
   /** Resolves when it has seen the last change. */
   async stop(): Promise<void> {
     this.#isOver = true
-    await until('the last change', async () => this.seen.hasAll(new Map([['n/http', this.count]])), 10_000)
+    await until('the last change', async () => this.seen.hasAll(new Map([['n/http', this.count]])), timeoutFor(10_000))
   }
 
   end(): void {
@@ -158,17 +159,17 @@ test('replicas are upgraded one by one, some roll back and forward, and then all
       await counting.stop()
       assert.ok(counting.count > 100)
       assert.is(counting.seen.wrong, '', `seed ${seed}: each change, in its order`)
-      await cluster.converged(CONVERGE_MS)
+      await cluster.converged(timeoutFor(CONVERGE_MS))
       for (const id of cluster.ids) await cluster.stop(id)
       for (const id of cluster.ids) cluster.start(id)
       await cluster.allReady()
       const counter = await clients.readAll()
       judge(clients, counter)
-      await cluster.converged(CONVERGE_MS)
+      await cluster.converged(timeoutFor(CONVERGE_MS))
       const { longestMs, history, count } = clients
       console.log(`seed ${seed}: ${history.length} operations, the slowest response took ${Math.round(longestMs)} ms`)
       assert.is(count.unknown, 0, `seed ${seed}: what was written in a session is known to be done`)
-      assert.ok(longestMs < LONGEST_MS, `seed ${seed}: a response took ${longestMs} ms`)
+      assertWithin(longestMs, LONGEST_MS, `seed ${seed}: the slowest response`)
       volume('operations during an upgrade', history.length)
     } finally {
       redis.close()

@@ -6,6 +6,7 @@ import { Cli, killAllCli, runCli, withFolder } from '../../support/cli.ts'
 import { reservePortRange } from '../../support/ports.ts'
 import { requiring } from '../../support/requirements.ts'
 import { isRunning } from '../../support/running.ts'
+import { assertWithin } from '../../support/time-limits.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('epaxos lock and elect')
@@ -196,8 +197,9 @@ test('when the cluster is gone, all processes get SIGTERM at half of the TTL, an
   withFolder(async (folder) => {
     const [signalled, beat] = [join(folder, 'told'), join(folder, 'beat')]
     const now = 'date +%s%3N'
-    // The child of the command ignores SIGTERM, and writes until it is killed.
-    const child = `(trap '' TERM; while :; do ${now} > ${beat}; sleep 0.05; done) &`
+    // The child of the command ignores SIGTERM, and writes until it is killed. It appends, because SIGKILL could
+    // leave a rewritten file empty.
+    const child = `(trap '' TERM; while :; do ${now} >> ${beat}; sleep 0.05; done) &`
     const script = `${child} echo $!; trap '${now} > ${signalled}; exit 0' TERM; while :; do sleep 0.05; done`
     const holder = locked('lost', script, '--ttl', `${TTL_MS}ms`)
     const [, pid] = await holder.says(/(\d+)\n/)
@@ -209,11 +211,13 @@ test('when the cluster is gone, all processes get SIGTERM at half of the TTL, an
     const { code, stderr } = await holder.exited()
     assert.equal([code, isRunning(Number(pid))], [123, false])
     assert.match(stderr, /failed to renew lost; stopping the command/)
-    // The last renewal was up to a third of the TTL earlier.
     const signalledMs = Number(readFileSync(signalled, 'utf8')) - goneMs
-    assert.ok(signalledMs >= TTL_MS / 12 && signalledMs <= TTL_MS / 2 + 500, `signalled after ${signalledMs} ms`)
-    const lastMs = Number(readFileSync(beat, 'utf8')) - goneMs
-    assert.ok(lastMs > signalledMs && lastMs < TTL_MS, `killed after ${lastMs} ms`)
+    const lastMs = Number(readFileSync(beat, 'utf8').trimEnd().split('\n').at(-1)) - goneMs
+    assert.ok(signalledMs >= 0 && lastMs > signalledMs, `SIGTERM after ${signalledMs} ms, SIGKILL after ${lastMs} ms`)
+    // The TTL counts from the last renewal, which was up to a third of the TTL earlier.
+    assertWithin(TTL_MS / 2 - signalledMs, TTL_MS / 3 + 500, 'how early SIGTERM came')
+    assertWithin(signalledMs, TTL_MS / 2 + 500, 'the time until SIGTERM')
+    assertWithin(lastMs, TTL_MS, 'the time until SIGKILL')
   }))
 
 test.run()

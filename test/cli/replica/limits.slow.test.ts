@@ -15,6 +15,7 @@ import { requiring } from '../../support/requirements.ts'
 import { cpuMs } from '../../support/running.ts'
 import { serversFor } from '../../support/servers.ts'
 import { throws } from '../../support/throws.ts'
+import { assertWithin } from '../../support/time-limits.ts'
 import { HANG_MS, until } from '../../support/until.ts'
 import { some } from '../../support/volumes.ts'
 
@@ -163,7 +164,7 @@ withProc('clients that hold connections take no descriptor from the peers, and c
     const again = limited('-n 128', third.args)
     await allReadyAt([third.url])
     await pause(1000)
-    assert.ok(cpuMs(pid) - cpuBefore < 0.3 * (Date.now() - openAt), 'no spinning')
+    assertWithin(cpuMs(pid) - cpuBefore, 0.3 * (Date.now() - openAt), 'CPU time beside idle connections')
     assert.not((replicas[0] as Cli).ended)
     // All three are linked again: with the second one down, the other two are a quorum.
     await (replicas[1] as Cli).kill('SIGKILL')
@@ -194,8 +195,8 @@ withPrlimit(
         for (let i = 0; i < 20; i++) assert.is(await putOver(agent, endpoint.url), 204)
         const [idleFrom, cpuBefore] = [performance.now(), cpuMs(replica.pid)]
         await pause(1000)
-        const share = (cpuMs(replica.pid) - cpuBefore) / (performance.now() - idleFrom)
-        assert.ok(share < 0.5, `${server}: no spinning, but ${share.toFixed(2)} of a processor`)
+        const usedMs = cpuMs(replica.pid) - cpuBefore
+        assertWithin(usedMs, 0.5 * (performance.now() - idleFrom), `${server}: CPU time without descriptors`)
         for (const socket of sockets) socket.destroy()
         setDescriptors(replica.pid, open + 50)
         await allReadyAt([endpoint.url])

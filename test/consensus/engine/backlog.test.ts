@@ -5,6 +5,7 @@ import { engineWasm } from '../../../src/consensus/engine/generated/engine-wasm.
 import { loadEngine, MAX_FOOTPRINT_KEYS } from '../../../src/consensus/engine/index.ts'
 import { type EngineExports, engineImports, WasmEngine } from '../../../src/consensus/engine/wasm.ts'
 import { throws } from '../../support/throws.ts'
+import { assertWithin } from '../../support/time-limits.ts'
 import { barrier, engines, read, write } from './engines.ts'
 
 const backlog = suite('engine: backlog')
@@ -86,7 +87,7 @@ for (const { name, open } of engines) {
       assert.is(run(engine, length), length)
       assert.is(engine.pending, 0)
       const { user, system } = process.cpuUsage(started)
-      assert.ok(user + system < LIMIT_MS * 1000, `${(user + system) / 1000} ms`)
+      assertWithin((user + system) / 1000, LIMIT_MS, 'CPU time')
     })
   }
 }

@@ -11,6 +11,7 @@ import { SessionRegistry } from '../../../src/consensus/execution/sessions.ts'
 import { MeteredMachine, type Needs, needing, statusesOf } from '../../support/machines/metered-machine.ts'
 import { restore, snapshotOf } from '../../support/machines/sessions.ts'
 import { throws } from '../../support/throws.ts'
+import { assertWithin } from '../../support/time-limits.ts'
 import { Replica } from './support.ts'
 
 const test = suite('the allowance of a group')
@@ -138,7 +139,7 @@ test('looking for a halted write does not take time in proportion to the gap bet
   const { sessions } = pair.responder.executor
   const before = process.cpuUsage()
   for (let i = 0; i < 300; i++) assert.not.ok(sessions.hasHaltedBelow('s', MAX_REQUEST_WINDOW, 1))
-  assert.ok(process.cpuUsage(before).user < 300_000)
+  assertWithin(process.cpuUsage(before).user / 1000, 300, 'CPU time of 300 searches')
   assert.ok(sessions.hasHaltedBelow('s', MAX_REQUEST_WINDOW + 1, 1))
 })
 

@@ -11,10 +11,10 @@ import type { SessionLimits } from '../../../src/consensus/execution/sweep.ts'
 import { Sweeper } from '../../../src/consensus/node/clients/time/sweeper.ts'
 import { WriteLimits } from '../../../src/consensus/node/clients/writes/write-limits.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
-import { quickestMs } from '../../support/clusters/waits.ts'
 import { partsOf, restore, snapshotOf } from '../../support/machines/sessions.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
+import { assertWithin, quickestMs } from '../../support/time-limits.ts'
 import { volume } from '../../support/volumes.ts'
 
 const test = suite('sweeps of sessions')
@@ -224,7 +224,7 @@ test('hashing a registry of 176 sessions with 3.4 MB each takes no time', () => 
   const result = new Uint8Array(3_400_000)
   for (let i = 0; i < 176; i++) (registry.open(`s${i}`) as Session).enter(1, result)
   const tookMs = quickestMs(() => registry.hash())
-  assert.ok(tookMs < 5, `${tookMs} ms`)
+  assertWithin(tookMs, 5, 'the hash')
 })
 
 test.run()

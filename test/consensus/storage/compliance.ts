@@ -4,6 +4,7 @@ import type { EpaxosError } from '../../../src/consensus/base/errors.ts'
 import type { Journal } from '../../../src/consensus/storage/journal.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
+import { HANG_MS } from '../../support/until.ts'
 import { volume } from '../../support/volumes.ts'
 
 /** The storage under test, on which one test closes and reopens a journal. */
@@ -380,9 +381,9 @@ export function watchDurable(
 }
 
 export async function until(condition: () => boolean): Promise<void> {
-  const end = Date.now() + 30_000
+  const end = Date.now() + HANG_MS
   while (!condition()) {
-    if (Date.now() > end) assert.unreachable(`not within 30 s: ${condition}`)
+    if (Date.now() > end) assert.unreachable(`not within ${HANG_MS} ms: ${condition}`)
     await nextTurn()
   }
 }

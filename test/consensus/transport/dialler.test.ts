@@ -20,6 +20,7 @@ import { WebSocketTransport } from '../../../src/consensus/transport/websocket.t
 import { freePorts, peersAt } from '../../support/ports.ts'
 import { serverSuite } from '../../support/servers.ts'
 import { rejects, throws } from '../../support/throws.ts'
+import { assertWithin } from '../../support/time-limits.ts'
 import { until } from '../../support/until.ts'
 import { volume } from '../../support/volumes.ts'
 import { claimOf, identityOf, Observer } from './observer.ts'
@@ -260,7 +261,7 @@ test('closing does not wait for a peer that does not respond', () =>
     await until(() => sockets.length > 0, 'the dial')
     const beginMs = performance.now()
     await transport.close()
-    assert.ok(performance.now() - beginMs < HANDSHAKE_TIMEOUT_MS / 2)
+    assertWithin(performance.now() - beginMs, HANDSHAKE_TIMEOUT_MS / 2, 'closing')
     for (const socket of sockets) socket.destroy()
     server.close()
   }))

@@ -13,6 +13,7 @@ import { MAX_AWAITING_REQUEST } from '../../../src/consensus/transport/uws-serve
 import { WebSocketTransport } from '../../../src/consensus/transport/websocket.ts'
 import { freePorts, isFree, peersAt } from '../../support/ports.ts'
 import { serverSuite } from '../../support/servers.ts'
+import { assertWithin } from '../../support/time-limits.ts'
 import { until } from '../../support/until.ts'
 import { volume } from '../../support/volumes.ts'
 import { claimOf, identityOf, Observer } from './observer.ts'
@@ -262,7 +263,7 @@ test('the oldest unauthenticated link beyond the limit is evicted, and a member 
     assert.ok(rest.every(({ closed }) => !closed))
     const startedAt = performance.now()
     const member = await new RawPeer(port).greet(friend, 0, secret)
-    assert.ok(performance.now() - startedAt < 1000, 'at the first try')
+    assertWithin(performance.now() - startedAt, 1000, 'admitting a member')
     await (rawPeers[6] as RawPeer).hungUp()
     for (let n = 0; n < MAX_UNAUTHENTICATED; n++) await new RawPeer(port).challenged()
     assert.not(member.closed, 'an admitted peer does not count as unauthenticated')
@@ -284,7 +285,7 @@ test('connections that ask for nothing, however many, keep no member out and end
       if (member.closed) member = new RawPeer(port)
       return member.received.length > 0
     }, 'the challenge of a member')
-    assert.ok(performance.now() - startedAt < 4000, 'before any of them is closed for its silence')
+    assertWithin(performance.now() - startedAt, 4000, 'admitting a member before silent connections time out')
     linked.socket.send(Uint8Array.of(7))
     await until(() => seen.from(1).length === 1, 'a frame on the standing link')
     linked.socket.terminate()

@@ -11,6 +11,7 @@ import {
 } from '../../../src/consensus/transport/resolver.ts'
 import { WebSocketTransport } from '../../../src/consensus/transport/websocket.ts'
 import { freePorts, peersAt } from '../../support/ports.ts'
+import { timeoutFor } from '../../support/time-limits.ts'
 import { until } from '../../support/until.ts'
 import { identityOf, membersIn, Observer } from './observer.ts'
 import { SimulatedTime } from './simulated-time.ts'
@@ -179,7 +180,7 @@ test('with silent name servers and a peer that is gone, another peer that comes 
     await c.transport.close()
     await until(() => !a.seen.linked.has(2), 'the end of the link')
     const back = await open(2)
-    await until(() => a.seen.linked.has(2), 'the link again', 30_000).finally(() => back.transport.close())
+    await until(() => a.seen.linked.has(2), 'the link again', timeoutFor(30_000)).finally(() => back.transport.close())
     assert.ok(servers.max <= MAX_LOOK_UPS)
   } finally {
     await a.transport.close()

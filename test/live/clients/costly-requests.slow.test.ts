@@ -8,6 +8,7 @@ import { Client, encodeCommand } from '../../server/redis/compatibility/conversa
 import { PROGRAM } from '../../support/cli.ts'
 import { requiring } from '../../support/requirements.ts'
 import { cpuMs } from '../../support/running.ts'
+import { assertWithin } from '../../support/time-limits.ts'
 import { LiveCluster, until } from '../cluster.ts'
 
 /** Every replica executes a write, and again after a restart: one small request must not bring down the cluster. */
@@ -60,7 +61,7 @@ class Target {
     const reply = await this.ask(command, 0, login)
     const usedMs = (await this.#cpuMs()).map((ms, id) => ms - (before[id] as number))
     console.log(`${command[0]}: ${usedMs.join(', ')} ms of CPU time; ${reply.slice(0, 120)}`)
-    assert.ok(Math.max(...usedMs) <= MAX_CPU_MS, `${usedMs} ms of CPU time`)
+    assertWithin(Math.max(...usedMs), MAX_CPU_MS, `CPU time of ${command[0]}`)
     return reply
   }
 

@@ -4,17 +4,17 @@ import * as assert from 'uvu/assert'
 import { RedisClient } from '../../../bench/comparisons/drivers/redis.ts'
 import { type Client, connect } from '../../../src/client/index.ts'
 import { setCommand } from '../../../src/store/encoding/string-commands.ts'
+import { assertWithin } from '../../support/time-limits.ts'
 import { volume } from '../../support/volumes.ts'
 import { LiveCluster } from '../cluster.ts'
 
 const test = suite('live cluster, keys that expire together')
 
 /**
- * `EPAXOS_HERD=200000` sets the number of keys. The test measures latency, so nothing else may run on the machine.
+ * The number of keys. The test measures latency, so nothing else may run on the machine.
  * `test/consensus/node/clients/time/expiries.slow.test.ts` covers the same on virtual time.
  */
-const KEYS = Number(process.env.EPAXOS_HERD ?? 0)
-if (KEYS === 0) console.log('skipped: EPAXOS_HERD does not set the number of keys that expire together')
+const KEYS = 200_000
 
 /** The TTL of each key: long enough to set all keys and measure the baseline latency. */
 const TTL_MS = 6000 + KEYS / 20
@@ -39,8 +39,7 @@ for (const [kind, ttl] of [
   ['one deadline', (endMs: number) => ({ atMs: endMs })],
   ['sessions and limits that were made together', () => ({ inMs: TTL_MS })],
 ] as const) {
-  const title = `${kind}: other writes continue, a lock among them is soon free, and each key expires once`
-  ;(KEYS > 0 ? test : test.skip)(title, () =>
+  test(`${kind}: other writes continue, a lock among them is soon free, and each key expires once`, () =>
     LiveCluster.use({}, async (cluster) => {
       const clients = await Promise.all(cluster.ids.map((id) => connect(cluster.urls(id))))
       const [writer, other, waiter] = clients as [Client, Client, Client]
@@ -67,15 +66,14 @@ for (const [kind, ttl] of [
       const increments = Number(await writer.get('n'))
       const ended = (await cluster.status(1)).counts.commands - counts.commands - increments
       console.log(kind, { usualMs, herdMs, goneMs, lockedMs, ended })
-      assert.ok(herdMs < MAX_SLOWDOWN * usualMs, `99 of 100 increments take ${herdMs} ms, and ${usualMs} ms usually`)
-      assert.ok(goneMs < MAX_GONE_MS, `the last key is there for ${goneMs} ms more`)
-      assert.ok(lockedMs < MAX_LOCKED_MS, `the lock is free after ${lockedMs} ms`)
+      assertWithin(herdMs, MAX_SLOWDOWN * usualMs, 'the 99th percentile of increments')
+      assertWithin(goneMs, MAX_GONE_MS, 'the delay of the last expiry')
+      assertWithin(lockedMs, MAX_LOCKED_MS, 'the delay until the lock is free')
       assert.ok(ended < 1.01 * KEYS + 100, `${ended} expiries for ${KEYS} keys`)
       volume('keys that expired', KEYS)
       redis.close()
       await Promise.all(clients.map((client) => client.close()))
-    }),
-  )
+    }))
 }
 
 test.run()

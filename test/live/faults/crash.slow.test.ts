@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, connect } from '../../../src/client/index.ts'
 import { Links } from '../../chaos/links.ts'
-import { LONGEST_CALL_MS } from '../../support/clusters/waits.ts'
+import { assertWithin, LONGEST_CALL_MS, timeoutFor } from '../../support/time-limits.ts'
 import { volume } from '../../support/volumes.ts'
 import { LiveCluster, until } from '../cluster.ts'
 import { load, type Tally } from '../load.ts'
@@ -55,7 +55,7 @@ test('one of three is killed under load: the others continue, its commands end, 
     const waits = [longest(tallies.slice(0, 2 * CLIENTS)), longest(tallies.slice(2 * CLIENTS))]
     console.log(`longest waits: ${waits.map((ms) => ms.toFixed(0)).join(' ms; of the clients of the victim: ')} ms`)
     for (const tally of tallies) assert.ok(tally.acknowledged > 0, 'every client got responses')
-    for (const wait of waits) assert.ok(wait < LONGEST_CALL_MS, 'no call exceeds the latency limit')
+    for (const wait of waits) assertWithin(wait, LONGEST_CALL_MS, 'the longest call')
     assert.ok(recovered >= 1, 'what the victim left open was recovered')
     volume('live commands', sum(tallies.map((t) => t.acknowledged)))
     await closeAll(clients)
@@ -140,7 +140,7 @@ async function isServed(url: string): Promise<boolean> {
 
 function connectAll(cluster: LiveCluster): Promise<Client[]> {
   const urls = cluster.ids.flatMap((id) => Array.from({ length: CLIENTS }, () => cluster.urls(id)))
-  return Promise.all(urls.map((list) => connect(list, { requestTimeoutMs: LONGEST_CALL_MS })))
+  return Promise.all(urls.map((list) => connect(list, { requestTimeoutMs: timeoutFor(LONGEST_CALL_MS) })))
 }
 
 async function closeAll(clients: readonly Client[]): Promise<void> {

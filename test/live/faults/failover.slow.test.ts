@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { DEFAULT_TIMING } from '../../../src/consensus/protocol/timing.ts'
-import { LONGEST_CALL_MS } from '../../support/clusters/waits.ts'
 import { freshSeed, Random } from '../../support/random.ts'
+import { assertWithin, LONGEST_CALL_MS } from '../../support/time-limits.ts'
 import { volume } from '../../support/volumes.ts'
 import { Clients, describe } from '../lines/clients.ts'
 import { LineCluster } from '../lines/cluster.ts'
@@ -51,8 +51,8 @@ for (const [proposers, conflicts] of [
         `${load}, seed ${seed}: ${victim} killed after ${before}, ` +
           `median ${usual.toFixed(1)} ms, then ${median.toFixed(1)} ms, longest ${longest.toFixed(0)} ms`,
       )
-      assert.ok(median < usual + DEFAULT_TIMING.quorumTimeoutMs, `seed ${seed}: most wait for a timeout: ${median} ms`)
-      assert.ok(longest < LONGEST_CALL_MS, `seed ${seed}: a client waited for ${longest} ms`)
+      assertWithin(median, usual + DEFAULT_TIMING.quorumTimeoutMs, `seed ${seed}: the median call`)
+      assertWithin(longest, LONGEST_CALL_MS, `seed ${seed}: the longest call`)
       volume('commands of live proposers', total)
     }))
 }

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { requiring } from '../../support/requirements.ts'
+import { assertWithin } from '../../support/time-limits.ts'
 
 const test = suite('live cluster, peers by name')
 
@@ -21,7 +22,8 @@ requiring(
   const output = execFileSync('unshare', [...NAMESPACES, ...node], { encoding: 'utf8', timeout: LIMIT_MS })
   const tookMs = Number(output.trim())
   console.log(`a quorum ${tookMs} ms after the restart`)
-  assert.ok(tookMs > 0 && tookMs < 30_000, `${tookMs} ms`)
+  assert.ok(tookMs > 0, output)
+  assertWithin(tookMs, 30_000, 'the time until a quorum')
 })
 
 test.run()

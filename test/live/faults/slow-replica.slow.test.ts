@@ -1,9 +1,8 @@
 import { suite } from 'uvu'
-import * as assert from 'uvu/assert'
 import { type Client, connect } from '../../../src/client/index.ts'
 import { slowDisk } from '../../chaos/faults.ts'
-import { LONGEST_CALL_MS } from '../../support/clusters/waits.ts'
 import { canRun } from '../../support/requirements.ts'
+import { assertWithin, LONGEST_CALL_MS } from '../../support/time-limits.ts'
 import { volume } from '../../support/volumes.ts'
 import { LiveCluster } from '../cluster.ts'
 
@@ -49,10 +48,9 @@ test('a replica that is stopped, or has a slow disk, does not slow what the othe
     const assertNotSlower = async (slow: string): Promise<void> => {
       const { max, longest } = await measure(clients)
       const [now, before, worst] = [max, usual.max, longest].map((ms) => ms.toFixed(1))
-      const text = `${slow}: most wait for less than ${now} ms, usually ${before} ms, all for less than ${worst} ms`
-      console.log(text)
-      assert.ok(max < usual.max + TOLERANCE_MS, text)
-      assert.ok(longest < LONGEST_CALL_MS, text)
+      console.log(`${slow}: most wait for less than ${now} ms, usually ${before} ms, all for less than ${worst} ms`)
+      assertWithin(max, usual.max + TOLERANCE_MS, `${slow}: the 90th percentile`)
+      assertWithin(longest, LONGEST_CALL_MS, `${slow}: the longest call`)
     }
     cluster.signal(SLOW, 'SIGSTOP')
     await assertNotSlower('stopped')

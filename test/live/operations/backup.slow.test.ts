@@ -6,6 +6,7 @@ import * as assert from 'uvu/assert'
 import { Cli, type CliResult, PROGRAM, runCli, withFolder } from '../../support/cli.ts'
 import { freePorts } from '../../support/ports.ts'
 import { requiring } from '../../support/requirements.ts'
+import { HANG_MS } from '../../support/until.ts'
 import { some } from '../../support/volumes.ts'
 import { ChangingCluster } from '../changing-cluster.ts'
 import { LiveCluster, until } from '../cluster.ts'
@@ -152,7 +153,7 @@ test('a backup that is killed, or whose replica is, leaves no file under its nam
       const begin = async (): Promise<Cli> => {
         const cli = new Cli(['backup', file, '--url', cluster.url(2)])
         const hasBegun = async () => unfinishedIn(folder).some((name) => statSync(join(folder, name)).size > 0)
-        for (const end = performance.now() + 30_000; !(await hasBegun()); await pause(1)) {
+        for (const end = performance.now() + HANG_MS; !(await hasBegun()); await pause(1)) {
           assert.ok(performance.now() < end && !cli.ended, cli.stderr)
         }
         cli.process.kill('SIGSTOP')
@@ -196,7 +197,7 @@ test('a restore that is killed leaves a directory on which no replica starts, an
     const restore = ['restore', file, '--data', data, '--id', '0', '--replicas', '1']
     const killed = new Cli(restore)
     const hasBegun = async () => existsSync(join(data, 'restoring'))
-    for (const end = performance.now() + 30_000; !(await hasBegun()); await pause(1)) {
+    for (const end = performance.now() + HANG_MS; !(await hasBegun()); await pause(1)) {
       assert.ok(performance.now() < end && !killed.ended, killed.stderr)
     }
     assert.is((await killed.kill()).code, null)

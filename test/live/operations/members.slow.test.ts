@@ -6,7 +6,6 @@ import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
 import { describe } from '../../chaos/campaign.ts'
 import { playGrowth } from '../../chaos/growth.ts'
-import { LONGEST_CALL_MS } from '../../support/clusters/waits.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { some, volume } from '../../support/volumes.ts'
 import { ChangingCluster, membersAt } from '../changing-cluster.ts'
@@ -26,7 +25,6 @@ test('one member becomes three and five, loses two, replaces one, shrinks to thr
       const round = await playGrowth(cluster, options)
       console.log(`seed ${seed}: ${describe(round)}`)
       assert.ok(round.operations > 100 && round.increments > 10, 'too few operations completed')
-      assert.ok(round.longestMs < LONGEST_CALL_MS, `a client waited for ${round.longestMs} ms`)
       volume('operations while members change', round.operations)
     })
   } catch (error) {

@@ -21,6 +21,7 @@ import { proofOf } from '../../../src/store/users/credentials.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { serverSuite } from '../../support/servers.ts'
+import { assertWithin } from '../../support/time-limits.ts'
 import { until } from '../../support/until.ts'
 import { rounds, volume } from '../../support/volumes.ts'
 import { ask } from './ask.ts'
@@ -205,7 +206,7 @@ test('connections that never authenticate do not lock clients out', async () => 
   const startedAt = performance.now()
   for (let n = 0; n < 30; n++) await (await RawClient.admitted(replicas.url(0))).leave()
   assert.is((await ask(replicas.url(0), 'GET', '/livez')).status, 200)
-  assert.ok(performance.now() - startedAt < 5000, 'all at the first try')
+  assertWithin(performance.now() - startedAt, 5000, 'admitting 30 clients')
   await until(
     () => sockets.filter(({ closed }) => closed).length + rawClients.filter(({ closed }) => closed).length >= 90,
     'the oldest gone',
@@ -230,7 +231,7 @@ test('with a secret, a connection that requests only open paths stays unauthenti
   const startedAt = performance.now()
   for (const socket of sockets) socket.write(probe)
   await until(() => sockets.filter(({ closed }) => closed).length >= MAX_UNAUTHENTICATED, 'the oldest gone')
-  assert.ok(performance.now() - startedAt < 5000, 'before the time of the second request is over')
+  assertWithin(performance.now() - startedAt, 5000, 'eviction before the second request times out')
   assert.is((await ask(guarded.url(0), 'GET', '/livez')).status, 200)
   for (const socket of sockets) socket.destroy()
 })

@@ -6,11 +6,11 @@ import { getCommand } from '../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { Replica } from '../../../src/store/replica.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
-import { LONGEST_CALL_MS } from '../../support/clusters/waits.ts'
 import { freePorts } from '../../support/ports.ts'
 import { serverSuite } from '../../support/servers.ts'
 import { throws } from '../../support/throws.ts'
-import { HANG_MS, until } from '../../support/until.ts'
+import { assertWithin, LONGEST_CALL_MS } from '../../support/time-limits.ts'
+import { HANG_MS, until, untilDone } from '../../support/until.ts'
 import { ask, atOnce, codeOf, statusOf } from './ask.ts'
 
 const test = serverSuite('HTTP without a quorum')
@@ -34,7 +34,7 @@ test('a lone replica of three responds with 503 immediately, and queues nothing 
       assert.is(codeOf(response), 'not_ready')
       assert.ok(response.text.includes('bootstrap: waiting for replica 0'))
     }
-    assert.ok(performance.now() - before < 6000, 'none waited for the request timeout')
+    assertWithin(performance.now() - before, 6000, 'all refusals')
     assert.is((await ask(url, 'GET', '/livez')).status, 200)
     const status = JSON.parse((await ask(url, 'GET', '/status')).text)
     assert.is(status.ready, false)
@@ -56,7 +56,7 @@ test('a stale read is served without a quorum, over HTTP and WebSocket and by th
   const replicas = await Replicas.open()
   try {
     const client = await connect(replicas.url(0), { learn: false, requestTimeoutMs: 1000 })
-    await client.put('k', 'v')
+    await untilDone(() => client.put('k', 'v'))
     await replicas.stop(1)
     await replicas.stop(2)
     const url = replicas.url(0)
@@ -67,10 +67,10 @@ test('a stale read is served without a quorum, over HTTP and WebSocket and by th
     assert.is((await ask(url, 'GET', '/kv/k')).status, 503)
     assert.is((await ask(url, 'PUT', '/kv/k', 'x')).status, 503)
     assert.is((await ask(url, 'PUT', '/kv/k?consistency=stale', 'x')).status, 400)
-    assert.is(await client.get('k', { consistency: 'stale' }), 'v')
+    assert.is(await untilDone(() => client.get('k', { consistency: 'stale' })), 'v')
     const fresh = await connect(url, { learn: false, requestTimeoutMs: 1000 })
     const refused = fresh.put('k', 'w').catch((error) => error)
-    assert.is(await fresh.get('k', { consistency: 'stale' }), 'v')
+    assert.is(await untilDone(() => fresh.get('k', { consistency: 'stale' })), 'v')
     assert.equal(Buffer.from(readResult(replicas.replica(0).readStale(getCommand('k'))).value).toString(), 'v')
     const { code, outcome } = (await refused) as CommandError
     // The deadline may pass during a retry.
@@ -113,7 +113,8 @@ test('a request accepted before the quorum was lost gets 504 after the request t
     assert.ok(unknown.length > 0, 'each writer had one in flight')
     for (const { code, tookMs } of unknown) {
       assert.is(code, 'timeout')
-      assert.ok(tookMs >= 590 && tookMs < LONGEST_CALL_MS, `responded after ${tookMs} ms`)
+      assert.ok(tookMs >= 590, `responded after ${tookMs} ms`)
+      assertWithin(tookMs, LONGEST_CALL_MS, 'the response')
     }
     assert.is(await write(), 503)
   } finally {

@@ -3,6 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { HEADERS_TIMEOUT_MS, MAX_HEADER_BYTES } from '../../../src/server/http/server.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
+import { timeoutFor } from '../../support/time-limits.ts'
 import { until } from '../../support/until.ts'
 import { volume } from '../../support/volumes.ts'
 import { ask } from './ask.ts'
@@ -139,7 +140,8 @@ test('the response to a refused large body is not lost', async () => {
 })
 
 test('a client that sends nothing, or never finishes a request, gets a response in time', async () => {
-  await until(() => slow.every(({ closed }) => closed), 'the end of the connections', HEADERS_TIMEOUT_MS + 5000)
+  const timeoutMs = timeoutFor(HEADERS_TIMEOUT_MS + 5000)
+  await until(() => slow.every(({ closed }) => closed), 'the end of the connections', timeoutMs)
   for (const { statuses, text } of slow) assert.equal(statuses, [408], text)
 })
 

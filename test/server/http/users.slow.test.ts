@@ -7,6 +7,7 @@ import { FakeRequests } from '../../support/clusters/fake-requests.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { addUser, basic, removeUser } from '../../support/store/users.ts'
 import { rejects } from '../../support/throws.ts'
+import { assertWithin } from '../../support/time-limits.ts'
 import { until } from '../../support/until.ts'
 import { ask, codeOf, type HttpResponse } from './ask.ts'
 
@@ -211,7 +212,7 @@ test("a user's watch ends when the user is removed, even through another replica
   })
   const sinceMs = performance.now()
   await ended
-  assert.ok(performance.now() - sinceMs < 4000, 'before the watch would have said anything')
+  assertWithin(performance.now() - sinceMs, 4000, 'ending the watch before its next message')
 })
 
 test('client-chosen session names are scoped to the user', async () => {

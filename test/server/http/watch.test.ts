@@ -5,7 +5,7 @@ import * as assert from 'uvu/assert'
 import { ContentType, HttpConnection, HttpReply } from '../../../src/server/http/exchange.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { serverSuite } from '../../support/servers.ts'
-import { until } from '../../support/until.ts'
+import { HANG_MS, until } from '../../support/until.ts'
 import { ask, codeOf } from './ask.ts'
 
 const test = serverSuite('watching over HTTP')
@@ -152,7 +152,7 @@ test('a response also ends if an event arrives just after the client has disconn
   await until(() => ended !== null, 'the request')
   const outcome = await Promise.race([
     (ended as unknown as Promise<void>).then(() => 'ended'),
-    pause(5000, 'open', { ref: false }),
+    pause(HANG_MS, 'open', { ref: false }),
   ])
   assert.is(outcome, 'ended')
   await new Promise((resolve) => server.close(resolve))

@@ -8,6 +8,7 @@ import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { Records } from '../../../src/store/keyspace/records/records.ts'
 import { apply } from '../../support/machines/apply.ts'
 import { Random } from '../../support/random.ts'
+import { assertWithin } from '../../support/time-limits.ts'
 
 const test = suite('keys that are chosen to collide')
 
@@ -118,7 +119,7 @@ test('the engine indexes a footprint with patterned lanes as fast as a random on
   const randomMs = await cpuMsOf(() => random.below(2 ** 32))
   for (const pattern of [(hi: number) => rotate(hi, 15), (hi: number) => -hi, () => 0]) {
     const ms = await cpuMsOf(pattern)
-    assert.ok(ms < 10 * randomMs + 200, `${ms} ms instead of ${randomMs} ms`)
+    assertWithin(ms, 10 * randomMs + 200, `CPU time for ${pattern}`)
   }
 })
 

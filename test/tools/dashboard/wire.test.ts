@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { pack, StreamEventReader, unpack } from '../../../src/tools/dashboard/wire.ts'
+import { assertWithin } from '../../support/time-limits.ts'
 import { eventOf } from './events.ts'
 
 const test = suite('the stream of events')
@@ -35,7 +36,7 @@ test('encoding 1,000 instances a second takes a small part of a turn', () => {
     return performance.now() - beganMs
   })
   // The fastest one: others may use the processor, too.
-  assert.ok(Math.min(...times) < 5, `${Math.min(...times)} ms`)
+  assertWithin(Math.min(...times), 5, 'encoding 500 instances')
 })
 
 test.run()

@@ -80,14 +80,19 @@ test('invalid new files are a warning until they are valid', async () => {
     const tls = await Credentials.open({ cert, key: cert, ca: ca.ca }, 'a')
     const { security } = watched(tls)
     // A certificate from a CA whose clock is ahead of ours.
-    const early = await ca.sign(['a'], { notBefore: new Date(Date.now() + 2000) })
-    writeFileSync(cert, `${early.cert}${early.key} `)
-    await security.refresh()
+    let early = own
+    const isValid = () => Date.now() >= Date.parse(new X509Certificate(early.cert).validFrom)
+    // It must be loaded before it becomes valid, so a slow machine needs a longer lead.
+    for (let leadMs = 2000; isValid(); leadMs *= 2) {
+      early = await ca.sign(['a'], { notBefore: new Date(Date.now() + leadMs) })
+      writeFileSync(cert, `${early.cert}${early.key} `)
+      await security.refresh()
+    }
     assert.match(
       security.warnings.join(),
       /^failed to load the new certificate; still using the old one: .*not valid yet$/,
     )
-    await until(() => Date.now() >= Date.parse(new X509Certificate(early.cert).validFrom), 'its time')
+    await until(isValid, 'its time')
     await security.refresh()
     assert.equal(security.warnings, [])
     const { cert: shown } = tls.options as { cert: string }

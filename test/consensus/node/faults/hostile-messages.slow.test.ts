@@ -11,6 +11,7 @@ import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
 import { Replica } from '../../../../src/store/replica.ts'
 import { freePorts } from '../../../support/ports.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
+import { assertWithin } from '../../../support/time-limits.ts'
 import { until } from '../../../support/until.ts'
 import { rounds, volume } from '../../../support/volumes.ts'
 import { message, messageTypes } from '../../codec/samples.ts'
@@ -161,7 +162,7 @@ test('every message with every field at its extremes stops or delays no replica,
     }
     peer.socket.terminate()
     volume('hostile messages', sent)
-    assert.ok(turns.longest() < LONGEST_TURN_MS, `a turn of ${turns.longest()} ms`)
+    assertWithin(turns.longest(), LONGEST_TURN_MS, 'CPU time of the longest turn')
     turns.stop()
     await victim.close()
     victim = await open(0)
@@ -190,7 +191,7 @@ test('a flood of requests delays no replica', () =>
     peer.socket.terminate()
     turns.stop()
     volume('requests of floods', 50 * asks.length)
-    assert.ok(turns.longest() < LONGEST_TURN_MS, `a turn of ${turns.longest()} ms`)
+    assertWithin(turns.longest(), LONGEST_TURN_MS, 'CPU time of the longest turn')
     assert.equal(failures, [])
   }))
 

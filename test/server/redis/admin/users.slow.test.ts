@@ -7,6 +7,7 @@ import { KeyValueStore } from '../../../../src/server/redis/store.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
 import { addUser, removeUser } from '../../../support/store/users.ts'
+import { assertWithin } from '../../../support/time-limits.ts'
 import { until } from '../../../support/until.ts'
 import { volume } from '../../../support/volumes.ts'
 import { Client } from '../compatibility/conversation.ts'
@@ -201,7 +202,7 @@ test('the connection of a removed user ends at once', async () => {
   const sinceMs = performance.now()
   await removeUser(replicas.replica(0), 'eve')
   await until(() => eve.isClosed, 'its end')
-  assert.ok(performance.now() - sinceMs < 1000)
+  assertWithin(performance.now() - sinceMs, 1000, 'closing the connection')
   assert.is(await ann.ask('get r/1'), '$1 v', 'others stay')
 })
 

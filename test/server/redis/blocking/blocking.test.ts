@@ -6,7 +6,7 @@ import * as assert from 'uvu/assert'
 import { type RedisServer, serveRedis } from '../../../../src/server/redis/index.ts'
 import { KeyValueStore } from '../../../../src/server/redis/store.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
-import { until } from '../../../support/until.ts'
+import { HANG_MS, until } from '../../../support/until.ts'
 import { Client } from '../compatibility/conversation.ts'
 
 /** Blocking commands on three replicas. */
@@ -107,7 +107,7 @@ test('a client that half-closes before it blocks is not enqueued, and takes no l
   const socket = connect((servers[1] as RedisServer).port, '127.0.0.1')
   // The earlier commands take several turns.
   socket.end(`${'incr before\r\ninfo clients\r\n'.repeat(5)}blpop ended 0\r\n`)
-  assert.match(await Promise.race([text(socket), pause(5000, 'it stays', { ref: false })]), ':5\r\n')
+  assert.match(await Promise.race([text(socket), pause(HANG_MS, 'it stays', { ref: false })]), ':5\r\n')
   assert.is(await clientOf(1).ask('rpush ended job'), ':1')
   assert.is(await clientOf(1).ask('llen ended'), ':1')
 })
@@ -268,11 +268,10 @@ test('a refused blocking command does not hold up clients that block later', asy
   refuseNextWrite()
   assert.match(await refused.ask('blpop refused 0'), /^-TRYAGAIN/)
   assert.is(await other.ask('lpop refused'), '$1 a')
-  const later = await waits(1, 'blpop refused 20')
-  const sentMs = performance.now()
+  // This client has no timeout, so only the push can wake it.
+  const later = await waits(1, 'blpop refused 0')
   assert.is(await other.ask('rpush refused b'), ':1')
   assert.equal(await later.replies(1), ['*2 $7 refused $1 b'])
-  assert.ok(performance.now() - sentMs < 15_000, 'it was not woken by its timeout')
 })
 
 test('invalid arguments are reported immediately, even if the key is absent', async () => {

@@ -1,4 +1,3 @@
-import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type RedisServer, serveRedis } from '../../../../src/server/redis/index.ts'
@@ -51,7 +50,6 @@ const CASES: readonly (readonly [commands: string, reply: string])[] = [
   ['> set n 5; watch n; > set n 5', NOTHING],
   ['> set n 5; watch n; set n 5', NOTHING],
   ['> set n 5; watch n; > expire n 100', NOTHING],
-  ['> set n 5 px 300; watch n; wait', NOTHING],
   ['watch n; > set n 5; > del n', NOTHING],
   ['watch n; > del n', DONE],
   ['> set other 1; watch n; > flushall', DONE],
@@ -71,11 +69,7 @@ test('EXEC replies as Redis does, whatever has happened to the watched key', asy
   for (const [commands, reply] of CASES) {
     await other.ask('flushall')
     for (const command of commands.split('; ')) {
-      if (command === 'wait') {
-        // It was agreed that the key has expired.
-        await one.untilReply('exists n', /^:0$/)
-        await pause(0)
-      } else if (command.startsWith('> ')) await other.ask(command.slice(2))
+      if (command.startsWith('> ')) await other.ask(command.slice(2))
       else await one.ask(command)
     }
     // A read brings this replica up to date.
@@ -84,6 +78,19 @@ test('EXEC replies as Redis does, whatever has happened to the watched key', asy
     assert.is(await one.ask('exec'), reply, commands)
     await one.ask('select 0')
   }
+})
+
+test('EXEC does nothing if the watched key has expired', async () => {
+  const [one, other] = [client(0), client(1)]
+  // The key must still exist when it is watched, so a slow machine needs a longer TTL.
+  for (let ttlMs = 300; ; ttlMs *= 2) {
+    assert.is(await other.ask(`set n 5 px ${ttlMs}`), '+OK')
+    for (const command of ['unwatch', 'watch n']) await one.ask(command)
+    if ((await one.ask('exists n')) === ':1') break
+  }
+  await one.untilReply('exists n', /^:0$/)
+  for (const command of ['get n', 'multi', 'set done 1']) await one.ask(command)
+  assert.is(await one.ask('exec'), NOTHING)
 })
 
 test('FLUSHALL of very many keys notifies watchers to start again', async () => {

@@ -1,6 +1,6 @@
 import { connect } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
-import { until } from '../../../support/until.ts'
+import { HANG_MS, until } from '../../../support/until.ts'
 
 /** One command, as people type it, and its replies as they were sent, with blanks for the ends of lines. */
 export interface Exchange {
@@ -64,7 +64,7 @@ export class Client {
 
   /** Asks the same until the reply matches. */
   async untilReply(command: string, expected: RegExp): Promise<string> {
-    for (const end = performance.now() + 20_000; ; await pause(10)) {
+    for (const end = performance.now() + HANG_MS; ; await pause(10)) {
       const reply = await this.ask(command)
       if (expected.test(reply)) return reply
       if (performance.now() > end) throw new Error(`${command} still gives ${reply}`)

@@ -5,6 +5,7 @@ import * as assert from 'uvu/assert'
 import { type RedisOptions, type RedisServer, serveRedis } from '../../../../src/server/redis/index.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
 import { rejects } from '../../../support/throws.ts'
+import { assertWithin } from '../../../support/time-limits.ts'
 import { until } from '../../../support/until.ts'
 import { Client } from '../compatibility/conversation.ts'
 
@@ -215,7 +216,7 @@ test('closes a connection that it has refused, also if the other side does not',
   const before = performance.now()
   await open()
   await small.close()
-  assert.ok(performance.now() - before < 2000)
+  assertWithin(performance.now() - before, 2000, 'closing the port')
   for (const socket of sockets) socket.destroy()
 })
 

@@ -3,6 +3,7 @@ import * as assert from 'uvu/assert'
 import { apply } from '../../../support/machines/apply.ts'
 import { DEFAULT_ALLOWANCE, MeteredStore } from '../../../support/machines/metered.ts'
 import { strayTrees } from '../../../support/store/stray-trees.ts'
+import { assertWithin } from '../../../support/time-limits.ts'
 import { LocalClient } from '../local-client.ts'
 
 /** Every replica executes a command, and again after a restart: none may take hours, or all memory. */
@@ -135,7 +136,7 @@ test('commands with many keys are not too costly: their time is not quadratic', 
     return process.cpuUsage(before).user / 1000
   }
   // Some 100 ms; with the square it was 3,000.
-  assert.ok(Math.min(cpuMs(), cpuMs(), cpuMs()) < 1000)
+  assertWithin(Math.min(cpuMs(), cpuMs(), cpuMs()), 1000, 'CPU time of SUNION')
 })
 
 test('fields that are due together expire in several commands', () => {

@@ -1,3 +1,4 @@
+import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../../../src/client/index.ts'
@@ -6,6 +7,7 @@ import { KeyValueStore } from '../../../../src/server/redis/store.ts'
 import { jsonMachine } from '../../../../src/store/json/machine.ts'
 import type { Replica } from '../../../../src/store/replica.ts'
 import { Replicas, type ReplicasOptions } from '../../../support/clusters/replicas.ts'
+import { assertWithin } from '../../../support/time-limits.ts'
 import { until } from '../../../support/until.ts'
 import { Client } from '../compatibility/conversation.ts'
 
@@ -79,7 +81,7 @@ test('a pipeline of 1,000 SETBITs that would add 1 GB gets what fits, and OOM fo
     const before = process.cpuUsage()
     const replies = await pipeline(client, 1000, (i) => `setbit seen:${i} 8000000 1`)
     const { user, system } = process.cpuUsage(before)
-    assert.ok(user + system < 3 * 3e6, 'at most 3 s of CPU per replica')
+    assertWithin((user + system) / 1000 / 3, 3000, 'CPU time per replica')
     assert.equal(replies, [...new Array(33).fill(':0'), ...new Array(967).fill(OOM)])
     assert.ok(used(1) <= 32 * MIB)
     assert.is(await redis(2).ask('getbit seen:32 8000000'), ':1')
@@ -185,15 +187,20 @@ test('the small writes of a worker pass while a producer keeps trying', () =>
 test('HTTP, the client library and an embedded replica get memory_full; a lock is renewed and released', () =>
   withCluster(async ({ replicas, limit }) => {
     await using db = await connect(replicas.urls)
-    const lock = await db.lock('lock', { ttlMs: 3000 })
+    const lock = await db.lock('lock', { ttlMs: 15_000 })
     await limit(1)
     const response = await fetch(`${replicas.url(1)}/kv/k`, { method: 'PUT', body: 'v' })
     assert.is(response.status, 507)
     assert.match(await response.text(), '"memory_full"')
     assert.is(await codeOf(db.put('k', 'v')), 'memory_full refused')
     assert.is(await codeOf(replicas.replica(2).put('k', 'v')), 'memory_full refused')
-    const endMs = performance.now() + 3500
-    await until(() => performance.now() > endMs, 'the first TTL of the lock to pass')
+    // Only a renewal makes the TTL grow by a second.
+    for (let lowestMs = Number.POSITIVE_INFINITY; ; await pause(50)) {
+      const leftMs = await db.ttl('locks/lock/holder')
+      assert.ok(leftMs !== null, 'the lock expired')
+      if (leftMs > lowestMs + 1000) break
+      lowestMs = Math.min(lowestMs, leftMs)
+    }
     assert.not(lock.signal.aborted)
     await lock.release()
     await using later = await connect(replicas.urls)

@@ -17,6 +17,7 @@ import {
 } from '../../../../src/store/encoding/script-command.ts'
 import { apply } from '../../../support/machines/apply.ts'
 import { throws } from '../../../support/throws.ts'
+import { assertWithin } from '../../../support/time-limits.ts'
 
 const test = suite('scripts of Redis at the store')
 
@@ -159,7 +160,7 @@ test('whatever the commands of a script cost, it takes at most ten times its all
     const start = process.cpuUsage()
     assert.is(run(store, text, { isWide: true }), 'exceeded work', worst)
     const { user, system } = process.cpuUsage(start)
-    assert.ok(1000 * (user + system) < 10 * WORK, `${worst}: ${user + system} µs`)
+    assertWithin((user + system) / 1000, (10 * WORK) / 1e6, `CPU time of ${worst}`)
     assert.is(store.stateHash(), before)
   }
 })

@@ -2,6 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Interpreter } from '../../../../src/store/scripting/lua/interpreter.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
+import { assertWithin, enforcesTimeLimits } from '../../../support/time-limits.ts'
 import { rounds } from '../../../support/volumes.ts'
 import { Programs } from './programs.ts'
 import { ALLOWANCE, cpuTime, run } from './runs.ts'
@@ -40,9 +41,10 @@ test('any script has the same charges and reply whatever ran before, and takes a
     assert.ok(ending.work <= 2 * ALLOWANCE.work, `${ending.work} ns were charged: ${context}`)
     if (ending.isCutOff) cutOff++
     else if (!ending.reply.startsWith('-')) done++
+    if (!enforcesTimeLimits()) continue
     const limit = Math.max(10 * ending.work, MIN_NS)
     const time = shortestTime(first, program, limit)
-    assert.ok(time <= limit, `${time} ns of CPU for ${ending.work} ns of work: ${context}`)
+    assertWithin(time / 1e6, limit / 1e6, `CPU time of ${context}`)
   }
   assert.ok(cutOff > PROGRAMS / 20 && done > PROGRAMS / 5, `${cutOff} cut off, ${done} done`)
 })

@@ -1,0 +1,37 @@
+/**
+ * Limits on elapsed and CPU time. They hold only on an idle machine, so they are enforced only with
+ * `EPAXOS_TIME_LIMITS=1`. The campaign sets it, and runs the test files that import this module one at a time.
+ */
+import * as assert from 'uvu/assert'
+import { HANG_MS } from './until.ts'
+
+/**
+ * The longest that one call may take in a test, whatever fails in the meantime. The documented bound is 3 s, which
+ * `npm run chaos -- --members` checks.
+ */
+export const LONGEST_CALL_MS = 10_000
+
+export function enforcesTimeLimits(): boolean {
+  return process.env.EPAXOS_TIME_LIMITS === '1'
+}
+
+/** Asserts that `ms` is below the limit, if limits are enforced. A broken measurement always fails. */
+export function assertWithin(ms: number, limitMs: number, what: string): void {
+  assert.ok(Number.isFinite(ms), `${what}: not measured, got ${ms}`)
+  if (enforcesTimeLimits()) assert.ok(ms < limitMs, `${what}: ${ms.toFixed(1)} ms, limit ${limitMs.toFixed(1)} ms`)
+}
+
+/** Returns the timeout of a wait that has a time limit. Unless limits are enforced, it only detects a hang. */
+export function timeoutFor(limitMs: number): number {
+  return enforcesTimeLimits() ? limitMs : HANG_MS
+}
+
+/** The shortest time of ten runs, in ms: what else runs on the machine slows some of them, not all. */
+export function quickestMs(run: () => void): number {
+  const times = Array.from({ length: 10 }, () => {
+    const before = performance.now()
+    run()
+    return performance.now() - before
+  })
+  return Math.min(...times)
+}
