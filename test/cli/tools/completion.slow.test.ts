@@ -44,11 +44,14 @@ for (const [shell, check] of [
   ['zsh', '-n'],
   ['fish', '--no-execute'],
 ] as const) {
-  requiring(test, shell)(`${shell} can read its script`, async () => {
-    const { stdout } = await runCli(['completion', shell])
-    const { status, stderr } = spawnSync(shell, [check, '/dev/stdin'], { input: stdout, encoding: 'utf8' })
-    assert.equal([status, stderr], [0, ''])
-  })
+  requiring(test, shell)(`${shell} can read its script`, () =>
+    withFolder(async (folder) => {
+      const file = join(folder, 'script')
+      writeFileSync(file, (await runCli(['completion', shell])).stdout)
+      const { status, stderr } = spawnSync(shell, [check, file], { encoding: 'utf8' })
+      assert.equal([status, stderr], [0, ''])
+    }),
+  )
 }
 
 test('another shell is refused', async () => {
