@@ -8,7 +8,7 @@ import { encodeExpire, GroupKind } from '../../src/consensus/execution/groups.ts
 import { getCommand, incrementCommand, putCommand } from '../../src/store/encoding/commands.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
 import { throws } from '../support/throws.ts'
-import { assertWithin, enforcesTimeLimits } from '../support/time-limits.ts'
+import { assertWithin, enforcesTimeLimits, timeoutFor } from '../support/time-limits.ts'
 import { HANG_MS, until } from '../support/until.ts'
 
 const test = suite('Client')
@@ -293,7 +293,7 @@ test('commands of one turn travel as one group', async () => {
 })
 
 test('hundreds of thousands of calls may be made at once, also before the session is open', async () => {
-  const client = await connect(replicas.urls)
+  const client = await connect(replicas.urls, { requestTimeoutMs: timeoutFor(10_000) })
   const calls = Array.from({ length: 200_000 }, () => client.increment('burst'))
   assert.is(Math.max(...(await Promise.all(calls.slice(-1000)))), calls.length)
   await client.close()

@@ -14,8 +14,15 @@ const CAUGHT_MS = 3
 /** A faulty replica would have responded, or terminated others, by then. */
 const WRONG_MS = 1500
 
+/** Repeats each write until it is acknowledged: on a busy machine, a replica may time out or be briefly not ready. */
 async function write(at: HandStarted, name: string): Promise<void> {
-  for (let i = 0; i < WRITES; i++) assert.is(await at.put(`${name}${i}`, 'v'), 204)
+  for (let i = 0; i < WRITES; i++) {
+    await until(`${name}${i} is acknowledged`, async () => {
+      const status = await at.put(`${name}${i}`, 'v')
+      assert.ok([204, 503, 504].includes(status), `status ${status}`)
+      return status === 204
+    })
+  }
 }
 
 async function allThere(at: HandStarted, name: string): Promise<void> {

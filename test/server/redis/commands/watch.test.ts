@@ -69,8 +69,8 @@ test('EXEC replies as Redis does, whatever has happened to the watched key', asy
   for (const [commands, reply] of CASES) {
     await other.ask('flushall')
     for (const command of commands.split('; ')) {
-      if (command.startsWith('> ')) await other.ask(command.slice(2))
-      else await one.ask(command)
+      const result = await (command.startsWith('> ') ? other.ask(command.slice(2)) : one.ask(command))
+      assert.not.match(result, /^-/, `${command}: ${result}`)
     }
     // A read brings this replica up to date.
     await one.ask('get n')
