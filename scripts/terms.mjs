@@ -51,7 +51,7 @@ const EXEMPT = [
   // These two must spell the rejected words.
   /^(scripts\/terms\.mjs|test\/scripts\/terms\.test\.ts)$/,
   // These are not written by hand, or pin the output of other programs.
-  /^(LICENSE$|findings\/|bench\/results\/)|\/generated\/|package-lock\.json$|\.png$/,
+  /^(LICENSE$|findings\/|bench\/results\/)|\/generated\/|package-lock\.json$|\.(png|backup)$/,
 ]
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..')
@@ -61,7 +61,7 @@ if (files.length === 0) throw new Error('no file to check')
 
 for (const file of files) {
   const replacements = REPLACEMENTS.filter(({ folders }) => folders?.test(relative(root, file)) ?? true)
-  for (const [i, line] of textOf(file).split('\n').entries()) {
+  for (const [i, line] of readFileSync(file, 'utf8').split('\n').entries()) {
     if (line.includes('terms-ignore:')) continue
     const words = line.replaceAll(/(?<=[a-z\d])(?=[A-Z])/g, ' ').toLowerCase()
     for (const { pattern, term } of replacements) {
@@ -71,12 +71,6 @@ for (const file of files) {
       }
     }
   }
-}
-
-/** Returns the text to check. The changelog may quote the names of earlier releases as code. */
-function textOf(file) {
-  const text = readFileSync(file, 'utf8')
-  return file.endsWith('changes.md') ? text.replaceAll(/`[^`\n]*`/g, '') : text
 }
 
 function tracked() {

@@ -11,7 +11,6 @@ import {
   type Welcome,
 } from '../consensus/codec/client.ts'
 import { frames } from '../consensus/codec/frame.ts'
-import { ORDERED_SINCE_VERSION } from '../consensus/codec/primitives/limits.ts'
 import { assertNames } from '../consensus/execution/arguments.ts'
 import { encodeGroup } from '../consensus/execution/groups.ts'
 import { ClientHandshake } from './handshake.ts'
@@ -195,11 +194,6 @@ export class Connection {
   /** Whether the cluster runs a custom state machine instead of the key-value store. */
   get otherMachine(): boolean {
     return (this.#welcome as Welcome).otherMachine
-  }
-
-  /** Whether the replica supports `ordered` requests. */
-  get supportsOrdered(): boolean {
-    return (this.#welcome as Welcome).version >= ORDERED_SINCE_VERSION
   }
 
   get closed(): boolean {

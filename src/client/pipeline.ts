@@ -285,7 +285,7 @@ export class Pipeline {
       group.connection = connection
       group.sentMs = this.#platform.now()
       this.#congestion.sent(group.sentMs)
-      const asked = { ...group.mode, tokens: true, ordered: group.writes && connection.supportsOrdered }
+      const asked = { ...group.mode, tokens: true, ordered: group.writes }
       connection.send(group.bytes, (response) => this.#onResponse(group, connection, response), asked)
     }
   }

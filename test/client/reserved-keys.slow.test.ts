@@ -4,7 +4,6 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, connect, type Lease } from '../../src/client/index.ts'
-import { restoreBackup } from '../../src/consensus/node/checkpoints/restore-backup.ts'
 import { serveClients } from '../../src/server/http/server.ts'
 import { serveRedis } from '../../src/server/redis/index.ts'
 import { KeyValueStore } from '../../src/server/redis/store.ts'
@@ -18,12 +17,6 @@ import { rejects } from '../support/throws.ts'
 
 const test = suite('locks in the reserved keyspace')
 
-/**
- * Written by epaxos 0.1.0 after `put('greeting', 'hello')`, three holders of the lock `job` and two leaders of
- * `scheduler`, while the lock `held` had its first holder.
- */
-const BACKUP_0_1_0 = join(import.meta.dirname, 'locks-0.1.0.backup')
-
 interface Cluster {
   readonly replica: Replica
   readonly url: string
@@ -31,11 +24,10 @@ interface Cluster {
   readonly redis: RedisClient
 }
 
-/** Runs `body` with a cluster of one replica, which is empty or restored from a backup. */
-function withCluster(backup: string | null, body: (cluster: Cluster) => Promise<void>): Promise<void> {
+/** Runs `body` with a cluster of one replica. */
+function withCluster(body: (cluster: Cluster) => Promise<void>): Promise<void> {
   return withFolder(async (folder) => {
     const data = join(folder, 'data')
-    if (backup !== null) await restoreBackup({ file: backup, data, id: 0, replicas: 1, machine: new KeyValueStore() })
     const [peerPort, port] = (await freePorts(2)) as [number, number]
     const replica = await Replica.open({ id: 0, peers: [`127.0.0.1:${peerPort}`], data, machine: new KeyValueStore() })
     await replica.ready()
@@ -77,7 +69,7 @@ const BULK_DELETIONS: Readonly<Record<string, (cluster: Cluster) => Promise<unkn
 
 for (const [name, deleteAll] of Object.entries(BULK_DELETIONS)) {
   test(`${name} leaves locks, elections and their tokens`, () =>
-    withCluster(null, async (cluster) => {
+    withCluster(async (cluster) => {
       const { db } = cluster
       const lock = await db.lock('job', { ttlMs: 600_000 })
       const leadership = await db.elect('job', { ttlMs: 600_000 })
@@ -95,7 +87,7 @@ for (const [name, deleteAll] of Object.entries(BULK_DELETIONS)) {
 }
 
 test('listings and watches include the keys of locks only if their prefix is reserved', () =>
-  withCluster(null, async ({ db }) => {
+  withCluster(async ({ db }) => {
     await db.lock('early')
     const watches = ['', 'lock', 'locks/'].map((prefix) => db.watch(prefix, { present: true })[Symbol.asyncIterator]())
     for (const watch of watches.slice(0, 2)) assert.is((await watch.next()).value?.type, 'current')
@@ -108,7 +100,7 @@ test('listings and watches include the keys of locks only if their prefix is res
   }))
 
 test('a role for locks/NAME takes that lock, and neither another lock nor the floor of the tokens', () =>
-  withCluster(null, async ({ replica, url, db }) => {
+  withCluster(async ({ replica, url, db }) => {
     await db.put('locks/', '100')
     await addUser(replica, 'root', 'a password', 'admin')
     await addUser(replica, 'worker', 'a password', 'write:locks/job', 'write:guarded')
@@ -126,16 +118,10 @@ test('a role for locks/NAME takes that lock, and neither another lock nor the fl
     }
   }))
 
-test('a backup of 0.1.0 carries its tokens into the reserved keyspace', () =>
-  withCluster(BACKUP_0_1_0, async ({ db, redis }) => {
-    assert.equal((await db.keys()).keys, ['greeting'])
-    await redis.ask('flushall')
-    const tokens = [await db.lock('job'), await db.elect('scheduler'), await db.lock('held')].map(({ token }) => token)
-    assert.equal(tokens, [4, 3, 2])
-  }))
-
 test('epaxos raise-tokens raises the tokens of all locks and elections, also unknown ones, and never lowers them', () =>
-  withCluster(BACKUP_0_1_0, async ({ db, url }) => {
+  withCluster(async ({ db, url }) => {
+    await (await db.lock('job')).release()
+    await (await db.elect('scheduler')).resign()
     const raise = (floor: string) => runCli(['raise-tokens', floor, '--url', url])
     const before = await db.lock('running', { ttlMs: 600_000 })
     assert.is((await raise('5000')).stdout, 'New tokens and terms are greater than 5000.\n')

@@ -113,7 +113,7 @@ export const DURABILITY: readonly Mutant[] = [
         to: '  if (crc32(flatbuffer) < 0)',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/codec/format-6.test.ts' },
+    hunter: { by: 'test', file: 'consensus/codec/format.test.ts' },
   },
   {
     name: 'a disk reports as durable what arrived during a write',

@@ -32,11 +32,10 @@ test('rejects a nonstandard word in prose, in a message and in any kind of name'
   })
 })
 
-test('accepts words that only contain one, an explained exception, and old names in the changelog', async () => {
+test('accepts words that only contain one, and an explained exception', async () => {
   const passed = { status: 0, reports: [] }
   const lines = ['// The history of this key was not found; elapsedMs.', "seed('damage') // terms-ignore: a label."]
   assert.equal(await check('good.ts', lines), passed)
-  assert.equal(await check('changes.md', ['`--no-founding` is now `--no-bootstrap`.']), passed)
   assert.is((await check('start.md', ['Pass `--no-founding`.'])).status, 1)
 })
 

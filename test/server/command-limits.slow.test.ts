@@ -3,14 +3,12 @@ import * as assert from 'uvu/assert'
 import { connect } from '../../src/client/index.ts'
 import type { CommandError } from '../../src/consensus/base/errors.ts'
 import { MAX_RESULTS_BYTES } from '../../src/consensus/codec/primitives/limits.ts'
-import { NO_LIMITS } from '../../src/consensus/execution/allowance.ts'
-import { NOTHING, ResultReader, ResultWriter, Status } from '../../src/consensus/execution/results.ts'
+import { ResultReader, ResultWriter, Status } from '../../src/consensus/execution/results.ts'
 import { resolveOptions } from '../../src/consensus/node/options.ts'
-import { resultsForVersion } from '../../src/server/http/client-websockets.ts'
+import { fitIntoFrame } from '../../src/server/http/client-websockets.ts'
 import { serveRedis } from '../../src/server/redis/index.ts'
 import { KeyValueStore } from '../../src/server/redis/store.ts'
 import { Replicas, type ReplicasOptions } from '../support/clusters/replicas.ts'
-import { statusesOf } from '../support/machines/metered-machine.ts'
 import { throws } from '../support/throws.ts'
 import { Client } from './redis/compatibility/conversation.ts'
 
@@ -132,25 +130,12 @@ test('concurrent writes of an embedded replica keep their order when they cannot
   })
 })
 
-test('a client of version 0.1.0 gets only statuses that it knows', () => {
-  const writer = new ResultWriter()
-  writer.beginGroup()
-  writer.add(Status.applied, NOTHING)
-  writer.exceed('memory', { ...NO_LIMITS, memory: MIB })
-  writer.add(Status.deferred, NOTHING)
-  writer.endGroup()
-  const results = writer.take()
-  assert.is(resultsForVersion(results, 7), results)
-  assert.is(statusesOf(resultsForVersion(results, 6)), 'applied failed crowded')
-  assert.ok(Buffer.from(resultsForVersion(results, 6)).includes('--max-command-memory-bytes'))
-})
-
 test('the results of a group always fit into a frame of the client library', () => {
   const writer = new ResultWriter()
   writer.beginGroup(16 * MIB + 1024)
   for (let i = 0; i < 16; i++) writer.add(Status.applied, new Uint8Array(MIB))
   writer.endGroup()
-  const results = resultsForVersion(writer.take(), 7)
+  const results = fitIntoFrame(writer.take())
   assert.ok(results.length <= MAX_RESULTS_BYTES)
   assert.is(new ResultReader(results).count, 16)
 })

@@ -238,7 +238,7 @@ test('a binary that is two formats ahead names the version to run first', () =>
       {
         file: CONSTANTS,
         from: 'Record<number, string>> = {',
-        to: `Record<number, string>> = { ${NEXT_FORMAT}: 'NEXT',`,
+        to: `Record<number, string>> = { ${FORMAT_VERSION}: 'THIS', ${NEXT_FORMAT}: 'NEXT',`,
       },
     ])
     try {

@@ -79,10 +79,6 @@ export async function runBackup(given: ParsedInput<typeof backup.flags>): Promis
   }
 }
 
-/** The status that an older version returns, because it does not support read-only mode. */
-const BAD_REQUEST = 400
-const NO_FINAL = 'this version does not support final backups: stop all clients, then take a backup without --final'
-
 /** Makes the cluster read-only. Resolves with the first epoch in which no replica applies client writes. */
 async function disableWrites(target: Target): Promise<number> {
   const response = await ask(target, 'POST', '/members', JSON.stringify({ readOnly: true }), whileAlive)
@@ -92,8 +88,7 @@ async function disableWrites(target: Target): Promise<number> {
     throw new CommandError(ErrorCode.busy, 'refused', 'writes were re-enabled concurrently; no backup was taken')
   }
   const outcome = response.isRefusal && response.status !== UNKNOWN_STATUS ? 'refused' : 'unknown'
-  const why = response.isRefusal && response.status === BAD_REQUEST ? NO_FINAL : response.message
-  throw new CommandError(ErrorCode.notReady, outcome, `${target.url}: ${why}`)
+  throw new CommandError(ErrorCode.notReady, outcome, `${target.url}: ${response.message}`)
 }
 
 export function backupText(path: string, { about, digest, bytes, reader }: BackupFile): string {

@@ -1,7 +1,7 @@
 import { stat } from 'node:fs/promises'
 import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { decodeRecords } from '../../consensus/codec/core.ts'
-import { isReadable, READABLE } from '../../consensus/codec/primitives/limits.ts'
+import { isReadable, unreadableFormatText } from '../../consensus/codec/primitives/limits.ts'
 import { epochStartOf } from '../../consensus/node/checkpoints/epoch-start.ts'
 import { POISON_REMEDY, poisonText, readPoison } from '../../consensus/node/checkpoints/poison.ts'
 import { clusterVersionOf } from '../../consensus/protocol/cluster-version.ts'
@@ -110,7 +110,7 @@ function readOnce(directory: InspectedDirectory) {
   const reading = new DirectoryScan(directory)
   const { path, inUse, identity } = directory
   if (!isReadable(identity.formatVersion)) {
-    const why = `${path} has format ${identity.formatVersion}, but this binary reads ${READABLE}`
+    const why = `${path} has ${unreadableFormatText(identity.formatVersion)}`
     throw new EpaxosError(ErrorCode.foreignDirectory, why)
   }
   const checkpoints = directory.checkpoints.flatMap((number) => reading.checkpoint(number))
@@ -155,9 +155,7 @@ class DirectoryScan {
       const { header } = reader
       const start = epochStartOf(reader)
       if (start !== null) {
-        // Older formats did not record their version in checkpoints; it is the same for the whole directory.
-        const { clusterVersion } = start.members.clusterVersion.format > 0 ? start.members : this.#initialMembers
-        this.members = { ...start.members, clusterVersion }
+        this.members = start.members
         this.#earlier = header.journal
       }
       const sections = reader.sections.map(({ name, bytes }) => ({ name, bytes }))

@@ -88,8 +88,7 @@ function statusTable(reports: readonly Report[]): string {
   const known = reports.filter((report): report is Status => !('error' in report))
   const columns: Column[] = [
     ['version', ({ version }) => version],
-    // Older versions do not report the format.
-    ['format', ({ format = '' }) => String(format)],
+    ['format', ({ format }) => String(format)],
     ['epoch', ({ epoch }) => String(epoch)],
     ['sees', ({ replicas }) => idsOf(replicas.filter(({ up }) => up))],
     ['memory', memoryOf],
@@ -132,9 +131,9 @@ function reasonsOf(report: Report): string[] {
   return reasons.map((text) => `${nameOf(id)}  ${text}`)
 }
 
-/** The used share of the memory limit. Older versions do not report it. */
+/** The used share of the memory limit. */
 function memoryOf({ id, memory }: Status): string {
-  if (id === null || memory === undefined) return ''
+  if (id === null) return ''
   return memory === null ? 'no limit' : `${Math.floor((100 * memory.usedBytes) / memory.limitBytes)}%`
 }
 

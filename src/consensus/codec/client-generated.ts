@@ -94,7 +94,7 @@ export function encodeNotDone(id: number, outcome: 'refused' | 'unknown', code: 
   })
 }
 
-/** Omits an empty field, because older versions do not know it. */
+/** Writes a proof, or omits the field if the proof is empty. */
 function proofIn(bytes: Uint8Array): flatbuffers.Offset {
   return bytes.length === 0 ? 0 : builder.createByteVector(within(bytes, MAX_PROOF_BYTES, 'proof size'))
 }

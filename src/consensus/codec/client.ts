@@ -37,7 +37,6 @@ const EPXC = 0x4358_5045
 /** Layouts of requests and successful responses: the offset of each field in its table, in schema order. */
 const REQUEST = shape(EPXC, ClientMessageType.request, 14, [4, 8, 12, 0, 13])
 const REQUEST_WITH_TOKEN = shape(EPXC, ClientMessageType.request, 18, [4, 8, 16, 12, 17])
-/** Replicas before version 7 refuse a table with this field. */
 const ORDERED = shape(EPXC, ClientMessageType.request, 15, [4, 8, 12, 0, 13, 14])
 const ORDERED_WITH_TOKEN = shape(EPXC, ClientMessageType.request, 19, [4, 8, 16, 12, 17, 18])
 const RESPONSE = shape(EPXC, ClientMessageType.response, 13, [4, 8, 12])

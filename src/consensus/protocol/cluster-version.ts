@@ -1,15 +1,18 @@
 /**
  * The version of everything that replicas exchange and store (peer messages, journal, checkpoints, key hash), and of
- * the behavior of the key-value store's commands, including scripts. A binary supports clusters of this version and of
- * the previous one (`docs/internals/formats.md`).
+ * the behavior of the key-value store's commands, including scripts. A binary supports clusters from
+ * {@link OLDEST_MEMBER_FORMAT} up to this version (`docs/internals/formats.md`).
  */
 export const FORMAT_VERSION = 11
 
 /** The oldest format version in which this binary can be a member. */
 export const OLDEST_MEMBER_FORMAT = 11
 
-/** The release that introduced each format. From that release on, its bytes and its commands' behavior are frozen. */
-export const RELEASES: Readonly<Record<number, string>> = { 11: '0.2.0' }
+/**
+ * The published release that introduced each format. From that release on, the format's bytes and its commands'
+ * behavior are frozen. Nothing has been published yet.
+ */
+export const RELEASES: Readonly<Record<number, string>> = {}
 
 /**
  * The formats that the members of an epoch write and the commands that they execute. It is the same for all of them,
@@ -45,7 +48,7 @@ export function maxClusterVersion(versions: readonly ClusterVersion[]): ClusterV
   }
 }
 
-/** A cluster version as stored in files. Older files have no machine version. */
+/** A cluster version as stored in files. */
 export interface StoredVersions {
   readonly formatVersion: number
   /** Absent means 0. */

@@ -14,9 +14,6 @@ const NO_INCARNATION = new Uint8Array(INCARNATION_BYTES)
 /** The last word in the encoding of a read-only epoch. It is neither a valid member id nor a valid machine version. */
 const READ_ONLY = MAX_MEMBER_ID + 1
 
-/** Encodings before this format contain neither a format nor a machine version. */
-const FIRST_NAMED_FORMAT = 11
-
 const writeText = new TextEncoder()
 const readText = new TextDecoder('utf-8', { fatal: true })
 
@@ -29,8 +26,6 @@ const readText = new TextDecoder('utf-8', { fatal: true })
  *   u32 id · 16 bytes of its incarnation, zeros for none · u16 bytes of its address · the address in UTF-8
  * then the words: u32 version of the machine · 2³²-1 if the epoch is read-only
  * ```
- *
- * Before format 11 the format is 0, and words are ids that mean nothing, or 2³²-1.
  *
  * Throws an `EpaxosError` with code `too_large` for an address of more than {@link MAX_ADDRESS_BYTES}. The sizes of the
  * quorums follow from the number of members.
@@ -80,11 +75,9 @@ export function decodeMembership(bytes: Uint8Array): Membership {
     at = end
   }
   need(at + WORD_BYTES * view.getUint32(12, true) === bytes.length, 'invalid size')
-  const isReadOnly = at < bytes.length && view.getUint32(bytes.length - WORD_BYTES, true) === READ_ONLY
-  const format = view.getUint16(10, true)
-  const isNamed = format >= FIRST_NAMED_FORMAT
-  need(isNamed ? at < bytes.length : format === 0, 'invalid cluster version')
-  const clusterVersion = { format, machine: isNamed ? view.getUint32(at, true) : 0 }
+  need(at < bytes.length, 'missing machine version')
+  const isReadOnly = view.getUint32(bytes.length - WORD_BYTES, true) === READ_ONLY
+  const clusterVersion = { format: view.getUint16(10, true), machine: view.getUint32(at, true) }
   try {
     return membership(view.getUint32(0, true), members, { nextId: view.getUint32(4, true), isReadOnly, clusterVersion })
   } catch (cause) {

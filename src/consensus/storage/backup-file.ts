@@ -2,7 +2,7 @@ import { createHash, type Hash } from 'node:crypto'
 import { readSync } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
 import { EpaxosError, ErrorCode } from '../base/errors.ts'
-import { isReadable, READABLE } from '../codec/primitives/limits.ts'
+import { isReadable, unreadableFormatText } from '../codec/primitives/limits.ts'
 import { readU32, writeU32 } from '../execution/bytes.ts'
 import type { StoredVersions } from '../protocol/cluster-version.ts'
 import { SealedReader } from './checkpoint.ts'
@@ -230,7 +230,7 @@ class Scan {
     const about = kind === FrameKind.about ? (decodeJson(record) as BackupInfo | string) : 'is missing'
     if (typeof about === 'string') throw this.#corrupt(`its header ${about}`)
     if (!isReadable(about.formatVersion)) {
-      throw wrongFormat(this.#path, `format ${about.formatVersion}, but this binary reads ${READABLE}`)
+      throw wrongFormat(this.#path, unreadableFormatText(about.formatVersion))
     }
     this.about = about
   }

@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs'
 import { readdir, readFile, rename, rm, stat } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { EpaxosError, ErrorCode } from '../base/errors.ts'
+import { isReadable, unreadableFormatText } from '../codec/primitives/limits.ts'
 import {
   type ClusterVersion,
   clusterVersionOf,
@@ -357,6 +358,7 @@ function compare(path: string, identity: IdentityFile, owner: Owner): void {
 
 function refuseOld(path: string, format: number): void {
   if (format >= OLDEST_MEMBER_FORMAT) return
+  if (!isReadable(format)) throw foreign(path, `has ${unreadableFormatText(format)}`)
   const backup = 'take a backup with the version that wrote it, and restore the backup with this version'
   const between = `run version ${RELEASES[OLDEST_MEMBER_FORMAT]} first, then epaxos upgrade`
   const todo = `${RELEASES[format] === undefined ? backup : between} (docs/upgrade.md)`

@@ -20,11 +20,10 @@ import {
   MAX_RESULTS_BYTES,
   NONCE_BYTES,
   OLDEST_CLIENT_VERSION,
-  RESENDS_SINCE_VERSION,
 } from '../../consensus/codec/primitives/limits.ts'
 import { readToken, union } from '../../consensus/codec/token.ts'
 import { MAX_GROUP_COMMANDS } from '../../consensus/execution/groups.ts'
-import { errorOf, ResultReader, ResultWriter, SMALL_RESULT_BYTES, Status } from '../../consensus/execution/results.ts'
+import { ResultReader, ResultWriter, SMALL_RESULT_BYTES } from '../../consensus/execution/results.ts'
 import type { Logger } from '../../consensus/node/base/logger.ts'
 import type { GroupResponse } from '../../consensus/node/base/requests.ts'
 import type { AcceptedSocket, SocketEvents, SocketOptions } from '../../consensus/transport/link-server.ts'
@@ -73,8 +72,6 @@ class ClientConnection {
   readonly nonce = randomBytes(NONCE_BYTES)
   socket: AcceptedSocket | null
   stage: 'challenged' | 'proving' | 'admitted' = 'challenged'
-  /** The protocol version from the client's hello. */
-  version = CLIENT_VERSION
   /** The client's identity, once it is admitted. */
   principal: Principal
   /** The SCRAM exchange with a client that has sent a username. */
@@ -208,7 +205,6 @@ export class ClientWebSockets {
         `unsupported client protocol version: must be at least ${OLDEST_CLIENT_VERSION}, got ${version}`,
       )
     }
-    connection.version = version
     if (user !== '') return this.#onUser(connection, hello)
     if (this.#accounts.isOpen) return this.#admit(connection, clusterId, this.#accounts.anonymous)
     connection.stage = 'proving'
@@ -315,7 +311,7 @@ export class ClientWebSockets {
     }
     const token = tokens ? union(this.#replica.token, min) : ''
     const ageMs = consistency === 'stale' ? this.#replica.ageMs : null
-    this.#enqueue(connection, encodeDone(id, resultsForVersion(response.results, connection.version), token, ageMs))
+    this.#enqueue(connection, encodeDone(id, fitIntoFrame(response.results), token, ageMs))
   }
 
   #enqueue(connection: ClientConnection, message: Uint8Array): void {
@@ -406,25 +402,14 @@ export class ClientWebSockets {
 const MAX_LARGE_RESULTS_BYTES = MAX_RESULTS_BYTES - MAX_GROUP_COMMANDS * (SMALL_RESULT_BYTES + 8)
 
 /**
- * Returns the results of a group in a form that a client with this protocol version can receive. Older clients get
- * statuses that they know. If reads and writes have both used up their limits, the last large results are omitted so
- * that the rest fits into a frame; the client fetches them again, unless they belong to writes without a session.
+ * Returns the results of a group in a form that fits into a frame. If reads and writes have both used up their limits,
+ * the last large results are omitted; the client fetches them again, unless they belong to writes without a session.
  */
-export function resultsForVersion(results: Uint8Array, version: number): Uint8Array {
-  const isOld = version < RESENDS_SINCE_VERSION
-  if (results.length <= MAX_RESULTS_BYTES && !(isOld && hasNewStatus(results))) return results
+export function fitIntoFrame(results: Uint8Array): Uint8Array {
+  if (results.length <= MAX_RESULTS_BYTES) return results
   const writer = new ResultWriter()
   writer.beginGroup(MAX_LARGE_RESULTS_BYTES)
-  for (const reader = new ResultReader(results); reader.next(); ) {
-    const { status, result } = reader
-    if (isOld && status === Status.exceeded) writer.fail(errorOf(status, { result }))
-    else writer.add(isOld && status === Status.deferred ? Status.crowded : status, result)
-  }
+  for (const reader = new ResultReader(results); reader.next(); ) writer.add(reader.status, reader.result)
   writer.endGroup()
   return writer.take()
-}
-
-function hasNewStatus(results: Uint8Array): boolean {
-  for (const reader = new ResultReader(results); reader.next(); ) if (reader.status > Status.failed) return true
-  return false
 }

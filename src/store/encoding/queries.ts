@@ -28,7 +28,7 @@ export const PAGE_HEADER_BYTES = 6
 export const SCAN_HEADER_BYTES = 10
 export const WITH_VALUES = 1
 /**
- * Requests the {@link ScanType} of each key. It is opt-in, because older clients would read it as part of the length.
+ * Requests the {@link ScanType} of each key.
  */
 export const WITH_TYPES = 2
 

@@ -43,7 +43,7 @@ function writeTexts(texts: ScriptTexts): Iterable<Uint8Array> {
   return texts.size === 0 ? [] : joined([MORE], texts.snapshot())
 }
 
-/** Snapshots of older versions end after the keys. The sections for users and scripts are omitted if empty. */
+/** Reads a snapshot. The sections for reserved keys, users and scripts are absent if they are empty. */
 export function* readState(
   { keyspace, reserved, users, texts }: StoreState,
   chunks: Iterable<Uint8Array>,

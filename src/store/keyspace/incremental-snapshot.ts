@@ -10,14 +10,14 @@ import type { Records } from './records/records.ts'
 /** The number of blocks that one step visits if they do not fill a chunk. */
 const BLOCKS_PER_STEP = 4096
 
-/** A flag in the key length. Older versions reject a snapshot with expiry times, and accept any other. */
+/** A flag in the key length: the entry has an expiry time. */
 export const HAS_EXPIRY = 0x8000_0000
-/** A flag in the key length: the expiry time has a stamp. Snapshots of older versions have no stamps. */
+/** A flag in the key length: the expiry time has a stamp. */
 export const HAS_STAMP = 0x4000_0000
 /** A flag in the key length: the entry is a collection. */
 export const IS_COLLECTION = 0x2000_0000
 
-/** This marker precedes the hash key, at the position of the entry count. Snapshots of 0.1.0 have no hash key. */
+/** This marker precedes the hash key, at the position of the entry count. It is absent until a key is set. */
 export const HAS_HASH_KEY = 0xffff_fffd
 
 /** The entry count and the hash of a keyspace at the start of a snapshot. */

@@ -118,7 +118,7 @@ export class Keyspace implements KeyedHashing {
     return this.hashKey !== NO_HASH_KEY
   }
 
-  /** Only a backup of 0.1.0 has entries and no hash key. They are all rehashed at once, in a fraction of a µs each. */
+  /** Sets the hash key, and rehashes any entries that were restored from a snapshot without one. */
   setKey(lo: number, hi: number): void {
     this.reserved?.setKey(lo, hi)
     const entries = this.entries()

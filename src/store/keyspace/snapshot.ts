@@ -61,19 +61,15 @@ export function* readKeyspace(keyspace: Keyspace, source: ChunkReader): Iterable
     const expiresAt = hasExpiry ? source.u64() : 0
     const stampMs = hasStamp ? source.u64() : 0
     const entry = source.view(keyLength + valueLength)
-    // Snapshots of 0.1.0 have the reserved keys among the others.
-    const owner = keyspace.keyspaceFor(entry, 0, keyLength)
     if (isCollection) {
-      const value = collections.recordOf(owner.collections, entry, keyLength, entry.length)
+      const value = collections.recordOf(keyspace.collections, entry, keyLength, entry.length)
       if (value === null) throw corrupt('invalid collection')
-      owner.put(entry, 0, keyLength, value.bytes, value.start, value.end, expiresAt, stampMs, true)
-    } else owner.put(entry, 0, keyLength, entry, keyLength, entry.length, expiresAt, stampMs)
+      keyspace.put(entry, 0, keyLength, value.bytes, value.start, value.end, expiresAt, stampMs, true)
+    } else keyspace.put(entry, 0, keyLength, entry, keyLength, entry.length, expiresAt, stampMs)
     if (left % ENTRIES_PER_STEP === 0) yield
   }
   const { totals } = keyspace
-  const reserved = keyspace.reserved?.totals ?? { count: 0, lo: 0, hi: 0 }
-  const hasSameHash = ((totals.lo + reserved.lo) | 0) === lo && ((totals.hi + reserved.hi) | 0) === hi
-  if (totals.count + reserved.count !== count || !hasSameHash) throw corrupt('entry count or hash mismatch')
+  if (totals.count !== count || totals.lo !== lo || totals.hi !== hi) throw corrupt('entry count or hash mismatch')
 }
 
 function corrupt(what: string): EpaxosError {

@@ -143,7 +143,7 @@ const USER_BYTES = 1024
 /**
  * The users of a key-value store: replicated state that is not reachable through any key. If there are users, they
  * follow the keys in a snapshot: `u32 count, 16 bytes seed`, and per user `u32 name length, u32 record length, name,
- * record`. Older versions reject such a snapshot.
+ * record`.
  */
 export class Users {
   /** The users by name. Each change replaces the map, so a snapshot in progress is not affected. */

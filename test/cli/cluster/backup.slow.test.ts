@@ -42,23 +42,6 @@ test('an unusable path is reported with the reason', () =>
     assert.equal(readdirSync(folder), before)
   }))
 
-test('a version without final backups is named as the reason', () =>
-  withFolder(async (folder) => {
-    const error = { code: 'malformed', message: 'a change has add, remove or replace' }
-    const server = createServer((_, response) => response.writeHead(400).end(JSON.stringify({ error })))
-    await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
-    const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
-    const { code, stderr } = await runCli(['backup', join(folder, 'backup'), '--final', '--url', url])
-    server.closeAllConnections()
-    server.close()
-    assert.is(code, 4)
-    assert.match(
-      stderr,
-      /: this version does not support final backups: stop all clients, then take a backup without --final\n$/,
-    )
-    assert.equal(readdirSync(folder), [])
-  }))
-
 test('a backup is not final if writes were re-enabled before it was taken', () =>
   withFolder(async (folder) => {
     const fake = new FakeRequests(0)

@@ -124,12 +124,10 @@ test('it shows the used share of the memory limit, or that no limit applies', as
 test('it shows which replica runs which version, as an upgrade needs to know', async () => {
   const fakes = [0, 1, 2].map((id) => fakeOf(id, 0, [0, 1, 2]))
   Object.assign(fakes[1] as FakeRequests, { version: '1.3.0', format: 11 })
-  // A version that does not report it yet.
-  Object.assign(fakes[2] as FakeRequests, { version: undefined, format: undefined })
   assert.equal(cells(await statusOf(fakes), 'id', 'version', 'format'), [
     ['0', '1.2.0', '10'],
     ['1', '1.3.0', '11'],
-    ['2', '-', '-'],
+    ['2', '1.2.0', '10'],
   ])
   const reports = JSON.parse(await statusOf(fakes, '--json')) as Status[]
   assert.equal(
@@ -137,7 +135,7 @@ test('it shows which replica runs which version, as an upgrade needs to know', a
     [
       ['1.2.0', 10],
       ['1.3.0', 11],
-      [undefined, undefined],
+      ['1.2.0', 10],
     ],
   )
 })

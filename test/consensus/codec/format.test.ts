@@ -1,11 +1,12 @@
 import { createHash } from 'node:crypto'
 import { suite } from 'uvu'
-import { encodeMessage, encodeRecords } from '../../../src/consensus/codec/core.ts'
+import { decodeRecords, encodeMessage, encodeRecords } from '../../../src/consensus/codec/core.ts'
 import type { ClusterVersion } from '../../../src/consensus/protocol/cluster-version.ts'
 import { INCARNATION_BYTES, initialMembership, membership } from '../../../src/consensus/protocol/membership.ts'
 import { encodeMembership } from '../../../src/consensus/protocol/membership-bytes.ts'
 import { assertSameForClients, assertSameInFormat } from '../../support/formats/format-digest.ts'
 import { Random } from '../../support/random.ts'
+import { throws } from '../../support/throws.ts'
 import { clientMessage, clientTypes, encodeClient, message, messageTypes, record, recordTypes } from './samples.ts'
 
 const test = suite('bytes')
@@ -40,6 +41,15 @@ test('journal record bytes are the same in all binaries with this format version
   const found = (clusterVersion: ClusterVersion) =>
     digestOf(recordTypes, (random, type) => encodeRecords([record(random, type, 3)], clusterVersion))
   assertSameInFormat(found, KNOWN_RECORDS, 'Records have other bytes than before')
+})
+
+test('journal records have a checksum, which detects a flipped bit', () => {
+  const members = initialMembership(['a:1', 'b:1', 'c:1'])
+  for (const [, type] of recordTypes) {
+    const bytes = encodeRecords([record(new Random(1), type, 3)], members.clusterVersion)
+    bytes[bytes.length - 1] = (bytes.at(-1) as number) ^ 1
+    throws(() => decodeRecords(bytes, members, () => {}), /checksum/)
+  }
 })
 
 test('membership bytes are the same in all binaries with this format version', () => {

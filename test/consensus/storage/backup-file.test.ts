@@ -103,6 +103,8 @@ test('other file types and other versions are distinguished from corruption', ()
     assert.is(await verdict(path, new Uint8Array(0)), 'not_a_backup')
     assert.is(await verdict(path, Buffer.from('not at all')), 'not_a_backup')
     assert.is(await verdict(path, encoded({ ...ABOUT, formatVersion: FORMAT_VERSION + 1 })), 'wrong_format')
+    assert.is(await verdict(path, encoded({ ...ABOUT, formatVersion: 10 })), 'wrong_format')
+    assert.match(String(await BackupFile.open(path).catch(String)), /format 10, but .* convert a backup with a build/)
     for (const missing of [join(folder, 'missing'), folder]) {
       const error = await BackupFile.open(missing).catch((error: EpaxosError) => error)
       assert.is((error as EpaxosError).code, 'not_a_backup')

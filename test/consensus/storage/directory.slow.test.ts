@@ -97,7 +97,7 @@ directories('a directory of an older format is refused with a remedy, and left u
     await writeFile(file, older)
     const { code, message } = await refusal(path)
     assert.is(code, 'foreign_directory')
-    assert.match(message, /oldest supported is .*take a backup with the version that wrote it/)
+    assert.match(message, /has format \d+, but .* a backup with .*docs\/upgrade\.md/)
     assert.is(await readFile(file, 'utf8'), older)
   }),
 )

@@ -69,7 +69,7 @@ test('a change applies only if the users are those against which it was authoriz
   assert.is(store.stateHash(), hash)
 })
 
-test('snapshots contain the users at their start, and snapshots without users keep their old format', () => {
+test('snapshots contain the users at their start, and snapshots without users have no section for them', () => {
   const store = new KeyValueMachine()
   apply(store, putCommand('k', 'v'))
   const before = Buffer.concat([...store.snapshot()])

@@ -32,8 +32,7 @@ export function assertSameForClients(found: string, known: Readonly<Record<numbe
 function assertSame(found: string, known: string | undefined, changed: string, version: string): void {
   const todo = `${changed}.
 Programs with this change and those without it cannot work together: they would misread each other, or get other states.
-- If no release has ${version}: write the new digest into this test.
-- If one has: make the change for the next version only (docs/internals/formats.md).
+docs/internals/formats.md says whether the change may keep ${version}, or needs the next version.
 The new digest is ${found}.`
   assert.is(found, known, todo)
 }

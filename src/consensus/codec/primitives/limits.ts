@@ -14,28 +14,28 @@ export { FORMAT_VERSION, INCARNATION_BYTES, MAX_GROUP_BYTES, MAX_REPLICAS }
  */
 
 /** The oldest format whose backups can be restored. Backups hold only state, and no commands to execute. */
-export const OLDEST_FORMAT = 6
+export const OLDEST_FORMAT = 11
 
 /** Whether this binary can read backups of the given format version. */
 export function isReadable(version: number): boolean {
   return version >= OLDEST_FORMAT && version <= FORMAT_VERSION
 }
 
-/** The range of readable formats, for error messages. */
-export const READABLE = `${OLDEST_FORMAT} to ${FORMAT_VERSION}`
+/** Describes a format that is not readable, and the remedy, for error messages. */
+export function unreadableFormatText(version: number): string {
+  const rule =
+    version > FORMAT_VERSION
+      ? `${FORMAT_VERSION} at most: use a newer version`
+      : `${OLDEST_FORMAT} or later: convert a backup with a build that reads both formats (docs/upgrade.md)`
+  return `format ${version}, but this binary reads ${rule}`
+}
 
 /**
  * The version of the client protocol. A client and a replica use the lower of their two versions, so newer features are
  * sent only to those that support them.
  */
 export const CLIENT_VERSION = 7
-export const OLDEST_CLIENT_VERSION = 6
-
-/** The first version of the client protocol whose requests may be `ordered`. */
-export const ORDERED_SINCE_VERSION = 7
-
-/** The first version of the client protocol whose results may have the status `exceeded` or `deferred`. */
-export const RESENDS_SINCE_VERSION = 7
+export const OLDEST_CLIENT_VERSION = 7
 
 /**
  * The largest frame on any connection: a maximal batch plus the other messages of a turn. A receiver must be able to

@@ -5,13 +5,7 @@ import type { Engine } from '../../engine/engine.ts'
 import { Executor } from '../../execution/executor.ts'
 import type { IncrementalRestore, StateMachine } from '../../execution/machine.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
-import {
-  clusterVersionOf,
-  clusterVersionText,
-  OLDEST_MEMBER_FORMAT,
-  RELEASES,
-  supports,
-} from '../../protocol/cluster-version.ts'
+import { clusterVersionOf, clusterVersionText, OLDEST_MEMBER_FORMAT, supports } from '../../protocol/cluster-version.ts'
 import { Core } from '../../protocol/core.ts'
 import { type Membership, mayFollow, rowOf } from '../../protocol/membership.ts'
 import { tryDecodeMembership } from '../../protocol/membership-bytes.ts'
@@ -103,7 +97,7 @@ async function restoreStateBefore(options: RestoreOptions, reader: CheckpointRea
   const { header, number } = reader
   const { previous: members } = epochStartOf(reader) as EpochStart
   if (members.clusterVersion.format < OLDEST_MEMBER_FORMAT) {
-    const todo = `run version ${RELEASES[OLDEST_MEMBER_FORMAT]} first, until it has written a checkpoint`
+    const todo = 'run the version that wrote it, until it has written a checkpoint'
     throw new EpaxosError(ErrorCode.foreignDirectory, `the state is still in an older format: ${todo}`)
   }
   const engine = await makeEngine(members)

@@ -48,7 +48,7 @@ test('all replicas have one key when they are ready, and each cluster has its ow
   }
 })
 
-test('a restart and a restored backup keep the key, and a backup of 0.1.0 gets a new one', () =>
+test('a restart and a restored backup keep the key', () =>
   withFolder(async (folder) => {
     const path = (name: string) => join(folder, name)
     const key = await keyIn(path('old'))
@@ -60,13 +60,6 @@ test('a restart and a restored backup keep the key, and a backup of 0.1.0 gets a
     assert.equal(afterRestart, key)
     await restore(path('backup'), path('new'))
     assert.equal(await keyIn(path('new')), key)
-
-    const drawn = ['a', 'b'].map(async (name) => {
-      await restore(join(import.meta.dirname, 'format-8.backup'), path(name))
-      return keyIn(path(name), async (replica) => assert.is(await replica.get('greeting'), 'hello'))
-    })
-    const [a, b] = await Promise.all(drawn)
-    assert.not.equal(a, b)
   }))
 
 test.run()

@@ -55,11 +55,7 @@ function restore(file: string, data: string, journal = DEFAULT_JOURNAL) {
   return restoreBackup({ file, data, id: 0, replicas: 1, journal, machine: new KeyValueMachine() })
 }
 
-/**
- * A backup of a single-member cluster with format 8: `epaxos put greeting hello`, `epaxos incr visits 41`, `epaxos
- * backup`.
- */
-const FORMAT_8 = join(import.meta.dirname, 'format-8.backup')
+const BACKUP = join(import.meta.dirname, '../../../upgrade/format-11.backup')
 
 async function increment(replica: Replica, session: string | Uint8Array, first: number): Promise<number> {
   const result = await replica.propose(incrementCommand('n', 1), { session, first, acknowledged: 0 })
@@ -169,7 +165,7 @@ test('an incomplete restore is refused by a replica, and can be repeated', () =>
 test('a restored member that is started with the command line of a learner reports which one it needs', () =>
   withFolder(async (folder) => {
     const data = join(folder, 'data')
-    await restoreBackup({ file: FORMAT_8, data, id: 2, replicas: 3, machine: new KeyValueMachine() })
+    await restoreBackup({ file: BACKUP, data, id: 2, replicas: 3, machine: new KeyValueMachine() })
     const [port] = await freePorts(1)
     const opening = Replica.open({ join: `127.0.0.1:${port}`, data, machine: new KeyValueMachine() })
     const { code, message } = await opening.then(
@@ -308,15 +304,5 @@ test('durability memory takes no backup', async () => {
   await replica.close()
   assert.is(await codeOf(replica.backup()), 'not_ready')
 })
-
-test('a backup of an older format is restored, as the migration path from an older version', () =>
-  withFolder(async (folder) => {
-    const data = join(folder, 'data')
-    await restore(FORMAT_8, data)
-    await withReplica(data, async (replica) => {
-      assert.is(await replica.get('greeting'), 'hello')
-      assert.is(await replica.increment('visits'), 42)
-    })
-  }))
 
 test.run()

@@ -5,6 +5,7 @@ import { realClock } from '../../../../src/consensus/node/base/clock.ts'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
 import { OfflineReplica, restoreCheckpoint } from '../../../../src/consensus/node/checkpoints/restore.ts'
 import { writeFirstCheckpoint } from '../../../../src/consensus/node/checkpoints/write-checkpoint.ts'
+import { OLDEST_MEMBER_FORMAT } from '../../../../src/consensus/protocol/cluster-version.ts'
 import { initialMembership, rolledOver } from '../../../../src/consensus/protocol/membership.ts'
 import { ListMachine } from '../../../simulator/workloads/list-machine.ts'
 import { MemoryCheckpoints } from '../../../support/memory/memory-checkpoints.ts'
@@ -16,8 +17,7 @@ test('is one that the binary supports, even if the state is that of the previous
   const incarnation = new Uint8Array(16).fill(1)
   const initial = initialMembership(['a:1'])
   const members = rolledOver(initial, () => incarnation)
-  // Formats before the first that was named.
-  const previous = { ...initial, clusterVersion: { format: 0, machine: 0 } }
+  const previous = { ...initial, clusterVersion: { format: OLDEST_MEMBER_FORMAT - 1, machine: 0 } }
   const store = new MemoryCheckpoints().open()
   const journal = new MemoryDisk().open()
   await writeFirstCheckpoint({
@@ -57,7 +57,7 @@ test('is one that the binary supports, even if the state is that of the previous
     (why) => why,
   )
   assert.is(error?.code, 'foreign_directory', String(error?.stack))
-  assert.match(error.message, 'run version')
+  assert.match(error.message, 'run the version that wrote it')
 })
 
 test.run()

@@ -86,14 +86,6 @@ test('a flipped bit gives another membership or an error, never anything else', 
   }
 })
 
-test('the ids that earlier versions wrote after the members are read and ignored', () => {
-  const value = { ...drawn(new Random(3)), isReadOnly: false, clusterVersion: { format: 0, machine: 0 } }
-  const bytes = encodeMembership(value)
-  const earlier = Uint8Array.of(...bytes.subarray(0, bytes.length - 4), 7, 0, 0, 0, 9, 0, 0, 0)
-  new DataView(earlier.buffer).setUint32(12, 2, true)
-  assert.equal(decodeMembership(earlier), value)
-})
-
 test('more members than there may be, and none, are malformed', () => {
   for (const count of [0, MAX_REPLICAS + 1, 2 ** 32 - 1]) {
     const bytes = encodeMembership(members(MAX_REPLICAS))
