@@ -17,7 +17,7 @@ async function ask(url: string, method: string, body?: string | Uint8Array, head
 }
 
 /** `[method, path, body, status, response body]`, in order, each sent to the next replica. */
-const ROWS: readonly (readonly [string, string, string | undefined, number, string | RegExp])[] = [
+const CASES: readonly (readonly [string, string, string | undefined, number, string | RegExp])[] = [
   ['GET', '/livez', undefined, 200, /./],
   ['GET', '/readyz', undefined, 200, /./],
   ['PUT', '/kv/a', 'one', 204, ''],
@@ -75,7 +75,7 @@ const ROWS: readonly (readonly [string, string, string | undefined, number, stri
 
 test('every row of the surface, at real processes', () =>
   LiveCluster.use({ flags: ['--request-timeout-ms', '30000'] }, async (cluster) => {
-    for (const [i, [method, path, body, status, expectedBody]] of ROWS.entries()) {
+    for (const [i, [method, path, body, status, expectedBody]] of CASES.entries()) {
       const received = await ask(cluster.url(i % 3) + path, method, body)
       assert.is(received.status, status, `${method} ${path}: ${received.status} ${received.body}`)
       if (typeof expectedBody === 'string') assert.is(received.body, expectedBody)
