@@ -1,4 +1,5 @@
 /** Runs a test file in a process group of its own, and ends the processes that it has started. */
+
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readdirSync, readFileSync } from 'node:fs'
@@ -8,6 +9,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { moduleOf } from '../../scripts/typescript-modules.mjs'
 import type { TestEvent } from '../support/events.ts'
+import { tierOf } from './selection.ts'
 
 const FILE_MAIN = fileURLToPath(new URL('file-main.ts', import.meta.url))
 
@@ -42,7 +44,7 @@ export async function runFile(file: string, timeoutMs: number): Promise<FileRun>
   const child = spawn(process.execPath, await programOf(file), {
     stdio: ['ignore', 'pipe', 'pipe', 'pipe'],
     detached: true,
-    env: { ...process.env, FORCE_COLOR: '0' },
+    env: environmentOf(file),
   })
   const group = child.pid as number
   groups.add(group)
@@ -74,6 +76,13 @@ export async function runFile(file: string, timeoutMs: number): Promise<FileRun>
 /** Kills all running test files. */
 export function killAll(): void {
   for (const group of groups) killGroup(group)
+}
+
+function environmentOf(file: string): NodeJS.ProcessEnv {
+  const env: NodeJS.ProcessEnv = { ...process.env, FORCE_COLOR: '0' }
+  // The fast tier uses no network, and reading extra certificates takes longer than many of its files do.
+  if (tierOf(file) === 'fast') delete env.NODE_EXTRA_CA_CERTS
+  return env
 }
 
 /** Returns the Node.js arguments for a test file: bundles, which start faster than the TypeScript loader. */
