@@ -11,23 +11,14 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { pathToFileURL } from 'node:url'
-import { Browser } from '../../test/support/devtools.ts'
+import type { Page } from 'playwright-core'
+import { withPage } from '../../test/support/browser.ts'
 import { PROGRAM, startReplicas } from '../harness/replicas.ts'
 
 const SECONDS = Number(process.env.BENCH_SECONDS ?? 8)
 /** Writes per second at each replica. */
 const RATE = 334
 const SETTLE_SECONDS = 5
-
-/** Counts what the page draws. */
-const COUNT = `(() => {
-  window.drawn = 0
-  const { clearRect } = CanvasRenderingContext2D.prototype
-  CanvasRenderingContext2D.prototype.clearRect = function (...area) {
-    window.drawn++
-    return clearRect.apply(this, area)
-  }
-})()`
 
 const TURNS = 'turns.txt'
 const watched = (id: number, folder: string) => {
@@ -36,40 +27,50 @@ const watched = (id: number, folder: string) => {
 }
 const replicas = await startReplicas({ durability: 'memory' }, { environment: watched })
 try {
-  for (const looks of [false, true]) console.log(`${looks ? 'shown' : 'not shown'}: ${await measure(looks)}`)
+  console.log(`not shown: ${await measure(null)}`)
+  console.log(`shown: ${await withPage(measure)}`)
 } finally {
   await replicas.end()
 }
 process.exit(0)
 
-async function measure(looks: boolean): Promise<string> {
+async function measure(page: Page | null): Promise<string> {
   const urls = replicas.urls.flatMap((url) => ['--url', url])
   const load = ['--rate', String(RATE), '--warmup', '1', '--seconds', String(SETTLE_SECONDS + SECONDS + 2)]
   const child = spawn(process.execPath, [PROGRAM, 'bench', '--json', ...urls, ...load], { stdio: 'ignore' })
   const ended = once(child, 'exit')
-  const browser = looks ? await Browser.start() : null
   try {
-    await browser?.go(`${replicas.urls[0]}/`)
+    await page?.goto(`${replicas.urls[0]}/`)
     await pause(1000 * SETTLE_SECONDS)
     // The page only draws what is visible.
-    await browser?.value(`document.getElementById('graph').scrollIntoView()`)
-    await browser?.value(COUNT)
+    await page?.locator('#graph').scrollIntoViewIfNeeded()
+    const counter = await page?.evaluateHandle(countFrames)
     const [before, startedAt] = [await metrics(), Date.now()]
     await pause(1000 * SECONDS)
     const endedAt = Date.now()
     const after = await metrics()
     const seconds = (endedAt - startedAt) / 1000
-    const frames = Number((await browser?.value('window.drawn')) ?? 0) / seconds
+    const frames = ((await counter?.jsonValue())?.frames ?? 0) / seconds
     const instances =
       (sum(after, 'epaxos_executed_instances_total') - sum(before, 'epaxos_executed_instances_total')) / seconds
     const { turnMs, waitedMs } = longestTurn(startedAt, endedAt)
-    const drawn = looks ? `${frames.toFixed(0)} frames a second, ` : ''
+    const drawn = page !== null ? `${frames.toFixed(0)} frames a second, ` : ''
     const longest = `the longest turn took ${turnMs.toFixed(1)} ms, ${waitedMs.toFixed(1)} ms of it without a processor`
     return `${instances.toFixed(0)} instances a second, ${drawn}${longest}`
   } finally {
-    await browser?.close()
     await ended
   }
+}
+
+/** Runs in the page, and counts the frames that it draws from now on. */
+function countFrames(): { frames: number } {
+  const counter = { frames: 0 }
+  const { clearRect } = CanvasRenderingContext2D.prototype
+  CanvasRenderingContext2D.prototype.clearRect = function (...area) {
+    counter.frames++
+    clearRect.apply(this, area)
+  }
+  return counter
 }
 
 /** Returns the longest turn among the seconds that lie entirely within this span, given in Unix ms. */

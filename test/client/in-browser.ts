@@ -1,7 +1,7 @@
 import { connect } from '../../src/client/index.ts'
 
-/** Exercises the client library in a web page; resolves with the observations, as JSON. */
-export async function useClient(urls: string[], foreign: string, secret: string): Promise<string> {
+/** Exercises the client library in a web page; resolves with the observations. */
+export async function useClient(urls: string[], foreign: string, secret: string): Promise<object> {
   const client = await connect(urls, { secret })
   await client.put('page', 'välue')
   await client.put('bytes', Uint8Array.of(0, 255))
@@ -24,7 +24,7 @@ export async function useClient(urls: string[], foreign: string, secret: string)
   await lock.release()
   await user.close()
   await client.close()
-  return JSON.stringify(seen)
+  return seen
 }
 
 /** Without the library: a browser lets a page of another origin do only what the replica allows. */

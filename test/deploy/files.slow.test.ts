@@ -11,8 +11,19 @@ import { requiring } from '../support/requirements.ts'
 import { suite } from '../support/suite.ts'
 import { rejects, throws } from '../support/throws.ts'
 import { commandsOfUnit, settingsOf } from './command-lines.ts'
-import { at, container, image, manifest, pathOf, queries, textOf, variablesIn, variablesOf } from './files.ts'
-import { parseYaml, type Yaml } from './yaml.ts'
+import {
+  at,
+  container,
+  documentsOf,
+  image,
+  manifest,
+  pathOf,
+  queries,
+  textOf,
+  variablesIn,
+  variablesOf,
+  type Yaml,
+} from './files.ts'
 
 const test = suite('the files of deploy/')
 
@@ -53,7 +64,7 @@ test('Prometheus gets no secret: it would grant full access', async () => {
 })
 
 test('epaxos takes the command lines of Compose: three members that differ in id, name and port', async () => {
-  const [compose] = parseYaml(textOf('compose.yaml'))
+  const [compose] = documentsOf('compose.yaml')
   const services = Object.entries(at(compose, 'services') as { [name: string]: Yaml })
   const all = await Promise.all(
     services.map(([, service]) => settingsOf(`epaxos ${at(service, 'command')}`, image().env)),
@@ -69,7 +80,7 @@ test('epaxos takes the command lines of Compose: three members that differ in id
 })
 
 test('Compose demands the secret at once: without it, the replicas would start again and again', () => {
-  const [compose] = parseYaml(textOf('compose.yaml'))
+  const [compose] = documentsOf('compose.yaml')
   for (const service of Object.values(at(compose, 'services') as { [name: string]: Yaml })) {
     assert.match(at(service, 'environment', 0) as string, /^EPAXOS_SECRET=\$\{EPAXOS_SECRET:\?[^}]+\}$/)
   }
@@ -90,7 +101,7 @@ test('the parts of the manifest for Kubernetes fit together', () => {
   assert.equal(at(manifest('PodDisruptionBudget'), 'spec', 'selector', 'matchLabels'), labels)
   const headless = manifest('Service')
   assert.equal(at(headless, 'spec', 'selector'), labels)
-  assert.equal([at(headless, 'spec', 'clusterIP'), at(headless, 'spec', 'publishNotReadyAddresses')], ['None', 'true'])
+  assert.equal([at(headless, 'spec', 'clusterIP'), at(headless, 'spec', 'publishNotReadyAddresses')], ['None', true])
   assert.is(at(headless, 'metadata', 'name'), at(set, 'spec', 'serviceName'))
   assert.is(at(set, 'spec', 'podManagementPolicy'), 'Parallel')
 })
@@ -125,7 +136,7 @@ test('docs/monitoring.md explains every metric that has an alert', () => {
 })
 
 test('with TLS, the replicas of Kubernetes get three files, and advertise a matching URL', async () => {
-  const patch = parseYaml(textOf('kubernetes-tls.yaml'))[0]
+  const patch = documentsOf('kubernetes-tls.yaml')[0]
   const env = { ...container().env, ...variablesIn(at(patch, 'spec', 'template', 'spec', 'containers', 0)) }
   const settings = await settingsOf(container().command.at(-1) as string, { ...env, HOSTNAME: 'epaxos-2' })
   assert.is(settings.advertise, 'https://epaxos-2.epaxos.test.svc.cluster.local:7000')
@@ -156,8 +167,6 @@ test('the image does not install uWebSockets.js, whose copy on npm is only for t
 
 test('errors in a file are detected', async () => {
   throws(() => commandsOfUnit('[Service]\nnonsense'), /no line of a unit: nonsense/)
-  throws(() => parseYaml('a: b\n   c: d'), /line 2 of the file/)
-  throws(() => parseYaml('a: b\na: c'), /line 2 of the file/)
   throws(() => at({ a: { b: 'c' } }, 'a', 'd'), /nothing at a.d/)
   await rejects(settingsOf('epaxos replica --nonsense', {}), /unknown option '--nonsense'/)
   await rejects(settingsOf('epaxos replica', { EPAXOS_ID: 'x' }), /EPAXOS_ID must be an integer/)

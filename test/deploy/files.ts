@@ -1,7 +1,8 @@
 import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
-import { parseYaml, type Yaml } from './yaml.ts'
+import { parseAllDocuments } from 'yaml'
 
+export type Yaml = string | number | boolean | null | readonly Yaml[] | Mapping
 type Mapping = { readonly [key: string]: Yaml }
 
 /** The path of a file in `deploy/`. */
@@ -11,6 +12,14 @@ export function pathOf(name: string): string {
 
 export function textOf(name: string): string {
   return readFileSync(pathOf(name), 'utf8')
+}
+
+/** Parses a file in `deploy/` as YAML 1.1, the version that Kubernetes reads. Throws if a document is invalid. */
+export function documentsOf(name: string): Yaml[] {
+  return parseAllDocuments(textOf(name), { version: '1.1' }).map((document) => {
+    if (document.errors.length > 0) throw document.errors[0]
+    return document.toJS()
+  })
 }
 
 /** The value at the end of these keys. Throws if there is none. */
@@ -49,7 +58,7 @@ export function installSteps(folder: string): string[] {
 
 /** The object of Kubernetes of this kind; the first, if there are more. */
 export function manifest(kind: string): Yaml {
-  return parseYaml(textOf('kubernetes.yaml')).find((one) => at(one, 'kind') === kind) as Yaml
+  return documentsOf('kubernetes.yaml').find((one) => at(one, 'kind') === kind) as Yaml
 }
 
 /** The container of each pod: its command, and the variables that the manifest sets. */
@@ -65,7 +74,7 @@ export function variablesIn(spec: Yaml): Record<string, string> {
 
 /** The queries of the alerts and of the dashboard. */
 export function queries(): string[] {
-  const [alerts] = parseYaml(textOf('alerts.yaml'))
+  const [alerts] = documentsOf('alerts.yaml')
   const rules = at(alerts, 'groups', 0, 'rules') as Yaml[]
   const { panels } = JSON.parse(textOf('dashboard.json')) as { panels: { targets: { expr: string }[] }[] }
   const shown = panels.flatMap(({ targets }) => targets.map(({ expr }) => expr))

@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert'
-import { type Family, parse } from '../consensus/metrics/lint.ts'
+import { type Family, parse } from '../consensus/metrics/families.ts'
 import { allReadyAt } from '../live/cluster.ts'
 import { killAllCli, withFolder } from '../support/cli.ts'
 import { suite } from '../support/suite.ts'

@@ -1,4 +1,3 @@
-import { spawnSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
@@ -12,6 +11,7 @@ import { Client } from '../server/redis/compatibility/conversation.ts'
 import { Cli, withFolder } from '../support/cli.ts'
 import { FakeRequests } from '../support/clusters/fake-requests.ts'
 import { freePorts } from '../support/ports.ts'
+import { requiring } from '../support/requirements.ts'
 import { suite } from '../support/suite.ts'
 import { HANG_MS, until } from '../support/until.ts'
 import { textOf } from './files.ts'
@@ -20,17 +20,15 @@ const test = suite('proxies in front of the replicas, configured as in deploy/')
 
 interface Proxy {
   readonly program: string
-  readonly version: string
   readonly file: string
   /** What the program is started with, if its directory has the file. */
   readonly args: (folder: string, file: string) => string[]
 }
 
 const PROXIES: readonly Proxy[] = [
-  { program: 'haproxy', version: '-v', file: 'haproxy.cfg', args: (_, file) => ['-db', '-f', file] },
+  { program: 'haproxy', file: 'haproxy.cfg', args: (_, file) => ['-db', '-f', file] },
   {
     program: 'nginx',
-    version: '-v',
     file: 'nginx.conf',
     args: (folder, file) => {
       const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${name};`)
@@ -50,7 +48,7 @@ function placed(name: string, servers: readonly { readonly port: number }[], por
     .replace('bind :6400', `bind 127.0.0.1:${redisPort}`)
 }
 
-;(spawnSync('haproxy', ['-v']).error === undefined ? test : test.skip)(
+requiring(test, 'haproxy')(
   'haproxy: Redis clients are not routed to a replica that refuses writes while others accept them',
   () =>
     withFolder(async (folder) => {
@@ -92,9 +90,8 @@ function placed(name: string, servers: readonly { readonly port: number }[], por
     }),
 )
 
-for (const { program, version, file, args } of PROXIES) {
-  const isHere = spawnSync(program, [version]).error === undefined
-  ;(isHere ? test : test.skip)(`${program}: clients do not notice a replica that refuses`, () =>
+for (const { program, file, args } of PROXIES) {
+  requiring(test, program)(`${program}: clients do not notice a replica that refuses`, () =>
     withFolder(async (folder) => {
       const fakes = [0, 1, 2].map((id) => new FakeRequests(id))
       const [, , last] = fakes as [FakeRequests, FakeRequests, FakeRequests]

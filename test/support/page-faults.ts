@@ -1,15 +1,16 @@
-import type { Browser } from './devtools.ts'
+import type { Page } from 'playwright-core'
 
 const WIDTHS = [390, 1280]
-const SCHEMES = ['light', 'dark']
+const SCHEMES = ['light', 'dark'] as const
 
 /** Renders the page at phone and desktop width, in both colour schemes; returns what a user could not see or tap. */
-export async function faultsOf(browser: Browser): Promise<string[]> {
+export async function faultsOf(page: Page): Promise<string[]> {
   const faults: string[] = []
   for (const width of WIDTHS) {
+    await page.setViewportSize({ width, height: 900 })
     for (const scheme of SCHEMES) {
-      await browser.show(width, scheme)
-      const found = (await browser.value(`(${faultsHere})()`)) as string[]
+      await page.emulateMedia({ colorScheme: scheme })
+      const found = await page.evaluate(faultsHere)
       faults.push(...found.map((fault) => `${width} px, ${scheme}: ${fault}`))
     }
   }

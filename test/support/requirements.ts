@@ -27,6 +27,7 @@ export const IN_PID_NAMESPACE = ['unshare', '--pid', '--fork', '--kill-child', '
 /** Requirements that are more than a program on `PATH`. */
 const PROBES: Readonly<Record<string, () => boolean>> = {
   '/proc': () => existsSync('/proc/self/stat'),
+  chromium: () => chromiumPath() !== null,
   'Redis 8': () => redisBinary() !== null,
   'uWebSockets.js': () => loads('uWebSockets.js'),
   'Node 22': () => NODE_VERSION >= 22 || installedNode(22) !== null,
@@ -49,7 +50,7 @@ const known = new Map<string, boolean>()
 
 /** @param requirement a name in `PROBES`, or that of a program on `PATH` */
 export function isAvailable(requirement: string): boolean {
-  if (!known.has(requirement)) known.set(requirement, PROBES[requirement]?.() ?? isOnPath(requirement))
+  if (!known.has(requirement)) known.set(requirement, PROBES[requirement]?.() ?? findOnPath(requirement) !== null)
   return known.get(requirement) as boolean
 }
 
@@ -67,8 +68,14 @@ export function canRun(title: string, ...requirements: readonly string[]): boole
   return missing.length === 0
 }
 
-function isOnPath(program: string): boolean {
-  return (process.env.PATH ?? '').split(delimiter).some((folder) => existsSync(join(folder, program)))
+/** Returns the value of `CHROMIUM`, or else the path of `chromium` on `PATH`; null if there is neither. */
+export function chromiumPath(): string | null {
+  return process.env.CHROMIUM ?? findOnPath('chromium')
+}
+
+function findOnPath(program: string): string | null {
+  const paths = (process.env.PATH ?? '').split(delimiter).map((folder) => join(folder, program))
+  return paths.find((path) => existsSync(path)) ?? null
 }
 
 function succeeds(program: string, ...args: readonly string[]): boolean {

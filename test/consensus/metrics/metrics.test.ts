@@ -7,7 +7,7 @@ import { queries } from '../../deploy/files.ts'
 import { ask, codeOf, raw } from '../../server/http/ask.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { until } from '../../support/until.ts'
-import { type Family, lint, parse } from './lint.ts'
+import { type Family, parse, type Sample } from './families.ts'
 
 const test = suite('GET /metrics')
 
@@ -118,10 +118,9 @@ function valueIn(families: readonly Family[], name: string, labels: Record<strin
   return samples.find((one) => one.name === name && JSON.stringify(Object.entries(one.labels).sort()) === wanted)?.value
 }
 
-test('the format is right, and the names are the promised ones', async () => {
+test('the names are the promised ones', async () => {
   await ask(replicas.url(0), 'PUT', '/kv/a', 'x')
   const families = await scrape()
-  assert.equal(lint(families), [])
   const own = families.filter(({ name }) => name.startsWith('epaxos_'))
   const described = own.map(({ name, kind, samples }) => {
     const labels = new Set(samples.flatMap((sample) => Object.keys(sample.labels)))
@@ -135,6 +134,26 @@ test('the format is right, and the names are the promised ones', async () => {
       name,
     )
   for (const { help } of own) assert.match(help, /^[A-Z].*\.$/)
+})
+
+test('each series occurs once with a valid value, and histogram buckets accumulate to their count', async () => {
+  const families = await scrape()
+  for (const { kind, name: family, samples } of families) {
+    const series = samples.map(({ name, labels }) => JSON.stringify([name, Object.entries(labels).sort()]))
+    assert.is(new Set(series).size, series.length, family)
+    for (const [i, { labels, value }] of samples.entries()) {
+      assert.ok(kind === 'gauge' ? !Number.isNaN(value) : value >= 0, family)
+      const { le, ...others } = labels
+      if (le === '+Inf') {
+        assert.is(valueIn(families, `${family}_count`, others), value, family)
+        assert.type(valueIn(families, `${family}_sum`, others), 'number', family)
+      } else if (le !== undefined) {
+        const next = samples[i + 1] as Sample
+        assert.ok(next.labels.le === '+Inf' || Number(next.labels.le) > Number(le), family)
+        assert.ok(next.value >= value, family)
+      }
+    }
+  }
 })
 
 test('the metrics match GET /status', async () => {
