@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Guess: `counter.increment(0.5)` of Automerge adds 0.5, or refuses it: the type of the parameter is a number.
-# Truth: it adds nothing. What stands behind the point is cut off each step, so that 1.5 and 1.5 make 2. There is no
-#   error, neither from TypeScript nor while it runs. A plain number in the same document keeps its fraction.
-# Seen with @automerge/automerge 3.5.0. Hurt: whoever lets several people add hours, weights or money. Count in the
-#   smallest unit.
+# Expected: Automerge's `counter.increment(0.5)` adds 0.5 or throws, because its parameter is a number.
+# Actual: Each increment is truncated to an integer, so 1.5 plus 1.5 is 2. There is no compile-time or run-time error. A
+#   plain number in the same document keeps its fractional part.
+# Versions: @automerge/automerge 3.5.0.
+# Impact: Shared totals of hours, weights or money are wrong.
+# Workaround: Use integers in the smallest unit.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT

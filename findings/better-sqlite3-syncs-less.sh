@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Guess: a commit in SQLite is on the disk when it returns, also with `journal_mode = WAL`, unless one has lowered
-#   `synchronous`. That is 2 (FULL) by default, and better-sqlite3 says so when one asks it after opening.
-# Truth: with the first access to a table it becomes 1 (NORMAL), and no commit waits for the disk: the package is
-#   compiled that way. The same lines with node:sqlite keep 2, and sync with each commit.
-# Seen with better-sqlite3 12.11.1 and Node 24.16.0. Hurt: whoever answers "is saved" after a commit: a power loss takes
-#   the last ones. Whoever has checked the setting is as wrong. Set `synchronous = FULL` after each opening.
+# Expected: An SQLite commit is durable, also with `journal_mode = WAL`, unless `synchronous` was lowered.
+#   better-sqlite3 reports the default of 2 (FULL) after opening.
+# Actual: Because of a compile-time option, the first table access changes it to 1 (NORMAL), and commits are not synced.
+#   With node:sqlite, the same code keeps 2 and syncs every commit.
+# Versions: better-sqlite3 12.11.1 and Node 24.16.0.
+# Impact: A power loss discards acknowledged commits, even if the application checked the setting.
+# Workaround: Set `synchronous = FULL` on every connection.
 # Needs: apt-get install strace, micromamba
 set -euo pipefail
 type strace micromamba >/dev/null
@@ -22,13 +23,13 @@ db.exec('PRAGMA journal_mode = WAL')
 const synchronous = () => db.prepare('PRAGMA synchronous').get().synchronous
 const opened = synchronous()
 db.exec('CREATE TABLE orders (number INTEGER)')
-// The lines between which the calls are counted.
+// System calls are counted between these markers.
 process.stderr.write('begin\n')
 for (let number = 0; number < 10; number++) db.exec(`INSERT INTO orders VALUES (${number})`)
 process.stderr.write('end\n')
 console.log(`${name}: synchronous is ${opened} after opening, then ${synchronous()}`)
 JS
-# Prints how often ten commits sync.
+# Prints the number of syncs for ten commits.
 synced() {
   strace -f -qq -e trace=fsync,fdatasync,write -e signal=none -o calls "$@" >settings 2>/dev/null
   sed -n '/"begin/,/"end/p' calls | grep -c sync || true

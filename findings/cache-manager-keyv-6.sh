@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Guess: cache-manager takes any Keyv store, as its pages say, so the newest keyv will do; at worst there is an error.
-# Truth: with keyv 6, `wrap` finds nothing that it has kept. It calls the function each time, and nobody says
-#   anything: `get` and `set` work, and the values are in the store. It asks for `get(key, { raw: true })`, which keyv
-#   6 does not know: that returns the bare value. keyv 5 gives the value with its time.
-# Seen with cache-manager 7.2.9, keyv 6.1.0 and 5.6.0. Hurt: whoever installs both, or updates keyv: the cache is off,
-#   and the database behind it gets all the load.
+# Expected: cache-manager accepts any Keyv store, as documented, so the latest keyv either works or causes an error.
+# Actual: With keyv 6, `wrap` silently misses every time, although `get` and `set` work. It calls
+#   `get(key, { raw: true })`, for which keyv 5 returns the value with its expiry time. keyv 6 ignores the option and
+#   returns the bare value.
+# Versions: cache-manager 7.2.9, keyv 6.1.0 and 5.6.0.
+# Impact: Installing or upgrading to keyv 6 disables the cache, and the database receives the full load.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT

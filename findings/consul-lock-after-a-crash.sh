@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
-# Guess: if a process dies with a lock of Consul, whose session has a TTL of 10 s, another one gets the lock after 10 s.
-# Truth: after 35 s. Consul ends a session only after twice its TTL, and then nobody may take the lock for 15 s more:
-#   that is `LockDelay`, for a holder that does not know yet that it has lost the lock.
-# Seen with Consul 1.7.3. Hurt: services that elect a leader or a primary with it, and promise how long a failover
-#   takes. 10 s is the shortest TTL. Set `LockDelay`, and let the holder check that its session still lives.
+# Expected: If the holder of a Consul lock with a session TTL of 10 s crashes, another process acquires the lock after
+#   10 s.
+# Actual: It takes 35 s. Consul expires a session after twice its TTL, and then blocks the lock for another 15 s
+#   (`LockDelay`), in case the holder has not yet noticed the loss.
+# Versions: Consul 1.7.3.
+# Impact: Failover by leader election takes longer than planned, and 10 s is the minimum TTL.
+# Workaround: Set `LockDelay`, and have the holder check that its session is still valid.
 # Needs: micromamba
 set -euo pipefail
 type micromamba curl >/dev/null

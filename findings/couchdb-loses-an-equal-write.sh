@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Guess: when two replicas of a PouchDB or CouchDB change the same document while they are apart, both versions are
-#   kept, and the document has a conflict that the application can solve.
-# Truth: not if both wrote the same. The name of a revision is a hash of its content, so that equal changes are one. Two
-#   replicas that each count one visit from 1 to 2 agree on 2, without a conflict: one visit is gone.
-# Seen with PouchDB 9.0.0. Hurt: counters and stocks of applications that work offline. They lose steps in the commonest
-#   case, and a handler for conflicts never hears of it. Write a document for each step, or a random field with it.
+# Expected: When two PouchDB or CouchDB replicas update a document during a partition, both revisions are kept as a
+#   conflict for the application to resolve.
+# Actual: A revision id is a content hash, so identical updates become one revision. Two replicas that each increment 1
+#   to 2 converge on 2 without a conflict.
+# Versions: PouchDB 9.0.0.
+# Impact: Counters and inventories in offline applications lose updates, and no conflict handler runs.
+# Workaround: Write one document per increment, or add a random field.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT
@@ -14,7 +15,7 @@ cat >try.cjs <<'JS'
 const PouchDB = require('pouchdb-core')
 PouchDB.plugin(require('pouchdb-adapter-memory')).plugin(require('pouchdb-replication'))
 
-/** Two replicas add their steps to a stock of 1 while they are apart: what both have after they met. */
+/** Two partitioned replicas each add to a stock of 1; returns their state after they synchronize. */
 async function together(...steps) {
   const [here, there] = ['here', 'there'].map((name) => new PouchDB(name + steps, { adapter: 'memory' }))
   await here.put({ _id: 'stock', count: 1 })

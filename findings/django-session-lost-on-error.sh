@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Guess: when the cache that holds Django's sessions cannot be reached for a moment, requests end in an error 500, and
-#   all is well again afterwards.
-# Truth: Django takes any error of the cache for a session that is not there, and begins an empty one with a new key.
-#   The answer carries its cookie: a user who makes one request during a failover is logged out for good, though the
-#   session is still in Redis.
-# Seen with Django 3.2.25, django-redis 5.2.0 and redis-server 7.0.15 (Debian 12). Hurt: sites with sessions in Redis,
-#   at each restart or failover. redis-py's `retry` and `retry_on_error` in CONNECTION_POOL_KWARGS help.
+# Expected: While Django's session cache is unreachable, requests fail with status 500, and sessions work again
+#   afterwards.
+# Actual: Django treats any cache error as a missing session, and sets a cookie for a new, empty one. One request during
+#   a failover logs the user out, although the session is still in Redis.
+# Versions: Django 3.2.25, django-redis 5.2.0 and redis-server 7.0.15 (Debian 12).
+# Impact: Sites with sessions in Redis log users out at every restart or failover.
+# Workaround: Set redis-py's `retry` and `retry_on_error` in CONNECTION_POOL_KWARGS.
 # Needs: apt-get install redis-server python3-django-redis
 set -euo pipefail
 type redis-server >/dev/null

@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
-# Guess: in a transaction of etcd, `value(job) != "done"` holds for a key that does not exist: nothing is not "done".
-#   Other comparisons take a missing key for zero: `mod(job) < 5` holds.
-# Truth: any comparison of the value of a missing key fails, `!=` as well as `=`. It is no error: the other branch runs.
-# Seen with etcd 3.4.23. Hurt: "take it, unless it is done" and "write, unless another one holds it". They do nothing
-#   until somebody has made the key, and then work ever after. Ask for `create(job) = 0` in a transaction of its own.
+# Expected: In an etcd transaction, `value(job) != "done"` is true for a missing key. Other comparisons treat a missing
+#   key as zero: `mod(job) < 5` is true.
+# Actual: Every value comparison on a missing key is false, `!=` as well as `=`. The failure branch runs without an
+#   error.
+# Versions: etcd 3.4.23.
+# Impact: Transactions such as "claim the job unless it is done" do nothing until the key has been created.
+# Workaround: Test `create(job) = 0` in a separate transaction.
 # Needs: apt-get install etcd-server etcd-client
 set -euo pipefail
 type etcd etcdctl >/dev/null
@@ -14,7 +16,7 @@ etcd --data-dir data --listen-client-urls $url --advertise-client-urls $url \
   --listen-peer-urls http://127.0.0.1:26507 >server.log 2>&1 &
 export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=$url
 until etcdctl endpoint health >/dev/null 2>&1; do sleep 0.1; done
-# Says whether the comparison holds. Neither branch does anything.
+# Prints whether the comparison succeeds. Both branches are empty.
 holds() { printf '%s\n\n\n\n' "$1" | etcdctl txn | head -1; }
 unequal=$(holds 'value("job") != "done"')
 equal=$(holds 'value("job") = "done"')

@@ -1,12 +1,10 @@
 #!/usr/bin/env bash
-# Guess: a watch of etcd that asks for changes from a revision on, which the server has not reached, gets an error, as a
-#   read of such a revision does; or it gets the next change.
-# Truth: it is accepted, and silent until the server has counted up to there. After a restore from a backup that is
-#   exactly the case: the revision is that of the backup, and clients that go on from what they saw last miss as many
-#   changes as were lost.
-# Seen with etcd 3.4.23. Hurt: services with a copy of their configuration in memory. It stays old after the restore,
-#   and nobody says so. Restart the clients after a restore, or let them compare the revision of each answer with their
-#   own.
+# Expected: An etcd watch from a future revision fails, as a read of that revision does, or delivers the next change.
+# Actual: It is accepted, and delivers nothing until the server reaches that revision. A restore resets the revision to
+#   that of the backup, so resuming clients miss as many changes as the restore lost.
+# Versions: etcd 3.4.23.
+# Impact: In-memory copies of configuration silently stay stale after a restore.
+# Workaround: Restart clients after a restore, or have them compare the revision of each response with their own.
 # Needs: apt-get install etcd-server etcd-client
 set -euo pipefail
 type etcd etcdctl >/dev/null
@@ -31,7 +29,7 @@ kill $server
 wait $server || true
 etcdctl snapshot restore backup --data-dir after >/dev/null 2>&1
 start after
-# A client saw revision 8 last, and goes on from there.
+# A client that last saw revision 8 resumes its watch.
 etcdctl watch key --rev 9 >seen &
 read=$(etcdctl get key --rev 9 2>&1 | tail -1 || true)
 sleep 0.5

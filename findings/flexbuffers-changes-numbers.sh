@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Guess: FlexBuffers, the part of FlatBuffers without a schema, gives back the numbers that one has put in.
-# Truth: beside a time stamp in milliseconds, 0.5 comes back as 5e-315, which is next to nothing. So does each fraction
-#   that fits into 32 bits, as soon as its object holds something that needs 64. And the time comes back as a BigInt;
-#   from 2 ** 63 on a whole number is another one: 1e20 becomes 7766279631452241920n. There is no error.
-# Seen with flatbuffers 25.9.23 (npm). Hurt: whoever sends measurements with their time. A test with 0.1 passes, because
-#   that needs 64 bits itself. Use a schema, or send numbers as texts.
+# Expected: Numbers survive a round trip through FlexBuffers, the schemaless format of FlatBuffers.
+# Actual: Next to a millisecond timestamp, 0.5 is decoded as 5e-315. Any float that fits in 32 bits is corrupted if its
+#   object also has a 64-bit value. The timestamp is decoded as a BigInt, and integers from 2 ** 63 overflow: 1e20
+#   becomes 7766279631452241920n. There is no error.
+# Versions: flatbuffers 25.9.23 (npm).
+# Impact: Timestamped measurements are corrupted. A test with 0.1 passes, because that value needs 64 bits.
+# Workaround: Use a schema, or send numbers as strings.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Guess: after a failover the old server is still alive, and for a while both replicate to one place with Litestream.
-#   Then one of them stops with an error, or the backup is the database of the one that wrote last.
-# Truth: both go on without a warning, and the backup is made of pages of both. `litestream restore` succeeds, but
-#   what it restores is corrupt. With other timing it fails, and there is no backup at all.
-# Seen with Litestream 0.5.10. Hurt: whoever moves a service to another machine without being sure that the old one is
-#   off: a failover, a deployment with overlap, a second copy for a test. One finds out when the backup is needed. Give
-#   each server a place of its own, and restore the backups regularly.
+# Expected: If two servers replicate to one Litestream destination, one of them fails, or the last writer wins.
+# Actual: Both continue without a warning, and the backup mixes their pages. Depending on timing, `litestream restore`
+#   either fails or restores a corrupt database.
+# Versions: Litestream 0.5.10.
+# Impact: A failover, an overlapping deployment or a test copy can corrupt the backup, which goes unnoticed until it is
+#   needed.
+# Workaround: Give each server its own destination, and test restores regularly.
 # Needs: micromamba
 set -euo pipefail
 type micromamba >/dev/null
@@ -16,12 +16,12 @@ micromamba create --yes --quiet --prefix ./programs --channel conda-forge litest
 PATH=$PWD/programs/bin:$PATH
 backup=file://$PWD/backup
 replicate() { litestream replicate "$1" "$backup" >>"$1.log" 2>&1 & }
-# A hundred orders, and where they were taken.
+# Each of a hundred orders records the server that accepted it.
 take() {
   sqlite3 "$1" "INSERT INTO orders SELECT hex(randomblob(8)), '$1' FROM generate_series(1, 100)"
   sleep 0.6
 }
-# Whether a database is in order, and what it has.
+# Prints the integrity status and the contents of a database.
 look() { sqlite3 "$1" 'PRAGMA integrity_check(1); SELECT place, count(*) FROM orders GROUP BY place' | xargs; }
 
 sqlite3 old 'PRAGMA journal_mode = WAL; CREATE TABLE orders (id PRIMARY KEY, place)' >/dev/null

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Guess: `'users'` and `['users']` are two keys of an lmdb database: its keys keep their types, says its manual.
-# Truth: they are one. An array is written as its parts with a separator between them, and a single part needs none. The
-#   second put overwrites the first, and a range returns the key as a string: `const [table] = key` takes its first
-#   letter.
-# Seen with lmdb 3.5.9. Hurt: whoever uses paths of any length as keys, with a value at the root, beside plain strings
-#   or numbers. Begin each array with a part that no plain key has, or give each kind of key a database of its own.
+# Expected: `'users'` and `['users']` are distinct lmdb keys, because the manual says that keys keep their types.
+# Actual: They are the same key: an array is encoded as its elements with separators between them. The second put
+#   overwrites the first, and a range returns a string, so `const [table] = key` yields its first letter.
+# Versions: lmdb 3.5.9.
+# Impact: Path keys of length one collide with string or number keys.
+# Workaround: Start each array with a reserved element, or use one database per kind of key.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT

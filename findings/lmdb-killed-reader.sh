@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# Guess: a process that read one value from an lmdb database and was killed leaves nothing behind: its memory is gone,
-#   and its locks are released by the system. The file stays as large as its data.
-# Truth: it leaves its reader slot in the lock file, and with it the version of the data that it saw. From then on the
-#   writer may not use freed pages again: the file grows by everything that is written, without a limit or a message,
-#   until somebody calls `readerCheck()`. lmdb opens such a slot for a single `get`. The file never shrinks again.
-# Seen with lmdb 3.5.6. Hurt: long-running writers whose database is looked into by scripts, health checks or backup
-#   jobs that end by `timeout`, Ctrl-C or the out-of-memory killer. Call `readerCheck()` at an interval.
+# Expected: A process that is killed after reading from an lmdb database has no lasting effect, because the operating
+#   system releases its locks.
+# Actual: Its reader slot, which even a single `get` opens, stays in the lock file and pins a snapshot. The writer
+#   cannot reuse freed pages, so the file grows with every write until `readerCheck()` is called. It never shrinks.
+# Versions: lmdb 3.5.6.
+# Impact: This affects long-running writers whose database is read by scripts, health checks or backups that are ended
+#   by `timeout`, Ctrl-C or the OOM killer.
+# Workaround: Call `readerCheck()` periodically.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT
@@ -23,7 +24,7 @@ import { statSync } from 'node:fs'
 import { open } from 'lmdb'
 
 const db = open({ path: './data', encoding: 'binary' })
-/** One value, written 200 times: 20 MB in all, of which 100 KB are alive. */
+/** Overwrites one value 200 times: 20 MB in total, of which 100 KB are live. */
 async function write() {
   for (let i = 0; i < 200; i++) await db.put('key', Buffer.alloc(100_000, i))
   return statSync('./data/data.mdb').size >> 10

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Guess: lmdb copies a value when `put(key, buffer)` returns, as it copies the key, so the buffer may be used again.
-# Truth: it keeps a pointer until the commit, which comes later. What is written into the buffer meanwhile is what gets
-#   stored, and the promise of the put resolves as if nothing had happened.
-# Seen with lmdb 3.5.6, on its default settings. Hurt: whoever encodes records into one buffer that is reused, which is
-#   what makes encoders fast: journals, queues, caches. Copy the value, or give each put a buffer of its own.
+# Expected: lmdb's `put(key, buffer)` copies the value, as it does the key, so the buffer can be reused.
+# Actual: It keeps a pointer until the asynchronous commit, and stores whatever the buffer contains by then. The put
+#   resolves normally.
+# Versions: lmdb 3.5.6, on its default settings.
+# Impact: Journals, queues and caches that encode into a reused buffer store corrupt records.
+# Workaround: Copy the value, or use a new buffer for each put.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT

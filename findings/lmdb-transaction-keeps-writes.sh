@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Guess: if the callback of lmdb's `transaction()` throws, nothing that it wrote is kept, as in every database.
-# Truth: the promise is rejected, and the writes before the error are committed. Only `transactionSync()` and
-#   `childTransaction()` take them back: `transaction()` shares one transaction with all that is written at that moment.
-# Seen with lmdb 3.5.9. Hurt: whoever checks something in the middle and throws, as in a transfer between accounts: the
-#   caller hears that it failed, and half of it is done. Check all before the first put, or use `childTransaction()`.
+# Expected: If the callback of lmdb's `transaction()` throws, its writes are rolled back.
+# Actual: The promise rejects, but the earlier writes are committed, because `transaction()` shares one transaction with
+#   all concurrent writes. Only `transactionSync()` and `childTransaction()` roll back.
+# Versions: lmdb 3.5.9.
+# Impact: A transfer that throws midway is reported as failed, but is half applied.
+# Workaround: Validate before the first put, or use `childTransaction()`.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT
@@ -14,7 +15,7 @@ import { open } from 'lmdb'
 
 const db = open({ path: './data' })
 
-/** Takes 10 from ann, and finds out that nobody is there who could get them. */
+/** Debits 10 from ann, and then finds that the recipient does not exist. */
 async function transferWith(method) {
   await db.put('ann', 100)
   const move = () => {

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Guess: two replicas of a Loro document that have the same changes show the same values. That is what a CRDT is for.
-# Truth: not with its counter, if the steps are fractions. It adds them in the order in which they arrived, and a sum of
-#   fractions depends on that order. The last digit differs, and stays so: no later merge corrects it.
-# Seen with loro-crdt 1.20.0. Hurt: whoever sums up hours, weights or prices, and compares replicas by a hash, or the
-#   balance with zero. Count in the smallest unit.
+# Expected: Replicas of a Loro document that have the same changes converge, as in any CRDT.
+# Actual: A counter sums its increments in arrival order, and floating-point addition is not associative. With
+#   fractional increments the last digit differs, and no later merge corrects it.
+# Versions: loro-crdt 1.20.0.
+# Impact: Comparing replicas by hash, or a balance with zero, gives inconsistent results.
+# Workaround: Use integers in the smallest unit.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT
@@ -12,7 +13,7 @@ npm install --silent --no-audit --no-fund loro-crdt@1.20.0
 cat >try.mjs <<'JS'
 import { LoroDoc } from 'loro-crdt'
 
-/** What three people add, each on a replica of their own. */
+/** Three users add these amounts, each on a separate replica. */
 const updates = [0.1, 0.2, 0.3].map((hours) => {
   const document = new LoroDoc()
   document.getCounter('hours').increment(hours)
@@ -24,7 +25,7 @@ const here = new LoroDoc()
 for (const update of updates) here.import(update)
 const there = new LoroDoc()
 for (const update of updates.toReversed()) there.import(update)
-// They meet, and find nothing new.
+// The replicas synchronize, and find no new changes.
 here.import(there.export({ mode: 'update' }))
 there.import(here.export({ mode: 'update' }))
 

@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Guess: `collection.watch()` of MongoDB's driver begins to watch. So one calls it first, then reads all documents, and
-#   then follows the changes: nothing is missed.
-# Truth: it sends nothing. The server hears of it when one asks for the first change, and only what is written after
-#   that is reported. What was written between the read and that moment never comes, and there is no error.
-# Seen with mongodb 7.10.1 (npm) and MongoDB 8.3.7. Hurt: caches, search indexes and read models that begin with a copy.
-#   They lack a document now and then, until they start anew. Call `tryNext()` before you read.
+# Expected: `collection.watch()` in the MongoDB driver opens a change stream, so calling it before reading all documents
+#   misses no change.
+# Actual: The driver contacts the server only when the first change is requested. Writes between the read and that
+#   request are silently missed.
+# Versions: mongodb 7.10.1 (npm) and MongoDB 8.3.7.
+# Impact: Caches, search indexes and read models occasionally lack a document until they are rebuilt.
+# Workaround: Call `tryNext()` before reading.
 # Needs: micromamba
 set -euo pipefail
 type micromamba >/dev/null
@@ -26,7 +27,7 @@ await setup.db('admin').command({ replSetInitiate: { _id: 'one', members: [{ _id
 await setup.close()
 const client = await new MongoClient(`mongodb://${address}/?replicaSet=one`).connect()
 
-/** The copy of a reader who watches, reads all, and then follows the changes until it sees the last order. */
+/** Builds a copy: watches, reads all documents, and then applies changes until the last order arrives. */
 async function copy(name, begin) {
   const orders = client.db('shop').collection(name)
   await orders.insertOne({ _id: 'first' })

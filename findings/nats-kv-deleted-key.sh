@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Guess: `get()` of a key-value bucket of NATS returns null for a key that was deleted, as for one that never was.
-# Truth: it returns an entry with an empty value and the operation "DEL". `if (await bucket.get(key))` is true, and the
-#   text of the value is ''. The client for Go says that there is no such key.
-# Seen with @nats-io/kv 3.4.0 and nats-server 2.9.10 (Debian 12). Hurt: whoever keeps flags, locks or sessions in it:
-#   what was deleted counts as there, and a test with a fresh bucket does not show it. Compare `operation` with "PUT".
+# Expected: `get()` on a NATS key-value bucket returns null for a deleted key, as for one that never existed.
+# Actual: It returns an entry with an empty value and the operation "DEL", so `if (await bucket.get(key))` is true. The
+#   Go client reports that the key is not found.
+# Versions: @nats-io/kv 3.4.0 and nats-server 2.9.10 (Debian 12).
+# Impact: Deleted flags, locks and sessions appear to exist. Tests with a fresh bucket pass.
+# Workaround: Check that `operation` is "PUT".
 # Needs: apt-get install nats-server
 set -euo pipefail
 type nats-server >/dev/null

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Guess: `create('sessions', { ttl })` of the key-value store of NATS makes a bucket whose values expire. If there is
-#   one without a lifetime already, it gets this one, or the call fails.
-# Truth: the call opens the old bucket, and ignores the options. Nothing expires, and nobody says so.
-# Seen with @nats-io/kv 3.4.0 and nats-server 2.9.10 (Debian 12). Hurt: whoever adds a `ttl`, `replicas` or `history` in
-#   a later version of a service. It works in tests, where buckets are new; in production it never does. Compare the
-#   `status()` of the bucket with what you asked for.
+# Expected: If a NATS key-value bucket exists without a TTL, `create('sessions', { ttl })` either sets the TTL or fails.
+# Actual: It opens the existing bucket and silently ignores the options. Nothing expires.
+# Versions: @nats-io/kv 3.4.0 and nats-server 2.9.10 (Debian 12).
+# Impact: Adding `ttl`, `replicas` or `history` in a later release works in tests, where buckets are new, but not in
+#   production.
+# Workaround: Compare the bucket's `status()` with the requested options.
 # Needs: apt-get install nats-server
 set -euo pipefail
 type nats-server >/dev/null

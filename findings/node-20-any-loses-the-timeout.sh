@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Guess: `AbortSignal.any([signal, AbortSignal.timeout(ms)])` is aborted after that time at the latest.
-# Truth: in Node 20 it is not, if memory is collected before: nobody else holds the signal of the timeout, and with it
-#   the timeout is gone. What waits for the signal then waits for ever. Node 22 and 24 keep it.
-# Seen with Node 20.20.2, 22.22.3 and 24.16.0 on x64. Hurt: programs that limit a long request or a wait, and only those
-#   that work hard meanwhile, so no test shows it. Keep the signal of the timeout in a variable that outlives the wait,
-#   or use setTimeout and an AbortController.
+# Expected: `AbortSignal.any([signal, AbortSignal.timeout(ms)])` aborts after that time at the latest.
+# Actual: In Node 20 the timeout signal has no strong reference, so garbage collection can remove it, and it never
+#   fires. Node 22 and 24 retain it.
+# Versions: Node 20.20.2, 22.22.3 and 24.16.0 on x64.
+# Impact: Requests can wait forever, but only in busy processes, so tests pass.
+# Workaround: Keep the timeout signal in a variable that outlives the wait, or use setTimeout with an AbortController.
 # Needs: micromamba
 set -euo pipefail
 type micromamba >/dev/null
@@ -18,7 +18,7 @@ cat >wait.mjs <<'JS'
 const never = new AbortController()
 const signal = AbortSignal.any([never.signal, AbortSignal.timeout(300)])
 signal.addEventListener('abort', () => {})
-// A busy program does this by itself now and then.
+// A busy process triggers garbage collection by itself.
 for (const ms of [50, 100]) setTimeout(() => globalThis.gc(), ms)
 setTimeout(() => console.log(signal.aborted), 1000)
 JS

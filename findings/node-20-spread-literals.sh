@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# Guess: `{ ...a, b }` costs a few nanoseconds more than a literal that names all fields, and both give objects of one
-#   shape, so that code which uses them stays fast.
-# Truth: in Node 20, as soon as some were made, each object gets a hidden class of its own. It takes microseconds to
-#   make one (more with each further spread), and every function that reads the fields misses its caches. Node 22 gives
-#   them one class again.
-# Seen with Node 20.20.2 and 22.22.3. Hurt: servers on Node 20 that make such an object for each message or request. The
-#   profile is flat, because the time is lost wherever the objects are used. Name the fields in hot code.
+# Expected: `{ ...a, b }` costs a few nanoseconds more than a literal that lists its fields, and its objects share one
+#   hidden class.
+# Actual: In Node 20, after the first few, each object gets its own hidden class. Creating one takes microseconds (more
+#   with each further spread), and every reader misses its inline caches. In Node 22 they share one class.
+# Versions: Node 20.20.2 and 22.22.3.
+# Impact: Servers that create such an object per request slow down. The profile is flat, because the cost arises
+#   wherever the objects are used.
+# Workaround: List the fields in hot code.
 # Needs: micromamba
 set -euo pipefail
 type micromamba >/dev/null
@@ -21,7 +22,7 @@ const spread = (a) => ({ ...rest, a })
 const named = (a) => ({ b: rest.b, c: rest.c, a })
 const COUNT = 100_000
 
-/** How many objects have the shape of the one before, and how long it takes to make one. */
+/** Measures how many objects share the hidden class of their predecessor, and the time to create one. */
 function tried(make) {
   let before = make(0)
   for (let i = 0; i < COUNT; i++) before = make(i)

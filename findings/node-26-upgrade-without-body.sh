@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Guess: what a server of Node gets with `upgrade` (the request, its connection, and `head`) is all that came: whoever
-#   passes the lines of the request and `head` on to another server has passed on the whole request.
-# Truth: up to Node 24 that is so. Since Node 26 a body is no longer in `head`; it comes through the request, as without
-#   an upgrade.
-# Seen with Node 24.16.0 and 26.10.0. Hurt: proxies, and servers that decline an upgrade by reading the request once
-#   more. Java's HttpClient offers HTTP/2 with its first request, also with a PUT: the other server waits for its body.
+# Expected: Node's `upgrade` event provides everything received so far, so forwarding the headers and `head` forwards
+#   the whole request.
+# Actual: That holds up to Node 24. In Node 26 the body arrives through the request stream instead of `head`, as it does
+#   without an upgrade.
+# Versions: Node 24.16.0 and 26.10.0.
+# Impact: This affects proxies, and servers that decline an upgrade by parsing the request again. Java's HttpClient
+#   offers HTTP/2 on its first request, even a PUT, and the upstream server then waits for the body.
 # Needs: micromamba
 set -euo pipefail
 type micromamba >/dev/null

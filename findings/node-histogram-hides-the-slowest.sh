@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Guess: a value above the `highest` of a histogram from `createHistogram()` of node:perf_hooks counts as the highest,
-#   or `record()` throws, as it does for other wrong values.
-# Truth: it is left out. `count`, `max`, `mean` and all percentiles know nothing of it; only `exceeds` is one higher.
-# Seen with Node 24.16.0; 20, 22 and 26 do the same. Hurt: whoever measures latencies up to 10 s, as that is more than
-#   enough, and sees a perfect service while requests take a minute. Set no `highest`, or watch `exceeds`.
+# Expected: A histogram from `createHistogram()` of node:perf_hooks clamps a value above `highest`, or `record()` throws
+#   as for other invalid values.
+# Actual: The value is omitted from `count`, `max`, `mean` and all percentiles. Only `exceeds` is incremented.
+# Versions: Node 24.16.0; 20, 22 and 26 behave the same.
+# Impact: A latency histogram limited to 10 s looks healthy while requests take a minute.
+# Workaround: Do not set `highest`, or monitor `exceeds`.
 # Needs: micromamba
 set -euo pipefail
 type micromamba >/dev/null

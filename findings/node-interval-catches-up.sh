@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
-# Guess: `for await (const _ of setInterval(100))` of node:timers/promises runs its body at most every 100 ms. If the
-#   body takes longer, ticks are left out, as with the `setInterval` of callbacks.
-# Truth: it keeps count of the ticks that were missed, and runs the body for each of them, without a pause.
-# Seen with Node 24.16.0. Hurt: loops that poll, beat or send at a fixed rate. After one slow answer, the server that
-#   was too slow gets all missed requests at once. `for (;;) { …; await setTimeout(100) }` does not catch up.
+# Expected: `for await (const _ of setInterval(100))` of node:timers/promises skips ticks while its body is slow, like
+#   the callback-based `setInterval`.
+# Actual: It counts the missed ticks, and runs the body for each of them without a pause.
+# Versions: Node 24.16.0.
+# Impact: After one slow response, a polling or heartbeat loop sends a burst of requests to the server that was already
+#   slow.
+# Workaround: Use `for (;;) { …; await setTimeout(100) }`.
 # Needs: micromamba
 set -euo pipefail
 type micromamba >/dev/null
@@ -14,7 +16,7 @@ micromamba create --yes --quiet --prefix ./node --channel conda-forge nodejs=24.
 cat >try.mjs <<'JS'
 import { setTimeout as pause, setInterval as ticks } from 'node:timers/promises'
 
-/** When each run begins, in ms. The first one takes a second. */
+/** Records the start time of each iteration, in ms. The first iteration takes a second. */
 const withTicks = []
 const startMs = performance.now()
 for await (const _ of ticks(100)) {

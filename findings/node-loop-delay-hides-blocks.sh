@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# Guess: Node's `monitorEventLoopDelay()` says how long work waits until the event loop gets to it: near 0 in an idle
-#   process, and a high 95th percentile in one that is blocked half of the time.
-# Truth: an idle process has 10 ms, the interval of its timer. A process that is blocked for 500 ms of each second has
-#   10 ms too, at the 95th percentile, though every second request waits for a quarter of a second on average. A block
-#   counts as one sample, however long it is, beside fifty of the quiet time.
-# Seen with Node 24.16.0; 20, 22 and 26 do the same. Hurt: alerts and dashboards on these percentiles. Watch the
-#   maximum, or `eventLoopUtilization()`.
+# Expected: `monitorEventLoopDelay()` measures how long work waits for the event loop: about 0 when idle, and a high
+#   95th percentile when it is blocked half of the time.
+# Actual: An idle process reports 10 ms, the sampling interval. One that is blocked for 500 ms per second also reports
+#   10 ms at the 95th percentile, although half of its requests wait 250 ms on average. A stall of any length is one
+#   sample, against fifty from the idle time.
+# Versions: Node 24.16.0; 20, 22 and 26 behave the same.
+# Impact: Alerts and dashboards on these percentiles miss stalls.
+# Workaround: Monitor the maximum, or `eventLoopUtilization()`.
 # Needs: micromamba
 set -euo pipefail
 type micromamba >/dev/null
@@ -26,7 +27,7 @@ await pause(2000)
 const idle = p95()
 delay.reset()
 
-/** How long a request waits that comes at any moment: as long as the block still lasts. */
+/** A request that arrives at a random time waits for the remainder of the stall. */
 let waitedMs = 0
 const startMs = performance.now()
 for (let i = 0; i < 5; i++) {

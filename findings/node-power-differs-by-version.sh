@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Guess: `1.01 ** 14` is the same number in each version of Node: they share one engine, and all count in IEEE 754.
-# Truth: between Node 22 and 24 the last digit changed for one in ten of such powers. `Math.pow` is the same function.
-#   Sine, logarithm and the like gave equal results, but the standard leaves their last digits to the engine, too.
-# Seen with Node 22.22.3 and 24.16.0 on x64. Hurt: replicas, games and hashes that need equal results everywhere: they
-#   part during an update, when both versions run. So do stored results that a test compares. Multiply in a loop, or
-#   count in whole numbers.
+# Expected: `1.01 ** 14` has the same value in every Node version, because all use V8 and IEEE 754.
+# Actual: Between Node 22 and 24 the last digit changed for one in ten such powers, also with `Math.pow`. Sine,
+#   logarithm and similar functions were unchanged, but their precision is implementation-defined too.
+# Versions: Node 22.22.3 and 24.16.0 on x64.
+# Impact: Replicas, games and hashes that need determinism diverge during a rolling upgrade, and stored test results no
+#   longer match.
+# Workaround: Multiply in a loop, or use integers.
 # Needs: micromamba
 set -euo pipefail
 type micromamba >/dev/null
@@ -15,7 +16,7 @@ for version in 22.22.3 24.16.0; do
   micromamba create --yes --quiet --prefix ./node-$version --channel conda-forge nodejs=$version >>install.log
 done
 cat >interest.cjs <<'JS'
-// What 1 becomes at 1 to 20 percent a year, after 1 to 40 years.
+// These are the compound interest factors for 1 to 20 percent over 1 to 40 years.
 for (let percent = 1; percent <= 20; percent++) {
   for (let years = 1; years <= 40; years++) console.log(`${percent} % ${years} years`, (1 + percent / 100) ** years)
 }

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Guess: a queue library keeps the arguments of a job in values, so the length of keys does not depend on the job.
-# Truth: node-resque's `enqueueAt` and `enqueueIn` also use the whole encoded job as the name of a key, to find its
-#   timestamps. A delayed job of 100 kB makes a key of 100 kB.
-# Seen with node-resque 9.7.1 and redis-server 8.8.0. Hurt: users of a Redis-compatible store or proxy that limits
-#   the length of keys, or logs key names.
+# Expected: A queue library stores job arguments in values, so key length does not depend on the job.
+# Actual: node-resque's `enqueueAt` and `enqueueIn` also use the entire encoded job as a key name, to look up its
+#   timestamps. A delayed job of 100 kB creates a key of 100 kB.
+# Versions: node-resque 9.7.1 and redis-server 8.8.0.
+# Impact: This affects Redis-compatible stores and proxies that limit key length or log key names.
 set -euo pipefail
 type redis-server redis-cli >/dev/null
 cd "$(mktemp -d)"

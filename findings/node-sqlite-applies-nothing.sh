@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Guess: `applyChangeset()` of node:sqlite returns true if the changes are in the database, and false or an error if
-#   they do not fit: "whether the changeset was applied successfully".
-# Truth: it leaves out each table that it does not have, or that has fewer columns than at the sender, and returns true.
-#   And `createSession()` records nothing of a table without a primary key.
-# Seen with Node 24.16.0; 22 and 26 do the same. Hurt: whoever replicates with it, at the first update that adds a
-#   column: until a replica is updated too, it confirms changes that it does not have, and nobody sends them again. Send
-#   the version of the schema along.
+# Expected: `applyChangeset()` of node:sqlite returns true only if the changes were applied: "whether the changeset was
+#   applied successfully".
+# Actual: It skips every table that is missing or has fewer columns than at the sender, and returns true. Also,
+#   `createSession()` records nothing for a table without a primary key.
+# Versions: Node 24.16.0; 22 and 26 behave the same.
+# Impact: After a migration adds a column, a replica with the old schema acknowledges changes that it has discarded.
+# Workaround: Send the schema version with each changeset.
 # Needs: micromamba
 set -euo pipefail
 type micromamba >/dev/null
@@ -22,7 +22,7 @@ function open(...columns) {
   return database
 }
 
-/** What the other side returns for a new order, and how many orders it has then. */
+/** Replicates a new order; returns the receiver's result and its number of orders. */
 function sent(from, to) {
   const session = from.createSession()
   from.exec('INSERT INTO orders (number) VALUES (4711)')

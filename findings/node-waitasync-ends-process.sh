@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Guess: a program that awaits `Atomics.waitAsync(…, 300).value` goes on after 300 ms, as with `setTimeout`.
-# Truth: the wait does not keep Node alive. If nothing else does, the process ends at once, with code 0, and what comes
-#   after the `await` never runs: no `finally`, no last write.
-# Seen with Node 24.16.0; 20, 22 and 26 do the same. Hurt: locks and queues in shared memory, in scripts and at the end
-#   of a process, when servers and workers are closed. Hold a timer while you wait.
+# Expected: A program that awaits `Atomics.waitAsync(…, 300).value` continues after 300 ms, as with `setTimeout`.
+# Actual: The wait does not keep the event loop alive. If nothing else does, the process exits immediately with code 0,
+#   and no code after the `await` runs, not even `finally`.
+# Versions: Node 24.16.0; 20, 22 and 26 behave the same.
+# Impact: This affects shared-memory locks and queues in scripts and during shutdown.
+# Workaround: Keep a timer active during the wait.
 # Needs: micromamba
 set -euo pipefail
 type micromamba >/dev/null

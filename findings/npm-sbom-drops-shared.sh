@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Guess: `npm sbom --omit dev` lists what is installed for production, as `npm ls --omit dev` does.
-# Truth: a package that production needs is missing if a package for development needs it, too. Nothing says so.
-# Seen with npm 11.19.1 (npm/cli#7909). Hurt: whoever looks for licences and known holes in such a list: the packages
-#   that are missing are the most common ones. Take `devDependencies` out of a copy of package.json first.
+# Expected: `npm sbom --omit dev` lists all production dependencies, as `npm ls --omit dev` does.
+# Actual: It silently omits a production dependency if a development dependency also needs it.
+# Versions: npm 11.19.1 (npm/cli#7909).
+# Impact: Licence and vulnerability audits miss the most common packages.
+# Workaround: Run it on a copy of package.json without `devDependencies`.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT

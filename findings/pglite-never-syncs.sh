@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Guess: PGlite is Postgres in WebAssembly. With its data in a folder, a commit that has returned survives a power
-#   loss, as with any Postgres; at worst one has to switch `fsync` on.
-# Truth: `fsync` is off. Switched on, `SHOW fsync` says "on", and still nothing asks the disk to write: neither a
-#   commit, nor CHECKPOINT, nor `close()`. The files reach the disk when Linux likes it, and in any order.
-# Seen with @electric-sql/pglite 0.6.3 and Node 20. Hurt: desktop applications and small servers that keep their only
-#   copy in it. A power loss can take the last commits, or the whole database.
+# Expected: PGlite is PostgreSQL in WebAssembly, so commits to a data directory survive a power loss, at least with
+#   `fsync` enabled.
+# Actual: `fsync` is off by default. When it is enabled, `SHOW fsync` reports "on", but commits, CHECKPOINT and
+#   `close()` still never sync. The kernel writes the files back at any time and in any order.
+# Versions: @electric-sql/pglite 0.6.3 and Node 20.
+# Impact: A power loss can destroy recent commits or the entire database.
 # Needs: apt-get install strace
 set -euo pipefail
 type strace >/dev/null
@@ -16,7 +16,7 @@ cat >try.mjs <<'JS'
 import { closeSync, fsyncSync, openSync } from 'node:fs'
 import { PGlite } from '@electric-sql/pglite'
 
-// One call that is seen for certain.
+// This control call must appear in the trace.
 const file = openSync('control', 'w')
 fsyncSync(file)
 closeSync(file)

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Guess: `session_write_close()` returns false if the session was not saved: "true on success or false on failure".
-# Truth: with phpredis's locks, a request that takes longer than `redis.session.lock_expire` loses what it has put
-#   into the session, and the call returns true. There is only a warning, which production hides.
-# Seen with PHP 8.2, phpredis 5.3.7 and redis-server 7.0.15 (Debian 12). Hurt: slow requests, and those during a
-#   failover. Let the lock last longer than any request (by default it lasts for `max_execution_time`), and ask
+# Expected: `session_write_close()` returns false if the session was not saved: "true on success or false on failure".
+# Actual: With phpredis locking, a request that outlasts `redis.session.lock_expire` loses its session changes, yet the
+#   call returns true. There is only a warning, which production settings hide.
+# Versions: PHP 8.2, phpredis 5.3.7 and redis-server 7.0.15 (Debian 12).
+# Impact: Slow requests and requests during a failover lose data.
+# Workaround: Make the lock's TTL (by default `max_execution_time`) longer than any request, and check
 #   `error_get_last()`.
 # Needs: apt-get install redis-server php-cli php-redis
 set -euo pipefail

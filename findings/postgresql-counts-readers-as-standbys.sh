@@ -1,21 +1,24 @@
 #!/usr/bin/env bash
-# Guess: with `synchronous_standby_names = 'ANY 1 (*)'`, PostgreSQL answers a commit when one more server has it.
-# Truth: anyone who reads changes counts, also a program that asks for one table only. It confirms positions of the log
-#   that it has got nothing of, and the commit is answered while a single server has the row.
-# Seen with PostgreSQL 15 (Debian 12). Hurt: clusters from which a tool as Debezium reads, or that replicate one table
-#   elsewhere. While the standbys are away writes do not stop, as they should, and a failover loses them. Name the
-#   standbys instead of `*`.
+# Expected: With `synchronous_standby_names = 'ANY 1 (*)'`, PostgreSQL acknowledges a commit once a second server has
+#   it.
+# Actual: Any replication client counts, even one that subscribes to a single table. It confirms WAL positions whose
+#   data it never received, so the commit is acknowledged while only one server has the row.
+# Versions: PostgreSQL 15 (Debian 12).
+# Impact: With logical replication or a tool such as Debezium, writes continue while the standbys are down, and a
+#   failover loses them.
+# Workaround: List the standbys by name instead of `*`.
 # Needs: apt-get install postgresql
 set -euo pipefail
 PATH=$PATH:/usr/lib/postgresql/15/bin
 type postgres pg_recvlogical >/dev/null
 cd "$(mktemp -d)"
-# QUIT ends the server at once, though a client waits.
+# SIGQUIT stops the server immediately, even while a client is blocked.
 trap 'kill -QUIT "$server" 2>/dev/null || true; kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$PWD"' EXIT
 server=
 # The server refuses to run as root.
 user=()
-[ "$(id -u)" != 0 ] || { chown nobody . && user=(setpriv --reuid nobody --regid nogroup --clear-groups); }
+[ "$(id -u)" != 0 ] ||
+  { chown nobody . && user=(setpriv --reuid nobody --regid nogroup --clear-groups); } # terms-ignore: a Unix account
 "${user[@]}" initdb --username ann --auth trust data >/dev/null
 "${user[@]}" postgres -D data -k "$PWD" -c listen_addresses= -c wal_level=logical >server.log 2>&1 &
 server=$!
@@ -28,14 +31,14 @@ sql "alter system set synchronous_standby_names = 'ANY 1 (*)'"
 sql 'select from pg_reload_conf()'
 sleep 0.5
 
-{ sql 'insert into orders values (4711)' && touch answered; } 2>writer.log &
+{ sql 'insert into orders values (4711)' && touch acknowledged; } 2>writer.log &
 sleep 2
-alone=$([ -e answered ] && echo answered || echo waits)
+alone=$([ -e acknowledged ] && echo acknowledged || echo waits)
 pg_recvlogical --dbname postgres --slot reader --start --option proto_version=1 --option publication_names=news \
   --file changes --status-interval 1 --fsync-interval 1 --no-loop 2>reader.log &
-for _ in {1..100}; do [ -e answered ] || sleep 0.1; done
-reader=$([ -e answered ] && echo answered || echo waits)
+for _ in {1..100}; do [ -e acknowledged ] || sleep 0.1; done
+reader=$([ -e acknowledged ] && echo acknowledged || echo waits)
 postgres --version
-echo "no standby: a new order $alone; once somebody reads the news: $reader"
+echo "no standby: a new order $alone; once a client reads the news: $reader"
 echo "the reader has got $(wc -c <changes) bytes of changes"
-[ "$alone $reader" = 'waits answered' ] && [ ! -s changes ]
+[ "$alone $reader" = 'waits acknowledged' ] && [ ! -s changes ]

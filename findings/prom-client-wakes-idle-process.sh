@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Guess: `collectDefaultMetrics()` of prom-client measures when somebody scrapes, and costs an idle process nothing.
-# Truth: it starts Node's monitor of the event loop, a timer that goes off every 10 ms for as long as the process lives.
-#   An idle process is woken a hundred times a second, and its processor never rests.
-# Seen with prom-client 15.1.3. Hurt: daemons on laptops, small machines and batteries, and hosts with many of them.
-#   Call it at the first scrape, or set `eventLoopMonitoringPrecision`.
+# Expected: prom-client's `collectDefaultMetrics()` measures only during a scrape, and costs an idle process nothing.
+# Actual: It starts Node's event loop monitor, whose timer wakes the process every 10 ms until it exits.
+# Versions: prom-client 15.1.3.
+# Impact: Idle daemons waste CPU time and power on laptops, small machines and hosts that run many of them.
+# Workaround: Call it at the first scrape, or set `eventLoopMonitoringPrecision`.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT
@@ -14,7 +14,7 @@ const { readFileSync } = require('node:fs')
 const { setTimeout: pause } = require('node:timers/promises')
 const { collectDefaultMetrics } = require('prom-client')
 
-/** How often this thread went to sleep until now: Linux counts it. */
+/** Returns how often this thread has slept so far, as counted by Linux. */
 const status = () => readFileSync('/proc/thread-self/status', 'utf8')
 const sleeps = () => Number(/^voluntary_ctxt_switches:\s+(\d+)/m.exec(status())[1])
 

@@ -1,15 +1,17 @@
 #!/usr/bin/env bash
-# Guess: proper-lockfile gives a lock to one process. If its holder has crashed, the next one gets it after 10 s.
-# Truth: the next two may get it. Both find the old lock, and that it is too old. One removes it and makes its own; the
-#   other one, a moment late, removes that and makes another. Both calls succeed.
-# Seen with proper-lockfile 4.1.2, when each call to the file system takes up to 10 ms, as on a network drive: a few
-#   times in a hundred. On a local disk it is rare. Hurt: workers that crashed together, by a power loss, and start
-#   together: two of them migrate a database, or send the same mails. Let one process do that.
+# Expected: proper-lockfile grants a lock to one process. If the holder crashes, one other process acquires it after 10
+#   s.
+# Actual: Two processes can acquire it. Both find the stale lock; one replaces it, and the other then replaces the new
+#   lock. With up to 10 ms per file system call, as on a network drive, this happens in a few percent of attempts. On a
+#   local disk it is rare.
+# Versions: proper-lockfile 4.1.2.
+# Impact: Workers that restart together after a power loss can both migrate a database or send the same emails.
+# Workaround: Assign such work to a single process.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT
 npm init -y >/dev/null
-# Two copies, as two processes have.
+# Two copies of the package stand in for two processes.
 npm install --silent --no-audit --no-fund one@npm:proper-lockfile@4.1.2 other@npm:proper-lockfile@4.1.2
 cat >try.cjs <<'JS'
 const fs = require('node:fs')
@@ -18,13 +20,13 @@ const processes = [require('one'), require('other')]
 
 const TIMES = 300
 
-/** The file system, whose answers come later. */
+/** This file system delays its results. */
 const slow = { ...fs }
 for (const name of ['mkdir', 'rmdir', 'stat', 'utimes', 'realpath']) {
   slow[name] = (...words) => setTimeout(() => fs[name](...words), Math.random() * 10)
 }
 
-/** How many get the lock at once. */
+/** Counts the contenders that hold the lock at the same time. */
 async function holders(crashed) {
   if (crashed) {
     fs.mkdirSync('job.lock')
@@ -33,7 +35,7 @@ async function holders(crashed) {
   const calls = await Promise.allSettled(processes.map((one) => one.lock('job', { fs: slow })))
   const held = calls.filter((call) => call.status === 'fulfilled')
   await Promise.allSettled(held.map((call) => call.value()))
-  // A call that nobody waits for may still be under way.
+  // A call that is not awaited may still be in flight.
   await pause(20)
   fs.rmSync('job.lock', { recursive: true, force: true })
   return held.length

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Guess: ARINSERT, for the arrays that are new in Redis 8.8, puts a value behind the last one, as RPUSH does with lists.
-# Truth: it writes where its own cursor stands, and only ARINSERT, ARRING and ARSEEK move that. In an array that ARSET
-#   has filled, the cursor is at 0: the first insert replaces the first value, the next one the second. There is no
-#   error.
-# Seen with Redis 8.8.0. Hurt: whoever loads an array with ARSET, and then appends to it. Move the cursor first:
-#   ARSEEK with the answer of ARLEN.
+# Expected: ARINSERT appends to an array (new in Redis 8.8), as RPUSH does to a list.
+# Actual: It writes at its own cursor, which only ARINSERT, ARRING and ARSEEK move. In an array filled by ARSET the
+#   cursor is 0, so inserts silently overwrite the values from the first one on.
+# Versions: Redis 8.8.0.
+# Impact: Applications that load an array with ARSET and then append to it lose data.
+# Workaround: First call ARSEEK with the result of ARLEN.
 # Needs: micromamba
 set -euo pipefail
 type micromamba >/dev/null

@@ -1,15 +1,16 @@
 #!/usr/bin/env bash
-# Guess: INCRBYFLOAT of Redis adds decimals as people write them: 5000 and 0.1 make 5000.1. It counts with 17 digits,
-#   and removes the zeros at the end.
-# Truth: 5000.10000000000000009. It prints 17 digits behind the point, and its long double holds 19 digits in all: with
-#   three digits before the point, the last ones are noise. Up to 100 one does not see it.
-# Seen with Redis 7.0.15 on x86-64. Hurt: balances and sums that are compared or shown as texts; and whoever writes a
-#   server for clients of Redis, and takes the small examples of its manual for the rule. Count in the smallest unit.
+# Expected: INCRBYFLOAT of 5000 and 0.1 returns 5000.1, because Redis uses 17 digits and strips trailing zeros.
+# Actual: It returns 5000.10000000000000009. Redis prints 17 decimal places, but a long double has only 19 significant
+#   digits, so rounding errors appear from 100 upwards.
+# Versions: Redis 7.0.15 on x86-64.
+# Impact: This affects balances that are compared or displayed as strings, and Redis-compatible servers that generalize
+#   from the small examples in the manual.
+# Workaround: Use integers in the smallest unit.
 set -euo pipefail
 type apt-get dpkg-deb >/dev/null
 cd "$(mktemp -d)"
 trap '[ -f pid ] && kill "$(cat pid)"; rm -rf "$PWD"' EXIT
-# Debian's packages, unpacked here. The package of the server holds a link to the program in redis-tools.
+# Debian's packages are unpacked locally. redis-server is a symbolic link to the binary in redis-tools.
 version=5:7.0.15-1~deb12u10
 apt-get download --quiet=2 "redis-tools=$version" libjemalloc2 liblzf1 libatomic1 2>/dev/null
 for package in *.deb; do dpkg-deb --extract "$package" root; done

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Guess: a command that reads one key adds 1 to keyspace_hits or keyspace_misses, and a write command adds nothing.
-# Truth: XREAD and XREADGROUP add 2 for each stream, even if they return no entry, and the write command XACK adds 1.
-#   XRANGE adds 1, and XADD nothing.
-# Seen with Redis 8.8.0. Hurt: operators who alert on the hit ratio of a server that also has stream consumers. Idle
-#   consumers that poll raise the ratio, and hide the misses of the cache.
+# Expected: A command that reads one key adds 1 to keyspace_hits or keyspace_misses, and a write command adds nothing.
+# Actual: XREAD and XREADGROUP add 2 per stream, even if they return no entry, and the write command XACK adds 1. XRANGE
+#   adds 1, and XADD nothing.
+# Versions: Redis 8.8.0.
+# Impact: Idle stream consumers that poll raise the hit ratio, which hides cache misses from alerts.
 # Needs: micromamba
 set -euo pipefail
 cd "$(mktemp -d)"

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Guess: the mean throughput that tinybench reports is the number of runs divided by the time that they took.
-# Truth: it is the mean of 1/latency over the samples. The fastest samples count most, and those that waited for a disk,
-#   a lock or the garbage collector hardly count. A task that does 1 ms of work every tenth time does some 10,000 runs a
-#   second; tinybench prints millions, with an error of a few percent beside it.
-# Seen with tinybench 6.2.3. Hurt: whoever publishes its column "Throughput avg", or compares two programs by it, when
-#   latencies vary much, as with batches, journals and caches. The number to print is 1 / mean latency.
+# Expected: tinybench's mean throughput is the number of runs divided by their total time.
+# Actual: It is the mean of 1/latency, which the fastest samples dominate. A task that works for 1 ms in every tenth run
+#   achieves about 10,000 runs per second; tinybench reports millions, with a margin of error of a few percent.
+# Versions: tinybench 6.2.3.
+# Impact: The column "Throughput avg" misleads when latency varies widely, as with batches, journals and caches.
+# Workaround: Report 1 / mean latency.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Guess: `assert.throws(f, RangeError)` of uvu passes only if f throws a RangeError, as in Node's own assert.
-# Truth: uvu calls the second argument as a predicate. `RangeError(error)` makes an object, which is true, so any error
-#   passes. An object or a string as second argument is not compared at all. And `assert.equal` takes two errors with
-#   different messages for equal.
-# Seen with uvu 0.5.6. Hurt: whoever moves tests from node:assert, Jest or Chai to uvu. Their tests of errors stay
-#   green, whatever is thrown.
+# Expected: uvu's `assert.throws(f, RangeError)` passes only if f throws a RangeError, as in node:assert.
+# Actual: uvu calls the second argument as a predicate. `RangeError(error)` returns a truthy object, so any error
+#   passes. An object or string argument is not compared at all, and `assert.equal` treats errors with different
+#   messages as equal.
+# Versions: uvu 0.5.6.
+# Impact: Tests migrated from node:assert, Jest or Chai pass whatever is thrown.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT

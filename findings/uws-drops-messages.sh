@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Guess: what `send()` of a WebSocket has taken arrives in order, or the connection ends. So it is with the package ws.
-# Truth: in uWebSockets.js, when 64 KiB wait for a slow client, `send()` drops the message and returns 2. The connection
-#   stays open, and later messages arrive: the client sees a stream with a hole.
-# Seen with uwebsockets 3.0.6 from npm, which packs uWebSockets.js, and ws 8.23.4. Hurt: whoever sends changes of a
-#   state to clients: after a moment of bad network their copy is wrong for good. Set `closeOnBackpressureLimit`, or
-#   look at what `send()` returns.
+# Expected: Messages passed to a WebSocket's `send()` arrive in order unless the connection closes, as with the ws
+#   package.
+# Actual: Once 64 KiB are buffered for a slow client, uWebSockets.js drops the message and returns 2. The connection
+#   stays open and later messages arrive, which leaves a gap.
+# Versions: uwebsockets 3.0.6 from npm, which repackages uWebSockets.js, and ws 8.23.4.
+# Impact: Clients that receive incremental updates diverge permanently after brief congestion.
+# Workaround: Set `closeOnBackpressureLimit`, or check the result of `send()`.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT
@@ -18,7 +19,7 @@ import WebSocket, { WebSocketServer } from 'ws'
 
 const MESSAGES = 200
 
-/** Sends to a client that does not read for a moment, then one more: the numbers of the messages that arrive. */
+/** Sends messages to a paused client, and one more after it resumes; returns the numbers of those that arrive. */
 async function received(port, connection) {
   const client = new WebSocket(`ws://127.0.0.1:${port}`)
   const numbers = []

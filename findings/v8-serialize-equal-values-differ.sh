@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
-# Guess: `v8.serialize()` makes equal bytes of equal values, if their fields have one order. So a hash of them tells
-#   whether two states are equal.
-# Truth: the bytes also show where a value comes from. A name that was cut out of a text with a "€" takes two bytes a
-#   letter, though it has no "€" itself. A whole number is written as a fraction if it was computed in a list of
-#   fractions. `deepStrictEqual` and JSON see no difference.
-# Seen with Node 24.16.0; 20, 22 and 26 do the same. Hurt: keys of caches, checksums of replicas, tests for changes. A
-#   replica that has computed its state differs from one that has loaded it. Hash JSON.
+# Expected: `v8.serialize()` encodes equal values with the same field order identically, so states can be compared by
+#   hash.
+# Actual: The bytes depend on V8's internal representation. An ASCII slice of a string that contains "€" takes two bytes
+#   per character, and an integer computed in an array of floats is encoded as a float. `deepStrictEqual` and JSON see
+#   no difference.
+# Versions: Node 24.16.0; 20, 22 and 26 behave the same.
+# Impact: Cache keys, checksums and change detection are unreliable: a replica that computed its state differs from one
+#   that loaded it.
+# Workaround: Hash JSON.
 # Needs: micromamba
 set -euo pipefail
 type micromamba >/dev/null

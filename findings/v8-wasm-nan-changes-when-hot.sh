@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Guess: a WebAssembly function without imports gives the same result each time, at least within one process.
-# Truth: the bits of NaN change when V8 has optimized the function. `0/0` is fff8000000000000 first, as the processor
-#   makes it, and 7ff8000000000000 after some ten thousand calls, because the optimizing compiler computes it itself.
-# Seen with Node 20.20.2 on x64; wabt 1.0.37 only translates the text. Hurt: whoever relies on equal bytes, for example
-#   replicas that run the same WebAssembly, hashes and signatures of its memory, or programs that print the sign of NaN.
-#   Write one fixed NaN where a number is stored.
+# Expected: A WebAssembly function without imports is deterministic, at least within one process.
+# Actual: The bits of NaN change when V8 optimizes the function. `0/0` is first fff8000000000000, as the CPU computes
+#   it, and 7ff8000000000000 after tens of thousands of calls, because the optimizer folds the constant.
+# Versions: Node 20.20.2 on x64; wabt 1.0.37 only assembles the module.
+# Impact: This affects replicas that run the same module, hashes and signatures of its memory, and programs that print
+#   the sign of NaN.
+# Workaround: Canonicalize NaN before storing a number.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT

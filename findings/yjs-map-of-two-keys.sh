@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
-# Guess: a Yjs document with a map of two numbers stays small, however often they are set: old values are removed.
-# Truth: with one key it does. If two keys are set in turn, each write adds some 9 bytes for good, and every new client
-#   loads them all. Yjs forgets the values, but keeps the number of each one; only neighbours of the same key merge.
-# Seen with yjs 13.6.33. Hurt: documents that hold a cursor, a position or a status, which change many times a minute. A
-#   test with one key shows nothing. Keep such values in `awareness`, or both in one value.
+# Expected: A Yjs map of two numbers stays small however often they are set, because old values are garbage-collected.
+# Actual: That holds for one key. If two keys are set alternately, each write permanently adds about 9 bytes. Yjs keeps
+#   a tombstone per value, and merges only adjacent tombstones of the same key.
+# Versions: yjs 13.6.33.
+# Impact: Documents with a frequently changing cursor, position or status keep growing, and every new client loads all
+#   of it.
+# Workaround: Keep such values in `awareness`, or combine them into one value.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT
@@ -14,7 +16,7 @@ import * as Y from 'yjs'
 
 const WRITES = 100_000
 
-/** The bytes that a new client loads after so many writes to these keys, in turn. */
+/** Returns the bytes that a new client loads after the given number of alternating writes to these keys. */
 function bytesAfter(keys) {
   const document = new Y.Doc()
   const map = document.getMap('position')

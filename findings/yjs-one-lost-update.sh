@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Guess: if one update of a Yjs document is lost on its way, what it changed is missing, and all the rest arrives. The
-#   order of updates does not matter, says the manual.
-# Truth: nothing that the same client changes after it arrives, wherever in the document. The updates are taken, and
-#   kept aside until the lost one comes. There is no error and no event.
-# Seen with yjs 13.6.33. Hurt: whoever sends updates over something that may drop a message, as Redis Pub/Sub: one
-#   participant seems to have stopped typing, until somebody loads the page anew. Exchange state vectors at an interval.
+# Expected: If one Yjs update is lost, only its change is missing, because the manual says that updates commute.
+# Actual: All later updates from that client, anywhere in the document, are buffered until the lost one arrives. There
+#   is no error or event.
+# Versions: yjs 13.6.33.
+# Impact: Over a lossy transport such as Redis pub/sub, a participant appears to stop typing until the page is reloaded.
+# Workaround: Exchange state vectors periodically.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT
@@ -30,7 +30,7 @@ here.getMap('chat').set('second', 'anybody?')
 const shown = JSON.stringify([there.getMap('page'), there.getMap('chat')])
 const seenEvents = events
 
-// The cure: each side says what it has, and gets the rest.
+// The workaround is to exchange state vectors and send the missing updates.
 Y.applyUpdate(there, Y.encodeStateAsUpdate(here, Y.encodeStateVector(there)))
 const cured = JSON.stringify([there.getMap('page'), there.getMap('chat')])
 console.log(`yjs 13.6.33, the second of four updates is lost. The other side shows ${shown}, after ${seenEvents} event`)

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Guess: express-session saves the session before the answer ends; if that fails, the request ends in an error 500.
-# Truth: the head of the answer has left by then. The browser gets status 200, a cookie and the whole page, and the
-#   session is nowhere: after a login that "worked" the next page asks for the password again.
-# Seen with express-session 1.19.0, express 5.1.0, connect-redis 11.0.0, redis 6.4.0 and redis-server 7.0.15. Hurt:
-#   whoever takes status 200 for "is saved". Call `request.session.save(callback)` before you answer.
+# Expected: express-session saves the session before the response ends, and a failed save results in status 500.
+# Actual: The headers have already been sent. The browser receives status 200, a cookie and the whole page, but the
+#   session is not stored.
+# Versions: express-session 1.19.0, express 5.1.0, connect-redis 11.0.0, redis 6.4.0 and redis-server 7.0.15.
+# Impact: After an apparently successful login, the next page asks for the password again.
+# Workaround: Call `request.session.save(callback)` before responding.
 set -euo pipefail
 type redis-server redis-cli >/dev/null
 cd "$(mktemp -d)"
@@ -39,7 +40,7 @@ app.use((error, _request, response, next) => {
 const server = app.listen(0, '127.0.0.1')
 await once(server, 'listening')
 
-// An ordinary state of a server: full, or a primary that has lost its replicas. It refuses to write.
+// The server rejects writes, as it does when it is out of memory or has lost its replicas.
 await client.configSet('min-replicas-to-write', '1')
 const seen = {}
 for (const path of ['/', '/careful']) {

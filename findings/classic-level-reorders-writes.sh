@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Guess: writes of one program to a level database take effect in the order in which they were called: waiting for each
-#   one only costs time.
-# Truth: classic-level gives each write to the next free thread. After ten puts of one key at once, one time in ten
-#   another value than the last one stays. A key that was put and then deleted can be there.
-# Seen with classic-level 3.0.0. Hurt: whoever writes a state each time that it changes, and does not wait: now and then
-#   an old one stays, until the next change. `batch` keeps the order; so does waiting.
+# Expected: One process's writes to a Level database take effect in call order, even if they are not awaited.
+# Actual: classic-level hands each write to the next free thread. After ten concurrent puts to one key, an earlier value
+#   wins in about one run in ten. A key that was put and then deleted can still exist.
+# Versions: classic-level 3.0.0.
+# Impact: Applications that save each state change without awaiting it occasionally persist a stale state.
+# Workaround: Use `batch`, or await each write.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT
@@ -18,7 +18,7 @@ const values = Array.from({ length: 10 }, (_, i) => `${i}`)
 
 async function main() {
   const db = new ClassicLevel('db')
-  /** How often another value than the last one stays. */
+  /** Counts the runs in which the last write does not win. */
   const wrong = async (write) => {
     let count = 0
     for (let i = 0; i < TIMES; i++) {

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Guess: `fs.watch(directory, { recursive: true })` reports changes below the directory until it is closed.
-# Truth: on Linux not below a folder that has been replaced, as a release that is built elsewhere and then moved to its
-#   place. The name is known, so Node does not watch the new folder: no event comes for what changes in it, and none for
-#   later releases. There is no error.
-# Seen with Node 24.16.0; 22 and 26 do the same. Hurt: servers that load their files or settings anew when they change.
-#   The first release works, and later ones go unnoticed. A watch of the parent without `recursive` reports each.
+# Expected: `fs.watch(directory, { recursive: true })` reports changes below the directory until it is closed.
+# Actual: On Linux, Node does not watch a subdirectory that replaces one of the same name, as when a release is moved
+#   into place. Changes in it, and later replacements, produce no event or error.
+# Versions: Node 24.16.0; 22 and 26 behave the same.
+# Impact: Servers that reload files or configuration notice the first release, but no later one.
+# Workaround: Watch the parent without `recursive`.
 # Needs: micromamba
 set -euo pipefail
 type micromamba >/dev/null
@@ -21,7 +21,7 @@ let events = 0
 const watcher = watch('public', { recursive: true }, () => events++)
 await pause(200)
 
-/** How many events come for what it does. */
+/** Counts the events that an action causes. */
 async function eventsOf(change) {
   events = 0
   change()

@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
-# Guess: a whole number that JavaScript packs with MessagePack is a whole number in any language that reads it.
-# Truth: msgpackr packs whole numbers from 2 ** 32 on as fractions: 4294967295 arrives in Python as a whole number, the
-#   next one as 4294967296.0, and so does any time in milliseconds. @msgpack/msgpack packs them as whole numbers.
-# Seen with msgpackr 2.1.4, @msgpack/msgpack 3.1.3 and python3-msgpack 1.0.3 (Debian 12); cbor-x 1.6.9 does the same in
-#   CBOR. Hurt: whoever sends times, offsets or identifiers to another language: keys that are built of them differ, and
-#   decoders that expect an integer get none. Tests with small numbers pass. Pack a BigInt.
+# Expected: An integer that JavaScript encodes with MessagePack is decoded as an integer in every language.
+# Actual: msgpackr encodes integers from 2 ** 32, including millisecond timestamps, as floats: Python reads
+#   4294967296.0. @msgpack/msgpack encodes them as integers.
+# Versions: msgpackr 2.1.4, @msgpack/msgpack 3.1.3 and python3-msgpack 1.0.3 (Debian 12); cbor-x 1.6.9 does the same in
+#   CBOR.
+# Impact: Keys built from timestamps, offsets or ids differ between languages, and decoders that expect an integer get a
+#   float. Tests with small numbers pass.
+# Workaround: Encode a BigInt.
 # Needs: apt-get install python3-msgpack
 set -euo pipefail
 /usr/bin/python3 -c 'import msgpack'

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Guess: the real Lua 5.1, compiled to WebAssembly, prints numbers as Lua does elsewhere.
-# Truth: `%d` gives -2147483648 for everything from 2^31 on, without an error, because `long` has 32 bits there. And
-#   `%.0f` rounds 1.5 to 1, because its C library is an old one.
-# Seen with lua-wasm-bindings 0.5.3; wasmoon 1.16.0 (Lua 5.4) does neither. Hurt: whoever formats times in ms, sizes or
-#   ids in a browser, or runs the same scripts here and there. Use `%.0f` for whole numbers, and round them before.
+# Expected: Lua 5.1 compiled to WebAssembly formats numbers as native Lua does.
+# Actual: `%d` silently yields -2147483648 for every value from 2^31, because `long` has 32 bits. Also, its old C
+#   library rounds 1.5 to 1 in `%.0f`.
+# Versions: lua-wasm-bindings 0.5.3; wasmoon 1.16.0 (Lua 5.4) is not affected.
+# Impact: Millisecond timestamps, sizes and ids are formatted incorrectly, and scripts are not portable.
+# Workaround: Round to an integer first, and format it with `%.0f`.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Guess: a thousand commands at a time are nothing special for a client of Redis: it queues them, as ioredis and
-#   node-redis do.
-# Truth: Valkey's own client, GLIDE, rejects each command that comes while 1000 are under way, though the server is
-#   idle. `Promise.all` over a list of 1500 keys fails, and part of the writes are done.
-# Seen with @valkey/valkey-glide 2.5.3 and redis-server 7.0.15. Hurt: whoever moves to it: the first long list, or the
-#   first moment with much traffic. Raise `inflightRequestsLimit`, or use a `Batch`.
+# Expected: A Redis client queues any number of concurrent commands, as ioredis and node-redis do.
+# Actual: Valkey's client GLIDE rejects every command while 1000 are in flight, even if the server is idle.
+#   `Promise.all` over 1500 keys fails with only some of the writes applied.
+# Versions: @valkey/valkey-glide 2.5.3 and redis-server 7.0.15.
+# Impact: Applications that migrate to GLIDE fail at their first large batch or traffic peak.
+# Workaround: Raise `inflightRequestsLimit`, or use a `Batch`.
 # Needs: apt-get install redis-server
 set -euo pipefail
 type redis-server redis-cli >/dev/null
@@ -20,7 +20,7 @@ const { createClient } = require('redis')
 
 const KEYS = 1500
 
-/** Writes all keys at once: how many writes were refused, and one reason. */
+/** Writes all keys concurrently; returns the number of rejected writes and one of the errors. */
 async function refused(client) {
   const writes = await Promise.allSettled(Array.from({ length: KEYS }, (_, i) => client.set(`key ${i}`, 'value')))
   const errors = writes.filter((write) => write.status === 'rejected').map((write) => write.reason.message)

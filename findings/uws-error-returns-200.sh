@@ -1,10 +1,9 @@
 #!/usr/bin/env bash
-# Guess: uWebSockets.js sends the status that a handler has set, in whichever order status and headers were set; or it
-#   throws.
-# Truth: the first header fixes the status at "200 OK". A later `writeStatus()` does nothing, and says nothing.
-# Seen with uwebsockets 3.0.6 from npm, which packs uWebSockets.js. Hurt: servers that write a header for all answers
-#   first, as for CORS or a request id. All their errors arrive as successes, and clients, caches and health checks
-#   believe them.
+# Expected: uWebSockets.js sends the status that a handler sets, whether before or after the headers, or throws.
+# Actual: The first header fixes the status at "200 OK". A later `writeStatus()` is silently ignored.
+# Versions: uwebsockets 3.0.6 from npm, which repackages uWebSockets.js.
+# Impact: Servers that first write a common header, such as CORS or a request id, report every error as a success to
+#   clients, caches and health checks.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT
@@ -22,7 +21,7 @@ const url = `http://127.0.0.1:${uws.us_socket_local_port(socket)}`
 const seen = {}
 for (const path of ['/status-first', '/header-first']) seen[path] = (await fetch(url + path)).status
 app.close()
-console.log('uwebsockets 3.0.6, a handler that answers 503:', seen)
+console.log('uwebsockets 3.0.6, a handler that responds with 503:', seen)
 process.exit(seen['/status-first'] === 503 && seen['/header-first'] === 200 ? 0 : 1)
 JS
 node try.mjs

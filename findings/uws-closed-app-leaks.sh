@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Guess: a closed app of uWebSockets.js is garbage, like a closed server of node:http, and so is what its handlers use.
-# Truth: the handlers, and all that they can reach, stay in memory until the process ends.
-# Seen with uwebsockets 3.0.6 from npm, which packs uWebSockets.js. Hurt: whoever opens and closes servers in one
-#   process: test suites, reloading while one develops, libraries that embed a server. Let the handlers reach the state
-#   through one variable, and clear it after `close()`.
+# Expected: A closed uWebSockets.js app and its handlers are garbage-collected, like a closed node:http server.
+# Actual: The handlers, and everything reachable from them, stay in memory until the process exits.
+# Versions: uwebsockets 3.0.6 from npm, which repackages uWebSockets.js.
+# Impact: Test suites, hot reloading and libraries that embed a server leak memory.
+# Workaround: Let handlers reach their state through one variable, and clear it after `close()`.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT
@@ -17,12 +17,12 @@ import uws from 'uwebsockets'
 
 const SERVERS = 10
 
-/** What a server answers with. The handler has the only reference that stays. */
-const state = () => ({ answer: 'x'.repeat(100) })
+/** Creates the state that a server responds with. Only the handler keeps a reference to it. */
+const state = () => ({ body: 'x'.repeat(100) })
 
 async function openHttp() {
   const used = state()
-  const server = createServer((_, response) => response.end(used.answer)).listen(0, '127.0.0.1')
+  const server = createServer((_, response) => response.end(used.body)).listen(0, '127.0.0.1')
   await once(server, 'listening')
   server.close()
   await once(server, 'close')
@@ -31,7 +31,7 @@ async function openHttp() {
 
 async function openUws() {
   const used = state()
-  const app = uws.App().get('/*', (response) => response.end(used.answer))
+  const app = uws.App().get('/*', (response) => response.end(used.body))
   await new Promise((resolve) => app.listen('127.0.0.1', 0, resolve))
   app.close()
   return new WeakRef(used)

@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Guess: curl sends a POST once, unless one asks for more with `--retry`.
-# Truth: if the connection has served a request before, and ends without an answer, curl sends the POST again over a new
-#   one, and says nothing. A server that dies after it has done the work does it twice. On a new connection curl
-#   reports the empty answer, as expected: error 52.
-# Seen with curl 7.88.1 (Debian 12) and Node 20.20.2. Hurt: all that libcurl sends, from PHP to git, to servers that
-#   are restarted: a payment or a step of a counter counts twice. Send a key with it by which the server knows it again.
+# Expected: curl sends a POST once unless `--retry` is given.
+# Actual: If a reused connection closes without a response, curl silently resends the POST on a new one. Only on a fresh
+#   connection does it report the empty reply (error 52).
+# Versions: curl 7.88.1 (Debian 12) and Node 20.20.2.
+# Impact: A payment or increment sent through libcurl, as PHP and git use it, can be applied twice when the server
+#   restarts.
+# Workaround: Send an idempotency key.
 # Needs: apt-get install curl
 set -euo pipefail
 type curl >/dev/null
@@ -18,7 +19,7 @@ import { text } from 'node:stream/consumers'
 
 let payments = []
 
-/** Takes a payment. With the first one, the connection dies before the answer. */
+/** Accepts payments, and closes the connection before responding to the first one. */
 const server = createServer(async (request, response) => {
   if (request.method === 'GET') return response.end('welcome ')
   payments.push(await text(request))

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Guess: `zlib.crc32(data, before)` goes on from `before`, so a piece without bytes changes nothing.
-# Truth: it gives 0 if the piece is a view of an empty ArrayBuffer, and all pieces before it are forgotten. An empty
-#   `new Uint8Array(0)` is treated well until somebody reads its `buffer`, so a short test finds nothing.
-# Seen with Node 20.20.2 and 22.22.3; 24.16.0 does it right. Hurt: whoever computes the checksum of a file or frame
-#   piece by piece (zip and png writers, journals), once a piece is empty: others call the result damaged.
+# Expected: `zlib.crc32(data, before)` continues from `before`, so an empty chunk leaves the checksum unchanged.
+# Actual: It returns 0 for a view of an empty ArrayBuffer. `new Uint8Array(0)` works until its `buffer` is accessed, so
+#   simple tests pass.
+# Versions: Node 20.20.2 and 22.22.3; 24.16.0 is not affected.
+# Impact: ZIP, PNG and journal writers that compute checksums incrementally produce files that readers reject as
+#   corrupt.
 # Needs: micromamba
 set -euo pipefail
 type micromamba >/dev/null

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Guess: a 7 that JavaScript passes to SQLite is a whole number there: `'user:' || ?` makes "user:7".
-# Truth: it makes "user:7.0". The drivers pass each number as a fraction. A column of type INTEGER turns it back, which
-#   is why tests pass; keys that are put together, JSON, and columns without a type keep it, and `? / 2` is 3.5.
-# Seen with node:sqlite of Node 24.16.0 and better-sqlite3 12.11.1; libsql does the same. Hurt: whoever builds keys or
-#   JSON in SQL, and looks for "user:7" elsewhere. Pass a BigInt, or write `CAST(? AS INT)`.
+# Expected: A 7 passed from JavaScript to SQLite is an integer, so `'user:' || ?` yields "user:7".
+# Actual: It yields "user:7.0", because the drivers bind every number as a float. INTEGER columns convert it back, but
+#   concatenation, JSON and untyped columns do not, and `? / 2` is 3.5.
+# Versions: node:sqlite of Node 24.16.0 and better-sqlite3 12.11.1; libsql does the same.
+# Impact: Keys and JSON built in SQL differ from those built elsewhere.
+# Workaround: Pass a BigInt, or write `CAST(? AS INT)`.
 # Needs: micromamba
 set -euo pipefail
 type micromamba >/dev/null

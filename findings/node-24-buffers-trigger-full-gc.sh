@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Guess: buffers that live for a moment cost a short collection of the young objects, and a newer Node does that better.
-# Truth: from Node 24 on, the engine collects its whole heap after every 70 MB or so of such buffers, however small the
-#   heap is and however few of them are still used. Node 22 nearly never does.
-# Seen with Node 22.22.3 and 24.16.0 on x64. Hurt: servers with large bodies and a large heap: each of these collections
-#   looks at all objects. In 24.16.0, --external-memory-accounted-in-global-limit brings back what 22 does.
+# Expected: Short-lived buffers cost only young-generation garbage collections.
+# Actual: From Node 24 on, V8 runs a full collection after about every 70 MB of such buffers, regardless of heap size
+#   and of how many are live. Node 22 almost never does.
+# Versions: Node 22.22.3 and 24.16.0 on x64.
+# Impact: Servers with large bodies and a large heap repeatedly traverse all objects.
+# Workaround: In 24.16.0, --external-memory-accounted-in-global-limit restores the behaviour of Node 22.
 # Needs: micromamba
 set -euo pipefail
 type micromamba >/dev/null
@@ -14,7 +15,7 @@ for version in 22.22.3 24.16.0; do
   micromamba create --yes --quiet --prefix ./node-$version --channel conda-forge nodejs=$version >>install.log
 done
 cat >bodies.mjs <<'JS'
-// 4 GB in buffers of 500 kB, five in each turn of the event loop; none is kept.
+// This allocates 4 GB in buffers of 500 kB, five per turn of the event loop, and retains none.
 import { constants, PerformanceObserver } from 'node:perf_hooks'
 import { setImmediate as turn, setTimeout as pause } from 'node:timers/promises'
 

@@ -1,12 +1,11 @@
 #!/usr/bin/env bash
-# Guess: when one thread has made a shared WebAssembly memory larger, and has said so with `Atomics`, another one finds
-#   all of it in `memory.buffer`.
-# Truth: one time in some hundreds, `memory.buffer` is still as long as before. A view of it ends too early: what is
-#   written behind its end vanishes, and what is read is undefined, without an error. A moment later all is there.
-#   V8 tells the other threads by an interrupt, and does not wait for them.
-# Seen with Node 24.16.0; 20, 22 and 26 do the same. Hurt: programs with threads that pass data through a memory that
-#   grows. They lose a record now and then, under load. `memory.grow(0)` in the reading thread brings the true length;
-#   so does a memory that has its full size from the start.
+# Expected: After one thread grows a shared WebAssembly memory and signals that with `Atomics`, other threads see the
+#   new length in `memory.buffer`.
+# Actual: Once in several hundred times, `memory.buffer` briefly keeps its old length. Writes beyond it are silently
+#   dropped, and reads return undefined. V8 notifies other threads by an interrupt, and does not wait for them.
+# Versions: Node 24.16.0; 20, 22 and 26 behave the same.
+# Impact: Threads that exchange data through a growing memory occasionally lose a record under load.
+# Workaround: Call `memory.grow(0)` in the reading thread, or allocate the full size at the start.
 # Needs: micromamba
 set -euo pipefail
 type micromamba >/dev/null
@@ -21,7 +20,7 @@ const PAGE = 65_536
 const TIMES = 20_000
 const [READY, GROWN] = [0, 1]
 
-/** Counts how often the last byte of the memory cannot be written, after the other thread said that it is there. */
+/** Counts how often the last byte of the memory is not writable after the other thread has signalled the growth. */
 function write({ memory, signals, asksFirst }) {
   let lost = 0
   for (let pages = 2; pages <= TIMES; pages++) {
@@ -40,13 +39,13 @@ async function lost(asksFirst) {
   const memory = new WebAssembly.Memory({ initial: 1, maximum: TIMES, shared: true })
   const signals = new Int32Array(new SharedArrayBuffer(8))
   const worker = new Worker(new URL(import.meta.url), { workerData: { memory, signals, asksFirst } })
-  const answer = new Promise((resolve) => worker.once('message', resolve))
+  const result = new Promise((resolve) => worker.once('message', resolve))
   for (let pages = 2; pages <= TIMES; pages++) {
     while (Atomics.load(signals, READY) < pages);
     memory.grow(1)
     Atomics.store(signals, GROWN, pages)
   }
-  return answer
+  return result
 }
 
 if (isMainThread) {

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Guess: a message that a consumer gives back to RabbitMQ with "requeue" stays in its queue until somebody takes it. The
-#   replicated kind, the quorum queue, is the safest.
-# Truth: since RabbitMQ 4 a quorum queue deletes the message when it comes back for the 21st time, unless it has a dead
-#   letter exchange. Neither the sender nor the consumer hears of it. A classic queue keeps the message.
-# Seen with RabbitMQ 4.2.5 and amqplib 2.4.4. Hurt: consumers that give messages back while a database is away: 20 tries
-#   take a second, and all orders of that time are gone. Set a dead letter exchange or `x-delivery-limit`, and wait
-#   before giving back.
+# Expected: A requeued RabbitMQ message stays in its queue until it is consumed, especially in a replicated quorum
+#   queue.
+# Actual: Since RabbitMQ 4, a quorum queue without a dead letter exchange drops a message at its 21st requeue. Neither
+#   the producer nor the consumer is notified. A classic queue keeps the message.
+# Versions: RabbitMQ 4.2.5 and amqplib 2.4.4.
+# Impact: Consumers that requeue while a database is down lose all messages of that period: 20 retries take a second.
+# Workaround: Set a dead letter exchange or `x-delivery-limit`, and back off before requeueing.
 # Needs: micromamba
 set -euo pipefail
 type micromamba >/dev/null
@@ -20,7 +20,7 @@ export HOME=$PWD ERL_EPMD_PORT=26523 RABBITMQ_NODENAME=rabbit@localhost RABBITMQ
 export RABBITMQ_NODE_IP_ADDRESS=127.0.0.1 RABBITMQ_NODE_PORT=26522 RABBITMQ_MNESIA_BASE=$PWD/data
 export RABBITMQ_LOG_BASE=$PWD/log RABBITMQ_ENABLED_PLUGINS_FILE=$PWD/plugins
 echo '[].' >plugins
-# The directory of names of Erlang. The server would start one that stays.
+# This is Erlang's port mapper. The server would otherwise start one that outlives the script.
 epmd -address 127.0.0.1 &
 rabbitmq/lib/rabbitmq/sbin/rabbitmq-server >server.log 2>&1 &
 until (: >/dev/tcp/127.0.0.1/26522) 2>/dev/null; do sleep 0.2; done
@@ -32,7 +32,7 @@ async function main() {
   const connection = await connect('amqp://127.0.0.1:26522')
   const channel = await connection.createConfirmChannel()
 
-  /** A consumer gives an order back each time that it gets it, for two seconds. */
+  /** A consumer requeues an order at every delivery, for two seconds. */
   const tried = async (type) => {
     await channel.assertQueue(type, { arguments: { 'x-queue-type': type } })
     channel.sendToQueue(type, Buffer.from('order 4711'), { persistent: true })

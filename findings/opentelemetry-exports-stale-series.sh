@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Guess: an observable gauge of OpenTelemetry shows what its callback reports now. What the callback no longer names,
-#   such as a server that was removed, disappears.
-# Truth: its last value is exported for ever, as if it were new each time. So Prometheus does not take it for stale.
-# Seen with @opentelemetry/sdk-metrics 2.12.1 and exporter-prometheus 0.223.2. Hurt: whoever watches queues, connections
-#   or members that come and go: sums are too high, and an alert for something that was removed never ends. Only a
-#   restart helps, or to report 0 for what is gone.
+# Expected: An OpenTelemetry observable gauge exports only the series that its callback currently reports.
+# Actual: The last value of a removed series is exported forever as a fresh sample, so Prometheus never marks it stale.
+# Versions: @opentelemetry/sdk-metrics 2.12.1 and exporter-prometheus 0.223.2.
+# Impact: Sums over changing sets of queues, connections or members are too high, and alerts for removed ones never
+#   resolve.
+# Workaround: Report 0 for removed series, or restart the process.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Guess: node-redis rejects a command whose connection broke ("Socket closed unexpectedly"), and leaves it to the
-#   caller whether to send it again, because it may be done.
-# Truth: `createClient` does so. `createSentinel` sends it again by itself: an INCR whose answer was lost counts
-#   twice, and a `SET … NX` that took a lock says that somebody else has it. `maxCommandRediscovers: 0` turns that
-#   off.
-# Seen with redis 6.4.0 (npm) and redis-server 7.0.15. Hurt: whoever moves from one server to Sentinels, which are
-#   there for the moment when connections break: counters, limits and locks.
+# Expected: node-redis rejects a command whose connection broke ("Socket closed unexpectedly") and leaves the retry to
+#   the caller, because the command may have been applied.
+# Actual: `createClient` does, but `createSentinel` retries automatically. An INCR whose reply was lost is applied
+#   twice, and a `SET … NX` that acquired a lock reports that the lock is taken.
+# Versions: redis 6.4.0 (npm) and redis-server 7.0.15.
+# Impact: After a migration to Sentinel, counters, rate limits and locks can be wrong during a failover.
+# Workaround: Set `maxCommandRediscovers: 0`.
 set -euo pipefail
 type redis-server redis-cli >/dev/null
 cd "$(mktemp -d)"
@@ -19,7 +19,7 @@ cat >try.mjs <<'JS'
 import { connect, createServer } from 'node:net'
 import { createClient, createSentinel } from 'redis'
 
-/** Passes everything on to the server, but loses the answer to the first INCR, and the connection with it. */
+/** Forwards all traffic, but drops the reply to the first INCR and closes that connection. */
 let isLost = false
 const proxy = createServer((socket) => {
   const server = connect(26501, '127.0.0.1')
@@ -44,9 +44,9 @@ async function increment(client, key) {
   isLost = false
   client.on('error', () => {})
   await client.connect()
-  const answer = await client.incr(key).catch((error) => error.message)
+  const reply = await client.incr(key).catch((error) => error.message)
   await client.destroy()
-  return answer
+  return reply
 }
 
 const sentinel = {
@@ -55,13 +55,13 @@ const sentinel = {
   nodeAddressMap: { '127.0.0.1:26501': { host: '127.0.0.1', port } },
 }
 const careful = { ...sentinel, maxCommandRediscovers: 0 }
-const answers = {
+const replies = {
   createClient: await increment(createClient({ socket: { host: '127.0.0.1', port } }), 'one'),
   createSentinel: await increment(createSentinel(sentinel), 'two'),
   'createSentinel, maxCommandRediscovers: 0': await increment(createSentinel(careful), 'three'),
 }
-console.log('one INCR of a new key, whose answer is lost:', answers)
-const [client, repeated, told] = Object.values(answers)
+console.log('one INCR of a new key, whose reply is lost:', replies)
+const [client, repeated, told] = Object.values(replies)
 process.exit(typeof client === 'string' && repeated === 2 && typeof told === 'string' ? 0 : 1)
 JS
 until redis-cli -p 26501 ping >/dev/null 2>&1 && redis-cli -p 26502 ping >/dev/null 2>&1; do sleep 0.1; done

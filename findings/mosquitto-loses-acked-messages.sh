@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Guess: with `persistence true`, the MQTT broker Mosquitto has a message on its disk when it confirms it. That is what
-#   QoS 2, "exactly once", is for.
-# Truth: it keeps all in memory, and writes a file each half an hour, and when it is stopped in order. After a crash the
-#   messages for devices that are away are gone, as are retained ones, and even what the devices had subscribed to.
-# Seen with Mosquitto 2.0.11 (Debian 12). Hurt: devices that sleep, and whose broker loses power: the sender has deleted
-#   a message that nobody gets. `autosave_interval 1` writes each second; what was confirmed since is lost even then.
+# Expected: With `persistence true`, the MQTT broker Mosquitto persists a QoS 2 ("exactly once") message before
+#   acknowledging it.
+# Actual: It saves its state only every 30 minutes and on a clean shutdown. A crash loses queued messages for offline
+#   devices, retained messages and subscriptions.
+# Versions: Mosquitto 2.0.11 (Debian 12).
+# Impact: If the broker loses power, sleeping devices never receive messages that the sender has already deleted.
+# Workaround: `autosave_interval 1` saves every second, but messages acknowledged since the last save are still lost.
 # Needs: apt-get install mosquitto mosquitto-clients
 set -euo pipefail
 PATH=$PATH:/usr/sbin
@@ -20,7 +21,7 @@ start() {
 }
 publish() { mosquitto_pub --port 26518 --qos 2 --topic "$1" --message "$2"; }
 device() { mosquitto_sub --port 26518 --id device --disable-clean-session --qos 2 --topic alarm "$@"; }
-# An alarm while the device sleeps, then the end of the broker by a signal, and what the device gets afterwards.
+# Publishes while the device is offline, stops the broker with a signal, and prints what the device then receives.
 after() {
   start
   device -E

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Guess: a client takes a lock by a PUT with `If-None-Match: *`. If the answer is 412, somebody else has the lock.
-# Truth: not behind nginx with two servers. If the first one does the PUT, and its answer is lost or late, nginx sends
-#   the PUT to the next one. That finds the lock taken, by the same client, who gets 412 for a write that was done.
-# Seen with nginx 1.22.1 (Debian 12) and Node 20.20.2. Hurt: locks and elections over HTTP while a server restarts: the
-#   holder does not know that he is it, and nobody works until the lock expires. nginx repeats no POST, but takes PUT
-#   and DELETE for harmless. Set `proxy_next_upstream off`, or read who holds the lock after a 412.
+# Expected: If a PUT with `If-None-Match: *` to acquire a lock returns 412, another client holds the lock.
+# Actual: If an upstream server applies the PUT but its response is lost or late, nginx retries at the next one, which
+#   returns 412. nginx does not retry POST, but treats PUT and DELETE as idempotent.
+# Versions: nginx 1.22.1 (Debian 12) and Node 20.20.2.
+# Impact: During a server restart, a client can hold a lock without knowing it, so work stops until the lock expires.
+# Workaround: Set `proxy_next_upstream off`, or read the lock's holder after a 412.
 # Needs: apt-get install nginx-light
 set -euo pipefail
 PATH=$PATH:/usr/sbin
@@ -14,7 +14,7 @@ trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$PWD"' EXIT
 cat >servers.mjs <<'JS'
 import { createServer } from 'node:http'
 
-/** Two servers with one store. The first answer to a PUT is lost. */
+/** Two servers share one store. The first response to a PUT is lost. */
 let holder = null
 let isLost = false
 function serve(request, response) {
@@ -52,8 +52,8 @@ nginx -p "$PWD" -c nginx.conf -e error.log &
 lock=http://127.0.0.1:26519/lock
 until curl --silent --fail $lock >/dev/null 2>&1; do sleep 0.1; done
 : >requests
-status=$(curl --silent --output answer --write-out '%{http_code}' -X PUT -H 'If-None-Match: *' -H 'X-Client: ann' $lock)
+status=$(curl --silent --output reply --write-out '%{http_code}' -X PUT -H 'If-None-Match: *' -H 'X-Client: ann' $lock)
 puts=$(grep --text --count PUT requests)
 holder=$(curl --silent $lock)
-echo "$(nginx -v 2>&1): ann sends one PUT, the servers get $puts; the answer is $status, and $holder has the lock"
+echo "$(nginx -v 2>&1): ann sends one PUT, the servers get $puts; the status is $status, and $holder has the lock"
 [ "$status $puts $holder" = '412 2 ann' ]
