@@ -12,7 +12,7 @@ export async function withPage<T>(use: (page: Page) => Promise<T>): Promise<T> {
   const browser = await chromium.launch({ executablePath, args: ['--disable-gpu'], timeout: HANG_MS })
   try {
     const page = await browser.newPage({ reducedMotion: 'reduce' })
-    page.setDefaultTimeout(30_000)
+    page.setDefaultTimeout(HANG_MS)
     const errors: string[] = []
     page.on('pageerror', (error) => errors.push(String(error)))
     page.on('console', (message) => {
