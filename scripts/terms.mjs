@@ -30,6 +30,8 @@ const REPLACEMENTS = [
   ['patience', 'timeout'],
   ['gatherings?', 'batching'],
   ['brak(e|es|ed|ing)', 'throttle'],
+  ['hunt(s|ed|ing|ers?)?', 'kill (a mutant), detector'],
+  ['excus(e|es|ed|ing)', 'exemption, relaxation'],
   ['whole numbers?', 'integer'],
   ['clients? of redis', 'Redis client'],
   ['protocol of redis', 'RESP'],

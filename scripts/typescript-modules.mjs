@@ -32,7 +32,13 @@ export async function makeModules(paths) {
   if (missing.length > 0) await bundle(missing)
 }
 
-/** Mutated copies of the project are used only once, so their bundles are not cached. */
+/** Returns the text of a program's bundle in which `texts` replace the files at their paths. It is not cached. */
+export async function patchedSourceOf(path, texts) {
+  const { outputFiles } = await compile([path], {}, texts)
+  return outputFiles[0].text
+}
+
+/** Patched copies of the project are used only once, so their bundles are not cached. */
 function keptOf(path) {
   return path.startsWith(root) ? join(folder, `${nameOf(path)}.js`) : null
 }
@@ -54,21 +60,27 @@ function stampOf(path) {
   return `${mtimeMs} ${size}`
 }
 
-/** Returns the text of the last bundle. */
-async function bundle(paths) {
+async function compile(paths, options, texts = new Map()) {
   const [{ build }, { requiredPackages }] = await Promise.all([import('esbuild'), import('./required-packages.mjs')])
-  const { outputFiles, metafile } = await build({
+  return build({
     entryPoints: paths.map((path) => ({ in: path, out: nameOf(path) })),
     outdir: folder,
     absWorkingDir: root,
-    plugins: [suites, requiredPackages, places],
+    plugins: [suites, requiredPackages, places(texts)],
     logLevel: 'silent',
     bundle: true,
     format: 'esm',
     platform: 'node',
     target: 'node20',
-    minifyWhitespace: true,
     write: false,
+    ...options,
+  })
+}
+
+/** Returns the text of the last bundle. */
+async function bundle(paths) {
+  const { outputFiles, metafile } = await compile(paths, {
+    minifyWhitespace: true,
     metafile: true,
     sourcemap: 'inline',
     sourcesContent: false,
@@ -112,13 +124,13 @@ const suites = {
   },
 }
 
-/** In a bundle each module still knows where its source is. */
-const places = {
+/** In a bundle each module still knows where its source is. `texts` replace the files at their paths. */
+const places = (texts) => ({
   name: 'places',
   setup({ onLoad }) {
     onLoad({ filter: /\.m?[jt]s$/ }, ({ path }) => {
-      const text = readFileSync(path, 'utf8')
-      if (!text.includes('import.meta.')) return null
+      const text = texts.get(path) ?? readFileSync(path, 'utf8')
+      if (!texts.has(path) && !text.includes('import.meta.')) return null
       const meta = { url: pathToFileURL(path).href, dirname: dirname(path), filename: path }
       const contents = text.replaceAll(/import\.meta\.(url|dirname|filename)\b/g, (_, name) =>
         JSON.stringify(meta[name]),
@@ -126,4 +138,4 @@ const places = {
       return { contents, loader: extname(path).endsWith('ts') ? 'ts' : 'js' }
     })
   },
-}
+})

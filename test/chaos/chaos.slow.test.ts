@@ -8,8 +8,8 @@ import { keyValueModel } from '../simulator/workloads/key-value-model.ts'
 import { freshSeed } from '../support/random.ts'
 import { canRun } from '../support/requirements.ts'
 import { volume } from '../support/volumes.ts'
-import { describe, runCampaign } from './campaign.ts'
 import { type KeyValueOperation, readHistory } from './history-file.ts'
+import { describe, runSeries } from './series.ts'
 
 const test = suite('chaos')
 
@@ -27,7 +27,7 @@ test('what clients see under faults is linearizable; with one read altered it is
   const folder = mkdtempSync(join(tmpdir(), 'epaxos-chaos-'))
   try {
     const options = { seed, folder, replicas: 3, faults: FAULTS, goOn: (rounds: number) => rounds < 1, log: () => {} }
-    const summary = await runCampaign(options)
+    const summary = await runSeries(options)
     console.log(`seed ${seed}: ${describe(summary)}`)
     assert.ok(summary.operations > 100 && summary.increments > 10, `seed ${seed}: too few operations completed`)
     for (const file of readdirSync(folder)) judgeAltered(readHistory(join(folder, file)))

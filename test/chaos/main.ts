@@ -8,9 +8,9 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
 import { freshSeed } from '../support/random.ts'
-import { describe, runCampaign, runGrowthCampaign } from './campaign.ts'
 import { FAULTS, hasSlowDisk } from './faults.ts'
 import { Violation } from './round.ts'
+import { describe, runGrowthSeries, runSeries } from './series.ts'
 
 const { values } = parseArgs({
   options: {
@@ -44,7 +44,7 @@ try {
     ...(faults === undefined ? {} : { faults }),
     ...(values.replicas === undefined ? {} : { replicas: Number(values.replicas) }),
   }
-  const summary = await (values.members ? runGrowthCampaign(options) : runCampaign(options))
+  const summary = await (values.members ? runGrowthSeries(options) : runSeries(options))
   const byName = [...summary.faults].sort().map(([name, count]) => `${name} ${count}`)
   console.log(`seed ${seed}: ${summary.rounds} rounds, ${describe(summary)}`)
   if (byName.length > 0) console.log(`faults: ${byName.join(', ')}`)

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import * as assert from 'uvu/assert'
-import { inCopy } from '../mutants/copy.ts'
+import { inCopy } from '../support/patches.ts'
 import { requiring } from '../support/requirements.ts'
 import { suite } from '../support/suite.ts'
 import { blocksOf } from './page.ts'

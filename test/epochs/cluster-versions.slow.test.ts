@@ -119,10 +119,10 @@ test('a member that runs the old binary stops before the change, and continues w
   const unload = load(world)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   for (const replica of [zero, one]) await restart(world, replica)
-  two.excused.add('outdated')
+  two.exemptions.add('outdated')
   assert.is(await settled(world, one.change(UPGRADE, true)), null)
   await reached(world, () => two.ended === 'outdated' || two.binary === LATER, 'it stops')
-  two.excused.clear()
+  two.exemptions.clear()
   two.binary = LATER
   two.start()
   await reached(world, () => world.running.length === 3 && two.ready, 'it takes part again')
@@ -140,7 +140,7 @@ test('the old binary is outdated even if only the checkpoint has the new version
   two.crash()
   two.directory.requiredVersion = EARLIER
   two.binary = EARLIER
-  two.excused.add('outdated')
+  two.exemptions.add('outdated')
   two.start()
   await reached(world, () => two.ended === 'outdated', 'it stops')
   await restart(world, two)

@@ -49,7 +49,7 @@ async function loaded(name: string): Promise<World> {
 
 /** Runs until `count` replicas have stopped for a contradiction, and fails if that takes too long. */
 async function detected(world: World, count: number): Promise<Replica[]> {
-  for (const replica of world.replicas) replica.excused.add(ErrorCode.contradiction)
+  for (const replica of world.replicas) replica.exemptions.add(ErrorCode.contradiction)
   const stopped = () => world.replicas.filter(({ ended }) => ended === ErrorCode.contradiction)
   const isDetected = await world.until(() => stopped().length >= count, DETECTION_MS)
   assert.is(world.failure, null, String(world.failure?.stack))

@@ -126,7 +126,7 @@ test('a replica whose newest checkpoint has lost its epoch never participates in
     if (replica === one && stage === 'has closed')
       world.time.after(0, () => {
         one.crash()
-        one.excused.add('corrupt')
+        one.exemptions.add('corrupt')
         one.directory.undo = one.directory.checkpoints.corrupt(() => 0) as () => void
       })
   }

@@ -1,34 +1,26 @@
-import { ALLOWANCES } from './allowances.ts'
-import { APPLICATIONS } from './applications.ts'
-import { CHANGES } from './changes.ts'
-import { CHECKPOINTS } from './checkpoints.ts'
-import { CLUSTER_VERSIONS } from './cluster-versions.ts'
-import { COLLECTIONS } from './collections.ts'
-import { DIVERGENCE } from './divergence.ts'
-import { DURABILITY } from './durability.ts'
-import { EPOCH_RULES } from './epochs.ts'
-import { EXECUTION } from './execution.ts'
-import { FAILURE_FREE } from './failure-free.ts'
-import { HASHING } from './hashing.ts'
-import { INSTALLS } from './installs.ts'
-import { MEMBERS } from './members.ts'
-import { MEMORY } from './memory.ts'
-import { METER } from './meter.ts'
 import type { Mutant } from './mutant.ts'
-import { ONE_SYNC } from './one-sync.ts'
-import { READ_MUTANTS } from './reads.ts'
-import { RECOVERY } from './recovery.ts'
-import { REGIONS } from './regions.ts'
-import { REPLICA } from './replica.ts'
-import { SCRIPTS } from './scripts.ts'
-import { SIMULATED_LIMITS } from './simulated-limits.ts'
-import { STATE_TRANSFER } from './state-transfer.ts'
-import { STATISTICS } from './statistics.ts'
-import { THRIFTY } from './thrifty.ts'
-import { TIME } from './time.ts'
-import { TRUNCATION } from './truncation.ts'
-import { TTLS } from './ttls.ts'
-import { WATCHING } from './watches.ts'
+import { DURABILITY } from './protocol/durability.ts'
+import { EPOCH_RULES } from './protocol/epochs.ts'
+import { FAILURE_FREE } from './protocol/failure-free.ts'
+import { INSTALLS } from './protocol/installs.ts'
+import { ONE_SYNC } from './protocol/one-sync.ts'
+import { READ_MUTANTS } from './protocol/reads.ts'
+import { RECOVERY } from './protocol/recovery.ts'
+import { THRIFTY } from './protocol/thrifty.ts'
+import { TRUNCATION } from './protocol/truncation.ts'
+import { ALLOWANCES } from './replica/allowances.ts'
+import { APPLICATIONS } from './replica/applications.ts'
+import { CHANGES } from './replica/changes.ts'
+import { CHECKPOINTS } from './replica/checkpoints.ts'
+import { CLUSTER_VERSIONS } from './replica/cluster-versions.ts'
+import { DIVERGENCE } from './replica/divergence.ts'
+import { EXECUTION } from './replica/execution.ts'
+import { MEMBERS } from './replica/members.ts'
+import { PROPOSALS } from './replica/proposals.ts'
+import { REGIONS } from './replica/regions.ts'
+import { STATE_TRANSFER } from './replica/state-transfer.ts'
+import { TIME } from './replica/time.ts'
+import { WATCHING } from './replica/watches.ts'
 
 export const MUTANTS: readonly Mutant[] = [
   ...FAILURE_FREE,
@@ -47,18 +39,10 @@ export const MUTANTS: readonly Mutant[] = [
   ...EXECUTION,
   ...ALLOWANCES,
   ...DIVERGENCE,
-  ...REPLICA,
-  ...SCRIPTS,
-  ...COLLECTIONS,
-  ...HASHING,
-  ...MEMORY,
-  ...METER,
-  ...SIMULATED_LIMITS,
+  ...PROPOSALS,
   ...READ_MUTANTS,
   ...WATCHING,
   ...TIME,
-  ...TTLS,
   ...APPLICATIONS,
   ...REGIONS,
-  ...STATISTICS,
 ]

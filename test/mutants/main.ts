@@ -1,37 +1,48 @@
 /**
- * `npm run mutants [-- WORD] [--minutes M]`: possible defects, one after the other, in copies of the source; the
- * simulator or the model checker must find each within M minutes. Prints a table, and exits with 1 if one survives, or
- * if a hunt broke off without a verdict.
+ * `npm run mutants [-- WORD… --minutes M --jobs N]`: runs the mutants, N at a time; the detector of each must kill it
+ * within M minutes. Prints each result as it arrives, and exits with 1 unless all were killed.
  */
+import { availableParallelism } from 'node:os'
 import { parseArgs } from 'node:util'
-import { hunt } from './hunt.ts'
+import { detect } from './detectors/detect.ts'
 import { MUTANTS } from './list.ts'
-import type { Hunted, Mutant } from './mutant.ts'
+import type { Mutant } from './mutant.ts'
 
-const { values, positionals } = parseArgs({
+const { values, positionals: words } = parseArgs({
   allowPositionals: true,
-  options: { minutes: { type: 'string', default: '5' } },
+  options: {
+    minutes: { type: 'string', default: '5' },
+    jobs: { type: 'string', default: `${availableParallelism()}` },
+  },
 })
+const jobs = Number(values.jobs)
+if (!Number.isInteger(jobs) || jobs < 1) throw new Error(`invalid --jobs: must be 1 or more, got ${values.jobs}`)
 
-/** An aborted hunt has found nothing, and the next ones still run. */
-function hunted(mutant: Mutant): Hunted {
-  try {
-    return hunt(mutant, Number(values.minutes))
-  } catch (error) {
-    console.error(error)
-    return { killed: false, verdict: 'the hunt broke off', effort: '', seconds: 0 }
-  }
+const chosen = MUTANTS.filter(
+  ({ name, detector }) => words.length === 0 || words.some((word) => name.includes(word) || detector.by === word),
+)
+const waiting = chosen.values()
+const survivors: string[] = []
+let finished = 0
+
+async function run(mutant: Mutant): Promise<void> {
+  const startedAt = performance.now()
+  const { killed, verdict, effort } = await detect(mutant, Number(values.minutes)).catch((error) => ({
+    killed: false,
+    verdict: `${error}`,
+    effort: 'no verdict',
+  }))
+  if (!killed) survivors.push(mutant.name)
+  const seconds = ((performance.now() - startedAt) / 1000).toFixed(1)
+  console.log(`${++finished}/${chosen.length} ${killed ? 'killed' : 'SURVIVED'} ${seconds} s: ${mutant.name}`)
+  console.log(`    ${mutant.detector.by}, ${effort}: ${killed ? verdict.slice(0, 120) : verdict}`)
 }
 
-const [word = ''] = positionals
-const chosen = MUTANTS.filter(({ name, hunter }) => name.includes(word) || hunter.by === word)
-let survived = 0
-console.log('| defect | found by | what it violates | after | s |\n|---|---|---|---|---|')
-for (const mutant of chosen) {
-  const { killed, verdict, effort, seconds } = hunted(mutant)
-  if (!killed) survived++
-  const found = killed ? verdict.replaceAll('|', '\\|').slice(0, 120) : `**SURVIVED** ${verdict}`
-  console.log(`| ${mutant.name} | ${mutant.hunter.by} | ${found} | ${effort} | ${seconds.toFixed(1)} |`)
+async function work(): Promise<void> {
+  for (const mutant of waiting) await run(mutant)
 }
-console.log(`\n${chosen.length - survived} killed, ${survived} survived`)
-if (survived > 0 || chosen.length === 0) process.exitCode = 1
+
+await Promise.all(Array.from({ length: jobs }, work))
+console.log(`\n${chosen.length - survivors.length} killed, ${survivors.length} survived`)
+for (const name of survivors) console.log(`  ${name}`)
+if (survivors.length > 0 || chosen.length === 0) process.exitCode = 1

@@ -1,4 +1,5 @@
 import type { ScenarioName } from '../simulator/applications/applications.ts'
+import type { Patch } from '../support/patches.ts'
 
 /**
  * `absences`: members are down for long. `relay`: members return just before the up-to-date ones crash. `slews`: clocks
@@ -28,10 +29,10 @@ export type Variant =
   | 'writes across regions'
 
 /**
- * What hunts a mutant: the simulator, over seeds; the model checker, within bounds; a story of changing members; or a
- * test. Each gives up after `minutes`.
+ * The check that must kill a mutant: the simulator, over seeds; the model checker, within bounds; a story of changing
+ * members; or a test.
  */
-export type Hunter =
+export type Detector =
   | {
       readonly by: 'simulator'
       /** Set if the defect is in the reference engine; wasm otherwise. */
@@ -52,31 +53,22 @@ export type Hunter =
     }
   | {
       readonly by: 'test'
-      /** A path below `test/`, for defects that no search reaches in minutes. */
+      /** A path below `test/`, for defects of the protocol that no search reaches in minutes. */
       readonly file: string
     }
 
-/** A place in the source, and its text with the defect. */
-export interface Patch {
-  /** A path below `src/`. */
-  readonly file: string
-  readonly from: string
-  readonly to: string
-}
-
-/** A possible defect: replacements in a copy of the source, and what must find it there. */
+/** A possible defect: replacements in the source, and the detector that must kill it. */
 export interface Mutant {
   readonly name: string
   readonly patches: readonly Patch[]
-  readonly hunter: Hunter
+  readonly detector: Detector
 }
 
-/** The result of the hunt for a mutant. */
-export interface Hunted {
+/** The result of running a detector on a mutant. */
+export interface Detection {
   readonly killed: boolean
   /** What was violated. */
   readonly verdict: string
   /** Seeds run, or states visited. */
   readonly effort: string
-  readonly seconds: number
 }

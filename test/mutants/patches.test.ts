@@ -1,7 +1,8 @@
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { patchedSources } from '../support/patches.ts'
 import { MUTANTS } from './list.ts'
 
 const test = suite('the list of mutants')
@@ -15,18 +16,18 @@ test('each mutant has a name of its own', () => {
 test('each patch changes exactly one place in the source', () => {
   const outdated: string[] = []
   for (const { name, patches } of MUTANTS) {
-    for (const { file, from, to } of patches) {
-      const path = join(ROOT, 'src', file)
-      const places = existsSync(path) ? readFileSync(path, 'utf8').split(from).length - 1 : 0
-      if (places !== 1) outdated.push(`${name}: ${places} places in src/${file}`)
-      assert.is.not(from, to, name)
+    for (const { from, to } of patches) assert.is.not(from, to, name)
+    try {
+      patchedSources(patches, ROOT)
+    } catch (error) {
+      outdated.push(`${name}: ${(error as Error).message}`)
     }
   }
   assert.equal(outdated, [])
 })
 
 test('each test that must kill a mutant exists', () => {
-  const files = MUTANTS.flatMap(({ hunter }) => (hunter.by === 'test' ? [hunter.file] : []))
+  const files = MUTANTS.flatMap(({ detector }) => (detector.by === 'test' ? [detector.file] : []))
   const missing = files.filter((file) => !existsSync(join(ROOT, 'test', file)))
   assert.equal(missing, [])
 })

@@ -43,7 +43,6 @@ const LONGEST = [
   'model-checker/model-checker',
   'bench/parts',
   'transport/websocket',
-  'mutants/mutants',
   'cli/cluster/cluster',
   'cli/base/signals',
   'cli/bench',

@@ -5,23 +5,23 @@
  *     npm run simulate -- --seeds COUNT --only upgrades|collections|applications|redis|json|limits|regions[,…]
  *     npm run simulate -- --options '{…}'
  *
- * `--minutes` is the virtual length of the safety phase. `--seeds` runs a campaign over COUNT seeds from N on, which
+ * `--minutes` is the virtual length of the safety phase. `--seeds` runs a series over COUNT seeds from N on, which
  * also fails if a rare path was never reached. With `--absences` members are down for long, and must fetch checkpoints.
  * `--shrink` minimizes the first failure. `--options` runs exactly these options. Without them, some runs also have
  * clients that use TTLs and scripts (`withStrings`), or applications on the Redis port and the client library
  * (`withApplications`), and half of them have membership changes (`withChanges`). Some have small allowances and a
  * small memory limit (`withLimits`), and some span regions (`withRegions`). `--only` keeps the seeds that draw two
  * binaries, clients of collections, any applications, those on the key-value store (`redis`), those on a `jsonMachine`,
- * small limits, or regions; such a campaign need not reach every rare path.
+ * small limits, or regions; such a series need not reach every rare path.
  */
 import { parseArgs } from 'node:util'
 import { type EngineMaker, engineMakers, referenceEngine, wasmEngine } from '../support/clusters/engine-makers.ts'
 import { freshSeed } from '../support/random.ts'
-import { Campaign, runWith } from './campaign.ts'
 import { withLimits } from './faults/limits.ts'
 import { withRegions } from './faults/regions.ts'
 import { drawOptions, type Options } from './options.ts'
 import { countersText, failureText, outcomeLine } from './report.ts'
+import { runWith, Series } from './series.ts'
 import { Shrinker } from './shrink.ts'
 import type { SimulationOutcome } from './simulation.ts'
 import { withAbsences, withApplications, withChanges, withStrings, withUpgrades } from './variants.ts'
@@ -75,7 +75,7 @@ if (
   console.error('usage: npm run simulate -- --seed N [--minutes M] [--seeds COUNT] [--engine wasm|reference|both]')
   process.exit(2)
 }
-if (values.options === undefined) await campaign(engines, isWanted)
+if (values.options === undefined) await series(engines, isWanted)
 else await one(await runWith(JSON.parse(values.options) as Options, engines), engines)
 
 async function one(outcome: SimulationOutcome, engines: readonly EngineMaker[]): Promise<void> {
@@ -85,33 +85,33 @@ async function one(outcome: SimulationOutcome, engines: readonly EngineMaker[]):
   await failed(outcome, engines)
 }
 
-async function campaign(engines: readonly EngineMaker[], isWanted: (options: Options) => boolean): Promise<void> {
+async function series(engines: readonly EngineMaker[], isWanted: (options: Options) => boolean): Promise<void> {
   const durationMs = minutes === undefined ? undefined : minutes * 60_000
-  const campaign = new Campaign(engines, durationMs, altered)
+  const series = new Series(engines, durationMs, altered)
   const cpu = process.cpuUsage()
   const startedAt = performance.now()
   let at = seed
-  for (; campaign.runs < seeds; at++) {
+  for (; series.runs < seeds; at++) {
     if (!isWanted(altered(drawOptions(at, durationMs)))) continue
-    const outcome = await campaign.run(at)
+    const outcome = await series.run(at)
     if (seeds === 1) return one(outcome, engines)
     if (outcome.failure !== null) {
       console.log(outcomeLine(outcome))
-      if (campaign.failures.length === 1) await failed(outcome, engines)
+      if (series.failures.length === 1) await failed(outcome, engines)
     }
   }
   const { user, system } = process.cpuUsage(cpu)
-  const virtualS = campaign.virtualMs / 1000
-  console.log(countersText(campaign.counters))
+  const virtualS = series.virtualMs / 1000
+  console.log(countersText(series.counters))
   console.log(
-    `seeds ${seed} to ${at - 1}: ${virtualS.toFixed(0)} s of virtual time, ${campaign.events} events, ` +
+    `seeds ${seed} to ${at - 1}: ${virtualS.toFixed(0)} s of virtual time, ${series.events} events, ` +
       `${(virtualS / ((user + system) / 1e6)).toFixed(1)} virtual seconds per CPU second, ` +
-      `${(campaign.runs / ((performance.now() - startedAt) / 60_000)).toFixed(0)} seeds a minute`,
+      `${(series.runs / ((performance.now() - startedAt) / 60_000)).toFixed(0)} seeds a minute`,
   )
-  const { failures } = campaign
-  const missed = values.only === undefined ? campaign.missed : []
+  const { failures } = series
+  const missed = values.only === undefined ? series.missed : []
   if (missed.length > 0) console.log(`never reached: ${missed.join(', ')}`)
-  console.log(`${campaign.runs - failures.length} passed, ${failures.length} failed`)
+  console.log(`${series.runs - failures.length} passed, ${failures.length} failed`)
   if (failures.length > 0 || missed.length > 0) process.exitCode = 1
 }
 

@@ -138,7 +138,7 @@ export interface Options {
   readonly applications?: ApplicationOptions
   /** The small limits of the replicas, by id modulo its length. If absent, all have the defaults. */
   readonly limits?: readonly ReplicaLimits[]
-  /** Set by `acrossRegions`, so that a campaign can select such runs. */
+  /** Set by `acrossRegions`, so that a series can select such runs. */
   readonly isAcrossRegions?: true
   /** If absent, the membership never changes. */
   readonly changes?: ChangeOptions

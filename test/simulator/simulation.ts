@@ -175,7 +175,7 @@ export class Simulation {
     replica.endOriginal()
     replica.away = false
     replica.directory = operator.choose(replica)
-    replica.excused.clear()
+    replica.exemptions.clear()
     if (!survives) return
     run?.process.resume()
     if (replica.mayComeBack) replica.start()

@@ -4,9 +4,9 @@ import { DEFAULT_TIMING } from '../../src/consensus/protocol/timing.ts'
 import { engineMakers, wasmEngine } from '../support/clusters/engine-makers.ts'
 import { freshSeed } from '../support/random.ts'
 import { rounds, some, volume } from '../support/volumes.ts'
-import { APPLICATION_PATHS, Campaign, LIMIT_PATHS, RARE_PATHS, REGION_PATHS, runWith } from './campaign.ts'
 import { drawOptions, type Options } from './options.ts'
 import { failureText } from './report.ts'
+import { APPLICATION_PATHS, LIMIT_PATHS, RARE_PATHS, REGION_PATHS, runWith, Series } from './series.ts'
 import { withChanges, withStrings, withTwoBinaries, withUpgrades } from './variants.ts'
 import { withWaits } from './waits.ts'
 
@@ -78,31 +78,31 @@ function steady({ timing, ...options }: Options): Options {
 
 const withAll = (options: Options) => withChanges(withStrings(options))
 
-const chosen = new Campaign([wasmEngine], DURATION_MS, steady)
-const waits = new Campaign([wasmEngine], undefined, withWaits)
-const strings = new Campaign([wasmEngine], DURATION_MS, withStrings)
-const changes = new Campaign([wasmEngine], 3000, withAll)
+const chosen = new Series([wasmEngine], DURATION_MS, steady)
+const waits = new Series([wasmEngine], undefined, withWaits)
+const strings = new Series([wasmEngine], DURATION_MS, withStrings)
+const changes = new Series([wasmEngine], 3000, withAll)
 const withVersions = (restartsOften: boolean) => (options: Options) =>
   withTwoBinaries(withChanges({ ...options, machine: 'list' }), restartsOften)
-const upgrades = new Campaign([wasmEngine], 3000, withVersions(false))
-const campaigns = [chosen, waits, strings, changes, upgrades]
-const overtaken = new Campaign([wasmEngine], DURATION_MS, withVersions(true))
-const fresh = new Campaign([wasmEngine], DURATION_MS, (options) => withUpgrades(withAll(options)))
+const upgrades = new Series([wasmEngine], 3000, withVersions(false))
+const allSeries = [chosen, waits, strings, changes, upgrades]
+const overtaken = new Series([wasmEngine], DURATION_MS, withVersions(true))
+const fresh = new Series([wasmEngine], DURATION_MS, (options) => withUpgrades(withAll(options)))
 
 /** The seeds that have not run. */
-const others: (readonly [number, Campaign])[] = []
+const others: (readonly [number, Series])[] = []
 
 /** Runs the needed seeds, or one seed of a group without any. At a higher test volume it runs all. */
-async function runAll(seeds: readonly number[], campaign = chosen): Promise<void> {
+async function runAll(seeds: readonly number[], series = chosen): Promise<void> {
   const needed = seeds.filter((seed) => NEEDED.has(seed))
   const rest = seeds.filter((seed) => !NEEDED.has(seed))
   const more = some('seeds of the simulator', rest, needed.length > 0 ? 0 : 1)
-  for (const seed of [...needed, ...more]) await run(seed, campaign)
-  for (const seed of rest) if (!more.includes(seed)) others.push([seed, campaign])
+  for (const seed of [...needed, ...more]) await run(seed, series)
+  for (const seed of rest) if (!more.includes(seed)) others.push([seed, series])
 }
 
-async function run(seed: number, campaign = chosen): Promise<void> {
-  const outcome = await campaign.run(seed)
+async function run(seed: number, series = chosen): Promise<void> {
+  const outcome = await series.run(seed)
   volume('simulated events', outcome.events)
   volume('simulated virtual seconds', Math.round(outcome.virtualMs / 1000))
   volume('simulated clusters', 1)
@@ -174,7 +174,7 @@ test('start after a crash between the checkpoint of an epoch and its beginning',
 })
 
 test('add a replica that has much to catch up on, although its entries overtake each other', async () => {
-  await run(8740374, new Campaign([wasmEngine], 3000, (options) => withUpgrades(withAll(options))))
+  await run(8740374, new Series([wasmEngine], 3000, (options) => withUpgrades(withAll(options))))
 })
 
 test('produce the same trace from the same seed, with either engine', async () => {
@@ -217,8 +217,8 @@ for (const [seed, what] of some('seeds that the simulator once found', FOUND, 2)
 test('have reached every rare path', async () => {
   // The tests of applications, limits and regions reach the others.
   const paths = RARE_PATHS.filter((path) => ![...APPLICATION_PATHS, ...LIMIT_PATHS, ...REGION_PATHS].includes(path))
-  const missed = () => paths.filter((path) => campaigns.every((campaign) => campaign.missed.includes(path)))
-  for (const [seed, campaign] of others) if (missed().length > 0) await run(seed, campaign)
+  const missed = () => paths.filter((path) => allSeries.every((series) => series.missed.includes(path)))
+  for (const [seed, series] of others) if (missed().length > 0) await run(seed, series)
   for (const seed of MORE_WAITING_SEEDS) if (missed().length > 0) await run(seed, waits)
   assert.equal(missed(), [], `of ${paths.length}`)
 })

@@ -137,7 +137,7 @@ export function withSlews(options: Options): Options {
 }
 
 /**
- * Removes all faults and message loss. Then nothing excuses a replica that lacks the agreed time: neither its start nor
+ * Removes all faults and message loss. Then nothing exempts a replica that lacks the agreed time: neither its start nor
  * a membership change (see `TimeWatch`).
  */
 export function withoutFaults(options: Options): Options {

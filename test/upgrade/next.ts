@@ -1,5 +1,5 @@
 import { FORMAT_VERSION } from '../../src/consensus/protocol/cluster-version.ts'
-import type { Patch } from '../mutants/mutant.ts'
+import type { Patch } from '../support/patches.ts'
 
 export const NEXT_FORMAT = FORMAT_VERSION + 1
 

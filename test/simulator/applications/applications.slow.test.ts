@@ -2,9 +2,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { wasmEngine } from '../../support/clusters/engine-makers.ts'
 import { volume } from '../../support/volumes.ts'
-import { APPLICATION_PATHS, Campaign, runWith } from '../campaign.ts'
 import { drawOptions, type Options } from '../options.ts'
 import { failureText } from '../report.ts'
+import { APPLICATION_PATHS, runWith, Series } from '../series.ts'
 import { withApplications, withChanges, withStrings, withUpgrades } from '../variants.ts'
 
 const test = suite('applications on simulated clusters')
@@ -25,11 +25,11 @@ function* drawn(): Generator<Options, void> {
 }
 
 test('keep their order, their transactions and their jobs on every rare path', async () => {
-  const campaign = new Campaign([wasmEngine], DURATION_MS, altered)
-  const missed = () => campaign.missed.filter((path) => APPLICATION_PATHS.includes(path))
+  const series = new Series([wasmEngine], DURATION_MS, altered)
+  const missed = () => series.missed.filter((path) => APPLICATION_PATHS.includes(path))
   for (const { seed } of drawn()) {
     if (missed().length === 0) break
-    const outcome = await campaign.run(seed)
+    const outcome = await series.run(seed)
     volume('simulated clusters with applications', 1)
     assert.is(outcome.failure, null, outcome.failure === null ? '' : failureText(outcome))
   }

@@ -36,7 +36,7 @@ interface Pop {
 
 /**
  * Producers push jobs, and workers pop them. No job is delivered twice. A job may be lost only if its pop has one of
- * three excuses: the replica died, the connection died with the reply on it, or the replica never had the result.
+ * three exemptions: the replica died, the connection died with the reply on it, or the replica never had the result.
  */
 export class Queues implements Scenario {
   readonly #world: World
@@ -90,12 +90,12 @@ export class Queues implements Scenario {
     const left = jobsIn(show(await inspector.retryUntilDone(['LRANGE', LIST, 0, -1], ['ZRANGE', SORTED, 0, -1])))
     for (const job of left) this.#deliver(job)
     const lost = [...this.#accepted].filter((job) => !this.#delivered.has(job))
-    for (const job of lost) this.#world.counters.add(`jobs lost: ${this.#excuse(job, pops.get(job))}`)
+    for (const job of lost) this.#world.counters.add(`jobs lost: ${this.#exemption(job, pops.get(job))}`)
     if (lost.length <= this.#outstanding) return
     throw new Violation('Jobs', `${lost} are lost, and pops without a reply took at most ${this.#outstanding}`)
   }
 
-  #excuse(job: string, pop: Pop | undefined): string {
+  #exemption(job: string, pop: Pop | undefined): string {
     if (pop === undefined) return 'no result at the replica'
     if (pop.isWritten) return 'the connection died'
     if (pop.run.process.ended || pop.run.runner.isLeaving) return 'the replica died'

@@ -25,7 +25,7 @@ interface Operation {
 interface Write {
   readonly result: number | CommandError
   /** While it was in flight, something happened after which later writes may overtake it. */
-  readonly isExcused: boolean
+  readonly isExempt: boolean
 }
 
 /**
@@ -93,7 +93,7 @@ export class WriteOrder implements Scenario {
     const write = async (needsTime: boolean): Promise<Write> => {
       const before = disturbances()
       const result = await client.attempt(`increment ${key}${needsTime ? ' with time' : ''}`, increment(key, needsTime))
-      return { result, isExcused: disturbances() > before }
+      return { result, isExempt: disturbances() > before }
     }
     const writes: Promise<Write>[] = []
     const gapMs = random.pick([0.1, 2, 20])
@@ -102,7 +102,7 @@ export class WriteOrder implements Scenario {
       if (random.chance(0.8)) await client.host.sleep(gapMs * random.next())
     }
     let previous = 0
-    for (const { result, isExcused } of await Promise.all(writes)) {
+    for (const { result, isExempt } of await Promise.all(writes)) {
       if (result instanceof CommandError) {
         counter.failed(result.outcome === 'unknown')
         continue
@@ -114,8 +114,8 @@ export class WriteOrder implements Scenario {
           `a write of ${name} overtakes an earlier one: ${key} is ${previous}, then ${result}`,
         )
       }
-      if (!isExcused) previous = result
-      world.counters.add(isExcused ? 'library writes that may be overtaken' : 'library writes in order')
+      if (!isExempt) previous = result
+      world.counters.add(isExempt ? 'library writes that may be overtaken' : 'library writes in order')
     }
   }
 }

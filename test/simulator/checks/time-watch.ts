@@ -19,13 +19,13 @@ const MAX_ROUND_TRIP_MS = 400
 
 /**
  * A replica may refuse a request with `clock`, or stamp a write without the agreed time, only while clocks, links or
- * other members are faulty. Neither the start of the replica itself nor an epoch change is an excuse. While a minority
+ * other members are faulty. Neither the start of the replica itself nor an epoch change is exempt. While a minority
  * of the clocks is slewed, the time is right or unknown.
  */
 export class TimeWatch {
   readonly #world: World
-  /** Until when, in virtual time, a fault of a clock or of a link excuses all replicas. */
-  #excusedUntilMs = 0
+  /** Until when, in virtual time, a fault of a clock or of a link exempts all replicas. */
+  #exemptUntilMs = 0
   /** When each replica was last started after it had been down. */
   readonly #returnedMs = new Map<SimulatedReplica, number>()
 
@@ -36,7 +36,7 @@ export class TimeWatch {
   struck(fault: Fault): void {
     const forMs = disturbedMs(fault)
     if (forMs === null) return
-    this.#excusedUntilMs = Math.max(this.#excusedUntilMs, this.#world.time.now + forMs + RECOVERY_MS)
+    this.#exemptUntilMs = Math.max(this.#exemptUntilMs, this.#world.time.now + forMs + RECOVERY_MS)
   }
 
   /** A process of the replica is about to start. */
@@ -78,8 +78,8 @@ export class TimeWatch {
 
   #lacksTime(replica: SimulatedReplica): void {
     const world = this.#world
-    const isExcused = world.time.now < this.#excusedUntilMs || this.#areLinksFaulty || this.#isOtherFaulty(replica)
-    if (isExcused) return world.counters.add('requests without the time')
+    const isExempt = world.time.now < this.#exemptUntilMs || this.#areLinksFaulty || this.#isOtherFaulty(replica)
+    if (isExempt) return world.counters.add('requests without the time')
     world.fail(new Violation('Time', `replica ${replica.id} lacks the time although nothing is faulty: ${world.state}`))
   }
 

@@ -8,7 +8,7 @@ import { MessageType } from '../../../src/consensus/protocol/messages.ts'
 import { memberAddress } from '../../support/clusters/members.ts'
 import { MemoryCheckpoints } from '../../support/memory/memory-checkpoints.ts'
 import { MemoryDisk, type MemoryDiskOptions } from '../../support/memory/memory-disk.ts'
-import { Excuses } from '../checks/excuses.ts'
+import { Exemptions } from '../checks/exemptions.ts'
 import { Violation } from '../checks/violation.ts'
 import type { Corruption } from '../faults/corrupt-journal.ts'
 import { Slew } from '../faults/slew.ts'
@@ -36,7 +36,7 @@ export class SimulatedReplica {
   /** The index among all replicas that ever existed. For an initial member it is also the member id. */
   readonly id: number
   readonly address: string
-  readonly excused = new Excuses()
+  readonly exemptions = new Exemptions()
   readonly slew = new Slew()
   /** Writes take this much longer. */
   addedDiskMs = 0
@@ -172,7 +172,7 @@ export class SimulatedReplica {
     const { checkpoints, disk } = this.directory
     checkpoints.full = what !== 'nothing'
     disk.full = what === 'all'
-    if (what !== 'nothing') this.excused.add(ErrorCode.storage)
+    if (what !== 'nothing') this.exemptions.add(ErrorCode.storage)
   }
 
   /** Whether there is anything on the replica's disk. */
@@ -237,7 +237,7 @@ export class SimulatedReplica {
       if (unseen !== null) this.#world.epochs.members(`the directory of ${this.id}`, unseen)
       return opened
     } catch (error) {
-      if (!this.excused.has((error as EpaxosError).code)) throw error
+      if (!this.exemptions.has((error as EpaxosError).code)) throw error
       this.#world.counters.add('checkpoints found corrupt')
       this.ended = ErrorCode.corrupt
       return null
@@ -363,7 +363,7 @@ export class SimulatedReplica {
     const isRefused = code === ErrorCode.refusedByPeers
     const mayBeRefused = isOriginal || run.boot.kind === 'copy' || run.runner.clusterId === null
     const isLeft = code === ErrorCode.outdated && this.#world.counters.get(FORCED) > 0
-    if (code !== null && (this.excused.has(code) || isLeft || (isRefused && mayBeRefused))) {
+    if (code !== null && (this.exemptions.has(code) || isLeft || (isRefused && mayBeRefused))) {
       this.#world.counters.add(`stopped: ${code}`)
       if (isOriginal) this.endOriginal()
       else this.#end(run)

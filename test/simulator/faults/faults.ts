@@ -116,7 +116,7 @@ export class Faults {
         })
         return true
       case 'fullDisk': {
-        replica.excused.add(ErrorCode.storage)
+        replica.exemptions.add(ErrorCode.storage)
         const { disk } = replica
         disk.full = true
         this.#later(fault.forMs, () => {
@@ -139,7 +139,7 @@ export class Faults {
         const { checkpoints } = replica.directory
         checkpoints.full = true
         // A replica that follows its peers into an epoch and cannot write its first checkpoint stops.
-        if (this.#world.options.changes !== undefined) replica.excused.add(ErrorCode.storage)
+        if (this.#world.options.changes !== undefined) replica.exemptions.add(ErrorCode.storage)
         this.#later(fault.forMs, () => {
           checkpoints.full = false
           if (replica.ended === ErrorCode.storage) replica.start()
@@ -388,11 +388,11 @@ export class Faults {
       replica.start()
       return false
     }
-    replica.excused.add(ErrorCode.corrupt)
+    replica.exemptions.add(ErrorCode.corrupt)
     replica.start({ corruption: fault })
     this.#later(fault.forMs, () => {
       replica.crash()
-      replica.excused.delete(ErrorCode.corrupt)
+      replica.exemptions.delete(ErrorCode.corrupt)
       replica.start()
     })
     return true
@@ -403,7 +403,7 @@ export class Faults {
     const { run, directory } = replica
     if (run?.boot.kind !== 'own' || run.boot.corruption !== null || replica.away) return false
     // Only the last corruption of a directory is repaired, so there is one at a time.
-    if (replica.excused.has(ErrorCode.corrupt)) return false
+    if (replica.exemptions.has(ErrorCode.corrupt)) return false
     replica.crash()
     const random = stream(this.#world.options.seed, `damage ${atMs}`) // terms-ignore: seeds depend on this label.
     const undo = directory.checkpoints.corrupt(random.next)
@@ -411,11 +411,11 @@ export class Faults {
       replica.start()
       return false
     }
-    replica.excused.add(ErrorCode.corrupt)
+    replica.exemptions.add(ErrorCode.corrupt)
     directory.undo = () => {
       undo()
       directory.undo = () => {}
-      replica.excused.delete(ErrorCode.corrupt)
+      replica.exemptions.delete(ErrorCode.corrupt)
     }
     replica.start()
     this.#later(forMs, () => {

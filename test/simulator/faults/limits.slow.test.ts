@@ -3,10 +3,10 @@ import * as assert from 'uvu/assert'
 import { wasmEngine } from '../../support/clusters/engine-makers.ts'
 import { freshSeed } from '../../support/random.ts'
 import { rounds } from '../../support/volumes.ts'
-import { Campaign, LIMIT_PATHS } from '../campaign.ts'
 import { quietOptions } from '../cluster/quiet.ts'
 import type { Options } from '../options.ts'
 import { failureText } from '../report.ts'
+import { LIMIT_PATHS, Series } from '../series.ts'
 import { withApplications, withChanges, withStrings } from '../variants.ts'
 import { withSmallLimits } from './limits.ts'
 
@@ -14,8 +14,8 @@ const test = suite('simulated clusters with small limits')
 
 const DURATION_MS = 2000
 
-async function run(campaign: Campaign, seed: number): Promise<void> {
-  const outcome = await campaign.run(seed)
+async function run(series: Series, seed: number): Promise<void> {
+  const outcome = await series.run(seed)
   assert.is(outcome.failure, null, outcome.failure === null ? '' : failureText(outcome))
 }
 
@@ -33,21 +33,21 @@ function busyOptions({ seed }: Options): Options {
 }
 
 test('halt groups for every reason, refuse commands for every resource, and end with equal states', async () => {
-  const campaign = new Campaign([wasmEngine], DURATION_MS, busyOptions)
-  await run(campaign, 1)
+  const series = new Series([wasmEngine], DURATION_MS, busyOptions)
+  await run(series, 1)
   const paths = LIMIT_PATHS.filter((path) => /halted|refused/.test(path))
   assert.equal(
-    campaign.missed.filter((path) => paths.includes(path)),
+    series.missed.filter((path) => paths.includes(path)),
     [],
   )
 })
 
 test('keep every guarantee under faults, from a fresh seed on', async () => {
-  const campaign = new Campaign([wasmEngine], DURATION_MS, (options) =>
+  const series = new Series([wasmEngine], DURATION_MS, (options) =>
     withSmallLimits(withChanges(withApplications(withStrings({ ...options, machine: 'kv' })))),
   )
   const first = freshSeed()
-  for (let seed = first; seed < first + rounds(2); seed++) await run(campaign, seed)
+  for (let seed = first; seed < first + rounds(2); seed++) await run(series, seed)
 })
 
 test.run()

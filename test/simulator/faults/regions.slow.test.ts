@@ -3,10 +3,10 @@ import * as assert from 'uvu/assert'
 import { wasmEngine } from '../../support/clusters/engine-makers.ts'
 import { freshSeed } from '../../support/random.ts'
 import { rounds } from '../../support/volumes.ts'
-import { Campaign, REGION_PATHS } from '../campaign.ts'
 import { quietOptions } from '../cluster/quiet.ts'
 import type { Options } from '../options.ts'
 import { failureText } from '../report.ts'
+import { REGION_PATHS, Series } from '../series.ts'
 import { withApplications, withChanges, withStrings } from '../variants.ts'
 import { acrossRegions } from './regions.ts'
 
@@ -14,8 +14,8 @@ const test = suite('simulated clusters across regions')
 
 const DURATION_MS = 3000
 
-async function run(campaign: Campaign, seed: number): Promise<void> {
-  const outcome = await campaign.run(seed)
+async function run(series: Series, seed: number): Promise<void> {
+  const outcome = await series.run(seed)
   assert.is(outcome.failure, null, outcome.failure === null ? '' : failureText(outcome))
 }
 
@@ -40,18 +40,18 @@ function busyOptions({ seed }: Options): Options {
 }
 
 test('forward batches, propose them when their target fails, and chain the groups of connections', async () => {
-  const campaign = new Campaign([wasmEngine], DURATION_MS, busyOptions)
-  const missed = () => campaign.missed.filter((path) => REGION_PATHS.includes(path))
-  for (let seed = 1; seed <= 5 && missed().length > 0; seed++) await run(campaign, seed)
+  const series = new Series([wasmEngine], DURATION_MS, busyOptions)
+  const missed = () => series.missed.filter((path) => REGION_PATHS.includes(path))
+  for (let seed = 1; seed <= 5 && missed().length > 0; seed++) await run(series, seed)
   assert.equal(missed(), [])
 })
 
 test('keep every guarantee under faults, from a fresh seed on', async () => {
-  const campaign = new Campaign([wasmEngine], DURATION_MS, (options) =>
+  const series = new Series([wasmEngine], DURATION_MS, (options) =>
     acrossRegions(withChanges(withApplications(withStrings({ ...options, machine: 'kv' })))),
   )
   const first = freshSeed()
-  for (let seed = first; seed < first + rounds(2); seed++) await run(campaign, seed)
+  for (let seed = first; seed < first + rounds(2); seed++) await run(series, seed)
 })
 
 test.run()

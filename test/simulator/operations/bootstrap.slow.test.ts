@@ -2,10 +2,10 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { wasmEngine } from '../../support/clusters/engine-makers.ts'
 import { some, volume } from '../../support/volumes.ts'
-import { runWith } from '../campaign.ts'
 import type { Fault } from '../faults/fault-plan.ts'
 import { drawOptions, type Options } from '../options.ts'
 import { failureText } from '../report.ts'
+import { runWith } from '../series.ts'
 import type { SimulationOutcome } from '../simulation.ts'
 
 const test = suite('first starts of simulated clusters')

@@ -18,7 +18,7 @@ function reach(what: string, count: number): void {
 }
 
 /** Runs the seeds, and reports every failing seed with its violation. */
-function campaign(first: number, count: number, run: (seed: number) => void): void {
+function series(first: number, count: number, run: (seed: number) => void): void {
   const failures: string[] = []
   for (let seed = first; seed < first + count; seed++) {
     try {
@@ -54,23 +54,23 @@ const fresh = freshSeed()
 
 for (const maker of engineMakers) {
   test(`clusters under loss, reordering and crashes stay safe and come to rest (${maker.kind})`, () => {
-    campaign(1, rounds(25), exploreWith(maker))
-    campaign(fresh, rounds(15), exploreWith(maker))
+    series(1, rounds(25), exploreWith(maker))
+    series(fresh, rounds(15), exploreWith(maker))
   })
 }
 
 test('many recoverers of a few interfering instances decide one outcome (scenario 22, reference)', () => {
-  campaign(1, rounds(500), duelWith(referenceEngine))
+  series(1, rounds(500), duelWith(referenceEngine))
   // One of two in the first 2000 where an instance waits for another one that becomes a no-op.
-  campaign(1424, 1, duelWith(referenceEngine))
+  series(1424, 1, duelWith(referenceEngine))
 })
 
 test('many recoverers decide one outcome, from a fresh seed (scenario 22, wasm)', () => {
-  campaign(fresh, rounds(125), duelWith(wasmEngine))
+  series(fresh, rounds(125), duelWith(wasmEngine))
 })
 
 test('records lost in a restart change no outcome, from a fresh seed (reference)', () => {
-  campaign(fresh, rounds(125), (seed) => runWithLostWrites(seed, referenceEngine.make))
+  series(fresh, rounds(125), (seed) => runWithLostWrites(seed, referenceEngine.make))
 })
 
 test('both engines lead to the same run', () => {

@@ -94,11 +94,11 @@ test('the slow log names a command that comes near a limit or exceeds it, and no
 
 test('the slow log shortens arguments, keeps the newest entries, and has no password', async () => {
   await pipeline('client setname me', 'config set slowlog-log-slower-than 0')
-  const secrets = ['auth hunter2', 'hello 2 auth default hunter2', 'config set requirepass hunter2']
-  await pipeline(...secrets, 'acl setuser ada >hunter2', 'multi', ...secrets, 'exec')
+  const secrets = ['auth s3cr3t', 'hello 2 auth default s3cr3t', 'config set requirepass s3cr3t']
+  await pipeline(...secrets, 'acl setuser ada >s3cr3t', 'multi', ...secrets, 'exec')
   await pipeline(`rpush list ${'x'.repeat(130)} ${'y '.repeat(40)}`)
   const log = await client.ask('slowlog get -1')
-  assert.not.match(log, /hunter2/)
+  assert.not.match(log, /s3cr3t/)
   assert.is(log.match(/auth \$10 \(redacted\)/g)?.length, 2)
   assert.match(log, /x\.\.\. \(2 more bytes\) .* \(12 more arguments\) \$\d+ 127\.0\.0\.1:\d+ \$2 me /)
   assert.equal(await pipeline('config set slowlog-max-len 2', 'ping', 'slowlog len'), ['+OK', '+PONG', ':2'])

@@ -28,7 +28,7 @@ interface Holder {
 }
 
 /** Clients that take locks by "set if absent" with a TTL, while faults hit one replica at a time. */
-class Campaign {
+class Contest {
   readonly cluster = new VirtualCluster()
   taken = 0
   refused = 0
@@ -134,10 +134,10 @@ test('a lock never has two holders, every key expires, and all replicas agree', 
   let [taken, refused] = [0, 0]
   // The number of acquired locks depends on which replica is down when; three runs are usually enough.
   for (let seed = first; seed < first + 3 || (taken <= 60 && seed < first + 9); seed++) {
-    const campaign = new Campaign(seed)
-    await campaign.run(12_000)
-    taken += campaign.taken
-    refused += campaign.refused
+    const contest = new Contest(seed)
+    await contest.run(12_000)
+    taken += contest.taken
+    refused += contest.refused
   }
   assert.ok(taken > 60, `seed ${first}: ${taken} locks taken, ${refused} requests refused`)
   volume('locks taken that expired', taken)

@@ -1,0 +1,123 @@
+import type { Mutant } from '../mutant.ts'
+
+const notSynced = (file: string, type: string) => ({
+  file,
+  from: `  context.record(instance, { type: RecordType.${type},`,
+  to: `  context.recordLazily(instance, { type: RecordType.${type},`,
+})
+
+/** Defects of the order of durability, and of restarts (protocol.md §9). */
+export const DURABILITY: readonly Mutant[] = [
+  {
+    name: 'PRE not synced',
+    patches: [notSynced('consensus/protocol/preaccept.ts', 'pre')],
+    detector: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 1 --restarts 1' },
+  },
+  {
+    name: 'BAL not synced',
+    patches: [notSynced('consensus/protocol/recover.ts', 'bal')],
+    detector: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 1 --restarts 1' },
+  },
+  {
+    name: 'ACC not synced',
+    patches: [notSynced('consensus/protocol/accept.ts', 'acc')],
+    detector: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 2 --restarts 1' },
+  },
+  {
+    name: 'VAL not synced',
+    patches: [notSynced('consensus/protocol/validate.ts', 'val')],
+    detector: { by: 'test', file: 'consensus/protocol/durability/durable.test.ts' },
+  },
+  {
+    name: 'the COM of a fast commit not synced',
+    patches: [
+      { file: 'consensus/protocol/preaccept.ts', from: 'unproved: isProved ? null : equal', to: 'unproved: null' },
+    ],
+    detector: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 1 --restarts 1' },
+  },
+  {
+    name: 'messages do not wait for the journal',
+    patches: [
+      {
+        file: 'consensus/protocol/context.ts',
+        from: '    this.#afterRecords(instance, () => this.#messages.push({ to, message }))\n',
+        to: '    this.#messages.push({ to, message })\n',
+      },
+    ],
+    detector: { by: 'simulator' },
+  },
+  {
+    name: 'a fast commit is executed and acknowledged before it is durable',
+    patches: [
+      {
+        file: 'consensus/protocol/context.ts',
+        from: '    this.#afterRecords(instance, () => {\n      this.#commits.push(instance)\n',
+        to: '    this.#commits.push(instance)\n    this.#afterRecords(instance, () => {\n',
+      },
+    ],
+    detector: { by: 'test', file: 'consensus/protocol/durability/one-sync.test.ts' },
+  },
+  {
+    name: 'a promise is not restored after a restart',
+    patches: [
+      {
+        file: 'consensus/protocol/snapshot.ts',
+        from: '  transition(instance, record)\n',
+        to: '  if (record.type !== RecordType.bal) transition(instance, record)\n',
+      },
+    ],
+    detector: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 2 --restarts 1' },
+  },
+  {
+    name: 'the vote ballot is not restored after a restart',
+    patches: [
+      {
+        file: 'consensus/protocol/snapshot.ts',
+        from: '  transition(instance, record)\n',
+        to: '  transition(instance, record)\n  if (record.type === RecordType.acc) instance.voteBallot = 0\n',
+      },
+    ],
+    detector: {
+      by: 'model-check',
+      bounds: '--opening two-votes --instances 2 --proposers 0,1 --recoveries 2 --restarts 1',
+    },
+  },
+  {
+    name: 'a batch that a commit brought is not journaled',
+    patches: [
+      {
+        file: 'consensus/protocol/commit.ts',
+        from: 'batch: isNoop ? null : context.batchToRecord(instance),',
+        to: 'batch: null,',
+      },
+    ],
+    detector: { by: 'simulator' },
+  },
+  {
+    name: 'heartbeats announce what has executed, durable or not',
+    patches: [
+      {
+        file: 'consensus/protocol/heartbeat.ts',
+        from: '  const executed = context.durably.set.vector\n',
+        to: '  const executed = context.executed.vector\n',
+      },
+    ],
+    detector: { by: 'test', file: 'consensus/protocol/announced.test.ts' },
+  },
+  {
+    name: 'a disk reports as durable what arrived during a write',
+    patches: [
+      {
+        file: '../test/support/memory/memory-disk.ts',
+        from: '      this.#onDurable(upTo)\n',
+        to: '      this.#onDurable(this.last)\n',
+      },
+    ],
+    detector: { by: 'simulator' },
+  },
+  {
+    name: 'a journal value is written over before it is on the disk',
+    patches: [{ file: 'consensus/codec/core.ts', from: '  return writer.copy()\n', to: '  return writer.since(0)\n' }],
+    detector: { by: 'simulator' },
+  },
+]

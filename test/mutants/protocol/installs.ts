@@ -1,0 +1,110 @@
+import type { Mutant } from '../mutant.ts'
+
+const INSTALL = 'consensus/protocol/snapshot.ts'
+const bySimulator = { by: 'simulator', variant: 'absences' } as const
+const byTest = { by: 'test', file: 'consensus/protocol/truncation/install.slow.test.ts' } as const
+const byRelay = { by: 'simulator', variant: 'relay' } as const
+
+/** Defects of installing a peer's checkpoint (protocol.md §10, "Install, never merge"). */
+export const INSTALLS: readonly Mutant[] = [
+  {
+    name: 'an install merges the local executed set with the checkpoint: union instead of replace',
+    patches: [
+      {
+        file: 'consensus/node/checkpoints/checkpoint-sender.ts',
+        from: '    if (hasState && contains(executedBy(newest.header), needed)) return',
+        to: '    if (hasState) return',
+      },
+      {
+        file: 'consensus/node/checkpoints/catch-up.ts',
+        from: '        return lacking.some((instance)',
+        to: '        return header.journal >= 0 || lacking.some((instance)',
+      },
+      {
+        file: INSTALL,
+        from: 'contains(executedOf(head.executed, head.beyond), executed.runs)',
+        to: 'true',
+      },
+      {
+        file: INSTALL,
+        from: '  context.executed.restore(head.executed, head.beyond)\n',
+        to:
+          '  for (const [row, upTo] of head.executed.entries()) {\n' +
+          '    const slots = [...(head.beyond[row] ?? [])]\n' +
+          '    for (let slot = context.executed.prefix(row) + 1; slot <= upTo; slot++) slots.push(slot)\n' +
+          '    for (const slot of slots) if (!context.executed.has(row, slot)) context.executed.add(row, slot)\n' +
+          '  }\n',
+      },
+    ],
+    detector: bySimulator,
+  },
+  {
+    name: 'an install deletes the journal although peers may need it',
+    patches: [
+      {
+        file: 'consensus/node/checkpoints/checkpointer.ts',
+        from: '    this.#options.journal.cut(this.#number + 1)\n',
+        to: '    this.#trimmedTo = this.#number\n    this.#options.journal.trim(this.#number + 1)\n',
+      },
+    ],
+    detector: byRelay,
+  },
+  {
+    name: 'an install discards the local votes and promises',
+    patches: [
+      {
+        file: INSTALL,
+        from: '      if (instance.batch !== null) engine.enter(',
+        to:
+          '      if (!instance.committed) instance.phase = instance.ballot = instance.voteBallot = 0\n' +
+          '      if (instance.batch !== null) engine.enter(',
+      },
+    ],
+    detector: { by: 'test', file: 'consensus/protocol/truncation/install-stories.test.ts' },
+  },
+  {
+    name: 'what was installed is announced before it is durable',
+    patches: [
+      {
+        file: INSTALL,
+        from: '  context.durably.blockUntilDurable(executedOf(head.executed, head.beyond))\n',
+        to:
+          '  context.durably.blockUntilDurable(executedOf(head.executed, head.beyond))\n' +
+          '  context.durably.settle(head.executed, head.beyond)\n',
+      },
+    ],
+    detector: {
+      by: 'model-check',
+      bounds:
+        '--opening install-undone --instances 1 --proposers 0 --recoveries 0 --restarts 1 --checkpoints 2 --beats 9',
+    },
+  },
+  {
+    name: 'an install discards the index of what has executed elsewhere',
+    patches: [{ file: INSTALL, from: '    indexed.push({ row, slot, footprint })\n', to: '' }],
+    detector: byTest,
+  },
+  {
+    name: 'an install discards the index of what has executed here',
+    patches: [{ file: INSTALL, from: '  const indexed = indexOf(context)\n', to: '  const indexed: Indexed[] = []\n' }],
+    detector: byTest,
+  },
+  {
+    name: 'an install discards the payload of a no-op that the sender has never seen',
+    patches: [{ file: INSTALL, from: ' ?? context.find(row, slot)?.batch?.footprint ?? null\n', to: '\n' }],
+    detector: {
+      by: 'model-check',
+      bounds: '--replicas 5 --opening installed-noop --instances 2 --proposers 0,2 --recoveries 2 --checkpoints 1',
+    },
+  },
+  {
+    name: 'what is committed here and not in the checkpoint does not execute',
+    patches: [{ file: INSTALL, from: '      if (instance.committed) context.execute(instance)\n', to: '' }],
+    detector: byTest,
+  },
+  {
+    name: 'an install leaves the state of the machine as it was',
+    patches: [{ file: 'consensus/execution/snapshot.ts', from: '      state.finish()\n', to: '' }],
+    detector: bySimulator,
+  },
+]

@@ -1,0 +1,141 @@
+import type { Mutant } from '../mutant.ts'
+
+/** Defects of truncation (protocol.md §10). */
+export const TRUNCATION: readonly Mutant[] = [
+  {
+    name: 'members that lag do not vote',
+    patches: [
+      {
+        file: 'consensus/protocol/ranges.ts',
+        from: 'peers.live > quorums.slow ? Math.min(WITNESSES, alive.length) : 1',
+        to: 'peers.live > 0 ? Math.min(WITNESSES, quorums.slow, alive.length) : 1',
+      },
+    ],
+    detector: { by: 'test', file: 'consensus/protocol/truncation/lag.test.ts' },
+  },
+  {
+    name: 'a late PreAccept is not raised to what was truncated since',
+    patches: [
+      {
+        file: 'consensus/protocol/preaccept.ts',
+        from: 'union(context.engine.dependencies(row, slot, message.batch.footprint), context.truncated)',
+        to: 'context.engine.dependencies(row, slot, message.batch.footprint)',
+      },
+    ],
+    detector: { by: 'test', file: 'consensus/protocol/truncation/floor.test.ts' },
+  },
+  {
+    name: 'the floor rule left out',
+    patches: [
+      {
+        file: 'consensus/protocol/preaccept.ts',
+        from: 'union(context.engine.dependencies(row, slot, message.batch.footprint), context.truncated)',
+        to: 'context.engine.dependencies(row, slot, message.batch.footprint)',
+      },
+      {
+        file: 'consensus/protocol/preaccept.ts',
+        from: 'union(context.engine.dependencies(row, slot, footprint), context.floor) as number[]',
+        to: '[...context.engine.dependencies(row, slot, footprint)]',
+      },
+    ],
+    detector: { by: 'model-check', bounds: '--recoveries 1 --restarts 1 --beats 10 --opening truncated' },
+  },
+  {
+    name: 'announced as executed before what the execution rested on is durable',
+    patches: [
+      {
+        file: 'consensus/protocol/core.ts',
+        from: 'Math.max(instance.comNumber, this.lastNumber)',
+        to: 'instance.comNumber',
+      },
+    ],
+    detector: { by: 'test', file: 'consensus/protocol/announced.test.ts' },
+  },
+  {
+    name: 'the floor counts only members that are up',
+    patches: [
+      {
+        file: 'consensus/protocol/floor.ts',
+        from: '    peers.others.reduce((min,',
+        to: '    peers.others.filter(({ alive }) => alive).reduce((min,',
+      },
+    ],
+    detector: { by: 'simulator' },
+  },
+  {
+    name: 'instances are truncated as soon as they have executed locally',
+    patches: [
+      {
+        file: 'consensus/protocol/floor.ts',
+        from: '  const own = Math.min(floor[row] as number, durably.set.prefix(row))\n',
+        to: '  const own = Math.max(floor[row] as number, durably.set.prefix(row))\n  if (own > 0) return own\n',
+      },
+    ],
+    detector: { by: 'simulator' },
+  },
+  {
+    name: 'the floor is applied to vectors that are accepted',
+    patches: [
+      {
+        file: 'consensus/protocol/accept.ts',
+        from: '    vote(context, instance, ballot, command, message.deps)\n',
+        to:
+          '    const raised = message.deps.map((slot, r) =>\n' +
+          '      command === CommandKind.noop || r === row ? slot : Math.max(slot, context.floor[r] as number),\n' +
+          '    )\n    vote(context, instance, ballot, command, raised)\n',
+      },
+    ],
+    detector: { by: 'simulator' },
+  },
+  {
+    name: 'the floor is applied to vectors that are validated',
+    patches: [
+      {
+        file: 'consensus/protocol/validate.ts',
+        from: '  const conflicts = validate(context, instance, message)\n',
+        to:
+          '  const raised = message.deps.map((last, r) =>\n' +
+          '    r === row ? last : Math.max(last, context.floor[r] as number),\n  )\n' +
+          '  const conflicts = validate(context, instance, { ...message, deps: raised, initDeps: raised })\n',
+      },
+    ],
+    detector: { by: 'test', file: 'consensus/protocol/truncation/floor.test.ts' },
+  },
+  {
+    name: 'a truncated instance is treated as unknown',
+    patches: [
+      {
+        file: 'consensus/protocol/commit.ts',
+        from: '  if (context.isTruncated(row, slot)) {\n',
+        to: '  if (context.isTruncated(row, slot) && slot < 0) {\n',
+      },
+      {
+        file: 'consensus/protocol/instance.ts',
+        from: '    assert(slot > this.truncated && !this.#instances.has(slot),',
+        to: '    assert(slot > 0,',
+      },
+    ],
+    detector: { by: 'simulator' },
+  },
+  {
+    name: 'a Commit of a truncated instance commits it again',
+    patches: [
+      {
+        file: 'consensus/protocol/commit.ts',
+        from: '  if (context.isTruncated(message.row, message.slot)) return\n',
+        to: '',
+      },
+      {
+        file: 'consensus/protocol/instance.ts',
+        from: '    assert(slot > this.truncated && !this.#instances.has(slot),',
+        to: '    assert(slot > 0,',
+      },
+    ],
+    detector: { by: 'test', file: 'consensus/protocol/truncation/floor.test.ts' },
+  },
+  {
+    name: 'instances are truncated while a snapshot is read',
+    patches: [{ file: 'consensus/protocol/floor.ts', from: '  if (context.openSnapshots > 0) return\n', to: '' }],
+    detector: { by: 'simulator' },
+  },
+]

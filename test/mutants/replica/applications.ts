@@ -1,0 +1,107 @@
+import type { Mutant, Patch, Variant } from '../mutant.ts'
+
+function mutant(name: string, variant: Variant, ...patches: Patch[]): Mutant {
+  return { name, patches, detector: { by: 'simulator', variant } }
+}
+
+/** Defects of the Redis port, the store and the client library, which the clients of the simulator detect. */
+export const APPLICATIONS: readonly Mutant[] = [
+  mutant('application: a MULTI continues after a command that lacks the time', 'no time', {
+    file: 'store/commands/apply.ts',
+    from: 'return !context.lacksTime',
+    to: 'return true',
+  }),
+  mutant('application: EXEC relies on what its own replica has seen of the watched keys', 'transactions', {
+    file: 'server/redis/commands/transactions.ts',
+    from: '    ...(conditions.length > 0 && { conditions }),\n',
+    to: '',
+  }),
+  mutant('application: a pop that is applied after its UNKNOWN reply is not put back', 'queues', {
+    file: 'server/redis/connection/connection.ts',
+    from: "    if (response?.outcome === 'unknown' && group.hasPops) {",
+    to: "    if (response?.outcome === 'unknown' && group.isEmpty) {",
+  }),
+  mutant('application: a pop is put back although its reply is sent', 'queues', {
+    file: 'server/redis/connection/connection.ts',
+    from: "    if (response?.outcome === 'refused' &&",
+    to:
+      "    if (response?.outcome === 'done') group.putBack(response.results, putBacks)\n" +
+      "    if (response?.outcome === 'refused' &&",
+  }),
+  mutant('application: the reads of a pipeline take effect in any order', 'reads', {
+    file: 'server/redis/planning/group.ts',
+    from: "? 'log' : 'ordered'",
+    to: "? 'log' : 'linearizable'",
+  }),
+  mutant('application: a script misses a namespace', 'writes', {
+    file: 'store/scripting/script-calls.ts',
+    from: 'this.#footprint = script.isWide ? null',
+    to: 'this.#footprint = script.isWide || script.namespaces.length > 0 ? null',
+  }),
+  mutant('application: a quorum read ignores the namespace of its key', 'reads', {
+    file: 'consensus/node/clients/reads/reads.ts',
+    from: '[reader.index] = keys.namespace\n',
+    to: '[reader.index] = null\n',
+  }),
+  mutant('application: a Redis connection has several groups in flight', 'writes', {
+    file: 'server/redis/connection/connection.ts',
+    from: 'while (!this.#isInFlight && this.#socket.writable',
+    to: 'while (this.#socket.writable',
+  }),
+  mutant('application: a change of a key wakes no blocked client', 'queues', {
+    file: 'server/redis/blocking/waiting.ts',
+    from: '      this.#changed.add(queue)\n',
+    to: '',
+  }),
+  mutant('application: a published message stays at its replica', 'queues', {
+    file: 'server/redis/server.ts',
+    from: '    this.#notices.publish(kind, channel, message)\n',
+    to: '',
+  }),
+  mutant('application: a notice is sent before the bootstrap is complete', 'writes', {
+    file: 'consensus/node/member/member.ts',
+    from: '    if (!this.incarnations.bootstrapped) return\n    this.frames.notify',
+    to: '    this.frames.notify',
+  }),
+  mutant('application: a replica accepts a library write behind one that it has refused', 'one wrong clock', {
+    file: 'server/http/client-websockets.ts',
+    from: '      if (ordered && connection.fence !== null) throw connection.fence\n',
+    to: '',
+  }),
+  mutant('application: the library writes on a new connection while the old one owes a response', 'one wrong clock', {
+    file: 'client/pipeline.ts',
+    from: 'let mayWrite = !this.#awaitsWrite(connection)',
+    to: 'let mayWrite = true',
+  }),
+  mutant('application: the library sends a write again without a session', 'writes', {
+    file: 'client/pipeline.ts',
+    from: 'if (group.numbering !== null || group.entries.every(({ reads }) => reads)) return this.#wait(group)',
+    to: 'if (!group.settled) return this.#wait(group)',
+  }),
+  mutant('application: a lease outlasts its key', 'leases', {
+    file: 'client/lease.ts',
+    from: ' - EARLY_MS - ',
+    to: ' + 5 * EARLY_MS - ',
+  }),
+  mutant('application: the next holder of a lock gets the same token', 'leases', {
+    file: 'client/waiter.ts',
+    from: '{ increment: keys.token }',
+    to: '{ increment: keys.token, by: 0 }',
+  }),
+  mutant('application: a jsonMachine stores only the first change of a call', 'json', {
+    file: 'store/json/machine.ts',
+    from: 'of effects?.changes ?? []) {',
+    to: 'of effects?.changes.slice(0, 1) ?? []) {',
+  }),
+  {
+    name: 'of many elements that are popped, the last one stays, and is popped again',
+    patches: [
+      {
+        file: 'store/commands/lists/lists.ts',
+        from: '  elements.splice(from, from + taken)\n',
+        to: '  elements.splice(from, from + taken - (taken > 40 ? 1 : 0))\n',
+      },
+    ],
+    detector: { by: 'simulator', variant: 'strings' },
+  },
+]

@@ -1,0 +1,41 @@
+import type { Mutant } from '../mutant.ts'
+
+const FETCHER = 'consensus/node/checkpoints/checkpoint-fetcher.ts'
+
+/** Defects that leave a replica without the state that it waits for, although a peer has it (protocol.md §10, §11). */
+export const STATE_TRANSFER: readonly Mutant[] = [
+  {
+    name: 'a state that a peer needs is written at the rate of a background checkpoint',
+    patches: [
+      {
+        file: 'consensus/node/epochs/other-epoch-links.ts',
+        from: 'wanted: () => options.stateNeeded(),',
+        to: 'wanted: () => 0,',
+      },
+    ],
+    detector: { by: 'simulator', variant: 'changes' },
+  },
+  {
+    name: 'a checkpoint that is needed waits for the end of a pause that began before',
+    patches: [
+      {
+        file: 'consensus/node/checkpoints/checkpointer.ts',
+        from: '    if (writing.resume !== null) this.#resumeAfterThrottle(writing)\n',
+        to: '',
+      },
+    ],
+    detector: { by: 'story', story: 'a state that a member needs is written at full speed, also in one piece' },
+  },
+  {
+    name: 'a peer whose link has closed is still asked for the state',
+    patches: [
+      { file: 'consensus/node/epochs/other-epoch-links.ts', from: '    this.#later?.fetcher.down(peer)\n', to: '' },
+    ],
+    detector: { by: 'story', story: 'a peer that is killed when it is asked for the state is left at once' },
+  },
+  {
+    name: 'a peer that does not start to respond is asked for the state for seconds',
+    patches: [{ file: FETCHER, from: ' : FIRST_RESPONSE_MS\n', to: ' : 8 * SILENCE_MS\n' }],
+    detector: { by: 'story', story: 'a peer that is stopped when it is asked for the state is left soon' },
+  },
+]
