@@ -1,4 +1,5 @@
-import type { Mutant, Patch, Variant } from '../mutant.ts'
+import type { Patch } from '../../support/patches.ts'
+import type { Mutant, Variant } from '../mutant.ts'
 
 function mutant(name: string, variant: Variant, ...patches: Patch[]): Mutant {
   return { name, patches, detector: { by: 'simulator', variant } }

@@ -1,4 +1,5 @@
-import type { Mutant, Patch, Variant } from '../mutant.ts'
+import type { Patch } from '../../support/patches.ts'
+import type { Mutant, Variant } from '../mutant.ts'
 
 const CHAINS = 'consensus/execution/chains.ts'
 
