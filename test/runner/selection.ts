@@ -34,6 +34,7 @@ export function findTests({ folder, words, containing }: Selection): string[] {
 /** The files that take half a minute or more, for a first run that has no recorded durations. */
 const LONGEST = [
   'docs/pages',
+  'simulator/scenarios',
   'simulator/simulator',
   'live/operations/backup',
   'upgrade/rolling',

@@ -6,21 +6,23 @@
  *     npm run simulate -- --options '{…}'
  *
  * `--minutes` is the virtual length of the safety phase. `--seeds` runs a series over COUNT seeds from N on, which
- * also fails if a rare path was never reached. With `--absences` members are down for long, and must fetch checkpoints.
+ * also lists the rare paths that it missed. With `--absences` members are down for long, and must fetch checkpoints.
  * `--shrink` minimizes the first failure. `--options` runs exactly these options. Without them, some runs also have
  * clients that use TTLs and scripts (`withStrings`), or applications on the Redis port and the client library
  * (`withApplications`), and half of them have membership changes (`withChanges`). Some have small allowances and a
  * small memory limit (`withLimits`), and some span regions (`withRegions`). `--only` keeps the seeds that draw two
  * binaries, clients of collections, any applications, those on the key-value store (`redis`), those on a `jsonMachine`,
- * small limits, or regions; such a series need not reach every rare path.
+ * small limits, or regions.
  */
 import { parseArgs } from 'node:util'
+import { ENDS } from '../consensus/protocol/explore/steps.ts'
 import { type EngineMaker, engineMakers, referenceEngine, wasmEngine } from '../support/clusters/engine-makers.ts'
 import { freshSeed } from '../support/random.ts'
 import { withLimits } from './faults/limits.ts'
 import { withRegions } from './faults/regions.ts'
 import { drawOptions, type Options } from './options.ts'
 import { countersText, failureText, outcomeLine } from './report.ts'
+import { SCENARIOS } from './scenarios/list.ts'
 import { runWith, Series } from './series.ts'
 import { Shrinker } from './shrink.ts'
 import type { SimulationOutcome } from './simulation.ts'
@@ -55,6 +57,10 @@ const ONLY: Readonly<Record<string, (options: Options) => boolean>> = {
   regions: ({ isAcrossRegions }) => isAcrossRegions === true,
   json: ({ machine }) => machine === 'json',
 }
+
+/** Most runs reach these paths. If this many seeds all miss one, the simulator is broken. */
+const COMMON_PATHS = ['operations completed', 'fast', 'slow', 'recovered', 'restarts', 'checkpoints taken']
+const MANY_SEEDS = 50
 
 const engines = ENGINES[values.engine]
 const filters = values.only?.split(',').map((name) => ONLY[name]) ?? []
@@ -109,8 +115,11 @@ async function series(engines: readonly EngineMaker[], isWanted: (options: Optio
       `${(series.runs / ((performance.now() - startedAt) / 60_000)).toFixed(0)} seeds a minute`,
   )
   const { failures } = series
-  const missed = values.only === undefined ? series.missed : []
-  if (missed.length > 0) console.log(`never reached: ${missed.join(', ')}`)
+  const isMissed = (path: string) => series.counters.get(path) === 0
+  const rare = [...ENDS, ...SCENARIOS.flatMap(({ reaches }) => reaches)].filter(isMissed)
+  if (rare.length > 0) console.log(`rare paths that these seeds did not reach: ${rare.join(', ')}`)
+  const missed = seeds >= MANY_SEEDS && minutes === undefined ? COMMON_PATHS.filter(isMissed) : []
+  if (missed.length > 0) console.log(`common paths that were never reached: ${missed.join(', ')}`)
   console.log(`${series.runs - failures.length} passed, ${failures.length} failed`)
   if (failures.length > 0 || missed.length > 0) process.exitCode = 1
 }

@@ -266,13 +266,15 @@ function drawBackups(random: Random, replicas: number, durationMs: number): Plan
  * Returns a run in which the up-to-date members fail as soon as others are back. Of five members, two are down for
  * long, and two others crash when those return: either immediately, or when each of the returning ones has installed
  * the checkpoint of one of them. In that case each reaches no other member, and the fifth is partitioned away.
+ *
+ * @param awaitsInstalls whether the crashes wait for the installs; drawn if absent
  */
-export function withRelay(options: Options): Options {
+export function withRelay(options: Options, awaitsInstalls?: boolean): Options {
   const random = stream(options.seed, 'the relay')
   const ids = Array.from({ length: 5 }, (_, id) => ({ id, rank: random.next() })).sort((x, y) => x.rank - y.rank)
   const [a, b, c, d, e] = ids.map(({ id }) => id) as [number, number, number, number, number]
   const backMs = 1500 + 500 * random.next()
-  const takes = random.chance(0.7)
+  const takes = awaitsInstalls ?? random.chance(0.7)
   const durationMs = backMs + (takes ? 2500 : 500)
   const pairs: readonly (readonly [number, number])[] = [
     [a, d],

@@ -6,7 +6,7 @@ import { freshSeed } from '../support/random.ts'
 import { rounds, some, volume } from '../support/volumes.ts'
 import { drawOptions, type Options } from './options.ts'
 import { failureText } from './report.ts'
-import { APPLICATION_PATHS, LIMIT_PATHS, RARE_PATHS, REGION_PATHS, runWith, Series } from './series.ts'
+import { runWith, Series } from './series.ts'
 import { withChanges, withStrings, withTwoBinaries, withUpgrades } from './variants.ts'
 import { withWaits } from './waits.ts'
 
@@ -15,13 +15,7 @@ const test = suite('simulated clusters')
 /** Virtual length of a safety phase. */
 const DURATION_MS = 2000
 
-/**
- * Of all seeds below, these reach every rare path in the least time. A change of the protocol's timing sends them down
- * other paths: then the last test runs more seeds, and this list should be updated.
- */
-const NEEDED = new Set([...[7010, 4237, 7112, 320000088, 4097, 340000249, 5059], ...[94, 3086, 15, 25, 37, 51, 61, 81]])
-
-/** Together with seeds 1 to 8 and those below, these reach every rare path, most of them twice. */
+/** These seeds once took rare paths. They need not do so any more: `scenarios/` reaches those paths. */
 const RARE_SEEDS = [
   ...[1064, 1125, 1595, 3111, 3125, 3151, 3237, 3275, 3327, 3366, 3483, 3526],
   ...[4080, 4097, 4131, 4174, 4237, 4502, 4543, 4546, 4591, 4594, 4617, 5059, 5337],
@@ -29,12 +23,6 @@ const RARE_SEEDS = [
   ...[320010002, 320010018, 320010104, 320010140, 330010683, 330015094, 7010, 7112],
   ...[340000249, 410000149, 510000455, 530000415, 60000171, 61000066, 61000193],
 ]
-
-/** A recovery waits for another instance, until that becomes a no-op, or is committed: see `withWaits`. */
-const WAITING_SEEDS = [2, 8, 10]
-
-/** These run only while one of those paths has not been reached, so that a change of timing needs no new search. */
-const MORE_WAITING_SEEDS = Array.from({ length: 150 }, (_, index) => 1000 + index)
 
 /**
  * The copy of a process decides differently; a returning member has missed the end of the bootstrap; and it does not
@@ -53,13 +41,13 @@ const RELAY_SEEDS = [114, 127]
 const LONG_SEEDS = [850000417, 1400001252, 1400002353]
 
 /**
- * These have TTLs, sequences and scripts, and reach all paths that need them. In the first one a member was down for
+ * These have TTLs, sequences and scripts. In the first one a member was down for
  * minutes. In the last two, lock extensions are applied long after later ones: counted from their own time, they would
  * expire the locks.
  */
 const STRING_SEEDS = [94, 108, 136, 178, 2011, 3086, 748, 1593]
 
-/** These have membership changes, and reach all paths that need them. */
+/** These have membership changes. */
 const CHANGE_SEEDS = [15, 25, 37, 38, 51, 61, 81, 206]
 
 /** Members run two binaries, some roll back to the earlier one, and the cluster version is raised. */
@@ -85,20 +73,12 @@ const changes = new Series([wasmEngine], 3000, withAll)
 const withVersions = (restartsOften: boolean) => (options: Options) =>
   withTwoBinaries(withChanges({ ...options, machine: 'list' }), restartsOften)
 const upgrades = new Series([wasmEngine], 3000, withVersions(false))
-const allSeries = [chosen, waits, strings, changes, upgrades]
 const overtaken = new Series([wasmEngine], DURATION_MS, withVersions(true))
 const fresh = new Series([wasmEngine], DURATION_MS, (options) => withUpgrades(withAll(options)))
 
-/** The seeds that have not run. */
-const others: (readonly [number, Series])[] = []
-
-/** Runs the needed seeds, or one seed of a group without any. At a higher test volume it runs all. */
-async function runAll(seeds: readonly number[], series = chosen): Promise<void> {
-  const needed = seeds.filter((seed) => NEEDED.has(seed))
-  const rest = seeds.filter((seed) => !NEEDED.has(seed))
-  const more = some('seeds of the simulator', rest, needed.length > 0 ? 0 : 1)
-  for (const seed of [...needed, ...more]) await run(seed, series)
-  for (const seed of rest) if (!more.includes(seed)) others.push([seed, series])
+/** Runs one of the seeds. At a higher test volume it runs all. */
+async function runSome(seeds: readonly number[], series = chosen): Promise<void> {
+  for (const seed of some('seeds of the simulator', seeds, 1)) await run(seed, series)
 }
 
 async function run(seed: number, series = chosen): Promise<void> {
@@ -110,16 +90,20 @@ async function run(seed: number, series = chosen): Promise<void> {
 }
 
 test('keep every guarantee under every kind of fault', async () => {
-  await runAll([1, 2, 3, 4, 5, 6, 7, 8])
+  await runSome([1, 2, 3, 4, 5, 6, 7, 8])
 })
 
-test('keep them on every rare path', async () => {
-  await runAll(RARE_SEEDS)
-  for (const seed of WAITING_SEEDS) await run(seed, waits)
+test('keep them with seeds that once took rare paths', async () => {
+  await runSome(RARE_SEEDS)
+})
+
+test('keep them where recoveries often wait for other instances', async () => {
+  const first = freshSeed()
+  for (let seed = first; seed < first + rounds(2); seed++) await run(seed, waits)
 })
 
 test('keep them where directories were copied or corrupt, or members missed the end of the bootstrap', async () => {
-  await runAll(BOOTSTRAP_SEEDS)
+  await runSome(BOOTSTRAP_SEEDS)
   for (const seed of some('seeds of the simulator', LONG_SEEDS, 1)) {
     const { failure } = await runWith(drawOptions(seed), [wasmEngine])
     assert.is(failure, null, String(failure?.stack))
@@ -127,7 +111,7 @@ test('keep them where directories were copied or corrupt, or members missed the 
 })
 
 test('keep them where two senders of checkpoints crash, and members vote that lag by more than the reach', async () => {
-  await runAll(RELAY_SEEDS)
+  await runSome(RELAY_SEEDS)
 })
 
 test('keep them, and come to rest, with the timing that ships where a round trip takes up to 4 s', async () => {
@@ -149,19 +133,19 @@ test('keep them, and come to rest, with the timing that ships where a round trip
 })
 
 test('keep them with TTLs, sequences and scripts, while clocks are wrong and machines sleep', async () => {
-  await runAll(STRING_SEEDS, strings)
+  await runSome(STRING_SEEDS, strings)
 })
 
 test('keep them while members come and go, epochs roll over, and replicas crash during that', async () => {
-  await runAll(CHANGE_SEEDS, changes)
+  await runSome(CHANGE_SEEDS, changes)
 })
 
 test('keep them while members are upgraded one after the other, and rolled back', async () => {
-  await runAll(UPGRADE_SEEDS, upgrades)
+  await runSome(UPGRADE_SEEDS, upgrades)
 })
 
 test('follow peers that start a later epoch, and restart, before the checkpoint of this one has arrived', async () => {
-  await runAll(OVERTAKEN_SEEDS, overtaken)
+  await runSome(OVERTAKEN_SEEDS, overtaken)
 })
 
 test('keep them from a fresh seed on', async () => {
@@ -213,14 +197,5 @@ for (const [seed, what] of some('seeds that the simulator once found', FOUND, 2)
     assert.is(failure, null, String(failure?.stack))
   })
 }
-
-test('have reached every rare path', async () => {
-  // The tests of applications, limits and regions reach the others.
-  const paths = RARE_PATHS.filter((path) => ![...APPLICATION_PATHS, ...LIMIT_PATHS, ...REGION_PATHS].includes(path))
-  const missed = () => paths.filter((path) => allSeries.every((series) => series.missed.includes(path)))
-  for (const [seed, series] of others) if (missed().length > 0) await run(seed, series)
-  for (const seed of MORE_WAITING_SEEDS) if (missed().length > 0) await run(seed, waits)
-  assert.equal(missed(), [], `of ${paths.length}`)
-})
 
 test.run()

@@ -83,16 +83,13 @@ test('the notices of Redis ports do not make a replica believe that the bootstra
 })
 
 test('a disk lost at any step: it is restored, or all bootstrap again, and nothing acknowledged is lost', async () => {
-  let bootstrappedAgain = 0
   const losses = [2, 3, 5].flatMap((replicas) =>
     Array.from({ length: 9 }, (_, step) => ({ replicas, atMs: 5 + 45 * step })),
   )
   for (const { replicas, atMs } of some('first starts with a lost disk', losses, 9)) {
     const starts = Array.from({ length: replicas }, (_, id) => 40 * id)
-    const outcome = await bootstrapped({ replicas, starts, faults: [wipe(atMs % replicas, atMs, 100)] })
-    bootstrappedAgain += outcome.counters.get('bootstraps that never complete')
+    await bootstrapped({ replicas, starts, faults: [wipe(atMs % replicas, atMs, 100)] })
   }
-  assert.ok(bootstrappedAgain > 0)
 })
 
 test('disks of several that are lost at any step', async () => {

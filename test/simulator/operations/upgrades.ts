@@ -13,6 +13,8 @@ export interface UpgradeOptions {
   readonly afterMs: number
   /** Replicas are restarted all the time. Otherwise the operator waits until the cluster is ready for the upgrade. */
   readonly restartsOften?: boolean
+  /** A member is rolled back during every attempt to finalize the upgrade, instead of half of them. */
+  readonly interrupts?: boolean
   /** This replica lets the upgrade be finalized only at the operator's request. */
   readonly never?: number
 }
@@ -120,7 +122,7 @@ export class Upgrades {
     const force = this.#random.chance(0.2)
     this.#world.counters.add(ASKED)
     if (force) this.#world.counters.add(FORCED)
-    if (this.#betweenSteps.chance(0.5)) this.#rollBackUnnotified(asked)
+    if (this.#betweenSteps.chance(0.5) || this.#world.options.upgrades?.interrupts) this.#rollBackUnnotified(asked)
     const code = await asked.change({ kind: 'upgrade' }, force)
     this.#world.counters.add(`upgrade: ${code ?? 'done'}`)
   }

@@ -6,7 +6,7 @@ import { batch } from '../../../support/formats/batches.ts'
 import { Random } from '../../../support/random.ts'
 import { type End, Observer } from './observer.ts'
 
-/** What a run reached. A series in which one of these stays 0 has not tested what it claims. */
+/** How often a run reached each state. */
 export interface Reached {
   fast: number
   slow: number

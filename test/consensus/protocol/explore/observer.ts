@@ -5,7 +5,7 @@ import type { TestReplica } from '../../../support/clusters/test-replica.ts'
 import { Promises } from './promises.ts'
 import { type End, noEnds, Steps } from './steps.ts'
 
-export { ENDS, type End } from './steps.ts'
+export type { End } from './steps.ts'
 
 /**
  * Watches every step of a cluster: the invariants of protocol.md §5 in the state of each replica, what replicas send

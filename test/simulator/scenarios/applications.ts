@@ -1,0 +1,112 @@
+import { REFUSAL_MS } from '../../../src/consensus/node/clients/time/time-hold.ts'
+import type { ApplicationOptions } from '../applications/applications.ts'
+import { acrossRegions } from '../faults/regions.ts'
+import type { Options } from '../options.ts'
+import { injected, isolate, type Scenario, type Script, scripted, sent } from './scenario.ts'
+
+/** Returns a run in which the applications send nearly all requests. */
+function running(applications: Partial<ApplicationOptions>, script: Script): Options {
+  return scripted({
+    clients: { operations: 1 },
+    ...script,
+    applications: { redis: 4, library: 3, scenarios: ['writes'], thinkMs: 50, delayMs: 1, breakMs: 0, ...applications },
+  })
+}
+
+/** Applications on the Redis port and the client library. */
+export const APPLICATIONS: readonly Scenario[] = [
+  {
+    name: 'applications write while connections break, and replicas start and are cut off',
+    options: running(
+      { breakMs: 500, delayMs: 10, redis: 6 },
+      {
+        durationMs: 3500,
+        requestTimeoutMs: 300,
+        firstStarts: [0, 0, 1000],
+        faults: [isolate(1800, 0, 700), isolate(2600, 1, 700)],
+      },
+    ),
+    reaches: [
+      'Redis commands in order',
+      'Redis error UNKNOWN',
+      'Redis error LOADING',
+      'library writes in order',
+      'library connections lost with requests in flight',
+      'library results replayed from a session',
+    ],
+  },
+  {
+    name: 'library clients are connected to a member that is removed',
+    options: running(
+      { redis: 0, library: 8 },
+      {
+        durationMs: 1500,
+        changes: {},
+        network: { jitterMs: 10 },
+        faults: [{ atMs: 900, kind: 'change', what: 'remove', replica: 0, member: 0, force: false }],
+      },
+    ),
+    reaches: ['library requests refused: not_ready'],
+  },
+  {
+    name: 'pipelined reads wait for lost commits',
+    options: running(
+      { scenarios: ['reads'], library: 0, delayMs: 0.1 },
+      { durationMs: 2500, network: { lostCommit: 0.4, split: true } },
+    ),
+    reaches: ['pipelined reads that overlap both writes'],
+  },
+  {
+    name: 'transactions contend',
+    options: running(
+      { scenarios: ['transactions'], redis: 6, thinkMs: 20 },
+      { durationMs: 1500, network: { jitterMs: 10 } },
+    ),
+    reaches: ['EXEC done under WATCH', 'EXEC aborted by WATCH', 'named scripts on a hash tag', 'Redis error NOSCRIPT'],
+  },
+  {
+    name: 'applications lack the agreed time, because one replica is cut off and another has a wrong clock',
+    options: running(
+      { scenarios: ['writes', 'transactions'], thinkMs: 200 },
+      {
+        durationMs: REFUSAL_MS + 3000,
+        strings: { clients: 2, thinkMs: 200, wallOffMs: [] },
+        faults: [
+          isolate(1000, 2, REFUSAL_MS + 1900),
+          { atMs: 1000, kind: 'wrongClock', replica: 0, offMs: 5000, forMs: REFUSAL_MS + 1900 },
+        ],
+      },
+    ),
+    reaches: ['refused: clock', 'library requests refused: clock', 'MULTI without the time', ...injected('wrongClock')],
+  },
+  {
+    name: 'workers lose their connections while they pop jobs',
+    options: running(
+      { scenarios: ['queues'], redis: 8, library: 0, breakMs: 200 },
+      { durationMs: 3000, network: { jitterMs: 20 } },
+    ),
+    reaches: ['jobs delivered', 'jobs put back', 'blocked clients woken', ...sent('notice')],
+  },
+  {
+    name: 'the holders of a lock are paused',
+    options: running({ scenarios: ['leases'], redis: 0, library: 2 }, { durationMs: 15_000 }),
+    reaches: ['library locks taken', 'library locks lost'],
+  },
+  {
+    name: 'applications call a jsonMachine',
+    options: running({ scenarios: ['writes', 'transactions'], redis: 0 }, { machine: 'json', durationMs: 1000 }),
+    reaches: ['calls of a jsonMachine'],
+  },
+  {
+    name: 'distant replicas contend for counters, and each is cut off once',
+    options: acrossRegions(
+      running({}, { durationMs: 7000, faults: [0, 1, 2].map((id) => isolate(2000 + 1500 * id, id, 600)) }),
+    ),
+    reaches: [
+      'commands forwarded',
+      'own copies of forwarded batches',
+      'groups behind another of their connection',
+      ...sent('forward'),
+    ],
+  },
+]

@@ -1,0 +1,8 @@
+import { APPLICATIONS } from './applications.ts'
+import { CLIENTS } from './clients.ts'
+import { MEMBERSHIP } from './membership.ts'
+import { REPLICATION } from './replication.ts'
+import type { Scenario } from './scenario.ts'
+import { STORAGE } from './storage.ts'
+
+export const SCENARIOS: readonly Scenario[] = [...REPLICATION, ...STORAGE, ...MEMBERSHIP, ...CLIENTS, ...APPLICATIONS]
