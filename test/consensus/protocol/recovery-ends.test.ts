@@ -87,7 +87,7 @@ const SCRIPTS: Record<End, readonly [outcome: string, script: (story: Story) => 
     (story) => {
       propose(story, 0, [1])
       propose(story, 3, [2, 4])
-      story.preAcceptOk(3, [1, 2, 4])
+      story.preAcceptOk(3, [2, 4])
       recoverAndValidate(story, [2, 3])
     },
   ],

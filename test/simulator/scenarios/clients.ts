@@ -95,7 +95,21 @@ export const CLIENTS: readonly Scenario[] = [
     reaches: [
       ...['work', 'reply', 'growth', 'order'].map((reason) => `groups halted: ${reason}`),
       ...['work', 'memory', 'reply', 'growth'].map((resource) => `commands refused: ${resource}`),
-      'responses with deferred commands',
     ],
+  },
+  {
+    name: 'the results of a group do not fit into one response',
+    options: scripted({
+      durationMs: 1500,
+      clients: { window: 16, thinkMs: 5, operations: 150 },
+      keys: { pools: [3], transactions: 0.3 },
+      limits: [
+        {
+          commandLimits: { maxCommandWorkMs: 0.012, maxCommandMemoryBytes: 1 << 20, maxReplyBytes: 64 },
+          memoryLimitBytes: 1e6,
+        },
+      ],
+    }),
+    reaches: ['responses with deferred commands'],
   },
 ]

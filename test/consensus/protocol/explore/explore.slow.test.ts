@@ -9,7 +9,7 @@ import { explore } from './explore.ts'
 
 const test = suite('random runs')
 
-/** The runs reach each of these dozens of times, whatever their seeds. */
+/** The runs reach each of these many times, whatever their seeds. */
 const COMMON = [
   'fast',
   'slow',
