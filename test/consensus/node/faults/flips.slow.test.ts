@@ -14,8 +14,8 @@ import { fill, openMember } from '../on-disk.ts'
 
 const test = sideBySide('flipped bits in data files')
 
-/** The number of bit flips per kind of journal. */
-const FLIPS = rounds(25)
+/** The number of bit flips per kind of journal. Most are harmless, so a smaller sample may detect too few by chance. */
+const FLIPS = Math.max(55, rounds(25))
 
 const CHILD = await programLine(fileURLToPath(new URL('flip-child.ts', import.meta.url)))
 

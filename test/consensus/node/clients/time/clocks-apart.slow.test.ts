@@ -7,7 +7,7 @@ import { rounds, volume } from '../../../../support/volumes.ts'
 
 const test = suite('the agreed time with drifting clocks')
 
-const SEEDS = rounds(10)
+const SEEDS = Math.max(25, rounds(10))
 
 const SECOND_MS = 1000
 const HOUR_MS = 3_600_000
@@ -148,6 +148,7 @@ test('never differs by 200 ms between two members that know it', () => {
     asked += hour.asked
     known += hour.known
   }
+  // This share varies from 0.3 to 0.9 between seeds, so only the mean of at least 25 is reliably above the limit.
   assert.ok(known > 0.4 * asked, `seed ${first}: known ${known} times of ${asked}`)
   volume('hours with clocks that run apart', SEEDS)
 })
