@@ -1,7 +1,7 @@
 // Builds the Lua interpreter that runs scripts: Lua 5.1.5 from the package lua-wasm-bindings, patched so that a script
 // is deterministic, and all replicas count the same steps and memory for it. docs/internals/store/scripts.md
-// explains each patch. Writes src/store/scripting/lua/generated/lua-wasm.ts. With `--check` it only compares, and exits with 1 if
-// the committed file differs. Needs `npm ci --prefix scripts/lua`.
+// explains each patch. Writes src/store/scripting/lua/generated/lua-wasm.ts. With `--check` it only compares, and
+// exits with 1 if the committed file differs. Needs `npm ci --prefix scripts/lua`.
 import { createHash } from 'node:crypto'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'

@@ -142,7 +142,7 @@ function writeRedis(load: Load): Promise<void> {
   })
 }
 
-async function write(load: Load, request: (key: string, i: number) => string | Buffer): Promise<void> {
+async function write(load: Load, request: (key: string, i: number) => string | Uint8Array): Promise<void> {
   const { port, connection, finished, wrote } = load
   const socket = connect(port, HOST)
   // The server may close the socket between two writes, and an unhandled error would crash the process.

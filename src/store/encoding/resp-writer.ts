@@ -63,7 +63,7 @@ export class RespWriter {
   }
 
   /** Removes the replies, and returns them in a buffer that the caller owns. Only this method needs Node. */
-  take(): Buffer {
+  take(): Uint8Array {
     const isReused = this.#bytes.length <= KEPT_BYTES
     const replies = isReused ? Buffer.from(this.written) : Buffer.from(this.#bytes.buffer, 0, this.#end)
     this.begin(this.version)

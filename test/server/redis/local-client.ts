@@ -58,7 +58,7 @@ export class LocalClient {
       if (next === null) this.#finish(plan)
       plan = next
     }
-    return this.#out.take()
+    return Buffer.from(this.#out.take())
   }
 
   /** Runs commands that are separated by `; `, and returns the last reply on one line. */

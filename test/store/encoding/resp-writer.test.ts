@@ -11,7 +11,7 @@ test('strings are written in the chosen encoding, and their lengths count bytes'
     const out = new RespWriter({ encoding })
     out.error('ERR é\n')
     out.text('é')
-    assert.is(out.take().toString(encoding), `-ERR é \r\n$${Buffer.byteLength('é', encoding)}\r\né\r\n`)
+    assert.is(Buffer.from(out.take()).toString(encoding), `-ERR é \r\n$${Buffer.byteLength('é', encoding)}\r\né\r\n`)
   }
 })
 

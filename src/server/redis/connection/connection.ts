@@ -95,9 +95,9 @@ export class RedisConnection implements Wire {
   #successors: Successors | null = null
   #isInFlight = false
   #isWorking = false
-  #unsent: Buffer[] = []
+  #unsent: Uint8Array[] = []
   /** The replies of a partly written group. They are held back, so that no pub/sub message comes between them. */
-  #begun: Buffer[] = []
+  #begun: Uint8Array[] = []
   #begunBytes = 0
   #disconnectTimer: Timer | null = null
   /** Disconnects the client unless it reads before the timer fires. */
@@ -151,14 +151,14 @@ export class RedisConnection implements Wire {
     this.#unsent = []
     this.#unsentBytes = 0
     if (this.#socket.destroyed || this.#socket.writableEnded) return
-    const bytes = unsent.length === 1 ? (unsent[0] as Buffer) : Buffer.concat(unsent)
+    const bytes = unsent.length === 1 ? (unsent[0] as Uint8Array) : Buffer.concat(unsent)
     this.#options.port.statistics.outputBytes += bytes.length
     this.#socket.write(bytes)
     if (this.session.isClosing && !this.#isBusy) this.leave()
   }
 
   /** Sends an out-of-band message. A client that does not read its messages is disconnected. */
-  push(bytes: Buffer): void {
+  push(bytes: Uint8Array): void {
     this.#send(bytes)
     this.#unsentBytes += bytes.length
     if (this.#socket.writableLength + this.#unsentBytes > MAX_PUSHED_BYTES) return this.cutOff()
@@ -196,7 +196,7 @@ export class RedisConnection implements Wire {
     }
   }
 
-  #send(bytes: Buffer): void {
+  #send(bytes: Uint8Array): void {
     if (this.#unsent.length === 0) this.#options.wrote()
     this.#unsent.push(bytes)
   }

@@ -202,7 +202,7 @@ export class Channels {
 
   /** Encodes a message once per RESP version, and sends it to the subscribers. */
   #push(listeners: Iterable<RedisSession> = [], about: Uint8Array | null, message: Payload, write: Writer): number {
-    const byVersion = new Map<RespVersion, Buffer>()
+    const byVersion = new Map<RespVersion, Uint8Array>()
     let count = 0
     // Iterate over a copy: a subscriber that does not read is disconnected, which removes it.
     for (const session of [...listeners]) {

@@ -29,7 +29,7 @@ export interface Watched {
 /** The operations on a client's connection that other parts of the server use. */
 export interface Wire {
   /** Sends an out-of-band message. */
-  push(bytes: Buffer): void
+  push(bytes: Uint8Array): void
   close(): void
   /** Closes the connection gracefully, after the pending output. */
   leave(): void

@@ -188,8 +188,8 @@ export function removeField(hash: Collection, key: Uint8Array): boolean {
 }
 
 /**
- * The expiry time that a TTL gives to a field, or {@link PASSED}. As for keys (../keys/ttl-operations.ts), a duration counts from
- * the latest command that gave the field a TTL, so a delayed command does not undo a later renewal.
+ * The expiry time that a TTL gives to a field, or {@link PASSED}. As for keys (../keys/ttl-operations.ts), a duration
+ * counts from the latest command that gave the field a TTL, so a delayed command does not undo a later renewal.
  */
 export function expiryOf(context: CommandContext, hash: Collection, key: Uint8Array, { ms, isTime }: FieldTtl): number {
   const nowMs = isTime ? context.nowMs : Math.max(context.nowMs, stampOf(hash, key))
