@@ -1,11 +1,10 @@
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { canBuildLoad } from '../../bench/comparisons/drivers/load.ts'
 import type { PartResult } from '../../bench/harness/result.ts'
 import { reportPage } from '../../bench/report/page.ts'
 import { Cli, killAllCli } from '../support/cli.ts'
-import { some } from '../support/volumes.ts'
+import { canRun } from '../support/requirements.ts'
 
 const test = suite('the benchmarks, at their smoke size')
 
@@ -57,7 +56,7 @@ const expected: Readonly<Record<string, Readonly<Record<string, readonly string[
     ],
     conflicts: ['seconds', 'donePerSecond', 'p50Ms', 'p99Ms'],
   },
-  ...(canBuildLoad() && {
+  ...(canRun('rates', 'go', 'etcd') && {
     rates: { rates: ['system', 'replicas', 'load', 'writesPerSecond', 'p50Ms', 'p99Ms'] },
   }),
   ...(process.platform === 'linux' && {
@@ -91,7 +90,7 @@ const expected: Readonly<Record<string, Readonly<Record<string, readonly string[
 /** Filled by the tests. */
 const results: PartResult[] = []
 
-for (const [part, tables] of some('benchmarks', Object.entries(expected), 2)) {
+for (const [part, tables] of Object.entries(expected)) {
   test(`${part} measures, and prints one line of JSON`, async () => {
     // This part saturates cold replicas and stops at the first error, so a busy machine must not cause timeouts.
     const env = part === 'redis' ? { EPAXOS_REQUEST_TIMEOUT_MS: '30000' } : {}

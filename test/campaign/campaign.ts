@@ -42,7 +42,8 @@ export async function runParts(parts: readonly Part[], seed: number, print: (lin
 async function passes({ program, args, env }: Step, seed: number): Promise<boolean> {
   const child = spawn(process.execPath, [...process.execArgv, program, ...args], {
     stdio: ['ignore', 'inherit', 'inherit'],
-    env: { ...process.env, ...env, EPAXOS_SEED: String(seed) },
+    // As in CI, a missing program fails the step: a part must not pass without having run.
+    env: { ...process.env, ...env, CI: 'true', EPAXOS_SEED: String(seed) },
     timeout: TIMEOUT_MS,
   })
   const stop = () => {

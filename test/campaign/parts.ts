@@ -14,13 +14,11 @@ export const PARTS: readonly Part[] = [
   {
     name: 'volume',
     summary: 'randomized tests at volume 4, and every case of the tests that sample',
-    steps: [
-      tests(['--tiers', 'fast,slow', '--containing', 'import .*\\b(rounds|some)\\b.*/volumes'], { EPAXOS_VOLUME: '4' }),
-    ],
+    steps: [tests([...ALL_TIERS, '--containing', 'import .*\\b(rounds|some)\\b.*/volumes'], { EPAXOS_VOLUME: '4' })],
   },
   {
     name: 'long',
-    summary: 'the long forms of tests that the gate runs briefly',
+    summary: 'long scenarios with real processes, and the long forms of tests that the gate runs briefly',
     steps: [
       tests(
         ['--tiers', 'slow', '--containing', 'EPAXOS_(ROLLING_RESTARTS|UPDATE_SECONDS|LIST_MB)', '--timeout', '2400'],
@@ -30,6 +28,7 @@ export const PARTS: readonly Part[] = [
           EPAXOS_LIST_MB: '100',
         },
       ),
+      tests(['--tiers', 'campaign', 'copies', 'final-backup', 'long-commands', 'maelstrom', 'one-line']),
       tests(['clocks-apart', '--timeout', '2400'], { EPAXOS_VOLUME: '100' }),
     ],
   },
@@ -47,20 +46,23 @@ export const PARTS: readonly Part[] = [
     name: 'chaos',
     summary: 'real clusters under faults, without and with membership changes',
     steps: [
+      tests(['--tiers', 'campaign', 'test/chaos/']),
       { program: 'test/chaos/main.ts', args: ['--minutes', '2'] },
       { program: 'test/chaos/main.ts', args: ['--minutes', '1', '--members'] },
     ],
   },
   {
     name: 'benchmarks',
-    summary: 'a smoke run of each benchmark',
-    steps: [tests(['--tiers', 'campaign', 'test/bench/'])],
+    summary: 'smoke runs of the benchmarks in the report, and of `epaxos bench`',
+    steps: [tests(['--tiers', 'campaign', 'test/bench/', 'test/cli/bench'])],
   },
   {
     name: 'applications',
     summary: 'all Redis applications and queues, including those in PHP, Ruby and Python',
     steps: [
-      tests(['test/server/redis/applications/', '--jobs', '2', '--timeout', '1800'], { EPAXOS_APPLICATIONS: '.' }),
+      tests([...ALL_TIERS, 'test/server/redis/applications/', '--jobs', '2', '--timeout', '1800'], {
+        EPAXOS_APPLICATIONS: '.',
+      }),
     ],
   },
   {

@@ -12,7 +12,7 @@ export interface RunOptions extends Selection {
 export function readOptions(args: readonly string[]): RunOptions {
   const command = new Command('npm test --')
     .argument('[words...]', 'run the files whose path contains one of these words')
-    .option('--tiers <names>', `some of ${TIERS.join(',')} (default: fast; with words, fast,slow)`, tiersOf)
+    .option('--tiers <names>', `some of ${TIERS.join(',')} (default: fast; with words, all)`, tiersOf)
     .option('--containing <regexp>', 'run only the files whose source matches', patternOf)
     .option('--jobs <count>', 'the number of files that run at a time (default: by idle CPU time)', positiveInteger)
     .option('--timeout <seconds>', 'the time after which a file is killed (default: by tier)', positiveInteger)
@@ -24,7 +24,7 @@ export function readOptions(args: readonly string[]): RunOptions {
     folder: resolve(folder ?? join(import.meta.dirname, '..')),
     words,
     containing,
-    tiers: tiers ?? (words.length > 0 ? ['fast', 'slow'] : ['fast']),
+    tiers: tiers ?? (words.length > 0 ? TIERS : ['fast']),
     jobs,
     timeoutMs: timeout === undefined ? undefined : timeout * 1000,
   }

@@ -61,7 +61,7 @@ test('selects files by tier, by path and by content', async () => {
   for (const [args, passed] of [
     [[], 1],
     [['--tiers', 'fast,slow'], 3],
-    [['long.'], 2],
+    [['long.'], 6],
     [['--tiers', 'fast,slow,campaign', '--containing', 'i < [14]'], 5],
   ] as const) {
     assert.is((await run(files, [...args])).lastLine, `${passed} passed, 0 failed`)

@@ -34,19 +34,17 @@ export function findTests({ folder, words, containing }: Selection): string[] {
 /** The files that take half a minute or more, for a first run that has no recorded durations. */
 const LONGEST = [
   'docs/pages',
-  'simulator/scenarios',
+  'scenarios/scenarios',
   'simulator/simulator',
-  'live/operations/backup',
-  'upgrade/rolling',
-  'live/operations/members',
+  'simulator/canary',
   'cli/replica/replica',
   'cli/pack',
-  'model-checker/model-checker',
-  'bench/parts',
+  'dashboard/keys',
+  'queues/queues',
+  'cli/cluster/',
+  'cli/migrate/',
+  'live/',
   'transport/websocket',
-  'cli/cluster/cluster',
-  'cli/base/signals',
-  'cli/bench',
   'smoke/',
 ]
 

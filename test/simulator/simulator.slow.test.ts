@@ -102,7 +102,8 @@ test('keep them where recoveries often wait for other instances', async () => {
   for (let seed = first; seed < first + rounds(2); seed++) await run(seed, waits)
 })
 
-test('keep them where directories were copied or corrupt, or members missed the end of the bootstrap', async () => {
+// The seeds of past failures are replayed, but nothing checks that they still take the same path.
+test('keep them with the seeds of past failures: copied or corrupt directories, and a missed bootstrap', async () => {
   await runSome(BOOTSTRAP_SEEDS)
   for (const seed of some('seeds of the simulator', LONG_SEEDS, 1)) {
     const { failure } = await runWith(drawOptions(seed), [wasmEngine])
@@ -110,7 +111,7 @@ test('keep them where directories were copied or corrupt, or members missed the 
   }
 })
 
-test('keep them where two senders of checkpoints crash, and members vote that lag by more than the reach', async () => {
+test('keep them with the seeds of past failures: senders of checkpoints that crash', async () => {
   await runSome(RELAY_SEEDS)
 })
 
@@ -144,7 +145,7 @@ test('keep them while members are upgraded one after the other, and rolled back'
   await runSome(UPGRADE_SEEDS, upgrades)
 })
 
-test('follow peers that start a later epoch, and restart, before the checkpoint of this one has arrived', async () => {
+test('keep them with the seeds of past failures: peers that start a later epoch during a state transfer', async () => {
   await runSome(OVERTAKEN_SEEDS, overtaken)
 })
 
@@ -153,11 +154,11 @@ test('keep them from a fresh seed on', async () => {
   for (let seed = first; seed < first + rounds(3); seed++) await run(seed, fresh)
 })
 
-test('start after a crash between the checkpoint of an epoch and its beginning', async () => {
+test('keep them with the seed of a past failure: a crash between the checkpoint of an epoch and its start', async () => {
   await run(1163633518, fresh)
 })
 
-test('add a replica that has much to catch up on, although its entries overtake each other', async () => {
+test('keep them with the seed of a past failure: entries that overtake each other on their way to a learner', async () => {
   await run(8740374, new Series([wasmEngine], 3000, (options) => withUpgrades(withAll(options))))
 })
 

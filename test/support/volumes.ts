@@ -15,7 +15,7 @@ export function rounds(count: number): number {
 }
 
 /**
- * Up to volume 1, returns an evenly spread sample of the cases that differs between runs; above 1, all cases. The
+ * Up to volume 1, returns an evenly spread sample of the cases that depends on the seed; above 1, all cases. The
  * number of skipped cases is reported with the volumes.
  */
 export function some<T>(name: string, cases: readonly T[], count: number): readonly T[] {

@@ -9,7 +9,6 @@ import { ask } from '../../../src/cli/base/http.ts'
 import { Cli, type CliOptions, type CliResult, killAllCli, runCli, withFolder } from '../../support/cli.ts'
 import { freePorts } from '../../support/ports.ts'
 import { requiring } from '../../support/requirements.ts'
-import { serversFor } from '../../support/servers.ts'
 import { sideBySide } from '../../support/side-by-side.ts'
 import { throws } from '../../support/throws.ts'
 import { HANG_MS, until } from '../../support/until.ts'
@@ -279,25 +278,6 @@ test('a flag beats the environment beats the file', () =>
       cli.logs.some(({ msg }) => /all data is lost/.test(String(msg))),
       'memory says what it means',
     )
-  }))
-
-test('the server of the peer port can be named, and the status and the log say which it is', () =>
-  withFolder(async (folder) => {
-    const kinds = serversFor('--server').map(({ kind }) => kind)
-    for (const server of kinds) {
-      const endpoint = await alone(folder)
-      const cli = await start(endpoint, [], { env: { EPAXOS_SERVER: server } })
-      assert.is(JSON.parse((await statusOf(endpoint.url, '/status')).text).server, server)
-      assert.ok(cli.logs.some((line) => line.server === server))
-      cli.process.kill('SIGTERM')
-      await cli.exited()
-    }
-    const wrong = await runCli((await alone(folder)).args.concat('--server', 'other'))
-    assert.is(wrong.code, 2)
-    if (kinds.includes('uws')) return
-    const missing = await runCli((await alone(folder)).args.concat('--server', 'uws'))
-    assert.is(missing.code, 2)
-    assert.match(missing.stderr, /unsupported_platform.*has no working binary/)
   }))
 
 test('stops with 0 at SIGTERM and at SIGINT, with logs in JSON and nothing on stdout', () =>

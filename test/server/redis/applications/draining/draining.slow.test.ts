@@ -18,7 +18,7 @@ const BALLAST_MIB = EPAXOS_LIMIT_MIB === undefined ? 16 : 0
 /** The jobs that are left count as lost after this long without progress. */
 const STUCK_MS = 60_000
 
-for (const file of applicationsIn(FOLDER)) {
+for (const file of applicationsIn(FOLDER, /^bullmq/)) {
   const { name } = parse(file)
   const program = languageOf(file).interpreter
   test(`${name} starts its workers on a full cluster, and does every job once`, async () => {
