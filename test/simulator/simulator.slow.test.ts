@@ -154,11 +154,11 @@ test('keep them from a fresh seed on', async () => {
   for (let seed = first; seed < first + rounds(3); seed++) await run(seed, fresh)
 })
 
-test('keep them with the seed of a past failure: a crash between the checkpoint of an epoch and its start', async () => {
+test('keep them with the seed of a past failure: a crash right after the checkpoint of an epoch', async () => {
   await run(1163633518, fresh)
 })
 
-test('keep them with the seed of a past failure: entries that overtake each other on their way to a learner', async () => {
+test('keep them with the seed of a past failure: a learner whose entries overtake each other', async () => {
   await run(8740374, new Series([wasmEngine], 3000, (options) => withUpgrades(withAll(options))))
 })
 
