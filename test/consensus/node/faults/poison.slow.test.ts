@@ -1,142 +1,249 @@
+import { cpSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import * as assert from 'uvu/assert'
-import { readPoison } from '../../../../src/consensus/node/checkpoints/poison.ts'
-import { backUpSurvivor, KeyValueStore, Replica, restoreBackup } from '../../../../src/index.ts'
-import { Cli, runCli, withFolder } from '../../../support/cli.ts'
+import { contentsOf } from '../../../../src/cli/diagnostics/inspect.ts'
+import { InspectedDirectory } from '../../../../src/consensus/storage/inspected.ts'
+import { commandText } from '../../../../src/consensus/trace/batch-text.ts'
+import {
+  backUpSurvivor,
+  encodeGroup,
+  KeyValueStore,
+  putCommand,
+  Replica,
+  restoreBackup,
+  type StateMachine,
+} from '../../../../src/index.ts'
+import { dataCommand } from '../../../../src/store/encoding/data-command.ts'
+import { scriptCommand, TextForm } from '../../../../src/store/encoding/script-command.ts'
+import { jsonCall } from '../../../../src/store/json/call.ts'
+import { withFolder } from '../../../support/cli.ts'
 import { freePorts } from '../../../support/ports.ts'
-import { programLine } from '../../../support/program.ts'
 import { sideBySide } from '../../../support/side-by-side.ts'
 import { rejects } from '../../../support/throws.ts'
-import { until } from '../../../support/until.ts'
 import { overflow, poisonMachine } from './poison-machine.ts'
 
-const test = sideBySide('a poison command in a real process', 2)
+const test = sideBySide('poison commands')
 
-const CHILD = await programLine(fileURLToPath(new URL('poison-child.ts', import.meta.url)))
+const MARKER = 'attempts'
+const OVERFLOW = [RangeError, /call stack/] as const
+const HARMLESS = poisonMachine()
+const FATAL = poisonMachine(overflow)
+const fatalAt = (poisoned: string) => poisonMachine((key) => key === poisoned && overflow())
 
-/** A busy machine must not make a request time out. */
-const requestTimeoutMs = 60_000
-
-const freePeers = async (count: number) => (await freePorts(count)).map((port) => `127.0.0.1:${port}`)
-
-/** Runs `action` with these members in this process, where the command `poison` is harmless. */
-async function withMembers(folder: string, peers: string[], ids: number[], action: (all: Replica[]) => Promise<void>) {
-  const machine = poisonMachine()
-  const open = (id: number) => Replica.open({ id, peers, data: join(folder, `${id}`), machine, requestTimeoutMs })
-  const replicas = await Promise.all(ids.map(open))
+/** Starts a single member, runs `action` when it is ready, and closes it. Its warnings are added to `warnings`. */
+async function run(
+  data: string,
+  machine: StateMachine,
+  action: (replica: Replica) => Promise<unknown> = async () => {},
+  warnings: string[] = [],
+): Promise<void> {
+  const peers = (await freePorts(1)).map((port) => `127.0.0.1:${port}`)
+  const logger = { info() {}, error() {}, warn: (_: object, message: string) => void warnings.push(message) }
+  const replica = await Replica.open({ id: 0, peers, data, machine, logger, onFailure() {} })
   try {
-    await action(replicas)
+    await replica.ready()
+    await action(replica)
   } finally {
-    await Promise.all(replicas.map((replica) => replica.close()))
+    await replica.close()
   }
 }
 
-for (const kind of ['throws', 'exhausts the heap', 'never returns']) {
-  test(`a command that ${kind} is named after two failed starts, and a new cluster works without it`, () =>
-    withFolder(async (folder) => {
-      const [data, file, peers] = [join(folder, '0'), join(folder, 'last.backup'), await freePeers(3)]
-      const start = (...args: string[]) =>
-        new Cli([kind, data, ...args], { cwd: folder }, [process.execPath, '--max-old-space-size=64', ...CHILD])
-      const startAndFail = async () => {
-        const child = start('replica', peers.join())
-        await child.says(/^poisoned$/m)
-        return await (kind === 'never returns' ? child.kill() : child.exited())
-      }
-      const named = /instance (1\.\d+) of epoch 0 did not finish in 2 attempts: command 1 of 1, poison, key bad/
-      let instance = ''
-
-      await withMembers(folder, peers, [1, 2], async ([peer]) => {
-        const healthy = start('replica', peers.join())
-        await healthy.says(/^written$/m)
-        await healthy.kill('SIGTERM')
-        // Replica 0 is down, so it executes the command while it catches up, after the replay of its journal.
-        await peer?.ready()
-        await peer?.call('poison', 'bad')
-        await startAndFail()
-        assert.not.match((await runCli(['inspect', data])).stdout, 'poison')
-        assert.not.match((await startAndFail()).stdout, 'did not finish')
-        const { stdout, code } = await runCli(['inspect', data])
-        assert.match(stdout, named)
-        assert.is(code, 0)
-        instance = named.exec(stdout)?.[1] as string
-        assert.match((await startAndFail()).stdout, named)
-      })
-
-      const backup = await start('backup', file, instance).exited()
-      assert.equal(JSON.parse(backup.stdout).skipped, [instance], backup.stderr)
-      const [restored, ids] = [join(folder, 'new'), [0, 1, 2]]
-      for (const id of ids) {
-        await restoreBackup({ file, data: join(restored, `${id}`), id, replicas: 3, machine: poisonMachine() })
-      }
-      await withMembers(restored, await freePeers(3), ids, async (replicas) => {
-        for (const replica of replicas) {
-          await replica.ready()
-          await replica.call('set', 'after', 2)
-          assert.equal([await replica.call('get', 'before'), await replica.call('get', 'bad')], [1, null])
-        }
-      })
-    }))
+/** Writes instances 0.2 to 0.5, after the trial write. 0.3 has three commands; 0.3 and 0.4 call `poison`. */
+async function fill(replica: Replica): Promise<void> {
+  await replica.call('set', 'before', 1)
+  const calls = [jsonCall('set', ['neighbour', 1]), jsonCall('poison', ['first']), jsonCall('set', ['other', 1])]
+  await new Promise((done) => replica.submit(encodeGroup(calls.map(({ command }) => command)), done))
+  await replica.call('poison', 'second')
+  await replica.call('set', 'after', 1)
 }
 
-for (const size of [1, 3]) {
-  test(`a command that stops a running cluster of ${size} is named, and the write before it survives`, () =>
+function withJournal(body: (data: string, folder: string) => Promise<void>): () => Promise<void> {
+  return () =>
     withFolder(async (folder) => {
-      const [machine, peers] = [poisonMachine(overflow), await freePeers(size)]
-      const [file, restored] = [join(folder, 'last.backup'), join(folder, 'new')]
-      const directories = peers.map((_, id) => join(folder, `${id}`))
-      // Starts all members, and stops them as soon as one has failed.
-      const runUntilFailure = async (action: (first: Replica) => Promise<void> = async () => {}) => {
-        let hasFailed = false
-        const onFailure = () => {
-          hasFailed = true
-        }
-        const replicas = await Promise.all(
-          directories.map((data, id) => Replica.create({ id, peers, data, machine, requestTimeoutMs, onFailure })),
-        )
-        try {
-          await Promise.all(replicas.map((replica) => replica.start().catch(onFailure)))
-          await action(replicas[0] as Replica)
-          await until(() => hasFailed, 'a replica to fail')
-        } finally {
-          await Promise.all(replicas.map((replica) => replica.close()))
-        }
-      }
-      await runUntilFailure(async (first) => {
-        await first.ready()
-        await first.call('set', 'before', 1)
-        await rejects(first.call('poison', 'bad'), 'closed')
-      })
-      const named = () => directories.find((data) => readPoison(data, 0).length > 0)
-      // Each round adds an attempt at one member or more.
-      for (let round = 0; round <= size && named() === undefined; round++) await runUntilFailure()
-      const data = named() as string
-      await backUpSurvivor({ data, file, machine, skip: readPoison(data, 0).map(({ instance }) => instance) })
-      await restoreBackup({ file, data: join(restored, '0'), id: 0, replicas: 1, machine: poisonMachine() })
-      await withMembers(restored, await freePeers(1), [0], async ([replica]) => {
-        await replica?.ready()
-        assert.equal([await replica?.call('get', 'before'), await replica?.call('get', 'bad')], [1, null])
-      })
-    }))
+      await run(join(folder, 'data'), HARMLESS, fill)
+      await body(join(folder, 'data'), folder)
+    })
 }
 
-test('restore --skip reports the skipped batches, and refuses what it cannot skip', () =>
-  withFolder(async (folder) => {
-    const [data, file, peers] = [join(folder, 'data'), join(folder, 'last.backup'), await freePeers(1)]
-    const replica = await Replica.open({ id: 0, peers, data, machine: new KeyValueStore(), requestTimeoutMs })
-    try {
-      await replica.ready()
-      for (const key of ['a', 'b']) await replica.put(key, 'value')
-    } finally {
-      await replica.close()
+async function failTwice(data: string, machine = FATAL): Promise<void> {
+  for (let i = 0; i < 2; i++) await rejects(run(data, machine), OVERFLOW)
+}
+
+async function poisonIn(data: string) {
+  const directory = await InspectedDirectory.open(data)
+  try {
+    return contentsOf(directory).poison
+  } finally {
+    directory.close()
+  }
+}
+
+const instancesIn = async (data: string) => (await poisonIn(data)).map(({ instance }) => instance)
+
+test(
+  'the instance, the command within its batch and the key are named after two failed replays, not after one',
+  withJournal(async (data) => {
+    const warnings: string[] = []
+    await rejects(run(data, FATAL, undefined, warnings), OVERFLOW)
+    assert.equal(await poisonIn(data), [])
+    await rejects(run(data, FATAL, undefined, warnings), OVERFLOW)
+    const command = 'command 2 of 3, poison, key first'
+    assert.equal(await poisonIn(data), [{ epoch: 0, instance: '0.3', attempts: 2, command }])
+    assert.not.match(warnings.join(), 'poison')
+    await rejects(run(data, FATAL, undefined, warnings), OVERFLOW)
+    assert.match(warnings.join(), `instance 0.3 of epoch 0 did not finish in 2 attempts: ${command}`)
+  }),
+)
+
+test(
+  'kills at different instances blame none, and a kill at an earlier instance does not hide a named one',
+  withJournal(async (data, folder) => {
+    // A kill leaves the marker as it is at that moment.
+    const killAt = async (killed: string) => {
+      const save = () => cpSync(join(data, MARKER), join(folder, 'saved'))
+      const machine = poisonMachine((key) => key === killed && save())
+      await run(data, machine)
+      cpSync(join(folder, 'saved'), join(data, MARKER))
     }
-    const restore = (...args: string[]) => runCli(['restore', file, ...args])
-    const alone = await restore('--data', join(folder, 'new'), '--id', '0', '--replicas', '1', '--skip', '0.2')
-    assert.equal([alone.code, /--skip requires --from-survivor/.test(alone.stderr)], [2, true])
-    const unknown = await restore('--from-survivor', data, '--skip', '0.99')
-    assert.equal([unknown.code, /0\.99.*\(configuration\)/.test(unknown.stderr)], [2, true])
-    const { stdout } = await restore('--from-survivor', data, '--skip', '0.2', '--skip', '0.3')
-    assert.match(stdout, 'every command in the skipped batches: 2 (0.2, 0.3)')
+    for (const key of ['first', 'second', 'first']) {
+      await killAt(key)
+      assert.equal(await poisonIn(data), [], key)
+    }
+    await run(data, HARMLESS)
+    await failTwice(data, fatalAt('second'))
+    await killAt('first')
+    assert.equal(await instancesIn(data), ['0.4'])
+  }),
+)
+
+test(
+  'the marker is cleared once execution gets past the instance, and a ready replica does not write it',
+  withJournal(async (data) => {
+    await failTwice(data)
+    await rejects(run(data, fatalAt('second')), OVERFLOW)
+    assert.equal(await poisonIn(data), [])
+    let isMarked = true
+    const machine = poisonMachine(() => {
+      isMarked = existsSync(join(data, MARKER))
+    })
+    await run(data, machine, (replica) => replica.call('poison', 'third'))
+    assert.equal([isMarked, existsSync(join(data, MARKER))], [false, false])
+  }),
+)
+
+test(
+  'a marker that is corrupt or cannot be written does not stop a replica',
+  withJournal(async (data) => {
+    const path = join(data, MARKER)
+    for (const text of ['[{"epo', 'null\n', '[null,{"epoch":0,"attempts":2}]\n']) {
+      writeFileSync(path, text)
+      assert.equal(await poisonIn(data), [])
+      await run(data, HARMLESS)
+    }
+    for (const block of [() => symlinkSync(join(data, 'no/such'), path), () => mkdirSync(path)]) {
+      const warnings: string[] = []
+      block()
+      await run(data, HARMLESS, (replica) => replica.call('set', 'key', 1), warnings)
+      assert.is(warnings.filter((warning) => warning.startsWith('failed to write')).length, 1)
+    }
+  }),
+)
+
+test(
+  'the marker of another epoch blames no instance of this one',
+  withJournal(async (data) => {
+    await failTwice(data)
+    writeFileSync(join(data, MARKER), readFileSync(join(data, MARKER), 'utf8').replace('"epoch":0', '"epoch":1'))
+    assert.equal(await poisonIn(data), [])
+    await rejects(run(data, FATAL), OVERFLOW)
+    assert.equal(await poisonIn(data), [])
+  }),
+)
+
+test('in a later epoch, an instance is named and skipped by its slot in that epoch', () =>
+  withFolder(async (folder) => {
+    const [data, file] = [join(folder, 'data'), join(folder, 'backup')]
+    await run(data, HARMLESS, async (replica) => {
+      for (let i = 0; i < 8; i++) await replica.call('set', 'old', i)
+      for (const isReadOnly of [true, false]) {
+        await replica.change({ kind: 'writes', isReadOnly }, false)
+        await replica.ready()
+      }
+      await (await replica.backup()).close()
+      await replica.call('poison', 'bad')
+    })
+    await failTwice(data)
+    const [found] = await poisonIn(data)
+    assert.equal([found?.epoch, found?.instance], [2, '0.3'])
+    await rejects(backUpSurvivor({ data, file, machine: FATAL, skip: ['0.8'] }), ['configuration', /in epoch 2/])
+    await backUpSurvivor({ data, file, machine: FATAL, skip: ['0.3'] })
   }))
+
+test(
+  'an instance that takes several slices is not blamed for a kill between them',
+  withJournal(async (data) => {
+    const calls = Array.from({ length: 2000 }, (_, i) => jsonCall('poison', [`key ${i}`]).command)
+    await run(data, HARMLESS, (replica) => new Promise((done) => replica.submit(encodeGroup(calls), done)))
+    const between: string[] = []
+    const look = () => between.push(readFileSync(join(data, MARKER), 'utf8').split('\n')[0] as string)
+    await run(
+      data,
+      poisonMachine((key) => key === 'key 0' && queueMicrotask(look)),
+    )
+    assert.equal(between, ['[]'])
+  }),
+)
+
+test(
+  'a backup names the next poison command too, and omits exactly the skipped batches',
+  withJournal(async (data, folder) => {
+    const file = join(folder, 'backup')
+    await failTwice(data)
+    for (let i = 0; i < 2; i++) await rejects(backUpSurvivor({ data, file, machine: FATAL, skip: ['0.3'] }), OVERFLOW)
+    const skip = await instancesIn(data)
+    assert.equal(skip, ['0.3', '0.4'])
+    const { mayBeLost } = await backUpSurvivor({ data, file, machine: FATAL, skip })
+    assert.equal(mayBeLost, { committed: [], undecided: [], skipped: skip })
+    await restoreBackup({ file, data: join(folder, 'new'), id: 0, replicas: 1, machine: FATAL.fresh() })
+    await run(join(folder, 'new'), FATAL, async (replica) => {
+      const values = ['before', 'neighbour', 'first', 'other', 'second', 'after'].map((key) => replica.call('get', key))
+      assert.equal(await Promise.all(values), [1, null, null, null, null, 1])
+    })
+    // The old directory has skipped nothing.
+    await rejects(run(data, FATAL), OVERFLOW)
+  }),
+)
+
+test(
+  'an instance that is invalid, unknown or in the checkpoint is refused before anything executes',
+  withJournal(async (data, folder) => {
+    const file = join(folder, 'backup')
+    const refuses = (skip: unknown, why: RegExp) =>
+      rejects(backUpSurvivor({ data, file, machine: FATAL, skip: skip as string[] }), ['configuration', why])
+    for (const skip of ['0.3', [0.3], ['3'], ['0.0'], ['0.03'], ['-1.3']]) await refuses(skip, /^invalid skip/)
+    for (const name of ['0.99', '7.3']) await refuses([name], /no record of it in epoch 0/)
+    await run(data, HARMLESS, async (replica) => (await replica.backup()).close())
+    await refuses(['0.3'], /0\.3.*checkpoint/)
+    assert.not(existsSync(file))
+  }),
+)
+
+test('a command of the store has its name, and one of another machine its first bytes', () => {
+  const textOf = (machine: StateMachine, command: Uint8Array) => commandText(machine, command, 0, command.length)
+  assert.is(textOf(new KeyValueStore(), putCommand('a\nb', 'secret')), 'put, key a%0Ab')
+  assert.is(textOf(new KeyValueStore(), dataCommand('smove', ['a', 'b'], ['x'])), 'smove, keys a, b')
+  const plain = { footprint() {}, apply() {}, snapshot: () => [], restore() {} }
+  assert.is(textOf(plain, Uint8Array.of(1, 2, 3, 255, 5)), '5 bytes starting with 0x010203ff')
+})
+
+test('a script is described by the keys that it declares, not by the other keys of its footprint', () => {
+  const textOf = (...names: string[]) => {
+    const [text, keys] = [Buffer.from('return 1'), names.map((name) => Buffer.from(name))]
+    const settings = { database: 0, seed: 7, version: 2, isReadOnly: false, form: TextForm.kept } as const
+    const command = scriptCommand({ text, keys, args: [Buffer.from('secret')], ...settings })
+    return commandText(new KeyValueStore(), command, 0, command.length)
+  }
+  assert.equal([textOf('a'), textOf()], ['script, key a', 'script'])
+})
 
 test.run()
