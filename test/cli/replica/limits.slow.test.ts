@@ -10,6 +10,7 @@ import { clientConnections } from '../../../src/cli/replica/run.ts'
 import { descriptorLimit, freeAddressSpace } from '../../../src/consensus/system/limits.ts'
 import { allReadyAt } from '../../live/cluster.ts'
 import { Cli, killAllCli, PROGRAM, runCli, withFolder } from '../../support/cli.ts'
+import { NODE_VERSION } from '../../support/nodes.ts'
 import { freePorts } from '../../support/ports.ts'
 import { requiring } from '../../support/requirements.ts'
 import { cpuMs } from '../../support/running.ts'
@@ -42,10 +43,8 @@ async function endpoints(replicas: number, folder: string): Promise<Endpoint[]> 
   })
 }
 
-const NODE = Number.parseInt(process.versions.node, 10)
-
 /** With fewer descriptors Node.js itself cannot load a file. */
-const MIN_DESCRIPTORS = NODE < 22 ? 20 : 22
+const MIN_DESCRIPTORS = NODE_VERSION < 22 ? 20 : 22
 
 /** Behind `ulimit`s. */
 function limited(limits: string, args: readonly string[]): Cli {
@@ -67,7 +66,7 @@ test('too few descriptors are refused with 2 and a plain message, even if the bi
       assert.not.match(stderr, /\n {4}at /)
     }
     // Node.js 22 and newer need more descriptors for their own start than these commands need to load.
-    for (const command of NODE < 22 ? [['put', 'k', 'v'], ['cluster'], ['status']] : []) {
+    for (const command of NODE_VERSION < 22 ? [['put', 'k', 'v'], ['cluster'], ['status']] : []) {
       const { code, stderr } = await limited(`-n ${MIN_DESCRIPTORS}`, command).exited()
       assert.is(code, 2)
       assert.match(stderr, /^epaxos: .*ulimit -n[^\n]*\n$/m)
@@ -128,11 +127,13 @@ withProc('too little address space for the journal or the engine is refused with
   withFolder(async (folder) => {
     const [endpoint] = (await endpoints(1, folder)) as [Endpoint]
     const journal = /the journal needs 65\.0 GiB of address space.*ulimit -v/
-    // Node.js 22 reserves the most addresses for the engine. Node.js 24 reserves none, so there the journal is first.
-    const engine = NODE < 24 ? /failed to allocate memory for the WebAssembly engine/ : journal
+    const engine = /failed to allocate memory for the WebAssembly engine/
+    // Node.js 22 needs the most address space. Recent versions run WebAssembly without reserving any if it is scarce.
+    const probe = ['-c', 'ulimit -v 4000000; exec "$0" -e "new WebAssembly.Memory({ initial: 1 })"', process.execPath]
+    const needsReservation = (await new Cli(probe, {}, ['sh']).exited()).code !== 0
     const limits = [
-      [4_000_000, engine],
-      [20_000_000, NODE === 22 ? engine : journal],
+      [4_000_000, needsReservation ? engine : journal],
+      [20_000_000, NODE_VERSION === 22 ? engine : journal],
       [60_000_000, journal],
       [68_000_000, journal],
     ] as const
