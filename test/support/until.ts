@@ -4,9 +4,13 @@ import { setTimeout as pause } from 'node:timers/promises'
 export const HANG_MS = 120_000
 
 /** Resolves when the condition holds; rejects after `timeoutMs` and names what it waited for. */
-export async function until(condition: () => boolean, what: string, timeoutMs = HANG_MS): Promise<void> {
+export async function until(
+  condition: () => boolean | Promise<boolean>,
+  what: string,
+  timeoutMs = HANG_MS,
+): Promise<void> {
   const deadline = performance.now() + timeoutMs
-  while (!condition()) {
+  while (!(await condition())) {
     if (performance.now() > deadline) throw new Error(`timed out after ${timeoutMs} ms waiting for: ${what}`)
     await pause(5)
   }

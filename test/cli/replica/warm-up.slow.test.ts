@@ -20,7 +20,10 @@ const test = suite('the warm-up of a replica')
 test.after(killAllCli)
 
 const LONG_MS = '60000'
-const POLL_MS = 20
+const HELD = { NODE_OPTIONS: `--import=${new URL('held-connections.mjs', import.meta.url)}` }
+
+/** The warm-up runs this long before it is interrupted. The test must pass wherever that finds it. */
+const INTERRUPT_MS = 1000
 
 for (const durability of ['fsync', 'memory']) {
   test(`durability ${durability}: it serves clients meanwhile, /readyz waits, and nothing is left of it`, async () => {
@@ -30,25 +33,27 @@ for (const durability of ['fsync', 'memory']) {
       const [client, peer] = await freePorts(2)
       const url = `http://127.0.0.1:${client}`
       const where = ['--peers', `127.0.0.1:${peer}`, '--client', `127.0.0.1:${client}`, '--data', data]
-      const start = (ms: string) =>
-        new Cli(['replica', '--id', '0', ...where, '--durability', durability, '--warm-up-ms', ms])
+      const start = (ms: string, env = {}) =>
+        new Cli(['replica', '--id', '0', ...where, '--durability', durability, '--warm-up-ms', ms], { env })
       const statusOf = async (method: string, path: string) => {
         const response = await ask({ url, timeoutMs: 5000 }, method, path).catch(() => null)
         return response === null ? '' : `${response.status} ${response.message}`
       }
 
-      const first = start(LONG_MS)
-      while (!/^503 .*warming up/.test(await statusOf('GET', '/readyz'))) await pause(POLL_MS)
+      const first = start(LONG_MS, HELD)
+      await until(async () => /^503 .*warming up/.test(await statusOf('GET', '/readyz')), 'the warm-up')
       assert.match(await statusOf('PUT', '/kv/a'), /^204/)
       // The warm-up directory is created when the warm-up starts.
       if (durability === 'fsync') await until(() => existsSync(warmUpPath), 'its folder')
+      first.process.kill('SIGUSR2')
+      await pause(INTERRUPT_MS)
       assert.is((await first.kill('SIGTERM')).code, 0)
       assert.not(existsSync(warmUpPath))
 
       // As if the process had been killed meanwhile.
       if (durability === 'fsync') await mkdir(join(warmUpPath, '0', 'journal'), { recursive: true })
       const second = start('1000')
-      while (!(await statusOf('GET', '/readyz')).startsWith('200')) await pause(POLL_MS)
+      await until(async () => (await statusOf('GET', '/readyz')).startsWith('200'), 'readiness')
       await until(() => !existsSync(warmUpPath), 'the end of its folder')
       assert.not(/warm-up failed/.test(second.stderr), second.stderr)
       assert.is((await second.kill('SIGTERM')).code, 0)
