@@ -204,7 +204,12 @@ test('if no replica can serve it, a call is refused at its deadline (scenario 26
     await done
     assert.is(tally.refused, 4)
     assert.ok(performance.now() - before >= 390)
-    await assertRejects(client.get('n'), 'not_ready', 'refused')
+    // A call may spend all its time in the backoff between two connections, and then knows of no refusal.
+    await assertRejects(
+      untilDone(() => client.get('n')),
+      'not_ready',
+      'refused',
+    )
     await lone.stop(0)
     await assertRejects(client.increment('n'), 'timeout', 'refused')
     await client.close()

@@ -31,7 +31,7 @@ const CASES: readonly Case[] = [
   { proposers: 3, conflicts: true, commands: 3069, pauseMs: 4 },
 ]
 
-/** A case without conflicts is tried up to this many times, until no command needs a second round trip. */
+/** A case runs up to this many times, until it has conflicts or has none, as intended. Each run is checked. */
 const ROUNDS = 3
 
 /** One cluster for all tests, each of which adds to the transcripts and to the history. */
@@ -54,10 +54,10 @@ for (const { proposers, conflicts, commands, pauseMs } of CASES) {
   test(`${load}: ${commands} commands execute in one order everywhere`, async () => {
     for (let round = 1; ; round++) {
       const { slow, cycles } = await runCase({ proposers, conflicts, commands, pauseMs }, `${load}, round ${round}`)
-      if (conflicts) return assert.ok(slow + cycles > 0, 'commands conflicted')
-      // On a busy machine, a replica that was briefly unreachable proposes a barrier, which conflicts with everything.
-      if (slow === 0) return
-      assert.ok(round < ROUNDS, `one round trip is enough, not so for ${slow}`)
+      // On a busy machine, one proposer may finish before the other starts. And a replica that was briefly unreachable
+      // proposes a barrier, which conflicts with everything.
+      if (conflicts ? slow + cycles > 0 : slow === 0) return
+      assert.ok(round < ROUNDS, conflicts ? 'commands conflicted' : `one round trip is enough, not so for ${slow}`)
     }
   })
 }
