@@ -95,11 +95,6 @@ export class Failover {
     throw new EpaxosError(ErrorCode.unreachable, reasons.map(({ message }) => message).join('; '))
   }
 
-  /** Whether a retired connection still has pending requests. */
-  get hasRetired(): boolean {
-    return this.#retired.size > 0
-  }
-
   /** Signals that a request is waiting for a connection. */
   want(): void {
     if (this.#idles) this.#wake()

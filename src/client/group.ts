@@ -29,22 +29,15 @@ export interface PendingCommand {
   readonly fail: (error: CommandError) => void
 }
 
-/** The session and request numbers of a group. */
-export interface Numbering {
-  readonly session: string | Uint8Array
-  /** The allocator that issued `span`. */
-  readonly numbers: RequestNumbers
-  readonly first: number
-  readonly acknowledged: number
-  readonly span: Span
-}
-
-/** Commands that are sent together. A retry sends the same bytes with the same request numbers. */
+/** Commands that are sent together. Once they may have run, a retry has the same request numbers. */
 export class RequestGroup {
   /** All entries have the same consistency mode. */
   readonly entries: readonly PendingCommand[]
   readonly mode: RequestMode
-  readonly numbering: Numbering | null
+  /** Null for a group outside the stream of a session. */
+  readonly session: string | Uint8Array | null
+  /** The request number of the first command, if there is a session. */
+  first: number
   readonly bytes: Uint8Array
   /** The sequence number of the first command. */
   readonly order: number
@@ -52,6 +45,9 @@ export class RequestGroup {
   /** The connection on which the group is in flight. */
   connection: Connection | null = null
   sentMs = 0
+  /** The position of its last attempt among all attempts of its stream, and whether the replica deferred that one. */
+  attempt = 0
+  isDeferred = false
   /** Whether a replica received the group and may have applied it. */
   mayBeApplied = false
   /** The last connection on which the group timed out. */
@@ -61,11 +57,17 @@ export class RequestGroup {
   settled = false
 
   /** @param bytes by default a group of the commands */
-  constructor(entries: readonly PendingCommand[], numbering: Numbering | null = null, bytes?: Uint8Array) {
+  constructor(
+    entries: readonly PendingCommand[],
+    session: string | Uint8Array | null = null,
+    first = 0,
+    bytes?: Uint8Array,
+  ) {
     this.entries = entries
-    this.numbering = numbering
+    this.session = session
+    this.first = first
     const commands = entries.map(({ command }) => command)
-    this.bytes = bytes ?? (numbering === null ? encodeGroup(commands) : encodeGroup(commands, numbering))
+    this.bytes = bytes ?? encodeGroup(commands, session === null ? undefined : { session, first, acknowledged: 0 })
     // They were issued at about the same time.
     const [{ mode, order, deadlineMs }] = entries as readonly [PendingCommand]
     this.mode = mode
@@ -73,7 +75,11 @@ export class RequestGroup {
     this.deadlineMs = deadlineMs
   }
 
-  /** Whether the group contains a write. Such groups are applied in call order. */
+  /** The request number after that of the last command. */
+  get end(): number {
+    return this.first + this.entries.length
+  }
+
   get writes(): boolean {
     return this.entries.some(({ reads }) => !reads)
   }
@@ -85,9 +91,8 @@ export class RequestGroup {
 
   /** A sub-group with the same request numbers and retry state. */
   part(from: number, to: number, mayBeApplied = this.mayBeApplied): RequestGroup {
-    const { numbering } = this
-    const first = numbering === null ? null : { ...numbering, first: numbering.first + from }
-    const part = new RequestGroup(this.entries.slice(from, to), first)
+    const part = new RequestGroup(this.entries.slice(from, to), this.session, this.first + from)
+    part.attempt = this.attempt
     part.mayBeApplied = mayBeApplied
     part.refusal = this.refusal
     return part
@@ -152,50 +157,4 @@ export function complete(entry: PendingCommand, { status, result }: ResultReader
   const error = errorOf(status, { onlyReads: entry.reads, once: !mayHaveBeenApplied, result })
   if (error === null) entry.done(result)
   else entry.fail(error)
-}
-
-/** Consecutive request numbers that were assigned together. */
-export interface Span {
-  readonly first: number
-  readonly count: number
-  /** How many of them are not settled. */
-  open: number
-}
-
-/** Assigns the request numbers of a session, and knows up to which number all are settled. */
-export class RequestNumbers {
-  #next: number
-  /** Oldest first; settled spans are removed from the front. */
-  #spans: Span[] = []
-  #settled = 0
-
-  constructor(first: number) {
-    this.#next = first
-  }
-
-  /** Every number up to here is settled: its result is no longer needed. */
-  get acknowledged(): number {
-    return (this.#spans[this.#settled]?.first ?? this.#next) - 1
-  }
-
-  /** The numbers from the first unsettled one to the last one assigned. */
-  get window(): number {
-    return this.#next - 1 - this.acknowledged
-  }
-
-  take(count: number): Span {
-    const span = { first: this.#next, count, open: count }
-    this.#spans.push(span)
-    this.#next += count
-    return span
-  }
-
-  /** Settles one number of the span: its command has completed or was abandoned. */
-  settle(span: Span): void {
-    span.open--
-    while (this.#spans[this.#settled]?.open === 0) this.#settled++
-    if (this.#settled < 64 || 2 * this.#settled < this.#spans.length) return
-    this.#spans = this.#spans.slice(this.#settled)
-    this.#settled = 0
-  }
 }

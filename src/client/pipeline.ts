@@ -15,10 +15,10 @@ import {
   type PendingCommand,
   RequestGroup,
   type RequestMode,
-  RequestNumbers,
   readerOf,
 } from './group.ts'
 import type { Platform } from './platform.ts'
+import { RequestStream } from './stream.ts'
 import { Tokens } from './tokens.ts'
 
 /** A generous bound on the group header, the session and the command's length field. */
@@ -51,11 +51,6 @@ export interface PipelineOptions extends FailoverOptions {
   readonly requestTimeoutMs: number
 }
 
-interface Session {
-  readonly name: string | Uint8Array
-  readonly numbers: RequestNumbers
-}
-
 interface Reason {
   readonly code: ErrorCode
   readonly message: string
@@ -73,22 +68,25 @@ export class Pipeline {
   readonly #options: PipelineOptions
   readonly #platform: Platform
   readonly failover: Failover
-  #session: Session | null
+  /** The groups that go through the log in the current session; null while there is none. */
+  #stream: RequestStream | null
   /** The commands of this turn that go through the log, those that do not, and their total size. */
   #logged: PendingCommand[] = []
   #reads: PendingCommand[] = []
   #batchedBytes = 0
   /** The number of calls so far. */
   #called = 0
-  /** Groups to send, oldest first unless {@link #isMixed}. */
+  /** The groups to send that are not in the stream, oldest first unless {@link #isMixed}. */
   #waiting: RequestGroup[] = []
   /** Whether a retried group was queued behind newer ones. */
   #isMixed = false
-  #waitingBytes = 0
   readonly #congestion: Congestion
   #pausing = false
-  /** All groups that are not settled. */
+  /** All groups that are not settled, and their size. */
   readonly #open = new Set<RequestGroup>()
+  #openBytes = 0
+  /** Those that go through the log outside the stream. Nothing keeps their place, so later writes wait for them. */
+  readonly #unordered = new Set<RequestGroup>()
   #ticker: Timer | null = null
   #flushing = false
   readonly #tokens = new Tokens()
@@ -106,8 +104,7 @@ export class Pipeline {
     this.#platform = platform
     this.#congestion = new Congestion(MAX_IN_FLIGHT_BYTES, () => platform.random())
     const { session, firstRequest, requestTimeoutMs, ...failover } = options
-    const isNamed = typeof session === 'string'
-    this.#session = isNamed ? { name: session, numbers: new RequestNumbers(firstRequest) } : null
+    this.#stream = typeof session === 'string' ? new RequestStream(session, firstRequest) : null
     this.failover = new Failover(urls, failover, platform, {
       wanted: () => this.#open.size > 0,
       up: () => this.#pump(),
@@ -174,8 +171,9 @@ export class Pipeline {
     if (this.#closing !== null) return refused(ErrorCode.closed, 'the client is closed')
     const max = MAX_GROUP_BYTES - GROUP_HEADROOM_BYTES
     if (command.length > max) return refused(ErrorCode.tooLarge, `command too large: the limit is ${max} bytes`)
-    const full = this.#waitingBytes + this.#batchedBytes + command.length > MAX_WAITING_BYTES
-    const window = this.#session?.numbers.window ?? 0
+    const waitingBytes = this.#openBytes - (this.failover.current?.outstandingBytes ?? 0)
+    const full = waitingBytes + this.#batchedBytes + command.length > MAX_WAITING_BYTES
+    const window = this.#stream?.window ?? 0
     if (full || window + this.#held.length + this.#logged.length >= MAX_WINDOW) {
       return refused(ErrorCode.busy, 'too many commands are waiting')
     }
@@ -196,7 +194,7 @@ export class Pipeline {
   #flushLogged(): void {
     const logged = this.#logged
     const mustWait = this.#options.session === null && logged.some(({ reads }) => !reads)
-    if (mustWait) for (const { writes } of this.#open) if (writes) return
+    if (mustWait) for (const { writes } of this.#unordered) if (writes) return
     this.#logged = []
     for (const { command } of logged) this.#batchedBytes -= command.length
     this.#number(logged)
@@ -204,9 +202,9 @@ export class Pipeline {
 
   /** Assigns request numbers as soon as there is a session; reads need none. */
   #number(entries: readonly PendingCommand[]): void {
-    const isOpen = this.#session !== null || this.#options.session !== true
+    const isOpen = this.#stream !== null || this.#options.session !== true
     if (isOpen || (this.#held.length === 0 && entries.every(({ reads }) => reads))) {
-      for (const some of inGroups(entries)) this.#wait(this.#numberedGroup(some))
+      for (const some of inGroups(entries)) this.#wait(this.#stream?.add(some) ?? new RequestGroup(some))
     } else {
       // No spread: there may be more entries than a call accepts as arguments.
       for (const entry of entries) this.#held.push(entry)
@@ -226,7 +224,7 @@ export class Pipeline {
       order,
       deadlineMs,
       done: (name) => {
-        this.#session = { name: name.slice(), numbers: new RequestNumbers(1) }
+        this.#stream = new RequestStream(name.slice(), 1)
         this.#release(this.#held, () => false)
       },
       fail: (error) => {
@@ -236,7 +234,7 @@ export class Pipeline {
         this.#release(this.#held, isLost, error)
       },
     }
-    this.#wait(new RequestGroup([opening], null, encodeOpen()))
+    this.#wait(new RequestGroup([opening], null, 0, encodeOpen()))
   }
 
   /** Resumes the commands that waited for the session to open, or fails them with its error. */
@@ -244,67 +242,51 @@ export class Pipeline {
     this.#opening = false
     this.#held = []
     for (const entry of held) if (error !== undefined && fails(entry)) entry.fail(error)
-    // Commands of an evicted session were queued in response order, so sort them.
-    this.#number(held.filter((entry) => !fails(entry)).sort(byOrder))
+    this.#number(held.filter((entry) => !fails(entry)))
   }
 
-  #numberedGroup(entries: readonly PendingCommand[]): RequestGroup {
-    if (this.#session === null) return new RequestGroup(entries)
-    const { name: session, numbers } = this.#session
-    const { acknowledged } = numbers
-    const span = numbers.take(entries.length)
-    return new RequestGroup(entries, { session, numbers, first: span.first, acknowledged, span })
-  }
-
-  /** Queues the group, also to send it again: the commands of the waiting groups leave in the order of their calls. */
+  /** Queues a group, which must be in the stream already if it has a session. Groups leave in the order of calls. */
   #wait(group: RequestGroup): void {
-    group.connection = null
+    if (!this.#open.has(group)) this.#openBytes += group.bytes.length
+    this.#open.add(group)
+    this.#ticker ??= this.#platform.every(TICK_MS, () => this.#tick())
+    if (group.session !== null) return
+    if (group.mode.consistency === 'log') this.#unordered.add(group)
     const last = this.#waiting.at(-1)
     if (last !== undefined && group.order < last.order) this.#isMixed = true
     this.#waiting.push(group)
-    this.#waitingBytes += group.bytes.length
-    this.#open.add(group)
-    this.#ticker ??= this.#platform.every(TICK_MS, () => this.#tick())
   }
 
   #pump(): void {
     const connection = this.failover.current
     if (connection === null) {
-      if (this.#waiting.length > 0) this.failover.want()
+      if (this.#open.size > 0) this.failover.want()
       return
     }
-    let mayWrite = !this.#awaitsWrite(connection)
-    while (this.#waiting.length > 0 && !connection.closed) {
+    while (this.#open.size > 0 && !connection.closed) {
       if (this.#pauses() || costAt(connection) > this.#congestion.limitBytes) return
-      if (this.#isMixed) this.#waiting.sort(byOrder)
-      this.#isMixed = false
-      const group = mayWrite ? this.#waiting.shift() : this.#takeRead()
+      const group = this.#takeNext(connection)
       if (group === undefined) return
-      this.#waitingBytes -= group.bytes.length
-      if (this.#options.session === null && group.writes) mayWrite = false
       group.connection = connection
       group.sentMs = this.#platform.now()
       this.#congestion.sent(group.sentMs)
-      const asked = { ...group.mode, tokens: true, ordered: group.writes }
+      const asked = { ...group.mode, tokens: true, ordered: group.session !== null }
       connection.send(group.bytes, (response) => this.#onResponse(group, connection, response), asked)
     }
   }
 
-  /**
-   * Whether a write that is sent now could overtake one in flight. That one may be on a connection that the client has
-   * left, where it may yet be applied or refused. Or it has no session, so that nothing keeps its place if it halts.
-   */
-  #awaitsWrite(current: Connection): boolean {
-    const hasSession = this.#options.session !== null
-    if (hasSession && !this.failover.hasRetired) return false
-    for (const { connection, writes } of this.#open) {
-      if (connection !== null && (connection !== current || !hasSession) && writes) return true
+  /** Dequeues the oldest group that may be sent now. Without a session, only one group of writes is in flight. */
+  #takeNext(connection: Connection): RequestGroup | undefined {
+    if (this.#isMixed) this.#waiting.sort(byOrder)
+    this.#isMixed = false
+    const [waiting] = this.#waiting
+    const next = this.#unordered.size === 0 ? this.#stream?.peek(connection) : undefined
+    if (next !== undefined && (waiting === undefined || next.order < waiting.order)) {
+      this.#stream?.take(next)
+      return next
     }
-    return false
-  }
-
-  /** Dequeues the first read-only group, which need not be ordered with the writes. */
-  #takeRead(): RequestGroup | undefined {
+    const mustWait = waiting?.writes && [...this.#unordered].some((group) => group.connection !== null && group.writes)
+    if (!mustWait) return this.#waiting.shift()
     const at = this.#waiting.findIndex(({ writes }) => !writes)
     return at < 0 ? undefined : this.#waiting.splice(at, 1)[0]
   }
@@ -336,39 +318,39 @@ export class Pipeline {
   }
 
   #onDone(group: RequestGroup, results: Uint8Array): void {
-    this.failover.resetBackoff()
-    this.#congestion.done(group.bytes.length)
-    const mayHaveBeenApplied = group.mayBeApplied
-    group.mayBeApplied = true
-    const reader = readerOf(results, group.entries.length)
-    if (reader instanceof EpaxosError) return this.#fail(group, reader)
-    this.#settle(group)
-    const undone: PendingCommand[] = []
-    for (const [i, entry] of group.entries.entries()) {
-      reader.next()
-      if (reader.status === Status.deferred) {
-        this.#wait(group.part(i, group.entries.length, mayHaveBeenApplied))
-        break
-      }
-      if (this.#retriesAlone(group, entry, reader.status)) {
-        this.#wait(group.part(i, i + 1))
-      } else {
-        this.#settleNumber(group)
-        if (reader.status === Status.expired && this.#renews(group) && !mayHaveBeenApplied) undone.push(entry)
-        else complete(entry, reader, mayHaveBeenApplied)
-      }
+    const { entries, mayBeApplied } = group
+    const reader = readerOf(results, entries.length)
+    if (reader instanceof EpaxosError) {
+      group.mayBeApplied = true
+      return this.#fail(group, reader)
     }
-    this.#number(undone)
+    const mayRenew = this.#options.session === true && !mayBeApplied
+    const parts: RequestGroup[] = []
+    let count = 0
+    for (; reader.next(); count++) {
+      const [entry, { status }] = [entries[count] as PendingCommand, reader]
+      if (status === Status.deferred || (status === Status.expired && mayRenew)) break
+      if (this.#retriesAlone(group, entry, status)) parts.push(group.part(count, count + 1, true))
+      else if (status === Status.expired && entry.reads && group.session !== null) this.#wait(new RequestGroup([entry]))
+      else complete(entry, reader, mayBeApplied)
+    }
+    if (count > 0) {
+      this.failover.resetBackoff()
+      this.#congestion.done(group.bytes.length)
+      this.#streamOf(group)?.markUsed(group.first + count)
+    }
+    if (count === entries.length) return this.#replace(group, parts, true)
+    const rest = count === 0 ? group : group.part(count, entries.length)
+    rest.isDeferred = true
+    this.#replace(group, [...parts, rest])
+    if (reader.status === Status.expired && this.#stream?.groups[0] === rest) this.#renew(this.#stream)
   }
 
-  /**
-   * Handles a session that the replicas evicted. Returns true if the pipeline manages its own sessions: later commands
-   * then open a new one.
-   */
-  #renews({ numbering }: RequestGroup): boolean {
-    if (this.#options.session !== true) return false
-    if (numbering?.numbers === this.#session?.numbers) this.#session = null
-    return true
+  /** The session has expired before its oldest open command ran, so no later one has run either. All move on. */
+  #renew({ groups }: RequestStream): void {
+    this.#stream = null
+    for (const group of groups) this.#settle(group)
+    this.#number(groups.flatMap(({ entries }) => entries))
   }
 
   /**
@@ -377,38 +359,37 @@ export class Pipeline {
    */
   #retriesAlone(group: RequestGroup, entry: PendingCommand, status: Status): boolean {
     const mayFit = status === Status.crowded || (status === Status.omitted && group.entries.length > 1)
-    return mayFit && (entry.reads || group.numbering !== null)
+    return mayFit && (entry.reads || group.session !== null)
   }
 
   #onRefused(group: RequestGroup, connection: Connection, refusal: Reason): void {
     group.refusal = refusal
     const { length } = group.entries
     if (refusal.code === ErrorCode.busy) {
-      this.#wait(group)
+      this.#replace(group, [group])
       const cost = costAt(connection) + group.bytes.length
       if (this.#congestion.refused(cost, group.sentMs, this.#platform.now())) this.failover.avoid(connection)
     } else if (RETRY_ELSEWHERE.includes(refusal.code)) {
-      this.#wait(group)
+      this.#replace(group, [group])
       this.failover.avoid(connection)
     } else if (length === 1 || (refusal.code === ErrorCode.readOnly && group.isNew)) {
       this.#fail(group, refusal)
     } else {
       // One command caused the refusal: bisect the group to find it, so that the others succeed.
-      this.#settle(group)
-      this.#wait(group.part(0, length >>> 1))
-      this.#wait(group.part(length >>> 1, length))
+      this.#replace(group, [group.part(0, length >>> 1), group.part(length >>> 1, length)])
     }
   }
 
   /** Handles an unknown outcome. Fails over if the connection broke, or the group timed out there twice. */
   #onUnknown(group: RequestGroup, connection: Connection, { code, message }: Reason): void {
     group.mayBeApplied = true
+    this.#streamOf(group)?.markUsed(group.end)
     // The replica may still be working on it, as over a slow network. A retry there joins the first request, whereas
     // one elsewhere would load the network again.
     const mayRetryHere = code === ErrorCode.timeout && !connection.closed && group.lateAt !== connection
     group.lateAt = connection
     if (!mayRetryHere || this.#options.session === null) this.failover.avoid(connection)
-    if (group.numbering !== null || group.entries.every(({ reads }) => reads)) return this.#wait(group)
+    if (group.session !== null || group.entries.every(({ reads }) => reads)) return this.#replace(group, [group])
     this.#settle(group)
     const reads = group.entries.filter((entry) => entry.reads)
     if (reads.length > 0) this.#wait(new RequestGroup(reads))
@@ -442,10 +423,7 @@ export class Pipeline {
   #giveUp(isLost: (group: RequestGroup) => boolean, why: (group: RequestGroup) => Reason): void {
     const lost = [...this.#open].filter(isLost)
     for (const group of lost) this.#fail(group, why(group))
-    if (lost.length > 0) {
-      this.#waiting = this.#waiting.filter(({ settled }) => !settled)
-      this.#waitingBytes = this.#waiting.reduce((sum, { bytes }) => sum + bytes.length, 0)
-    }
+    if (lost.length > 0) this.#waiting = this.#waiting.filter(({ settled }) => !settled)
     this.#advance()
   }
 
@@ -471,22 +449,30 @@ export class Pipeline {
   /** Fails all commands of a group. */
   #fail(group: RequestGroup, { code, message }: Reason): void {
     const mayBeApplied = group.mayBeApplied || group.connection !== null
-    this.#settle(group)
+    if (mayBeApplied) this.#streamOf(group)?.markUsed(group.end)
+    this.#replace(group, [])
     for (const entry of group.entries) {
-      this.#settleNumber(group)
       entry.fail(new CommandError(code, mayBeApplied && !entry.reads ? 'unknown' : 'refused', message))
     }
   }
 
-  /** Settles the request number of one command, if it has one: its result is no longer needed. */
-  #settleNumber({ numbering }: RequestGroup): void {
-    numbering?.numbers.settle(numbering.span)
+  #streamOf({ session }: RequestGroup): RequestStream | null {
+    return session === null ? null : this.#stream
+  }
+
+  /** Queues the group again, or settles it and queues some of its parts. See `RequestStream.replace`. */
+  #replace(group: RequestGroup, parts: readonly RequestGroup[], hasRun = false): void {
+    this.#streamOf(group)?.replace(group, parts, hasRun)
+    for (const part of parts) this.#wait(part)
+    if (parts[0] !== group) this.#settle(group)
   }
 
   /** Marks the group as settled. The caller completes its commands. */
   #settle(group: RequestGroup): void {
     group.settled = true
     this.#open.delete(group)
+    this.#unordered.delete(group)
+    this.#openBytes -= group.bytes.length
     if (this.#open.size > 0) return
     this.#ticker?.cancel()
     this.#ticker = null
@@ -495,8 +481,8 @@ export class Pipeline {
   /** Ends the session. Best effort: a session that is left open uses little memory. */
   #expire(): Promise<void> {
     const connection = this.failover.current
-    if (this.#session === null || this.#options.session !== true || connection === null) return Promise.resolve()
-    const expiry = encodeExpire(this.#session.name)
+    if (this.#stream === null || this.#options.session !== true || connection === null) return Promise.resolve()
+    const expiry = encodeExpire(this.#stream.session)
     return new Promise((resolve) => {
       const timer = this.#platform.after(EXPIRE_TIMEOUT_MS, resolve)
       connection.send(expiry, () => {

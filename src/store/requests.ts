@@ -18,6 +18,7 @@ export interface StoreRequests extends Requests {
     | 'liveBytes'
     | 'profiler'
     | 'progressOf'
+    | 'resultBytes'
     | 'sizeOf'
     | 'texts'
     | 'typeOf'

@@ -76,10 +76,7 @@ export interface Request {
   readonly min: string
   /** Whether the response carries a token, which includes `min`. */
   readonly tokens: boolean
-  /**
-   * Once an ordered request was refused with one of {@link RETRY_ELSEWHERE}, the replica refuses all later ordered
-   * requests of the connection in the same way. The client retries them in their order on another connection.
-   */
+  /** Whether the group is part of the stream of its session (protocol.md §8). */
   readonly ordered: boolean
 }
 

@@ -54,7 +54,10 @@ export const COMMAND_LIMIT_RANGES: Readonly<Record<keyof CommandLimits, readonly
   maxReplyBytes: [1 << 10, 1 << 29],
 }
 
-/** The place of a group or of a forwarded batch in a chain (chains.ts). All fields are integers below 2⁵³. */
+/**
+ * The place of a forwarded batch in its chain (chains.ts), or of the first command of a group in its pooled stream
+ * (streams.ts). All fields are integers below 2⁵³.
+ */
 export interface ChainStep {
   readonly chain: number
   /** The step takes effect only if the one with the previous number has completed, or is abandoned. */
@@ -63,26 +66,27 @@ export interface ChainStep {
   readonly after: number
 }
 
+/** The place of a group in a pooled stream, or `session` if its request numbers are its place. */
+export type StreamPlace = ChainStep | 'session'
+
 /** What the replica that accepts a group allows its commands. It is stored in the group (groups.ts). */
 export interface GroupAllowance extends Allowance {
   /** Whether no attempt would get a larger reply. A command that exceeds it then fails, and does not halt the group. */
   readonly isReplyFinal: boolean
-  /** Like {@link isReplyFinal}, for growth: there is no more room. */
-  readonly isGrowthFinal: boolean
-  /** Whether the group runs although earlier writes of its session are halted: their client has abandoned them. */
-  readonly overtakes: boolean
-  /** If present, the group is a step of a chain. It completes if it does not halt. */
-  readonly step?: ChainStep | undefined
+  /** The most growth that any attempt would get. A write that needs more fails, and does not halt the group. */
+  readonly room: number
+  /** The stream to which the group belongs, if any. */
+  readonly stream: StreamPlace | undefined
 }
 
 /** Why a group stopped before its end. */
 export interface Halt {
   /**
-   * `work`, `reply`, `growth`: too little of the resource was left for the next command. `order`: an earlier write of
-   * the session is halted. `machine`: a command called `ResultBuffer.halt`, so the rest is refused instead of resent.
-   * `chain`: the group is not the next step of its chain, so nothing of it has executed, and its client must resend it.
+   * `work`, `reply`, `growth`: too little of the resource was left for the next command. `order`: that command is
+   * not next in its stream. `closed`: its pooled stream is closed, so it never will be. `machine`: a command called
+   * `ResultBuffer.halt`, so the rest is refused instead of resent.
    */
-  readonly reason: Exclude<Resource, 'memory'> | 'order' | 'machine' | 'chain'
+  readonly reason: Exclude<Resource, 'memory'> | 'order' | 'closed' | 'machine'
   /** How much of the resource the next command needs at least. */
   readonly needed: number
 }

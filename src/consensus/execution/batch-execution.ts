@@ -1,5 +1,5 @@
 import { type ChainStep, type GroupReports, type Halt, RESOURCES, type Resource } from './allowance.ts'
-import { complete, consumeForwarded, positionOf, type StepPosition } from './chains.ts'
+import { complete, consumeForwarded, type StepPosition } from './chains.ts'
 import { GroupAccount } from './group-allowance.ts'
 import { GroupReader } from './group-reader.ts'
 import { GroupKind } from './groups.ts'
@@ -7,8 +7,9 @@ import type { StateMachine } from './machine.ts'
 import { Prefetcher } from './prefetcher.ts'
 import { NOT_WANTED, NOTHING, ResultBuffer } from './result-buffer.ts'
 import { MAX_INSTANCE_RESULT_BYTES, type ResultWriter, Status } from './results.ts'
-import { EXCEEDED, HALTED, type Session } from './session.ts'
+import { EXCEEDED, NO_EFFECT, type Session } from './session.ts'
 import type { SessionRegistry } from './sessions.ts'
+import { enterStream, NOT_NEXT } from './streams.ts'
 
 /** The fixed cost of a command or an instance, as the number of bytes that can be copied in about the same time. */
 export const COMMAND_WORK = 1024
@@ -99,8 +100,6 @@ export const UNLIMITED = new Budget({
 const MAX_SCRATCH_BYTES = 64 << 10
 
 const BY_MACHINE: Halt = { reason: 'machine', needed: 0 }
-const OUT_OF_ORDER: Halt = { reason: 'order', needed: 0 }
-const NOT_NEXT: Halt = { reason: 'chain', needed: 0 }
 const KEEPS_TOO_MUCH: Halt = { reason: 'reply', needed: 0 }
 
 /** Observes the calls into the state machine for the instance `Executor.unfinished`. It must not throw. */
@@ -154,6 +153,8 @@ export class BatchExecution {
   readonly #account = new GroupAccount()
   /** Why the rest of the group does not execute; null while it does. */
   #halt: Halt | null = null
+  /** The number of commands of the group before its halt. */
+  #completed = 0
   /** The resource of which the last write needed more than it can ever get; null if it did not. */
   #exceeded: Resource | null = null
   readonly #reports = { growths: [] as number[], halts: new Map<number, Halt>(), profiles: [] as (unknown[] | null)[] }
@@ -216,12 +217,13 @@ export class BatchExecution {
         if (!this.#isLone) this.#prefetcher.step()
         this.#work = commandEnd - commandStart
         const resultBytes = this.#execute()
+        if (this.#halt === null) this.#completed++
         budget.spend(this.#work + resultBytes)
         this.#unmaintainedWork += COMMAND_WORK + this.#work
       } else {
         if (this.#results !== null) this.#endGroup(this.#results)
-        const { step } = this.#account.total
-        if (step !== undefined && this.#halt === null) complete(this.#sessions, step)
+        const { stream } = this.#account.total
+        if (typeof stream === 'object' && this.#completed > 0) complete(this.#sessions, stream, this.#completed)
         if (this.#group.end < this.#bytes.length) this.#open(this.#group.end)
         else this.#bytes = NOTHING
       }
@@ -244,9 +246,9 @@ export class BatchExecution {
     this.commands += group.count
     this.#session = undefined
     this.#account.beginGroup(group.readAllowance(), this.#machine.liveBytes ?? 0)
-    this.#halt = this.#isOutOfOrder() ? OUT_OF_ORDER : null
-    const { step } = this.#account.total
-    if (step !== undefined && positionOf(this.#sessions, step) !== 'next') this.#halt = NOT_NEXT
+    const { stream } = this.#account.total
+    this.#halt = stream === undefined ? null : enterStream(this.#sessions, group, stream)
+    this.#completed = 0
     this.#results?.beginGroup(this.#account.maxResultBytes)
     if (group.kind === GroupKind.expire) this.#sessions.expire(group.session())
     else if (group.kind === GroupKind.sweep) this.#sessions.sweep(group.first)
@@ -288,14 +290,6 @@ export class BatchExecution {
     this.forwarder?.afterCopy(this.#reports)
   }
 
-  /** Whether the group would overtake a halted write of its session (protocol.md §8). */
-  #isOutOfOrder(): boolean {
-    const group = this.#group
-    if (!group.hasSession || group.count === 0) return false
-    if (this.#account.total.overtakes) return false
-    return this.#sessions.hasHalted && this.#sessions.hasHaltedBelow(group.session(), group.first, group.acknowledged)
-  }
-
   #endGroup(results: ResultWriter): void {
     results.endGroup()
     const index = this.#groupIndex++
@@ -314,7 +308,7 @@ export class BatchExecution {
   #execute(): number {
     if (this.#halt !== null) return this.#halt === BY_MACHINE ? this.#refuse() : this.#defer()
     if (this.#group.kind === GroupKind.reconfigure) return this.#change()
-    if (this.#group.onlyReads) return this.#read()
+    if (this.#group.onlyReads) return this.#account.total.stream === 'session' ? this.#readInSession() : this.#read()
     return this.#group.hasSession ? this.#applyOnce() : this.#apply()
   }
 
@@ -323,12 +317,9 @@ export class BatchExecution {
     return 0
   }
 
-  /** Leaves the current command to a later attempt. A session records a write, so that none overtakes it. */
+  /** Leaves the current command to a later attempt. */
   #defer(): number {
     this.#results?.add(Status.deferred, NOTHING)
-    const { onlyReads, hasSession, first, index, acknowledged } = this.#group
-    const session = hasSession && !onlyReads ? this.#useSession() : null
-    if (session?.classify(first + index, acknowledged) === Status.applied) this.#record(session, HALTED)
     return 0
   }
 
@@ -339,18 +330,36 @@ export class BatchExecution {
     return 0
   }
 
-  /** A read is applied only on the replica that responds to it, because its result is its only effect. */
+  /** In the stream of a session, a read uses up its number. Its result is not kept, so a duplicate reads again. */
+  #readInSession(): number {
+    const { first, index, acknowledged } = this.#group
+    const session = this.#useSession()
+    if (session === null) return this.#repeat(Status.expired, NOTHING)
+    const status = session.classify(first + index, acknowledged)
+    if (status === Status.refused) return this.#repeat(status, NOTHING)
+    const work = this.#read()
+    if (status === Status.applied && this.#halt === null) this.#record(session, NO_EFFECT)
+    return work
+  }
+
+  /** Every replica measures a read. Only the one that responds applies it, because its result is its only effect. */
   #read(): number {
+    const { commandStart, commandEnd } = this.#group
+    const account = this.#account
+    const needed = this.#machine.resultBytes?.(this.#bytes, commandStart, commandEnd) ?? 0
+    const reservedBytes = account.reserveRead(needed)
+    if (reservedBytes === null) {
+      this.#halt = { reason: 'reply', needed }
+      return this.#defer()
+    }
     const results = this.#results
     if (results === null) return 0
-    const account = this.#account
     if (!account.mayRead) {
       results.add(Status.crowded, NOTHING)
       return 0
     }
-    const { commandStart, commandEnd } = this.#group
     results.limitGroup(account.maxResultBytes + account.writtenBytes)
-    const work = results.read(this.#machine, this.#bytes, commandStart, commandEnd, account.forRead())
+    const work = results.read(this.#machine, this.#bytes, commandStart, commandEnd, account.forRead(), reservedBytes)
     account.drawRead(work)
     return work
   }
@@ -369,7 +378,7 @@ export class BatchExecution {
     return this.#discardedResult
   }
 
-  /** Writes are checked against the session and recorded in it; reads are not (protocol.md §8). */
+  /** Applies a write of a session, unless it is a duplicate (protocol.md §8). */
   #applyOnce(): number {
     const { first, index, acknowledged } = this.#group
     const session = this.#useSession()
@@ -399,11 +408,9 @@ export class BatchExecution {
     return result.length
   }
 
-  /** Returns the session of the current group, which must write; null if it has expired. */
+  /** Returns the session of the current group, which must write its pseudo-key; null if it has expired. */
   #useSession(): Session | null {
-    if (this.#session !== undefined) return this.#session
-    this.#session = this.#sessions.open(this.#group.session())
-    if (this.#account.total.overtakes) this.#session?.forgetHaltedBelow(this.#group.first)
+    if (this.#session === undefined) this.#session = this.#sessions.open(this.#group.session())
     return this.#session
   }
 
@@ -413,9 +420,11 @@ export class BatchExecution {
     session.enter(first + index, result)
   }
 
-  /** Responds to a write that its session does not let execute. `kept` is what the session has for it, if anything. */
+  /** Responds to a command that its session does not let execute. `kept` is its entry there, if it has one. */
   #repeat(status: Status, kept: Uint8Array): number {
     if (status === Status.exceeded) return this.#fail(RESOURCES[EXCEEDED.indexOf(kept)] as Resource)
+    // A refused command has not used its number.
+    if (status === Status.refused && this.#account.total.stream === 'session') this.#halt = NOT_NEXT
     const result = status === Status.kept ? kept : NOTHING
     this.#results?.add(status, result)
     return this.#results === null ? 0 : result.length
@@ -436,7 +445,7 @@ export class BatchExecution {
     account.drawWrite(work, excess === null ? result.written : 0)
     if (excess !== null) {
       const { resource, needed } = excess
-      this.#exceeded = account.isFinal(excess) ? resource : null
+      this.#exceeded = account.isFinal(excess, this.#machine.liveBytes ?? 0) ? resource : null
       if (this.#exceeded === null) this.#halt = { reason: resource as Halt['reason'], needed }
       return false
     }

@@ -1,6 +1,6 @@
 /**
  * A chain is a sequence of numbered steps that take effect in order, each at most once (protocol.md §8). Chains order
- * the batches that a replica forwards, and the groups that one connection has in flight.
+ * the batches that a replica forwards. A pooled stream (streams.ts) is a chain with one step per command.
  *
  * The state of a chain is the number of its last completed step. It is kept as a session without results, so it is
  * hashed, stored and expired like one. All steps write the pseudo-key of their chain, so they interfere.
@@ -18,8 +18,8 @@ import type { SessionRegistry } from './sessions.ts'
  */
 export type StepPosition = 'next' | 'past' | 'early' | 'closed'
 
-/** The name is longer than any that a client may choose. */
-function sessionOf(chain: number): string {
+/** Returns the name under which a chain is stored. It is longer than any that a client may choose. */
+export function sessionOf(chain: number): string {
   return String(chain).padStart(MAX_SESSION_ID_BYTES + 1, '0')
 }
 
@@ -37,9 +37,9 @@ export function positionOf(sessions: SessionRegistry, { chain, number, after }: 
   return number === session.acknowledged + 1 ? 'next' : 'early'
 }
 
-/** Records that the step has completed, so that its successor may take effect. */
-export function complete(sessions: SessionRegistry, { chain, number }: ChainStep): void {
-  sessions.open(sessionOf(chain))?.trim(number)
+/** Records that `count` steps from this one on have completed, so that their successor may take effect. */
+export function complete(sessions: SessionRegistry, { chain, number }: ChainStep, count = 1): void {
+  sessions.open(sessionOf(chain))?.trim(number + count - 1)
 }
 
 /**

@@ -1,25 +1,32 @@
 /**
  * The allowance of a group (groups.ts): its encoding, and the account of what the group has used. The replica that
  * accepts a group appends the allowance, so clients need not know of it. It consists of the flags in the header, and of
- * four u32 after the commands: work in µs, memory, reply and growth. For a step of a chain, the three fields of
+ * five u32 after the commands: work in µs, memory, reply, growth and room. In a pooled stream, the three fields of
  * `ChainStep` precede them as u64.
  */
-import { type Allowance, type ChainStep, type Excess, type GroupAllowance, NO_LIMITS } from './allowance.ts'
+import {
+  type Allowance,
+  type ChainStep,
+  type Excess,
+  type GroupAllowance,
+  NO_LIMITS,
+  type StreamPlace,
+} from './allowance.ts'
 import { readU16, readU32, readU64, writeU16, writeU32, writeU64 } from './bytes.ts'
 import { MAX_GROUP_RESULT_BYTES, MAX_INSTANCE_RESULT_BYTES, SMALL_RESULT_BYTES } from './results.ts'
 
 export const GROUP_FLAGS_AT = 6
 
-export const ALLOWANCE_BYTES = 16
+export const ALLOWANCE_BYTES = 20
 const STEP_BYTES = 24
 export const MAX_ALLOWANCE_BYTES: number = STEP_BYTES + ALLOWANCE_BYTES
 
-/** Apart from `allowance`, each flag stands for a field of `GroupAllowance`. */
-const Flag = { allowance: 1, replyIsFinal: 2, growthIsFinal: 4, overtakes: 8, step: 16 } as const
-const ALL_FLAGS = 31
+/** `session` and `step` stand for the two kinds of `StreamPlace`, and exclude each other. */
+const Flag = { allowance: 1, replyIsFinal: 2, session: 4, step: 8 } as const
+const MAX_FLAGS = Flag.allowance | Flag.replyIsFinal | Flag.step
 
 /** The size of the allowance, by the flags of its group. */
-export const ALLOWANCE_SIZES: Uint8Array = Uint8Array.from({ length: ALL_FLAGS + 1 }, (_, flags) =>
+export const ALLOWANCE_SIZES: Uint8Array = Uint8Array.from({ length: MAX_FLAGS + 1 }, (_, flags) =>
   flags === 0 ? 0 : flags & Flag.step ? MAX_ALLOWANCE_BYTES : ALLOWANCE_BYTES,
 )
 
@@ -27,7 +34,7 @@ const NO_LIMIT = 0xffff_ffff
 
 /** Whether these are the flags of a group with an allowance. A group without one has none. */
 export function areAllowanceFlags(flags: number): boolean {
-  return (flags & Flag.allowance) !== 0 && flags <= ALL_FLAGS
+  return (flags & Flag.allowance) !== 0 && flags <= MAX_FLAGS
 }
 
 /**
@@ -35,16 +42,16 @@ export function areAllowanceFlags(flags: number): boolean {
  * for {@link MAX_ALLOWANCE_BYTES} after it.
  */
 export function appendAllowance(bytes: Uint8Array, start: number, end: number, allowance: GroupAllowance): number {
-  const { work, memory, reply, growth, isReplyFinal, isGrowthFinal, overtakes, step } = allowance
-  const finals = (isReplyFinal ? Flag.replyIsFinal : 0) | (isGrowthFinal ? Flag.growthIsFinal : 0)
-  const order = (overtakes ? Flag.overtakes : 0) | (step === undefined ? 0 : Flag.step)
-  const at = step === undefined ? end : writeStep(bytes, end, step)
+  const { work, memory, reply, growth, room, isReplyFinal, stream } = allowance
+  const order = stream === undefined ? 0 : stream === 'session' ? Flag.session : Flag.step
+  const at = typeof stream === 'object' ? writeStep(bytes, end, stream) : end
   writeU32(bytes, start, at - start + ALLOWANCE_BYTES)
-  writeU16(bytes, start + GROUP_FLAGS_AT, Flag.allowance | finals | order)
+  writeU16(bytes, start + GROUP_FLAGS_AT, Flag.allowance | (isReplyFinal ? Flag.replyIsFinal : 0) | order)
   writeU32(bytes, at, Math.min(Math.ceil(work / 1000), NO_LIMIT))
   writeU32(bytes, at + 4, Math.min(memory, NO_LIMIT))
   writeU32(bytes, at + 8, Math.min(reply, NO_LIMIT))
   writeU32(bytes, at + 12, Math.min(growth, NO_LIMIT))
+  writeU32(bytes, at + 16, Math.min(room, NO_LIMIT))
   return at + ALLOWANCE_BYTES
 }
 
@@ -80,10 +87,9 @@ export class ReusedAllowance implements GroupAllowance {
   memory = NO_LIMITS.memory
   reply = NO_LIMITS.reply
   growth = NO_LIMITS.growth
+  room = NO_LIMITS.growth
   isReplyFinal = false
-  isGrowthFinal = false
-  overtakes = false
-  step: ChainStep | undefined = undefined
+  stream: StreamPlace | undefined = undefined
 
   /** Decodes the allowance of the group that has these flags and ends at `end`. */
   read(bytes: Uint8Array, end: number, flags: number): this {
@@ -93,9 +99,9 @@ export class ReusedAllowance implements GroupAllowance {
     this.reply = readLimit(bytes, at + 8)
     this.growth = readLimit(bytes, at + 12)
     this.isReplyFinal = (flags & Flag.replyIsFinal) !== 0
-    this.isGrowthFinal = (flags & Flag.growthIsFinal) !== 0
-    this.overtakes = (flags & Flag.overtakes) !== 0
-    this.step = (flags & Flag.step) === 0 ? undefined : readStep(bytes, at - STEP_BYTES)
+    this.room = readLimit(bytes, at + 16)
+    if ((flags & Flag.step) !== 0) this.stream = readStep(bytes, at - STEP_BYTES)
+    else this.stream = (flags & Flag.session) === 0 ? undefined : 'session'
     return this
   }
 }
@@ -110,8 +116,8 @@ const WORK_SHARE = 1 / 8
 const UNLIMITED_GROUP: GroupAllowance = new ReusedAllowance()
 
 /**
- * Tracks what the current group has used of its allowance. Only writes draw on it, and only by amounts that are equal
- * on all replicas, so all of them halt a group at the same command.
+ * Tracks what the current group has used of its allowance. Writes and measured reads draw on it, only by amounts that
+ * are equal on all replicas, so all of them halt a group at the same command.
  */
 export class GroupAccount {
   total: GroupAllowance = UNLIMITED_GROUP
@@ -119,7 +125,7 @@ export class GroupAccount {
   maxResultBytes = MAX_GROUP_RESULT_BYTES
   /** The size of the largest result that the next write may return. */
   replyBytes = 0
-  /** The size of the results of the group's writes so far. */
+  /** The size of the results of the group's writes and measured reads so far. */
   writtenBytes = 0
   readonly #next = { ...NO_LIMITS }
   #work = 0
@@ -172,11 +178,23 @@ export class GroupAccount {
   }
 
   /** Whether the last write would exceed its allowance in any attempt, so that it fails instead of being resent. */
-  isFinal({ resource, needed }: Excess): boolean {
+  isFinal({ resource, needed }: Excess, liveBytes: number): boolean {
     const { total } = this
     if (resource === 'work') return this.#next.work > 0
     if (resource === 'reply') return total.isReplyFinal && needed > total.reply
-    return resource === 'memory' || total.isGrowthFinal
+    return resource === 'memory' || needed > total.room - this.growthAt(liveBytes)
+  }
+
+  /**
+   * Reserves room for the result of a read whose size all replicas know. Returns the reserved bytes, which are 0 if no
+   * attempt would have room, or null if the group must halt.
+   */
+  reserveRead(bytes: number): number | null {
+    const { total } = this
+    if (total === UNLIMITED_GROUP || (total.isReplyFinal && bytes > total.reply)) return 0
+    if (bytes > this.replyBytes) return null
+    this.#drawReply(bytes)
+    return bytes
   }
 
   /** Whether another read may start. Reads have a separate limit, so that they cannot block the replica for long. */

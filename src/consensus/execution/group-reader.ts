@@ -63,8 +63,7 @@ export class GroupReader {
       throw malformed('invalid session id')
     }
     if (this.count > MAX_GROUP_COMMANDS) throw tooManyCommands()
-    const step = hasAllowance ? this.readAllowance()?.step : undefined
-    if (step !== undefined && !areValidRequestNumbers(step.number, step.after, 0)) throw malformed('invalid chain step')
+    if (hasAllowance) this.#checkStream()
     this.#checkNumbers()
     this.#checkCommands()
   }
@@ -129,6 +128,14 @@ export class GroupReader {
   /** The session id, one character per byte; empty for none. */
   session(): string {
     return latin1(this.#bytes, this.sessionStart, this.sessionEnd)
+  }
+
+  #checkStream(): void {
+    const stream = this.readAllowance()?.stream
+    if (stream === undefined) return
+    const isValid =
+      stream === 'session' ? this.hasSession : areValidRequestNumbers(stream.number, stream.after, this.count)
+    if (!isValid) throw malformed('invalid place in a stream')
   }
 
   /** Request numbers of a session count from 1, all below 2⁵³; without a session, and in an expiry, there are none. */

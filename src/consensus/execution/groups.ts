@@ -45,7 +45,7 @@ export const MAX_GROUP_BYTES = 4 << 20
 
 export const MAX_GROUP_COMMANDS = 1 << 16
 
-/** A footprint must have room for the keys of two chains: that of a connection, and that of a forwarder. */
+/** A footprint must have room for the pseudo-keys of a stream and of a forwarder's chain. */
 export const MAX_GROUP_KEYS: number = MAX_FOOTPRINT_KEYS - 2
 
 export const MAX_SESSION_ID_BYTES = 64
@@ -85,6 +85,12 @@ export function encodeGroup(commands: readonly Uint8Array[], options?: GroupOpti
     at += 4 + command.length
   }
   return group
+}
+
+/** Changes the request numbers of a session's group, in place. */
+export function renumber(group: Uint8Array, first: number, acknowledged: number): void {
+  writeU64(group, 12, first)
+  writeU64(group, 20, acknowledged)
 }
 
 /** Encodes the expiry of a session: none of its requests is applied afterwards. */

@@ -57,6 +57,13 @@ export interface StateMachine {
    */
   apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void
   /**
+   * Returns an upper bound on the size of the result of a read-only command in the current state, or 0 if that is not
+   * cheap to know. Every replica calls it for reads in the log, and must get the same number, so it may access only the
+   * keys of the footprint. It must not throw. A pipeline then pauses before a read whose result would not fit into the
+   * response. Without this method, such a read must be repeated.
+   */
+  resultBytes?(bytes: Uint8Array, start: number, end: number): number
+  /**
    * Announces the commands that will probably be applied next: `bytes[ranges[2i], ranges[2i + 1])` for each `i` below
    * `count`. A machine with a large state can load their data into the CPU cache together, instead of taking one cache
    * miss after another. Must not modify the state, and must not throw.

@@ -17,6 +17,8 @@ export interface PreparedGroup {
   readonly session: string
   /** Request number of the first command; 0 without a session. */
   readonly first: number
+  /** See `GroupOptions.acknowledged`. */
+  readonly acknowledged: number
 }
 
 const prepareReader = new GroupReader()
@@ -47,8 +49,8 @@ export function prepareGroup(
     if (reader.end !== group.length) throw malformed('invalid size')
     if (!CLIENT_KINDS.has(reader.kind)) throw malformed('invalid kind')
     const [writeCommands, changes] = prepareCommands(group, reader, machine, keys, now)
-    if (reader.hasSession && (writeCommands > 0 || reader.kind !== GroupKind.commands))
-      writeSessionKey(group, reader, keys)
+    const session = reader.session()
+    if (reader.hasSession && (writeCommands > 0 || reader.kind !== GroupKind.commands)) writeSessionKey(session, keys)
     if (keys.keys > MAX_GROUP_KEYS) {
       throw new EpaxosError(ErrorCode.tooLarge, `too many keys in a command group: at most ${MAX_GROUP_KEYS}`)
     }
@@ -57,8 +59,9 @@ export function prepareGroup(
       count: reader.count,
       writeCommands,
       changes,
-      session: reader.session(),
+      session,
       first: reader.first,
+      acknowledged: reader.acknowledged,
     }
   } catch (error) {
     keys.rewind(mark)
@@ -91,9 +94,8 @@ const SESSION_KEY_PREFIX = new TextEncoder().encode('session:')
 const sessionKey = new Uint8Array(SESSION_KEY_PREFIX.length + MAX_SESSION_ID_BYTES)
 sessionKey.set(SESSION_KEY_PREFIX)
 
-/** A machine key with the same bytes only adds interference. */
-function writeSessionKey(group: Uint8Array, reader: GroupReader, keys: FootprintBuilder): void {
-  const { sessionStart, sessionEnd } = reader
-  sessionKey.set(group.subarray(sessionStart, sessionEnd), SESSION_KEY_PREFIX.length)
-  keys.write(sessionKey, 0, SESSION_KEY_PREFIX.length + sessionEnd - sessionStart)
+/** Adds the pseudo-key of a session to a footprint. A machine key with the same bytes only adds interference. */
+export function writeSessionKey(session: string, keys: FootprintBuilder): void {
+  for (let i = 0; i < session.length; i++) sessionKey[SESSION_KEY_PREFIX.length + i] = session.charCodeAt(i)
+  keys.write(sessionKey, 0, SESSION_KEY_PREFIX.length + session.length)
 }

@@ -43,8 +43,8 @@ export const Status = {
    */
   exceeded: 8,
   /**
-   * Not executed, like all later commands of the group: its response is full, or the replica could not go on. Send
-   * them again, with the same request numbers. There is no result.
+   * Not executed, like all later commands of the group: its response is full, an earlier command of its stream is
+   * missing, or the replica could not go on. Send them again, with the same request numbers. There is no result.
    */
   deferred: 9,
 } as const
@@ -158,6 +158,8 @@ export class ResultWriter {
    * Applies the read-only command `bytes[start, end)`. Returns its cost, in bytes that could have been copied in the
    * same time. The other replicas skip reads, so a failure must affect only this command: it can neither halt its group
    * nor stop the replica, unless an invariant is violated.
+   *
+   * @param reservedBytes a result of this size fits, however large the other results are
    */
   read(
     machine: Pick<StateMachine, 'apply'>,
@@ -165,8 +167,9 @@ export class ResultWriter {
     start: number,
     end: number,
     allowance: Allowance = NO_LIMITS,
+    reservedBytes = 0,
   ): number {
-    const out = this.begin()
+    const out = this.begin(Math.max(this.budget, reservedBytes))
     const { budget } = out
     out.allow(allowance)
     let work = 0

@@ -16,14 +16,14 @@ export const RESULT_COST_BYTES = 128
 /** Stands for the result of a request that was executed but whose result is not kept. */
 export const GONE: Uint8Array = new Uint8Array(0)
 
-/** Marks a write that is waiting to be resent, because its group halted. Later writes must wait for it. */
-export const HALTED: Uint8Array = new Uint8Array(0)
+/** Marks a number that was used without an effect, as by a read in a stream. A duplicate runs again. */
+export const NO_EFFECT: Uint8Array = new Uint8Array(0)
 
 /** Stand for the results of requests that failed with the status `exceeded`, in the order of `RESOURCES`. */
 export const EXCEEDED: readonly Uint8Array[] = RESOURCES.map(() => new Uint8Array(0))
 
 /** Everything that a session stores instead of a result. The order is part of the snapshot format. */
-export const MARKERS: readonly Uint8Array[] = [GONE, HALTED, ...EXCEEDED]
+export const MARKERS: readonly Uint8Array[] = [GONE, NO_EFFECT, ...EXCEEDED]
 
 /** Returns the index in {@link MARKERS}, or -1 for a result. */
 export function markerOf(result: Uint8Array): number {
@@ -32,9 +32,6 @@ export function markerOf(result: Uint8Array): number {
 
 const FIRST_CAPACITY = 4
 
-/** Halted requests are counted per block of this many numbers, so that a search skips the gaps that clients choose. */
-const BLOCK_NUMBERS = 1024
-
 /** The combined usage and hash of a set of sessions. Each session keeps its own share up to date. */
 export class SessionTotals {
   sessions = 0
@@ -42,8 +39,6 @@ export class SessionTotals {
   bytes = 0
   /** Remembered request numbers, with or without kept results. */
   numbers = 0
-  /** How many of those are halted. */
-  halted = 0
   lo = 0
   hi = 0
 
@@ -54,8 +49,8 @@ export class SessionTotals {
 }
 
 /**
- * The executed requests of one session above `acknowledged`, with their results. A set, not a highest number: requests
- * of one client are pipelined, and a request that became a no-op is proposed again and executes after its successors.
+ * The executed requests of one session above `acknowledged`, with their results. A set, not a highest number: outside
+ * a stream, a request that became a no-op is proposed again and executes after its successors.
  *
  * Nearly always the set is a dense window, kept in a ring. What lies far beyond the window is kept in a map, so that
  * memory follows the number of requests, never the gaps between them.
@@ -67,9 +62,6 @@ export class Session {
   /** The number of requests with kept results, and the bytes of those results. */
   #kept = 0
   #bytes = 0
-  /** The number of halted requests, in all and in each block that has any. */
-  #halted = 0
-  #haltedByBlock: Map<number, number> | null = null
   /** The cached argument and result of {@link #bytesUpTo}. Adding or trimming a request resets it to 0. */
   #addedUpTo = 0
   #addedBytes = 0
@@ -128,7 +120,7 @@ export class Session {
     if (number <= this.acknowledged) return Status.expired
     const found = this.#find(number)
     if (found === GONE) return Status.gone
-    if (found !== undefined && found !== HALTED) {
+    if (found !== undefined && found !== NO_EFFECT) {
       this.kept = found
       return markerOf(found) < 0 ? Status.kept : Status.exceeded
     }
@@ -139,44 +131,12 @@ export class Session {
 
   /** Whether request `number` will never be applied again, because it was applied or acknowledged. */
   isFinal(number: number): boolean {
-    return number <= this.acknowledged || (this.#find(number) ?? HALTED) !== HALTED
+    return number <= this.acknowledged || (this.#find(number) ?? NO_EFFECT) !== NO_EFFECT
   }
 
-  /** Whether a request below `number` is halted that its client has not abandoned by acknowledging it. */
-  hasHaltedBelow(number: number, acknowledged: number): boolean {
-    return this.#firstHalted(acknowledged + 1, number) < number
-  }
-
-  /** Lets request `number` overtake the halted ones below it. They may still be applied later. */
-  forgetHaltedBelow(number: number): void {
-    for (let at = this.#firstHalted(0, number); at < number; at = this.#firstHalted(at, number)) {
-      this.#remove(at, HALTED)
-    }
-  }
-
-  /** Returns the lowest halted number in `[from, to)`, or `to` if there is none. */
-  #firstHalted(from: number, to: number): number {
-    const blocks = this.#haltedByBlock
-    if (blocks === null) return to
-    const end = Math.min(to, this.acknowledged + MAX_REQUEST_WINDOW + 1)
-    for (let number = Math.max(from, this.acknowledged + 1); number < end; ) {
-      const block = Math.floor(number / BLOCK_NUMBERS)
-      if (!blocks.has(block)) number = (block + 1) * BLOCK_NUMBERS
-      else if (this.#find(number) === HALTED) return number
-      else number++
-    }
-    return to
-  }
-
-  #countHalted(number: number, sign: 1 | -1): void {
-    this.#halted += sign
-    this.#totals.halted += sign
-    const blocks = this.#haltedByBlock ?? new Map<number, number>()
-    const block = Math.floor(number / BLOCK_NUMBERS)
-    const count = (blocks.get(block) ?? 0) + sign
-    if (count === 0) blocks.delete(block)
-    else blocks.set(block, count)
-    this.#haltedByBlock = this.#halted === 0 ? null : blocks
+  /** Whether request `number` has run or was acknowledged, so that its successor in a stream may run. */
+  isUsed(number: number): boolean {
+    return number <= this.acknowledged || this.#find(number) !== undefined
   }
 
   #remove(number: number, result: Uint8Array): void {
@@ -196,7 +156,7 @@ export class Session {
   enter(number: number, result: Uint8Array): void {
     const offset = number - this.acknowledged - 1
     if (offset < 0) return
-    if (this.#halted > 0 && this.#find(number) === HALTED) this.#remove(number, HALTED)
+    if (this.#find(number) === NO_EFFECT) this.#remove(number, NO_EFFECT)
     this.#addedUpTo = 0
     if (offset >= this.#ring.length && offset < 4 * (this.size + FIRST_CAPACITY)) this.#grow(offset + 1)
     if (offset < this.#ring.length) this.#ring[this.#ringIndex(offset)] = result
@@ -256,7 +216,6 @@ export class Session {
     this.#totals.sessions--
     this.#totals.bytes -= this.cost
     this.#totals.numbers -= this.size
-    this.#totals.halted -= this.#halted
     this.#totals.addHash(-this.#lo, -this.#hi)
   }
 
@@ -314,8 +273,7 @@ export class Session {
     this.size += sign
     totals.numbers += sign
     const marker = markerOf(result)
-    if (result === HALTED) this.#countHalted(number, sign)
-    else if (marker < 0) {
+    if (marker < 0) {
       this.#kept += sign
       this.#bytes += sign * result.length
       totals.bytes += sign * (RESULT_COST_BYTES + result.length)

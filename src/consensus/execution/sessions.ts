@@ -101,14 +101,9 @@ export class SessionRegistry {
     return true
   }
 
-  /** Whether any session has a halted write. */
-  get hasHalted(): boolean {
-    return this.#totals.opened.halted + this.#totals.chosen.halted > 0
-  }
-
-  /** See `Session.hasHaltedBelow`. It does not count as a use of the session. */
-  hasHaltedBelow(id: string, number: number, acknowledged: number): boolean {
-    return this.#sessions.get(id)?.hasHaltedBelow(number, acknowledged) === true
+  /** See `Session.isUsed`. Asking does not count as a use of the session. */
+  isUsed(id: string, number: number): boolean {
+    return this.#sessions.get(id)?.isUsed(number) === true
   }
 
   /**

@@ -4,29 +4,35 @@ import { assertBytes, built } from '../execution/arguments.ts'
 import { encodeGroup, type GroupOptions } from '../execution/groups.ts'
 import { onlyResult } from '../execution/results.ts'
 import type { WatchPoll } from '../execution/watch.ts'
-import type { Consistency, GroupResponse, Requester, Requests, Respond } from './base/requests.ts'
-
-const EMBEDDER: Requester = { acceptsLargeReplies: false, keepsOrder: true }
+import { realClock } from './base/clock.ts'
+import type { GroupResponse, Requests, Stream } from './base/requests.ts'
+import { CallQueue } from './call-queue.ts'
 
 /** The promise API for an application that embeds a replica: each call submits one command and returns its result. */
 export abstract class LocalCalls {
-  readonly #requestTimeoutMs: number
-  #wasReady = false
-  #firstReady: Promise<void> | null = null
+  readonly #writes: CallQueue
+  readonly #reads: CallQueue
 
-  constructor(requestTimeoutMs: number) {
-    this.#requestTimeoutMs = requestTimeoutMs
+  constructor({ requestTimeoutMs, ordered }: { readonly requestTimeoutMs: number; readonly ordered: boolean }) {
+    const options = { replica: this, clock: realClock, requestTimeoutMs, hasEnded: () => this.hasEnded }
+    this.#writes = new CallQueue({ ...options, consistency: 'log', isOrdered: ordered })
+    this.#reads = new CallQueue({ ...options, consistency: 'linearizable', isOrdered: false })
   }
 
-  /** Resolves when the replica is ready to serve clients; rejects if it is closed first. */
-  abstract ready(): Promise<void>
+  abstract readonly notReady: string | null
+
+  /** Whether the replica will never be ready again. */
+  protected abstract readonly hasEnded: boolean
+
+  abstract openStream(): Stream | null
 
   abstract read(...request: Parameters<Requests['read']>): void
 
   /**
-   * Proposes one command and resolves with its result after it has executed on this replica. If the replica has never
-   * been ready, the call first waits for that, up to the request timeout. With a session, the command is applied
-   * exactly once, however often and on whichever replica it is proposed.
+   * Proposes one command and resolves with its result after it has executed on this replica. While the replica is not
+   * ready, as during a membership change, the call waits, up to the request timeout. Concurrent calls take effect in
+   * any order, unless the replica has the option `ordered`. With a session, the command is applied exactly once,
+   * however often and on whichever replica it is proposed.
    *
    * Rejects with a `CommandError` whose outcome is `refused` (this attempt was not applied) or `unknown` (the command
    * may have been applied, or may still be). `session_expired` and `busy` from the session are `unknown`, because
@@ -42,32 +48,8 @@ export abstract class LocalCalls {
   }
 
   /** Sends a group of one command, and resolves with its result. Waits and rejects like {@link propose}. */
-  protected async request(group: Uint8Array, consistency: Consistency): Promise<Uint8Array> {
-    if (!this.#wasReady) {
-      this.#firstReady ??= this.#untilReady()
-      await Promise.race([this.#firstReady, pause(this.#requestTimeoutMs, undefined, { ref: false })])
-    }
-    return await new Promise((resolve, reject) => {
-      const respond: Respond = (response) => {
-        if (response.outcome !== 'done')
-          return reject(new CommandError(response.code, response.outcome, response.message))
-        try {
-          resolve(onlyResult(response.results).slice())
-        } catch (error) {
-          reject(error as CommandError)
-        }
-      }
-      this.read(group, consistency, respond, '', EMBEDDER)
-    })
-  }
-
-  async #untilReady(): Promise<void> {
-    try {
-      await this.ready()
-      this.#wasReady = true
-    } catch {
-      // The request is then refused with the reason why the replica is not ready.
-    }
+  protected request(group: Uint8Array, consistency: 'log' | 'linearizable'): Promise<Uint8Array> {
+    return (consistency === 'log' ? this.#writes : this.#reads).call(group)
   }
 }
 

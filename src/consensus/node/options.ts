@@ -116,6 +116,11 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
    * replica neither forwards writes nor proposes those of others. It has no effect on a LAN. Default true.
    */
   readonly forwarding?: boolean
+  /**
+   * Whether concurrent writes through the methods of this object take effect in the order of their calls. One write
+   * that waits for a contended key then delays all later ones. Default false.
+   */
+  readonly ordered?: boolean
   /** The URL at which clients reach this replica. It is advertised to clients and peers. By default there is none. */
   readonly advertise?: string
   readonly logger?: Logger
@@ -174,6 +179,7 @@ const NAMES: Record<keyof ReplicaOptions, true> = {
   advertise: true,
   upgradeAfterMs: true,
   forwarding: true,
+  ordered: true,
   logger: true,
   onFailure: true,
 }
@@ -266,6 +272,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     server: server ?? null,
     upgradeAfterMs,
     forwarding: options.forwarding ?? true,
+    ordered: options.ordered ?? false,
     known: { format: FORMAT_VERSION, machine: version },
     data: durability === 'fsync' ? (options.data as string) : null,
     logger: options.logger ?? SILENT,

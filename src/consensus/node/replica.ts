@@ -13,7 +13,6 @@ import { warn } from './base/logger.ts'
 import type {
   Backup,
   BroadcastListener,
-  Chain,
   ChangeRequest,
   Instances,
   Members,
@@ -23,6 +22,7 @@ import type {
   Requests,
   Respond,
   Status,
+  Stream,
 } from './base/requests.ts'
 import type { Security } from './base/security.ts'
 import { ClientUrls } from './client-urls.ts'
@@ -89,7 +89,7 @@ export class Replica extends LocalCalls implements Requests {
 
   protected constructor(parts: ReplicaParts) {
     const { options, server, security, disk } = parts
-    super(options.requestTimeoutMs)
+    super(options)
     this.#options = options
     this.#readinessLog = new ReadinessLog(options.logger)
     this.#server = server
@@ -195,6 +195,10 @@ export class Replica extends LocalCalls implements Requests {
     }
   }
 
+  protected get hasEnded(): boolean {
+    return this.#closing !== null || this.#runner.isLeaving
+  }
+
   #ended(): EpaxosError {
     const cause = this.#failure
     if (cause === null) return new EpaxosError(ErrorCode.closed, 'the replica is closed')
@@ -205,8 +209,12 @@ export class Replica extends LocalCalls implements Requests {
     this.#runner.requests.submit(group, respond, requester)
   }
 
-  openChain(): Chain | null {
-    return this.#runner.requests.openChain()
+  get isWideArea(): boolean {
+    return this.#runner.requests.isWideArea
+  }
+
+  openStream(): Stream | null {
+    return this.#runner.requests.openStream()
   }
 
   read(group: Uint8Array, mode: ReadMode, respond: Respond, min = '', requester?: Requester): void {

@@ -3,10 +3,10 @@
  * the behavior of the key-value store's commands, including scripts. A binary supports clusters from
  * {@link OLDEST_MEMBER_FORMAT} up to this version (`docs/internals/formats.md`).
  */
-export const FORMAT_VERSION = 11
+export const FORMAT_VERSION = 12
 
 /** The oldest format version in which this binary can be a member. */
-export const OLDEST_MEMBER_FORMAT = 11
+export const OLDEST_MEMBER_FORMAT = 12
 
 /**
  * The published release that introduced each format. From that release on, the format's bytes and its commands'

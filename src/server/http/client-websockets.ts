@@ -12,7 +12,6 @@ import {
   type Hello,
   type Request,
 } from '../../consensus/codec/client.ts'
-import { RETRY_ELSEWHERE } from '../../consensus/codec/client-messages.ts'
 import { frames } from '../../consensus/codec/frame.ts'
 import {
   CLIENT_VERSION,
@@ -25,7 +24,7 @@ import { readToken, union } from '../../consensus/codec/token.ts'
 import { MAX_GROUP_COMMANDS } from '../../consensus/execution/groups.ts'
 import { ResultReader, ResultWriter, SMALL_RESULT_BYTES } from '../../consensus/execution/results.ts'
 import type { Logger } from '../../consensus/node/base/logger.ts'
-import type { GroupResponse } from '../../consensus/node/base/requests.ts'
+import type { GroupResponse, Requester } from '../../consensus/node/base/requests.ts'
 import type { AcceptedSocket, SocketEvents, SocketOptions } from '../../consensus/transport/link-server.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import { type Exchange, proofOf } from '../../store/users/credentials.ts'
@@ -58,6 +57,8 @@ const MAX_TOTAL_UNSENT_BYTES = 4 * MAX_UNSENT_BYTES
 /** An idle client is pinged first; its connection is closed if it stays silent for this long. */
 const SILENT_CLIENT_MS = 32_000
 
+const ORDERED: Requester = { acceptsLargeReplies: false, stream: 'session' }
+
 const OVER_LIMIT = new EpaxosError(ErrorCode.busy, 'too many requests or unread responses in flight for this client')
 
 export const CLIENT_SOCKET_OPTIONS: SocketOptions = {
@@ -80,8 +81,6 @@ class ClientConnection {
   /** Unsubscribes from changes of the connection's user. */
   unsubscribe = () => {}
   inFlightBytes = 0
-  /** The refusal of an ordered request, which all later ordered requests get, too: see `Request.ordered`. */
-  fence: EpaxosError | null = null
   /** The encoded responses of this turn. */
   parts: Uint8Array[] = []
   /** Frames not yet written to the socket. */
@@ -278,7 +277,6 @@ export class ClientWebSockets {
     const { id, group, consistency, min, ordered } = request
     const cost = group.length + REQUEST_OVERHEAD_BYTES
     try {
-      if (ordered && connection.fence !== null) throw connection.fence
       // Validate the token before executing anything: the response merges it with the replica's token.
       if (min !== '') readToken(min, this.#replica.clusterId ?? '')
       const unread = consistency === 'log' ? 0 : connection.unsentBytes
@@ -290,12 +288,9 @@ export class ClientWebSockets {
     connection.inFlightBytes += cost
     const respond = (response: GroupResponse): void => {
       connection.inFlightBytes -= cost
-      if (ordered && response.outcome === 'refused' && RETRY_ELSEWHERE.includes(response.code)) {
-        connection.fence ??= new EpaxosError(response.code, response.message)
-      }
       this.#respond(connection, request, response)
     }
-    if (consistency === 'log') connection.principal.submit(group, respond)
+    if (consistency === 'log') connection.principal.submit(group, respond, ordered ? ORDERED : undefined)
     else connection.principal.read(group, consistency, respond, min)
   }
 

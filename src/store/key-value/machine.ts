@@ -30,6 +30,7 @@ import type { ScriptTexts } from '../scripting/script-texts.ts'
 import type { Users } from '../users/users.ts'
 import { Applier } from './applier.ts'
 import { KeyExpiries } from './expiries.ts'
+import { resultBytes } from './result-bytes.ts'
 import { captureState, readState, writeState } from './snapshot.ts'
 import { emptyState, liveBytesOf, replaceState, type StoreState } from './state.ts'
 
@@ -200,6 +201,10 @@ export class KeyValueMachine implements StateMachine {
   /** Applies a command within `result.allowance`. A command that would exceed it changes nothing. */
   apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
     this.#applier.apply(bytes, start, end, result)
+  }
+
+  resultBytes(bytes: Uint8Array, start: number, end: number): number {
+    return resultBytes(this.#state.keyspace, bytes, start, end)
   }
 
   prefetch(bytes: Uint8Array, ranges: Int32Array, count: number): void {

@@ -1,4 +1,5 @@
 import { isSameHash, type KeyHash, namespaceOf } from '../../consensus/engine/footprint.ts'
+import { shown } from '../commands/handler/command-context.ts'
 import { MAX_KEY_BYTES } from '../encoding/commands.ts'
 import { storedKey } from '../encoding/databases.ts'
 import { addNamespace, type Scope, type Script } from '../encoding/script-command.ts'
@@ -24,7 +25,10 @@ const MAX_FIXED = 32
 /** After this many calls, a script starts again without a scope, so that a rare need does not widen it for ever. */
 export const RELEARN_CALLS = 4096
 
-const COLON = Uint8Array.of(0x3a)
+/** The ways in which a parameter yields a namespace: as a prefix with a colon, or as a hash tag. */
+const FORMS = 2
+
+const [COLON, OPEN, CLOSE] = [Uint8Array.of(0x3a), Uint8Array.of(0x7b), Uint8Array.of(0x7d)]
 
 /**
  * Predicts the namespaces that a call of one script needs, from the calls that were rolled back. A wrong prediction
@@ -36,7 +40,7 @@ const COLON = Uint8Array.of(0x3a)
  */
 export class ScriptScopes {
   #isWide = false
-  /** The positions of the sources: `i` for key `i`, and {@link SEARCHED} + `i` for argument `i`. */
+  /** The sources, in four ranges of {@link SEARCHED}: keys and arguments as prefixes, then both as hash tags. */
   #sources: readonly number[] = []
   /** The newest entry is the last. */
   #fixed: readonly { readonly database: number; readonly namespace: KeyHash }[] = []
@@ -93,18 +97,22 @@ export class ScriptScopes {
   }
 }
 
-/** Returns the position of the first parameter that yields the namespace; -1 if there is none. */
+/** Returns the first source that yields the namespace; -1 if there is none. */
 function sourceOf(input: ScriptInput, namespace: KeyHash): number {
-  for (let source = 0; source < 2 * SEARCHED; source++) {
+  for (let source = 0; source < FORMS * 2 * SEARCHED; source++) {
     if (isSameHash(namespaceAt(input, source), namespace)) return source
   }
   return -1
 }
 
-/** The namespace of the keys that start with a parameter and a colon; null if there can be no such keys. */
+/** The namespace of the keys that are built from a source; null if there can be no such keys. */
 function namespaceAt({ keys, args, database }: ScriptInput, source: number): KeyHash | null {
-  const parameter = source < SEARCHED ? keys[source] : args[source - SEARCHED]
+  const isKey = source % (2 * SEARCHED) < SEARCHED
+  const parameter = (isKey ? keys : args)[source % SEARCHED]
   if (parameter === undefined || parameter.length > MAX_KEY_BYTES) return null
+  if (source >= 2 * SEARCHED) {
+    return namespaceOf(storedKey(database, Buffer.concat([OPEN, isKey ? shown(parameter) : parameter, CLOSE])))
+  }
   const prefix = Buffer.concat([parameter, COLON])
-  return namespaceOf(source < SEARCHED ? prefix : storedKey(database, prefix))
+  return namespaceOf(isKey ? prefix : storedKey(database, prefix))
 }

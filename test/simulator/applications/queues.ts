@@ -58,8 +58,8 @@ export class Queues implements Scenario {
 
   /** Watches the results that a replica gets for the instances that it has proposed. */
   watch(run: ReplicaRun, proposals: Proposals): void {
-    const executed = proposals.executed.bind(proposals)
-    proposals.executed = (slot, results, ...rest) => {
+    const executed = proposals.proposer.executed.bind(proposals)
+    proposals.proposer.executed = (slot, results, ...rest) => {
       const { running } = proposals.load
       executed(slot, results, ...rest)
       // An instance that an earlier process of the replica has proposed is not among those that run.

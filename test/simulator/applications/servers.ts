@@ -152,12 +152,16 @@ function requestsOf({ runner, process, machine, boot }: ReplicaRun, { counters }
     },
     // Microtasks call these, too. They run outside of any event of the process, which may have ended just before.
     submit(group, respond, requester) {
-      const step = requester?.step
-      if (step !== undefined && step.number > step.after + 1) counters.add('groups behind another of their connection')
+      const step = requester?.stream
+      if (typeof step === 'object' && step.number > step.after + 1)
+        counters.add('groups behind another of their connection')
       process.run(() => runner.requests.submit(group, respond, requester))
     },
     read: (...request) => process.run(() => runner.requests.read(...request)),
-    openChain: () => runner.requests.openChain(),
+    get isWideArea() {
+      return runner.requests.isWideArea
+    },
+    openStream: () => runner.requests.openStream(),
     members() {
       const {
         epoch = 0,

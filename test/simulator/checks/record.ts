@@ -213,7 +213,7 @@ export class Record {
     const reader = this.#reader
     const { first, acknowledged } = reader
     const session = reader.session()
-    const overtakes = reader.readAllowance()?.overtakes === true
+    const overtakes = reader.readAllowance()?.stream !== 'session'
     const writes = this.#sessionWrites.get(session) ?? []
     this.#sessionWrites.set(session, writes)
     while (reader.next()) {

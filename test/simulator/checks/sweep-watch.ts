@@ -1,5 +1,5 @@
 import { Status } from '../../../src/consensus/execution/results.ts'
-import { HALTED, type Session } from '../../../src/consensus/execution/session.ts'
+import { NO_EFFECT, type Session } from '../../../src/consensus/execution/session.ts'
 import type { SessionRegistry } from '../../../src/consensus/execution/sessions.ts'
 import type { SweepResult } from '../../../src/consensus/execution/sweep.ts'
 import type { Counters } from '../counters.ts'
@@ -87,7 +87,7 @@ export class SweepWatch {
       }
       const enter = session.enter.bind(session)
       session.enter = (number, result) => {
-        if (result !== HALTED && isTrusted()) this.#onApplied(`${id}#${number}`, applied)
+        if (result !== NO_EFFECT && isTrusted()) this.#onApplied(`${id}#${number}`, applied)
         enter(number, result)
       }
       return session

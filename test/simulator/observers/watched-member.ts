@@ -66,7 +66,7 @@ export class WatchedMember {
     liftWhenHealed(this.#world, this.#parts)
     const batchToExecute = core.batchToExecute.bind(core)
     let [instance, copies] = [{ epoch: this.members.epoch, row: 0, slot: 0 }, 0]
-    const { forwarder } = this.#parts.proposals
+    const { forwarder } = this.#parts.proposals.proposer
     const beforeCopy = forwarder.beforeCopy.bind(forwarder)
     forwarder.beforeCopy = (step, position) => {
       if (position === 'next' && !this.#of.isOvertaken()) this.#world.record.firstCopy(instance, copies)

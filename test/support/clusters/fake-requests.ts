@@ -96,7 +96,9 @@ export class FakeRequests implements StoreRequests {
     for (const listener of this.#listeners) listener()
   }
 
-  openChain(): null {
+  readonly isWideArea = false
+
+  openStream(): null {
     return null
   }
 

@@ -34,8 +34,8 @@ export function unreadableFormatText(version: number): string {
  * The version of the client protocol. A client and a replica use the lower of their two versions, so newer features are
  * sent only to those that support them.
  */
-export const CLIENT_VERSION = 7
-export const OLDEST_CLIENT_VERSION = 7
+export const CLIENT_VERSION = 8
+export const OLDEST_CLIENT_VERSION = 8
 
 /**
  * The largest frame on any connection: a maximal batch plus the other messages of a turn. A receiver must be able to

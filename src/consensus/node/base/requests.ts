@@ -1,7 +1,7 @@
 import { EpaxosError, type ErrorCode, type Outcome } from '../../base/errors.ts'
 import type { Consistency } from '../../codec/client-messages.ts'
 import type { InstanceId } from '../../engine/engine.ts'
-import type { ChainStep } from '../../execution/allowance.ts'
+import type { StreamPlace } from '../../execution/allowance.ts'
 import type { Metrics, StatusMetrics } from '../../metrics/metrics.ts'
 import type { ClusterVersion } from '../../protocol/cluster-version.ts'
 import type { InstanceEvent, InstanceReport, KeyCoverage } from '../../trace/events.ts'
@@ -28,23 +28,36 @@ export const MIN_SESSION_TTL_MS = 60_000
  * callback returns.
  */
 export type GroupResponse =
-  | { readonly outcome: 'done'; readonly results: Uint8Array }
+  | {
+      readonly outcome: 'done'
+      readonly results: Uint8Array
+      /**
+       * For `ordered` reads across regions: all took effect before any read that was submitted after them. Otherwise
+       * the client's later reads that are in flight may be out of order.
+       */
+      readonly precedesLaterReads?: boolean
+    }
   | {
       readonly outcome: Outcome
       readonly code: ErrorCode
       readonly message: string
       /**
        * Present if the outcome is unknown and this replica may still execute the group. Call it before the callback
-       * returns: `listener` then gets the results if that happens. They are valid until it returns.
+       * returns: `listener` then gets the final response, when the group has executed or never can. If that one is
+       * unknown too, this replica will never know.
        */
-      readonly onLateResults?: (listener: LateListener) => void
+      readonly onSettled?: (listener: Respond) => void
     }
-
-export type LateListener = (results: Uint8Array) => void
 
 export type BroadcastListener = (from: number, notice: Uint8Array) => void
 
 export type Respond = (response: GroupResponse) => void
+
+/** Calls `listener` with the final response to a group: this one, unless the group may still execute here. */
+export function whenSettled(response: GroupResponse, listener: Respond): void {
+  if (response.outcome === 'unknown' && response.onSettled !== undefined) response.onSettled(listener)
+  else listener(response)
+}
 
 /** What a front end tells the replica about the client that sent a group. */
 export interface Requester {
@@ -55,13 +68,10 @@ export interface Requester {
    * much of the reserve the client uses. `unlimited` is for writes that restore what was just removed.
    */
   readonly credit?: { owedBytes: number } | 'unlimited' | undefined
-  /**
-   * The client has many groups of one command in flight, without a session. The replica then holds later groups while
-   * an earlier one is short of growth, so that they do not overtake it. Use the same object for all of them.
-   */
-  readonly keepsOrder?: boolean
-  /** The place of the group in a {@link Chain}. */
-  readonly step?: ChainStep | undefined
+  /** The place of the group in a {@link Stream}, or `session` for the stream of its session. By default it has none. */
+  readonly stream?: StreamPlace | undefined
+  /** Once `aborted` is true, the client is gone, and the rest of a halted group is not resent. */
+  readonly signal?: { readonly aborted: boolean }
   /**
    * Receives the `ResultBuffer.profile` of each command at its index in the group, before the response. A command that
    * executes several times leaves that of its last attempt. Writes of a session have none.
@@ -70,16 +80,16 @@ export interface Requester {
 }
 
 /**
- * Orders the groups that one client has in flight, without a session. A group takes effect only if the one before it
- * has executed to its end at the first attempt. Otherwise all its commands get the status `deferred`, as do those of
- * all later groups, and the client must submit them again in another chain.
+ * A pooled stream (protocol.md §8), which orders the groups that one client of this replica has in flight. If a group
+ * does not run to its end, the groups that are in flight behind it have no effect, and get the status `deferred`.
  */
-export interface Chain {
-  /**
-   * Adds a group, which must be submitted at once, through the log, with the returned requester and callback. No group
-   * may be added once all groups have their response.
-   */
-  add(requester: Requester, respond: Respond): { readonly requester: Requester; readonly respond: Respond }
+export interface Stream {
+  /** Adds a group of `count` commands. Submit it at once, through the log, with the returned place and callback. */
+  add(count: number, respond: Respond): { readonly place: StreamPlace; readonly respond: Respond }
+  /** Gives up all groups so far, which must be settled: the next one does not wait for them, and none runs after it. */
+  abandon(): void
+  /** Returns the stream to the pool once its groups are settled. Call it once, after the last {@link add}. */
+  close(): void
 }
 
 export const ANY_REQUESTER: Requester = { acceptsLargeReplies: false }
@@ -236,11 +246,11 @@ export interface Requests {
    */
   submit(group: Uint8Array, respond: Respond, requester?: Requester): void
 
-  /**
-   * Starts a chain, to which the caller must add a group at once. Returns null if it is better to wait for each
-   * response, as on a LAN.
-   */
-  openChain(): Chain | null
+  /** Borrows a stream. Returns null if too many are in use, or if the replica has never been a member. */
+  openStream(): Stream | null
+
+  /** Whether the nearest majority is in another region, so that a client should not wait for each response. */
+  readonly isWideArea: boolean
 
   /**
    * Runs a group of read-only commands. `respond` is called as for {@link submit}, and for a stale read usually

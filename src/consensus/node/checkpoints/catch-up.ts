@@ -30,7 +30,7 @@ export interface CatchUpOptions extends PartOptions {
   readonly listener: { asked(peer: number, ask: CheckpointAsk): void; readonly feed: { skipsAhead(): void } | null }
   readonly readiness: { restart(): void }
   readonly watches: { restart(): void }
-  readonly proposals: { executedElsewhere(slots: Iterable<number>): void }
+  readonly proposer: { executedElsewhere(slots: Iterable<number>): void }
 }
 
 /**
@@ -215,11 +215,11 @@ export class CatchUp implements TurnPart {
   }
 
   #replace(reader: CheckpointReader, read: IncrementalRestore): void {
-    const { core, identity, proposals, watches } = this.#options
+    const { core, identity, proposer, watches } = this.#options
     const installed = core.install(decodeCoreSnapshot(reader.chunks('core'), identity.members))
     read.finish()
     watches.restart()
-    proposals.executedElsewhere(installed.executedElsewhere)
+    proposer.executedElsewhere(installed.executedElsewhere)
   }
 
   /**

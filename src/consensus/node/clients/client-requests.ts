@@ -11,13 +11,14 @@ import type { Core } from '../../protocol/core.ts'
 import { type Clock, realClock } from '../base/clock.ts'
 import {
   ANY_REQUESTER,
-  type Chain,
   type Consistency,
   type ReadMode,
   type Requester,
   type Respond,
   refusalBy,
+  type Stream,
 } from '../base/requests.ts'
+import { probedLate } from './reads/read-groups.ts'
 import type { Freshness } from './reads/readiness.ts'
 import type { Reads } from './reads/reads.ts'
 import type { StaleReads } from './reads/stale-reads.ts'
@@ -25,8 +26,8 @@ import type { AgreedTime } from './time/agreed-time.ts'
 import type { Expiries } from './time/expiries.ts'
 import type { TimeHold } from './time/time-hold.ts'
 import type { Watches } from './watches/watches.ts'
-import { ChainPool } from './writes/chain-pool.ts'
 import type { Proposals } from './writes/proposals.ts'
+import { StreamPool } from './writes/stream-pool.ts'
 
 /** The parts of a member that serve client requests in one epoch. */
 export interface ServingParts {
@@ -63,9 +64,9 @@ interface Availability {
  * The single entry point of client requests into a replica, across all its epochs. A request is refused here, or is
  * routed to the part that serves it. The response returns in this order:
  *
- * 1. `Executor` executes an instance of this replica, and passes its results to `Proposals.executed`. For a read that
+ * 1. `Executor` executes an instance of this replica, and passes its results to `Proposer.executed`. For a read that
  * bypasses the log, the core reports that the state may be read, and `Reads` applies the commands.
- * 2. `Member` sends the responses in its turn, within the budget: `Proposals.run`, `Reads.run`, `StaleReads.run`. If
+ * 2. `Member` sends the responses in its turn, within the budget: `Responses.run`, `Reads.run`, `StaleReads.run`. If
  * the epoch ends first, its successor takes over the request.
  * 3. `ResponseMetrics` counts the response.
  * 4. The front end's `respond` encodes it. At the end of the turn (`Requests.onTurn`), the servers flush their output.
@@ -74,7 +75,7 @@ export class ClientRequests {
   readonly responses = new ResponseMetrics()
   readonly #replica: Availability
   readonly #clock: Clock
-  readonly #chains = new ChainPool(() => (this.#serving as ServingParts).newChain())
+  readonly #streams = new StreamPool(() => (this.#serving as ServingParts).newChain())
   #serving: ServingParts | null = null
 
   constructor(replica: Availability, clock: Clock) {
@@ -91,8 +92,12 @@ export class ClientRequests {
     this.read(group, 'log', respond, '', requester)
   }
 
-  openChain(): Chain | null {
-    return this.#serving === null || this.#serving.core.peers.floorMs === 0 ? null : this.#chains.open()
+  openStream(): Stream | null {
+    return this.#serving === null ? null : this.#streams.open()
+  }
+
+  get isWideArea(): boolean {
+    return this.#serving !== null && this.#serving.core.peers.floorMs > 0
   }
 
   read(group: Uint8Array, mode: ReadMode, respond: Respond, min = '', requester = ANY_REQUESTER): void {
@@ -106,7 +111,7 @@ export class ClientRequests {
     // A stale read usually responds before this call returns.
     if (consistency === 'stale' && !isWatching && !isQuery) return serving.staleReads.submit(group, counted, requester)
     const nowMs = this.#clock.now()
-    const isSteady = nowMs <= serving.time.knownUntilMs && serving.timeHold.heldBytes === 0
+    const isSteady = nowMs <= serving.time.knownUntilMs
     try {
       if (isWatching) serving.watches.submit(group, counted)
       else if (isQuery) dispatchQuery(serving, group, consistency, counted, min, requester)
@@ -162,10 +167,9 @@ export class ClientRequests {
   ): void {
     // A `min` read needs no quorum, and a replica without one would wait for the time in vain.
     const mayHold = mode !== 'min' || this.#replica.notReady === null
-    if (!mayHold || !to.timeHold.mustHold(group, mode === 'log'))
-      return this.#dispatch(to, group, mode, respond, min, nowMs, requester)
+    if (!mayHold || !to.timeHold.mustHold(group)) return this.#dispatch(to, group, mode, respond, min, nowMs, requester)
     to.timeHold.hold(group, respond, (copy, sinceMs) =>
-      this.#dispatch(to, copy, mode, respond, min, sinceMs, requester),
+      this.#dispatch(to, copy, mode, probedLate(respond), min, sinceMs, requester),
     )
   }
 

@@ -153,12 +153,12 @@ export abstract class MemberParts implements LongCommandListener {
         }
         return batch
       },
-      isChecked: (slot, batch) => this.proposals.isOwn(slot, batch),
+      isChecked: (slot, batch) => this.proposals.proposer.isOwn(slot, batch),
       onExecuted: (row, slot, results, change) => {
         const instance = this.core.peers.floorMs > 0 ? this.core.instance(row, slot) : undefined
         this.core.markExecuted(row, slot, change)
         this.watches.executed(row, slot)
-        if (results !== null) this.proposals.executed(slot, results, clock.now(), this.executor.reports)
+        if (results !== null) this.proposals.proposer.executed(slot, results, clock.now(), this.executor.reports)
         if (instance !== undefined) this.steering.executed(instance, clock.now())
       },
       reconfigure: (membership) => this.closesEpoch(membership),
@@ -215,6 +215,7 @@ export abstract class MemberParts implements LongCommandListener {
         ticks: () => this.executor.sessions.ticks,
       },
       limits: this.limits,
+      sessions: this.executor.sessions,
       grants: new Reservations(this.memoryLimit, members.members.length),
       before: (group) => this.expiries.before(group),
       nameParts: (count) => {
@@ -224,7 +225,7 @@ export abstract class MemberParts implements LongCommandListener {
         return { row, slot, count, epoch: members.epoch, tail }
       },
     })
-    this.executor.respondThrough(this.proposals.forwarder)
+    this.executor.respondThrough(this.proposals.proposer.forwarder)
     this.reads = new Reads(parts)
     this.staleReads = new StaleReads({ ...parts, budget: turnBudget(clock, options.workPerTurn, this) })
     this.watches = new Watches({
@@ -283,7 +284,7 @@ export abstract class MemberParts implements LongCommandListener {
             frames: this.frames,
             readiness: this.readiness,
             watches: this.watches,
-            proposals: this.proposals,
+            proposer: this.proposals.proposer,
           })
     this.expiries = new Expiries({
       ...parts,

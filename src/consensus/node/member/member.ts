@@ -409,7 +409,7 @@ export class Member extends MemberParts implements ServingParts {
     this.#turns.arm()
     if (message.type === MessageType.notice) this.#onNotice(row, message)
     else if (message.type === MessageType.forward) {
-      if (!this.proposals.held.receive(message.batch)) drops.add('malformed', 'invalid forwarded batch')
+      if (!this.proposals.proposer.held.receive(message.batch)) drops.add('malformed', 'invalid forwarded batch')
     } else if (isLogMessage(message) || message.type === MessageType.versionRequired) {
       drops.add('malformed', 'cross-epoch message on a link within one epoch')
     } else if (catchUp === null) drops.add('malformed', 'checkpoint message, but this replica keeps no checkpoints')

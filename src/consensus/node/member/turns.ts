@@ -167,10 +167,10 @@ export class Turns {
     this.#readBudget.renew(nowMs)
     try {
       // Deliver results even on a full disk, and before executing more: they occupy memory until they are delivered.
-      if (proposals.pending) proposals.run(this.#budget)
+      if (proposals.responses.pending) proposals.responses.run(this.#budget)
       if (staleReads.hasWork && !this.longCommands.isYielding) staleReads.run()
       if (!member.suspended && !member.isFrozen) this.#takePart(nowMs)
-      if (proposals.pending) this.arm()
+      if (proposals.responses.pending) this.arm()
     } catch (error) {
       member.fail(error as Error)
     }
@@ -207,7 +207,7 @@ export class Turns {
     // is long, the peers must execute it at the same time, instead of waiting for its Commit.
     if (commits.length > 0 || (records.length > 0 && journal.isSlow)) frames.send()
     journal.append(effects)
-    for (const instance of rejected) proposals.rejected(instance.slot)
+    for (const instance of rejected) proposals.proposer.rejected(instance.slot)
     const executed = this.#execute(effects)
     // Reads that waited for the membership change must be repeated in the next epoch (protocol.md §11).
     if (!executor.closed) {
@@ -227,7 +227,7 @@ export class Turns {
     let instances = 0
     while (executor.pending && !this.#budget.spent && !this.longCommands.isYielding) {
       instances += executor.run(this.#budget)
-      if (proposals.pending) proposals.run(this.#budget)
+      if (proposals.responses.pending) proposals.responses.run(this.#budget)
     }
     return instances
   }

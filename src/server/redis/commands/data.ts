@@ -25,6 +25,7 @@ export function boundPlan(definition: CommandDefinition, bound: BoundArguments, 
   return {
     operations: [dataCommand(definition.name, keys, args, session.version, isWide, session.database)],
     reads: !isWide && !definition.changes(bound),
+    needsLog: keys.length > 1,
     isPop: definition.pops !== null,
     reply: writeEncoded,
   }

@@ -3,17 +3,17 @@ import type { Duplex } from 'node:stream'
 import { ErrorCode } from '../../../consensus/base/errors.ts'
 import type { Runtime, Timer } from '../../../consensus/base/runtime.ts'
 import { plainHost } from '../../../consensus/node/base/addresses.ts'
-import type { GroupResponse } from '../../../consensus/node/base/requests.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { CallContext, Port } from '../planning/call.ts'
 import { CallRecorder, PendingCall } from '../planning/call-recorder.ts'
 import { planOf } from '../planning/execute.ts'
-import { PlanGroup } from '../planning/group.ts'
+import type { FollowUp, PlanGroup } from '../planning/group.ts'
 import { alone, type Plan, refused } from '../planning/plan.ts'
 import { type Args, Parser, RespProtocolError, SKIPPED } from '../resp/parser.ts'
 import { RedisSession, type Wire } from '../state/session.ts'
+import type { Flight } from './flight.ts'
+import { Pipeline } from './pipeline.ts'
 import type { Requesters } from './requesters.ts'
-import { Successors } from './successors.ts'
 
 /** Input is buffered while a group is in flight; beyond this many bytes, the socket is paused. */
 const MAX_WAITING_BYTES = 1 << 20
@@ -73,8 +73,8 @@ export interface RedisConnectionOptions {
 }
 
 /**
- * One client connection. All commands received so far form one group. The next group waits for that group's replies,
- * which preserves the order of commands, or else joins its {@link Successors}.
+ * One client connection. It plans all commands received so far as one group, whenever its {@link Pipeline} accepts
+ * another, and writes the replies in order.
  */
 export class RedisConnection implements Wire {
   readonly session: RedisSession
@@ -86,14 +86,11 @@ export class RedisConnection implements Wire {
   /** The contexts for the first command of a group, and for the others. */
   readonly #first: CallContext
   readonly #other: CallContext
-  /** The next command, while it waits for the replies to earlier ones: its plan, or its arguments. */
-  #pendingPlan: Plan | null = null
+  readonly #pipeline: Pipeline
+  /** The next command, if it cannot be planned until the earlier ones have their replies. */
   #pendingArgs: Args | null = null
-  /** A follow-up group that must be submitted before that command. */
-  #pendingGroup: PlanGroup | null = null
-  /** Null until the client sends a command while an earlier one is in flight. */
-  #successors: Successors | null = null
-  #isInFlight = false
+  /** Nothing is processed until the next turn of the event loop. */
+  #isYielding = false
   #isWorking = false
   #unsent: Uint8Array[] = []
   /** The replies of a partly written group. They are held back, so that no pub/sub message comes between them. */
@@ -118,11 +115,15 @@ export class RedisConnection implements Wire {
     this.#recorder = new CallRecorder(port, this.session, options.out)
     this.#first = { session: this.session, port, isFirst: true, isQueued: false }
     this.#other = { ...this.#first, isFirst: false }
+    this.#pipeline = new Pipeline(port, {
+      repliesAtOnce: ({ isLong }) => this.#mayReply && !isLong,
+      responded: (flight) => this.#onResponse(flight),
+      lostOrder: () => this.#closeWhenIdle(),
+    })
     socket.on('data', (chunk) => {
       port.statistics.inputBytes += chunk.length
       if (this.session.isClosing) return
       this.session.lastMs = this.#runtime.now()
-      if (this.#isInFlight) this.#successors ??= new Successors(port.replica, () => this.#checkBuffered())
       this.#parser.push(chunk)
       this.#advance()
     })
@@ -136,12 +137,13 @@ export class RedisConnection implements Wire {
       this.session.hasEnded = true
       this.session.endWait?.('gone')
       this.#isSilent(false)
+      this.#guard(() => this.#pipeline.abort())
     })
   }
 
   /** The memory held for this client, in bytes: unread output, unprocessed input, and the state of its session. */
   get bufferedBytes(): number {
-    const output = this.#socket.writableLength + this.#begunBytes + (this.#successors?.heldBytes ?? 0)
+    const output = this.#socket.writableLength + this.#begunBytes + this.#pipeline.heldBytes
     return output + this.#parser.heldBytes + this.session.heldBytes
   }
 
@@ -209,18 +211,22 @@ export class RedisConnection implements Wire {
 
   /** Whether commands are in progress. They get their replies even if the connection is closing. */
   get #isBusy(): boolean {
-    return this.#isInFlight || this.#pendingGroup !== null || this.#successors?.isEmpty === false
+    return this.#pipeline.isBusy
   }
 
   #disconnectIfRefusing(): void {
     const check = () => {
       this.#disconnectTimer = null
       const { id, forWrites } = this.#options.port.replica
-      if ((id !== null && forWrites.includes(id)) || this.#socket.destroyed) return
-      this.session.isClosing = true
-      if (!this.#isBusy) this.leave()
+      if (id === null || !forWrites.includes(id)) this.#closeWhenIdle()
     }
     this.#disconnectTimer ??= this.#runtime.after(REFUSING_MS, check).unref()
+  }
+
+  /** Ignores further input, and closes the connection once the commands in progress have their replies. */
+  #closeWhenIdle(): void {
+    this.session.isClosing = true
+    if (!this.#isBusy && this.#unsent.length === 0 && this.#socket.writable) this.leave()
   }
 
   #advance(): void {
@@ -235,8 +241,7 @@ export class RedisConnection implements Wire {
     } catch (error) {
       const { out, failed } = this.#options
       failed(error as Error)
-      this.#isInFlight = false
-      this.#successors = null
+      this.#pipeline.abort()
       this.session.isClosing = true
       out.rewind(0)
       out.error(`ERR internal: ${(error as Error).message}`)
@@ -251,36 +256,28 @@ export class RedisConnection implements Wire {
     let endMs = Number.POSITIVE_INFINITY
     try {
       // Stop if the socket is not writable: later commands would run as if the earlier ones had succeeded.
-      while (!this.#isInFlight && this.#socket.writable && this.#mayAddReplies) {
-        const group = this.#nextGroup()
-        if (group.isEmpty) break
-        this.#submit(group)
-        if (this.#isBusy || this.session.isClosing) continue
-        // The group needed no replica, so nothing else bounds how many such groups this turn would process.
+      while (!this.#isYielding && this.#socket.writable && this.#mayAddReplies) {
+        const { first } = this.#pipeline
+        if (first?.response !== undefined) this.#reply(first)
+        else if (this.#submitNext()) continue
+        else break
+        if (this.#isYielding || this.session.isClosing) continue
+        // The group did not wait for the replica, so nothing else bounds how many such groups this turn would process.
         const nowMs = this.#runtime.now()
         endMs = Math.min(endMs, nowMs + TURN_MS)
         if (nowMs >= endMs) this.#inNextTurn(() => {})
       }
-      if (this.#successors !== null) this.#addSuccessors(this.#successors)
     } finally {
       this.#isWorking = false
     }
     this.#read()
   }
 
-  #addSuccessors(successors: Successors): void {
-    while (this.#isInFlight && successors.hasRoom && this.#socket.writable && this.#mayAddReplies) {
-      const group = this.#newGroup(false)
-      if (group.isEmpty) return
-      successors.add(group, this.#options.requesters.of(this.session))
-    }
-  }
-
   /** Processes no input until the next turn of the event loop, and runs `act` first then. */
   #inNextTurn(act: () => void): void {
-    this.#isInFlight = true
+    this.#isYielding = true
     this.#runtime.soon(() => {
-      this.#isInFlight = false
+      this.#isYielding = false
       this.#guard(act)
       this.#advance()
     })
@@ -296,7 +293,7 @@ export class RedisConnection implements Wire {
   /** Resumes or pauses the socket. */
   #read(): void {
     const isUnread = this.#socket.writableLength >= MAX_UNREAD_BYTES
-    const isIdle = !this.#isInFlight && !isUnread
+    const isIdle = !this.#isBusy && !this.#isYielding && !isUnread
     if (isIdle && this.session.hasEnded) {
       // Pending replies are flushed first.
       this.session.isClosing = true
@@ -313,24 +310,29 @@ export class RedisConnection implements Wire {
     this.#checkBuffered()
   }
 
-  #nextGroup(): PlanGroup {
-    const pending = this.#pendingGroup
-    this.#pendingGroup = null
-    return pending ?? this.#successors?.shift() ?? this.#newGroup(true)
+  /** Passes the next group to the pipeline. Returns false if there is none, or if the pipeline accepts none. */
+  #submitNext(): boolean {
+    const pipeline = this.#pipeline
+    const group = pipeline.nextGroup()
+    if (group === null) return false
+    if (pipeline.backlog.isEmpty) this.#addInput(group, pipeline.first === undefined)
+    if (group.isEmpty) return false
+    pipeline.submit(group, this.#options.requesters.of(this.session))
+    return true
   }
 
-  /** @param isFirst all earlier commands have their replies */
-  #newGroup(isFirst: boolean): PlanGroup {
-    const group = new PlanGroup()
+  /** @param isFirst the commands before the group have their replies */
+  #addInput(group: PlanGroup, isFirst: boolean): void {
     const { session } = this
-    session.commandBytes = 0
-    const restBytes = this.#parser.waiting - MAX_WAITING_BYTES
+    if (isFirst && group.isEmpty) session.commandBytes = 0
+    const { backlog } = this.#pipeline
+    const [restBytes, oldBytes] = [this.#parser.waiting - MAX_WAITING_BYTES, group.bytes]
     try {
       while (!group.isFull && !session.isClosing && this.#parser.waiting > restBytes) {
         const plan = this.#nextPlan(isFirst && group.isEmpty)
         if (plan === null) break
         if (group.add(plan, session.principal)) continue
-        this.#pendingPlan = plan
+        backlog.prepend([plan], session.principal)
         break
       }
     } catch (error) {
@@ -339,14 +341,11 @@ export class RedisConnection implements Wire {
       this.#recorder.enqueue(new PendingCall())
       group.add(refused(`ERR ${error.message}`), session.principal)
     }
-    return group
+    backlog.credit.arrived(group.bytes - oldBytes)
   }
 
   #nextPlan(isFirst: boolean): Plan | null {
     const { session } = this
-    const pending = this.#pendingPlan
-    this.#pendingPlan = null
-    if (pending !== null) return pending
     this.#parser.isUnauthenticated = !session.isAdmitted
     const args = this.#pendingArgs ?? this.#parser.next()
     if (args === null) return null
@@ -358,44 +357,30 @@ export class RedisConnection implements Wire {
     return plan
   }
 
-  #submit(group: PlanGroup): void {
-    if (group.isReady) return this.#onResponse(group, null)
-    this.#isInFlight = true
-    const { port, requesters, flush } = this.#options
-    const respond = (response: GroupResponse | null) => {
-      this.#isInFlight = false
-      this.#guard(() => {
-        this.#onResponse(group, response)
-        this.#processInput()
-      })
-      // The response did not come from the replica, so no end of a turn will flush it.
-      if (response === null) flush()
-    }
-    if (this.#successors === null) group.submit(port.replica, requesters.of(this.session), respond)
-    else this.#successors.submit(group, requesters.of(this.session), respond)
+  get #mayReply(): boolean {
+    return !this.#isWorking && !this.#isYielding && this.#socket.writable
   }
 
-  #onResponse(group: PlanGroup, response: GroupResponse | null): void {
-    const { putBacks } = this.#options.port
-    if (response?.outcome === 'unknown' && group.hasPops) {
-      response.onLateResults?.((results) => this.#guard(() => group.putBack(results, putBacks)))
-    }
-    if (!this.#socket.writable) return this.#discard(group, response)
+  #onResponse(flight: Flight): void {
+    this.#guard(() => {
+      if (!this.#socket.writable) return this.#pipeline.abort()
+      if (this.#mayReply && flight === this.#pipeline.first) this.#reply(flight)
+      this.#processInput()
+    })
+    // The response did not come from the replica, so no end of a turn will flush it.
+    if (flight.response === null) this.#options.flush()
+  }
+
+  #reply(flight: Flight): void {
+    const { group, response = null } = flight
     if (response?.outcome === 'refused' && ELSEWHERE.includes(response.code)) this.#disconnectIfRefusing()
-    // Copy the results: their buffer is reused in later turns.
-    const isKept = group.isLong && response?.outcome === 'done'
-    const kept = isKept ? { ...response, results: response.results.slice() } : response
-    this.#write(group.reply(kept, this.#options.out, this.#recorder), group, kept)
-  }
-
-  /** The connection has closed before any reply of the group was sent. */
-  #discard(group: PlanGroup, response: GroupResponse | null): void {
-    if (response?.outcome === 'done') group.putBack(response.results, this.#options.port.putBacks)
+    this.#pipeline.beginReplies(flight)
+    this.#write(group.reply(response, this.#options.out, this.#recorder))
   }
 
   /** Writes replies within this turn's time budget, then continues in the next turn. All are sent together. */
-  #write(replies: Generator<void, PlanGroup | null>, group: PlanGroup, response: GroupResponse | null): void {
-    if (!this.#socket.writable) return this.#discard(group, response)
+  #write(replies: Generator<void, FollowUp | null>): void {
+    if (!this.#socket.writable) return this.#pipeline.abort()
     const { out } = this.#options
     out.version = this.session.version
     this.#recorder.resume()
@@ -407,12 +392,11 @@ export class RedisConnection implements Wire {
     }
     this.#begunBytes += out.length
     if (out.length > 0) this.#begun.push(out.take())
-    if (next.done !== true) return this.#inNextTurn(() => this.#write(replies, group, response))
+    if (next.done !== true) return this.#inNextTurn(() => this.#write(replies))
     this.#begunBytes = 0
     for (const bytes of this.#begun.splice(0)) this.#send(bytes)
-    this.#pendingGroup = next.value
     if (next.value !== null) this.#recorder.lap()
-    if (this.#successors !== null) next.value?.append(this.#successors.takeSubmitted())
+    this.#pipeline.end(next.value)
   }
 }
 

@@ -1,4 +1,3 @@
-import { COMMAND_LIMITS } from '../../../consensus/execution/allowance.ts'
 import { latin1 } from '../../../consensus/execution/bytes.ts'
 import { encodeGroup } from '../../../consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../../consensus/execution/results.ts'
@@ -10,7 +9,6 @@ import {
   readResult,
   readTransactionResult,
 } from '../../../store/encoding/command-results.ts'
-import { Code, MAX_VALUE_BYTES } from '../../../store/encoding/commands.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import { missingScope, type Scope, withScope, withText } from '../../../store/encoding/script-command.ts'
 import type { StoreRequests } from '../../../store/requests.ts'
@@ -24,51 +22,48 @@ import { asOne, type Plan, replyOf } from './plan.ts'
 const MAX_COMMANDS = 4096
 const MAX_BYTES = 1 << 20
 
-/**
- * A read whose result does not fit cannot be repeated once a later write has been applied. So a write starts a new
- * group after this many string reads, whose values always fit into half of the largest response.
- */
-const MAX_GETS_BEFORE_WRITE = COMMAND_LIMITS.maxReplyBytes / 2 / MAX_VALUE_BYTES - 1
-
 /** This retry of a script with undeclared keys may access all keys, so it is the last one. */
 const LAST_RETRY = 3
 
 const NONE: readonly CommandResult[] = []
 
+/** The plans of a group that have no reply yet. They must run before any later command. */
+export interface FollowUp {
+  readonly plans: readonly Plan[]
+  /**
+   * - `step`: the first plan is the next step of its command, or has not run.
+   * - `scope`: it is a script that has accessed an undeclared key.
+   * - `reads`: all are reads, and the first has no result: it did not fit, took too long, or would be out of order.
+   */
+  readonly reason: 'step' | 'scope' | 'reads'
+}
+
 /** Commands of one client that are submitted to the replica together, and whose replies are written in order. */
 export class PlanGroup {
   /** A later group that writes is in flight. It may have been applied, so no read of this one can be repeated. */
   hasLaterWrite = false
-  readonly #plans: Plan[] = []
-  readonly #commands: Uint8Array[] = []
+  /** Whether the group writes, or has a read that no quorum read can serve. */
+  needsLog = false
+  /** Whether the group repeats reads. The first of them is not repeated again. */
+  isRepeat = false
+  /** The principal that submits the group; null while no command needs the replica. */
+  principal: Principal | null = null
+  readonly plans: Plan[] = []
+  readonly commands: Uint8Array[] = []
   /** The replica fills in the profile of each store command that it executes. */
-  readonly #profiles: (CommandProfile | undefined)[] = []
+  readonly profiles: (CommandProfile | undefined)[] = []
   #bytes = 0
-  /** The number of strings that the read-only plans get. */
-  #gets = 0
   #reads = true
   #isLong = false
-  readonly #isSlow: boolean
-  /** The principal that submits the group; null while no command needs the replica. */
-  #principal: Principal | null = null
-  /** The plans that did not fit; they go into the next group. */
-  #later: readonly Plan[]
-
-  /** @param isSlow sends the group through the log even if it only reads */
-  constructor(plans: readonly Plan[] = [], principal: Principal | null = null, isSlow = false) {
-    this.#isSlow = isSlow
-    const end = plans.findIndex((plan) => !this.add(plan, principal))
-    this.#later = end < 0 ? [] : plans.slice(end)
-  }
 
   get isEmpty(): boolean {
-    return this.#plans.length === 0
+    return this.plans.length === 0
   }
 
   get isFull(): boolean {
-    const { length } = this.#plans
+    const { length } = this.plans
     if (length >= MAX_COMMANDS || this.#bytes >= MAX_BYTES) return true
-    return this.#plans[length - 1]?.isAlone === true
+    return this.plans[length - 1]?.isAlone === true
   }
 
   /** Whether writing the replies may take more than one turn. */
@@ -77,7 +72,7 @@ export class PlanGroup {
   }
 
   get hasPops(): boolean {
-    return this.#plans.some(({ isPop }) => isPop)
+    return this.plans.some(({ isPop }) => isPop)
   }
 
   /** The size of the store commands. */
@@ -89,31 +84,18 @@ export class PlanGroup {
     return !this.#reads
   }
 
-  /** Whether a later group may be in flight with this one. */
-  get mayLead(): boolean {
-    return this.#isPlain && this.#gets <= MAX_GETS_BEFORE_WRITE
-  }
-
-  /** Whether this group may be in flight behind that one. Pops may not: they must be put back if the client leaves. */
-  mayFollow(previous: PlanGroup): boolean {
-    return this.#isPlain && !this.hasPops && (this.isReady || this.#principal === previous.#principal)
-  }
-
-  /** Whether the group takes one step, and changes nothing about how later commands are handled. */
-  get #isPlain(): boolean {
-    return !this.isFull && this.#later.length === 0 && this.#plans[0]?.leadsReads !== true
-  }
-
-  /** Appends the plans of later groups of the same principal, which have had no effect. */
-  append(groups: readonly PlanGroup[]): void {
-    const plans = [...this.#later, ...groups.flatMap((group) => group.#plans)]
-    const end = plans.findIndex((plan) => this.isFull || !this.add(plan, this.#principal))
-    this.#later = end < 0 ? [] : plans.slice(end)
+  /**
+   * Whether the group may be in flight together with others: it takes one step, and changes nothing about how later
+   * commands are handled.
+   */
+  get mayOverlap(): boolean {
+    const [first] = this.plans
+    return first?.isAlone !== true && first?.leadsReads !== true
   }
 
   /** Whether the replies can be written without waiting. */
   get isReady(): boolean {
-    return this.#commands.length === 0 && this.#plans[0]?.wait === undefined
+    return this.commands.length === 0 && this.plans[0]?.wait === undefined
   }
 
   /**
@@ -122,45 +104,41 @@ export class PlanGroup {
    */
   add(plan: Plan, principal: Principal | null): boolean {
     if ((plan.isAlone || plan.leadsReads) && !this.isEmpty) return false
-    if (!plan.reads && this.#plans[0]?.leadsReads) return false
+    if (!plan.reads && (this.isRepeat || this.plans[0]?.leadsReads)) return false
     const command = commandOf(plan)
     // The follow-up plan will need a principal.
-    if (plan.next !== undefined) this.#principal = principal
+    if (plan.next !== undefined) this.principal = principal
     if (command !== undefined) {
-      if (this.#principal !== null && this.#principal !== principal) return false
-      if (this.#bytes + command.length > 2 * MAX_BYTES && this.#commands.length > 0) return false
-      if (!plan.reads && this.#gets > MAX_GETS_BEFORE_WRITE) return false
-      if (plan.reads && plan.operations[0]?.[0] === Code.get) this.#gets += plan.operations.length
-      this.#principal = principal
-      this.#commands.push(command)
+      if (this.principal !== null && this.principal !== principal) return false
+      if (this.#bytes + command.length > 2 * MAX_BYTES && this.commands.length > 0) return false
+      this.principal = principal
+      this.commands.push(command)
       this.#bytes += command.length
       this.#reads &&= plan.reads
+      this.needsLog ||= !plan.reads || plan.needsLog === true || plan.operations.length > 1
     }
-    this.#plans.push(plan)
+    this.plans.push(plan)
     this.#isLong ||= plan.isLong === true
     return true
   }
 
   /** Calls `respond` once; with null if the group did not go to the replica. */
   submit(replica: StoreRequests, requester: Requester, respond: (response: GroupResponse | null) => void): void {
-    const wait = this.#plans[0]?.wait
+    const wait = this.plans[0]?.wait
     // Defer the response: another client may end the wait while writing its own replies into the shared buffer.
     if (wait !== undefined) return wait(() => queueMicrotask(() => respond(null)))
-    const group = encodeGroup(this.#commands)
+    const group = encodeGroup(this.commands)
     // A filtered plan bypasses authorization: its reply omits the keys that the client may not read.
-    const isFiltered = this.#plans[0]?.isFiltered === true
-    const asked = isFiltered ? replica : (this.#principal as Principal)
-    const mode = this.#isSlow || requester.step !== undefined ? 'log' : 'ordered'
-    const { acceptsLargeReplies, credit, step } = requester
-    const profiled = { acceptsLargeReplies, credit, step, profiles: this.#profiles }
-    if (this.#reads) asked.read(group, mode, respond, '', profiled)
-    else asked.submit(group, respond, profiled)
+    const isFiltered = this.plans[0]?.isFiltered === true
+    const asked = isFiltered ? replica : (this.principal as Principal)
+    if (this.#reads) asked.read(group, this.isRepeat || requester.stream ? 'log' : 'ordered', respond, '', requester)
+    else asked.submit(group, respond, requester)
   }
 
   /** The client never gets these results of the group: puts back what its pops have removed. */
   putBack(groupResults: Uint8Array, putBacks: PutBacks): void {
     const results = new ResultReader(groupResults)
-    for (const plan of this.#plans) {
+    for (const plan of this.plans) {
       const command = commandOf(plan)
       if (command === undefined) continue
       results.next()
@@ -169,32 +147,28 @@ export class PlanGroup {
   }
 
   /**
-   * Writes the replies, yielding after each plan that {@link isLong}. Returns a follow-up group that must run before
-   * any later command, or null. A follow-up starts with the next step of a multi-step command, with reads that must be
-   * retried (their results did not fit, took too long, or would be out of order), or with a script that must be retried
-   * in another form. It includes all later plans; after such a script, the replicas have refused them.
+   * Writes the replies, yielding after each plan that {@link isLong}. Stops at the first plan that needs a follow-up.
    */
-  *reply(response: GroupResponse | null, out: RespWriter, recorder: CallRecorder): Generator<void, PlanGroup | null> {
-    const isBegun = this.#plans[0]?.isBegun === true
+  *reply(response: GroupResponse | null, out: RespWriter, recorder: CallRecorder): Generator<void, FollowUp | null> {
+    const isBegun = this.plans[0]?.isBegun === true
     const error =
       response === null || response.outcome === 'done'
         ? ''
         : notDone(isBegun ? { ...response, outcome: 'unknown' } : response)
     const results = response?.outcome === 'done' ? new ResultReader(response.results) : null
-    for (let at = 0, executed = 0; at < this.#plans.length; at++) {
-      const plan = this.#plans[at] as Plan
+    for (let at = 0, executed = 0; at < this.plans.length; at++) {
+      const plan = this.plans[at] as Plan
       const replyStart = out.length
       if (commandOf(plan) === undefined) {
         const next = plan.next?.() ?? null
-        if (next !== null)
-          return new PlanGroup([asOne(next), ...this.#plans.slice(at + 1), ...this.#later], this.#principal)
+        if (next !== null) return { plans: [asOne(next), ...this.plans.slice(at + 1)], reason: 'step' }
         replyOf(plan, NONE, out)
       } else if (results === null) {
         recorder.executed(null, false)
         fail(plan, error, out)
       } else {
         results.next()
-        recorder.executed(this.#profiles[executed++] ?? null, results.status === Status.applied)
+        recorder.executed(this.profiles[executed++] ?? null, results.status === Status.applied)
         const followUp = this.#writeResult(at, results, out)
         if (followUp !== null) return followUp
       }
@@ -203,27 +177,36 @@ export class PlanGroup {
       recorder.replied(errorPrefix)
       if (plan.isLong) yield
     }
-    return this.#later.length === 0 ? null : new PlanGroup(this.#later, this.#principal)
+    return null
   }
 
-  /** Writes the reply of the plan at an index, or returns the follow-up group that starts with that plan. */
-  #writeResult(at: number, { status, result }: ResultReader, out: RespWriter): PlanGroup | null {
-    const plan = this.#plans[at] as Plan
+  /** Writes the reply of the plan at an index, or returns the follow-up that starts with that plan. */
+  #writeResult(at: number, { status, result }: ResultReader, out: RespWriter): FollowUp | null {
+    const plan = this.plans[at] as Plan
     if (status === Status.applied || status === Status.kept) {
       const next = write(plan, result, out)
       if (next === null) return null
-      const rest = [...this.#plans.slice(at + 1), ...this.#later].map((later) => widened(later, []))
-      return new PlanGroup([asOne(next), ...rest], this.#principal)
+      const reason = next.retries === plan.retries ? 'step' : 'scope'
+      return { plans: [asOne(next), ...this.plans.slice(at + 1)], reason }
     }
-    const rest = this.#plans.slice(at)
-    if (status === Status.deferred) return new PlanGroup([...rest, ...this.#later], this.#principal)
-    const mayRepeat = !this.hasLaterWrite && rest.every(({ reads }) => reads)
-    if (status !== Status.exceeded && mayRepeat && (at > 0 || !this.#isSlow)) {
-      return new PlanGroup([...rest, ...this.#later], this.#principal, true)
+    if (status === Status.deferred) return { plans: this.plans.slice(at), reason: 'step' }
+    if (status !== Status.exceeded && !this.hasLaterWrite && (at > 0 || !this.isRepeat)) {
+      const plans = this.plans.slice(at)
+      if (plans.every(({ reads }) => reads)) return { plans, reason: 'reads' }
     }
     fail(plan, missing(status, plan.reads, result), out)
     return null
   }
+}
+
+/**
+ * Prepares a plan that waits behind a script which has accessed an undeclared key. If that keeps happening, the port
+ * cannot predict the keys of this pipeline, and each script would cost a round trip. So they may access all keys.
+ */
+export function setBack(plan: Plan): Plan {
+  const setbacks = (plan.setbacks ?? 0) + 1
+  if (plan.scripts === undefined || setbacks > LAST_RETRY) return plan
+  return widened({ ...plan, setbacks }, setbacks < LAST_RETRY ? [] : 'everything')
 }
 
 /**

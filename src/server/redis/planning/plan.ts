@@ -21,6 +21,8 @@ export interface Plan {
   readonly command?: Uint8Array
   /** The plan only reads, so it is safe to retry. */
   readonly reads: boolean
+  /** The plan reads several keys, so no quorum read can serve it. */
+  readonly needsLog?: boolean
   /** The plan must be the only one in its group. */
   readonly isAlone?: boolean
   /** The plan must be the first in its group, and only reads may follow it there. */
@@ -47,6 +49,8 @@ export interface Plan {
   readonly scripts?: readonly (ScriptCall | null)[]
   /** How often the plan was retried because a script accessed an undeclared key. */
   readonly retries?: number
+  /** How often the plan had to wait because an earlier script of its pipeline did so. */
+  readonly setbacks?: number
   /** Looks up the text of a script that an operation refers to by name. */
   readonly textOf?: (name: Uint8Array) => Uint8Array | undefined
   /**

@@ -191,6 +191,11 @@ export class AppliedReads {
   }
 }
 
+/** Wraps the callback of a group that was held or carried over: later reads may have been probed before it. */
+export function probedLate(respond: Respond): Respond {
+  return (response) => respond(response.outcome === 'done' ? { ...response, precedesLaterReads: false } : response)
+}
+
 /** Opens the group, and returns whether the bytes are exactly one group of commands. */
 export function isOneGroup(reader: GroupReader, bytes: Uint8Array): boolean {
   reader.openFromClient(bytes)

@@ -10,7 +10,15 @@ import type { ExecutedSet } from '../../../protocol/executed.ts'
 import { ANY_REQUESTER, type Requester, type Respond } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
 import type { UnexecutedGroup } from '../writes/proposals.ts'
-import { AppliedReads, isOneGroup, MAX_OPEN_READS, type ReadGroup, ReadQueue, StateRead } from './read-groups.ts'
+import {
+  AppliedReads,
+  isOneGroup,
+  MAX_OPEN_READS,
+  probedLate,
+  type ReadGroup,
+  ReadQueue,
+  StateRead,
+} from './read-groups.ts'
 
 /** The maximum number of waiting groups of queries. */
 const MAX_OPEN_QUERIES = 1 << 12
@@ -32,7 +40,10 @@ type Needed = 'linearizable' | Vector | 'stale'
 
 interface ReadsOptions
   extends Pick<PartOptions, 'machine' | 'maxAllowances' | 'time' | 'clock' | 'arm' | 'requestTimeoutMs'> {
-  readonly core: Pick<Core, 'read' | 'readUpTo' | 'countUnwritten'> & { readonly executed: Pick<ExecutedSet, 'vector'> }
+  readonly core: Pick<Core, 'read' | 'readUpTo' | 'countUnwritten'> & {
+    readonly executed: Pick<ExecutedSet, 'vector'>
+    readonly peers: Pick<Core['peers'], 'floorMs'>
+  }
 }
 
 /** A group of reads that the next epoch takes over. */
@@ -126,7 +137,7 @@ export class Reads implements TurnPart {
   /** Like {@link submit}, for a group of the previous epoch. It keeps its stamp: the time may not be known yet. */
   takeOver({ group, deadlineMs, isOrdered, requester }: CarriedReads, respond: Respond): void {
     this.#readsSingleKeys(group, null)
-    this.#add(group, deadlineMs - this.#options.requestTimeoutMs, null, respond, isOrdered, requester)
+    this.#add(group, deadlineMs - this.#options.requestTimeoutMs, null, probedLate(respond), isOrdered, requester)
   }
 
   /** Adds the group that {@link #readsSingleKeys} has opened. */
@@ -146,7 +157,9 @@ export class Reads implements TurnPart {
       this.counts.refused++
       throw error
     }
-    if (isOrdered && count > 1) group.orderedSince = this.#options.core.executed.vector
+    const { peers, executed } = this.#options.core
+    // On a LAN, no other group of the client is in flight, so a single read is always in order.
+    if (isOrdered && (count > 1 || peers.floorMs > 0)) group.orderedSince = executed.vector
     for (let i = 0; i < count; i++) {
       const lo = this.#lanes[2 * i] as number
       const hi = this.#lanes[2 * i + 1] as number
@@ -268,9 +281,10 @@ export class Reads implements TurnPart {
       else this.counts.partial++
       const { bytes, reads, respond, requester } = group
       this.#close(group)
-      const results = this.#applied.apply(bytes, requester, reads, this.#countInOrder(group))
+      const count = this.#countInOrder(group)
+      const results = this.#applied.apply(bytes, requester, reads, count)
       budget.spend((reads.length - 1) * COMMAND_WORK + bytes.length + this.#applied.work)
-      respond({ outcome: 'done', results })
+      respond({ outcome: 'done', results, precedesLaterReads: count > reads.length })
     }
     // Under constant load the list never drains, so served groups are also removed once they make up half of it.
     if (this.pending && 2 * this.#next < this.#ready.length) return
@@ -280,8 +294,9 @@ export class Reads implements TurnPart {
   }
 
   /**
-   * How many reads of the group may be applied now. A read whose key was not written since the probe takes effect at
-   * the time of the probe. The first other read takes effect later, so the probe is too old for the reads after it.
+   * How many reads may be applied now, counted from the first of the group. A read whose key was not written since the
+   * probe takes effect at the time of the probe. The first other read takes effect later, so the probe is too old for
+   * the reads after it.
    */
   #countInOrder({ reads, orderedSince }: ReadGroup): number {
     return orderedSince === null ? reads.length : this.#options.core.countUnwritten(reads, orderedSince) + 1

@@ -1,8 +1,7 @@
 import { EpaxosError, ErrorCode } from '../../../base/errors.ts'
-import { RETRY_ELSEWHERE } from '../../../codec/client-messages.ts'
 import { FootprintBuilder } from '../../../engine/footprint.ts'
 import { prepareGroup } from '../../../execution/prepare-group.ts'
-import { type GroupResponse, type Respond, refusalBy } from '../../base/requests.ts'
+import { type Respond, refusalBy } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
 import { MAX_WAITING_BYTES } from '../writes/proposals.ts'
 import type { AgreedTime } from './agreed-time.ts'
@@ -32,8 +31,8 @@ interface HeldRequest {
 
 /**
  * Holds the requests that ask for the agreed time while it is being measured. A replica can be ready before that: after
- * a start, a membership change, a reconnect or a long command, measuring takes up to three heartbeats. Writes that
- * arrive after a held request are held too, so that they keep their order.
+ * a start, a membership change, a reconnect or a long command, measuring takes up to three heartbeats. Other requests
+ * pass them. The later ones of the same stream are deferred, like any whose predecessor is missing.
  *
  * After {@link MAX_HOLD_MS}, or if the time is unknown for another reason, these requests are refused with `clock`, and
  * clients retry on another replica: a command that finds out only while it executes that it needs the time would fail
@@ -43,7 +42,7 @@ interface HeldRequest {
  */
 export class TimeHold implements TurnPart {
   /** The memory that the held requests take, in bytes; 0 if none is held. */
-  heldBytes = 0
+  #heldBytes = 0
   readonly #options: TimeHoldOptions
   #held: HeldRequest[] = []
   /** When a request first asked for the unknown time, in ms; null if none has since the time was last known. */
@@ -54,9 +53,8 @@ export class TimeHold implements TurnPart {
   }
 
   /** Whether the group must be passed to {@link hold}. Throws an `EpaxosError` if it is invalid, or with `clock`. */
-  mustHold(group: Uint8Array, isLogged: boolean): boolean {
+  mustHold(group: Uint8Array): boolean {
     const { time, clock } = this.#options
-    if (this.#held.length > 0 && isLogged) return true
     if (time.now() !== null) {
       if (this.#held.length === 0) this.#sinceMs = null
       return false
@@ -78,10 +76,10 @@ export class TimeHold implements TurnPart {
    * `submit` throws becomes a refusal. Throws an `EpaxosError` with code `busy` if too much is held.
    */
   hold(group: Uint8Array, respond: Respond, submit: Submit): void {
-    const bytes = this.heldBytes + group.length + REQUEST_BYTES
+    const bytes = this.#heldBytes + group.length + REQUEST_BYTES
     if (bytes > MAX_WAITING_BYTES)
       throw new EpaxosError(ErrorCode.busy, 'too many commands are waiting for the agreed time')
-    this.heldBytes = bytes
+    this.#heldBytes = bytes
     this.#held.push({ group: Uint8Array.from(group), respond, submit, sinceMs: this.#options.clock.now() })
   }
 
@@ -110,32 +108,21 @@ export class TimeHold implements TurnPart {
     for (const { respond } of this.#take()) respond({ outcome: 'refused', code: ErrorCode.notReady, message })
   }
 
-  /** After a refusal that clients retry elsewhere, the later requests are refused too: none may overtake it. */
   #release(): void {
-    let fence: GroupResponse | null = null
-    const refused: [Respond, GroupResponse][] = []
     for (const { group, respond, submit, sinceMs } of this.#take()) {
-      if (fence !== null) {
-        refused.push([respond, fence])
-        continue
-      }
       try {
-        if (this.#options.time.now() === null && this.#asksForTime(group)) throw unknownTime()
+        if (this.#options.time.now() === null) throw unknownTime()
         submit(group, sinceMs)
       } catch (error) {
-        const refusal = refusalBy(error)
-        if (RETRY_ELSEWHERE.includes(refusal.code)) fence = refusal
-        refused.push([respond, refusal])
+        respond(refusalBy(error))
       }
     }
-    // A client may react immediately, and its next request belongs after all that were held.
-    for (const [respond, refusal] of refused) respond(refusal)
   }
 
   #take(): HeldRequest[] {
     const held = this.#held
     this.#held = []
-    this.heldBytes = 0
+    this.#heldBytes = 0
     return held
   }
 

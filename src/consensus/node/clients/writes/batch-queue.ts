@@ -4,17 +4,14 @@ import type { GroupAllowance } from '../../../execution/allowance.ts'
 import type { PreparedGroup } from '../../../execution/prepare-group.ts'
 import type { Core } from '../../../protocol/core.ts'
 import type { Batch } from '../../../protocol/messages.ts'
-import type { GroupResponse, LateListener, Requester, Respond } from '../../base/requests.ts'
 import { ANY_REQUESTER } from '../../base/requests.ts'
 import type { Admission } from './admission.ts'
-import type { Grant } from './allowances.ts'
 import { BatchBuilder, type BatchBuilderOptions, type FullBatch } from './batching.ts'
 import { blockedKeys } from './blocked-keys.ts'
 import type { Contention } from './contention.ts'
-import type { Remainder } from './remainder.ts'
+import { Entry } from './entry.ts'
 import type { Part, Route } from './splitting.ts'
 
-let arrivals = 0
 let batches = 0
 
 /**
@@ -61,7 +58,7 @@ export interface BatchQueueOptions extends BatchBuilderOptions {
   readonly before?: (group: Uint8Array) => Uint8Array | null
 }
 
-/** The other parts of `Proposals` that the queue uses. */
+/** The other parts of `Proposer` that the queue uses. */
 interface QueueParts {
   readonly admission: Admission
   /** See `HeldBatches`. */
@@ -255,47 +252,5 @@ export class BatchQueue {
   #isFull(group: Uint8Array, nowMs: number): boolean {
     if (this.#builder.isFull(group.length)) return true
     return nowMs - (this.#sinceMs ?? nowMs) > this.#admission.queueTimeoutMs * BATCH_SPAN
-  }
-}
-
-/**
- * One group in flight, with the clients that wait for it. A retried request joins the first copy, even if that one was
- * reported as unknown in the meantime: a proposed group still executes.
- */
-export class Entry {
-  /** Increases with each new entry. */
-  readonly arrival: number = arrivals++
-  waiters: Respond[]
-  /** The key by which a retry finds this entry; null without a session. */
-  readonly key: string | null
-  deadlineMs: number
-  readonly requester: Requester
-  /** Listeners of clients that received the outcome unknown. They do not keep the group alive. */
-  late: LateListener[] | null = null
-  /** The growth that is reserved for the current attempt. */
-  grant: Grant | null = null
-  /** Whether the current attempt has less growth than it asked for, so that it is likely to halt. */
-  isShort = false
-  /** What is left of the group, if it has halted or waits for one that has; otherwise null. */
-  remainder: Remainder | null = null
-
-  constructor(waiters: Respond[], key: string | null, deadlineMs: number, requester: Requester) {
-    this.waiters = waiters
-    this.key = key
-    this.deadlineMs = deadlineMs
-    this.requester = requester
-  }
-
-  respondAll(response: GroupResponse): void {
-    const { waiters } = this
-    this.waiters = []
-    for (const respond of waiters) respond(response)
-  }
-
-  /** Passes the profiles of an attempt to a requester that wants them. Call it before the remainder advances. */
-  addProfiles(profiles: readonly unknown[]): void {
-    const all = this.requester.profiles as unknown[]
-    const first = this.remainder?.results.count ?? 0
-    for (let at = 0; at < profiles.length; at++) all[first + at] = profiles[at]
   }
 }

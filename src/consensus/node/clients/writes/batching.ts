@@ -4,7 +4,7 @@ import { COMMAND_WORK } from '../../../execution/batch-execution.ts'
 import { chainKey } from '../../../execution/chains.ts'
 import { appendAllowance, MAX_ALLOWANCE_BYTES } from '../../../execution/group-allowance.ts'
 import { assignSessionName, GROUP_KIND_AT, GroupKind, type NameParts } from '../../../execution/groups.ts'
-import { type PreparedGroup, prepareGroup } from '../../../execution/prepare-group.ts'
+import { type PreparedGroup, prepareGroup, writeSessionKey } from '../../../execution/prepare-group.ts'
 import type { Batch } from '../../../protocol/messages.ts'
 import type { PartOptions } from '../../base/turn-part.ts'
 
@@ -73,13 +73,19 @@ export class BatchBuilder {
    * @param allowance null for a group that is not limited
    * @param leads the group stays in the same batch as the next one
    */
-  add({ count }: PreparedGroup, bytes: number, allowance: GroupAllowance | null, leads = false): void {
+  add(
+    { count, writeCommands, session }: PreparedGroup,
+    bytes: number,
+    allowance: GroupAllowance | null,
+    leads = false,
+  ): void {
     const end = this.length + bytes
     this.length = allowance === null ? end : appendAllowance(this.#commands, this.length, end, allowance)
-    if (allowance?.step) {
-      this.#keys.write(chainKey(allowance.step.chain))
+    const stream = allowance?.stream
+    if (typeof stream === 'object') {
+      this.#keys.write(chainKey(stream.chain))
       this.#chainKeys.push(hashed.lo)
-    }
+    } else if (stream === 'session' && writeCommands === 0) writeSessionKey(session, this.#keys)
     this.work += bytes + count * COMMAND_WORK
     const [writes, reads] = this.#keys.mark()
     this.#ends.push({ bytes: this.length, writes, reads, work: this.work, leads })
@@ -123,6 +129,6 @@ export interface GroupEnd {
 export interface FullBatch {
   readonly batch: Batch
   readonly ends: readonly GroupEnd[]
-  /** The pseudo-keys of the chains of its groups, as the lower lanes of their hashes. */
+  /** The pseudo-keys of the pooled streams of its groups, as the lower lanes of their hashes. */
   readonly chainKeys?: readonly number[]
 }

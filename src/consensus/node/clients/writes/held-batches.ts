@@ -18,7 +18,7 @@ const MAX_HELD_BYTES = 16 << 20
 const FORWARDED_WINDOWS = 16
 
 export interface HeldBatchesOptions extends Pick<PartOptions, 'clock' | 'arm' | 'requestTimeoutMs'> {
-  /** See `ProposalsOptions.window`. */
+  /** See `ProposerOptions.window`. */
   readonly window: number
   readonly steering: Steering
   readonly forwarder: Forwarder

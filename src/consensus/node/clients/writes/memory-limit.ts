@@ -5,7 +5,6 @@ import { MAX_MEMORY_LIMIT_BYTES } from '../../../system/memory.ts'
 import type { Logger } from '../../base/logger.ts'
 import type { Requester } from '../../base/requests.ts'
 import type { TurnPart } from '../../base/turn-part.ts'
-import type { Grant, GrowthGrants } from './allowances.ts'
 
 /** The message for a full cluster, in the log and in the status. */
 export const MEMORY_FULL = 'the memory limit is reached: writes that add data are refused'
@@ -109,6 +108,32 @@ export class MemoryLimit implements TurnPart {
   }
 }
 
+/** The growth that one attempt to execute a group may cause. */
+export interface Grant {
+  readonly bytes: number
+  /** The most that any attempt would get now. A write that needs more fails with `memory_full`, and is not resent. */
+  readonly room: number
+}
+
+/** Decides how much the groups that this replica accepts may grow the state. */
+export interface GrowthGrants {
+  /**
+   * Reserves growth for an attempt to execute a group that writes. Returns null if the attempt should wait until
+   * another one has ended. A first attempt does not wait: it gets no growth, and is resent if it needs some.
+   *
+   * @param wanted the bytes with which the attempt will probably not halt
+   * @param needed the bytes without which it will halt at once; 0 if that is unknown
+   * @param likely the extra bytes that earlier groups of the client have needed
+   */
+  grant(wanted: number, needed: number, requester: Requester, likely?: number): Grant | null
+  /**
+   * Called once for each grant, when its attempt has executed or never will here.
+   *
+   * @param growth the net growth that the attempt caused, which is negative if it freed memory
+   */
+  release(grant: Grant, growth: number, requester: Requester): void
+}
+
 /** The reserve above the memory limit, as a fraction of the limit. */
 const RESERVE = 1 / 8
 
@@ -118,10 +143,17 @@ const RESERVE = 1 / 8
  */
 const CREDIT = 1 / 16
 
-const UNLIMITED: Grant = { bytes: Number.POSITIVE_INFINITY, isFinal: true }
+export const UNLIMITED_GRANT: Grant = { bytes: Number.POSITIVE_INFINITY, room: Number.POSITIVE_INFINITY }
 
-/** The writes that need no growth pass, and the others are resent. */
-const NOTHING_YET: Grant = { bytes: 0, isFinal: false }
+/**
+ * Far below the limit, an attempt gets extra growth, so that a small command with a large effect does not halt. It gets
+ * this fraction of what is left of half the member's share, up to a cap. So any number of groups leave the other half.
+ */
+const EXTRA = 1 / 64
+const MAX_EXTRA_BYTES = 4 << 20
+
+/** The fraction for a client whose groups have needed more than that. */
+const LIKELY_EXTRA = 1 / 8
 
 /**
  * Enforces the memory limit at admission. The growth that an attempt may cause is reserved until it has executed. Each
@@ -140,29 +172,30 @@ export class Reservations implements GrowthGrants {
     this.#members = members
   }
 
-  grant(wanted: number, needed: number, { credit }: Requester): Grant | null {
+  grant(wanted: number, needed: number, { credit }: Requester, likely = 0): Grant | null {
     const { freeBytes } = this.#limit
-    if (freeBytes === Number.POSITIVE_INFINITY || credit === 'unlimited') return UNLIMITED
+    if (freeBytes === Number.POSITIVE_INFINITY || credit === 'unlimited') return UNLIMITED_GRANT
+    const owedBytes = credit === undefined ? null : Math.min(credit.owedBytes, Math.max(-freeBytes, 0))
+    const room = this.#available(freeBytes, 1, owedBytes)
     if (this.#isAwaited) {
-      if (needed === 0) return NOTHING_YET
+      if (needed === 0) return this.#reserve(0, room)
       if (this.#reservedBytes > 0) return null
       this.#isAwaited = false
     }
-    // Far below the limit, credit makes no difference.
-    const isAmple = needed <= wanted && this.#members * (this.#reservedBytes + wanted + 1) <= freeBytes
-    if (isAmple) return this.#reserve(wanted, false)
-    const owedBytes = credit === undefined ? null : Math.min(credit.owedBytes, Math.max(-freeBytes, 0))
-    const room = this.#available(freeBytes, 1, owedBytes)
+    const spare = freeBytes / this.#members / 2 - this.#reservedBytes - wanted
+    if (spare > 0 && needed <= wanted) {
+      const extra = Math.max(Math.min(EXTRA * spare, MAX_EXTRA_BYTES), Math.min(LIKELY_EXTRA * spare, likely))
+      return this.#reserve(wanted + Math.floor(extra), room)
+    }
     const share = this.#available(freeBytes - this.#members * this.#reservedBytes, this.#members, owedBytes)
-    const bytes = Math.min(wanted, share)
-    if (needed <= share || needed > room) return this.#reserve(bytes, bytes >= room || needed > room)
-    if (this.#reservedBytes === 0) return this.#reserve(needed, needed >= room)
+    if (needed <= share || needed > room) return this.#reserve(Math.min(wanted, share), room)
+    if (this.#reservedBytes === 0) return this.#reserve(needed, room)
     this.#isAwaited = true
     return null
   }
 
   release(grant: Grant, growth: number, { credit }: Requester): void {
-    if (grant === UNLIMITED) return
+    if (grant === UNLIMITED_GRANT) return
     this.#reservedBytes -= grant.bytes
     if (typeof credit !== 'object') return
     // Only what is above the limit is owed.
@@ -181,8 +214,8 @@ export class Reservations implements GrowthGrants {
     return Math.floor(Math.max(freeBytes, 0) / parts + borrowed)
   }
 
-  #reserve(bytes: number, isFinal: boolean): Grant {
+  #reserve(bytes: number, room: number): Grant {
     this.#reservedBytes += bytes
-    return { bytes, isFinal }
+    return { bytes, room }
   }
 }

@@ -1,31 +1,24 @@
 import { EpaxosError, ErrorCode } from '../../../base/errors.ts'
 import { EVERYTHING } from '../../../engine/footprint.ts'
-import type { GroupReports } from '../../../execution/allowance.ts'
-import { type Budget, UNLIMITED } from '../../../execution/batch-execution.ts'
+import type { GroupReports, StreamPlace } from '../../../execution/allowance.ts'
+import { UNLIMITED } from '../../../execution/batch-execution.ts'
 import { withoutAllowance } from '../../../execution/group-allowance.ts'
 import { GroupReader } from '../../../execution/group-reader.ts'
 import { GROUP_HEADER_BYTES, GroupKind, groupSize } from '../../../execution/groups.ts'
 import type { PreparedGroup } from '../../../execution/prepare-group.ts'
-import { groupEnd, NOTHING, Status } from '../../../execution/results.ts'
+import { groupEnd, Status } from '../../../execution/results.ts'
 import type { Metrics } from '../../../metrics/metrics.ts'
-import type { Core } from '../../../protocol/core.ts'
-import type { Batch } from '../../../protocol/messages.ts'
 import { MaxAllowances } from '../../base/max-allowances.ts'
-import {
-  ANY_REQUESTER,
-  type GroupResponse,
-  type LateListener,
-  type Requester,
-  type Respond,
-} from '../../base/requests.ts'
-import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
-import { Admission } from './admission.ts'
-import { AttemptAllowances, type GrowthGrants } from './allowances.ts'
-import { BatchQueue, type BatchQueueOptions, Entry, type QueuedBatch } from './batch-queue.ts'
-import { Forwarder, type ForwardingOptions } from './forwarder.ts'
-import { HeldBatches } from './held-batches.ts'
-import { Pacer, WIDE_WINDOWS } from './pacer.ts'
-import { mustBeLast, Resends } from './resends.ts'
+import { ANY_REQUESTER, type Requester, type Respond } from '../../base/requests.ts'
+import type { TurnPart } from '../../base/turn-part.ts'
+import { AttemptAllowances } from './allowances.ts'
+import type { BatchQueue, QueuedBatch } from './batch-queue.ts'
+import { Entry } from './entry.ts'
+import type { GrowthGrants } from './memory-limit.ts'
+import { BUSY, type Flights, Proposer, type ProposerOptions } from './proposer.ts'
+import type { Remainder } from './remainder.ts'
+import { Resends, type ResendsOptions } from './resends.ts'
+import { Responses, reportUnknown } from './responses.ts'
 import type { WriteLimits } from './write-limits.ts'
 
 /** The maximum bytes queued for proposal. Further commands are refused. */
@@ -39,29 +32,7 @@ export interface UnexecutedGroup {
   readonly requester: Requester
 }
 
-interface Executed {
-  readonly entry: Entry
-  readonly results: Uint8Array
-}
-
-export type Load = Pick<
-  Metrics,
-  | 'running'
-  | 'runningWork'
-  | 'runningLimit'
-  | 'flightMs'
-  | 'waiting'
-  | 'waitingBytes'
-  | 'resends'
-  | 'forwardedCommands'
-  | 'forwardingFallbacks'
->
-
-export interface ProposalsOptions extends BatchQueueOptions, Pick<PartOptions, 'clock' | 'arm' | 'requestTimeoutMs'> {
-  readonly core: Pick<Core, 'id' | 'bootstrapped' | 'propose' | 'unexecutedWriters'>
-  /** The number of own unexecuted instances that are proposed without pacing: of free batches, and of held ones. */
-  readonly window: number
-  readonly forwarding: ForwardingOptions
+export interface ProposalsOptions extends ProposerOptions, Pick<ResendsOptions, 'sessions'> {
   readonly limits: WriteLimits
   /** By default the standard limits apply, and growth is not limited. */
   readonly maxAllowances?: MaxAllowances
@@ -69,59 +40,39 @@ export interface ProposalsOptions extends BatchQueueOptions, Pick<PartOptions, '
 }
 
 /**
- * Batches the groups of clients, and responds when their instances have executed. While the window of own instances
- * is full, or {@link Admission} allows no more work, new groups accumulate in the next batch (protocol.md §6,
- * bounded tails). A group that would wait there too long, or has done so, is refused: it is certainly not applied.
+ * Takes a client's group from its admission to its response. Each attempt gets an allowance and goes to the
+ * {@link Proposer}. What has halted goes to {@link Resends}, and what has ended to {@link Responses}.
  */
 export class Proposals implements TurnPart {
-  /** Whether executed groups are waiting for their response, so that {@link run} has work to do. */
-  pending = false
-  readonly forwarder: Forwarder
-  readonly held: HeldBatches
+  readonly proposer: Proposer
+  readonly responses = new Responses()
   readonly #options: ProposalsOptions
-  readonly #admission: Admission
-  readonly #pacer: Pacer
   readonly #group = new GroupReader()
   readonly #queue: BatchQueue
-  /** The batches in flight, by own slot. */
-  readonly #running = new Map<number, QueuedBatch>()
-  readonly #bySession = new Map<string, Entry>()
   readonly #allowances: AttemptAllowances
   readonly #resends: Resends
-  /** The executed groups, and the index of the first one without a response. */
-  readonly #executed: Executed[] = []
-  #next = 0
 
   constructor(options: ProposalsOptions) {
     this.#options = options
-    const { requestTimeoutMs, maxAllowances = new MaxAllowances(), grants, forwarding, clock } = options
-    const { steering } = forwarding
-    this.#admission = new Admission(requestTimeoutMs)
-    this.#pacer = new Pacer(options)
-    this.forwarder = new Forwarder({
-      ...forwarding,
+    const { maxAllowances = new MaxAllowances(), grants, arm } = options
+    this.proposer = new Proposer(options, {
       exceeded: maxAllowances.exceeded,
-      executed: (queued, results, reports) => this.#finish(queued, results, clock.now(), reports),
+      executed: (queued, results, reports, nowMs) => this.#executed(queued, results, reports, nowMs),
+      lost: (entry, response) => {
+        this.#allowances.release(entry, 0)
+        this.#resends.giveUp(entry, response)
+      },
     })
-    this.held = new HeldBatches({
-      ...options,
-      steering,
-      forwarder: this.forwarder,
-      running: this.#running,
-      propose: (queued, nowMs) => this.#propose(queued, nowMs),
-    })
-    this.#queue = new BatchQueue(options, {
-      admission: this.#admission,
-      held: this.held,
-      contention: steering.contention,
-      isHeld: (slot) => (this.#running.get(slot)?.route ?? 'free') !== 'free',
-    })
+    this.#queue = this.proposer.queue
     this.#allowances = new AttemptAllowances(maxAllowances, grants)
     this.#resends = new Resends({
-      requestTimeoutMs,
+      ...options,
       maxAllowances,
-      attempt: (entry, group, overtakes) => this.#attempt(entry, group, overtakes),
-      settle: (entry, response) => this.#settle(entry, response),
+      attempt: (entry, group) => this.#attempt(entry, group),
+      settle: (entry, response) => {
+        this.responses.settle(entry, response)
+        arm()
+      },
     })
   }
 
@@ -147,49 +98,38 @@ export class Proposals implements TurnPart {
     if (isDue) this.#queue.close()
     const prepared = this.#queue.prepare(group, nowMs, origin === 'carried')
     const key = keyOf(prepared)
-    const running = key === null ? undefined : this.#bySession.get(key)
+    const running = key === null ? undefined : this.responses.joinable.get(key)
     if (running !== undefined) {
       this.#queue.drop()
       if (running.waiters.length === 0) running.deadlineMs = deadlineMs
       running.waiters.push(respond)
       return
     }
-    this.#check(prepared, group.length, isDue)
+    const place = placeOf(prepared, requester)
+    this.#check(prepared, group.length, isDue, place)
     const entry = new Entry([respond], key, deadlineMs, requester)
-    if (key !== null) this.#bySession.set(key, entry)
+    if (key !== null) this.responses.joinable.set(key, entry)
     if (isDue || prepared.kind !== GroupKind.commands) this.#queue.add(entry, prepared, group.length, null)
-    else if (!this.#addFirst(entry, prepared, group.length)) {
-      this.#resends.hold(entry, this.#queue.withdraw(group.length))
-    }
+    else if (place === undefined || this.#resends.admit(entry, place, prepared, group.length)) {
+      this.#queue.add(entry, prepared, group.length, this.#allowances.of(entry, prepared, group.length))
+    } else this.#resends.hold(entry, this.#queue.withdraw(group.length))
     if (isDue) this.#queue.close()
   }
 
-  /** Queues the first attempt of the prepared group. Returns false if {@link Resends} must keep its order instead. */
-  #addFirst(entry: Entry, prepared: PreparedGroup, bytes: number): boolean {
-    if (!this.#resends.isEmpty && this.#resends.mustHold(prepared.session, entry)) return false
-    const allowance = this.#allowances.first(entry, prepared, bytes)
-    if (entry.isShort && mustBeLast(prepared.session, entry)) {
-      this.#allowances.release(entry, 0)
-      return false
-    }
-    this.#queue.add(entry, prepared, bytes, allowance)
-    return true
-  }
-
   /** See `ResendsOptions.attempt`. The group was admitted before, so it is not refused for overload. */
-  #attempt(entry: Entry, group: Uint8Array, overtakes: boolean): boolean {
+  #attempt(entry: Entry, group: Uint8Array): boolean {
     const prepared = this.#queue.prepare(group, this.#options.clock.now(), true)
-    this.#check(prepared, group.length, false)
-    const allowance = this.#allowances.next(entry, prepared, group.length, overtakes)
+    this.#check(prepared, group.length, false, entry.place)
+    const allowance = this.#allowances.of(entry, prepared, group.length)
     if (allowance === null) this.#queue.drop()
     else this.#queue.add(entry, prepared, group.length, allowance)
     return allowance !== null
   }
 
   /** Drops the prepared group and throws an `EpaxosError` if it is refused. */
-  #check(prepared: PreparedGroup, bytes: number, isDue: boolean): void {
+  #check(prepared: PreparedGroup, bytes: number, isDue: boolean, place: StreamPlace | undefined): void {
     try {
-      this.#options.limits.check(prepared, bytes, isDue)
+      this.#options.limits.check(prepared, bytes, isDue, place === 'session')
     } catch (error) {
       this.#queue.drop()
       throw error
@@ -212,66 +152,36 @@ export class Proposals implements TurnPart {
     this.#alone(EVERYTHING, commands, respond, true)
   }
 
-  /** Whether anything is forwarded, or is waiting to be proposed or resent. */
+  /** Queues an internal command, and schedules a turn. */
+  #alone(footprint: number, commands: Uint8Array, respond: Respond, isFirst: boolean): void {
+    const { clock, requestTimeoutMs, arm } = this.#options
+    arm()
+    const entry = new Entry([respond], null, clock.now() + requestTimeoutMs, ANY_REQUESTER)
+    this.#queue.addAlone({ footprint: Uint32Array.of(footprint), commands }, entry, isFirst)
+  }
+
   get hasWork(): boolean {
-    return !this.#queue.isEmpty || !this.#resends.isEmpty || !this.held.isEmpty
+    return this.proposer.hasWork || this.#resends.hasWork
+  }
+
+  get dueMs(): number {
+    return this.proposer.running > 0 || this.hasWork ? 0 : Number.POSITIVE_INFINITY
   }
 
   turn(nowMs: number): void {
-    const { core } = this.#options
-    if (!core.bootstrapped) return
-    if (!this.#resends.isEmpty) this.#resends.turn(nowMs)
-    this.#shed(nowMs)
-    for (; !this.#queue.isEmpty && this.#mayPropose(nowMs); this.#shed(nowMs)) {
-      const queued = this.#queue.take()
-      if (queued === null) break
-      this.#admission.proposed(queued.work)
-      this.#propose(queued, nowMs)
-    }
-    if (!this.held.isEmpty) this.held.turn(nowMs, this.#queue.firstOrder)
+    if (!this.#options.core.bootstrapped) return
+    if (this.#resends.hasWork) this.#resends.turn()
+    this.proposer.turn(nowMs)
   }
 
-  #propose(queued: QueuedBatch, nowMs: number): void {
-    const { core, forwarding } = this.#options
-    const { batch, route } = queued
-    // Across regions, a thrifty instance is slow if a chosen member fails. Only likely conflicts justify that risk.
-    const mayBeThrifty = route !== 'free' || forwarding.steering.peers.floorMs === 0
-    queued.proposedMs = nowMs
-    this.#running.set(core.propose(batch, mayBeThrifty).slot, queued)
-  }
-
-  /** Removes and returns the batch of an own instance; undefined if this process did not propose it. */
-  #takeRunning(slot: number): QueuedBatch | undefined {
-    const queued = this.#running.get(slot)
-    if (this.#running.delete(slot) && queued?.route !== 'free') this.held.running--
-    return queued
-  }
-
-  /** Ends the flight of a batch that did not execute here. */
-  #release({ route, work }: QueuedBatch): void {
-    ;(route === 'free' ? this.#admission : this.held.admission).rejected(work)
-  }
-
-  /** Whether the batch of an own instance was built here, and so consists of validated groups. */
-  isOwn(slot: number, batch: Batch): boolean {
-    return this.#running.get(slot)?.batch.commands === batch.commands
-  }
-
-  /**
-   * Called when an own instance has executed, with the results of its groups in order. Clients get their responses from
-   * {@link run}; internal commands get theirs immediately.
-   */
-  executed(slot: number, results: Uint8Array, nowMs: number, reports = NO_REPORTS): void {
-    const queued = this.#takeRunning(slot)
-    if (queued !== undefined && queued.route !== 'copies') this.#finish(queued, results, nowMs, reports)
-  }
-
-  #finish(queued: QueuedBatch, results: Uint8Array, nowMs: number, { growths, halts, profiles }: GroupReports): void {
-    const { entries, batch, ofClients, route, work } = queued
-    const { contention } = this.#options.forwarding.steering
-    const admission = route === 'free' ? this.#admission : this.held.admission
-    admission.executed(work, queued.proposedMs as number, nowMs)
-    if (contention.isTracking) contention.executedOwn(batch.footprint, queued.proposedMs as number, nowMs)
+  /** Internal commands get their response immediately, and clients within the budget of a turn. */
+  #executed(
+    { entries, batch, ofClients }: QueuedBatch,
+    results: Uint8Array,
+    reports: GroupReports,
+    nowMs: number,
+  ): void {
+    const { growths, halts, profiles } = reports
     if (!ofClients) return entries[0]?.respondAll({ outcome: 'done', results })
     for (let i = 0, at = 0, groupAt = 0; i < entries.length; i++) {
       const entry = entries[i] as Entry
@@ -281,48 +191,14 @@ export class Proposals implements TurnPart {
       const halt = halts.size === 0 ? undefined : halts.get(i)
       this.#allowances.release(entry, growth)
       if (entry.requester.profiles !== undefined) entry.addProfiles(profiles[i] ?? [])
-      const isFinal = halt === undefined || halt.reason === 'machine' || halt.reason === 'chain'
-      if (entry.remainder === null && isFinal) this.#done(entry, own)
-      else this.#resends.executed(entry, batch.commands.subarray(groupAt, groupAt + size), own, { growth, halt }, nowMs)
+      if (entry.remainder === null && halt === undefined) {
+        this.#resends.completed(entry, size)
+        this.responses.done(entry, own)
+      } else {
+        this.#resends.executed(entry, batch.commands.subarray(groupAt, groupAt + size), own, { growth, halt }, nowMs)
+      }
       at += own.length
       groupAt += size
-    }
-  }
-
-  /** Responds to executed groups until the budget is spent: a large result takes long to encode. */
-  run(budget: Budget): void {
-    while (this.#next < this.#executed.length && !budget.spent) {
-      const { entry, results } = this.#executed[this.#next] as Executed
-      if (entry.late !== null) for (const listener of entry.late.splice(0)) listener(results)
-      const respond = entry.waiters.shift()
-      if (entry.waiters.length === 0) this.#next++
-      if (respond === undefined) continue
-      respond({ outcome: 'done', results })
-      budget.spend(results.length)
-    }
-    this.pending = this.#next < this.#executed.length
-    if (this.pending) return
-    this.#executed.length = 0
-    this.#next = 0
-  }
-
-  /** Called when an own instance became a no-op. Its batch did not execute, and is proposed again before newer ones. */
-  rejected(slot: number): void {
-    const queued = this.#takeRunning(slot)
-    if (queued === undefined) return
-    this.#release(queued)
-    this.#queue.addAgain(queued)
-  }
-
-  /**
-   * Called when instances have executed only on other replicas, so that their results are unknown here: these own ones,
-   * and possibly copies of forwarded batches.
-   */
-  executedElsewhere(slots: Iterable<number>): void {
-    const own = [...slots].flatMap((slot) => this.#takeRunning(slot) ?? [])
-    for (const queued of [...own, ...this.forwarder.takeAll()]) {
-      this.#release(queued)
-      for (const entry of queued.entries) this.#lose(entry, LAGGED)
     }
   }
 
@@ -334,36 +210,42 @@ export class Proposals implements TurnPart {
    * flight may have executed elsewhere, and their outcome is reported as unknown.
    */
   handOver(here: boolean): UnexecutedGroup[] {
-    if (!here) this.executedElsewhere(this.#running.keys())
-    for (const entry of [...this.#unexecutedEntries()]) {
-      const { remainder } = entry
-      if (remainder !== null && remainder.results.count > 0) this.#done(entry, remainder.finish(Status.deferred))
+    if (!here) this.proposer.executedElsewhere()
+    const groups = new Map<Entry, Uint8Array>()
+    // No later turn will send the responses. What the clients submit in return is handed over too.
+    do {
+      for (const [entry, group] of this.#takeUnexecuted()) {
+        if (entry.completed > 0) this.responses.done(entry, (entry.remainder as Remainder).finish(Status.deferred))
+        else if (group === null) entry.respondAll(CLOSED)
+        else groups.set(entry, group)
+      }
+      this.responses.run(UNLIMITED)
+    } while (this.#entries.length > 0)
+    const carried: UnexecutedGroup[] = []
+    for (const [entry, group] of [...groups].sort(([a], [b]) => a.arrival - b.arrival)) {
+      const { waiters, deadlineMs, requester } = entry
+      if (waiters.length > 0) carried.push({ group, deadlineMs, waiters, requester })
+      // If a retry has joined the entry, it may execute in the next epoch.
+      entry.settleLate(waiters.length > 0 ? { ...CLOSED, outcome: 'unknown' } : CLOSED)
     }
-    // No later turn will send these responses. What the clients submit in return is handed over too.
-    this.run(UNLIMITED)
-    const batches = [...this.#running.values()]
-    for (let queued = this.#queue.take(); queued !== null; queued = this.#queue.take()) batches.push(queued)
-    batches.push(...this.held.takeAll())
-    const groups: UnexecutedGroup[] = []
-    const carry = (entry: Entry, group: Uint8Array) => {
-      const { waiters, deadlineMs, requester, remainder } = entry
-      entry.waiters = []
-      if (waiters.length > 0) groups.push({ group: remainder?.whole() ?? group, deadlineMs, waiters, requester })
-    }
-    for (const { batch, entries, ofClients } of batches.sort((a, b) => a.order - b.order)) {
+    return carried
+  }
+
+  /** Removes all unfinished entries, and yields each with its commands that are left; null for an internal command. */
+  *#takeUnexecuted(): Generator<readonly [Entry, Uint8Array | null]> {
+    for (const entry of this.#resends.takeParked()) yield [entry, (entry.remainder as Remainder).next()]
+    for (const { batch, entries, ofClients } of this.proposer.takeAll()) {
       let at = 0
       for (const entry of entries) {
         const end = ofClients ? at + groupSize(batch.commands, at) : at
         this.#allowances.release(entry, 0)
-        if (ofClients) carry(entry, withoutAllowance(batch.commands.subarray(at, end)))
-        else entry.respondAll(CLOSED)
+        yield [
+          entry,
+          ofClients ? (entry.remainder?.next() ?? withoutAllowance(batch.commands.subarray(at, end))) : null,
+        ]
         at = end
       }
     }
-    for (const entry of this.#resends.takeParked()) carry(entry, NOTHING)
-    this.#running.clear()
-    this.#bySession.clear()
-    return groups
   }
 
   /**
@@ -371,132 +253,45 @@ export class Proposals implements TurnPart {
    * proposed in time are refused.
    */
   poll(nowMs: number): void {
-    this.#shed(nowMs)
-    if (!this.#resends.isEmpty) {
+    this.proposer.shed(nowMs)
+    if (this.#resends.hasWork) {
       this.#resends.poll(nowMs)
       this.#options.arm()
     }
-    this.#reportUnknown((entry) => entry.deadlineMs <= nowMs, ErrorCode.timeout, 'request timed out')
+    const overdue = this.#entries.filter(({ waiters, deadlineMs }) => waiters.length > 0 && deadlineMs <= nowMs)
+    for (const entry of overdue) reportUnknown(entry, ErrorCode.timeout, 'request timed out')
   }
 
   discount(ms: number): void {
-    for (const entry of this.#allEntries()) entry.deadlineMs += ms
+    for (const entry of this.#entries) entry.deadlineMs += ms
     this.#resends.discount(ms)
-    this.#queue.discount(ms)
-    this.held.discount(ms)
-    for (const queued of this.#running.values()) (queued.proposedMs as number) += ms
+    this.proposer.discount(ms)
   }
 
-  /** Reports all open requests as unknown, because this replica will not learn their outcome. */
+  /** Reports all open requests as unknown, because this replica will not learn their outcome in time. */
   abandon(code: ErrorCode, message: string): void {
-    this.#reportUnknown(() => true, code, message)
-    this.#bySession.clear()
+    for (const entry of this.#entries) reportUnknown(entry, code, message)
+    this.responses.joinable.clear()
   }
 
   /** The work in flight and in the queue, for metrics. */
-  get load(): Load {
-    const { work, limit, flightMs } = this.#admission.load
-    return {
-      running: this.#running.size,
-      runningWork: work + this.held.admission.load.work,
-      runningLimit: limit,
-      flightMs,
-      waiting: this.waiting,
-      waitingBytes: this.#waitingBytes,
-      resends: { ...this.#resends.counts },
-      forwardedCommands: this.forwarder.counts.commands,
-      forwardingFallbacks: this.forwarder.counts.fallbacks,
-    }
-  }
-
-  get dueMs(): number {
-    return this.#running.size > 0 || this.hasWork ? 0 : Number.POSITIVE_INFINITY
+  get load(): Flights & Pick<Metrics, 'waiting' | 'waitingBytes' | 'resends'> {
+    const resends = { ...this.#resends.counts }
+    return { ...this.proposer.load, waiting: this.waiting, waitingBytes: this.#waitingBytes, resends }
   }
 
   /** The number of entries for which a client is still waiting. */
   get waiting(): number {
-    let count = 0
-    for (const { waiters } of this.#allEntries()) if (waiters.length > 0) count++
-    return count
+    return this.#entries.filter(({ waiters }) => waiters.length > 0).length
   }
 
   get #waitingBytes(): number {
-    return this.#queue.bytes + this.held.bytes + this.#resends.parkedBytes
+    return this.#queue.bytes + this.proposer.held.bytes + this.#resends.parkedBytes
   }
 
-  /** Whether a free batch may be proposed. One window always remains for held batches. */
-  #mayPropose(nowMs: number): boolean {
-    if (!this.#admission.open) return false
-    const { window, forwarding } = this.#options
-    const count = this.#running.size - this.held.running
-    if (count < window) return true
-    const size = WIDE_WINDOWS * window - Math.max(this.held.running, window)
-    return this.#pacer.allows(count, size, forwarding.steering.peers.floorMs, nowMs)
-  }
-
-  *#allEntries(): Generator<Entry> {
-    for (const { entry } of this.#executed.slice(this.#next)) yield entry
-    yield* this.#unexecutedEntries()
-  }
-
-  *#unexecutedEntries(): Generator<Entry> {
-    for (const { entries } of this.#running.values()) yield* entries
-    for (const { entries } of this.held.batches) yield* entries
-    yield* this.#queue.entries()
-    yield* this.#resends.parked
-  }
-
-  #reportUnknown(which: (entry: Entry) => boolean, code: ErrorCode, message: string): void {
-    const given: Entry[] = []
-    for (const entry of this.#allEntries()) if (entry.waiters.length > 0 && which(entry)) given.push(entry)
-    // A client may retry from within its callback, so the entries are collected first.
-    for (const entry of given) {
-      const onLateResults = (listener: LateListener) => {
-        entry.late ??= []
-        entry.late.push(listener)
-      }
-      entry.respondAll({ outcome: 'unknown', code, message, onLateResults })
-    }
-  }
-
-  #done(entry: Entry, results: Uint8Array): void {
-    if (entry.key !== null) this.#bySession.delete(entry.key)
-    entry.deadlineMs = Number.POSITIVE_INFINITY
-    this.#executed.push({ entry, results })
-    this.pending = true
-  }
-
-  #settle(entry: Entry, response: GroupResponse): void {
-    if (response.outcome === 'done') {
-      this.#done(entry, response.results)
-      return this.#options.arm()
-    }
-    if (entry.key !== null) this.#bySession.delete(entry.key)
-    entry.respondAll(response)
-  }
-
-  /** Ends an attempt that will not execute here. */
-  #lose(entry: Entry, response: GroupResponse): void {
-    this.#allowances.release(entry, 0)
-    if (entry.remainder === null) this.#settle(entry, response)
-    else this.#resends.lost(entry, response)
-  }
-
-  /** Queues an internal command, and schedules a turn. */
-  #alone(footprint: number, commands: Uint8Array, respond: Respond, isFirst: boolean): void {
-    const { clock, requestTimeoutMs, arm } = this.#options
-    arm()
-    const entry = new Entry([respond], null, clock.now() + requestTimeoutMs, ANY_REQUESTER)
-    this.#queue.addAlone({ footprint: Uint32Array.of(footprint), commands }, entry, isFirst)
-  }
-
-  /** Refuses the batches that have been queued for too long. */
-  #shed(nowMs: number): void {
-    while (!this.#queue.isEmpty || !this.held.isEmpty) {
-      const overdue = this.#queue.takeOverdue(nowMs) ?? (this.held.isEmpty ? null : this.held.takeOverdue(nowMs))
-      if (overdue === null) return
-      for (const entry of overdue.entries) this.#lose(entry, BUSY)
-    }
+  /** All entries, in a new array: a client may retry from within its callback. */
+  get #entries(): Entry[] {
+    return [...this.responses.entries, ...this.proposer.entries(), ...this.#resends.parked]
   }
 
   #isOverloaded(group: Uint8Array, nowMs: number): boolean {
@@ -509,23 +304,18 @@ export class Proposals implements TurnPart {
     if (bytes.length < GROUP_HEADER_BYTES) return false
     const group = this.#group
     group.reopen(bytes, 0)
-    return this.#bySession.has(`${group.session()}:${group.first}:${group.count}`)
+    return this.responses.joinable.has(`${group.session()}:${group.first}:${group.count}`)
   }
 }
-
-const NO_REPORTS: GroupReports = { growths: [], halts: new Map(), profiles: [] }
-
-const BUSY = { outcome: 'refused', code: ErrorCode.busy, message: 'too many commands are waiting' } as const
-
-const LAGGED = {
-  outcome: 'unknown',
-  code: ErrorCode.timeout,
-  message: 'the request may have been applied while this replica was lagging, so its result is not available here',
-} as const
 
 const CLOSED = { outcome: 'refused', code: ErrorCode.notReady, message: 'the cluster membership has changed' } as const
 
 /** Reads may run any number of times, so only the writes of a session are deduplicated. */
 function keyOf({ kind, session, first, count, writeCommands }: PreparedGroup): string | null {
   return kind === GroupKind.commands && writeCommands > 0 && session !== '' ? `${session}:${first}:${count}` : null
+}
+
+/** Only commands have a place in a stream, and only those of a session in the stream of a session. */
+function placeOf({ count, session }: PreparedGroup, { stream }: Requester): StreamPlace | undefined {
+  return count === 0 || (stream === 'session' && session === '') ? undefined : stream
 }

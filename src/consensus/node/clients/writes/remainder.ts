@@ -6,25 +6,21 @@ import { MergedResults, type Status } from '../../../execution/results.ts'
 /** After a halt, an attempt asks for this multiple of the growth that is known to be needed. */
 const GROWTH_FACTOR = 4
 
+/** The size of the length field before each command. */
+const LENGTH_BYTES = 4
+
 /** The commands of a group that have not executed yet, and the results of those that have. */
 export class Remainder {
-  /** The session id, one character per byte; empty for none. */
-  readonly session: string
-  /** See `GroupOptions.acknowledged`. */
-  readonly acknowledged: number
-  /** The size of the whole group in bytes. */
+  /** The size of the whole group in bytes, and of its header with the session id. */
   readonly bytes: number
+  readonly headerBytes: number
   readonly results = new MergedResults()
   /** The growth that the next command needs at least; 0 if unknown. */
   neededGrowth = 0
   readonly #sessionId: Uint8Array
   readonly #first: number
+  readonly #acknowledged: number
   readonly #commands: Uint8Array[] = []
-  /**
-   * The number of commands in the next attempt: twice as many as the last one executed. So a long group that halts
-   * often is journaled a few times in all, instead of once per halt.
-   */
-  #span: number
   /** The net growth of the last attempt, if it was positive. */
   #lastGrowth = 0
 
@@ -32,60 +28,51 @@ export class Remainder {
   constructor(group: Uint8Array) {
     const reader = new GroupReader()
     reader.reopen(group, 0)
-    this.session = reader.session()
-    this.acknowledged = reader.acknowledged
+    this.#acknowledged = reader.acknowledged
     this.bytes = group.length
+    this.headerBytes = reader.sessionEnd
     this.#sessionId = group.subarray(reader.sessionStart, reader.sessionEnd)
     this.#first = reader.first
-    this.#span = reader.count
     while (reader.next()) this.#commands.push(group.subarray(reader.commandStart, reader.commandEnd))
   }
 
-  /** The request number of the next command. */
-  get number(): number {
-    return this.#first + this.results.count
+  /** The number of commands without a result. */
+  get count(): number {
+    return this.#commands.length - this.results.count
   }
 
-  get isDone(): boolean {
-    return this.results.count === this.#commands.length
-  }
-
-  /** Whether the next attempt contains all commands that are left. */
-  get isLastAttempt(): boolean {
-    return this.results.count + this.#span >= this.#commands.length
-  }
-
-  /** Records an attempt that has executed. Returns whether any command got its result. */
-  advance(results: Uint8Array, growth: number, halt: Halt | undefined): boolean {
+  /** Records an attempt that has executed. Returns the size of the commands that got their result. */
+  advance(results: Uint8Array, growth: number, halt: Halt | undefined): number {
+    const from = this.results.count
     const count = this.results.append(results)
-    if (halt?.reason === 'order') return false
     if (count > 0) this.neededGrowth = 0
     if (halt?.reason === 'growth') this.neededGrowth = halt.needed
-    this.#span = 2 * Math.max(count, 1)
-    this.#lastGrowth = Math.max(growth, 0)
-    return count > 0
+    if (halt?.reason !== 'order') this.#lastGrowth = Math.max(growth, 0)
+    return this.#commands.slice(from, from + count).reduce((sum, { length }) => sum + LENGTH_BYTES + length, 0)
+  }
+
+  /** Returns how many of the next commands fit into this many bytes. */
+  countWithin(bytes: number): number {
+    let count = 0
+    for (let left = bytes; count < this.count; count++) {
+      left -= LENGTH_BYTES + (this.#commands[this.results.count + count] as Uint8Array).length
+      if (left < 0) break
+    }
+    return count
   }
 
   /**
-   * Returns the group of the next attempt. Its commands keep their stamps, as if they had been delayed,
-   * so they need the same resources again.
+   * Returns a group of the next `count` commands. They keep their stamps, as if they had been delayed, so they need the
+   * same resources again.
    *
-   * @param acknowledged the highest number that the client has acknowledged in any group of the session
+   * @param acknowledged the highest number that the client has acknowledged in another group of the session
    */
-  next(acknowledged: number): Uint8Array {
-    return this.#encode(acknowledged, this.#span)
-  }
-
-  /** Returns a group of all commands that are left. */
-  whole(): Uint8Array {
-    return this.#encode(this.acknowledged, this.#commands.length)
-  }
-
-  #encode(acknowledged: number, span: number): Uint8Array {
-    const commands = this.#commands.slice(this.results.count, this.results.count + span)
-    if (this.session === '') return encodeGroup(commands)
-    const first = this.number
-    return encodeGroup(commands, { session: this.#sessionId, first, acknowledged: Math.min(acknowledged, first - 1) })
+  next(count = this.count, acknowledged = 0): Uint8Array {
+    const commands = this.#commands.slice(this.results.count, this.results.count + count)
+    if (this.#sessionId.length === 0) return encodeGroup(commands)
+    const first = this.#first + this.results.count
+    const upTo = Math.min(Math.max(acknowledged, this.#acknowledged), first - 1)
+    return encodeGroup(commands, { session: this.#sessionId, first, acknowledged: upTo })
   }
 
   /** The growth to ask for in the next attempt, in addition to the usual amount. */

@@ -1,69 +1,29 @@
-import { EpaxosError, ErrorCode } from '../../../base/errors.ts'
-import type { Halt } from '../../../execution/allowance.ts'
+import { ErrorCode } from '../../../base/errors.ts'
+import type { Halt, StreamPlace } from '../../../execution/allowance.ts'
+import type { PreparedGroup } from '../../../execution/prepare-group.ts'
 import { Status } from '../../../execution/results.ts'
-import { kindOf } from '../../../execution/sweep.ts'
+import type { SessionRegistry } from '../../../execution/sessions.ts'
+import { streamName } from '../../../execution/streams.ts'
 import type { MaxAllowances } from '../../base/max-allowances.ts'
-import { type GroupResponse, type Requester, refusalBy } from '../../base/requests.ts'
-import type { Entry } from './batch-queue.ts'
+import { type GroupResponse, refusalBy } from '../../base/requests.ts'
+import { type Entry, OpenStream } from './entry.ts'
 import { Remainder } from './remainder.ts'
 
-/** The pause between the attempts of a group that waits for a halted write which this replica does not have. */
-const BLOCKED_RETRY_MS = 50
-
 const TIMED_OUT = { outcome: 'refused', code: ErrorCode.busy, message: 'timed out waiting to be resent' } as const
-
-/** A session, a requester that keeps its order without one, or else the group alone. */
-type LaneKey = string | Requester | Entry
-
-function laneKeyOf(session: string, entry: Entry): LaneKey {
-  return session || (entry.requester.keepsOrder === true ? entry.requester : entry)
-}
-
-/** Whether no later group of the client may be in flight with this attempt: it may halt, and has no session. */
-export function mustBeLast(session: string, { isShort, requester }: Entry): boolean {
-  return isShort && session === '' && requester.keepsOrder === true
-}
-
-/** The position of a group in its lane: its request number, or without a session the order of its arrival. */
-function rankOf({ remainder, arrival }: Entry): number {
-  return remainder?.session ? remainder.number : arrival
-}
-
-/** The halted and held groups of one {@link LaneKey}. */
-class Lane {
-  /** The groups that wait for their next attempt, by {@link rankOf}. */
-  readonly parked: Entry[] = []
-  /** The number of attempts in flight. */
-  running = 0
-  /**
-   * How many groups may be resent together. It doubles with each round and returns to 1 with each halt, so that the
-   * groups behind one that halts again are not journaled over and over.
-   */
-  width = 1
-  /** The highest number that the client has acknowledged. */
-  acknowledged = 0
-  /** Since when the first group has waited for a write that is not in this lane, in ms; null if it has not. */
-  blockedSinceMs: number | null = null
-  retryMs = 0
-  /** No group of the lane times out before this time, in ms, because the first one has made progress. */
-  deadlineMs = 0
-}
 
 export interface ResendsOptions {
   readonly requestTimeoutMs: number
   readonly maxAllowances: MaxAllowances
-  /**
-   * Queues an attempt. Returns false if it must wait for growth, and throws an `EpaxosError` if it is refused.
-   * @param overtakes see `GroupAllowance.overtakes`
-   */
-  attempt(entry: Entry, group: Uint8Array, overtakes: boolean): boolean
-  /** Responds to the clients of an entry. */
+  readonly sessions: Pick<SessionRegistry, 'isUsed'>
+  /** Queues an attempt. Returns false if it must wait for growth, and throws an `EpaxosError` if it is refused. */
+  attempt(entry: Entry, group: Uint8Array): boolean
+  /** Gives the clients of an entry their final response. */
   settle(entry: Entry, response: GroupResponse): void
 }
 
 /**
- * Resends what is left of halted groups, and merges the results of all attempts. Replicated state keeps the order of a
- * session (protocol.md §8); the lanes here only avoid attempts that would halt.
+ * Resends what is left of a halted group, and the groups behind it in its stream, and merges the results of all
+ * attempts. Replicated state keeps the order (protocol.md §8), so this class only avoids attempts that cannot run.
  *
  * A group of which some commands have executed is never refused. If it cannot go on, its clients get the results so
  * far, and the status `deferred` for the rest.
@@ -71,33 +31,55 @@ export interface ResendsOptions {
 export class Resends {
   /** The number of halts, by reason. */
   readonly counts = { work: 0, reply: 0, growth: 0, order: 0 }
-  /** Whether no group is halted or held. */
-  isEmpty = true
   /** The size of the groups that wait for an attempt. */
   parkedBytes = 0
   readonly #options: ResendsOptions
-  readonly #lanes = new Map<LaneKey, Lane>()
+  readonly #streams = new Map<string, OpenStream>()
+  /** The streams that may have parked groups. */
+  readonly #stalled = new Set<OpenStream>()
 
   constructor(options: ResendsOptions) {
     this.#options = options
   }
 
+  get hasWork(): boolean {
+    return this.#stalled.size > 0
+  }
+
   /** The entries that wait for an attempt. */
   get parked(): Entry[] {
-    return [...this.#lanes.values()].flatMap(({ parked }) => parked)
+    return [...this.#stalled].flatMap(({ entries }) => entries.filter(({ isParked }) => isParked))
   }
 
-  /** Whether a new group should be held, because it would halt behind an earlier one, or overtake it. */
-  mustHold(session: string, entry: Entry): boolean {
-    const lane = this.#lanes.get(laneKeyOf(session, entry))
-    return lane !== undefined && (lane.parked.length > 0 || lane.width <= 2)
+  /** Adds a new group of this size to its stream. Returns true if it may be queued now; otherwise {@link hold} it. */
+  admit(entry: Entry, place: StreamPlace, group: PreparedGroup, bytes: number): boolean {
+    const name = streamName(place, group.session)
+    const stream = this.#streams.get(name) ?? new OpenStream(name)
+    const { entries } = stream
+    if (entries.length === 0) this.#streams.set(name, stream)
+    stream.acknowledged = Math.max(stream.acknowledged, place === 'session' ? group.acknowledged : place.after)
+    stream.credit.arrived(bytes)
+    entry.stream = stream
+    entry.first = place === 'session' ? group.first : place.number
+    entry.end = entry.first + group.count
+    let at = entries.length
+    while (at > 0 && (entries[at - 1] as Entry).first > entry.first) at--
+    entries.splice(at, 0, entry)
+    if (at > stream.sent || !this.#hasPredecessor(stream, at)) return false
+    stream.sent++
+    return true
   }
 
-  /** Holds a new group, which is validated and stamped, until the earlier ones of its lane have been resent. */
+  /** Parks a group that was not admitted to the queue. It must be validated and stamped. */
   hold(entry: Entry, group: Uint8Array): void {
     entry.remainder = new Remainder(group)
-    const lane = this.#park(entry)
-    if (lane.parked[0] === entry) lane.retryMs = 0
+    this.#park(entry)
+  }
+
+  /** Called when the first attempt of a group, which has this size, has executed to its end. */
+  completed(entry: Entry, bytes: number): void {
+    entry.stream?.credit.completed(bytes)
+    this.#remove(entry, true)
   }
 
   /**
@@ -113,102 +95,97 @@ export class Resends {
     nowMs: number,
   ): void {
     const isFirst = entry.remainder === null
-    const remainder = entry.remainder ?? new Remainder(new Uint8Array(group))
-    entry.remainder = remainder
-    const lane = this.#laneOf(entry)
-    if (!isFirst) lane.running--
-    const hasAdvanced = remainder.advance(results, growth, halt)
+    entry.remainder ??= new Remainder(new Uint8Array(group))
+    entry.stream ??= streamOfOne(entry, group.length)
+    const { remainder, stream } = entry
+    const bytes = remainder.advance(results, growth, halt)
+    stream.credit.completed(bytes)
     if (halt?.reason === 'machine') return this.#finish(entry, Status.refused)
-    if (halt !== undefined && halt.reason !== 'chain') {
-      this.counts[halt.reason]++
-      lane.width = 1
-    }
-    if (halt?.reason !== 'order') lane.blockedSinceMs = null
-    if (hasAdvanced || (isFirst && halt?.reason !== 'order')) lane.deadlineMs = nowMs + this.#options.requestTimeoutMs
-    if (remainder.isDone || this.#isResponseFull(entry, halt)) return this.#finish(entry, Status.deferred)
-    this.#park(entry)
-    if (halt?.reason !== 'order' || lane.running > 0 || lane.parked[0] !== entry) return
-    lane.blockedSinceMs ??= nowMs
-    lane.retryMs = nowMs + BLOCKED_RETRY_MS
+    if (halt?.reason === 'closed') return this.#finish(entry, Status.deferred)
+    if (halt !== undefined) this.counts[halt.reason]++
+    if (halt?.reason === 'growth') stream.likelyGrowth = remainder.extraGrowth
+    if (bytes > 0 || (isFirst && halt?.reason !== 'order')) stream.deadlineMs = nowMs + this.#options.requestTimeoutMs
+    if (remainder.count === 0) this.#finish(entry, Status.deferred, halt === undefined)
+    else if (this.#isResponseFull(entry, halt)) this.#finish(entry, Status.deferred)
+    else this.#park(entry)
   }
 
-  /** Called when an attempt after the first will not execute here, with the response that a first one would get. */
-  lost(entry: Entry, response: GroupResponse): void {
-    this.#laneOf(entry).running--
-    this.#giveUp(entry, response)
+  /** Ends a group that will not go on here, with the response that it gets if none of it has executed. */
+  giveUp(entry: Entry, response: GroupResponse): void {
+    if (entry.completed > 0 && response.outcome === 'refused') return this.#finish(entry, Status.deferred)
+    this.#remove(entry, false)
+    this.#options.settle(entry, response)
   }
 
-  /** Queues the attempts that are due. */
-  turn(nowMs: number): void {
-    for (const [key, lane] of this.#lanes) {
-      if (lane.running === 0 && nowMs >= lane.retryMs) this.#resend(lane, nowMs)
-      if (lane.running === 0 && lane.parked.length === 0) this.#lanes.delete(key)
+  /** Queues the attempts that can run. */
+  turn(): void {
+    for (const stream of this.#stalled) {
+      while (stream.entries[stream.sent]?.isParked === true && this.#resend(stream));
+      if (stream.sent === stream.entries.length) this.#stalled.delete(stream)
     }
-    this.isEmpty = this.#lanes.size === 0
   }
 
   /** Ends the waiting groups that are past their deadline. No attempt of theirs is in flight, so none is unknown. */
   poll(nowMs: number): void {
     for (const entry of this.parked) {
-      const lane = this.#laneOf(entry)
-      entry.deadlineMs = Math.max(entry.deadlineMs, lane.deadlineMs)
-      if (entry.deadlineMs > nowMs) continue
-      this.#unpark(lane, entry)
-      this.#giveUp(entry, TIMED_OUT)
+      entry.deadlineMs = Math.max(entry.deadlineMs, (entry.stream as OpenStream).deadlineMs)
+      if (entry.deadlineMs <= nowMs) this.giveUp(entry, TIMED_OUT)
     }
   }
 
   /** See `TurnPart.discount`. */
   discount(ms: number): void {
-    for (const lane of this.#lanes.values()) {
-      lane.deadlineMs += ms
-      if (lane.blockedSinceMs !== null) lane.blockedSinceMs += ms
-    }
+    for (const stream of this.#stalled) stream.deadlineMs += ms
   }
 
   /** Removes and returns the entries that wait for an attempt, because the epoch has ended. */
   takeParked(): Entry[] {
     const { parked } = this
-    this.#lanes.clear()
-    this.isEmpty = true
+    this.#stalled.clear()
     this.parkedBytes = 0
     return parked
   }
 
-  #resend(lane: Lane, nowMs: number): void {
-    for (let entry = lane.parked[0]; entry !== undefined && lane.running < lane.width; entry = lane.parked[0]) {
-      const remainder = entry.remainder as Remainder
+  /** Resends or ends the first group that is not sent. Returns false if it must wait for credit or for growth. */
+  #resend(stream: OpenStream): boolean {
+    const entry = stream.entries[stream.sent] as Entry
+    // Once the clients are gone, or have been told that the outcome is unknown, nothing obliges the replica to go on.
+    if (entry.waiters.length === 0 || entry.requester.signal?.aborted === true) this.giveUp(entry, TIMED_OUT)
+    else if (!this.#hasPredecessor(stream, stream.sent)) this.#finish(entry, Status.deferred)
+    else {
       try {
-        // Once the clients have been told that the outcome is unknown, nothing obliges the replica to go on.
-        if (entry.waiters.length === 0) throw new EpaxosError(ErrorCode.busy, TIMED_OUT.message)
-        const overtakes = this.#mayOvertake(lane, remainder, nowMs)
-        if (!this.#options.attempt(entry, remainder.next(lane.acknowledged), overtakes)) break
+        return this.#attempt(stream, entry)
       } catch (error) {
-        this.#unpark(lane, entry)
-        this.#giveUp(entry, refusalBy(error))
-        continue
+        this.giveUp(entry, refusalBy(error))
       }
-      this.#unpark(lane, entry)
-      entry.deadlineMs = Math.max(entry.deadlineMs, lane.deadlineMs)
-      lane.running++
-      if (mustBeLast(remainder.session, entry)) lane.width = 1
-      if (!remainder.isLastAttempt) break
     }
-    if (lane.running > 0) lane.width *= 2
+    return true
+  }
+
+  #attempt(stream: OpenStream, entry: Entry): boolean {
+    const remainder = entry.remainder as Remainder
+    const count = Math.max(remainder.countWithin(stream.credit.bytes), stream.sent === 0 ? 1 : 0)
+    if (count === 0) return false
+    const group = remainder.next(count, entry.requester.stream === 'session' ? stream.acknowledged : 0)
+    if (!this.#options.attempt(entry, group)) return false
+    stream.credit.spend(group.length - remainder.headerBytes)
+    this.#unpark(entry)
+    entry.deadlineMs = Math.max(entry.deadlineMs, stream.deadlineMs)
+    if (count === remainder.count) stream.sent++
+    return true
+  }
+
+  /** Whether the command before the next one of a group has run, is abandoned, or is in the group before it. */
+  #hasPredecessor({ name, entries, acknowledged }: OpenStream, at: number): boolean {
+    const { first, completed } = entries[at] as Entry
+    const previous = first + completed - 1
+    if (name === null || previous <= acknowledged) return true
+    return (at > 0 && previous < (entries[at - 1] as Entry).end) || this.#options.sessions.isUsed(name, previous)
   }
 
   /**
-   * The client library resends or acknowledges every request, so its sessions never stay blocked. A client that names
-   * its own session may do neither. Its halted writes count as abandoned when later ones have waited for a while.
-   */
-  #mayOvertake({ blockedSinceMs, running }: Lane, { session }: Remainder, nowMs: number): boolean {
-    if (blockedSinceMs === null || running > 0 || kindOf(session) === 'opened') return false
-    return nowMs - blockedSinceMs >= this.#options.requestTimeoutMs / 2
-  }
-
-  /**
-   * Whether the client must take the results so far first, because the next one may not fit beside them. A read cannot
-   * halt to ask for room, so every attempt gets at least half of the largest response.
+   * Whether the client must take the results so far first, because the next one may not fit beside them. Not every read
+   * can halt to ask for room, so every attempt gets at least half of the largest response.
    */
   #isResponseFull({ remainder, requester }: Entry, halt: Halt | undefined): boolean {
     const { bytes } = (remainder as Remainder).results
@@ -216,37 +193,42 @@ export class Resends {
     return bytes > 0 && bytes + Math.max(needed, bytes) >= this.#options.maxAllowances.of(requester).reply
   }
 
-  #giveUp(entry: Entry, response: GroupResponse): void {
-    const isPartlyDone = (entry.remainder as Remainder).results.count > 0
-    if (isPartlyDone && response.outcome === 'refused') this.#finish(entry, Status.deferred)
-    else this.#options.settle(entry, response)
-  }
-
-  #finish(entry: Entry, rest: Status): void {
+  /** @param rest the status of the commands without a result */
+  #finish(entry: Entry, rest: Status, isComplete = false): void {
+    this.#remove(entry, isComplete)
     this.#options.settle(entry, { outcome: 'done', results: (entry.remainder as Remainder).finish(rest) })
   }
 
-  #laneOf(entry: Entry): Lane {
-    const key = laneKeyOf((entry.remainder as Remainder).session, entry)
-    const lane = this.#lanes.get(key) ?? new Lane()
-    this.#lanes.set(key, lane)
-    this.isEmpty = false
-    return lane
+  /** @param isComplete whether the group has used all its numbers, so that the attempts behind it can run */
+  #remove(entry: Entry, isComplete: boolean): void {
+    const { stream } = entry
+    if (stream === null) return
+    if (entry.isParked) this.#unpark(entry)
+    const at = stream.entries.indexOf(entry)
+    if (at === 0) stream.entries.shift()
+    else stream.entries.splice(at, 1)
+    if (at < stream.sent) stream.sent = isComplete ? stream.sent - 1 : at
+    if (stream.entries.length === 0 && stream.name !== null) this.#streams.delete(stream.name)
   }
 
-  #park(entry: Entry): Lane {
-    const { acknowledged, bytes } = entry.remainder as Remainder
-    const lane = this.#laneOf(entry)
-    let at = lane.parked.length
-    while (at > 0 && rankOf(lane.parked[at - 1] as Entry) > rankOf(entry)) at--
-    lane.parked.splice(at, 0, entry)
-    lane.acknowledged = Math.max(lane.acknowledged, acknowledged)
-    this.parkedBytes += bytes
-    return lane
+  #park(entry: Entry): void {
+    const stream = entry.stream as OpenStream
+    entry.isParked = true
+    this.parkedBytes += (entry.remainder as Remainder).bytes
+    const at = stream.entries.lastIndexOf(entry, stream.sent)
+    if (at >= 0) stream.sent = at
+    this.#stalled.add(stream)
   }
 
-  #unpark({ parked }: Lane, entry: Entry): void {
-    parked.splice(parked.indexOf(entry), 1)
+  #unpark(entry: Entry): void {
+    entry.isParked = false
     this.parkedBytes -= (entry.remainder as Remainder).bytes
   }
+}
+
+function streamOfOne(entry: Entry, bytes: number): OpenStream {
+  const stream = new OpenStream(null)
+  stream.entries.push(entry)
+  stream.credit.arrived(bytes)
+  return stream
 }

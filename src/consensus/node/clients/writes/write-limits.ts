@@ -11,7 +11,7 @@ export const NEARLY_FULL = 'the disk is nearly full: writes are refused'
 /**
  * Refuses groups because of what they would change: any write in a read-only epoch, and writes that need space on the
  * disk, in the backlog for a lagging member, or in the session registry. The components that monitor these resources
- * set the fields. Read-only groups are always accepted.
+ * set the fields. Read-only groups need no space, except for their numbers in the stream of a session.
  */
 export class WriteLimits {
   /** While the disk is nearly full, only read-only groups are accepted. */
@@ -38,10 +38,14 @@ export class WriteLimits {
    * Throws an `EpaxosError` if the group, which has this size, is refused.
    *
    * @param isDue whether the group contains expiries instead of client commands
+   * @param isInSessionStream whether its reads are recorded in its session
    */
-  check(group: PreparedGroup, bytes: number, isDue = false): void {
+  check(group: PreparedGroup, bytes: number, isDue = false, isInSessionStream = false): void {
     const isForCommands = group.kind === GroupKind.commands
-    if (isForCommands && group.writeCommands === 0) return
+    if (isForCommands && group.writeCommands === 0) {
+      if (isInSessionStream) this.#checkSessions(group)
+      return
+    }
     if (!isForCommands || group.changes > 0) {
       if (this.#isReadOnly && !isDue) {
         if (this.#repeatsOnly(group)) return
@@ -53,6 +57,10 @@ export class WriteLimits {
       const message = 'writes are throttled while a replica catches up; retry shortly'
       throw new EpaxosError(ErrorCode.busy, message)
     }
+    this.#checkSessions(group)
+  }
+
+  #checkSessions(group: PreparedGroup): void {
     const { areCrowded, areFull } = this
     if (!(areCrowded.opened || areCrowded.chosen || areFull.opened || areFull.chosen)) return
     const kind = kindOf(group.session)

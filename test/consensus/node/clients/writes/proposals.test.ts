@@ -81,8 +81,8 @@ class Client {
 
   /** Executes the instance, and responds to its clients. */
   executed(slot: number, results: Uint8Array, nowMs: number): void {
-    this.proposals.executed(slot, results, nowMs)
-    this.proposals.run(UNLIMITED)
+    this.proposals.proposer.executed(slot, results, nowMs)
+    this.proposals.responses.run(UNLIMITED)
   }
 
   /** Words of the footprints of all that can be proposed, which is proposed. */
@@ -148,8 +148,8 @@ function withPendingResponses(): Client {
   const client = new Client()
   for (const key of ['a', 'b', 'c']) client.submit([key])
   client.propose()
-  client.proposals.executed(1, resultsOf(3), 0)
-  client.proposals.run(new Budget({ work: 1, ms: Number.POSITIVE_INFINITY, now: () => 0 }))
+  client.proposals.proposer.executed(1, resultsOf(3), 0)
+  client.proposals.responses.run(new Budget({ work: 1, ms: Number.POSITIVE_INFINITY, now: () => 0 }))
   assert.equal(client.responses, ['done'])
   assert.is(client.proposals.waiting, 2)
   return client
@@ -161,13 +161,13 @@ test('an executed request has no deadline, and gets its response before the epoc
   assert.equal(client.responses, ['done'])
   assert.equal(client.proposals.handOver(true), [])
   assert.equal(client.responses, ['done', 'done', 'done'])
-  assert.not.ok(client.proposals.pending)
+  assert.not.ok(client.proposals.responses.pending)
 })
 
 test('an executed request without a response yet is unknown after a process pause', () => {
   const client = withPendingResponses()
   client.proposals.abandon('timeout', 'the process of the replica was paused during the request')
-  client.proposals.run(UNLIMITED)
+  client.proposals.responses.run(UNLIMITED)
   assert.equal(client.responses, ['done', 'unknown', 'unknown'])
 })
 
@@ -242,14 +242,14 @@ test('batches that became no-ops are proposed again in order, here or in the nex
     client.propose()
   }
   client.submit(['k', 'a', 'b', 'c'])
-  for (const slot of [1, 2]) client.proposals.rejected(slot)
+  for (const slot of [1, 2]) client.proposals.proposer.rejected(slot)
   const again = client.propose()
   assert.equal(
     again,
     again.toSorted((a, b) => a - b),
   )
   assert.is(again.length, 3)
-  client.proposals.rejected(4)
+  client.proposals.proposer.rejected(4)
   const sizes = client.proposals.handOver(true).map(({ group }) => group.length)
   assert.equal(
     sizes,
@@ -264,7 +264,7 @@ test('a batch queued for too long is refused and never proposed, unless it was p
   client.propose()
   client.submit(['b'], undefined, TIMEOUT_MS / 4)
   client.propose(TIMEOUT_MS / 4)
-  client.proposals.rejected(1)
+  client.proposals.proposer.rejected(1)
   client.proposals.poll(TIMEOUT_MS / 2 + 1)
   assert.equal(client.responses, ['refused'])
   client.proposals.poll(TIMEOUT_MS)

@@ -88,12 +88,17 @@ class Proposer {
   step(ms = 1): void {
     const { slot, batch } = this.inFlight.shift() ?? {}
     if (slot !== undefined && batch !== undefined) {
-      this.proposals.executed(slot, this.log.resultsOf(batch) as Uint8Array, this.nowMs, this.log.executor.reports)
+      this.proposals.proposer.executed(
+        slot,
+        this.log.resultsOf(batch) as Uint8Array,
+        this.nowMs,
+        this.log.executor.reports,
+      )
     }
     this.nowMs += ms
     this.proposals.turn(this.nowMs)
     this.proposals.poll(this.nowMs)
-    this.proposals.run(UNLIMITED)
+    this.proposals.responses.run(UNLIMITED)
   }
 
   /** Goes on until nothing is left to do, and returns the responses. */

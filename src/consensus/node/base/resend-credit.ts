@@ -1,0 +1,29 @@
+/** A long-lived stream saves no more than this many bytes. */
+const MAX_BYTES = 32 << 20
+
+/**
+ * Limits the bytes that one pipeline resends to a constant multiple of its size. After its first halts, the whole rest
+ * is resent at once. If it keeps halting, each round resends twice as much as the round before has completed.
+ */
+export class ResendCredit {
+  /** The bytes that may be resent now. The oldest command may always be resent. */
+  bytes = 0
+  readonly #resends: number
+
+  /** @param resends how often a pipeline may be resent as a whole */
+  constructor(resends: number) {
+    this.#resends = resends
+  }
+
+  arrived(bytes: number): void {
+    this.bytes = Math.min(this.bytes + this.#resends * bytes, MAX_BYTES)
+  }
+
+  completed(bytes: number): void {
+    this.bytes = Math.min(this.bytes + 2 * bytes, MAX_BYTES)
+  }
+
+  spend(bytes: number): void {
+    this.bytes = Math.max(this.bytes - bytes, 0)
+  }
+}

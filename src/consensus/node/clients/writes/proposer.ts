@@ -1,0 +1,226 @@
+import { ErrorCode } from '../../../base/errors.ts'
+import type { GroupReports } from '../../../execution/allowance.ts'
+import type { ExceededCounts } from '../../../execution/results.ts'
+import type { Metrics } from '../../../metrics/metrics.ts'
+import type { Core } from '../../../protocol/core.ts'
+import type { Batch } from '../../../protocol/messages.ts'
+import type { GroupResponse } from '../../base/requests.ts'
+import type { PartOptions } from '../../base/turn-part.ts'
+import { Admission } from './admission.ts'
+import { BatchQueue, type BatchQueueOptions, type QueuedBatch } from './batch-queue.ts'
+import type { Entry } from './entry.ts'
+import { Forwarder, type ForwardingOptions } from './forwarder.ts'
+import { HeldBatches } from './held-batches.ts'
+import { Pacer, WIDE_WINDOWS } from './pacer.ts'
+
+const NO_REPORTS: GroupReports = { growths: [], halts: new Map(), profiles: [] }
+
+export const BUSY = { outcome: 'refused', code: ErrorCode.busy, message: 'too many commands are waiting' } as const
+
+const LAGGED = {
+  outcome: 'unknown',
+  code: ErrorCode.timeout,
+  message: 'the request may have been applied while this replica was lagging, so its result is not available here',
+} as const
+
+export interface ProposerOptions extends BatchQueueOptions, Pick<PartOptions, 'clock' | 'arm' | 'requestTimeoutMs'> {
+  readonly core: Pick<Core, 'id' | 'bootstrapped' | 'propose' | 'unexecutedWriters'>
+  /** The number of own unexecuted instances that are proposed without pacing: of free batches, and of held ones. */
+  readonly window: number
+  readonly forwarding: ForwardingOptions
+}
+
+export type Flights = Pick<
+  Metrics,
+  'running' | 'runningWork' | 'runningLimit' | 'flightMs' | 'forwardedCommands' | 'forwardingFallbacks'
+>
+
+/** Learns how batches end. */
+interface BatchListener {
+  /** Counts the commands that exceeded a limit. */
+  readonly exceeded: ExceededCounts
+  /** Called with the results of the groups of a batch, in order. */
+  executed(queued: QueuedBatch, results: Uint8Array, reports: GroupReports, nowMs: number): void
+  /** Called for each group of a batch that will not execute here. */
+  lost(entry: Entry, response: GroupResponse): void
+}
+
+/**
+ * Proposes or forwards batches, and follows them until they have executed. While the window of own instances is full,
+ * or {@link Admission} allows no more work, new groups accumulate in the next batch (protocol.md §6, bounded tails). A
+ * batch that has waited there too long is refused: it is certainly not applied.
+ */
+export class Proposer {
+  readonly queue: BatchQueue
+  readonly forwarder: Forwarder
+  readonly held: HeldBatches
+  readonly #options: ProposerOptions
+  readonly #listener: BatchListener
+  readonly #admission: Admission
+  readonly #pacer: Pacer
+  /** The batches in flight, by own slot. */
+  readonly #running = new Map<number, QueuedBatch>()
+
+  constructor(options: ProposerOptions, listener: BatchListener) {
+    this.#options = options
+    this.#listener = listener
+    const { requestTimeoutMs, forwarding, clock } = options
+    const { steering } = forwarding
+    this.#admission = new Admission(requestTimeoutMs)
+    this.#pacer = new Pacer(options)
+    this.forwarder = new Forwarder({
+      ...forwarding,
+      exceeded: listener.exceeded,
+      executed: (queued, results, reports) => this.#finish(queued, results, clock.now(), reports),
+    })
+    this.held = new HeldBatches({
+      ...options,
+      steering,
+      forwarder: this.forwarder,
+      running: this.#running,
+      propose: (queued, nowMs) => this.#propose(queued, nowMs),
+    })
+    this.queue = new BatchQueue(options, {
+      admission: this.#admission,
+      held: this.held,
+      contention: steering.contention,
+      isHeld: (slot) => (this.#running.get(slot)?.route ?? 'free') !== 'free',
+    })
+  }
+
+  /** Whether anything is forwarded, or is waiting to be proposed. */
+  get hasWork(): boolean {
+    return !this.queue.isEmpty || !this.held.isEmpty
+  }
+
+  /** The number of own instances that have not executed. */
+  get running(): number {
+    return this.#running.size
+  }
+
+  turn(nowMs: number): void {
+    this.shed(nowMs)
+    for (; !this.queue.isEmpty && this.#mayPropose(nowMs); this.shed(nowMs)) {
+      const queued = this.queue.take()
+      if (queued === null) break
+      this.#admission.proposed(queued.work)
+      this.#propose(queued, nowMs)
+    }
+    if (!this.held.isEmpty) this.held.turn(nowMs, this.queue.firstOrder)
+  }
+
+  #propose(queued: QueuedBatch, nowMs: number): void {
+    const { core, forwarding } = this.#options
+    const { batch, route } = queued
+    // Across regions, a thrifty instance is slow if a chosen member fails. Only likely conflicts justify that risk.
+    const mayBeThrifty = route !== 'free' || forwarding.steering.peers.floorMs === 0
+    queued.proposedMs = nowMs
+    this.#running.set(core.propose(batch, mayBeThrifty).slot, queued)
+  }
+
+  /** Removes and returns the batch of an own instance; undefined if this process did not propose it. */
+  #takeRunning(slot: number): QueuedBatch | undefined {
+    const queued = this.#running.get(slot)
+    if (this.#running.delete(slot) && queued?.route !== 'free') this.held.running--
+    return queued
+  }
+
+  /** Ends the flight of a batch that did not execute here. */
+  #release({ route, work }: QueuedBatch): void {
+    ;(route === 'free' ? this.#admission : this.held.admission).rejected(work)
+  }
+
+  /** Whether the batch of an own instance was built here, and so consists of validated groups. */
+  isOwn(slot: number, batch: Batch): boolean {
+    return this.#running.get(slot)?.batch.commands === batch.commands
+  }
+
+  /** Called when an own instance has executed, with the results of its groups in order. */
+  executed(slot: number, results: Uint8Array, nowMs: number, reports = NO_REPORTS): void {
+    const queued = this.#takeRunning(slot)
+    if (queued !== undefined && queued.route !== 'copies') this.#finish(queued, results, nowMs, reports)
+  }
+
+  #finish(queued: QueuedBatch, results: Uint8Array, nowMs: number, reports: GroupReports): void {
+    const { batch, route, work } = queued
+    const { contention } = this.#options.forwarding.steering
+    const admission = route === 'free' ? this.#admission : this.held.admission
+    admission.executed(work, queued.proposedMs as number, nowMs)
+    if (contention.isTracking) contention.executedOwn(batch.footprint, queued.proposedMs as number, nowMs)
+    this.#listener.executed(queued, results, reports, nowMs)
+  }
+
+  /** Called when an own instance became a no-op. Its batch did not execute, and is proposed again before newer ones. */
+  rejected(slot: number): void {
+    const queued = this.#takeRunning(slot)
+    if (queued === undefined) return
+    this.#release(queued)
+    this.queue.addAgain(queued)
+  }
+
+  /**
+   * Called when instances have executed only on other replicas, so that their results are unknown here: these own ones,
+   * and possibly copies of forwarded batches.
+   */
+  executedElsewhere(slots: Iterable<number> = this.#running.keys()): void {
+    const own = [...slots].flatMap((slot) => this.#takeRunning(slot) ?? [])
+    for (const queued of [...own, ...this.forwarder.takeAll()]) {
+      this.#release(queued)
+      for (const entry of queued.entries) this.#listener.lost(entry, LAGGED)
+    }
+  }
+
+  /** Removes and returns all batches, because the epoch has ended. */
+  takeAll(): QueuedBatch[] {
+    const batches = [...this.#running.values()]
+    this.#running.clear()
+    for (let queued = this.queue.take(); queued !== null; queued = this.queue.take()) batches.push(queued)
+    return [...batches, ...this.held.takeAll()]
+  }
+
+  /** The entries of all batches. */
+  *entries(): Generator<Entry> {
+    for (const { entries } of this.#running.values()) yield* entries
+    for (const { entries } of this.held.batches) yield* entries
+    yield* this.queue.entries()
+  }
+
+  /** See `TurnPart.discount`. */
+  discount(ms: number): void {
+    this.queue.discount(ms)
+    this.held.discount(ms)
+    for (const queued of this.#running.values()) (queued.proposedMs as number) += ms
+  }
+
+  /** The work in flight, for metrics. */
+  get load(): Flights {
+    const { work, limit, flightMs } = this.#admission.load
+    return {
+      running: this.#running.size,
+      runningWork: work + this.held.admission.load.work,
+      runningLimit: limit,
+      flightMs,
+      forwardedCommands: this.forwarder.counts.commands,
+      forwardingFallbacks: this.forwarder.counts.fallbacks,
+    }
+  }
+
+  /** Whether a free batch may be proposed. One window always remains for held batches. */
+  #mayPropose(nowMs: number): boolean {
+    if (!this.#admission.open) return false
+    const { window, forwarding } = this.#options
+    const count = this.#running.size - this.held.running
+    if (count < window) return true
+    const size = WIDE_WINDOWS * window - Math.max(this.held.running, window)
+    return this.#pacer.allows(count, size, forwarding.steering.peers.floorMs, nowMs)
+  }
+
+  /** Refuses the batches that have been queued for too long. */
+  shed(nowMs: number): void {
+    while (!this.queue.isEmpty || !this.held.isEmpty) {
+      const overdue = this.queue.takeOverdue(nowMs) ?? (this.held.isEmpty ? null : this.held.takeOverdue(nowMs))
+      if (overdue === null) return
+      for (const entry of overdue.entries) this.#listener.lost(entry, BUSY)
+    }
+  }
+}

@@ -1,0 +1,68 @@
+import { ResendCredit } from '../../../consensus/node/base/resend-credit.ts'
+import type { Principal } from '../../auth/accounts.ts'
+import { commandOf, type PlanGroup, setBack } from '../planning/group.ts'
+import type { Plan } from '../planning/plan.ts'
+
+/** A pipeline may be resent as a whole once for the text of a script, and for each attempt to find its keys. */
+const RESENDS = 5
+
+interface Waiting {
+  plan: Plan
+  /** The client's identity when the plan was made. */
+  readonly principal: Principal | null
+  /** Whether the plan has been in the log without effect. */
+  readonly isResend: boolean
+}
+
+/** The size of a plan's store command. */
+export function bytesOf(plan: Plan): number {
+  return commandOf(plan)?.length ?? 0
+}
+
+/** The plans of a connection that are in no group. They come before the commands that are not parsed yet. */
+export class Backlog {
+  readonly credit = new ResendCredit(RESENDS)
+  /** The size of the store commands. */
+  bytes = 0
+  /** The oldest plan is the last. */
+  readonly #stack: Waiting[] = []
+
+  get isEmpty(): boolean {
+    return this.#stack.length === 0
+  }
+
+  /** Adds plans that are older than all others. */
+  prepend(plans: readonly Plan[], principal: Principal | null, isResend = false): void {
+    for (let at = plans.length - 1; at >= 0; at--) {
+      const plan = plans[at] as Plan
+      this.#stack.push({ plan, principal, isResend })
+      this.bytes += bytesOf(plan)
+    }
+  }
+
+  /**
+   * Moves the oldest plans into an empty group, as far as they fit and the credit lasts.
+   *
+   * @param isFirst all earlier commands have their replies, so the first plan needs no credit
+   */
+  fill(group: PlanGroup, isFirst: boolean): void {
+    while (!this.isEmpty && !group.isFull) {
+      const { plan, principal, isResend } = this.#stack.at(-1) as Waiting
+      const cost = isResend ? bytesOf(plan) : 0
+      const isPaid = cost <= this.credit.bytes || (isFirst && group.isEmpty)
+      if (!isPaid || !group.add(plan, principal)) return
+      this.credit.spend(cost)
+      this.bytes -= bytesOf(plan)
+      this.#stack.pop()
+    }
+  }
+
+  /** Applies {@link setBack} to the plans behind the oldest one. */
+  setBack(): void {
+    for (const waiting of this.#stack.slice(0, -1)) {
+      this.bytes -= bytesOf(waiting.plan)
+      waiting.plan = setBack(waiting.plan)
+      this.bytes += bytesOf(waiting.plan)
+    }
+  }
+}

@@ -1,0 +1,241 @@
+import { ErrorCode } from '../../../consensus/base/errors.ts'
+import { type GroupResponse, type Requester, type Stream, whenSettled } from '../../../consensus/node/base/requests.ts'
+import type { Port } from '../planning/call.ts'
+import { type FollowUp, PlanGroup } from '../planning/group.ts'
+import { Backlog, bytesOf } from './backlog.ts'
+import { Flight, retained, UndeliveredPops } from './flight.ts'
+
+/**
+ * No group is added while this much is in flight. The limits on commands are below what admission control accepts, so
+ * that one long pipeline is not refused as overload.
+ */
+const MAX_GROUPS = 1024
+const MAX_PLANS = 8192
+const MAX_COMMAND_BYTES = 2 << 20
+const MAX_RESULT_BYTES = 8 << 20
+
+/**
+ * Reads join the stream for this long after the last command that needed the log. Then they wait until the stream is
+ * empty, which costs them up to one round trip, and are quorum reads again.
+ */
+const LINGER_MS = 5000
+
+const UNSETTLED = 'the outcome of an earlier write on this connection is still unknown'
+
+/** What a pipeline needs from its connection. No method may throw. */
+export interface PipelineListener {
+  /** Whether {@link responded} would write all replies of the group before it returns. */
+  repliesAtOnce(group: PlanGroup): boolean
+  /** Called when a group has its response. */
+  responded(flight: Flight): void
+  /** A write may take effect at any later time, so the connection must close. */
+  lostOrder(): void
+}
+
+/**
+ * The groups that one connection has in flight, in order (protocol.md §7 and §8). On a LAN that is one at a time.
+ * Across regions, callers that share a connection would wait for each other's round trips, so groups overlap: either
+ * all are quorum reads, or all are in one stream.
+ */
+export class Pipeline {
+  readonly backlog = new Backlog()
+  readonly #port: Pick<Port, 'replica' | 'runtime'>
+  readonly #listener: PipelineListener
+  readonly #undelivered: UndeliveredPops
+  readonly #flights: Flight[] = []
+  /** The totals of the flights. */
+  #plans = 0
+  #commandBytes = 0
+  #resultBytes = 0
+  #writes = 0
+  #stream: Stream | null = null
+  /** When a group last needed the log, in ms. */
+  #loggedMs = 0
+  /** No group may be added until all have their replies. */
+  #isDraining = false
+  /** The next group repeats reads. If their results were too `large`, it may have to do so again. */
+  #repeats: 'late' | 'large' | null = null
+  /** The groups of writes that were reported as unknown, and may still execute. */
+  #unsettled = 0
+  readonly #signal = { aborted: false }
+
+  constructor(port: Pick<Port, 'replica' | 'runtime' | 'putBacks'>, listener: PipelineListener) {
+    this.#port = port
+    this.#listener = listener
+    this.#undelivered = new UndeliveredPops(port.putBacks)
+  }
+
+  /** The flight whose replies come next. */
+  get first(): Flight | undefined {
+    return this.#flights[0]
+  }
+
+  /** Whether any planned command has no reply yet. */
+  get isBusy(): boolean {
+    return !this.#signal.aborted && (this.#flights.length > 0 || !this.backlog.isEmpty)
+  }
+
+  /** The memory of the commands and results that wait behind the first group, in bytes. */
+  get heldBytes(): number {
+    const { first } = this
+    const firstBytes = first === undefined ? 0 : first.group.bytes + first.resultBytes
+    return this.backlog.bytes + this.#commandBytes + this.#resultBytes - firstBytes
+  }
+
+  /** Starts the next group with the plans of the backlog. Returns null if no group may be submitted now. */
+  nextGroup(): PlanGroup | null {
+    if (this.#isDraining || this.#signal.aborted || this.#flights.length >= MAX_GROUPS) return null
+    if (this.#plans >= MAX_PLANS || this.#commandBytes >= MAX_COMMAND_BYTES) return null
+    if (this.#resultBytes >= MAX_RESULT_BYTES) return null
+    const group = new PlanGroup()
+    group.isRepeat = group.needsLog = this.#repeats !== null
+    this.backlog.fill(group, this.#flights.length === 0)
+    return group
+  }
+
+  /** Submits the group from {@link nextGroup}, or returns its plans to the backlog if it must wait. */
+  submit(group: PlanGroup, requester: Requester): void {
+    const mayOverlap = this.#port.replica.isWideArea && group.mayOverlap && this.#repeats !== 'large'
+    this.#repeats = null
+    if (!mayOverlap || !this.#chooseRoute(group)) {
+      this.#isDraining = true
+      if (this.#flights.length > 0) return this.backlog.prepend(group.plans, group.principal)
+      this.#closeStream()
+    } else if (this.#stream !== null && this.#flights.find(({ group }) => !group.isReady)?.isQuorumRead) {
+      // The open quorum reads could take effect after this group, so they move into the stream before it.
+      this.backlog.prepend(group.plans, group.principal)
+      return this.#recallAll()
+    }
+    this.#send(new Flight(group), requester)
+  }
+
+  /** Opens a stream if the group needs one. Returns whether the group can be in flight together with others. */
+  #chooseRoute({ needsLog, isReady }: PlanGroup): boolean {
+    const { replica, runtime } = this.#port
+    if (!needsLog) return isReady || this.#stream === null || runtime.now() - this.#loggedMs < LINGER_MS
+    this.#loggedMs = runtime.now()
+    this.#stream ??= replica.openStream()
+    return this.#stream !== null
+  }
+
+  #send(flight: Flight, { acceptsLargeReplies, credit }: Requester): void {
+    const [{ group }, { replica }] = [flight, this.#port]
+    flight.isQuorumRead = this.#stream === null && !group.needsLog
+    if (!this.#isDraining) flight.resultBytes = this.#estimate(group)
+    this.#flights.push(flight)
+    this.#count(flight, 1)
+    if (group.isReady) flight.response = null
+    else if (group.writes && this.#unsettled > 0) {
+      const { notReady } = replica
+      const code = notReady === null ? ErrorCode.busy : ErrorCode.notReady
+      flight.response = { outcome: 'refused', code, message: notReady ?? UNSETTLED }
+    } else {
+      const respond = (response: GroupResponse | null) => this.#onResponse(flight, response)
+      const added = this.#stream?.add(group.commands.length, respond)
+      const { profiles } = group
+      const requester = { acceptsLargeReplies, credit, stream: added?.place, signal: this.#signal, profiles }
+      group.submit(replica, requester, (added?.respond as typeof respond | undefined) ?? respond)
+    }
+  }
+
+  /** Returns the size of the strings that the group would read from the local state, up to the limit. */
+  #estimate({ plans }: PlanGroup): number {
+    const { keys } = this.#port.replica
+    let bytes = 0
+    for (const { operations } of plans) {
+      for (const operation of operations) bytes += keys?.resultBytes(operation, 0, operation.length) ?? 0
+    }
+    return Math.min(bytes, MAX_RESULT_BYTES)
+  }
+
+  #onResponse(flight: Flight, response: GroupResponse | null): void {
+    if (flight.isRecalled) return
+    const isImmediate = flight === this.first && this.#listener.repliesAtOnce(flight.group)
+    flight.response = isImmediate || response === null ? response : retained(response)
+    if (response?.outcome === 'unknown' && flight.group.writes) {
+      this.#unsettled++
+      whenSettled(response, (late) => this.#onSettled(flight, late))
+    }
+    if (this.#signal.aborted) return this.#undelivered.putBackIfEnded()
+    const bytes = response?.outcome === 'done' ? response.results.length : 0
+    this.#resultBytes += bytes - flight.resultBytes
+    flight.resultBytes = bytes
+    this.#listener.responded(flight)
+  }
+
+  #onSettled(flight: Flight, response: GroupResponse): void {
+    flight.late = retained(response)
+    this.#undelivered.putBackIfEnded()
+    if (response.outcome === 'unknown') this.#listener.lostOrder()
+    else this.#unsettled--
+  }
+
+  /** Call this before the replies of the {@link first} flight are written. No group may be added until {@link end}. */
+  beginReplies({ group }: Flight): void {
+    group.hasLaterWrite = this.#writes > (group.writes ? 1 : 0)
+  }
+
+  /** Removes the first flight, whose replies are written up to its follow-up. */
+  end(followUp: FollowUp | null): void {
+    const flight = this.#flights.shift() as Flight
+    const { group, response, isQuorumRead } = flight
+    this.#count(flight, -1)
+    if (response?.outcome === 'unknown') {
+      this.#undelivered.add(flight)
+      this.#undelivered.putBackIfEnded()
+    }
+    if (followUp !== null) this.#followUp(flight, followUp)
+    else {
+      this.backlog.credit.completed(group.bytes)
+      const isLate = isQuorumRead && response?.outcome === 'done' && response.precedesLaterReads !== true
+      if (isLate && this.#commandBytes > 0) {
+        this.#recallAll()
+        this.#repeats = 'late'
+      }
+    }
+    if (this.#flights.length > 0) return
+    this.#isDraining = false
+    this.#closeStream()
+    if (this.backlog.isEmpty) this.backlog.credit.bytes = 0
+  }
+
+  /** The later flights only read, or wait in their stream for a number that will not run. So none has an effect. */
+  #followUp({ group, resultBytes }: Flight, { plans, reason }: FollowUp): void {
+    for (const plan of group.plans.slice(0, -plans.length)) this.backlog.credit.completed(bytesOf(plan))
+    this.#recallAll()
+    this.backlog.prepend(plans, group.principal, true)
+    if (reason === 'scope') this.backlog.setBack()
+    if (reason === 'reads') this.#repeats = resultBytes < MAX_RESULT_BYTES / 2 ? 'late' : 'large'
+  }
+
+  #recallAll(): void {
+    for (let flight = this.#flights.pop(); flight !== undefined; flight = this.#flights.pop()) {
+      flight.isRecalled = true
+      this.#count(flight, -1)
+      this.backlog.prepend(flight.group.plans, flight.group.principal, !flight.isQuorumRead)
+    }
+  }
+
+  /** No further reply will be sent: stops resending, and puts back what the outstanding pops remove. Idempotent. */
+  abort(): void {
+    this.#signal.aborted = true
+    this.#closeStream()
+    for (const flight of this.#flights.splice(0)) {
+      this.#count(flight, -1)
+      this.#undelivered.add(flight)
+    }
+    this.#undelivered.putBackIfEnded()
+  }
+
+  #closeStream(): void {
+    this.#stream?.close()
+    this.#stream = null
+  }
+
+  #count({ group, resultBytes }: Flight, sign: 1 | -1): void {
+    this.#plans += sign * group.plans.length
+    this.#commandBytes += sign * group.bytes
+    this.#resultBytes += sign * resultBytes
+    if (group.writes) this.#writes += sign
+  }
+}

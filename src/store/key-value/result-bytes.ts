@@ -1,0 +1,48 @@
+import { latin1, readU16 } from '../../consensus/execution/bytes.ts'
+import { definitionAt, readDataCommand } from '../commands/decoding.ts'
+import { isCommand, itemsOf } from '../commands/operations.ts'
+import { Code, ITEM_HEADER_BYTES, isList } from '../encoding/commands.ts'
+import type { Keyspace } from '../keyspace/keyspace.ts'
+
+/** The most that a result needs for each value, and for each list of values, apart from their bytes. */
+const FRAMING_BYTES = 16
+
+/** The read-only data commands that return the values of strings, or a range of one. */
+const STRING_READS: ReadonlySet<string | undefined> = new Set(['get', 'mget', 'getrange', 'substr'])
+
+/**
+ * Returns the size of the strings that the read-only command `bytes[start, end)` returns at most: see
+ * `StateMachine.resultBytes`. The command may be malformed. Reads of collections are not measured.
+ */
+export function resultBytes(keyspace: Keyspace, bytes: Uint8Array, start: number, end: number): number {
+  const code = bytes[start] as number
+  if (isList(code)) {
+    let sum = FRAMING_BYTES
+    for (const item of isCommand(bytes, start, end) ? itemsOf(bytes, start, end) : []) {
+      sum += FRAMING_BYTES + resultBytes(keyspace, bytes, item.keyStart - ITEM_HEADER_BYTES, item.end)
+    }
+    return sum
+  }
+  const keyStart = start + ITEM_HEADER_BYTES
+  const keyEnd = keyStart + readU16(bytes, start + 2)
+  if (keyEnd > end) return 0
+  if (code === Code.get) return FRAMING_BYTES + stringBytes(keyspace, bytes, keyStart, keyEnd)
+  if (code !== Code.data || !STRING_READS.has(definitionAt(bytes, start)?.name)) return 0
+  const { keys = [], args = [] } = readDataCommand(bytes, keyStart, keyEnd, end) ?? {}
+  let sum = FRAMING_BYTES
+  for (const key of keys) sum += FRAMING_BYTES + Math.min(stringBytes(keyspace, key, 0, key.length), rangeBytes(args))
+  return sum
+}
+
+function stringBytes(keys: Keyspace, bytes: Uint8Array, start: number, end: number): number {
+  const keyspace = keys.keyspaceFor(bytes, start, end)
+  const entry = keyspace.find(bytes, start, end)
+  return entry < 0 || keyspace.records.isCollection(entry) ? 0 : keyspace.records.valueLength(entry)
+}
+
+/** The length of the range between two offsets that count from the same end; infinite for any other arguments. */
+function rangeBytes(args: readonly Uint8Array[]): number {
+  const [first = Number.NaN, last = Number.NaN] = args.map((arg) => Number(latin1(arg.subarray(0, 20))))
+  const isBounded = Number.isSafeInteger(last - first) && first < 0 === last < 0
+  return isBounded ? Math.max(last - first + 1, 0) : Number.POSITIVE_INFINITY
+}
