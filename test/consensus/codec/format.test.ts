@@ -15,10 +15,10 @@ const test = suite('bytes')
  * Digests of the encoded samples, by format version (for clients, by protocol version). If you change only
  * `samples.ts`, update the digests here.
  */
-const KNOWN_MESSAGES: Readonly<Record<number, string>> = { 11: 'db85037b28cd9240776a485687622da0' }
-const KNOWN_RECORDS: Readonly<Record<number, string>> = { 11: '4fed09981b1172ef8754bccc2ed2ee70' }
-const KNOWN_MEMBERSHIPS: Readonly<Record<number, string>> = { 11: '2c67910cf8f7306440bc39be08303535' }
-const KNOWN_CLIENT_MESSAGES: Readonly<Record<number, string>> = { 7: '038ff6651637a9701951a002f75e4a71' }
+const KNOWN_MESSAGES: Readonly<Record<number, string>> = { 12: 'db85037b28cd9240776a485687622da0' }
+const KNOWN_RECORDS: Readonly<Record<number, string>> = { 12: '2c62d9f4add7500a70077007d100deca' }
+const KNOWN_MEMBERSHIPS: Readonly<Record<number, string>> = { 12: 'b6d397a424ee1e45fb79143db209cbb5' }
+const KNOWN_CLIENT_MESSAGES: Readonly<Record<number, string>> = { 8: '038ff6651637a9701951a002f75e4a71' }
 
 const ROUNDS = 50
 

@@ -32,7 +32,7 @@ import { Replica } from './support.ts'
 const test = suite('the effect of commands')
 
 /** For each format version, a digest of the effects of a few thousand commands. */
-const KNOWN: Readonly<Record<number, string>> = { 11: '5ccdd4e4cf40aff6107fcd442687f8fa' }
+const KNOWN: Readonly<Record<number, string>> = { 12: '5ccdd4e4cf40aff6107fcd442687f8fa' }
 
 const CHANGED =
   'Commands do something else than before (a result, a state, a footprint, a sweep of sessions), or one is new'

@@ -276,7 +276,7 @@ test('an invalid identity, peer list or address is a configuration error', () =>
  */
 const CLAIMS: readonly Claim[] = [
   {
-    clusterVersion: { format: 11, machine: 2 },
+    clusterVersion: { format: 12, machine: 2 },
     known: { format: 12, machine: 3 },
     autoUpgrade: false,
     cluster: 'Zürich',
@@ -335,7 +335,7 @@ const REASONS: readonly Refusal[] = [
 ]
 
 /** By the format version. */
-const KNOWN_HANDSHAKES: Readonly<Record<number, string>> = { 11: '58d372d433d37cf5f00ec20b497b366b' }
+const KNOWN_HANDSHAKES: Readonly<Record<number, string>> = { 12: 'ee2d8032f17f42673a59c3a89da9da07' }
 
 test('the texts are the same in all binaries with this format version', () => {
   const digest = createHash('sha256')
