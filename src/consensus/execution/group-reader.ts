@@ -97,7 +97,7 @@ export class GroupReader {
     const word = readU32(this.#bytes, this.commandEnd)
     this.onlyReads = word >= ONLY_READS
     this.commandStart = this.commandEnd + 4
-    this.commandEnd = this.commandStart + (word % ONLY_READS)
+    this.commandEnd = this.commandStart + (word & ~ONLY_READS)
     return true
   }
 
@@ -176,7 +176,7 @@ export class GroupReader {
     let at = this.sessionEnd
     for (let i = 0; i < this.count; i++) {
       if (at + 4 > end) throw malformed('invalid command lengths')
-      at += 4 + (readU32(this.#bytes, at) % ONLY_READS)
+      at += 4 + (readU32(this.#bytes, at) & ~ONLY_READS)
     }
     if (at !== end) throw malformed('invalid command lengths')
   }
