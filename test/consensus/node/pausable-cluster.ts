@@ -51,6 +51,7 @@ export interface PausableCluster {
   readonly time: VirtualTime
   readonly members: readonly EpochRunner[]
   readonly processes: readonly SimulatedProcess[]
+  readonly disks: readonly MemoryDisk[]
   /** The warnings that the replicas have logged, each after the id of its replica. */
   readonly warnings: readonly string[]
   /** Advances the virtual time. */
@@ -79,15 +80,17 @@ export async function withPausableCluster(
   })
   const processes = Array.from({ length: replicas }, () => new SimulatedProcess(time, { rate: 1, turnMs: 0.1 }))
   const warnings: string[] = []
+  const disks = processes.map(
+    (clock) => new MemoryDisk({ schedule: (written) => time.after(0.1, () => clock.run(written)) }),
+  )
   const members = processes.map((clock, id) => {
     const identity = identityOf(id, replicas)
-    const disk = new MemoryDisk({ schedule: (written) => time.after(0.1, () => clock.run(written)) })
     return new EpochRunner({
       identity,
       startNonce: new Uint8Array(16).fill(id),
       engine: wasmEngine.make(replicas),
       machine: machineOf(id, clock),
-      journal: disk.open(),
+      journal: (disks[id] as MemoryDisk).open(),
       transport: waiting(new MemoryTransport(network, { identity }), clock, time),
       clock,
       random: () => 0.5,
@@ -104,6 +107,6 @@ export async function withPausableCluster(
     }
   }
   await Promise.all([...members.map((member) => member.start()), wait(roundTripMs === NEAR ? 2000 : 5000)])
-  await body({ time, members, processes, warnings, wait })
+  await body({ time, members, processes, disks, warnings, wait })
   await Promise.all([...members.map((member) => member.close()), wait(1000)])
 }

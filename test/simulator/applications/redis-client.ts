@@ -135,12 +135,12 @@ export function show(reply: Reply | undefined): string {
   return JSON.stringify(reply)
 }
 
-function encode(command: RedisCommand): string {
+export function encode(command: RedisCommand): string {
   return `*${command.length}\r\n${command.map((word) => `$${String(word).length}\r\n${word}\r\n`).join('')}`
 }
 
 /** Reads the complete reply that begins at `at`. */
-function decode(text: string, at: number): Reply {
+export function decode(text: string, at: number): Reply {
   const lineEnd = text.indexOf('\r\n', at)
   const kind = text[at]
   const line = text.slice(at + 1, lineEnd)

@@ -10,7 +10,7 @@ import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import type { StoreRequests } from '../../../src/store/requests.ts'
 import { Users } from '../../../src/store/users/users.ts'
 import { Violation } from '../checks/violation.ts'
-import type { ReplicaRun } from '../cluster/replica-run.ts'
+import type { Boot, ReplicaRun } from '../cluster/replica-run.ts'
 import type { World } from '../cluster/world.ts'
 import { stream } from '../options.ts'
 import { runtimeOf } from './runtime.ts'
@@ -21,17 +21,23 @@ export function urlOf(address: string): string {
   return `ws://${address}/client`
 }
 
+/** What the servers need of a simulation, and of the run of their replica. */
+type ServedWorld = Pick<World, 'fail' | 'counters'> & { readonly options: { readonly seed: number } }
+type ServedRun = Pick<ReplicaRun, 'runner' | 'process' | 'machine' | 'onEnd'> & {
+  readonly boot: Pick<Boot, 'id' | 'number' | 'address'>
+}
+
 /** The shipped servers for clients, in one process of a replica. */
 export class Servers {
   /** Called with all that the Redis port writes to an open socket. */
   onRedisWrite: (bytes: Buffer) => void = () => {}
-  readonly #run: ReplicaRun
+  readonly #run: ServedRun
   readonly #webSockets: ClientWebSockets
   /** Null unless the state machine is the key-value store. */
-  readonly #redis: RedisPort | null
+  readonly redis: RedisPort | null
   readonly #wires = new Set<Wire>()
 
-  constructor(world: World, run: ReplicaRun) {
+  constructor(world: ServedWorld, run: ServedRun) {
     const { id, number, address } = run.boot
     const runtime = runtimeOf(run.process, stream(world.options.seed, `servers ${id} ${number}`))
     const replica = requestsOf(run, world)
@@ -43,8 +49,8 @@ export class Servers {
     this.#webSockets = new ClientWebSockets(replica, new Accounts(replica, null, logger), null, logger, runtime)
     replica.onTurn(() => this.#webSockets.flush())
     const options = { host: '127.0.0.1', port: 6379, advertise: address, secret: null, logger }
-    this.#redis = replica.keys === null ? null : new RedisPort(replica, options, runtime)
-    this.#redis?.start()
+    this.redis = replica.keys === null ? null : new RedisPort(replica, options, runtime)
+    this.redis?.start()
     run.onEnd(() => {
       for (const wire of this.#wires) wire.break()
     })
@@ -75,7 +81,7 @@ export class Servers {
       reset: () => socket.destroy(),
     })
     const addresses = { localAddress: '127.0.0.1', remoteAddress: '127.0.0.1', remotePort: this.#wires.size }
-    this.#accept(wire, () => this.#redis?.accept(Object.assign(socket, addresses)))
+    this.#accept(wire, () => this.redis?.accept(Object.assign(socket, addresses)))
   }
 
   /** Accepts a WebSocket of the client library. Each piece of data is one message. */
@@ -118,7 +124,7 @@ type Unused = 'backup' | 'change' | 'status' | 'quickStatus' | 'instances' | 'me
  * Stands in for `Replica` towards the servers, on the runner of a simulated process. It has no users, even if the state
  * has some: passwords are hashed on other threads, which no seed controls.
  */
-function requestsOf({ runner, process, machine, boot }: ReplicaRun, { counters }: World): StoreRequests {
+function requestsOf({ runner, process, machine, boot }: ServedRun, { counters }: ServedWorld): StoreRequests {
   const keys = machine instanceof KeyValueMachine ? machine : null
   const idOf = () => (runner.members === null ? null : runner.id)
   const urls = new ClientUrls(idOf, urlOf(boot.address))

@@ -19,6 +19,9 @@ export interface End {
   close(): void
 }
 
+/** What a connection needs of a simulation. */
+type WiredWorld = Pick<World, 'time' | 'healed'> & { readonly options: Pick<World['options'], 'applications'> }
+
 const MIN_DELAY_MS = 0.05
 
 /** The probability that an end is not notified that its connection broke, as after a power loss at the other end. */
@@ -27,7 +30,7 @@ const SILENT = 0.25
 /** One direction of a connection: it delivers in order, after a delay. */
 class Direction implements End {
   receiver: Receiver | null = null
-  readonly #world: World
+  readonly #world: WiredWorld
   readonly #random: Random
   readonly #process: SimulatedProcess
   #lastMs = 0
@@ -35,7 +38,7 @@ class Direction implements End {
   #isBroken = false
 
   /** @param process the receiving one */
-  constructor(world: World, random: Random, process: SimulatedProcess) {
+  constructor(world: WiredWorld, random: Random, process: SimulatedProcess) {
     this.#world = world
     this.#random = random
     this.#process = process
@@ -73,7 +76,7 @@ export class Wire {
   readonly #toServer: Direction
   readonly #toClient: Direction
 
-  constructor(world: World, random: Random, client: SimulatedProcess, server: SimulatedProcess) {
+  constructor(world: WiredWorld, random: Random, client: SimulatedProcess, server: SimulatedProcess) {
     this.#toServer = new Direction(world, random, server)
     this.#toClient = new Direction(world, random, client)
     const meanMs = world.options.applications?.breakMs ?? 0

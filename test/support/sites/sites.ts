@@ -1,0 +1,156 @@
+import * as assert from 'uvu/assert'
+import type { Client } from '../../../src/client/client.ts'
+import { type ConnectOptions, connectOn } from '../../../src/client/connect.ts'
+import type { Platform } from '../../../src/client/platform.ts'
+import type { Socket } from '../../../src/client/socket.ts'
+import type { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
+import { prepareLua } from '../../../src/server/redis/scripting/lua.ts'
+import type { RedisPort } from '../../../src/server/redis/server.ts'
+import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
+import { type PausableCluster, withPausableCluster } from '../../consensus/node/pausable-cluster.ts'
+import { runtimeOf } from '../../simulator/applications/runtime.ts'
+import { Servers, urlOf } from '../../simulator/applications/servers.ts'
+import { Wire } from '../../simulator/applications/wire.ts'
+import { SimulatedProcess } from '../../simulator/cluster/process.ts'
+import { Counters } from '../../simulator/counters.ts'
+import { memberAddress } from '../clusters/members.ts'
+import { Random } from '../random.ts'
+import { SiteConnection } from './site-connection.ts'
+
+/** Virginia, Ireland and Tokyo. */
+export const ROUND_TRIP_MS = [
+  [0, 70, 152],
+  [70, 0, 200],
+  [152, 200, 0],
+]
+
+/** A test fails if it takes this much virtual time. */
+const MAX_MS = 600_000
+
+/** What the cluster has spent on an action. */
+export interface Cost<Result> {
+  readonly result: Result
+  /** The virtual time, in round trips from the site to its nearest majority. Turns and disks add a small fraction. */
+  readonly roundTrips: number
+  /** The instances that the site has executed, and the bytes that it has added to its journal. */
+  readonly instances: number
+  readonly journalBytes: number
+}
+
+/** One replica of the key-value store with the shipped servers, and clients next to it. */
+export class Site {
+  readonly runner: EpochRunner
+  readonly process: SimulatedProcess
+  readonly machine: KeyValueMachine
+  /** The round trip to the nearest majority. */
+  readonly floorMs: number
+  readonly #cluster: PausableCluster
+  readonly #servers: Servers
+  readonly #random: Random
+
+  constructor(cluster: PausableCluster, id: number, machine: KeyValueMachine, floorMs: number) {
+    this.runner = cluster.members[id] as EpochRunner
+    this.process = cluster.processes[id] as SimulatedProcess
+    this.machine = machine
+    this.floorMs = floorMs
+    this.#cluster = cluster
+    this.#random = new Random(id + 1)
+    const fail = (error: unknown) => cluster.time.after(0, () => assert.unreachable(String(error)))
+    const boot = { id, number: 1, address: memberAddress(id) }
+    const run = { runner: this.runner, process: this.process, machine, boot, onEnd: () => {} }
+    this.#servers = new Servers({ fail, counters: new Counters(), options: { seed: 1 } }, run)
+  }
+
+  get port(): RedisPort {
+    return this.#servers.redis as RedisPort
+  }
+
+  /** Opens a connection to the Redis port. */
+  redis(): SiteConnection {
+    return new SiteConnection(this.port, this.process)
+  }
+
+  /** Connects the client library to this site only. */
+  library<Machine = unknown>(options: ConnectOptions = {}): Promise<Client<Machine>> {
+    const host = new SimulatedProcess(this.#cluster.time, { rate: 1, turnMs: 0.01 })
+    const platform: Platform = {
+      ...runtimeOf(host, this.#random),
+      randomBytes: (count) => Uint8Array.from({ length: count }, () => this.#random.below(256)),
+      openSocket: async () => this.#openSocket(host),
+    }
+    return connectOn(platform, urlOf(memberAddress(this.runner.id)), { learn: false, ...options })
+  }
+
+  /** Runs an action, and counts all that this site does until it has ended. */
+  async cost<Result>(action: () => Promise<Result>): Promise<Cost<Result>> {
+    const before = this.#totals()
+    const result = await action()
+    const after = this.#totals()
+    return {
+      result,
+      roundTrips: (after.ms - before.ms) / this.floorMs,
+      instances: after.instances - before.instances,
+      journalBytes: after.journalBytes - before.journalBytes,
+    }
+  }
+
+  /** The replicas take no checkpoints, so their journals only grow. */
+  #totals(): { ms: number; instances: number; journalBytes: number } {
+    const { time, disks } = this.#cluster
+    const instances = [...this.runner.member.core.executed.vector].reduce((sum, slot) => sum + slot, 0)
+    return { ms: time.now, instances, journalBytes: disks[this.runner.id]?.bytes as number }
+  }
+
+  #openSocket(host: SimulatedProcess): Socket {
+    const wire = new Wire({ time: this.#cluster.time, healed: true, options: {} }, this.#random, host, this.process)
+    const closed = () => socket.onclose?.()
+    const end = wire.client({ data: (data) => socket.onmessage?.({ data }), end: closed, reset: closed })
+    const socket: Socket = {
+      binaryType: 'nodebuffer',
+      bufferedAmount: 0,
+      send: (bytes) => end.send(bytes),
+      close: () => end.close(),
+      onmessage: null,
+      onopen: null,
+      onclose: null,
+      onerror: null,
+    }
+    this.#servers.acceptLibrary(wire)
+    return socket
+  }
+}
+
+export interface Sites {
+  readonly sites: readonly [Site, Site, Site]
+  /** Resolves after this much virtual time. */
+  sleep(ms: number): Promise<void>
+}
+
+/** Runs `body` with three ready sites and no faults. Virtual time advances whenever `body` waits. */
+export async function withSites(
+  body: (sites: Sites) => Promise<void>,
+  { roundTripMs = ROUND_TRIP_MS, requestTimeoutMs = 5000, memoryLimitBytes = 1 << 30 } = {},
+): Promise<void> {
+  await prepareLua()
+  const machines = roundTripMs.map(() => new KeyValueMachine())
+  const machineOf = (id: number) => machines[id] as KeyValueMachine
+  const run = async (cluster: PausableCluster) => {
+    const { time, members } = cluster
+    const siteOf = (id: number) =>
+      new Site(cluster, id, machineOf(id), Math.min(...(roundTripMs[id] as number[]).toSpliced(id, 1)))
+    const sites = [siteOf(0), siteOf(1), siteOf(2)] as const
+    const sleep = (ms: number) => new Promise<void>((resolve) => time.after(ms, resolve))
+    for (const { memoryLimit } of members) memoryLimit.setOwn(memoryLimitBytes)
+    let hasEnded = false
+    const ended = sleep(500)
+      .then(() => body({ sites, sleep }))
+      .finally(() => {
+        hasEnded = true
+      })
+    time.unsettled++
+    const ran = time.run(time.now + MAX_MS, () => hasEnded)
+    await Promise.all([ended, ran.then((isInTime) => assert.ok(isInTime, 'the test does not end'))])
+    time.unsettled--
+  }
+  await withPausableCluster(machineOf, requestTimeoutMs, run, { roundTripMs })
+}
