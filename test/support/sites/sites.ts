@@ -6,7 +6,7 @@ import type { Socket } from '../../../src/client/socket.ts'
 import type { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
 import { prepareLua } from '../../../src/server/redis/scripting/lua.ts'
 import type { RedisPort } from '../../../src/server/redis/server.ts'
-import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
+import { KeyValueStore } from '../../../src/server/redis/store.ts'
 import { type PausableCluster, withPausableCluster } from '../../consensus/node/pausable-cluster.ts'
 import { runtimeOf } from '../../simulator/applications/runtime.ts'
 import { Servers, urlOf } from '../../simulator/applications/servers.ts'
@@ -41,14 +41,14 @@ export interface Cost<Result> {
 export class Site {
   readonly runner: EpochRunner
   readonly process: SimulatedProcess
-  readonly machine: KeyValueMachine
+  readonly machine: KeyValueStore
   /** The round trip to the nearest majority. */
   readonly floorMs: number
   readonly #cluster: PausableCluster
   readonly #servers: Servers
   readonly #random: Random
 
-  constructor(cluster: PausableCluster, id: number, machine: KeyValueMachine, floorMs: number) {
+  constructor(cluster: PausableCluster, id: number, machine: KeyValueStore, floorMs: number) {
     this.runner = cluster.members[id] as EpochRunner
     this.process = cluster.processes[id] as SimulatedProcess
     this.machine = machine
@@ -132,8 +132,8 @@ export async function withSites(
   { roundTripMs = ROUND_TRIP_MS, requestTimeoutMs = 5000, memoryLimitBytes = 1 << 30 } = {},
 ): Promise<void> {
   await prepareLua()
-  const machines = roundTripMs.map(() => new KeyValueMachine())
-  const machineOf = (id: number) => machines[id] as KeyValueMachine
+  const machines = roundTripMs.map(() => new KeyValueStore())
+  const machineOf = (id: number) => machines[id] as KeyValueStore
   const run = async (cluster: PausableCluster) => {
     const { time, members } = cluster
     const siteOf = (id: number) =>
