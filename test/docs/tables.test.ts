@@ -49,6 +49,7 @@ const MEMBERS = {
     memoryLimitBytes: 0,
     upgradeAfterMs: 0,
     forwarding: 0,
+    ordered: 0,
     advertise: 0,
     logger: 0,
     onFailure: 0,
