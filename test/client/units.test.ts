@@ -1,55 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { RequestNumbers } from '../../src/client/group.ts'
 import { connect } from '../../src/client/index.ts'
 import { Tokens } from '../../src/client/tokens.ts'
 import { ReplicaUrls, socketUrl } from '../../src/client/urls.ts'
 import { EpaxosError } from '../../src/consensus/base/errors.ts'
-import { freshSeed, Random } from '../support/random.ts'
 import { throws } from '../support/throws.ts'
-
-const numbers = suite('Request numbers')
-
-numbers('everything up to the first number that is not settled is acknowledged', () => {
-  const given = new RequestNumbers(1)
-  assert.is(given.acknowledged, 0)
-  const a = given.take(2)
-  const b = given.take(1)
-  assert.equal([a.first, b.first, given.window], [1, 3, 3])
-  given.settle(b)
-  assert.is(given.acknowledged, 0)
-  given.settle(a)
-  assert.is(given.acknowledged, 0)
-  given.settle(a)
-  assert.is(given.acknowledged, 3)
-  assert.is(given.window, 0)
-  assert.is(new RequestNumbers(1000).acknowledged, 999)
-})
-
-numbers('they agree with a plain model over random orders', () => {
-  const seed = freshSeed()
-  const random = new Random(seed)
-  const given = new RequestNumbers(1)
-  const open = new Map<number, ReturnType<RequestNumbers['take']>>()
-  let next = 1
-  for (let i = 0; i < 20_000; i++) {
-    if (random.chance(0.4)) {
-      const count = 1 + random.below(4)
-      const span = given.take(count)
-      for (let n = 0; n < count; n++) open.set(next++, span)
-    } else if (open.size > 0) {
-      const number = random.pick([...open.keys()].slice(0, 50))
-      given.settle(open.get(number)!)
-      open.delete(number)
-    }
-    if (i % 10 > 0) continue
-    // A span counts as settled when all of it is settled: never more is acknowledged than is settled.
-    const oldest = open.size === 0 ? next : open.get([...open.keys()][0]!)!.first
-    assert.is(given.acknowledged, oldest - 1, `seed ${seed}, step ${i}`)
-  }
-})
-
-numbers.run()
 
 const seen = suite('the state that a client has seen')
 

@@ -69,19 +69,15 @@ async function withTwoReplicas(session: string | false, run: (scene: Scene) => P
 /** So large that each write is a group of its own. */
 const LARGE = 'x'.repeat(200 << 10)
 
-for (const session of ['named', false] as const) {
-  const how = session === false ? 'without a session' : 'in a session'
-
-  test(`a later write on the same connection does not overtake one that was refused, ${how}`, async () => {
-    for (const code of ['not_ready', 'clock'] as const) {
-      await withTwoReplicas(session, async ({ client, applied, plan }) => {
-        plan.push((write) => write.refuse(code))
-        await Promise.all([1, 2, 3].map((i) => client.put(`write-${i}`, LARGE)))
-        assert.equal(applied, ['write-1', 'write-2', 'write-3'], code)
-      })
-    }
-  })
-}
+test('without a session, a later write does not overtake one that was refused', async () => {
+  for (const code of ['not_ready', 'clock'] as const) {
+    await withTwoReplicas(false, async ({ client, applied, plan }) => {
+      plan.push((write) => write.refuse(code))
+      await Promise.all([1, 2, 3].map((i) => client.put(`write-${i}`, LARGE)))
+      assert.equal(applied, ['write-1', 'write-2', 'write-3'], code)
+    })
+  }
+})
 
 test('writes wait at the next replica until the previous one has responded to earlier writes', async () => {
   await withTwoReplicas('named', async ({ client, applied, plan, failedOver }) => {
@@ -114,33 +110,6 @@ test('without a session, writes wait for the response to the one in flight, and 
     await Promise.all(writes)
     assert.equal(applied, ['write-1', 'write-2', 'write-3', 'write-4'])
   })
-})
-
-test('a read through the log does not wait for a write that every replica refuses', async () => {
-  const fake = new FakeRequests(0)
-  const submit = fake.submit.bind(fake)
-  let isFull = true
-  let refusals = 0
-  fake.submit = (group, respond) => {
-    if (!isFull || !Buffer.from(group).includes('write-1')) return submit(group, respond)
-    refusals++
-    respond({ outcome: 'refused', code: 'disk_full', message: 'refused by the test' })
-  }
-  const server = await serveClients(fake, { host: '127.0.0.1', port: 0 })
-  const client = await connect([`http://127.0.0.1:${server.port}`], { session: 'named', requestTimeoutMs: 10_000 })
-  try {
-    const write = client.put('write-1', 'v').then(
-      () => 'done',
-      ({ code }) => code,
-    )
-    await until(() => refusals > 0, 'the first refusal')
-    await client.get('k', { consistency: 'log' })
-    isFull = false
-    assert.is(await write, 'done')
-  } finally {
-    await client.close()
-    await server.close()
-  }
 })
 
 test.run()

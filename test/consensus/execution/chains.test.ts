@@ -2,30 +2,20 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FootprintBuilder, MAX_FOOTPRINT_KEYS } from '../../../src/consensus/engine/footprint.ts'
 import { TTL_TICKS } from '../../../src/consensus/execution/age.ts'
-import { type ChainStep, NO_LIMITS } from '../../../src/consensus/execution/allowance.ts'
+import type { ChainStep } from '../../../src/consensus/execution/allowance.ts'
 import { encodeForwarded } from '../../../src/consensus/execution/chains.ts'
-import { appendAllowance, MAX_ALLOWANCE_BYTES } from '../../../src/consensus/execution/group-allowance.ts'
 import { areGroups, GroupReader } from '../../../src/consensus/execution/group-reader.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { prepareGroup } from '../../../src/consensus/execution/prepare-group.ts'
 import { ResultWriter } from '../../../src/consensus/execution/results.ts'
 import { MeteredMachine, type Needs, needing, statusesOf } from '../../support/machines/metered-machine.ts'
 import { throws } from '../../support/throws.ts'
+import { groupOf } from './pair.ts'
 import { Replica } from './support.ts'
 
 const test = suite('chains')
 
 const step = (number: number, after = 0): ChainStep => ({ chain: 7, number, after })
-
-/** Returns a group that may grow the state by 100 bytes. */
-function groupOf(needs: readonly Needs[], step?: ChainStep): Uint8Array {
-  const group = encodeGroup(needs.map(needing))
-  prepareGroup(group, new MeteredMachine(), new FootprintBuilder())
-  const bytes = new Uint8Array(group.length + MAX_ALLOWANCE_BYTES)
-  bytes.set(group)
-  const allowance = { ...NO_LIMITS, growth: 100, isReplyFinal: true, isGrowthFinal: false, overtakes: false, step }
-  return bytes.subarray(0, appendAllowance(bytes, 0, group.length, allowance))
-}
 
 /** A replica that has forwarded the batches of every chain. */
 class Forwarding {
@@ -64,10 +54,10 @@ test('forwarded batches execute in order, and each at most once', () => {
 
 test('a late copy does not run the commands at which the first copy halted', () => {
   const forwarding = new Forwarding()
-  const halting = copy(step(1), [{ growth: 100 }, { growth: 1 }])
+  const halting = copy(step(1), [{ growth: 1000 }, { growth: 1 }])
   assert.is(forwarding.run(...halting), 'applied deferred')
   assert.is(forwarding.run(...halting), 'past')
-  assert.is(forwarding.machine.liveBytes, 100)
+  assert.is(forwarding.machine.liveBytes, 1000)
 })
 
 test('a copy has no effect once its chain may have expired', () => {
@@ -80,21 +70,11 @@ test('a copy has no effect once its chain may have expired', () => {
   assert.is(forwarding.run(encodeForwarded(step(2, 1), sessions.ticks), groupOf([{}])), 'applied')
 })
 
-test('a group takes effect only after its predecessor has completed, or was abandoned', () => {
-  const forwarding = new Forwarding()
-  assert.is(forwarding.run(groupOf([{}, { reads: true }], step(2))), 'deferred deferred')
-  assert.is(forwarding.run(groupOf([{}], step(1))), 'applied')
-  assert.is(forwarding.run(groupOf([{ growth: 100 }, { growth: 1 }], step(2))), 'applied deferred')
-  assert.is(forwarding.run(groupOf([{}], step(3))), 'deferred')
-  assert.is(forwarding.run(groupOf([{}], step(5, 4))), 'applied')
-  assert.is(forwarding.run(groupOf([{}], step(4))), 'deferred')
-})
-
 test('a client can send no step, and a step must come after what it abandons', () => {
-  for (const group of [encodeForwarded(step(1), 0), groupOf([{}], step(1))]) {
+  for (const group of [encodeForwarded(step(1), 0), groupOf([{}], { stream: step(1) })]) {
     throws(() => prepareGroup(group, new MeteredMachine(), new FootprintBuilder()), 'malformed')
   }
-  for (const group of [encodeForwarded(step(1, 1), 0), groupOf([{}], step(1, 1))]) {
+  for (const group of [encodeForwarded(step(1, 1), 0), groupOf([{}], { stream: step(1, 1) })]) {
     assert.not.ok(areGroups(group, new GroupReader()))
   }
 })

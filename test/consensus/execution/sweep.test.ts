@@ -161,7 +161,15 @@ for (const [crowd, other] of [
 
 test('while there are too many chosen names, only those are refused', () => {
   const limits = new WriteLimits({ has: (session) => session === 'known', areFinal: () => false }, false)
-  const group = { kind: GroupKind.commands, count: 1, writeCommands: 1, changes: 1, session: '', first: 1 }
+  const group = {
+    kind: GroupKind.commands,
+    count: 1,
+    writeCommands: 1,
+    changes: 1,
+    session: '',
+    first: 1,
+    acknowledged: 0,
+  }
   const opening = { ...group, kind: GroupKind.open, count: 0, writeCommands: 0, session: openedName('x') }
   limits.areCrowded.chosen = true
   throws(() => limits.check({ ...group, session: 'new' }, 100), 'busy')

@@ -8,6 +8,8 @@ import { ResultReader, Status } from '../../../src/consensus/execution/results.t
 export interface Needs extends Partial<Record<Resource, number>> {
   readonly name?: string
   readonly reads?: boolean
+  /** The read tells the size of its result in advance. */
+  readonly isMeasured?: boolean
   /** The command calls `ResultBuffer.halt`. */
   readonly halts?: boolean
 }
@@ -32,6 +34,11 @@ export class MeteredMachine implements StateMachine {
   footprint(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder): void {
     if (needsOf(bytes, start, end).reads) keys.read(KEY, 0, 1)
     else keys.write(KEY, 0, 1)
+  }
+
+  resultBytes(bytes: Uint8Array, start: number, end: number): number {
+    const { isMeasured, reply = 0 } = needsOf(bytes, start, end)
+    return isMeasured ? reply : 0
   }
 
   apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {

@@ -34,6 +34,7 @@ function openReads() {
         readUpTo() {},
         countUnwritten: () => 0,
         executed: { vector: [] },
+        peers: { floorMs: 0 },
       },
       machine: new KeyValueMachine(),
       time: () => null,

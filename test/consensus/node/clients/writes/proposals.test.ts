@@ -49,6 +49,7 @@ class Client {
     forwarding: onLan(),
     requestTimeoutMs: TIMEOUT_MS,
     limits: this.limits,
+    sessions: { isUsed: () => false },
     nameParts: (count) => ({
       row: 2,
       slot: 2 ** 40 + 7,

@@ -63,20 +63,15 @@ test('a read at which the machine halts or throws is a bad command, at every con
 })
 
 // This test is last: its turn is so long that a slow machine detects a pause, which fails the next request.
-test('a result that does not fit is not reported as empty, and that of a write is always reported', async () => {
+test('reads whose results do not fit into one instance are resent, and every call gets its result', async () => {
   const replica = replicas.replica(0)
   await replica.propose(putCommand('large', new Uint8Array(MEBIBYTE)))
   // One turn, so one batch.
-  const reads = Array.from({ length: 80 }, () => replica.propose(getCommand('large')).catch((error) => error))
+  const reads = Array.from({ length: 80 }, () => replica.propose(getCommand('large')))
   const number = replica.propose(incrementCommand('n', 1))
-  const outcomes = await Promise.all(reads)
+  const values = await Promise.all(reads)
   assert.is(Buffer.from(readResult(await number).value).toString(), '1')
-  const values = outcomes.filter((outcome) => outcome instanceof Uint8Array)
-  assert.ok(values.length < outcomes.length, 'not all fit')
   for (const value of values) assert.is(readResult(value).value.length, MEBIBYTE)
-  for (const outcome of outcomes) {
-    if (!(outcome instanceof Uint8Array)) assert.is(codeAndOutcome(outcome), 'busy unknown')
-  }
 })
 
 function codeAndOutcome({ code, outcome }: CommandError): string {

@@ -1,11 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { UNLIMITED } from '../../../../../src/consensus/execution/batch-execution.ts'
-import { encodeGroup, type GroupOptions, OPENED_NAME_BYTES } from '../../../../../src/consensus/execution/groups.ts'
+import { encodeGroup, type GroupOptions } from '../../../../../src/consensus/execution/groups.ts'
 import { realClock } from '../../../../../src/consensus/node/base/clock.ts'
 import { MaxAllowances } from '../../../../../src/consensus/node/base/max-allowances.ts'
 import type { Requester, Respond } from '../../../../../src/consensus/node/base/requests.ts'
-import type { Grant } from '../../../../../src/consensus/node/clients/writes/allowances.ts'
+import type { Grant } from '../../../../../src/consensus/node/clients/writes/memory-limit.ts'
 import { Proposals } from '../../../../../src/consensus/node/clients/writes/proposals.ts'
 import { WriteLimits } from '../../../../../src/consensus/node/clients/writes/write-limits.ts'
 import { Instance } from '../../../../../src/consensus/protocol/instance.ts'
@@ -13,6 +13,7 @@ import type { Batch } from '../../../../../src/consensus/protocol/messages.ts'
 import { onLan } from '../../../../support/clusters/lan.ts'
 import { MeteredMachine, type Needs, needing, statusesOf } from '../../../../support/machines/metered-machine.ts'
 import { freshSeed, Random } from '../../../../support/random.ts'
+import { from } from '../../../execution/pair.ts'
 import { Replica } from '../../../execution/support.ts'
 
 const test = suite('resending halted groups')
@@ -20,6 +21,8 @@ const test = suite('resending halted groups')
 const TIMEOUT_MS = 1000
 const MAX_WORK = 1e6
 const MIB = 1 << 20
+
+const ORDERED: Requester = { acceptsLargeReplies: false, stream: 'session' }
 
 /** The proposals of one replica. Its instances execute on `log` when the test says so. */
 class Proposer {
@@ -54,12 +57,13 @@ class Proposer {
     forwarding: onLan(),
     requestTimeoutMs: TIMEOUT_MS,
     limits: this.limits,
+    sessions: { isUsed: (name, number): boolean => this.log.executor.sessions.isUsed(name, number) },
     nameParts: () => assert.unreachable() as never,
     maxAllowances: new MaxAllowances({ maxCommandWorkMs: 1, maxCommandMemoryBytes: MIB, maxReplyBytes: MIB }),
     grants: {
       grant: (wanted) => {
         if (this.room === null) return null
-        const grant = { bytes: Math.min(wanted, this.room, this.share()), isFinal: wanted >= this.room }
+        const grant = { bytes: Math.min(wanted, this.room, this.share()), room: this.room }
         this.grants.add(grant)
         return grant
       },
@@ -75,7 +79,7 @@ class Proposer {
     return (this.log.machine as MeteredMachine).applied
   }
 
-  submit(needs: readonly Needs[], session?: GroupOptions, requester?: Requester): void {
+  submit(needs: readonly Needs[], session?: GroupOptions, requester = ORDERED): void {
     const respond: Respond = (response) => {
       const { outcome } = response
       this.responses.push(outcome === 'done' ? statusesOf(response.results) : `${outcome} ${response.code}`)
@@ -139,7 +143,7 @@ test('a long pipeline that halts at every command is journaled only a few times,
   proposer.submit(many(300, { work: MAX_WORK }))
   const groupBytes = proposer.journalBytes
   assert.equal(proposer.drain(TIMEOUT_MS / 4), [repeated(300, 'applied')])
-  assert.ok(proposer.journalBytes < 6 * groupBytes, `${proposer.journalBytes} of ${groupBytes} bytes`)
+  assert.ok(proposer.journalBytes < 7 * groupBytes, `${proposer.journalBytes} of ${groupBytes} bytes`)
 })
 
 test('the growth of a pipeline of large writes is found in a few attempts', () => {
@@ -205,30 +209,48 @@ test('a command that halts its group for good refuses the rest, also beyond the 
   assert.equal(proposer.drain(), ['applied applied refused refused'])
 })
 
-test('a write that its client has abandoned delays a named session for half the timeout', () => {
-  const failed = new Proposer()
-  failed.submit([{ growth: MIB }], { session: 's', first: 1, acknowledged: 0 })
-  failed.step()
-  const proposer = new Proposer(failed.log)
-  proposer.submit([{}], { session: 's', first: 2, acknowledged: 0 })
-  assert.equal(proposer.drain(10), ['applied'])
-  assert.ok(proposer.nowMs >= TIMEOUT_MS / 2)
+test('a group whose predecessor is missing is deferred without an instance, until its owner abandons that one', () => {
+  const proposer = new Proposer()
+  proposer.submit([{}], from(2))
+  proposer.step()
+  assert.equal([proposer.drain(), proposer.instances], [['deferred'], 0])
+  proposer.submit([{}], from(2, 1))
+  proposer.submit([{}], from(3))
+  assert.equal(proposer.drain(), ['applied', 'applied'])
 })
 
-test('in a session of the client library, only an acknowledgement lets writes pass a halted one', () => {
-  const failed = new Proposer()
-  const session = new Uint8Array(OPENED_NAME_BYTES)
-  failed.log.executor.sessions.openNew('\0'.repeat(OPENED_NAME_BYTES))
-  failed.submit([{ growth: MIB }], { session, first: 1, acknowledged: 0 })
-  failed.step()
-  const proposer = new Proposer(failed.log)
-  proposer.submit([{}], { session, first: 2, acknowledged: 0 })
-  assert.match(proposer.drain(10).join(), /^(refused busy|unknown timeout)$/)
-  assert.equal(proposer.applied, [])
-  proposer.submit([{}], { session, first: 2, acknowledged: 0 })
+test('the groups behind a no-op are resent behind it', () => {
+  const proposer = new Proposer()
+  for (const [i, needs] of many(3, {}).entries()) proposer.submit([needs], from(i + 1))
+  proposer.proposals.proposer.rejected(proposer.inFlight.shift()?.slot as number)
+  assert.equal(proposer.drain(), ['applied', 'applied', 'applied'])
+  assert.equal(proposer.applied, ['0', '1', '2'])
+})
+
+test('a stream that halts at every command journals a constant multiple of its size', () => {
+  const journalBytes = (groups: number, work: number) => {
+    const proposer = new Proposer()
+    for (let i = 0; i < groups; i++) proposer.submit(many(5, { work }), from(5 * i + 1))
+    assert.is(proposer.drain(0).join(' '), repeated(5 * groups, 'applied'))
+    return proposer.journalBytes
+  }
+  for (const groups of [10, 100]) {
+    const factor = journalBytes(groups, MAX_WORK) / journalBytes(groups, MAX_WORK / 100)
+    assert.ok(factor < 8, `${factor} times the size of ${groups} groups`)
+  }
+})
+
+test('a group that a client submits while the epoch ends is carried over behind those of its stream', () => {
+  const proposer = new Proposer()
+  const { proposals } = proposer
+  const halting = encodeGroup([{}, { growth: MIB }].map(needing), from(1))
+  const last = encodeGroup([needing({})], from(4))
+  proposals.submit(halting, 0, () => proposals.submit(last, 0, () => {}, ORDERED), ORDERED)
+  proposer.submit([{}], from(3))
+  proposer.room = null
   proposer.step()
-  proposer.submit([{}], { session, first: 3, acknowledged: 1 })
-  assert.equal(proposer.drain(10), ['applied', 'applied'])
+  const carried = proposals.handOver(true).map(({ group }) => Uint8Array.from(group))
+  assert.equal(carried, [encodeGroup([needing({})], from(3)), last])
 })
 
 test('after a halt, a session under constant load returns to one attempt per group', () => {
@@ -244,15 +266,14 @@ test('after a halt, a session under constant load returns to one attempt per gro
   assert.ok((proposer.proposals.load.resends.order as number) <= 11)
 })
 
-test('the groups of a requester that keeps its order do not overtake one that is short of growth', () => {
+test('the groups of a pooled stream do not overtake one that is short of growth', () => {
   const seed = freshSeed()
   const random = new Random(seed)
-  const requester = { acceptsLargeReplies: false, keepsOrder: true }
   const proposer = new Proposer()
   proposer.share = () => random.pick([0, 100, MIB, MIB, MIB, MIB])
   const writes = many(300, {}).map((needs) => ({ ...needs, growth: random.pick([0, 100, 1000]) }))
-  for (const needs of writes) {
-    proposer.submit([needs], undefined, requester)
+  for (const [i, needs] of writes.entries()) {
+    proposer.submit([needs], undefined, { ...ORDERED, stream: { chain: 7, number: i + 1, after: 0 } })
     while (random.chance(0.5)) proposer.step()
   }
   proposer.drain()

@@ -2,8 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { SILENT } from '../../../../../src/consensus/node/base/logger.ts'
 import { ANY_REQUESTER, type Requester } from '../../../../../src/consensus/node/base/requests.ts'
-import type { Grant } from '../../../../../src/consensus/node/clients/writes/allowances.ts'
-import { MemoryLimit, Reservations } from '../../../../../src/consensus/node/clients/writes/memory-limit.ts'
+import { type Grant, MemoryLimit, Reservations } from '../../../../../src/consensus/node/clients/writes/memory-limit.ts'
 import { initialMembership } from '../../../../../src/consensus/protocol/membership.ts'
 import { defaultMemoryLimit, MAX_MEMORY_LIMIT_BYTES } from '../../../../../src/consensus/system/memory.ts'
 import { Requesters } from '../../../../../src/server/redis/connection/requesters.ts'
@@ -20,7 +19,7 @@ function member(liveBytes: number) {
   const write = (bytes: number, requester: Requester) => {
     const grant = reservations.grant(4 * Math.abs(bytes), Math.max(bytes, 0), requester) as Grant
     const growth = bytes <= grant.bytes ? bytes : 0
-    assert.ok(growth === bytes || grant.isFinal)
+    assert.ok(growth === bytes || bytes > grant.room)
     machine.liveBytes += growth
     reservations.release(grant, growth, requester)
     return growth === bytes
@@ -37,16 +36,26 @@ test('a thousand groups in flight reserve a third of the free room, and none of 
     grants.reduce((sum, { bytes }) => sum + bytes, 0),
     10 * MIB,
   )
-  assert.not(grants.some(({ isFinal }) => isFinal))
+  assert.ok(grants.every(({ room }) => room === 30 * MIB))
   for (const grant of grants) reservations.release(grant, 0, ANY_REQUESTER)
-  assert.is(reservations.grant(MIB, MIB, ANY_REQUESTER)?.bytes, MIB)
+  assert.equal(reservations.grant(MIB, MIB, ANY_REQUESTER), grants[0])
+})
+
+test('extra growth leaves half of the share, so each of 5,000 groups in flight gets what it wants', () => {
+  for (const likely of [0, LIMIT]) {
+    const { reservations } = member(0)
+    const wanted = Math.floor(LIMIT / 3 / 2 / 5000)
+    const grants = Array.from({ length: 5000 }, () => reservations.grant(wanted, 0, ANY_REQUESTER, likely) as Grant)
+    assert.ok((grants[0] as Grant).bytes > 50 * wanted)
+    assert.ok(grants.every(({ bytes }) => bytes >= wanted))
+  }
 })
 
 test('a write that needs more than the share of its member waits, is not overtaken, and then runs alone', () => {
   const { reservations } = member(LIMIT - 30 * MIB)
   const earlier = reservations.grant(MIB, 0, ANY_REQUESTER) as Grant
   assert.is(reservations.grant(100 * MIB, 25 * MIB, ANY_REQUESTER), null)
-  assert.equal(reservations.grant(MIB, 0, ANY_REQUESTER), { bytes: 0, isFinal: false })
+  assert.equal(reservations.grant(MIB, 0, ANY_REQUESTER), { bytes: 0, room: 30 * MIB })
   assert.is(reservations.grant(MIB, 100, ANY_REQUESTER), null)
   reservations.release(earlier, 0, ANY_REQUESTER)
   assert.is(reservations.grant(100 * MIB, 25 * MIB, ANY_REQUESTER)?.bytes, 25 * MIB)
@@ -56,8 +65,8 @@ test('a write that needs more than the share of its member waits, is not overtak
 test('a write for which there is no room is refused without waiting for others', () => {
   const { reservations } = member(LIMIT - 30 * MIB)
   reservations.grant(MIB, 0, ANY_REQUESTER)
-  assert.is(reservations.grant(200 * MIB, 31 * MIB, ANY_REQUESTER)?.isFinal, true)
-  assert.equal(member(LIMIT).reservations.grant(MIB, 0, ANY_REQUESTER), { bytes: 0, isFinal: true })
+  assert.is(reservations.grant(200 * MIB, 31 * MIB, ANY_REQUESTER)?.room, 30 * MIB)
+  assert.equal(member(LIMIT).reservations.grant(MIB, 0, ANY_REQUESTER), { bytes: 0, room: 0 })
 })
 
 test('a client without credit fills the state exactly to the limit', () => {
