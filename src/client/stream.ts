@@ -45,8 +45,9 @@ export class RequestStream {
     const group = this.groups[this.#sent]
     if (group === undefined || group.connection !== null) return undefined
     if (this.#sent === 0 || !group.isDeferred) return group
-    // The replica lacked its predecessor, and still does unless that was sent again.
-    return (this.groups[this.#sent - 1] as RequestGroup).attempt > group.attempt ? group : undefined
+    // The replica lacked its predecessor. It still does, unless the gap can be closed, or that one was sent again.
+    const { end, attempt } = this.groups[this.#sent - 1] as RequestGroup
+    return (end < group.first ? end >= this.#unusedFrom : attempt > group.attempt) ? group : undefined
   }
 
   /** Prepares the group that {@link peek} has returned for sending. */
