@@ -236,6 +236,9 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   )
   const { upgradeAfterMs = UPGRADE_AFTER_MS } = options
   check(upgradeAfterMs >= 0, `invalid upgradeAfterMs: must be 0 or more, got ${upgradeAfterMs}`)
+  const { forwarding = true, ordered = false } = options
+  for (const [name, value] of Object.entries({ forwarding, ordered }))
+    check(typeof value === 'boolean', `invalid ${name}: must be true or false, got ${typeof value} ${value}`)
   const { version = 0 } = machine
   check(isVersion(version), `invalid state machine version: must be an integer from 0 to 2^32 - 2, got ${version}`)
   const secret = secretBytes(options.secret)
@@ -271,8 +274,8 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     clientUrl: advertise,
     server: server ?? null,
     upgradeAfterMs,
-    forwarding: options.forwarding ?? true,
-    ordered: options.ordered ?? false,
+    forwarding,
+    ordered,
     known: { format: FORMAT_VERSION, machine: version },
     data: durability === 'fsync' ? (options.data as string) : null,
     logger: options.logger ?? SILENT,
