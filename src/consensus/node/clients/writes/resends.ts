@@ -142,6 +142,7 @@ export class Resends {
   takeParked(): Entry[] {
     const { parked } = this
     this.#stalled.clear()
+    this.#streams.clear()
     this.parkedBytes = 0
     return parked
   }
