@@ -6,7 +6,7 @@ import { Peers } from '../../../src/consensus/protocol/peers.ts'
 /** Returns the forwarding options of a replica on a LAN, which never forwards. */
 export function onLan(): ForwardingOptions {
   const never = () => assert.unreachable() as never
-  const [peers, engine] = [new Peers(0, 3, 450), { writersBeyond: never }]
+  const [peers, engine] = [new Peers(0, 3, 450), { replicas: 3, writersBeyond: never }]
   const steering = new Steering({ row: 0, peers, engine, isEnabled: true, acceptsWrites: () => true })
   return { steering, send: never, newChain: never, ticks: never }
 }

@@ -1,6 +1,7 @@
 import type { Footprint } from '../../../engine/footprint.ts'
 import type { FullBatch } from './batching.ts'
 import { allKeysOf, KeyCounts } from './key-counts.ts'
+import { SharedKeys } from './shared-keys.ts'
 
 /** A key is contended from this score on. The score of a key stays between 0 and {@link MAX_SCORE}. */
 const CONTENDED_SCORE = 5
@@ -12,15 +13,28 @@ const TRACKED_MS = 5000
 
 const MAX_TRACKED_KEYS = 4096
 
+/**
+ * Until many keys are shared, a write makes its key shared only if it was committed after this fraction of the own
+ * flight. A busy replica overestimates commit times, so an earlier one may be another site's previous turn.
+ */
+const CLEAR_OVERLAP = 1 / 3
+
+/** When an own batch was sent, and when it executed. */
+interface Flight {
+  readonly sentMs: number
+  readonly endedMs: number
+}
+
 interface TrackedKey {
+  readonly hash: number
   /** Rises with each own batch that was concurrent with another replica's write, and falls with each other one. */
   score: number
   /** When another replica's write of the key was last committed, in ms. */
   foreignMs: number
   /** The own writes in the instance that is executing. Its other writes of the key are those of other replicas. */
   ownWrites: number
-  /** The flight of the last own batch, in ms, while no concurrent write is known; otherwise null. */
-  lone: { readonly sentMs: number; readonly endedMs: number } | null
+  /** The flight of the last own batch, while no concurrent write is known; otherwise null. */
+  lone: Flight | null
   trackedUntilMs: number
   contendedUntilMs: number
 }
@@ -36,6 +50,8 @@ export class Contention {
   isTracking = false
   /** The contended keys. */
   keys = new KeyCounts()
+  /** The keys that have had a concurrent write, contended or not. They stay tracked. */
+  readonly shared = new SharedKeys()
   readonly #tracked = new Map<number, TrackedKey>()
   #hasChanged = false
 
@@ -59,7 +75,15 @@ export class Contention {
   add(key: number, nowMs: number): void {
     if (this.#tracked.has(key) || this.#tracked.size >= MAX_TRACKED_KEYS) return
     const trackedUntilMs = nowMs + TRACKED_MS
-    this.#tracked.set(key, { score: 0, foreignMs: 0, ownWrites: 0, lone: null, trackedUntilMs, contendedUntilMs: 0 })
+    this.#tracked.set(key, {
+      hash: key,
+      score: 0,
+      foreignMs: 0,
+      ownWrites: 0,
+      lone: null,
+      trackedUntilMs,
+      contendedUntilMs: 0,
+    })
     this.isTracking = true
   }
 
@@ -67,19 +91,22 @@ export class Contention {
   executedOwn(footprint: Footprint, sentMs: number, nowMs: number): void {
     for (const key of this.#writtenBy(footprint)) {
       if (key.ownWrites++ > 0) continue
+      this.shared.writtenHere(key.hash, nowMs)
       if (key.lone !== null) key.score = Math.max(0, key.score - 1)
       key.lone = { sentMs, endedMs: nowMs }
-      if (key.foreignMs > sentMs) this.#countConcurrent(key, nowMs)
+      if (key.foreignMs > sentMs) this.#countConcurrent(key, key.lone, key.foreignMs)
     }
   }
 
-  #countConcurrent(key: TrackedKey, nowMs: number): void {
+  #countConcurrent(key: TrackedKey, { sentMs, endedMs }: Flight, committedMs: number): void {
+    const isClear = committedMs - sentMs > CLEAR_OVERLAP * (endedMs - sentMs)
+    if (isClear || this.shared.areMany) this.shared.add(key.hash, endedMs)
     key.lone = null
     key.score = Math.min(key.score + 1, MAX_SCORE)
-    key.trackedUntilMs = nowMs + TRACKED_MS
+    key.trackedUntilMs = endedMs + TRACKED_MS
     if (key.score < CONTENDED_SCORE) return
     this.#hasChanged ||= key.contendedUntilMs === 0
-    key.contendedUntilMs = nowMs + CONTENDED_MS
+    key.contendedUntilMs = endedMs + CONTENDED_MS
   }
 
   /** Called when any instance has executed, with an estimate of when its coordinator committed it. */
@@ -90,21 +117,23 @@ export class Contention {
         continue
       }
       const { lone } = key
+      this.shared.writtenElsewhere(key.hash, committedMs)
       key.foreignMs = Math.max(key.foreignMs, committedMs)
       // Within a component, a concurrent write may execute after the own one.
       if (lone !== null && lone.sentMs < committedMs && committedMs < lone.endedMs)
-        this.#countConcurrent(key, lone.endedMs)
+        this.#countConcurrent(key, lone, committedMs)
     }
   }
 
   /** Ends what has timed out, and updates {@link keys}. */
   poll(nowMs: number): void {
+    this.shared.poll(nowMs)
     for (const [hash, key] of this.#tracked) {
       if (key.contendedUntilMs > 0 && nowMs >= key.contendedUntilMs) {
         key.contendedUntilMs = 0
         this.#hasChanged = true
       }
-      if (nowMs >= key.trackedUntilMs) this.#tracked.delete(hash)
+      if (nowMs >= key.trackedUntilMs && !this.shared.has(hash)) this.#tracked.delete(hash)
     }
     this.isTracking = this.#tracked.size > 0
     if (!this.#hasChanged) return

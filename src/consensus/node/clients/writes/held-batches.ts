@@ -1,3 +1,4 @@
+import type { Footprint } from '../../../engine/footprint.ts'
 import { areGroups, GroupReader } from '../../../execution/group-reader.ts'
 import { GROUP_KIND_AT, GroupKind } from '../../../execution/groups.ts'
 import { type Batch, batchBytes } from '../../../protocol/messages.ts'
@@ -6,7 +7,7 @@ import { Admission } from './admission.ts'
 import { type QueuedBatch, queuedBatch } from './batch-queue.ts'
 import { type FullBatch, isFullBatch } from './batching.ts'
 import type { Forwarder } from './forwarder.ts'
-import { KeyCounts } from './key-counts.ts'
+import { KeyCounts, type KeyRanges } from './key-counts.ts'
 import { Pacer, WIDE_WINDOWS } from './pacer.ts'
 import { joinBatches, type Part, splitBatch } from './splitting.ts'
 import type { Steering } from './steering.ts'
@@ -80,10 +81,25 @@ export class HeldBatches {
     this.#countKeys()
     const local = [new KeyCounts([...blocked, ...likely]), this.#keys.blocked]
     const forwarded = [this.#keys.steered, forwarder.keys]
-    const isSteering = !contention.keys.isEmpty && steering.target(nowMs) !== null
+    const isSteering = !(contention.keys.isEmpty && contention.shared.isEmpty) && steering.target(nowMs) !== null
     // A group follows earlier forwarded ones that it interferes with. So a session is routed as a whole.
-    if (isSteering) return splitBatch(fullBatch, { blocked: local, steered: [contention.keys, ...forwarded] })
-    return splitBatch(fullBatch, { blocked: [...local, ...forwarded], steered: [] })
+    const alsoSteers = (ranges: KeyRanges) => this.#steersShared(fullBatch.batch.footprint, ranges)
+    const parts = isSteering
+      ? splitBatch(fullBatch, { blocked: local, steered: [contention.keys, ...forwarded], alsoSteers })
+      : splitBatch(fullBatch, { blocked: [...local, ...forwarded], steered: [] })
+    contention.shared.routed(fullBatch.ends.length, parts.find(({ route }) => route === 'steered')?.groups.length ?? 0)
+    return parts
+  }
+
+  /**
+   * Whether a group writes a shared key, and can be forwarded at once. A rare conflict does not justify waiting for an
+   * own instance, or forwarding all later groups of a client that has several in flight.
+   */
+  #steersShared(footprint: Footprint, ranges: KeyRanges): boolean {
+    const { steering, running } = this.#options
+    if (!steering.contention.shared.hasAny(footprint, ranges.written)) return false
+    if (this.#keys.blocked.interferes(footprint, ranges)) return false
+    return !steering.ownWriters(footprint, ranges.written).some((slot) => running.has(slot))
   }
 
   /** Adds a new batch of clients, or one that became a no-op. A new batch is refused if it would wait too long. */
@@ -151,8 +167,10 @@ export class HeldBatches {
     const isForwarded = ({ route }: QueuedBatch) => route === 'steered' && target !== null
     const isLocal = (queued: QueuedBatch) => !isForwarded(queued) && !forwarder.keys.interferes(queued.batch.footprint)
     const row = isForwarded(first) ? target : null
-    if (row === null ? !isLocal(first) || !this.#mayPropose(nowMs) : !this.#mayForward(row, nowMs)) return false
-    const goesAlong = row === null ? isLocal : isForwarded
+    const predecessors = row === null ? [] : this.#predecessors()
+    const isReady = (queued: QueuedBatch) => isForwarded(queued) && !interferesWithAny(queued.batch, predecessors)
+    const goesAlong = row === null ? isLocal : isReady
+    if (!goesAlong(first) || !(row === null ? this.#mayPropose(nowMs) : this.#mayForward(row, nowMs))) return false
     const count = countMergeable(this.#waiting, (queued) => queued.order < freeOrder && goesAlong(queued))
     const queued = merged(this.#remove(0, count))
     this.admission.proposed(queued.work)
@@ -173,13 +191,20 @@ export class HeldBatches {
     return this.running < window || this.#proposing.allows(this.running, size, steering.peers.floorMs, nowMs)
   }
 
-  #mayForward(row: number, nowMs: number): boolean {
-    const { window, running, steering, forwarder } = this.#options
-    if (!forwarder.maySendTo(row)) return false
+  /** Returns the footprints of the unexecuted own instances that a waiting batch could overtake if forwarded. */
+  #predecessors(): Footprint[] {
     this.#countKeys()
-    for (const { entries, ofClients, batch } of running.values()) {
-      if (ofClients && entries.length > 0 && this.#keys.steered.interferes(batch.footprint)) return false
+    const footprints: Footprint[] = []
+    for (const { entries, ofClients, batch } of this.#options.running.values()) {
+      if (ofClients && entries.length > 0 && this.#keys.steered.interferes(batch.footprint))
+        footprints.push(batch.footprint)
     }
+    return footprints
+  }
+
+  #mayForward(row: number, nowMs: number): boolean {
+    const { window, steering, forwarder } = this.#options
+    if (!forwarder.maySendTo(row)) return false
     const flightMs = steering.peers.of(row).distanceMs + steering.peers.floorMs
     return (
       forwarder.size < window || this.#forwarding.allows(forwarder.size, FORWARDED_WINDOWS * window, flightMs, nowMs)
@@ -238,6 +263,13 @@ export class HeldBatches {
   #keysOf({ route }: QueuedBatch): KeyCounts {
     return route === 'steered' ? this.#keys.steered : this.#keys.blocked
   }
+}
+
+function interferesWithAny({ footprint }: Batch, others: readonly Footprint[]): boolean {
+  if (others.length === 0) return false
+  const keys = new KeyCounts()
+  keys.count(footprint, 1)
+  return others.some((other) => keys.interferes(other))
 }
 
 function insertByOrder(batches: QueuedBatch[], queued: QueuedBatch): void {

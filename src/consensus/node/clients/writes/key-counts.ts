@@ -57,7 +57,7 @@ function countRange(counts: Map<number, number>, footprint: Footprint, [start, e
   }
 }
 
-function hasAny(counts: ReadonlyMap<number, number>, footprint: Footprint, [start, end]: Range): boolean {
+export function hasAny(counts: ReadonlyMap<number, unknown>, footprint: Footprint, [start, end]: Range): boolean {
   if (counts.size === 0) return false
   for (let at = start; at < end; at += 2) if (counts.has(footprint[at] as number)) return true
   return false

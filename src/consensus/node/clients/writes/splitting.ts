@@ -9,7 +9,7 @@ import { allKeysOf, KeyCounts, type KeyRanges } from './key-counts.ts'
  *
  * - `free`: it waits for no other replica, as far as this one knows.
  * - `blocked`: it waits for writes of other replicas, or is likely to. Anything that interferes with it waits too.
- * - `steered`: it accesses a contended key, and is forwarded to the best-placed member.
+ * - `steered`: it accesses a contended key or writes a shared one, and is forwarded to the best-placed member.
  * - `copies`: it consists of forwarded batches, and no client waits for this instance.
  */
 export type Route = 'free' | 'blocked' | 'steered' | 'copies'
@@ -26,6 +26,8 @@ export interface Part {
 export interface RouteKeys {
   readonly blocked: readonly KeyCounts[]
   readonly steered: readonly KeyCounts[]
+  /** Whether a group with these keys is steered although it interferes with none of `steered`. */
+  readonly alsoSteers?: (ranges: KeyRanges) => boolean
 }
 
 const ROUTES = ['free', 'blocked', 'steered'] as const
@@ -59,7 +61,8 @@ function routesOf(fullBatch: FullBatch, keys: RouteKeys): Route[] {
     while (end < ends.length && ends[end - 1]?.leads) end++
     const ranges = rangesOf(fullBatch, first, end)
     const interferes = (counts: KeyCounts) => counts.interferes(footprint, ranges)
-    const route = steered.some(interferes) ? 'steered' : blocked.some(interferes) ? 'blocked' : null
+    const isSteered = steered.some(interferes) || keys.alsoSteers?.(ranges)
+    const route = isSteered ? 'steered' : blocked.some(interferes) ? 'blocked' : null
     if (route === null) continue
     routes.fill(route, first, end)
     if (end < ends.length) earlier[route].count(footprint, 1, ranges)

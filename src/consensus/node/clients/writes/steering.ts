@@ -1,11 +1,11 @@
 import type { Engine, Vector } from '../../../engine/engine.ts'
 import type { Footprint } from '../../../engine/footprint.ts'
-import { equal } from '../../../protocol/executed.ts'
+import { equal, zeros } from '../../../protocol/executed.ts'
 import type { Instance } from '../../../protocol/instance.ts'
 import type { Peers } from '../../../protocol/peers.ts'
 import type { TurnPart } from '../../base/turn-part.ts'
 import { Contention } from './contention.ts'
-import { allKeysOf } from './key-counts.ts'
+import { allKeysOf, type Range } from './key-counts.ts'
 
 /** The announced cost changes only by more than this fraction, so that jitter does not move the best member. */
 const HYSTERESIS = 0.05
@@ -16,7 +16,7 @@ const AVOID_MS = 5000
 /** A commit may take this fraction of a floor longer to arrive and execute than the distance explains. */
 const SLACK = 1 / 8
 
-/** After a conflict, this many keys of a batch are examined. */
+/** At most this many keys of a batch are looked up in the conflict index. */
 const EXAMINED_KEYS = 1024
 
 /** The interval between two updates of the contended keys. */
@@ -25,7 +25,7 @@ const POLL_MS = 100
 export interface SteeringOptions {
   readonly row: number
   readonly peers: Peers
-  readonly engine: Pick<Engine, 'writersBeyond'>
+  readonly engine: Pick<Engine, 'replicas' | 'writersBeyond'>
   /** Whether this replica forwards batches, and proposes those of others. */
   readonly isEnabled: boolean
   /** Whether this replica accepts writes now. */
@@ -90,6 +90,15 @@ export class Steering implements TurnPart {
     this.#avoided = { row, untilMs: nowMs + AVOID_MS }
   }
 
+  /** Returns the slots of the last own instances that write the keys in the range. They may have executed. */
+  ownWriters(footprint: Footprint, range: Range): number[] {
+    const { row, engine } = this.#options
+    const writers = engine.writersBeyond(examinedKeys(footprint, range), zeros(engine.replicas))
+    const slots: number[] = []
+    for (let at = 0; at < writers.length; at += 3) if (writers[at + 1] === row) slots.push(writers[at + 2] as number)
+    return slots
+  }
+
   /** Called across regions when an instance has executed, after the clients of this replica have their results. */
   executed({ row, batch, deps, initDeps }: Instance, nowMs: number): void {
     if (batch === null) return
@@ -102,8 +111,7 @@ export class Steering implements TurnPart {
 
   /** Tracks the keys for which an own instance has met writes that were unknown when it was proposed. */
   #trackConflicts(footprint: Footprint, initDeps: Vector, nowMs: number): void {
-    const [start, end] = allKeysOf(footprint).written
-    const keys = footprint.subarray(start, Math.min(end, start + 2 * EXAMINED_KEYS))
+    const keys = examinedKeys(footprint, allKeysOf(footprint).written)
     const writers = this.#options.engine.writersBeyond(keys, initDeps)
     for (let at = 0; at < writers.length; at += 3) {
       if (writers[at + 1] !== this.#options.row) this.contention.add(keys[2 * (writers[at] as number)] as number, nowMs)
@@ -115,4 +123,8 @@ export class Steering implements TurnPart {
     this.#polledMs = nowMs
     this.contention.poll(nowMs)
   }
+}
+
+function examinedKeys(footprint: Footprint, [start, end]: Range): Uint32Array {
+  return footprint.subarray(start, Math.min(end, start + 2 * EXAMINED_KEYS))
 }
