@@ -55,6 +55,8 @@ export interface CoreOptions {
    * which is passed as the argument.
    */
   readonly isThrifty?: ((isFrequent: boolean) => boolean) | undefined
+  /** Whether any proposal may conflict, whatever its keys, so that all should be thrifty. Default: false. */
+  readonly expectsConflicts?: () => boolean
   /** The core does not use wall clocks itself; it only carries their readings in heartbeats. */
   readonly wallClocks?: WallClocks
   /** See `WIDE_AREA_MS`, which is the default; less in simulations. */

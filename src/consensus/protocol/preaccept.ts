@@ -311,7 +311,8 @@ function chooseQuorum(context: Context, mayBeThrifty: boolean): Votes {
   const { id, quorums, peers, conflictRate, thriftyFromMs, options, nowMs } = context
   const { replicas, fast } = quorums
   if (fast === replicas) return 0
-  const isFrequent = mayBeThrifty && conflictRate > FREQUENT && nowMs >= thriftyFromMs
+  const isLikely = (mayBeThrifty && conflictRate > FREQUENT) || options.expectsConflicts?.() === true
+  const isFrequent = isLikely && nowMs >= thriftyFromMs
   if (!(options.isThrifty?.(isFrequent) ?? isFrequent)) return 0
   const up = peers.others.filter(({ alive }) => alive)
   if (up.length < fast - 1) return 0

@@ -127,6 +127,7 @@ export abstract class MemberParts implements LongCommandListener {
       slotsAhead: options.slotsAhead,
       wideAreaMs: options.wideAreaMs,
       isThrifty: options.isThrifty,
+      expectsConflicts: () => this.steering.contention.shared.areMany,
       forwardingCost: () => this.steering.announceCost(),
     })
     this.steering = new Steering({
