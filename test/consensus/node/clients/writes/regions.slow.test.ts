@@ -57,10 +57,10 @@ class Load {
   }
 
   /** Starts a client that rests for `restMs` on average between a response and its next write. */
-  client(site: number, key: string, restMs: number, forMs: number): void {
+  client(site: number, key: string | (() => string), restMs: number, forMs: number): void {
     const endMs = this.nowMs + forMs
     const rest = () => this.cluster.time.after(2 * restMs * this.#random.next(), next)
-    const next = () => this.nowMs < endMs && this.increment(site, key, rest)
+    const next = () => this.nowMs < endMs && this.increment(site, typeof key === 'string' ? key : key(), rest)
     rest()
   }
 
@@ -144,6 +144,82 @@ test('sites that use a key in turn do not forward it', () =>
       SITES.map((site) => load.forwarded(site)),
       [0, 0, 0],
     )
+  }))
+
+test('sites that use a key in turn do not forward it because one commit arrives late', () =>
+  withLoad(async (load) => {
+    const { processes, time, wait } = load.cluster
+    const turn = (left: number) => {
+      if (left > 0) load.increment(left % 2, 'k', () => turn(left - 1))
+      if (left !== 21) return
+      time.after(30, () => processes[1]?.pause())
+      time.after(60, () => processes[1]?.resume())
+    }
+    turn(30)
+    await wait(5000)
+    assert.is(load.forwarded(1), 0)
+  }))
+
+/** Starts clients at each site whose keys follow Zipf's law: the frequency of a key is about inverse to its rank. */
+function startSkewed(load: Load, clients: number, keys: number, forMs: number): void {
+  const random = new Random(2)
+  const key = () => `k${Math.round((2 * keys) ** random.next() / 2)}`
+  for (const site of SITES) for (let i = 0; i < clients; i++) load.client(site, key, 100, forMs)
+}
+
+for (const { clients, keys, warmUpMs, forMs, factor } of [
+  { clients: 20, keys: 100_000, warmUpMs: 12_000, forMs: 22_000, factor: 1.2 },
+  { clients: 20, keys: 1000, warmUpMs: 12_000, forMs: 22_000, factor: 2.2 },
+  { clients: 200, keys: 100_000, warmUpMs: 3000, forMs: 6000, factor: 2.2 },
+]) {
+  test(`${clients} clients per site, ${keys} skewed keys: p50 at the floor, p99 within ${factor}× a leader's`, () =>
+    withLoad(async (load) => {
+      const warmMs = load.nowMs + warmUpMs
+      startSkewed(load, clients, keys, forMs)
+      await load.cluster.wait(forMs + 1000)
+      for (const site of SITES) {
+        const all = load.latencies((write) => write.site === site)
+        assertAtMost(all, 1, 1500, `site ${site} from the start`)
+        const warm = load.latencies((write) => write.site === site && write.sentMs > warmMs)
+        assertAtMost(warm, 0.5, 1.1 * (FLOOR_MS[site] as number), `site ${site}`)
+        assertAtMost(warm, 0.99, factor * (VIA_LEADER_MS[site] as number), `site ${site}`)
+      }
+      assertCounted(load, 'k1')
+    }))
+}
+
+/** Makes a key shared, but not contended, at the last site. */
+async function conflictOnce(load: Load, key: string): Promise<void> {
+  load.increment(1, key)
+  await load.cluster.wait(105)
+  load.increment(2, key)
+  load.increment(0, key)
+  await load.cluster.wait(1000)
+}
+
+for (const [how, sites, writes] of [
+  ['one site alone', [2], 9],
+  ['sites in turn', SITES, 33],
+] as const) {
+  test(`after one conflict, a key that is written by ${how} is forwarded ${writes} times`, () =>
+    withLoad(async (load) => {
+      await conflictOnce(load, 'k')
+      const turn = (left: number) =>
+        left > 0 && load.increment(sites[left % sites.length] as number, 'k', () => turn(left - 1))
+      turn(50 * sites.length)
+      await load.cluster.wait(25_000)
+      assert.is(load.forwarded(2), writes)
+    }))
+}
+
+test('one conflict does not forward a session that always has writes in flight', () =>
+  withLoad(async (load) => {
+    await conflictOnce(load, 'k')
+    load.stream(10, 1000, (count) => {
+      load.increment(2, count === 50 ? 'k' : 'own', undefined, { session: 's', first: count + 1, acknowledged: 0 })
+    })
+    await load.cluster.wait(2000)
+    assert.is(load.forwarded(2), 0)
   }))
 
 test('nothing is forwarded if forwarding is turned off', () =>
