@@ -185,7 +185,11 @@ export function withApplications(options: Options): Options {
   if (options.machine === 'list' && random.chance(0.3)) {
     const { strings, ...json } = withStrings({ ...options, machine: 'kv' })
     if (strings === undefined || strings.absence !== undefined) return options
-    const applications = { ...drawApplications(random), redis: 0, scenarios: ['writes', 'transactions'] as const }
+    const applications = {
+      ...drawApplications(random),
+      redis: 0,
+      scenarios: ['streams', 'writes', 'transactions'] as const,
+    }
     return mostlyAvailable({ ...json, machine: 'json', applications }, random)
   }
   const { strings } = options
@@ -232,11 +236,11 @@ export function withBetterNetwork(options: Options): Options {
 }
 
 function drawApplications(random: Random): ApplicationOptions {
-  const all = ['writes', 'reads', 'transactions', 'queues', 'leases'] as const
+  const all = ['streams', 'writes', 'reads', 'transactions', 'queues', 'leases'] as const
   return {
     redis: 2 + random.below(4),
     library: 2 + random.below(2),
-    scenarios: random.chance(0.3) ? all : [random.pick(all), random.pick(all)],
+    scenarios: random.chance(0.3) ? all : [random.pick(all), random.chance(0.4) ? 'streams' : random.pick(all)],
     thinkMs: random.pick([20, 100]),
     delayMs: random.pick([0.1, 1, 10]),
     breakMs: random.pick([0, 500, 3000]),

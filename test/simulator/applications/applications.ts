@@ -2,6 +2,8 @@ import { CommandError } from '../../../src/consensus/base/errors.ts'
 import { Violation } from '../checks/violation.ts'
 import type { ReplicaRun } from '../cluster/replica-run.ts'
 import type { World } from '../cluster/world.ts'
+import { CallOrder } from './call-order.ts'
+import { EmbeddedClient } from './embedded-client.ts'
 import { Host } from './host.ts'
 import { Leases } from './leases.ts'
 import { LibraryClient } from './library-client.ts'
@@ -10,11 +12,12 @@ import { ReadOrder } from './read-order.ts'
 import { Failure, RedisClient, type RedisCommand, type Reply } from './redis-client.ts'
 import { APP, type Inspector, type Scenario } from './scenario.ts'
 import { Servers } from './servers.ts'
+import { countProposals, countResponses } from './stream-events.ts'
 import { Transactions } from './transactions.ts'
 import { WakeUps } from './wake-ups.ts'
 import { WriteOrder } from './write-order.ts'
 
-export type ScenarioName = 'writes' | 'reads' | 'transactions' | 'queues' | 'leases'
+export type ScenarioName = 'streams' | 'writes' | 'reads' | 'transactions' | 'queues' | 'leases'
 
 export interface ApplicationOptions {
   /** The number of Redis clients, and of clients of the library. */
@@ -36,7 +39,9 @@ const LIVENESS_MS = 120_000
 /** The pause before a client tries again after a failure. */
 const RETRY_MS = 100
 
-/** Applications that use the shipped Redis port and the shipped client library, as users do. */
+const EMBEDDED_CLIENTS = 2
+
+/** Applications that use the shipped Redis port, client library and embedded calls, as users do. */
 export class Applications {
   readonly #world: World
   readonly #options: ApplicationOptions
@@ -52,7 +57,9 @@ export class Applications {
     this.#world = world
     this.#options = options
     this.#queues = new Queues(world)
+    const streams = new CallOrder()
     const all: Record<ScenarioName, Scenario> = {
+      streams,
       writes: new WriteOrder(),
       reads: new ReadOrder(),
       transactions: new Transactions(),
@@ -63,7 +70,11 @@ export class Applications {
     // Both the servers and the library continue in microtasks.
     world.time.unsettled++
     world.onRun = (run) => this.#serve(run)
-    world.onMember = (run, { proposals }) => this.#queues.watch(run, proposals)
+    world.onMember = (run, { proposals }) => {
+      this.#queues.watch(run, proposals)
+      countProposals(world, proposals)
+    }
+    world.applies.onApplied = (position, command) => streams.applied(position, command)
     world.record.onExecuted = (group) => {
       if (group.includes(APP)) this.#queues.executed(group)
     }
@@ -72,6 +83,7 @@ export class Applications {
   start(): void {
     for (let i = 0; i < this.#options.redis; i++) this.#run(`redis${i}`, (host) => this.#useRedis(host))
     for (let i = 0; i < this.#options.library; i++) this.#run(`library${i}`, (host) => this.#useLibrary(host))
+    for (let i = 0; i < EMBEDDED_CLIENTS; i++) this.#run(`embedded${i}`, (host) => this.#useReplica(host))
   }
 
   /** Each application finishes its step, and ends. */
@@ -101,6 +113,7 @@ export class Applications {
     const servers = new Servers(this.#world, run)
     servers.onRedisWrite = (bytes) => this.#queues.written(bytes)
     this.#servers.set(run, servers)
+    countResponses(this.#world, run)
   }
 
   #run(name: string, application: (host: Host) => Promise<void>): void {
@@ -152,6 +165,20 @@ export class Applications {
     }
   }
 
+  async #useReplica(host: Host): Promise<void> {
+    const { random, world } = host
+    const scenarios = this.#scenarios.filter(({ embedded }) => embedded !== undefined)
+    while (scenarios.length > 0 && !this.#isStopped) {
+      const { run } = random.pick(world.members)
+      const client = run === null ? null : new EmbeddedClient(host, run, this.#servers.get(run) as Servers)
+      while (client?.isOpen && !this.#isStopped && !random.chance(0.05)) {
+        await random.pick(scenarios).embedded?.(client)
+        await this.#think(host)
+      }
+      await host.sleep(RETRY_MS)
+    }
+  }
+
   #think(host: Host): Promise<void> {
     return host.sleep(2 * host.random.next() * this.#options.thinkMs)
   }
@@ -181,7 +208,7 @@ class LastClient implements Inspector {
   async numbers(...keys: readonly string[]): Promise<readonly number[]> {
     for (; ; await this.sleep(RETRY_MS)) {
       const client = await LibraryClient.connect(this.#host, false)
-      const numbers = await client?.attempt('numbers', client.db.call('numbers', keys))
+      const numbers = await client?.host.attempt('numbers', client.db.call('numbers', keys))
       await client?.db.close()
       if (numbers !== undefined && !(numbers instanceof CommandError)) return numbers
     }

@@ -28,7 +28,11 @@ test('a job that is gone although every pop got its reply is a violation', async
   const queues = new Queues({ counters: new Counters() } as World)
   let jobs = 0
   const host = { random: new Random(1), unique: () => `redis0.${++jobs}` }
-  const client = { host, call: async () => 1, pipeline: async () => [null, null] } as unknown as RedisClient
+  const client = {
+    host,
+    call: async () => 1,
+    overlap: async (pops: unknown[]) => pops.map(() => null),
+  } as unknown as RedisClient
   while (jobs === 0) await queues.redis(client)
   const inspector = { retryUntilDone: async () => [[], []], sleep: async () => {} } as unknown as Inspector
   const error = await queues.checkStore(inspector).catch((caught) => caught)

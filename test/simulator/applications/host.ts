@@ -1,4 +1,6 @@
+import { CommandError, ErrorCode } from '../../../src/consensus/base/errors.ts'
 import type { Random } from '../../support/random.ts'
+import { Violation } from '../checks/violation.ts'
 import { SimulatedProcess } from '../cluster/process.ts'
 import type { ReplicaRun } from '../cluster/replica-run.ts'
 import type { SimulatedReplica } from '../cluster/simulated-replica.ts'
@@ -9,6 +11,23 @@ import { Wire } from './wire.ts'
 
 /** The clocks of clients run fast or slow by at most this fraction. */
 const MAX_DRIFT = 0.001
+
+/** The codes with which a valid call may fail. */
+const EXPECTED: readonly ErrorCode[] = [
+  ErrorCode.timeout,
+  ErrorCode.notReady,
+  ErrorCode.clock,
+  ErrorCode.busy,
+  ErrorCode.diskFull,
+  ErrorCode.readOnly,
+  ErrorCode.closed,
+  ErrorCode.sessionExpired,
+  ErrorCode.resultGone,
+  ErrorCode.held,
+]
+
+/** The codes with which it may also fail in a run with small limits. */
+const OVER_LIMIT: readonly ErrorCode[] = [ErrorCode.tooLarge, ErrorCode.memoryFull]
 
 /** The process of one application. */
 export class Host {
@@ -35,6 +54,26 @@ export class Host {
 
   sleep(ms: number): Promise<void> {
     return new Promise((resolve) => this.process.after(ms, resolve))
+  }
+
+  /** Resolves with the result of a call, or with its error if that is one that faults cause. */
+  async attempt<Result>(what: string, call: Promise<Result>): Promise<Result | CommandError> {
+    const { world, name } = this
+    world.happened('calls', name, what)
+    try {
+      const result = await call
+      world.happened('returns', name, what, typeof result === 'number' ? result : '')
+      world.counters.add('calls done')
+      return result
+    } catch (error) {
+      const expected = world.options.limits === undefined ? EXPECTED : [...EXPECTED, ...OVER_LIMIT]
+      if (!(error instanceof CommandError && expected.includes(error.code))) {
+        throw new Violation('Replies', `${what} of ${name} fails: ${(error as Error).stack}`)
+      }
+      world.happened('fails', name, what, error.code, error.outcome)
+      world.counters.add(`calls ${error.outcome}`)
+      return error
+    }
   }
 
   /** Opens a connection. Returns null if the replica is down. */

@@ -16,7 +16,7 @@ export class Leases implements Scenario {
     const { random, world, process } = host
     if (random.chance(0.6)) return
     const waitMs = random.pick([0, 300, 2 * TTL_MS])
-    const lease = await client.attempt('lock', db.lock(NAME, { ttlMs: TTL_MS, waitMs }))
+    const lease = await client.host.attempt('lock', db.lock(NAME, { ttlMs: TTL_MS, waitMs }))
     // A response may come so late that the lock is lost already.
     if (lease instanceof CommandError || !lease.held) return
     this.#took(lease)

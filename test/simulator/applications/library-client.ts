@@ -2,7 +2,7 @@ import type { Client } from '../../../src/client/client.ts'
 import { connectOn } from '../../../src/client/connect.ts'
 import type { Platform } from '../../../src/client/platform.ts'
 import type { Socket } from '../../../src/client/socket.ts'
-import { CommandError, EpaxosError, ErrorCode } from '../../../src/consensus/base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../../src/consensus/base/errors.ts'
 import {
   ClientMessageType,
   decodeFromClient,
@@ -10,54 +10,30 @@ import {
   ResponseOutcome,
 } from '../../../src/consensus/codec/client.ts'
 import { ResultReader, Status } from '../../../src/consensus/execution/results.ts'
-import { Violation } from '../checks/violation.ts'
 import type { JsonStore } from '../workloads/workload-json.ts'
 import type { Host } from './host.ts'
 import { runtimeOf } from './runtime.ts'
 import { urlOf } from './servers.ts'
-
-/** The codes with which a valid call may fail. */
-const EXPECTED: readonly ErrorCode[] = [
-  ErrorCode.timeout,
-  ErrorCode.notReady,
-  ErrorCode.clock,
-  ErrorCode.busy,
-  ErrorCode.diskFull,
-  ErrorCode.readOnly,
-  ErrorCode.closed,
-  ErrorCode.sessionExpired,
-  ErrorCode.resultGone,
-  ErrorCode.held,
-]
-
-/** The codes with which it may also fail in a run with small limits. */
-const OVER_LIMIT: readonly ErrorCode[] = [ErrorCode.tooLarge, ErrorCode.memoryFull]
-
-/** The statuses after which later writes still keep their order. */
-const ORDERLY: readonly Status[] = [Status.applied, Status.exceeded, Status.deferred]
-
-/** No write may overtake one that was refused with these codes. */
-const KEEP_ORDER: readonly string[] = [ErrorCode.notReady, ErrorCode.clock, ErrorCode.diskFull, ErrorCode.closed]
+import { streamCounter } from './stream-events.ts'
 
 /** The shipped client library on a simulated host, with a tap on its sockets. */
 export class LibraryClient {
   readonly host: Host
   /** The client; it is set by {@link connect}. */
   db!: Client<JsonStore>
-  /**
-   * How often a request of this client was lost, had an unknown outcome, or was refused for a reason after which the
-   * order of writes is not promised.
-   */
-  disturbances = 0
+  readonly hasSession: boolean
+  /** How often a request of this client was lost with its connection, or had an unknown outcome. */
+  lostResponses = 0
 
-  private constructor(host: Host) {
+  private constructor(host: Host, hasSession: boolean) {
     this.host = host
+    this.hasSession = hasSession
   }
 
   /** Resolves with null if no member accepts the client now. */
   static async connect(host: Host, session: boolean): Promise<LibraryClient | null> {
     const { world, random, process } = host
-    const client = new LibraryClient(host)
+    const client = new LibraryClient(host, session)
     const platform: Platform = {
       ...runtimeOf(process, random),
       randomBytes: (count) => Uint8Array.from({ length: count }, () => random.below(256)),
@@ -77,26 +53,6 @@ export class LibraryClient {
     }
   }
 
-  /** Resolves with the result of a call, or with its error if that is one that faults cause. */
-  async attempt<Result>(what: string, call: Promise<Result>): Promise<Result | CommandError> {
-    const { world, name } = this.host
-    world.happened('calls', name, what)
-    try {
-      const result = await call
-      world.happened('returns', name, what, typeof result === 'number' ? result : '')
-      world.counters.add('library calls done')
-      return result
-    } catch (error) {
-      const expected = world.options.limits === undefined ? EXPECTED : [...EXPECTED, ...OVER_LIMIT]
-      if (!(error instanceof CommandError && expected.includes(error.code))) {
-        throw new Violation('Replies', `${what} of ${name} fails: ${(error as Error).stack}`)
-      }
-      world.happened('fails', name, what, error.code, error.outcome)
-      world.counters.add(`library calls ${error.outcome}`)
-      return error
-    }
-  }
-
   #open(url: string): Socket {
     const { world, process, name } = this.host
     const replica = world.replicas.findLast(({ address, up }) => up && urlOf(address) === url)
@@ -107,7 +63,9 @@ export class LibraryClient {
     const close = () => {
       if (!isOpen) return
       isOpen = false
-      if (outstanding.size > 0) this.#disturb('library connections lost with requests in flight')
+      this.lostResponses += outstanding.size
+      if (outstanding.size > 0) world.counters.add('library connections lost with requests in flight')
+      if (outstanding.size > 1 && this.hasSession) world.counters.add(streamCounter('library', 'failover'))
       end?.close()
       process.soon(() => socket.onclose?.())
     }
@@ -148,16 +106,9 @@ export class LibraryClient {
         const reader = new ResultReader(results)
         while (reader.next()) {
           if (reader.status === Status.kept) world.counters.add('library results replayed from a session')
-          else if (!ORDERLY.includes(reader.status)) this.#disturb('library requests rejected by their session')
         }
-      } else if (outcome === ResponseOutcome.refused && KEEP_ORDER.includes(code)) {
-        world.counters.add(`library requests refused: ${code}`)
-      } else this.#disturb(`library requests not done: ${code}`)
+      } else if (outcome === ResponseOutcome.refused) world.counters.add(`library requests refused: ${code}`)
+      else this.lostResponses++
     })
-  }
-
-  #disturb(why: string): void {
-    this.disturbances++
-    this.host.world.counters.add(why)
   }
 }

@@ -58,7 +58,7 @@ export class Queues implements Scenario {
 
   /** Watches the results that a replica gets for the instances that it has proposed. */
   watch(run: ReplicaRun, proposals: Proposals): void {
-    const executed = proposals.proposer.executed.bind(proposals)
+    const executed = proposals.proposer.executed.bind(proposals.proposer)
     proposals.proposer.executed = (slot, results, ...rest) => {
       const { running } = proposals.load
       executed(slot, results, ...rest)
@@ -118,8 +118,8 @@ export class Queues implements Scenario {
 
   async #pop(client: RedisClient): Promise<void> {
     const { random } = client.host
-    const pops = Array.from({ length: random.pick([1, 1, 2]) }, () => random.pick(POPS))
-    const replies = await client.pipeline(pops.map(([command]) => command))
+    const pops = Array.from({ length: random.pick([1, 2, 4]) }, () => random.pick(POPS))
+    const replies = await client.overlap(pops.map(([command]) => command))
     for (const [i, [, count]] of pops.entries()) {
       const reply = replies[i]
       if (reply instanceof Failure && reply.isUnknown) this.#outstanding += count

@@ -38,7 +38,7 @@ export class ReadOrder implements Scenario {
       const reader = new RedisClient(host, random.pick(world.members), world.options.requestTimeoutMs)
       for (let count = 0; isWriting && count < MAX_READS; count++) {
         const before = written
-        const [flag, data] = await reader.pipeline([
+        const [flag, data] = await reader.overlap([
           ['GET', keys.flag],
           ['GET', keys.data],
         ])

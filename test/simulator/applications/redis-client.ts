@@ -91,6 +91,18 @@ export class RedisClient {
     return replies
   }
 
+  /** Like {@link pipeline}, but often with pauses between the commands, so that they form separate groups. */
+  async overlap(commands: readonly RedisCommand[]): Promise<Reply[]> {
+    const { random } = this.host
+    if (random.chance(0.5)) return this.pipeline(commands)
+    const replies: Promise<Reply>[] = []
+    for (const command of commands) {
+      if (replies.length > 0) await this.host.sleep(2 * random.next())
+      replies.push(this.call(...command))
+    }
+    return Promise.all(replies)
+  }
+
   /** Sends the commands in `MULTI`, and resolves with the reply to `EXEC`. */
   async transaction(commands: readonly RedisCommand[]): Promise<Reply> {
     return (await this.pipeline([['MULTI'], ...commands, ['EXEC']])).at(-1) as Reply

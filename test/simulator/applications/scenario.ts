@@ -1,3 +1,4 @@
+import type { EmbeddedClient } from './embedded-client.ts'
 import type { LibraryClient } from './library-client.ts'
 import type { RedisClient, RedisCommand, Reply } from './redis-client.ts'
 
@@ -12,6 +13,8 @@ export interface Scenario {
   library?(client: LibraryClient): Promise<void>
   /** Does one step with the client library, on the `jsonMachine`. */
   json?(client: LibraryClient): Promise<void>
+  /** Does one step in the process of a replica, on either state machine. */
+  embedded?(client: EmbeddedClient): Promise<void>
   /** Checks the key-value store when the faults are over and all applications have ended. */
   checkStore?(inspector: Inspector): Promise<void>
   /** Checks the `jsonMachine` at that time. */

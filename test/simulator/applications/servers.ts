@@ -31,6 +31,7 @@ type ServedRun = Pick<ReplicaRun, 'runner' | 'process' | 'machine' | 'onEnd'> & 
 export class Servers {
   /** Called with all that the Redis port writes to an open socket. */
   onRedisWrite: (bytes: Buffer) => void = () => {}
+  readonly replica: StoreRequests
   readonly #run: ServedRun
   readonly #webSockets: ClientWebSockets
   /** Null unless the state machine is the key-value store. */
@@ -45,6 +46,7 @@ export class Servers {
       ...SILENT,
       error: (fields, message) => world.fail(new Violation('Failure', `${message}: ${JSON.stringify(fields)}`)),
     }
+    this.replica = replica
     this.#run = run
     this.#webSockets = new ClientWebSockets(replica, new Accounts(replica, null, logger), null, logger, runtime)
     replica.onTurn(() => this.#webSockets.flush())

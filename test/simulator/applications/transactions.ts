@@ -50,7 +50,7 @@ export class Transactions implements Scenario {
       { increment: random.pick(ACCOUNTS), by },
       ...ACCOUNTS.map((key) => ({ increment: key, by: 0 })),
     ]
-    const response = await client.attempt('transfer', client.db.transaction({ then }))
+    const response = await client.host.attempt('transfer', client.db.transaction({ then }))
     if (response instanceof CommandError) return
     checkSum(response.results.slice(2).map((result) => (result as { number: number }).number))
   }
@@ -58,8 +58,8 @@ export class Transactions implements Scenario {
   async json(client: LibraryClient): Promise<void> {
     const { random, world } = client.host
     const [from, to] = random.pick([ACCOUNTS, ACCOUNTS.slice(1), ACCOUNTS.toReversed()]) as [string, string]
-    await client.attempt('transfer', client.db.call('transfer', from, to, 1 + random.below(9)))
-    const balances = await client.attempt('balances', client.db.call('numbers', ACCOUNTS))
+    await client.host.attempt('transfer', client.db.call('transfer', from, to, 1 + random.below(9)))
+    const balances = await client.host.attempt('balances', client.db.call('numbers', ACCOUNTS))
     if (balances instanceof CommandError) return
     checkSum(balances)
     world.counters.add('calls of a jsonMachine')

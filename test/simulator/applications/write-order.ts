@@ -21,13 +21,6 @@ interface Operation {
   readonly isRead?: boolean
 }
 
-/** One write of the library. */
-interface Write {
-  readonly result: number | CommandError
-  /** While it was in flight, something happened after which later writes may overtake it. */
-  readonly isExempt: boolean
-}
-
 /**
  * Clients increment counters without waiting for replies, so the results show in which order that was done. The
  * commands of one connection take effect in the order in which they were sent. Some of them need the agreed time.
@@ -88,21 +81,16 @@ export class WriteOrder implements Scenario {
     const { random, world, name } = client.host
     const counter = random.pick(this.#counters)
     const { key, seen } = counter
-    // A batch that recovery made a no-op is proposed again after its successors (protocol.md §8). No client sees that.
-    const disturbances = () => client.disturbances + world.counters.get('proposed again')
-    const write = async (needsTime: boolean): Promise<Write> => {
-      const before = disturbances()
-      const result = await client.attempt(`increment ${key}${needsTime ? ' with time' : ''}`, increment(key, needsTime))
-      return { result, isExempt: disturbances() > before }
-    }
-    const writes: Promise<Write>[] = []
+    const write = (needsTime: boolean) =>
+      client.host.attempt(`increment ${key}${needsTime ? ' with time' : ''}`, increment(key, needsTime))
+    const writes: Promise<number | CommandError>[] = []
     const gapMs = random.pick([0.1, 2, 20])
     for (let left = 2 + random.below(5); left > 0; left--) {
       writes.push(write(random.chance(0.5)))
       if (random.chance(0.8)) await client.host.sleep(gapMs * random.next())
     }
     let previous = 0
-    for (const { result, isExempt } of await Promise.all(writes)) {
+    for (const result of await Promise.all(writes)) {
       if (result instanceof CommandError) {
         counter.failed(result.outcome === 'unknown')
         continue
@@ -114,8 +102,8 @@ export class WriteOrder implements Scenario {
           `a write of ${name} overtakes an earlier one: ${key} is ${previous}, then ${result}`,
         )
       }
-      if (!isExempt) previous = result
-      world.counters.add(isExempt ? 'library writes that may be overtaken' : 'library writes in order')
+      previous = result
+      world.counters.add('library writes in order')
     }
   }
 }

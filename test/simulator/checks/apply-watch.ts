@@ -1,4 +1,4 @@
-import { readU32 } from '../../../src/consensus/execution/bytes.ts'
+import { latin1, readU32 } from '../../../src/consensus/execution/bytes.ts'
 import { ONLY_READS } from '../../../src/consensus/execution/groups.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
@@ -16,6 +16,8 @@ export class ApplyWatch {
   readonly #instances = new WeakMap<Uint8Array, Slot>()
   /** What each write was allowed and charged where it was first applied, by its position in the log. */
   readonly #charges = new Map<string, string>()
+  /** Called whenever a replica applies a command without rolling it back. The text has one character per byte. */
+  onApplied: ((position: string, command: string) => void) | null = null
 
   constructor(world: World) {
     this.#world = world
@@ -35,7 +37,10 @@ export class ApplyWatch {
       if (instance === undefined) return
       const position = positionOf(instance, start)
       this.#world.judge(() => {
-        if (result.excess === null && !result.isHalted) this.#world.record.applied(position)
+        if (result.excess === null && !result.isHalted) {
+          this.#world.record.applied(position)
+          this.onApplied?.(position, latin1(bytes, start, end))
+        }
         const isWrite = readU32(bytes, start - 4) < ONLY_READS
         if (isWrite) this.#compare(position, result, (machine.liveBytes ?? 0) - liveBytes)
       })

@@ -1,8 +1,10 @@
+import type { StreamPlace } from '../../../src/consensus/execution/allowance.ts'
 import { latin1 } from '../../../src/consensus/execution/bytes.ts'
 import { GroupReader } from '../../../src/consensus/execution/group-reader.ts'
 import { GroupKind } from '../../../src/consensus/execution/groups.ts'
+import { streamName } from '../../../src/consensus/execution/streams.ts'
 import type { ClientInput } from '../workloads/workload.ts'
-import { checkSessionOrder, type SessionWrite } from './session-order.ts'
+import { checkStreamOrder, type StreamCommand } from './stream-order.ts'
 import { Violation } from './violation.ts'
 import type { WeakRead } from './weak-reads.ts'
 
@@ -90,8 +92,8 @@ export class Record {
   readonly #byPosition = new Map<string, Attempt>()
   readonly #markers = new Set<string>()
   readonly #refused: Recorded[] = []
-  /** By session: the attempts of its writes, in order. */
-  readonly #sessionWrites = new Map<string, (SessionWrite & { readonly copy: Copy })[]>()
+  /** By stream: the attempts of its commands, in order. */
+  readonly #streams = new Map<string, (StreamCommand & { readonly copy: Copy })[]>()
   /** The copies of forwarded batches, by their instance and their index in it. Only a first copy is an attempt. */
   readonly #copies = new Map<string, Copy>()
   readonly #reader = new GroupReader()
@@ -198,7 +200,8 @@ export class Record {
       }
       if (reader.kind !== GroupKind.commands) continue
       this.onExecuted?.(latin1(commands, at, reader.end))
-      if (reader.hasSession) this.#addSessionGroup(instance, copy)
+      const place = reader.readAllowance()?.stream
+      if (reader.hasSession || place !== undefined) this.#addNumberedGroup(instance, copy, place)
       else this.#addMarkedGroup(commands, instance)
     }
   }
@@ -209,17 +212,19 @@ export class Record {
     if (copy !== undefined) copy.isFirst = true
   }
 
-  #addSessionGroup(instance: Slot, copy: Copy): void {
+  /** Adds a group of a session or of a pooled stream. */
+  #addNumberedGroup(instance: Slot, copy: Copy, place: StreamPlace | undefined): void {
     const reader = this.#reader
-    const { first, acknowledged } = reader
-    const session = reader.session()
-    const overtakes = reader.readAllowance()?.stream !== 'session'
-    const writes = this.#sessionWrites.get(session) ?? []
-    this.#sessionWrites.set(session, writes)
+    const [first, abandoned] =
+      typeof place === 'object' ? [place.number, place.after] : [reader.first, reader.acknowledged]
+    const name = streamName(place ?? 'session', reader.session())
+    const commands = this.#streams.get(name) ?? []
+    this.#streams.set(name, commands)
     while (reader.next()) {
-      const number = first + reader.index
-      const attempt = this.#add(sessionName(session, number), instance, reader.commandStart, reader.onlyReads)
-      if (!reader.onlyReads) writes.push({ number, acknowledged, overtakes, attempt, copy })
+      const { index, commandStart, onlyReads } = reader
+      const number = first + index
+      const attempt = this.#add(sessionName(name, number), instance, commandStart, onlyReads)
+      if (place !== undefined) commands.push({ number, abandoned, onlyReads, attempt, copy })
     }
   }
 
@@ -266,16 +271,16 @@ export class Record {
 
   /**
    * Returns all applied operations in execution order. Checks that every operation with a result is among them, that no
-   * refused one is, and that no write has overtaken a halted one of its session.
+   * refused one is, and that every stream has kept its order.
    */
   executedOperations(): Executed[] {
     for (const operation of this.#refused) {
       if (this.#appliedAttempts(operation).length === 0) continue
       throw new Violation('Responses', `${operation.input.text} was refused, but was applied`)
     }
-    for (const [session, writes] of this.#sessionWrites) {
-      const attempts = writes.filter(({ copy }) => copy.isFirst)
-      checkSessionOrder(session, attempts)
+    for (const [name, commands] of this.#streams) {
+      const attempts = commands.filter(({ copy }) => copy.isFirst)
+      checkStreamOrder(name, attempts)
     }
     const executed: Executed[] = []
     for (const operation of this.operations.filter(({ unlogged }) => !unlogged)) {

@@ -5,7 +5,7 @@ import type { Options } from '../options.ts'
 import { injected, isolate, type Scenario, type Script, scripted, sent } from './scenario.ts'
 
 /** Returns a run in which the applications send nearly all requests. */
-function running(applications: Partial<ApplicationOptions>, script: Script): Options {
+export function running(applications: Partial<ApplicationOptions>, script: Script): Options {
   return scripted({
     clients: { operations: 1 },
     ...script,

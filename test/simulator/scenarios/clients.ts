@@ -93,7 +93,7 @@ export const CLIENTS: readonly Scenario[] = [
       ].map((commandLimits) => ({ commandLimits, memoryLimitBytes: 5000 })),
     }),
     reaches: [
-      ...['work', 'reply', 'growth', 'order'].map((reason) => `groups halted: ${reason}`),
+      ...['work', 'reply', 'growth'].map((reason) => `groups halted: ${reason}`),
       ...['work', 'memory', 'reply', 'growth'].map((resource) => `commands refused: ${resource}`),
     ],
   },

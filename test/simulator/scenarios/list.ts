@@ -4,5 +4,13 @@ import { MEMBERSHIP } from './membership.ts'
 import { REPLICATION } from './replication.ts'
 import type { Scenario } from './scenario.ts'
 import { STORAGE } from './storage.ts'
+import { STREAMS } from './streams.ts'
 
-export const SCENARIOS: readonly Scenario[] = [...REPLICATION, ...STORAGE, ...MEMBERSHIP, ...CLIENTS, ...APPLICATIONS]
+export const SCENARIOS: readonly Scenario[] = [
+  ...REPLICATION,
+  ...STORAGE,
+  ...MEMBERSHIP,
+  ...CLIENTS,
+  ...APPLICATIONS,
+  ...Object.values(STREAMS),
+]

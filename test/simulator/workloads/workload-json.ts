@@ -24,6 +24,12 @@ const STORE = jsonMachine({
       result: count + 1,
     }),
   },
+  set: {
+    keys: oneKey,
+    run: (_values: unknown[], _key: string, value: string, needsTime: boolean) => ({
+      values: [needsTime ? `${value}${agreedTime()}` : value],
+    }),
+  },
   transfer: {
     keys: (from: string, to: string) => [from, to],
     run([from = 0, to = 0]: number[], _from: string, _to: string, by: number) {
