@@ -111,6 +111,7 @@ function exec(call: RedisCall): Plan | null {
   return {
     operations: plans.flatMap((plan) => plan.operations),
     reads: plans.every((plan) => plan.reads),
+    needsLog: plans.some(({ needsLog }) => needsLog),
     textOf: (name) => plans.find((plan) => plan.textOf?.(name))?.textOf?.(name),
     // A queued SELECT affects later commands, but only if the transaction is applied.
     isAlone: selected !== database || plans.some(({ isAlone }) => isAlone),

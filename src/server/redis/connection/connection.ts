@@ -329,7 +329,7 @@ export class RedisConnection implements Wire {
     const [restBytes, oldBytes] = [this.#parser.waiting - MAX_WAITING_BYTES, group.bytes]
     try {
       while (!group.isFull && !session.isClosing && this.#parser.waiting > restBytes) {
-        const plan = this.#nextPlan(isFirst && group.isEmpty)
+        const plan = this.#nextPlan(group, isFirst && group.isEmpty)
         if (plan === null) break
         if (group.add(plan, session.principal)) continue
         backlog.prepend([plan], session.principal)
@@ -344,7 +344,7 @@ export class RedisConnection implements Wire {
     backlog.credit.arrived(group.bytes - oldBytes)
   }
 
-  #nextPlan(isFirst: boolean): Plan | null {
+  #nextPlan(group: PlanGroup, isFirst: boolean): Plan | null {
     const { session } = this
     this.#parser.isUnauthenticated = !session.isAdmitted
     const args = this.#pendingArgs ?? this.#parser.next()
@@ -353,6 +353,7 @@ export class RedisConnection implements Wire {
     const context = isFirst ? this.#first : this.#other
     const plan = args === SKIPPED ? NO_REPLY : planOf(args, this.#parser.isTooLong, context, call)
     if (plan !== null) this.#recorder.enqueue(call)
+    if (plan?.operations.length === 0) for (const { length } of args) group.argumentBytes += length
     this.#pendingArgs = plan === null ? args : null
     return plan
   }

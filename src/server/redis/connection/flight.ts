@@ -43,9 +43,11 @@ export class UndeliveredPops {
     this.#putBacks = putBacks
   }
 
-  /** Takes flights in their order. Their responses must be {@link retained}. */
+  /** Takes flights in their order. Responses that arrive later must be {@link retained}. */
   add(flight: Flight): void {
-    if (flight.group.hasPops) this.#flights.push(flight)
+    if (!flight.group.hasPops) return
+    flight.response &&= retained(flight.response)
+    this.#flights.push(flight)
   }
 
   /** Call this whenever a flight may have ended. */

@@ -53,7 +53,7 @@ export class Pipeline {
   #loggedMs = 0
   /** No group may be added until all have their replies. */
   #isDraining = false
-  /** The next group repeats reads. If their results were too `large`, it may have to do so again. */
+  /** The next group repeats reads. If their results or their work were too `large`, it may have to do so again. */
   #repeats: 'late' | 'large' | null = null
   /** The groups of writes that were reported as unknown, and may still execute. */
   #unsettled = 0
@@ -78,7 +78,7 @@ export class Pipeline {
   /** The memory of the commands and results that wait behind the first group, in bytes. */
   get heldBytes(): number {
     const { first } = this
-    const firstBytes = first === undefined ? 0 : first.group.bytes + first.resultBytes
+    const firstBytes = first === undefined ? 0 : first.group.heldBytes + first.resultBytes
     return this.backlog.bytes + this.#commandBytes + this.#resultBytes - firstBytes
   }
 
@@ -101,12 +101,16 @@ export class Pipeline {
       this.#isDraining = true
       if (this.#flights.length > 0) return this.backlog.prepend(group.plans, group.principal)
       this.#closeStream()
-    } else if (this.#stream !== null && this.#flights.find(({ group }) => !group.isReady)?.isQuorumRead) {
+    } else if (this.#stream !== null && this.#hasQuorumReads) {
       // The open quorum reads could take effect after this group, so they move into the stream before it.
       this.backlog.prepend(group.plans, group.principal)
       return this.#recallAll()
     }
     this.#send(new Flight(group), requester)
+  }
+
+  get #hasQuorumReads(): boolean {
+    return this.#flights.find(({ group }) => !group.isReady)?.isQuorumRead === true
   }
 
   /** Opens a stream if the group needs one. Returns whether the group can be in flight together with others. */
@@ -188,7 +192,7 @@ export class Pipeline {
     else {
       this.backlog.credit.completed(group.bytes)
       const isLate = isQuorumRead && response?.outcome === 'done' && response.precedesLaterReads !== true
-      if (isLate && this.#commandBytes > 0) {
+      if (isLate && this.#hasQuorumReads) {
         this.#recallAll()
         this.#repeats = 'late'
       }
@@ -200,12 +204,12 @@ export class Pipeline {
   }
 
   /** The later flights only read, or wait in their stream for a number that will not run. So none has an effect. */
-  #followUp({ group, resultBytes }: Flight, { plans, reason }: FollowUp): void {
+  #followUp({ group, resultBytes, isQuorumRead }: Flight, { plans, reason }: FollowUp): void {
     for (const plan of group.plans.slice(0, -plans.length)) this.backlog.credit.completed(bytesOf(plan))
     this.#recallAll()
     this.backlog.prepend(plans, group.principal, true)
     if (reason === 'scope') this.backlog.setBack()
-    if (reason === 'reads') this.#repeats = resultBytes < MAX_RESULT_BYTES / 2 ? 'late' : 'large'
+    if (reason === 'reads') this.#repeats = isQuorumRead && resultBytes < MAX_RESULT_BYTES / 2 ? 'late' : 'large'
   }
 
   #recallAll(): void {
@@ -234,7 +238,7 @@ export class Pipeline {
 
   #count({ group, resultBytes }: Flight, sign: 1 | -1): void {
     this.#plans += sign * group.plans.length
-    this.#commandBytes += sign * group.bytes
+    this.#commandBytes += sign * group.heldBytes
     this.#resultBytes += sign * resultBytes
     if (group.writes) this.#writes += sign
   }

@@ -48,6 +48,8 @@ export class PlanGroup {
   isRepeat = false
   /** The principal that submits the group; null while no command needs the replica. */
   principal: Principal | null = null
+  /** The size of the arguments of the plans without a store command, which they may keep until their replies. */
+  argumentBytes = 0
   readonly plans: Plan[] = []
   readonly commands: Uint8Array[] = []
   /** The replica fills in the profile of each store command that it executes. */
@@ -78,6 +80,11 @@ export class PlanGroup {
   /** The size of the store commands. */
   get bytes(): number {
     return this.#bytes
+  }
+
+  /** The memory of the commands, in bytes. */
+  get heldBytes(): number {
+    return this.#bytes + this.argumentBytes
   }
 
   get writes(): boolean {
