@@ -51,6 +51,18 @@ test('a script that serves many queues is retried once, and each call writes onl
   assert.equal(run(['eval', byArgument, '0', 'x:1', 'b:1']), [[of('b:', 3)]])
 })
 
+test('a key or an argument is learned as the source of a hash tag, in any database', () => {
+  for (const [source, keys] of [
+    ['KEYS', '1'],
+    ['ARGV', '0'],
+  ] as const) {
+    const run = connect()
+    const call = (user: string) => ['eval', `redis.call('incr', 'user:{' .. ${source}[1] .. '}:visits')`, keys, user]
+    assert.equal(run(['select', '2'], call('a'), call('b')), [[], [of('{a}', 2)], [of('{b}', 2)]])
+    assert.equal(run(['select', '3'], call('c')), [[of('{c}', 3)]])
+  }
+})
+
 test('a fixed namespace is remembered for its database', () => {
   const run = connect()
   const call = ['eval', "redis.call('incr', 'total')", '0', 'x']
