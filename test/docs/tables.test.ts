@@ -105,6 +105,7 @@ const MEMBERS = {
     expiries: 0,
     hashing: 0,
     maintenance: 0,
+    resultBytes: 0,
   } satisfies Record<keyof StateMachine, 0>,
 }
 

@@ -13,6 +13,7 @@ import { APPLICATIONS } from './replica/applications.ts'
 import { CHANGES } from './replica/changes.ts'
 import { CHECKPOINTS } from './replica/checkpoints.ts'
 import { CLUSTER_VERSIONS } from './replica/cluster-versions.ts'
+import { COST } from './replica/cost.ts'
 import { DIVERGENCE } from './replica/divergence.ts'
 import { EXECUTION } from './replica/execution.ts'
 import { MEMBERS } from './replica/members.ts'
@@ -38,6 +39,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...CLUSTER_VERSIONS,
   ...EXECUTION,
   ...ALLOWANCES,
+  ...COST,
   ...DIVERGENCE,
   ...PROPOSALS,
   ...READ_MUTANTS,

@@ -18,6 +18,7 @@ import { parseArgs } from 'node:util'
 import { ENDS } from '../consensus/protocol/explore/steps.ts'
 import { type EngineMaker, engineMakers, referenceEngine, wasmEngine } from '../support/clusters/engine-makers.ts'
 import { freshSeed } from '../support/random.ts'
+import { checkCost } from './cost/cost.ts'
 import { withLimits } from './faults/limits.ts'
 import { withRegions } from './faults/regions.ts'
 import { drawOptions, type Options } from './options.ts'
@@ -62,6 +63,9 @@ const ONLY: Readonly<Record<string, (options: Options) => boolean>> = {
 const COMMON_PATHS = ['operations completed', 'fast', 'slow', 'recovered', 'restarts', 'checkpoints taken']
 const MANY_SEEDS = 50
 
+/** A seed that is a multiple of this also checks the cost of pipelines, on a cluster without faults. */
+const COST_EVERY = 10
+
 const engines = ENGINES[values.engine]
 const filters = values.only?.split(',').map((name) => ONLY[name]) ?? []
 const isWanted = filters.includes(undefined) ? undefined : (options: Options) => filters.every((one) => one?.(options))
@@ -97,8 +101,10 @@ async function series(engines: readonly EngineMaker[], isWanted: (options: Optio
   const cpu = process.cpuUsage()
   const startedAt = performance.now()
   let at = seed
+  let costFailures = 0
   for (; series.runs < seeds; at++) {
     if (!isWanted(altered(drawOptions(at, durationMs)))) continue
+    if (at % COST_EVERY === 0 && !(await isCostBounded(at))) costFailures++
     const outcome = await series.run(at)
     if (seeds === 1) return one(outcome, engines)
     if (outcome.failure !== null) {
@@ -121,7 +127,19 @@ async function series(engines: readonly EngineMaker[], isWanted: (options: Optio
   const missed = seeds >= MANY_SEEDS && minutes === undefined ? COMMON_PATHS.filter(isMissed) : []
   if (missed.length > 0) console.log(`common paths that were never reached: ${missed.join(', ')}`)
   console.log(`${series.runs - failures.length} passed, ${failures.length} failed`)
+  if (costFailures > 0) console.log(`${costFailures} failed the check of cost`)
   if (failures.length > 0 || missed.length > 0) process.exitCode = 1
+}
+
+async function isCostBounded(seed: number): Promise<boolean> {
+  try {
+    await checkCost(seed)
+    return true
+  } catch (error) {
+    console.log(`seed ${seed}: ${(error as Error).message}`)
+    process.exitCode = 1
+    return false
+  }
 }
 
 async function failed(outcome: SimulationOutcome, engines: readonly EngineMaker[]): Promise<void> {
