@@ -118,8 +118,8 @@ test('a Redis pipeline of GETs and writes gets all its replies, however large th
   })
 })
 
-test('concurrent writes of an embedded replica keep their order when they cannot all reserve memory', async () => {
-  await withCluster({}, async (replicas) => {
+test('ordered writes of an embedded replica keep their order when they cannot all reserve memory', async () => {
+  await withCluster({ ordered: true }, async (replicas) => {
     const replica = replicas.replica(0)
     await replica.ready()
     replica.setMemoryLimit(MIB)

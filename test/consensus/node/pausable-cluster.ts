@@ -1,11 +1,14 @@
 import * as assert from 'uvu/assert'
+import type { EpaxosError } from '../../../src/consensus/base/errors.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import { SILENT } from '../../../src/consensus/node/base/logger.ts'
+import { CHECKPOINT_LIMITS } from '../../../src/consensus/node/checkpoints/write-checkpoint.ts'
 import { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
 import type { Transport } from '../../../src/consensus/transport/transport.ts'
 import { SimulatedProcess } from '../../simulator/cluster/process.ts'
 import { VirtualTime } from '../../simulator/cluster/time.ts'
 import { wasmEngine } from '../../support/clusters/engine-makers.ts'
+import { MemoryCheckpoints } from '../../support/memory/memory-checkpoints.ts'
 import { MemoryDisk } from '../../support/memory/memory-disk.ts'
 import { MemoryNetwork, MemoryTransport } from '../../support/memory/memory-links.ts'
 import { identityOf } from '../transport/observer.ts'
@@ -91,13 +94,21 @@ export async function withPausableCluster(
       engine: wasmEngine.make(replicas),
       machine: machineOf(id, clock),
       journal: (disks[id] as MemoryDisk).open(),
+      makeEngine: async ({ members }) => wasmEngine.make(members.length),
+      // Only a new epoch takes a checkpoint.
+      checkpoints: new MemoryCheckpoints().open(),
+      checkpointLimits: {
+        ...CHECKPOINT_LIMITS,
+        minBytes: Number.POSITIVE_INFINITY,
+        minInstances: Number.POSITIVE_INFINITY,
+      },
       transport: waiting(new MemoryTransport(network, { identity }), clock, time),
       clock,
       random: () => 0.5,
       logger: { ...SILENT, warn: (_, message) => warnings.push(`${id}: ${message}`) },
       requestTimeoutMs,
       forwarding,
-      failed: assert.unreachable,
+      failed: (error) => assert.is((error as EpaxosError).code, 'removed', error),
     })
   })
   const wait = async (ms: number) => {

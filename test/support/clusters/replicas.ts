@@ -21,6 +21,7 @@ export interface ReplicasOptions {
   readonly allowedOrigins?: readonly string[]
   /** The default is long enough that no request times out, however busy the machine is. */
   readonly requestTimeoutMs?: number
+  readonly ordered?: boolean
   readonly commandLimits?: Partial<CommandLimits>
   /** The client ports, by id; free ports by default. */
   readonly clientPorts?: readonly number[]
@@ -97,6 +98,7 @@ export class Replicas {
       machine: machine(),
       durability,
       requestTimeoutMs,
+      ordered: this.#options.ordered ?? false,
       ...this.#options.commandLimits,
       server: runningServer().kind,
       engine: (process.env.EPAXOS_TEST_ENGINE ?? 'wasm') as EngineKind,
