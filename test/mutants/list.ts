@@ -20,6 +20,7 @@ import { MEMBERS } from './replica/members.ts'
 import { PROPOSALS } from './replica/proposals.ts'
 import { REGIONS } from './replica/regions.ts'
 import { STATE_TRANSFER } from './replica/state-transfer.ts'
+import { STREAM_RULES } from './replica/streams.ts'
 import { TIME } from './replica/time.ts'
 import { WATCHING } from './replica/watches.ts'
 
@@ -47,4 +48,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...TIME,
   ...APPLICATIONS,
   ...REGIONS,
+  ...STREAM_RULES,
 ]

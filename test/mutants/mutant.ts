@@ -1,4 +1,5 @@
 import type { ScenarioName } from '../simulator/applications/applications.ts'
+import type { STREAMS } from '../simulator/scenarios/streams.ts'
 import type { Patch } from '../support/patches.ts'
 
 /**
@@ -6,10 +7,10 @@ import type { Patch } from '../support/patches.ts'
  * are slewed while clients use locks. `no faults`: such clients meet only starts and epoch changes. `strings`: clients
  * also use TTLs, scripts and users. `clocks apart`: as `strings`, after minutes without a member. `changes`: the
  * membership changes. `two binaries`: members run two binaries, and the cluster is upgraded. A scenario: applications
- * do only that, on the Redis port and the client library. `json`: they use a `jsonMachine`. `one wrong clock`: they
- * write and use transactions while one of three replicas lacks the agreed time. `no time`: they use transactions while
- * all replicas lack it for long. `limits`: the key-value store has small allowances and a small memory limit.
- * `regions`: distant replicas contend for keys. `writes across regions`: their applications increment counters.
+ * do only that, on the Redis port and the client library. `json`: they use a `jsonMachine`. `no time`: they use
+ * transactions while all replicas lack the agreed time for long.
+ * `limits`: the key-value store has small allowances and a small memory limit.
+ * `regions`: distant replicas contend for keys.
  */
 export type Variant =
   | 'absences'
@@ -22,11 +23,9 @@ export type Variant =
   | 'two binaries'
   | ScenarioName
   | 'json'
-  | 'one wrong clock'
   | 'no time'
   | 'limits'
   | 'regions'
-  | 'writes across regions'
 
 /**
  * The check that must kill a mutant: the simulator, over seeds; the model checker, within bounds; a story of changing
@@ -40,6 +39,8 @@ export type Detector =
       /** Only clusters with this many replicas. */
       readonly replicas?: number
       readonly variant?: Variant
+      /** A scripted scenario to run instead of drawn options. */
+      readonly scenario?: keyof typeof STREAMS
     }
   | {
       readonly by: 'story'

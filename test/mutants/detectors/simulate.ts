@@ -8,6 +8,7 @@ import type { ScenarioName } from '../../simulator/applications/applications.ts'
 import { withSmallLimits } from '../../simulator/faults/limits.ts'
 import { acrossRegions } from '../../simulator/faults/regions.ts'
 import { drawOptions, type Options, withRelay } from '../../simulator/options.ts'
+import { STREAMS } from '../../simulator/scenarios/streams.ts'
 import { Simulation, type SimulationOutcome } from '../../simulator/simulation.ts'
 import {
   withAbsences,
@@ -43,19 +44,15 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   changes: (options) => withChanges(withStrings(options)),
   'two binaries': (options) => withTwoBinaries(withChanges({ ...options, machine: 'list' })),
   'clocks apart': (options) => withClocksApart({ ...options, machine: 'kv' }),
+  streams: withScenario('streams'),
   writes: withScenario('writes'),
   reads: withLostCommits,
   transactions: withScenario('transactions'),
   queues: withScenario('queues'),
   leases: withScenario('leases'),
-  'one wrong clock': withOneWrongClock,
   'no time': withoutTime,
   limits: (options) => withSmallLimits(withStrings({ ...options, machine: 'kv' })),
   regions: (options) => (options.replicas < 3 || options.replicas > 5 ? null : acrossRegions(options)),
-  'writes across regions': (drawn) => {
-    const options = withScenario('writes')(drawn)
-    return options === null || options.replicas < 3 ? null : acrossRegions(options)
-  },
   json: (drawn) => {
     const options = withApplications({ ...drawn, machine: 'list' })
     return options.machine === 'json' ? withChanges(options) : null
@@ -71,20 +68,10 @@ function withLostCommits(drawn: Options): Options | null {
   return { ...options, network, applications, faults: [] }
 }
 
-function withOneWrongClock(drawn: Options): Options | null {
-  const options = withApplications(withoutFaults(withStrings({ ...drawn, machine: 'kv' })))
-  if (options.applications === undefined || options.replicas !== 3) return null
-  return {
-    ...options,
-    applications: { ...options.applications, library: 5, scenarios: ['writes', 'transactions'] },
-    faults: [{ atMs: 1000, kind: 'wrongClock', replica: 0, offMs: 5000, forMs: options.durationMs }],
-  }
-}
-
 /** One member is cut off and the other two clocks differ, for so long that commands run without the agreed time. */
 function withoutTime(drawn: Options): Options | null {
-  const options = withOneWrongClock(drawn)
-  if (options?.applications === undefined) return null
+  const options = withApplications(withoutFaults(withStrings({ ...drawn, machine: 'kv' })))
+  if (options.applications === undefined || options.replicas !== 3) return null
   const forMs = REFUSAL_MS + DURATION_MS
   return {
     ...options,
@@ -110,9 +97,15 @@ const { values } = parseArgs({
     engine: { type: 'string' },
     replicas: { type: 'string' },
     variant: { type: 'string' },
+    scenario: { type: 'string' },
     minutes: { type: 'string', default: '1' },
   },
 })
+
+function optionsOf(seed: number): Options | null {
+  if (values.scenario !== undefined) return { ...STREAMS[values.scenario as keyof typeof STREAMS].options, seed }
+  return VARIANTS[(values.variant as Variant | undefined) ?? 'drawn'](drawOptions(seed, DURATION_MS))
+}
 
 async function main(): Promise<void> {
   const engine = values.engine === 'reference' ? referenceEngine : wasmEngine
@@ -120,7 +113,7 @@ async function main(): Promise<void> {
   let seeds = 0
   let outcome: SimulationOutcome | null = null
   for (let seed = 1; performance.now() < end && outcome?.failure == null; seed++) {
-    const options = VARIANTS[(values.variant as Variant | undefined) ?? 'drawn'](drawOptions(seed, DURATION_MS))
+    const options = optionsOf(seed)
     if (options === null) continue
     // Half of them change no members.
     if (['changes', 'two binaries'].includes(values.variant ?? '') && options.changes === undefined) continue

@@ -18,15 +18,15 @@ export const APPLICATIONS: readonly Mutant[] = [
     to: '',
   }),
   mutant('application: a pop that is applied after its UNKNOWN reply is not put back', 'queues', {
-    file: 'server/redis/connection/connection.ts',
-    from: "    if (response?.outcome === 'unknown' && group.hasPops) {",
-    to: "    if (response?.outcome === 'unknown' && group.isEmpty) {",
+    file: 'server/redis/connection/flight.ts',
+    from: '? this.late :',
+    to: '? null :',
   }),
   mutant('application: a pop is put back although its reply is sent', 'queues', {
     file: 'server/redis/connection/connection.ts',
     from: "    if (response?.outcome === 'refused' &&",
     to:
-      "    if (response?.outcome === 'done') group.putBack(response.results, putBacks)\n" +
+      "    if (response?.outcome === 'done') group.putBack(response.results, this.#options.port.putBacks)\n" +
       "    if (response?.outcome === 'refused' &&",
   }),
   mutant('application: the reads of a pipeline take effect in any order', 'reads', {
@@ -44,10 +44,10 @@ export const APPLICATIONS: readonly Mutant[] = [
     from: '[reader.index] = keys.namespace\n',
     to: '[reader.index] = null\n',
   }),
-  mutant('application: a Redis connection has several groups in flight', 'writes', {
-    file: 'server/redis/connection/connection.ts',
-    from: 'while (!this.#isInFlight && this.#socket.writable',
-    to: 'while (this.#socket.writable',
+  mutant('application: a Redis connection has several groups in flight without a stream', 'writes', {
+    file: 'server/redis/connection/pipeline.ts',
+    from: '      this.#isDraining = true\n      if (this.#flights.length > 0)',
+    to: '      if (false)',
   }),
   mutant('application: a change of a key wakes no blocked client', 'queues', {
     file: 'server/redis/blocking/waiting.ts',
@@ -64,20 +64,10 @@ export const APPLICATIONS: readonly Mutant[] = [
     from: '    if (!this.incarnations.bootstrapped) return\n    this.frames.notify',
     to: '    this.frames.notify',
   }),
-  mutant('application: a replica accepts a library write behind one that it has refused', 'one wrong clock', {
-    file: 'server/http/client-websockets.ts',
-    from: '      if (ordered && connection.fence !== null) throw connection.fence\n',
-    to: '',
-  }),
-  mutant('application: the library writes on a new connection while the old one owes a response', 'one wrong clock', {
-    file: 'client/pipeline.ts',
-    from: 'let mayWrite = !this.#awaitsWrite(connection)',
-    to: 'let mayWrite = true',
-  }),
   mutant('application: the library sends a write again without a session', 'writes', {
     file: 'client/pipeline.ts',
-    from: 'if (group.numbering !== null || group.entries.every(({ reads }) => reads)) return this.#wait(group)',
-    to: 'if (!group.settled) return this.#wait(group)',
+    from: 'if (group.session !== null || group.entries.every(({ reads }) => reads))',
+    to: 'if (!group.settled)',
   }),
   mutant('application: a lease outlasts its key', 'leases', {
     file: 'client/lease.ts',

@@ -39,16 +39,16 @@ export const CHANGES: readonly Mutant[] = [
     patches: [
       {
         file: PROPOSALS,
-        from: '      if (waiters.length > 0) groups.push({',
+        from: '      if (waiters.length > 0) carried.push({',
         to:
           "      if (here) for (const respond of waiters) respond({ outcome: 'done', results: DONE })\n" +
-          '      else if (waiters.length > 0) groups.push({',
+          '      else if (waiters.length > 0) carried.push({',
       },
       {
         file: PROPOSALS,
-        from: "import { groupEnd, NOTHING, Status } from '../../../execution/results.ts'\n",
+        from: "import { groupEnd, Status } from '../../../execution/results.ts'\n",
         to:
-          "import { groupEnd, NOTHING, ResultWriter, Status } from '../../../execution/results.ts'\n" +
+          "import { groupEnd, ResultWriter, Status } from '../../../execution/results.ts'\n" +
           'const writer = new ResultWriter()\nwriter.beginGroup()\nwriter.add(Status.applied, new Uint8Array([49]))\n' +
           'writer.endGroup()\nconst DONE = writer.take().slice()\n',
       },
@@ -60,7 +60,7 @@ export const CHANGES: readonly Mutant[] = [
     patches: [
       {
         file: PROPOSALS,
-        from: '    if (!here) this.executedElsewhere(this.#running.keys())\n',
+        from: '    if (!here) this.proposer.executedElsewhere()\n',
         to: '',
       },
     ],

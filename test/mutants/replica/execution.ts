@@ -123,7 +123,7 @@ export const EXECUTION: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/execution/session.ts',
-        from: '    if (found !== undefined && found !== HALTED) {\n',
+        from: '    if (found !== undefined && found !== NO_EFFECT) {\n',
         to: '    if (found !== undefined && number < 0) {\n',
       },
     ],
@@ -178,7 +178,7 @@ export const EXECUTION: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/execution/prepare-group.ts',
-        from: 'reader.kind !== GroupKind.commands))\n      writeSessionKey',
+        from: 'reader.kind !== GroupKind.commands)) writeSessionKey',
         to: 'reader.kind === GroupKind.expire)) writeSessionKey',
       },
     ],

@@ -6,8 +6,8 @@ export const PROPOSALS: readonly Mutant[] = [
     name: 'a batch that became a no-op is not proposed again',
     patches: [
       {
-        file: 'consensus/node/clients/writes/proposals.ts',
-        from: '    this.#queue.addAgain(queued)\n',
+        file: 'consensus/node/clients/writes/proposer.ts',
+        from: '    this.queue.addAgain(queued)\n',
         to: '',
       },
     ],
@@ -17,12 +17,12 @@ export const PROPOSALS: readonly Mutant[] = [
     name: 'what became a no-op is refused, although others may have applied it',
     patches: [
       {
-        file: 'consensus/node/clients/writes/proposals.ts',
-        from: '    this.#queue.addAgain(queued)\n',
+        file: 'consensus/node/clients/writes/proposer.ts',
+        from: '    this.queue.addAgain(queued)\n',
         to:
           "    const refused = { outcome: 'refused', code: ErrorCode.busy, message: '' } as const\n" +
           '    for (const entry of queued.entries) entry.respondAll(refused)\n' +
-          '    this.#queue.addAgain(queued)\n',
+          '    this.queue.addAgain(queued)\n',
       },
     ],
     detector: { by: 'test', file: 'consensus/node/clients/writes/proposals.test.ts' },
@@ -31,9 +31,9 @@ export const PROPOSALS: readonly Mutant[] = [
     name: 'a request that timed out is refused, although it may be applied',
     patches: [
       {
-        file: 'consensus/node/clients/writes/proposals.ts',
-        from: "entry.respondAll({ outcome: 'unknown', code, message, onLateResults })",
-        to: "entry.respondAll({ outcome: 'refused', code, message, onLateResults })",
+        file: 'consensus/node/clients/writes/responses.ts',
+        from: "entry.respondAll({ outcome: 'unknown', code, message, onSettled })",
+        to: "entry.respondAll({ outcome: 'refused', code, message, onSettled })",
       },
     ],
     detector: { by: 'simulator' },

@@ -11,7 +11,7 @@ function tested(name: string, file: string, patch: Patch): Mutant {
   return { name, patches: [patch], detector: { by: 'test', file } }
 }
 
-/** Defects of forwarding, and of the chains that order forwarded batches and the groups of a connection. */
+/** Defects of forwarding, and of the chains that order forwarded batches. */
 export const REGIONS: readonly Mutant[] = [
   simulated('regions: a forwarded batch is applied twice', 'regions', {
     file: 'consensus/execution/batch-execution.ts',
@@ -22,11 +22,6 @@ export const REGIONS: readonly Mutant[] = [
     file: 'consensus/node/clients/writes/forwarder.ts',
     from: 'after: (oldest?.number ?? number) - 1',
     to: 'after: number - 1',
-  }),
-  simulated('regions: a group of a connection overtakes one that has halted', 'writes across regions', {
-    file: 'consensus/execution/batch-execution.ts',
-    from: 'step !== undefined && this.#halt === null',
-    to: 'step !== undefined',
   }),
   tested('regions: a copy is applied after its chain has expired', 'consensus/execution/chains.test.ts', {
     file: CHAINS,

@@ -137,7 +137,7 @@ export class CallOrder implements Scenario {
     const caller = this.#callers.get(client) ?? { calls: 0, last: null }
     this.#callers.set(client, caller)
     const keys = [`${APP}${name}`, `other:${APP}${name}`, `${APP}shared`].slice(0, 1 + random.below(3))
-    const gapMs = random.pick([2, 20, world.options.requestTimeoutMs / 8])
+    const gapMs = random.pick([2, 20, world.options.requestTimeoutMs / 3])
     const pending: Promise<readonly [key: string, seen: Write | null | undefined]>[] = []
     for (let left = 2 + random.below(MAX_CALLS - 1); left > 0; left--) {
       const key = random.pick(keys)

@@ -10,8 +10,8 @@ function distant(script: Script, applications: Parameters<typeof running>[0] = {
     {
       durationMs: 2500,
       requestTimeoutMs: 600,
-      timing: { heartbeatMs: 25, idleHeartbeatMs: 50, suspectMs: 200 },
       ...script,
+      timing: { heartbeatMs: 25, idleHeartbeatMs: 50, suspectMs: 200, ...script.timing },
       network: { distanceMs: 30, ...script.network },
     },
   )
@@ -25,10 +25,11 @@ export const STREAMS = {
     name: 'streams are refused and shed while the disks are slow',
     options: distant({
       window: 1,
-      durationMs: 3500,
-      faults: [1200, 2400].flatMap((atMs) =>
-        REPLICAS.map((replica) => ({ atMs, kind: 'slowDisk', replica, addedMs: 500, forMs: 500 }) as const),
-      ),
+      requestTimeoutMs: 200,
+      // These clients fill the window with batches that wait for no other replica.
+      clients: { count: 3, withSession: 0, window: 16, thinkMs: 50, timeoutMs: 1000 },
+      keys: { pools: new Array(100).fill(1), reads: 0 },
+      faults: REPLICAS.map((replica) => ({ atMs: 1200, kind: 'slowDisk', replica, addedMs: 150, forMs: 1300 })),
     }),
     reaches: [...inAllStreams('busy', 'shed', 'unknown'), 'ordered writes refused', 'ordered writes unknown'],
   },
@@ -45,12 +46,23 @@ export const STREAMS = {
     reaches: [...inAllStreams('halt'), 'groups halted: order', 'ordered reads done'],
   },
   partitions: {
-    name: 'streams are forwarded, become no-ops and fail over while each replica is cut off once',
-    options: distant(
-      { durationMs: 4500, faults: REPLICAS.map((id) => isolate(1500 + 1000 * id, id, 700)) },
-      { breakMs: 3000 },
-    ),
-    reaches: [...inAllStreams('forwarding', 'no-op'), streamCounter('library', 'failover')],
+    name: 'streams are forwarded, and fail over when a replica is cut off',
+    options: distant({ durationMs: 3500, faults: [isolate(2500, 0, 700)] }, { breakMs: 3000 }),
+    reaches: [...inAllStreams('forwarding'), streamCounter('library', 'failover')],
+  },
+  recoveries: {
+    name: 'the groups of streams become no-ops, because most votes are lost',
+    options: distant({
+      durationMs: 3500,
+      network: { lostOk: 0.9, split: true },
+      timing: { retryMs: 50, recoverMs: 1 },
+    }),
+    reaches: inAllStreams('no-op'),
+  },
+  timeouts: {
+    name: 'clients continue after timeouts while messages are lost',
+    options: distant({ requestTimeoutMs: 200, network: { distanceMs: 15, loss: 0.1, lostCommit: 0.3 } }, { redis: 6 }),
+    reaches: ['Redis error UNKNOWN', 'Redis error TRYAGAIN'],
   },
   expiries: {
     name: 'streams expire while they are in use',
@@ -79,7 +91,7 @@ export const STREAMS = {
   },
   pops: {
     name: 'the pops of a connection overlap while connections break',
-    options: distant({}, { scenarios: ['queues'], redis: 6, library: 0, breakMs: 300 }),
+    options: distant({}, { scenarios: ['queues'], redis: 6, library: 0, breakMs: 500 }),
     reaches: ['groups behind another of their connection', 'jobs put back'],
   },
 } satisfies Record<string, Scenario>
