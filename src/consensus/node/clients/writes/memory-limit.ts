@@ -164,6 +164,9 @@ export class Reservations implements GrowthGrants {
   readonly #limit: Pick<MemoryLimit, 'bytes' | 'freeBytes'>
   readonly #members: number
   #reservedBytes = 0
+  /** The open grants that may draw on a credit, and their sum for each credit, so that none is lent twice. */
+  readonly #loans = new Set<Grant>()
+  readonly #lentBytes = new WeakMap<object, number>()
   /** A write waits for room. Until the earlier attempts have ended, nothing is reserved, or it could wait forever. */
   #isAwaited = false
 
@@ -187,9 +190,10 @@ export class Reservations implements GrowthGrants {
       const extra = Math.max(Math.min(EXTRA * spare, MAX_EXTRA_BYTES), Math.min(LIKELY_EXTRA * spare, likely))
       return this.#reserve(wanted + Math.floor(extra), room)
     }
-    const share = this.#available(freeBytes - this.#members * this.#reservedBytes, this.#members, owedBytes)
-    if (needed <= share || needed > room) return this.#reserve(Math.min(wanted, share), room)
-    if (this.#reservedBytes === 0) return this.#reserve(needed, room)
+    const debt = credit === undefined ? null : (owedBytes ?? 0) + (this.#lentBytes.get(credit) ?? 0)
+    const share = this.#available(freeBytes - this.#members * this.#reservedBytes, this.#members, debt)
+    if (needed <= share || needed > room) return this.#lend(this.#reserve(Math.min(wanted, share), room), credit)
+    if (this.#reservedBytes === 0) return this.#lend(this.#reserve(needed, room), credit)
     this.#isAwaited = true
     return null
   }
@@ -198,6 +202,7 @@ export class Reservations implements GrowthGrants {
     if (grant === UNLIMITED_GRANT) return
     this.#reservedBytes -= grant.bytes
     if (typeof credit !== 'object') return
+    if (this.#loans.delete(grant)) this.#lentBytes.set(credit, (this.#lentBytes.get(credit) ?? 0) - grant.bytes)
     // Only what is above the limit is owed.
     credit.owedBytes = Math.max(Math.min(credit.owedBytes + growth, -this.#limit.freeBytes), 0)
   }
@@ -212,6 +217,13 @@ export class Reservations implements GrowthGrants {
     const reserveBytes = RESERVE * this.#limit.bytes + Math.min(freeBytes, 0)
     const borrowed = owedBytes === null ? 0 : Math.max(CREDIT * reserveBytes - owedBytes, 0)
     return Math.floor(Math.max(freeBytes, 0) / parts + borrowed)
+  }
+
+  #lend(grant: Grant, credit: object | undefined): Grant {
+    if (credit === undefined) return grant
+    this.#loans.add(grant)
+    this.#lentBytes.set(credit, (this.#lentBytes.get(credit) ?? 0) + grant.bytes)
+    return grant
   }
 
   #reserve(bytes: number, room: number): Grant {
