@@ -91,7 +91,7 @@ export const STREAM_RULES: readonly Mutant[] = [
   }),
   simulated('stream: a write overtakes an open quorum read', 'timeouts', {
     file: PORT,
-    from: '?.isQuorumRead) {',
-    to: '?.isRecalled) {',
+    from: 'this.#stream !== null && this.#hasQuorumReads',
+    to: 'false',
   }),
 ]
