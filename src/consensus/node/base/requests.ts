@@ -44,9 +44,11 @@ export type GroupResponse =
       /**
        * Present if the outcome is unknown and this replica may still execute the group. Call it before the callback
        * returns: `listener` then gets the final response, when the group has executed or never can. If that one is
-       * unknown too, this replica will never know.
+       * unknown too, this replica will learn no more.
        */
       readonly onSettled?: (listener: Respond) => void
+      /** The outcome is unknown, but the group has either executed on other replicas or never will. */
+      readonly isSettled?: boolean
     }
 
 export type BroadcastListener = (from: number, notice: Uint8Array) => void

@@ -170,7 +170,7 @@ export class Pipeline {
   #onSettled(flight: Flight, response: GroupResponse): void {
     flight.late = retained(response)
     this.#undelivered.putBackIfEnded()
-    if (response.outcome === 'unknown') this.#listener.lostOrder()
+    if (response.outcome === 'unknown' && response.isSettled !== true) this.#listener.lostOrder()
     else this.#unsettled--
   }
 

@@ -189,4 +189,14 @@ test('overlapping groups at the memory limit share the credit of their connectio
     assertAtMost(site.machine.liveBytes - limit, limit / 128, 'bytes above the limit')
   }))
 
+test('a write that has executed only on other replicas is UNKNOWN, and the connection goes on', () =>
+  withSites(async ({ sites: [site] }) => {
+    const [connection, intercepted] = [site.redis(), intercept(site)]
+    const first = connection.call('APPEND', 'k', 'a')
+    const { respond } = await intercepted
+    respond({ ...UNKNOWN, isSettled: true })
+    await first
+    assert.is(await connection.call('APPEND', 'k', 'b'), 1)
+  }))
+
 test.run()

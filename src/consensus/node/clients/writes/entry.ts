@@ -4,6 +4,9 @@ import { ResendCredit } from '../../base/resend-credit.ts'
 import type { Grant } from './memory-limit.ts'
 import type { Remainder } from './remainder.ts'
 
+/** After its first halt, a pipeline is resent as a whole, and after its second at least half of it. */
+const RESENDS = 1.5
+
 let arrivals = 0
 
 /**
@@ -82,7 +85,7 @@ export class OpenStream {
   sent = 0
   /** The owner has the results of the numbers up to here, or has abandoned them. */
   acknowledged = 0
-  readonly credit = new ResendCredit(2)
+  readonly credit = new ResendCredit(RESENDS)
   /** The growth that the last halted group lacked. The groups of one client tend to be alike. */
   likelyGrowth = 0
   /** No parked group times out before this time, in ms, because the resends have made progress. */

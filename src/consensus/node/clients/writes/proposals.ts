@@ -210,7 +210,7 @@ export class Proposals implements TurnPart {
    * flight may have executed elsewhere, and their outcome is reported as unknown.
    */
   handOver(here: boolean): UnexecutedGroup[] {
-    if (!here) this.proposer.executedElsewhere()
+    if (!here) this.proposer.executedElsewhere(null)
     const groups = new Map<Entry, Uint8Array>()
     // No later turn will send the responses. What the clients submit in return is handed over too.
     do {

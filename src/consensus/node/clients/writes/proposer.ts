@@ -161,12 +161,15 @@ export class Proposer {
   /**
    * Called when instances have executed only on other replicas, so that their results are unknown here: these own ones,
    * and possibly copies of forwarded batches.
+   *
+   * @param slots null for all, because the epoch has ended. Otherwise a copy of a forwarded batch may still execute.
    */
-  executedElsewhere(slots: Iterable<number> = this.#running.keys()): void {
-    const own = [...slots].flatMap((slot) => this.#takeRunning(slot) ?? [])
+  executedElsewhere(slots: Iterable<number> | null): void {
+    const own = [...(slots ?? this.#running.keys())].flatMap((slot) => this.#takeRunning(slot) ?? [])
     for (const queued of [...own, ...this.forwarder.takeAll()]) {
       this.#release(queued)
-      for (const entry of queued.entries) this.#listener.lost(entry, LAGGED)
+      const isSettled = slots === null || own.includes(queued)
+      for (const entry of queued.entries) this.#listener.lost(entry, { ...LAGGED, isSettled })
     }
   }
 

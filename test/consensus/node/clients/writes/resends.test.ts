@@ -143,7 +143,7 @@ test('a long pipeline that halts at every command is journaled only a few times,
   proposer.submit(many(300, { work: MAX_WORK }))
   const groupBytes = proposer.journalBytes
   assert.equal(proposer.drain(TIMEOUT_MS / 4), [repeated(300, 'applied')])
-  assert.ok(proposer.journalBytes < 7 * groupBytes, `${proposer.journalBytes} of ${groupBytes} bytes`)
+  assert.ok(proposer.journalBytes < 6 * groupBytes, `${proposer.journalBytes} of ${groupBytes} bytes`)
 })
 
 test('the growth of a pipeline of large writes is found in a few attempts', () => {
