@@ -191,7 +191,7 @@ export class Reservations implements GrowthGrants {
       return this.#reserve(wanted + Math.floor(extra), room)
     }
     const debt = credit === undefined ? null : (owedBytes ?? 0) + (this.#lentBytes.get(credit) ?? 0)
-    const share = this.#available(freeBytes - this.#members * this.#reservedBytes, this.#members, debt)
+    const share = this.#available(freeBytes, this.#members, debt, this.#members * this.#reservedBytes)
     if (needed <= share || needed > room) return this.#lend(this.#reserve(Math.min(wanted, share), room), credit)
     if (this.#reservedBytes === 0) return this.#lend(this.#reserve(needed, room), credit)
     this.#isAwaited = true
@@ -212,11 +212,13 @@ export class Reservations implements GrowthGrants {
    *
    * @param freeBytes negative if the reserve is in use
    * @param owedBytes null for a client without credit
+   * @param openBytes what all members have reserved, if each has as much as this one. It counts twice against the
+   * reserve, so that open loans take at most half of it: no member sees those of the others, and all keep lending.
    */
-  #available(freeBytes: number, parts: number, owedBytes: number | null): number {
-    const reserveBytes = RESERVE * this.#limit.bytes + Math.min(freeBytes, 0)
+  #available(freeBytes: number, parts: number, owedBytes: number | null, openBytes = 0): number {
+    const reserveBytes = RESERVE * this.#limit.bytes + Math.min(freeBytes - 2 * openBytes, 0)
     const borrowed = owedBytes === null ? 0 : Math.max(CREDIT * reserveBytes - owedBytes, 0)
-    return Math.floor(Math.max(freeBytes, 0) / parts + borrowed)
+    return Math.floor(Math.max(freeBytes - openBytes, 0) / parts + borrowed)
   }
 
   #lend(grant: Grant, credit: object | undefined): Grant {
