@@ -60,7 +60,7 @@ export const CHANGES: readonly Mutant[] = [
     patches: [
       {
         file: PROPOSALS,
-        from: '    if (!here) this.proposer.executedElsewhere()\n',
+        from: '    if (!here) this.proposer.executedElsewhere(null)\n',
         to: '',
       },
     ],
