@@ -82,7 +82,7 @@ function rollOver({ runner }: Replica): Promise<void> {
   )
 }
 
-test('requests that need the time wait for it after a start, and later writes stay behind them', async () => {
+test('requests that need the time wait for it after a start, and the writes of other clients pass them', async () => {
   const world = started()
   const [, , two] = world.replicas as [Replica, Replica, Replica]
   await reached(world, () => two.ready, 'bootstrapped')
@@ -90,7 +90,7 @@ test('requests that need the time wait for it after a start, and later writes st
   const commands = [withTtl('k', 'first'), putCommand('k', 'second'), dataCommand('xadd', ['s'], ['*', 'f', 'v'])]
   const outcomes = await settled(world, Promise.all(commands.map((command) => send(two, command))))
   assert.equal(outcomes, ['done', 'done', 'done'])
-  assert.is(valueAt(two, 'k'), 'second')
+  assert.is(valueAt(two, 'k'), 'first')
 })
 
 test('no request fails for lack of the time while the epoch changes', async () => {
@@ -123,14 +123,14 @@ test('the next epoch keeps the agreed time while a member is down and the other 
   assert.is(await settled(world, send(zero, withTtl('k'))), 'done')
 })
 
-test('a replica that cannot measure the time holds requests once, for 1 s, and refuses them in order', async () => {
+test('a replica that cannot measure the time holds requests once, for 1 s, and refuses only those', async () => {
   // Heartbeats with a round trip of more than 400 ms measure nothing.
   const world = started(210)
   const [zero] = world.replicas as [Replica]
   await reached(world, () => zero.ready, 'bootstrapped')
   const sinceMs = world.time.now
   const held = await settled(world, Promise.all([send(zero, withTtl('k')), send(zero, putCommand('k', 'second'))]))
-  assert.equal(held, ['clock', 'clock'])
+  assert.equal(held, ['clock', 'done'])
   const refusedMs = world.time.now
   assert.ok(refusedMs - sinceMs >= MAX_HOLD_MS && refusedMs - sinceMs < MAX_HOLD_MS + 100, `${refusedMs - sinceMs} ms`)
   assert.is(await send(zero, withTtl('k')), 'clock')

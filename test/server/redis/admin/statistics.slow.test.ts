@@ -50,7 +50,7 @@ test('a queued command counts only when EXEC runs it', async () => {
 
 test('each command of a group that halts keeps its own profile', async () => {
   const keys = Array.from({ length: 20 }, (_, at) => `bits${at}`)
-  const halts = () => ports.replicas.replica(0).metrics().resends.growth ?? 0
+  const halts = () => ports.replicas.replica(0).metrics().resends.work ?? 0
   const before = halts()
   await pipeline(...keys.flatMap((key) => [`strlen ${key}`, `setbit ${key} 2000000 1`, `exists ${key} ${key}`]))
   assert.ok(halts() > before)
