@@ -12,6 +12,8 @@ interface Waiting {
   readonly principal: Principal | null
   /** Whether the plan has been in the log without effect. */
   readonly isResend: boolean
+  /** No older plan may share a group with this one. */
+  startsGroup: boolean
 }
 
 /** The size of a plan's store command. */
@@ -35,9 +37,15 @@ export class Backlog {
   prepend(plans: readonly Plan[], principal: Principal | null, isResend = false): void {
     for (let at = plans.length - 1; at >= 0; at--) {
       const plan = plans[at] as Plan
-      this.#stack.push({ plan, principal, isResend })
+      this.#stack.push({ plan, principal, isResend, startsGroup: false })
       this.bytes += bytesOf(plan)
     }
+  }
+
+  /** Keeps the plans that are prepended next out of the group of the present ones. */
+  separate(): void {
+    const oldest = this.#stack.at(-1)
+    if (oldest !== undefined) oldest.startsGroup = true
   }
 
   /**
@@ -47,7 +55,8 @@ export class Backlog {
    */
   fill(group: PlanGroup, isFirst: boolean): void {
     while (!this.isEmpty && !group.isFull) {
-      const { plan, principal, isResend } = this.#stack.at(-1) as Waiting
+      const { plan, principal, isResend, startsGroup } = this.#stack.at(-1) as Waiting
+      if (startsGroup && !group.isEmpty) return
       const cost = isResend ? bytesOf(plan) : 0
       const isPaid = cost <= this.credit.bytes || (isFirst && group.isEmpty)
       if (!isPaid || !group.add(plan, principal)) return

@@ -118,6 +118,7 @@ export class RedisConnection implements Wire {
     this.#pipeline = new Pipeline(port, {
       repliesAtOnce: ({ isLong }) => this.#mayReply && !isLong,
       responded: (flight) => this.#onResponse(flight),
+      guard: (act) => this.#guard(act),
       lostOrder: () => this.#closeWhenIdle(),
     })
     socket.on('data', (chunk) => {

@@ -20,6 +20,9 @@ const MAX_RESULT_BYTES = 8 << 20
  */
 const LINGER_MS = 5000
 
+/** The number of plans over which the size of results is averaged. */
+const AVERAGED_PLANS = 16
+
 const UNSETTLED = 'the outcome of an earlier write on this connection is still unknown'
 
 /** What a pipeline needs from its connection. No method may throw. */
@@ -30,6 +33,8 @@ export interface PipelineListener {
   responded(flight: Flight): void
   /** A write may take effect at any later time, so the connection must close. */
   lostOrder(): void
+  /** Runs code whose errors must close this connection, and not reach the replica. */
+  guard(act: () => void): void
 }
 
 /**
@@ -48,6 +53,8 @@ export class Pipeline {
   #commandBytes = 0
   #resultBytes = 0
   #writes = 0
+  /** The moving average of the result bytes per plan. */
+  #usualBytes = 0
   #stream: Stream | null = null
   /** When a group last needed the log, in ms. */
   #loggedMs = 0
@@ -104,7 +111,7 @@ export class Pipeline {
     } else if (this.#stream !== null && this.#hasQuorumReads) {
       // The open quorum reads could take effect after this group, so they move into the stream before it.
       this.backlog.prepend(group.plans, group.principal)
-      return this.#recallAll()
+      return this.#recallAll(true)
     }
     this.#send(new Flight(group), requester)
   }
@@ -142,14 +149,14 @@ export class Pipeline {
     }
   }
 
-  /** Returns the size of the strings that the group would read from the local state, up to the limit. */
+  /** Predicts the size of a group's results, from the strings that it would read now and from recent results. */
   #estimate({ plans }: PlanGroup): number {
     const { keys } = this.#port.replica
     let bytes = 0
     for (const { operations } of plans) {
       for (const operation of operations) bytes += keys?.resultBytes(operation, 0, operation.length) ?? 0
     }
-    return Math.min(bytes, MAX_RESULT_BYTES)
+    return Math.min(Math.max(bytes, Math.floor(plans.length * this.#usualBytes)), MAX_RESULT_BYTES)
   }
 
   #onResponse(flight: Flight, response: GroupResponse | null): void {
@@ -160,16 +167,18 @@ export class Pipeline {
       this.#unsettled++
       whenSettled(response, (late) => this.#onSettled(flight, late))
     }
-    if (this.#signal.aborted) return this.#undelivered.putBackIfEnded()
+    if (this.#signal.aborted) return this.#listener.guard(() => this.#undelivered.putBackIfEnded())
     const bytes = response?.outcome === 'done' ? response.results.length : 0
     this.#resultBytes += bytes - flight.resultBytes
     flight.resultBytes = bytes
+    const { length } = flight.group.plans
+    this.#usualBytes += (bytes - length * this.#usualBytes) / Math.max(length, AVERAGED_PLANS)
     this.#listener.responded(flight)
   }
 
   #onSettled(flight: Flight, response: GroupResponse): void {
     flight.late = retained(response)
-    this.#undelivered.putBackIfEnded()
+    this.#listener.guard(() => this.#undelivered.putBackIfEnded())
     if (response.outcome === 'unknown' && response.isSettled !== true) this.#listener.lostOrder()
     else this.#unsettled--
   }
@@ -212,10 +221,12 @@ export class Pipeline {
     if (reason === 'reads') this.#repeats = isQuorumRead && resultBytes < MAX_RESULT_BYTES / 2 ? 'late' : 'large'
   }
 
-  #recallAll(): void {
+  /** @param keepsGroups each group keeps its own limit on results, because its reads cannot be repeated later */
+  #recallAll(keepsGroups = false): void {
     for (let flight = this.#flights.pop(); flight !== undefined; flight = this.#flights.pop()) {
       flight.isRecalled = true
       this.#count(flight, -1)
+      if (keepsGroups) this.backlog.separate()
       this.backlog.prepend(flight.group.plans, flight.group.principal, !flight.isQuorumRead)
     }
   }

@@ -237,4 +237,25 @@ test('a client that does not read is disconnected if its open reads turn out to 
     await replies
   }))
 
+const LARGE_READS = times(40, () => [['LRANGE', 'list', '0', '-1']])
+
+test('large quorum reads that move into the stream before a write keep their results', () =>
+  withSites(async (cluster) => {
+    const connection = cluster.sites[0].redis()
+    await connection.call('RPUSH', 'list', 'x'.repeat(1_000_000))
+    assertNoFailure(await send(cluster, connection, [...LARGE_READS, [['SET', 'k', 'v']]], 1))
+  }))
+
+test('a connection whose reads of collections have been large has few of them in flight', () =>
+  withSites(async (cluster) => {
+    const [site] = cluster.sites
+    const connection = site.redis()
+    await connection.call('RPUSH', 'list', 'x'.repeat(1_000_000))
+    await send(cluster, connection, LARGE_READS.slice(0, 12), 1)
+    const replies = send(cluster, connection, LARGE_READS.slice(0, 24), 1)
+    await cluster.sleep(30)
+    assertAtMost(site.runner.member.reads.waiting, 16, 'quorum reads in flight')
+    assertNoFailure(await replies)
+  }))
+
 test.run()
