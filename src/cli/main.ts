@@ -39,7 +39,8 @@ try {
 } catch (error) {
   const [what = ''] = (error as Error).message.split('\n')
   const isScarce = descriptors < DESCRIPTORS_TO_LOAD || SCARCE.has((error as NodeJS.ErrnoException).code ?? '')
-  if (what.startsWith(NO_BINARY)) {
+  // Without a free descriptor, `lmdb` cannot list its binaries, and reports that it has none.
+  if (what.startsWith(NO_BINARY) && !isScarce) {
     printError(
       `${what}: reinstall the packages on this platform, including optional dependencies (unsupported_platform)`,
     )
