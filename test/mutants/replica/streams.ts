@@ -52,7 +52,8 @@ export const STREAM_RULES: readonly Mutant[] = [
   simulated('stream: a replica resends a group that is in flight', 'halts', {
     file: RESENDS,
     from: 'stream.entries[stream.sent]?.isParked === true',
-    to: 'stream.entries[stream.sent]?.remainder',
+    // Without the credit as a bound, the same part would be resent for ever.
+    to: 'stream.entries[stream.sent]?.[stream.credit.bytes > 0 ? "remainder" : "isParked"]',
   }),
   simulated('stream: the library renumbers a command that may have run', 'overload', {
     file: 'client/stream.ts',
