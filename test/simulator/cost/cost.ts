@@ -64,12 +64,18 @@ function boundOf({ calls, gap }: Pipeline, client: ClientKind): PipelineCost {
   const commands = calls.flatMap(({ commands }) => commands)
   const bytes = commands.reduce((sum, words) => sum + encode(words).length + COMMAND_BYTES, 0)
   const instances = (gap === 0 ? 1 : calls.length) + extra
+  const resends = commands.some(addsMuch) ? 1 : 0
   return {
-    last: MAX_ROUND_TRIPS + extra,
+    last: MAX_ROUND_TRIPS + extra + resends,
     // A quorum read that is open when its connection writes starts again, in the stream.
-    slowest: MAX_ROUND_TRIPS + extra + (client === 'Redis' ? 1 : 0),
-    journalBytes: bytes + instances * INSTANCE_BYTES,
+    slowest: MAX_ROUND_TRIPS + extra + resends + (client === 'Redis' ? 1 : 0),
+    journalBytes: (1 + resends) * (bytes + instances * INSTANCE_BYTES),
   }
+}
+
+/** Whether a small command adds a megabyte. That may be more than was reserved for it, and then it halts by design. */
+function addsMuch([name, , offset]: readonly string[]): boolean {
+  return name === 'setrange' && Number(offset) >= 1e6
 }
 
 function describe({ calls, gap }: Pipeline): string {
