@@ -61,6 +61,7 @@ on any replica, and it is applied exactly once. Without a session, not even a re
     columns: OF_REQUEST,
     figures: () => [UNKNOWN_STATUS, CommandExit.unknown],
     advice: {
+      aborted: 'Nothing if the outcome is `refused`. If it is `unknown`, the write may still be applied.',
       timeout: 'Retry with the same session and request number. Without a session, see above.',
       session_expired: 'Read the keys that the request would have changed, then continue with a new session.',
       result_gone: 'Do not retry: the request was applied. Read the key if you need the result.',

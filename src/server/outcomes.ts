@@ -84,6 +84,7 @@ export const ERROR_MAPPINGS: { readonly [code in ErrorCode]: ErrorMapping } = {
   read_only: { status: 403, command: refused, replica: internal },
   clock: { status: 503, command: refused, replica: internal },
   timeout: { status: 500, command: refused, replica: internal },
+  aborted: { status: 500, command: refused, replica: internal },
   session_expired: { status: 500, command: refused, replica: internal },
   result_gone: { status: 500, command: refused, replica: internal },
   closed: { status: 503, command: refused, replica: internal },

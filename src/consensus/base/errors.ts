@@ -63,6 +63,8 @@ export const ErrorCode = {
   clock: 'clock',
   /** No response arrived in time. The request may have been applied, or may still be. */
   timeout: 'timeout',
+  /** The caller's `AbortSignal` was aborted. Check the outcome: a write that was already sent may still be applied. */
+  aborted: 'aborted',
   /**
    * The request number was already acknowledged, or its session was closed. This attempt was not applied, but an
    * earlier one may have been.
