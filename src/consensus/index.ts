@@ -3,7 +3,26 @@
 export { CommandError, EpaxosError, ErrorCode, type Outcome } from './base/errors.ts'
 export { FootprintBuilder } from './engine/footprint.ts'
 export { encodeGroup, type GroupOptions } from './execution/groups.ts'
-export type { ChangeListener, IncrementalRestore, IncrementalSnapshot, StateMachine } from './execution/machine.ts'
+export type {
+  ChangeListener,
+  Checksums,
+  CommandDescription,
+  EntryListener,
+  Incremental,
+  IncrementalRestore,
+  IncrementalSnapshot,
+  KeyedHashing,
+  KeyspaceSupport,
+  MachineExpiries,
+  MachineFactory,
+  Maintenance,
+  Queries,
+  Sizes,
+  StateMachine,
+  Timestamps,
+  Versioning,
+  Watchable,
+} from './execution/machine.ts'
 export { ResultBuffer } from './execution/result-buffer.ts'
 export type { Change, Watch, WatchOptions } from './execution/watch.ts'
 export type { Logger } from './node/base/logger.ts'

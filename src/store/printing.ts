@@ -1,7 +1,7 @@
 import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
 import type { FootprintBuilder } from '../consensus/engine/footprint.ts'
 import { ChunkReader, ChunkWriter, inChunks } from '../consensus/execution/chunks.ts'
-import type { IncrementalSnapshot, StateMachine } from '../consensus/execution/machine.ts'
+import type { Incremental, StateMachine } from '../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
 
 export const MAX_LINE_BYTES = 64 << 10
@@ -20,6 +20,14 @@ const NEWLINE = 0x0a
 export class PrintingMachine implements StateMachine {
   readonly #print: (line: string, number: number) => void
   #lines: string[] = []
+  readonly incremental: Incremental = {
+    // Lines never change, so a shallow copy captures the transcript.
+    capture: () => ({ chunks: write([...this.#lines]), waitingBytes: 0, release: () => {} }),
+    beginRestore: (chunks) => {
+      const lines: string[] = []
+      return { steps: read(chunks, lines), finish: () => this.#replace(lines) }
+    },
+  }
 
   /** @param print called for each line when it executes, and for all lines after a restore */
   constructor(print: (line: string, number: number) => void = () => {}) {
@@ -54,17 +62,14 @@ export class PrintingMachine implements StateMachine {
     return write(this.#lines)
   }
 
-  /** Lines never change, so a shallow copy captures the transcript. */
-  capture(): IncrementalSnapshot {
-    return { chunks: write([...this.#lines]), waitingBytes: 0, release: () => {} }
-  }
-
   /** Throws an `EpaxosError` with code `corrupt` for an invalid snapshot, and leaves the state unchanged. */
   restore(chunks: Iterable<Uint8Array>): void {
-    const source = new ChunkReader(chunks)
-    const lines: string[] = []
-    for (let left = source.u32(); left > 0; left--) lines.push(decoder.decode(source.bytes(source.u32())))
-    source.end()
+    const { steps, finish } = this.incremental.beginRestore(chunks)
+    for (const _ of steps);
+    finish()
+  }
+
+  #replace(lines: string[]): void {
     this.#lines = lines
     lines.forEach((line, i) => {
       this.#print(line, i + 1)
@@ -82,6 +87,13 @@ function write(lines: readonly string[]): Iterable<Uint8Array> {
     out.bytes(bytes)
   }
   return inChunks(lines, add, start)
+}
+
+/** Decodes a snapshot into `lines`, one line per step. */
+function* read(chunks: Iterable<Uint8Array>, lines: string[]): Iterable<unknown> {
+  const source = new ChunkReader(chunks)
+  for (let left = source.u32(); left > 0; left--) yield lines.push(decoder.decode(source.bytes(source.u32())))
+  source.end()
 }
 
 function isText(bytes: Uint8Array): boolean {

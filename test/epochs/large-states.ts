@@ -30,6 +30,7 @@ async function fill(world: World, replica: Replica): Promise<void> {
 /** Makes the machine produce its snapshot in many chunks, while commands continue. */
 function divide({ run }: Replica): void {
   const { machine } = run as ReplicaRun
+  const { incremental } = machine
   const capture = (): IncrementalSnapshot => {
     const bytes = Buffer.concat([...machine.snapshot()])
     function* chunks() {
@@ -37,7 +38,9 @@ function divide({ run }: Replica): void {
     }
     return { chunks: chunks(), waitingBytes: 0, release: () => {} }
   }
-  Object.assign(machine, { capture })
+  const beginRestore = (chunks: Iterable<Uint8Array>) =>
+    incremental?.beginRestore(chunks) ?? { steps: [], finish: () => machine.restore(chunks) }
+  Object.assign(machine, { incremental: { capture, beginRestore } })
 }
 
 /**

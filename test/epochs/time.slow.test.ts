@@ -33,7 +33,7 @@ function started(delayMs = DELAY_MS): World {
   const makeMachine = workload.machine.bind(workload)
   const withKey = () => {
     const machine = makeMachine()
-    machine.hashing?.setKey(1, 2)
+    machine.keyspace?.hashing.setKey(1, 2)
     return machine
   }
   Object.assign(workload, { machine: withKey })

@@ -213,9 +213,11 @@ export class Simulation {
       if (hash !== hashes[0]) throw new Violation('State', `replicas have executed the same, and differ: ${hashes}`)
     }
     const machines = members.map(({ run }) => run?.machine)
-    const sizes = machines.map((machine) => machine?.liveBytes)
+    const sizes = machines.map((machine) => machine?.sizes?.liveBytes)
     if (new Set(sizes).size > 1) throw new Violation('State', `equal states have different live bytes: ${sizes}`)
-    const keys = machines.map((machine) => JSON.stringify((machine?.hashing as Keyspace | undefined)?.hashKey))
+    const keys = machines.map((machine) =>
+      JSON.stringify((machine?.keyspace?.hashing as Keyspace | undefined)?.hashKey),
+    )
     if (new Set(keys).size > 1) throw new Violation('State', `replicas have different hash keys: ${keys}`)
     for (const replica of replicas) replica.run?.checkAll()
     const [machine] = members.map(({ run }) => run?.machine)

@@ -16,12 +16,10 @@ export const NEXT: readonly Patch[] = [
   // A state machine that changes follows the cluster version.
   {
     file: 'store/key-value/machine.ts',
-    from: '  get changed(): ChangeListener | null {\n',
-    to: `  useVersion({ format }: { format: number }): void {
-    present.isNext = format >= ${NEXT_FORMAT}
-  }
-
-  get changed(): ChangeListener | null {\n`,
+    from: '    this.watches = this.queries\n',
+    to: `    this.watches = this.queries
+    const useVersion = ({ format }: { format: number }) => void (present.isNext = format >= ${NEXT_FORMAT})
+    Object.assign(this, { versioning: { version: 0, names: {}, useVersion } })\n`,
   },
   {
     file: 'store/key-value/machine.ts',

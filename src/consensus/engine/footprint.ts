@@ -1,3 +1,5 @@
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
+
 /**
  * A footprint names the keys that a batch of commands touches, as 64-bit key hashes (two 32-bit lanes).
  *
@@ -91,63 +93,54 @@ function finish(lo: number, hi: number): void {
   hashed.hi = (h ^ (h >>> 16)) >>> 0
 }
 
-const OPEN = 0x7b
-const CLOSE = 0x7d
-
-/**
- * Hashes the part of a key that determines its ordering into {@link hashed}: the hash tag in its first pair of braces,
- * as in Redis Cluster, or else the whole key. Commands on `{cart7}:items` and `{cart7}:total` are therefore ordered
- * with each other, and a script that declares one of these keys may access both. Returns whether the key has a tag.
- */
-export function hashOrder(key: Uint8Array, start = 0, end = key.length): boolean {
-  for (let open = start; open < end; open++) {
-    if (key[open] !== OPEN) continue
-    let close = open + 1
-    while (close < end && key[close] !== CLOSE) close++
-    if (close === end || close === open + 1) break
-    hashKey(key, open + 1, close)
-    return true
-  }
-  hashKey(key, start, end)
-  return false
-}
-
-/**
- * Returns the hash of the namespace of a key (protocol.md §7), and overwrites {@link hashed}. The keys with one hash
- * tag already count as one key, which is also their namespace.
- */
-export function namespaceOf(key: Uint8Array, start = 0, end = key.length): KeyHash {
-  if (!hashOrder(key, start, end)) hashPrefix(key, start, end)
-  return { lo: hashed.lo, hi: hashed.hi }
-}
-
 export function isSameHash(a: KeyHash | null, b: KeyHash | null): boolean {
   return a === b || (a !== null && b !== null && a.lo === b.lo && a.hi === b.hi)
 }
 
-const COLON = 0x3a
-
-/** In the key-value store, a key outside the default database starts with this byte and the database number. */
-export const DATABASE_MARK = 0xff
-
 /**
- * Hashes the namespace of a key without a hash tag into {@link hashed}: its bytes up to the first colon, or only its
- * database if it has no colon. The function differs from {@link hashKey}, so no key is confused with a namespace.
+ * Hashes the name of a namespace (protocol.md §7), `name[start, end)`, into {@link hashed}. The function differs from
+ * {@link hashKey}, so no key is confused with a namespace.
  */
-function hashPrefix(key: Uint8Array, start: number, end: number): void {
-  let last = start
-  while (last < end && key[last] !== COLON) last++
-  if (last === end) last = end - start >= 2 && key[start] === DATABASE_MARK ? start + 1 : start - 1
+export function hashNamespace(name: Uint8Array, start: number, end: number): void {
   let lo = SEED_HI
   let hi = SEED_LO | 0
-  for (let i = start; i <= last; i++) {
-    lo = Math.imul(lo ^ (key[i] as number), 0xcc9e2d51)
+  for (let i = start; i < end; i++) {
+    lo = Math.imul(lo ^ (name[i] as number), 0xcc9e2d51)
     lo ^= lo >>> 15
     hi = Math.imul(hi ^ lo, 0x1b873593)
     hi ^= hi >>> 13
   }
   hashed.lo = lo >>> 0
   hashed.hi = hi >>> 0
+}
+
+/** A key as bytes, or as a string that stands for its UTF-8 encoding. */
+export type Key = Uint8Array | string
+
+/** Whether `bytes[start, end)` is a range of a byte array. The arguments may come from plain JavaScript. */
+export function isRange(bytes: unknown, start: number, end: number): bytes is Uint8Array {
+  // An array from another realm, as in some test runners, is not an instance of this realm's class.
+  const isBytes = bytes instanceof Uint8Array || Object.prototype.toString.call(bytes) === '[object Uint8Array]'
+  return isBytes && start >>> 0 === start && end >>> 0 === end && start <= end && end <= (bytes as Uint8Array).length
+}
+
+const encoder = new TextEncoder()
+
+/** Returns the bytes of a key. Throws an `EpaxosError` with code `bad_command` if the arguments do not name a key. */
+export function bytesOfKey(key: Key, start?: number, end?: number): Uint8Array {
+  if (typeof key === 'string' && start === undefined && end === undefined) return encoder.encode(key)
+  if (isRange(key, start ?? 0, end ?? key?.length)) return key.subarray(start, end)
+  const given = isRange(key, 0, 0) ? `${(key as Uint8Array).length} bytes` : `a value of type ${typeof key}`
+  const range = start === undefined && end === undefined ? '' : ` with the range from ${start} to ${end}`
+  const rule = 'must be a string, or a Uint8Array with an optional range within it'
+  throw new EpaxosError(ErrorCode.badCommand, `invalid key in a footprint: ${rule}, got ${given}${range}`)
+}
+
+/** Hashes a key as {@link FootprintBuilder.write} describes it, into {@link hashed}. */
+function hashGiven(key: Key, start?: number, end?: number, orderStart = start, orderEnd = end): void {
+  if (orderStart !== undefined && orderEnd !== undefined && isRange(key, orderStart, orderEnd))
+    hashKey(key, orderStart, orderEnd)
+  else hashKey(bytesOfKey(key, orderStart, orderEnd))
 }
 
 /** Builds the footprint of one batch. A builder is reused for every batch, so that a command allocates nothing. */
@@ -175,26 +168,33 @@ export class FootprintBuilder {
     return (this.#writeWords >>> 1) + this.#everything
   }
 
-  /** @param hasNamespace also reads the namespace of the key, as every key must that {@link writeNamespace} covers */
-  write(key: Uint8Array, start = 0, end = key.length, hasNamespace = false): void {
-    const hasTag = hashOrder(key, start, end)
+  /**
+   * Declares that the command may write a key: a string, or `key[start, end)`, by default the whole array. Throws an
+   * `EpaxosError` with code `bad_command` for anything else.
+   *
+   * @param orderStart with `orderEnd`, the part of the array that identifies the key. Keys that share it count as one.
+   */
+  write(key: Key, start?: number, end?: number, orderStart?: number, orderEnd?: number): void {
+    hashGiven(key, start, end, orderStart, orderEnd)
     if (this.#writeWords + 2 > this.#writes.length) this.#writes = grown(this.#writes)
     this.#writes[this.#writeWords++] = hashed.lo
     this.#writes[this.#writeWords++] = hashed.hi
-    if (hasNamespace && !hasTag) this.#readNamespace(key, start, end)
   }
 
-  /** @param hasNamespace as for {@link write} */
-  read(key: Uint8Array, start = 0, end = key.length, hasNamespace = false): void {
-    const hasTag = hashOrder(key, start, end)
+  /** Declares that the command may read a key. The arguments are as for {@link write}. */
+  read(key: Key, start?: number, end?: number, orderStart?: number, orderEnd?: number): void {
+    hashGiven(key, start, end, orderStart, orderEnd)
     if (this.#readWords + 2 > this.#reads.length) this.#reads = grown(this.#reads)
     this.#reads[this.#readWords++] = hashed.lo
     this.#reads[this.#readWords++] = hashed.hi
-    if (hasNamespace && !hasTag) this.#readNamespace(key, start, end)
   }
 
-  #readNamespace(key: Uint8Array, start: number, end: number): void {
-    hashPrefix(key, start, end)
+  /**
+   * Declares that the key added last has the namespace `name[start, end)` as its parent, as every key must that
+   * {@link writeNamespace} covers. A read of one key and its namespace can still bypass the log.
+   */
+  readNamespace(name: Uint8Array, start: number, end: number): void {
+    hashNamespace(name, start, end)
     const { lo, hi } = hashed
     const last = this.#namespaceAt
     if (last >= 0 && this.#reads[last] === lo && this.#reads[last + 1] === hi) return

@@ -9,7 +9,7 @@ export interface Allowance {
   readonly memory: number
   /** The bytes of its result, whether or not a client is waiting for it. */
   readonly reply: number
-  /** The net increase of `StateMachine.liveBytes`, judged when the command ends. */
+  /** The net increase of `Sizes.liveBytes`, judged when the command ends. */
   readonly growth: number
 }
 
@@ -93,7 +93,7 @@ export interface Halt {
 
 /** What the groups of an instance have used, by their index in the batch. Only its proposer learns this. */
 export interface GroupReports {
-  /** The net change of `StateMachine.liveBytes`. */
+  /** The net change of `Sizes.liveBytes`. */
   readonly growths: readonly number[]
   readonly halts: ReadonlyMap<number, Halt>
   /** See `ResultWriter.profiles`. */

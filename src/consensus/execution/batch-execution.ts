@@ -235,7 +235,7 @@ export class BatchExecution {
 
   #maintain(): void {
     this.#unmaintainedWork = 0
-    const { maintenance } = this.#machine
+    const maintenance = this.#machine.keyspace?.maintenance
     if (maintenance?.isDue === true) maintenance.step(false)
   }
 
@@ -245,7 +245,7 @@ export class BatchExecution {
     if (group.kind === GroupKind.forwarded && !this.#skipToFirstCopy()) return
     this.commands += group.count
     this.#session = undefined
-    this.#account.beginGroup(group.readAllowance(), this.#machine.liveBytes ?? 0)
+    this.#account.beginGroup(group.readAllowance(), this.#machine.sizes?.liveBytes ?? 0)
     const { stream } = this.#account.total
     this.#halt = stream === undefined ? null : enterStream(this.#sessions, group, stream)
     this.#completed = 0
@@ -255,8 +255,8 @@ export class BatchExecution {
     else if (group.kind === GroupKind.open) this.#openSession()
     else if (group.kind === GroupKind.tick) {
       this.#sessions.tick(group.first, this.#row, group.acknowledged, this.#majority)
-    } else if (group.kind === GroupKind.hashKey && this.#machine.hashing?.hasKey === false) {
-      this.#machine.hashing.setKey(group.first, group.acknowledged)
+    } else if (group.kind === GroupKind.hashKey && this.#machine.keyspace?.hashing.hasKey === false) {
+      this.#machine.keyspace.hashing.setKey(group.first, group.acknowledged)
     }
   }
 
@@ -293,7 +293,7 @@ export class BatchExecution {
   #endGroup(results: ResultWriter): void {
     results.endGroup()
     const index = this.#groupIndex++
-    this.#reports.growths[index] = this.#account.growthAt(this.#machine.liveBytes ?? 0)
+    this.#reports.growths[index] = this.#account.growthAt(this.#machine.sizes?.liveBytes ?? 0)
     this.#reports.profiles[index] = results.profiles
     if (this.#halt !== null) this.#reports.halts.set(index, this.#halt)
   }
@@ -346,7 +346,7 @@ export class BatchExecution {
   #read(): number {
     const { commandStart, commandEnd } = this.#group
     const account = this.#account
-    const needed = this.#machine.resultBytes?.(this.#bytes, commandStart, commandEnd) ?? 0
+    const needed = this.#machine.sizes?.resultBytes(this.#bytes, commandStart, commandEnd) ?? 0
     const reservedBytes = account.reserveRead(needed)
     if (reservedBytes === null) {
       this.#halt = { reason: 'reply', needed }
@@ -438,14 +438,14 @@ export class BatchExecution {
   /** Returns false if the write was rolled back. It has then either halted the group or set {@link #exceeded}. */
   #applyTo(result: ResultBuffer): boolean {
     const account = this.#account
-    result.allow(account.forWrite(this.#machine.liveBytes ?? 0))
+    result.allow(account.forWrite(this.#machine.sizes?.liveBytes ?? 0))
     this.#machine.apply(this.#bytes, this.#group.commandStart, this.#group.commandEnd, result)
     const { work, excess } = result
     this.#work += work
     account.drawWrite(work, excess === null ? result.written : 0)
     if (excess !== null) {
       const { resource, needed } = excess
-      this.#exceeded = account.isFinal(excess, this.#machine.liveBytes ?? 0) ? resource : null
+      this.#exceeded = account.isFinal(excess, this.#machine.sizes?.liveBytes ?? 0) ? resource : null
       if (this.#exceeded === null) this.#halt = { reason: resource as Halt['reason'], needed }
       return false
     }

@@ -44,7 +44,7 @@ interface ExecutorOptions {
   /**
    * Called for each executed instance, in order; it must mark the instance as executed. `results` is a copy of the
    * results of its groups (results.ts), or null for a no-op and for instances of other rows. `change` is the difference
-   * that the instance made to `StateMachine.stateSum`, as a signed 32-bit integer. The callback may commit further
+   * that the instance made to `Checksums.stateSum`, as a signed 32-bit integer. The callback may commit further
    * instances, but must not call `run`.
    */
   onExecuted(row: number, slot: number, results: Uint8Array | null, change: number): void
@@ -79,7 +79,7 @@ interface CurrentInstance {
   readonly batch: Batch | null
   /** Null for instances of other rows: only the replica that proposed a batch responds to its clients. */
   readonly results: ResultWriter | null
-  /** `StateMachine.stateSum` before its first command. Between its slices only reads touch the machine. */
+  /** `Checksums.stateSum` before its first command. Between its slices only reads touch the machine. */
   readonly sumBefore: number
 }
 
@@ -197,7 +197,7 @@ export class Executor {
    */
   stateHash(): string {
     const { machine } = this.#options
-    return this.#withSessions(machine.stateHash?.() ?? hashChunks(machine.snapshot()))
+    return this.#withSessions(machine.checksums?.stateHash() ?? hashChunks(machine.snapshot()))
   }
 
   #withSessions(state: string): string {
@@ -212,7 +212,7 @@ export class Executor {
    */
   quickHash(): number {
     if (this.#current !== null || !this.executed.isPrefix) return 0
-    const state = this.#options.machine.stateHash?.() ?? this.#snapshotHash.after(this.executed.vector)
+    const state = this.#options.machine.checksums?.stateHash() ?? this.#snapshotHash.after(this.executed.vector)
     if (state === null) return 0
     let [lo, hi] = [0x811c9dc5, 0x9e3779b1]
     const text = this.#withSessions(state)
@@ -284,7 +284,7 @@ export class Executor {
     const { batchOf, ownRow, isChecked } = this.#options
     const batch = batchOf(row, slot)
     const results = row === ownRow ? this.#results : null
-    this.#current = { row, slot, batch, results, sumBefore: this.#options.machine.stateSum?.() ?? 0 }
+    this.#current = { row, slot, batch, results, sumBefore: this.#options.machine.checksums?.stateSum() ?? 0 }
     if (batch === null) this.#counts.noops++
     else if ((row === ownRow && isChecked?.(slot, batch) === true) || areGroups(batch.commands, this.#group)) {
       this.#batch.begin(batch.commands, results, row)
@@ -298,7 +298,7 @@ export class Executor {
     const { row, slot, batch, results, sumBefore } = this.#current as CurrentInstance
     if (batch !== null) this.#batch.observer?.afterSlice(hasEnded)
     if (!hasEnded) return false
-    const change = ((this.#options.machine.stateSum?.() ?? 0) - sumBefore) | 0
+    const change = ((this.#options.machine.checksums?.stateSum() ?? 0) - sumBefore) | 0
     this.#current = null
     this.#members--
     this.#counts.instances++
@@ -333,7 +333,7 @@ export class SnapshotHash {
     this.#machine = machine
     this.#failed = failed
     // A machine that implements `capture` is assumed to have a large state.
-    this.#isDisabled = machine.capture !== undefined
+    this.#isDisabled = machine.incremental !== undefined
   }
 
   /** Returns the hash of the state after `executed`, or null if hashing is disabled. */

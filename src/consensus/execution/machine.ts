@@ -8,28 +8,13 @@ import type { ResultBuffer } from './result-buffer.ts'
  * same results and the same state on every replica, so `apply` may use only the command and the state: no clock, no
  * randomness, no files.
  *
+ * Four methods are required. Each of the other properties is a capability, which is either absent or an object with all
+ * of its members; `Replica.open` rejects anything else. No method may be async.
+ *
  * A command is passed as a range of a larger array, `bytes[start, end)`. The array is valid only during the call, and
  * the bytes outside the range belong to other commands.
  */
 export interface StateMachine {
-  /**
-   * The version of the machine; 0 by default. Increment it when you add commands that older binaries do not know.
-   * Clients may send such a command once all replicas run the new binary and the cluster has been upgraded to this
-   * version (`Replica.machineVersion`). Never change the behavior of an existing command: add a new one instead.
-   */
-  readonly version?: number
-  /**
-   * Maps each command name to the {@link version} that introduced it. Replicas reject each other if they disagree on
-   * the commands of a version that both support, because the same command would behave differently on them. Without
-   * this property, the check is skipped.
-   */
-  readonly names?: Readonly<Record<string, number>>
-  /**
-   * Called with the cluster version of an epoch, before anything of that epoch is restored or applied. If footprints,
-   * snapshots, hashes or results differ between versions, choose their form by this value, so that all replicas agree
-   * during a rolling upgrade.
-   */
-  useVersion?(clusterVersion: ClusterVersion): void
   /**
    * Adds to `keys` every key that `apply` may read or write for this command, in any state. Commands whose footprints
    * do not interfere may be applied in different orders on different replicas. Called on the replica that received the
@@ -37,15 +22,6 @@ export interface StateMachine {
    * the client gets `bad_command`.
    */
   footprint(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder): void
-  /**
-   * Writes the current time into a command, in place, because `apply` has no clock. Called for each command after
-   * {@link footprint}, on the replica that received it. If the command needs the time and it is unknown, throw an
-   * `EpaxosError` with code `clock`: the command is then not applied.
-   *
-   * @param now returns the agreed time of the replicas, in integer ms since 1970, or null while this replica does not
-   *   know it
-   */
-  stamp?(bytes: Uint8Array, start: number, end: number, now: () => number | null): void
   /**
    * Applies the command and writes its result to `result`.
    *
@@ -56,73 +32,173 @@ export interface StateMachine {
    * you build an expensive result, but never let the effects of a command depend on it.
    */
   apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void
+  /** Returns the entire state in chunks. Equal states must yield equal bytes. */
+  snapshot(): Iterable<Uint8Array>
+  /**
+   * Replaces the state with the chunks from {@link snapshot} or {@link Incremental.capture}. For any other input, it
+   * must throw an `EpaxosError` with code `corrupt` and leave the state unchanged.
+   */
+  restore(chunks: Iterable<Uint8Array>): void
+
+  /** For rolling upgrades that add commands. Without it, the version is 0. */
+  readonly versioning?: Versioning | undefined
+  /** For large states. Without it, the replica blocks for an entire {@link snapshot} or {@link restore}. */
+  readonly incremental?: Incremental | undefined
+  /** For detecting divergence at any size and under load. Without it, idle replicas compare their snapshots. */
+  readonly checksums?: Checksums | undefined
+  /** For the memory limit of the cluster, which does not apply without it. */
+  readonly sizes?: Sizes | undefined
+  /** For commands that need the time, and for entries with a TTL. */
+  readonly timestamps?: Timestamps | undefined
+  /** For `Replica.watch` and the watches of clients, which are refused without it. */
+  readonly watches?: Watchable | undefined
+  /** For a general-purpose store that has its own hash tables and memory management. */
+  readonly keyspace?: KeyspaceSupport | undefined
+}
+
+/** Creates state machines. Unlike a machine, which holds the state of one replica, a factory may be shared. */
+export interface MachineFactory<Machine extends StateMachine = StateMachine> {
+  /** Returns a new machine in its initial state. */
+  create(): Machine
+}
+
+export interface Versioning {
+  /**
+   * The version of the machine, from 0. Increment it when you add commands that older binaries do not know. Clients may
+   * send such a command once all replicas run the new binary and the cluster has been upgraded to this version
+   * (`Replica.machineVersion`). Never change the behavior of an existing command: add a new one instead.
+   */
+  readonly version: number
+  /**
+   * Maps each command name to the {@link version} that introduced it; empty if the commands have no names. Replicas
+   * reject each other if they disagree on the commands of a version that both support, because the same command would
+   * behave differently on them.
+   */
+  readonly names: Readonly<Record<string, number>>
+  /**
+   * Called with the cluster version of an epoch, before anything of that epoch is restored or applied. If footprints,
+   * snapshots, hashes or results differ between versions, choose their form by this value, so that all replicas agree
+   * during a rolling upgrade.
+   */
+  useVersion(clusterVersion: ClusterVersion): void
+}
+
+export interface Incremental {
+  /**
+   * Starts a snapshot of the current state that is read while further commands are applied. At most one is open at a
+   * time.
+   */
+  capture(): IncrementalSnapshot
+  /**
+   * The incremental form of {@link StateMachine.restore}. It is used on restart, and to load a peer's checkpoint
+   * alongside the current state while the replica keeps voting.
+   */
+  beginRestore(chunks: Iterable<Uint8Array>): IncrementalRestore
+}
+
+/** A replica whose checksums differ from those of the majority stops with the code `contradiction`. */
+export interface Checksums {
+  /** Returns a hash of the state; equal states must have equal hashes. Idle replicas compare it. */
+  stateHash(): string
+  /**
+   * Returns a 32-bit hash of the state that is the sum, modulo 2³², of one hash per key and value; or always 0. Replicas
+   * compare it under load. It is called twice per batch, so maintain the sum in `apply`.
+   *
+   * A command must change the sum by the same amount on every replica, regardless of the order in which non-interfering
+   * commands are applied. Otherwise healthy replicas stop. To add or change the sum in a running cluster, increment
+   * {@link Versioning.version} and switch in {@link Versioning.useVersion}; a machine without it counts as returning 0.
+   */
+  stateSum(): number
+}
+
+export interface Sizes {
+  /**
+   * The logical size of the state in bytes, including the overhead of each entry. A command must change it by the same
+   * amount on every replica. It is read after each write, so maintain it in `apply`.
+   */
+  readonly liveBytes: number
   /**
    * Returns an upper bound on the size of the result of a read-only command in the current state, or 0 if that is not
    * cheap to know. Every replica calls it for reads in the log, and must get the same number, so it may access only the
    * keys of the footprint. It must not throw. A pipeline then pauses before a read whose result would not fit into the
-   * response. Without this method, such a read must be repeated.
+   * response. With 0, such a read must be repeated.
    */
-  resultBytes?(bytes: Uint8Array, start: number, end: number): number
+  resultBytes(bytes: Uint8Array, start: number, end: number): number
+}
+
+export interface Timestamps {
+  /**
+   * Writes the current time into a command, in place, because `apply` has no clock. Called for each command after
+   * {@link StateMachine.footprint}, on the replica that received it. If the command needs the time and it is unknown,
+   * throw an `EpaxosError` with code `clock`: the command is then not applied.
+   *
+   * @param now returns the agreed time of the replicas, in integer ms since 1970, or null while this replica does not
+   *   know it
+   */
+  stamp(bytes: Uint8Array, start: number, end: number, now: () => number | null): void
+  /** The expiry times in the state; null if nothing in it expires. */
+  readonly expiries: MachineExpiries | null
+}
+
+/**
+ * A watcher gets each change of its keys. When it starts, and whenever changes are no longer known, as after a restore
+ * or a membership change, it gets all current keys instead. So a machine must both report changes and list its keys.
+ */
+export interface Watchable {
+  /**
+   * Initially null. The replica assigns a listener, which `apply` must call after each change of a key. A restore does
+   * not call it, since any key may have changed. A command that deletes very many keys does not call it either, and
+   * resets the property to null instead.
+   */
+  changed: ChangeListener | null
+  /**
+   * Returns the work that must be done before {@link each}, such as sorting the keys, as small steps between which
+   * commands may be applied; or null if none is left.
+   */
+  order(): Iterable<unknown> | null
+  /**
+   * Calls `visit` for each key with the prefix that sorts after `after`, until it returns false. The order depends on
+   * the bytes of the keys and is the same on all replicas. An empty `after` sorts before all keys. Returns whether all
+   * keys were visited.
+   */
+  each(prefix: Uint8Array, after: Uint8Array, visit: (...entry: Parameters<EntryListener>) => boolean): boolean
+  /**
+   * Whether {@link each} omits the key `bytes[start, end)` although it has the prefix. Watches on that prefix then omit
+   * its changes as well.
+   */
+  hides(prefix: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean
+}
+
+export interface KeyspaceSupport {
+  /** The name of the snapshot and command format. A data directory records it, and refuses any other machine. */
+  readonly kind: string
+  /** Reads over any number of keys. */
+  readonly queries: Queries
+  /** The secret key of the hash tables, so that clients cannot choose keys that collide. */
+  readonly hashing: KeyedHashing
+  /** Local background work, such as compacting memory. */
+  readonly maintenance: Maintenance
   /**
    * Announces the commands that will probably be applied next: `bytes[ranges[2i], ranges[2i + 1])` for each `i` below
    * `count`. A machine with a large state can load their data into the CPU cache together, instead of taking one cache
    * miss after another. Must not modify the state, and must not throw.
    */
-  prefetch?(bytes: Uint8Array, ranges: Int32Array, count: number): void
-  /** Returns the entire state in chunks. Equal states must yield equal bytes. */
-  snapshot(): Iterable<Uint8Array>
-  /**
-   * Starts a snapshot of the current state that is read incrementally while further commands are applied. Without this
-   * method, every checkpoint blocks the replica for an entire {@link snapshot}. At most one is open at a time.
-   */
-  capture?(): IncrementalSnapshot
-  /**
-   * Replaces the state with the chunks from {@link snapshot} or {@link capture}. For any other input, it must throw an
-   * `EpaxosError` with code `corrupt` and leave the state unchanged.
-   */
-  restore(chunks: Iterable<Uint8Array>): void
-  /**
-   * The incremental form of {@link restore}. It is used on restart, and to load a peer's checkpoint alongside the
-   * current state while the replica keeps voting. Without this method, the replica blocks for the entire restore.
-   */
-  beginRestore?(chunks: Iterable<Uint8Array>): IncrementalRestore
-  /** Returns a hash of the state; equal states must have equal hashes. By default the snapshot is hashed. */
-  stateHash?(): string
-  /**
-   * Returns a 32-bit hash of the state that is the sum, modulo 2³², of one hash per key and value. With this method,
-   * replicas detect divergence under load; without it, only while they are idle. It is called twice per batch, so
-   * maintain the sum in `apply`.
-   *
-   * A command must change the sum by the same amount on every replica, regardless of the order in which non-interfering
-   * commands are applied. Otherwise healthy replicas stop. To add or change this method in a running cluster, increment
-   * {@link version} and switch in {@link useVersion}; a machine without it counts as returning 0.
-   */
-  stateSum?(): number
-  /**
-   * The logical size of the state in bytes, including the overhead of each entry. A command must change it by the same
-   * amount on every replica. It is read after each write, so maintain it in `apply`. Without this property, the memory
-   * limit of the cluster does not apply.
-   */
-  readonly liveBytes?: number
-  /**
-   * The listener for changed keys. To support watches, define this property as null; the replica assigns a listener,
-   * which `apply` must call after each change of a key. A restore does not call it, since any key may have changed. A
-   * command that deletes very many keys does not call it either, and resets the property to null instead.
-   */
-  changed?: ChangeListener | null
-  /** Queries over any number of keys. Without this property, the machine supports only individual commands. */
-  readonly queries?: Queries
-  /** The expiry times in the state. Without this property, nothing in the state expires. */
-  readonly expiries?: MachineExpiries
-  /** Requests a secret key for hash tables, so that clients cannot choose keys that collide. */
-  readonly hashing?: KeyedHashing
-  /** Local background work, such as compacting memory. */
-  readonly maintenance?: Maintenance
+  prefetch(bytes: Uint8Array, ranges: Int32Array, count: number): void
+  /** Describes the valid command `bytes[start, end)` for logs. */
+  describe(bytes: Uint8Array, start: number, end: number): CommandDescription
+  /** Adds to `keys` the footprint of a read of one key. Diagnostics use it to find the instances that touch the key. */
+  footprintOfKey(key: Uint8Array, keys: FootprintBuilder): void
+}
+
+export interface CommandDescription {
+  readonly name: string | undefined
+  /** The keys that the client has named; by default those of the footprint. */
+  readonly keys?: readonly Uint8Array[] | undefined
 }
 
 /**
  * Work that each replica does at its own pace, between commands and possibly during an incremental snapshot. It must
- * not affect results, hashes, `StateMachine.liveBytes` or the contents of snapshots.
+ * not affect results, hashes, {@link Sizes.liveBytes} or the contents of snapshots.
  */
 export interface Maintenance {
   /** Whether {@link step} has work to do. It is read very often. */
@@ -183,19 +259,6 @@ export interface Queries {
   prepare(bytes: Uint8Array, start: number, end: number): Iterable<unknown> | null
   /** Writes the result of the query. Called only when there is nothing left to prepare. */
   evaluate(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void
-  /** Like {@link prepare}, for the work that must be done before {@link each}. */
-  order(): Iterable<unknown> | null
-  /**
-   * Calls `visit` for each key with the prefix that sorts after `after`, until it returns false. The order depends on
-   * the bytes of the keys and is the same on all replicas. An empty `after` sorts before all keys. Returns whether all
-   * keys were visited.
-   */
-  each(prefix: Uint8Array, after: Uint8Array, visit: (...entry: Parameters<EntryListener>) => boolean): boolean
-  /**
-   * Whether {@link each} omits the key `bytes[start, end)` although it has the prefix. Watches on that prefix then omit
-   * its changes as well.
-   */
-  hides?(prefix: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean
 }
 
 /** A restore in progress: the new state is built from chunks alongside the current one. */
@@ -233,15 +296,15 @@ export type EntryListener = (
 ) => void
 
 /**
- * Called when the key `bytes[start, end)` was written or deleted. `value` holds the new value if the machine exposes
- * one, and is null if the key was deleted; `hasExpired` is true if it was deleted by expiry. The arguments are valid
- * only during the call. The listener may read the machine, but must not modify it or throw.
+ * Called when the key `bytes[start, end)` was written or deleted. The new value is `value[valueStart, valueEnd)`, by
+ * default all of `value`. `value` is null if the key was deleted, and `hasExpired` is true if it was deleted by expiry.
+ * The arguments are valid only during the call.
  */
 export type ChangeListener = (
   bytes: Uint8Array,
   start: number,
   end: number,
-  value?: Uint8Array | null,
+  value: Uint8Array | null,
   valueStart?: number,
   valueEnd?: number,
   hasExpired?: boolean,
@@ -265,7 +328,7 @@ export function addFootprint(
   }
 }
 
-/** Writes the time into a command; see `StateMachine.stamp`. Throws like {@link addFootprint}. */
+/** Writes the time into a command; see {@link Timestamps.stamp}. Throws like {@link addFootprint}. */
 export function addTime(
   machine: StateMachine,
   bytes: Uint8Array,
@@ -274,7 +337,7 @@ export function addTime(
   now: () => number | null,
 ): void {
   try {
-    machine.stamp?.(bytes, start, end, now)
+    machine.timestamps?.stamp(bytes, start, end, now)
   } catch (cause) {
     throw refusalOf(cause)
   }

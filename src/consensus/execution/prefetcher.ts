@@ -22,7 +22,7 @@ export class Prefetcher {
   /** @param bytes groups that have all been validated */
   begin(bytes: Uint8Array): void {
     this.#bytes = bytes
-    this.#left = this.#machine.prefetch === undefined ? Number.POSITIVE_INFINITY : 0
+    this.#left = this.#machine.keyspace === undefined ? Number.POSITIVE_INFINITY : 0
     if (bytes.length > 0) this.#group.reopen(bytes, 0)
   }
 
@@ -40,6 +40,6 @@ export class Prefetcher {
       count = group.collect(this.#ranges, count, WINDOW)
     }
     this.#left = count
-    if (count > 1) this.#machine.prefetch?.(this.#bytes, this.#ranges, count)
+    if (count > 1) this.#machine.keyspace?.prefetch(this.#bytes, this.#ranges, count)
   }
 }

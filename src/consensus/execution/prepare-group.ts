@@ -11,7 +11,7 @@ export interface PreparedGroup {
   readonly count: number
   /** How many of the commands may write. */
   readonly writeCommands: number
-  /** How many of those may modify the state. A read-only script counts as a write, but only for ordering. */
+  /** How many of those may modify the state. The others are declared as writes only to order them. */
   readonly changes: number
   /** The session id, one character per byte; empty for none. */
   readonly session: string
@@ -32,7 +32,7 @@ const CLIENT_KINDS: ReadonlySet<GroupKind> = new Set([GroupKind.commands, GroupK
  * as a written key, so that the writes of one session execute in the same order everywhere (protocol.md §8).
  *
  * @param group the bytes of exactly one group
- * @param now see `StateMachine.stamp`; null if the group is already stamped and keeps that time
+ * @param now see `Timestamps.stamp`; null if the group is already stamped and keeps that time
  * @throws EpaxosError with code `malformed`, `too_large`, or what the machine's `footprint` throws; `keys` is then
  *   unchanged
  */
@@ -81,7 +81,7 @@ function prepareCommands(
     const { commandStart, commandEnd } = reader
     const { writes, unchanging } = keys
     machine.footprint(group, commandStart, commandEnd, keys)
-    if (now !== null) machine.stamp?.(group, commandStart, commandEnd, now)
+    if (now !== null) machine.timestamps?.stamp(group, commandStart, commandEnd, now)
     const onlyReads = keys.writes === writes
     if (!onlyReads) writeCommands++
     if (keys.writes - writes > keys.unchanging - unchanging) changes++

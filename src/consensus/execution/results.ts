@@ -396,11 +396,11 @@ function exceededError(result: Uint8Array): CommandError {
 /** Returns the error for a command that needs more than `limit` of a resource, in the units of `Allowance`. */
 export function excessError(resource: Resource, limit: number): CommandError {
   if (resource === 'growth') return new CommandError(ErrorCode.memoryFull, 'refused', NO_ROOM)
-  const atRedisPort = limit === MAX_GROUP_RESULT_BYTES ? ', which raises it only at the Redis port' : ''
+  const isPortLimit = limit === MAX_GROUP_RESULT_BYTES
   const what = {
     work: `it needs more than ${limit / 1e6} ms of work (see --max-command-work-ms)`,
     memory: `it needs more than ${limit} bytes of memory (see --max-command-memory-bytes)`,
-    reply: `its reply exceeds ${limit} bytes (see --max-reply-bytes${atRedisPort})`,
+    reply: `its reply exceeds ${limit} bytes (${isPortLimit ? 'the limit of this port' : 'see --max-reply-bytes'})`,
   }[resource]
   return new CommandError(ErrorCode.tooLarge, 'refused', `command too large: ${what}; nothing was changed`)
 }

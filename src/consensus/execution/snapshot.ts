@@ -24,13 +24,13 @@ export interface ExecutionSnapshot {
 }
 
 export function captureExecution(machine: StateMachine, sessions: SessionSnapshot): ExecutionSnapshot {
-  const snapshot = machine.capture?.() ?? captureAtOnce(machine)
+  const snapshot = machine.incremental?.capture() ?? captureAtOnce(machine)
   return {
     sections: [
       { name: 'machine', chunks: snapshot.chunks },
       { name: 'sessions', chunks: sessions.chunks },
     ],
-    stopped: machine.capture === undefined,
+    stopped: machine.incremental === undefined,
     get waitingBytes() {
       return snapshot.waitingBytes
     },
@@ -64,7 +64,7 @@ export function beginExecutionRestore(
 
 /** A machine that cannot be restored in steps is restored at once, at the end. */
 function beginMachineRestore(machine: StateMachine, chunks: Iterable<Uint8Array>): IncrementalRestore {
-  return machine.beginRestore?.(chunks) ?? { steps: [], finish: () => machine.restore(chunks) }
+  return machine.incremental?.beginRestore(chunks) ?? { steps: [], finish: () => machine.restore(chunks) }
 }
 
 /**

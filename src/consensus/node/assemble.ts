@@ -126,7 +126,7 @@ function identityOf({ options, self, disk }: ReplicaParts): Identity {
   const origin = disk?.directory.origin ?? null
   const address = formatAddress(listen)
   const named = { cluster, members, id, incarnation, address, clientUrl, known, autoUpgrade }
-  const own = { ...named, ...(machine.names !== undefined && { names: machine.names }) }
+  const own = { ...named, ...(machine.versioning !== undefined && { names: machine.versioning.names }) }
   if (disk === null) return { ...own, durable: false }
   return { ...own, ...(origin !== null && { origin }) }
 }

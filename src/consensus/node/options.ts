@@ -1,10 +1,10 @@
 import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { COMMAND_LIMIT_RANGES, COMMAND_LIMITS, type CommandLimits } from '../execution/allowance.ts'
 import { assertNames } from '../execution/arguments.ts'
-import type { StateMachine } from '../execution/machine.ts'
+import { instantiate } from '../execution/capabilities.ts'
+import type { MachineFactory, StateMachine } from '../execution/machine.ts'
 import { snapshotChunks } from '../execution/snapshot.ts'
-import { instantiate } from '../execution/traits.ts'
-import { type ClusterVersion, FORMAT_VERSION } from '../protocol/cluster-version.ts'
+import type { ClusterVersion } from '../protocol/cluster-version.ts'
 import { MAX_REPLICAS } from '../protocol/quorums.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS, type JournalKind } from '../storage/journal.ts'
 import { defaultMemoryLimit, MAX_MEMORY_LIMIT_BYTES } from '../system/memory.ts'
@@ -22,6 +22,7 @@ import {
   UPGRADE_AFTER_MS,
 } from './base/requests.ts'
 import { isClusterName } from './identity/cluster-name.ts'
+import { knownWith } from './identity/own-directory.ts'
 
 export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
   /** The id of an initial member: its index in `peers`, from 0. */
@@ -49,8 +50,8 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
   readonly exitIfRefused?: boolean
   /** The data directory; required for durability `fsync`. */
   readonly data?: string
-  /** The state machine. A `jsonMachine` may be shared by replicas; with any other, each needs its own instance. */
-  readonly machine: Machine
+  /** The state machine, of which each replica needs its own; or a factory such as a `jsonMachine`, which is shared. */
+  readonly machine: Machine | MachineFactory<Machine>
   /** The cluster name. Peers with a different name are refused. Default `local`. */
   readonly cluster?: string
   /**
@@ -79,14 +80,14 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
   /** The time in ms after which a pending command fails with outcome `unknown`. Default 2000. */
   readonly requestTimeoutMs?: number
   /**
-   * The work in ms that one command, script or transaction of the key-value store may do, if this replica accepts it.
+   * The work in ms that one command may do, if this replica accepts it and the machine observes `result.allowance`.
    * Work is estimated, not measured. A command that needs more fails with `too_large`. Default 2000.
    */
   readonly maxCommandWorkMs?: number
   /** Like {@link maxCommandWorkMs}, for the transient memory in bytes. Default 134,217,728 (128 MiB). */
   readonly maxCommandMemoryBytes?: number
   /**
-   * Like {@link maxCommandWorkMs}, for the size of the reply in bytes. Only the Redis port returns more than 8 MiB.
+   * Like {@link maxCommandWorkMs}, for the size of the reply in bytes. A server may set a lower limit, such as 8 MiB.
    * Default 33,554,432 (32 MiB).
    */
   readonly maxReplyBytes?: number
@@ -101,7 +102,7 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
    */
   readonly backlogLimitBytes?: number
   /**
-   * The maximum size of the state (`StateMachine.liveBytes`), at most 8 GiB. The smallest limit among the members
+   * The maximum size of the state (`Sizes.liveBytes`), at most 8 GiB. The smallest limit among the members
    * applies. Writes that would exceed it fail with `memory_full`; nothing is evicted. The default is a little under a
    * sixth of the memory of the cgroup or the machine.
    */
@@ -134,6 +135,7 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
 /** Validated options. Fields that are not listed here keep their given value or have their default. */
 export interface ResolvedOptions
   extends Required<Omit<ReplicaOptions, 'id' | 'peers' | 'join' | 'data' | 'server' | 'secret' | 'tls' | 'advertise'>> {
+  readonly machine: StateMachine
   /** Null for a learner. */
   readonly id: number | null
   /** The addresses of the initial members, by id; empty for a learner. */
@@ -184,28 +186,17 @@ const NAMES: Record<keyof ReplicaOptions, true> = {
   onFailure: true,
 }
 
-/** The required methods of a state machine. `apply` alone would accept a class passed instead of an instance. */
-const METHODS = ['footprint', 'apply', 'snapshot', 'restore'] as const
-
 /** Checks the options and fills in the defaults. Throws an `EpaxosError` with code `configuration`. */
 export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   // Reject misspelled options: without its `bootstrap: false`, a replica that lost its disk could form a new cluster.
   assertNames('a replica', options, Object.keys(NAMES), ErrorCode.configuration)
   const { cluster = 'local', durability = 'fsync', engine = 'wasm', server } = options
   const { journal = DEFAULT_JOURNAL } = options
-  const machine = instantiate(options.machine)
   const placement =
     options.join === undefined ? initialMemberPlacement(options) : learnerPlacement(options, options.join)
-  for (const method of METHODS) {
-    check(
-      typeof machine?.[method] === 'function',
-      `invalid machine: must be a state machine with the method ${method}; create one with jsonMachine()`,
-    )
-    const isAsync = machine[method].constructor.name === 'AsyncFunction'
-    check(!isAsync, `invalid machine: the method ${method} must not be async, because it is not awaited`)
-  }
-  // Fail now instead of at the first checkpoint. A state machine with `capture` does not need `snapshot`.
-  if (machine.capture === undefined) Array.from(snapshotChunks(machine))
+  const machine = instantiate(options.machine)
+  // Fail now instead of at the first checkpoint. A state machine with `incremental` does not need `snapshot`.
+  if (machine.incremental === undefined) Array.from(snapshotChunks(machine))
   check(isClusterName(cluster), `invalid cluster name: must be 1 to 64 letters, digits or . _ -, got ${cluster}`)
   check(
     durability === 'fsync' || durability === 'memory',
@@ -239,8 +230,6 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   const { forwarding = true, ordered = false } = options
   for (const [name, value] of Object.entries({ forwarding, ordered }))
     check(typeof value === 'boolean', `invalid ${name}: must be true or false, got ${typeof value} ${value}`)
-  const { version = 0 } = machine
-  check(isVersion(version), `invalid state machine version: must be an integer from 0 to 2^32 - 2, got ${version}`)
   const secret = secretBytes(options.secret)
   const { tls = null, advertise = '' } = options
   if (tls !== null) assertNames('tls', tls, ['cert', 'key', 'ca'], ErrorCode.configuration)
@@ -276,7 +265,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     upgradeAfterMs,
     forwarding,
     ordered,
-    known: { format: FORMAT_VERSION, machine: version },
+    known: knownWith(machine),
     data: durability === 'fsync' ? (options.data as string) : null,
     logger: options.logger ?? SILENT,
     onFailure: options.onFailure ?? (options.logger === undefined ? warnOfFailure : () => {}),
@@ -289,10 +278,6 @@ function commandLimit(options: ReplicaOptions, name: keyof CommandLimits): numbe
   const isValid = Number.isInteger(value) && value >= min && value <= max
   check(isValid, `invalid ${name}: must be an integer from ${min} to ${max}, got ${value}`)
   return value
-}
-
-function isVersion(version: number): boolean {
-  return Number.isInteger(version) && version >= 0 && version < 2 ** 32 - 1
 }
 
 /** Includes the stack, because the error may come from the user's state machine. */

@@ -119,7 +119,7 @@ export class Replica extends LocalCalls implements Requests {
   }
 
   /**
-   * The state machine version (`StateMachine.version`) to which the cluster has been upgraded. Commands of later
+   * The state machine version (`Versioning.version`) to which the cluster has been upgraded. Commands of later
    * versions must not be sent. 0 until the replica has joined a cluster.
    */
   get machineVersion(): number {
@@ -151,7 +151,7 @@ export class Replica extends LocalCalls implements Requests {
     const { logger, durability, machine, memoryLimitBytes } = this.#options
     const { kind, reason } = this.#server
     logger.info({ server: kind, ...(reason !== '' && { reason }) }, 'selected the WebSocket server for the peer port')
-    if (machine.liveBytes === undefined) logger.info({}, 'no memory limit applies: the state machine has no liveBytes')
+    if (machine.sizes === undefined) logger.info({}, 'no memory limit applies: the state machine has no sizes')
     else logger.info({ limitBytes: memoryLimitBytes }, 'memory limit of this replica set')
     if (this.#disk !== null) logger.info({ journal: this.#disk.journal.kind }, 'journal opened')
     if (durability === 'memory') {
@@ -240,7 +240,7 @@ export class Replica extends LocalCalls implements Requests {
   }
 
   /**
-   * Watches the keys with a prefix for changes. The state machine must report them (`StateMachine.changed`). The watch
+   * Watches the keys with a prefix for changes. The state machine must report them (`StateMachine.watches`). The watch
    * waits while the replica is not ready, and ends when it is closed.
    */
   watch(prefix: string | Uint8Array, options: WatchOptions = {}): Watch {

@@ -1,7 +1,7 @@
 /**
  * Running sums of the changes that the instances of one row have made to the state (protocol.md §9, Divergence).
  *
- * A change is the difference that an instance makes to `StateMachine.stateSum`. It is the same at every replica, in
+ * A change is the difference that an instance makes to `Checksums.stateSum`. It is the same at every replica, in
  * whichever order independent instances execute. So the sum up to a slot is the same at every replica that has executed
  * the row up to there, whatever it has executed of other rows. All values are signed 32-bit integers.
  */

@@ -21,7 +21,7 @@ export const RELEASES: Readonly<Record<number, string>> = {}
 export interface ClusterVersion {
   /** See {@link FORMAT_VERSION}. */
   readonly format: number
-  /** See `StateMachine.version`. */
+  /** See `Versioning.version`. */
   readonly machine: number
 }
 

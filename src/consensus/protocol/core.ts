@@ -398,7 +398,7 @@ export class Core extends Context {
   /**
    * Marks the instance as executed. Its batch leaves memory now, or once every member has executed it.
    *
-   * @param change the difference that it made to `StateMachine.stateSum`, as a signed 32-bit integer
+   * @param change the difference that it made to `Checksums.stateSum`, as a signed 32-bit integer
    */
   markExecuted(row: number, slot: number, change = 0): void {
     const instance = this.find(row, slot)

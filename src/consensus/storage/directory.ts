@@ -47,8 +47,8 @@ export interface Owner extends StoredVersions {
   readonly id: number
   /** How many replicas the cluster has. */
   readonly replicas: number
-  /** The state belongs to a custom state machine. The key-value store would misread it as its own. */
-  readonly otherMachine?: boolean
+  /** `KeyspaceSupport.kind` of the state machine, or empty. Another kind of machine would misread the state. */
+  readonly machineKind?: string
   /** For an initial member: the `HOST:PORT` of each member at its last start; absent if no start has recorded them. */
   readonly addresses?: readonly string[]
 }
@@ -351,8 +351,9 @@ function compare(path: string, identity: IdentityFile, owner: Owner): void {
   if (identity.cluster !== owner.cluster) {
     throw foreign(path, `belongs to cluster ${identity.cluster}, not ${owner.cluster}`)
   }
-  if (Boolean(identity.otherMachine) !== Boolean(owner.otherMachine)) {
-    throw foreign(path, `belongs to ${identity.otherMachine ? 'another state machine' : 'a key-value store'}`)
+  const { machineKind = '' } = identity
+  if (machineKind !== (owner.machineKind ?? '')) {
+    throw foreign(path, `belongs to ${machineKind === '' ? 'another state machine' : `a ${machineKind}`}`)
   }
 }
 

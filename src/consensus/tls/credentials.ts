@@ -16,7 +16,7 @@ export interface TlsFiles {
   readonly ca: string
 }
 
-/** The minimum TLS version. Not all Redis clients support 1.3. */
+/** The minimum TLS version. Not all clients support 1.3. */
 export const TLS_VERSIONS = { minVersion: 'TLSv1.2' } as const
 
 /** Minimal copies of `node:tls` types, because the published declarations must not depend on the types of Node.js. */

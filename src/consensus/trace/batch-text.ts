@@ -1,10 +1,9 @@
 import { EpaxosError } from '../base/errors.ts'
-import { FootprintBuilder } from '../engine/footprint.ts'
+import { bytesOfKey, FootprintBuilder, type Key } from '../engine/footprint.ts'
 import { GroupReader } from '../execution/group-reader.ts'
 import { GROUP_KIND_AT, GroupKind } from '../execution/groups.ts'
 import type { StateMachine } from '../execution/machine.ts'
 import { addFootprint } from '../execution/machine.ts'
-import { commandKeys, commandName } from '../execution/traits.ts'
 import { keyText } from './key-text.ts'
 
 /** The maximum number of keys shown. */
@@ -31,11 +30,11 @@ class KeyTexts extends FootprintBuilder {
     this.#maxCharacters = maxCharacters
   }
 
-  override write(key: Uint8Array, start = 0, end = key.length): void {
+  override write(key: Key, start?: number, end?: number): void {
     this.#add(key, start, end)
   }
 
-  override read(key: Uint8Array, start = 0, end = key.length): void {
+  override read(key: Key, start?: number, end?: number): void {
     this.#add(key, start, end)
   }
 
@@ -47,8 +46,8 @@ class KeyTexts extends FootprintBuilder {
     if (this.texts.size < MAX_KEYS) this.texts.add('(every key)')
   }
 
-  #add(key: Uint8Array, start: number, end: number): void {
-    if (this.texts.size < MAX_KEYS) this.texts.add(keyText(key.subarray(start, end), this.#maxCharacters))
+  #add(key: Key, start?: number, end?: number): void {
+    if (this.texts.size < MAX_KEYS) this.texts.add(keyText(bytesOfKey(key, start, end), this.#maxCharacters))
   }
 }
 
@@ -79,10 +78,9 @@ export function commandText(machine: StateMachine, bytes: Uint8Array, start: num
   const first = Array.from(bytes.subarray(start, end).subarray(0, FIRST_BYTES), (byte) => byte.toString(16))
   let text = `${end - start} bytes starting with 0x${first.map((digits) => digits.padStart(2, '0')).join('')}`
   try {
-    const named = commandKeys(machine, bytes, start, end)
+    const { name, keys: named } = machine.keyspace?.describe(bytes, start, end) ?? {}
     if (named === undefined) machine.footprint(bytes, start, end, keys)
     else for (const key of named) keys.read(key)
-    const name = commandName(machine, bytes, start, end)
     if (name !== undefined) text = keyText(new TextEncoder().encode(name), MAX_CHARACTERS)
   } catch {
     // A command that the machine rejects is described by its bytes.

@@ -27,7 +27,7 @@ export interface Identity {
   readonly clientUrl: string
   /** The highest cluster version that the binary supports. Defaults to {@link OWN_CLUSTER_VERSION}. */
   readonly known?: ClusterVersion
-  /** The commands of the replica's state machine: see `StateMachine.names`. */
+  /** The commands of the replica's state machine: see `Versioning.names`. */
   readonly names?: Readonly<Record<string, number>>
   /** False if the cluster is upgraded only on an operator's request. Defaults to true. */
   readonly autoUpgrade?: boolean

@@ -26,7 +26,8 @@ import {
   TTL_BYTES,
   TtlKind,
 } from '../encoding/commands.ts'
-import { isReserved, RESERVED_FIRST_BYTE, RESERVED_PREFIXES, reservedPrefixOf } from '../encoding/reserved-keys.ts'
+import { declareKey } from '../encoding/namespaces.ts'
+import { isReserved, RESERVED_PREFIXES, reservedPrefixOf } from '../encoding/reserved-keys.ts'
 import { declaredKeys, readScript, type SentScript, TextForm } from '../encoding/script-command.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { isUserName, readGivenUser } from '../users/users.ts'
@@ -266,12 +267,7 @@ function checkItem(bytes: Uint8Array, start: number, end: number, keys: Footprin
     keys?.write(USERS_KEY)
   } else if (code === Code.script) checkScript(readScript(bytes, keyEnd, end), keys)
   else if (code === Code.data) checkDataCommand(readDataKeys(bytes, keyStart, keyEnd, end), keys)
-  else {
-    // No script can access a reserved key, so locks need not wait for scripts.
-    const hasNamespace = bytes[keyStart] !== RESERVED_FIRST_BYTE || !isReserved(bytes, keyStart, keyEnd)
-    if (known.reads) keys?.read(bytes, keyStart, keyEnd, hasNamespace)
-    else keys?.write(bytes, keyStart, keyEnd, hasNamespace)
-  }
+  else if (keys !== null) declareKey(keys, !known.reads, bytes, keyStart, keyEnd)
   const floorKey = code === Code.increment ? reservedPrefixOf(bytes, keyStart, keyEnd) : null
   if (floorKey !== null) keys?.read(floorKey)
 }
@@ -286,8 +282,7 @@ function checkDataCommand(command: DataKeys | null, footprint: FootprintBuilder 
   for (let at = 0; at < keys.length; at++) {
     const key = keys[at] as Uint8Array
     if (isReserved(key)) throw reserved()
-    if (definition.keys.isWritten(at, keys.length)) footprint?.write(key, 0, key.length, true)
-    else footprint?.read(key, 0, key.length, true)
+    if (footprint !== null) declareKey(footprint, definition.keys.isWritten(at, keys.length), key)
   }
 }
 
@@ -303,8 +298,8 @@ function checkScript(script: SentScript | null, keys: FootprintBuilder | null): 
   if (script.form === TextForm.kept) keys.write(SCRIPTS_KEY)
   else if (script.form === TextForm.name) keys.read(SCRIPTS_KEY)
   if (script.isWide) keys.everything()
-  else if (declared.length === 0) keys.write(Buffer.from(String(script.seed)))
-  else for (const key of declared) keys.write(key, 0, key.length, true)
+  else if (declared.length === 0) keys.write(String(script.seed))
+  else for (const key of declared) declareKey(keys, true, key)
   for (const namespace of script.namespaces) keys.writeNamespace(namespace)
   if (script.isReadOnly) keys.unchanging += keys.writes - writes
 }

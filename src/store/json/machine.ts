@@ -1,16 +1,23 @@
 import { EpaxosError, ErrorCode, isOutOfMemory } from '../../consensus/base/errors.ts'
 import type { FootprintBuilder } from '../../consensus/engine/footprint.ts'
+import { NEW_INSTANCE } from '../../consensus/execution/capabilities.ts'
 import { ChunkReader } from '../../consensus/execution/chunks.ts'
 import type {
-  ChangeListener,
+  Checksums,
+  CommandDescription,
+  Incremental,
   IncrementalRestore,
   IncrementalSnapshot,
   KeyedHashing,
+  KeyspaceSupport,
   Maintenance,
+  Sizes,
   StateMachine,
+  Timestamps,
+  Versioning,
+  Watchable,
 } from '../../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
-import { COMMAND_NAME, NEW_INSTANCE } from '../../consensus/execution/traits.ts'
 import type { ClusterVersion } from '../../consensus/protocol/cluster-version.ts'
 import { KeyQueries } from '../keyspace/key-queries.ts'
 import { Keyspace } from '../keyspace/keyspace.ts'
@@ -55,6 +62,15 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
   readonly #byName: ReadonlyMap<string, JsonWrite | JsonRead>
   readonly #keyspace = new Keyspace()
   readonly queries = new KeyQueries(this.#keyspace)
+  readonly versioning: Versioning = this
+  readonly incremental: Incremental = this
+  readonly checksums: Checksums = this
+  readonly sizes: Sizes = this
+  readonly timestamps: Timestamps = this
+  readonly keyspace: KeyspaceSupport = this
+  readonly watches: Watchable = this.queries
+  readonly kind: string = 'JSON machine'
+  readonly expiries = null
   readonly hashing: KeyedHashing = this.#keyspace
   readonly maintenance: Maintenance = new KeyspaceMaintenance([this.#keyspace])
   /** The state machine version that the cluster uses. */
@@ -78,8 +94,18 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
     return this.fresh()
   }
 
-  [COMMAND_NAME](bytes: Uint8Array, start: number, end: number): string {
-    return readCall(bytes, start, end).name
+  describe(bytes: Uint8Array, start: number, end: number): CommandDescription {
+    return { name: readCall(bytes, start, end).name }
+  }
+
+  footprintOfKey(key: Uint8Array, keys: FootprintBuilder): void {
+    keys.read(key)
+  }
+
+  prefetch(): void {}
+
+  resultBytes(): number {
+    return 0
   }
 
   /** Whether the command exists and is read-only. */
@@ -89,14 +115,6 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
 
   get liveBytes(): number {
     return this.#keyspace.liveBytes
-  }
-
-  get changed(): ChangeListener | null {
-    return this.#keyspace.changed
-  }
-
-  set changed(listener: ChangeListener | null) {
-    this.#keyspace.changed = listener
   }
 
   useVersion({ machine }: ClusterVersion): void {

@@ -8,7 +8,7 @@ interface JsonCommandBase {
   readonly keys: (...args: Any[]) => readonly string[]
   /**
    * The state machine version that introduced the command; 0 by default. A newer command can be called once all
-   * replicas have it and the cluster has been upgraded (`StateMachine.version`).
+   * replicas have it and the cluster has been upgraded (`Versioning.version`).
    */
   readonly since?: number
 }

@@ -2,16 +2,21 @@ import type { FootprintBuilder } from '../../consensus/engine/footprint.ts'
 import { readU16 } from '../../consensus/execution/bytes.ts'
 import { hex } from '../../consensus/execution/chunks.ts'
 import type {
-  ChangeListener,
+  Checksums,
+  CommandDescription,
+  Incremental,
   IncrementalRestore,
   IncrementalSnapshot,
   KeyedHashing,
+  KeyspaceSupport,
   MachineExpiries,
   Maintenance,
+  Sizes,
   StateMachine,
+  Timestamps,
+  Watchable,
 } from '../../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
-import { COMMAND_KEYS, COMMAND_NAME, IS_KEY_VALUE_STORE } from '../../consensus/execution/traits.ts'
 import { Profiler } from '../base/profiler.ts'
 import { definitionAt } from '../commands/decoding.ts'
 import { isUnchanged } from '../commands/keys/ttl-operations.ts'
@@ -19,6 +24,7 @@ import { checkCommand, Seeds, stampCommand } from '../commands/operations.ts'
 import { undeliveredOf } from '../commands/streams/consumer-group.ts'
 import { Code, ITEM_HEADER_BYTES, isList } from '../encoding/commands.ts'
 import { databaseSizes } from '../encoding/databases.ts'
+import { declareKey } from '../encoding/namespaces.ts'
 import { readScript } from '../encoding/script-command.ts'
 import { progressOf, sizeOf, type TypeName, typeAt } from '../keyspace/collection.ts'
 import { KeyQueries } from '../keyspace/key-queries.ts'
@@ -44,6 +50,13 @@ export interface DatabaseTotals {
 
 /** The state machine of the key-value store. `../encoding` describes its commands and their results. */
 export class KeyValueMachine implements StateMachine {
+  readonly incremental: Incremental = this
+  readonly checksums: Checksums = this
+  readonly sizes: Sizes = this
+  readonly timestamps: Timestamps = this
+  readonly keyspace: KeyspaceSupport = this
+  readonly watches: Watchable
+  readonly kind: string = 'key-value store'
   readonly queries: KeyQueries
   readonly expiries: MachineExpiries
   readonly hashing: KeyedHashing
@@ -76,23 +89,21 @@ export class KeyValueMachine implements StateMachine {
     this.hashing = keyspace
     this.maintenance = new KeyspaceMaintenance([keyspace, reserved])
     this.queries = new KeyQueries(keyspace, this.profiler)
+    this.watches = this.queries
     this.expiries = new KeyExpiries(keyspace, reserved)
   }
 
-  get [IS_KEY_VALUE_STORE](): boolean {
-    return true
-  }
-
-  [COMMAND_NAME](bytes: Uint8Array, start: number): string | undefined {
+  describe(bytes: Uint8Array, start: number, end: number): CommandDescription {
     const code = bytes[start]
-    if (code !== Code.data) return Object.entries(Code).find(([, value]) => value === code)?.[0]
-    return definitionAt(bytes, start)?.name
+    if (code === Code.data) return { name: definitionAt(bytes, start)?.name }
+    const name = Object.entries(Code).find(([, value]) => value === code)?.[0]
+    if (code !== Code.script) return { name }
+    // The footprint of a script also has keys that no client has named: for the script cache, or made from its seed.
+    return { name, keys: readScript(bytes, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2), end)?.keys }
   }
 
-  /** The footprint of a script also has keys that no client has named: for the script cache, or made from its seed. */
-  [COMMAND_KEYS](bytes: Uint8Array, start: number, end: number): readonly Uint8Array[] | undefined {
-    if (bytes[start] !== Code.script) return undefined
-    return readScript(bytes, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2), end)?.keys
+  footprintOfKey(key: Uint8Array, keys: FootprintBuilder): void {
+    declareKey(keys, false, key)
   }
 
   /** The logical size of the state in bytes, which is the same on all replicas that have the same state. */
@@ -132,15 +143,6 @@ export class KeyValueMachine implements StateMachine {
   /** The memory of the keys and their indexes, in bytes. It differs between replicas. */
   get allocatedBytes(): number {
     return this.#state.keyspace.allocatedBytes + this.#state.reserved.allocatedBytes
-  }
-
-  get changed(): ChangeListener | null {
-    return this.#state.keyspace.changed
-  }
-
-  set changed(listener: ChangeListener | null) {
-    this.#state.keyspace.changed = listener
-    this.#state.reserved.changed = listener
   }
 
   has(key: Uint8Array): boolean {

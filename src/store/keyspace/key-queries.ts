@@ -1,7 +1,7 @@
 import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { NO_LIMITS } from '../../consensus/execution/allowance.ts'
 import { compareBytes, equalBytes, readU16, readU32 } from '../../consensus/execution/bytes.ts'
-import type { EntryListener, Queries } from '../../consensus/execution/machine.ts'
+import type { ChangeListener, EntryListener, Queries, Watchable } from '../../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { meter } from '../base/meter.ts'
 import { Profiler } from '../base/profiler.ts'
@@ -26,14 +26,26 @@ const PAGE_BYTES = 1 << 20
 /** Buckets that one scan step visits. This takes about 1 ms if few keys have the prefix. */
 const HOMES_PER_SCAN = 1 << 13
 
-/** Executes the queries of queries.ts on a keyspace. Only a page with a reserved prefix shows reserved keys. */
-export class KeyQueries implements Queries {
+/**
+ * Executes the queries of queries.ts on a keyspace, and shows its keys to watches. Only a page or a watch with a reserved
+ * prefix shows reserved keys.
+ */
+export class KeyQueries implements Queries, Watchable {
   readonly #keyspace: Keyspace
   readonly #profiler: Profiler
 
   constructor(keyspace: Keyspace, profiler: Profiler = new Profiler()) {
     this.#keyspace = keyspace
     this.#profiler = profiler
+  }
+
+  get changed(): ChangeListener | null {
+    return this.#keyspace.changed
+  }
+
+  set changed(listener: ChangeListener | null) {
+    const keyspace = this.#keyspace
+    for (const one of [keyspace, keyspace.reserved ?? keyspace]) one.changed = listener
   }
 
   has(bytes: Uint8Array, start: number): boolean {

@@ -51,7 +51,7 @@ export function notify(
   bytes: Uint8Array,
   start: number,
   end: number,
-  value?: Uint8Array | null,
+  value: Uint8Array | null,
   valueStart?: number,
   valueEnd?: number,
   hasExpired?: boolean,
@@ -62,7 +62,11 @@ export function notify(
   })
 }
 
-/** @param isQuiet the change does not abort a `WATCH` */
+/**
+ * A collection is reported with an empty value.
+ *
+ * @param isQuiet the change does not abort a `WATCH`
+ */
 export function notifyCollection(
   keyspace: Listeners,
   key: Uint8Array,
@@ -73,7 +77,7 @@ export function notifyCollection(
   if (!hasListeners(keyspace)) return
   meter.unmetered(() => {
     if (keyspace.watches.byKey.size > 0) keyspace.watches.changed(latin1(key, start, end), isQuiet)
-    keyspace.changed?.(key, start, end)
+    keyspace.changed?.(key, start, end, key, end, end)
   })
 }
 

@@ -1,4 +1,4 @@
-import { hashed, hashOrder, type KeyHash, namespaceOf } from '../../consensus/engine/footprint.ts'
+import { hashed, type KeyHash } from '../../consensus/engine/footprint.ts'
 import { runCommand } from '../commands/apply.ts'
 import { type Arguments, ReplyError } from '../commands/handler/arguments.ts'
 import { type CommandDefinition, timeoutOf } from '../commands/handler/definition.ts'
@@ -6,6 +6,8 @@ import type { BoundArguments } from '../commands/handler/key-specs.ts'
 import { mayAccess } from '../commands/permission.ts'
 import { ResultOutcome } from '../encoding/command-results.ts'
 import { MAX_KEY_BYTES } from '../encoding/commands.ts'
+import { hashOrder, namespaceOf } from '../encoding/namespaces.ts'
+import { isReserved } from '../encoding/reserved-keys.ts'
 import { addNamespace, declaredKeys, MAX_NAMESPACES, type SentScript } from '../encoding/script-command.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 
@@ -98,7 +100,7 @@ class ScriptFootprint {
     for (const key of declaredKeys(script)) {
       const hasTag = hashOrder(key)
       add(this.#written, hashed)
-      if (!hasTag) add(this.#read, namespaceOf(key))
+      if (!hasTag && !isReserved(key)) add(this.#read, namespaceOf(key))
     }
     for (const namespace of script.namespaces) add(this.#written, namespace)
   }

@@ -1,7 +1,8 @@
-import { isSameHash, type KeyHash, namespaceOf } from '../../consensus/engine/footprint.ts'
+import { isSameHash, type KeyHash } from '../../consensus/engine/footprint.ts'
 import { shown } from '../commands/handler/command-context.ts'
 import { MAX_KEY_BYTES } from '../encoding/commands.ts'
 import { storedKey } from '../encoding/databases.ts'
+import { namespaceOf } from '../encoding/namespaces.ts'
 import { addNamespace, type Scope, type Script } from '../encoding/script-command.ts'
 
 /** The parameters of one call of a script. */

@@ -7,6 +7,7 @@ import { ExecutedSet } from '../../../src/consensus/protocol/executed.ts'
 import { deleteCommand, getCommand, incrementCommand, putCommand } from '../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { PrintingMachine } from '../../../src/store/printing.ts'
+import { keyspaceWith } from '../../support/machines/capabilities.ts'
 import { checkedKeyValueStore } from '../../support/machines/checked-machine.ts'
 import { faultyReads } from '../../support/machines/faulty-reads.ts'
 import { throws } from '../../support/throws.ts'
@@ -242,7 +243,7 @@ test('an expired session applies no late duplicate, and its reads still work', (
 test('a malformed batch is skipped as a whole', () => {
   const replica = new Replica()
   const good = batchOf(replica.machine, [{ commands: [putCommand('k', 'v')] }])
-  const hash = replica.machine.stateHash?.()
+  const hash = replica.machine.checksums?.stateHash()
   for (const commands of [
     Uint8Array.of(1, 2, 3),
     Buffer.concat([good.commands, Uint8Array.of(0)]),
@@ -251,7 +252,7 @@ test('a malformed batch is skipped as a whole', () => {
     assert.equal(replica.execute({ ...good, commands }), [])
   }
   assert.is(replica.executor.counts.voidBatches, 3)
-  assert.is(replica.machine.stateHash?.(), hash)
+  assert.is(replica.machine.checksums?.stateHash(), hash)
 })
 
 test('cached results and values do not retain the batch they arrived in', () => {
@@ -303,11 +304,13 @@ test('prefetch announces each command once and in order, whether it is then appl
   const reported: string[] = []
   const applied: string[] = []
   class LoadingMachine extends PrintingMachine {
-    prefetch(bytes: Uint8Array, ranges: Int32Array, count: number): void {
-      assert.ok(count > 1, 'one alone has nothing to wait together with')
-      for (let i = 0; i < count; i++)
-        reported.push(Buffer.from(bytes.subarray(ranges[2 * i], ranges[2 * i + 1])).toString())
-    }
+    readonly keyspace = keyspaceWith({
+      prefetch(bytes, ranges, count) {
+        assert.ok(count > 1, 'one alone has nothing to wait together with')
+        for (let i = 0; i < count; i++)
+          reported.push(Buffer.from(bytes.subarray(ranges[2 * i], ranges[2 * i + 1])).toString())
+      },
+    })
 
     override apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
       applied.push(Buffer.from(bytes.subarray(start, end)).toString())

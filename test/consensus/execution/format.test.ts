@@ -149,7 +149,7 @@ function digestAt(clusterVersion: ClusterVersion): string {
   const random = new Random(1)
   const drawn = new Commands(random)
   const machine: StateMachine & KeyValueMachine = new KeyValueMachine()
-  machine.useVersion?.(clusterVersion)
+  machine.versioning?.useVersion(clusterVersion)
   const replica = new Replica(machine, 0, LIMITS)
   const digest = createHash('sha256').update(JSON.stringify(Code))
   const keys = new FootprintBuilder()

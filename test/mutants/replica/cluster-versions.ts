@@ -9,8 +9,8 @@ function followsBinary(name: string, from: string): Mutant {
   const patches = [
     {
       file: 'consensus/node/member/member-parts.ts',
-      from: 'machine.useVersion?.(members.clusterVersion)',
-      to: 'machine.useVersion?.(members.clusterVersion)\n    machine.isLaterProgram = identity.known?.machine > 0',
+      from: 'machine.versioning?.useVersion(members.clusterVersion)',
+      to: 'machine.versioning?.useVersion(members.clusterVersion)\n    machine.isLaterProgram = identity.known?.machine > 0',
     },
     { file: LIST_MACHINE, from, to: from.replace('#isLater', 'isLaterProgram') },
   ]
@@ -24,8 +24,8 @@ export const CLUSTER_VERSIONS: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/member/member-parts.ts',
-        from: 'machine.useVersion?.(members.clusterVersion)',
-        to: 'machine.useVersion?.(identity.known ?? members.clusterVersion)',
+        from: 'machine.versioning?.useVersion(members.clusterVersion)',
+        to: 'machine.versioning?.useVersion(identity.known ?? members.clusterVersion)',
       },
     ],
     detector: TWO_BINARIES,

@@ -32,7 +32,7 @@ export class ApplyWatch {
     const apply = machine.apply.bind(machine)
     machine.apply = (bytes, start, end, result) => {
       const instance = this.#instances.get(bytes)
-      const liveBytes = machine.liveBytes ?? 0
+      const liveBytes = machine.sizes?.liveBytes ?? 0
       apply(bytes, start, end, result)
       if (instance === undefined) return
       const position = positionOf(instance, start)
@@ -42,7 +42,7 @@ export class ApplyWatch {
           this.onApplied?.(position, latin1(bytes, start, end))
         }
         const isWrite = readU32(bytes, start - 4) < ONLY_READS
-        if (isWrite) this.#compare(position, result, (machine.liveBytes ?? 0) - liveBytes)
+        if (isWrite) this.#compare(position, result, (machine.sizes?.liveBytes ?? 0) - liveBytes)
       })
     }
   }

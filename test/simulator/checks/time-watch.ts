@@ -51,9 +51,10 @@ export class TimeWatch {
       }
       read(group, mode, watched, ...rest)
     }
-    const stamp = machine.stamp?.bind(machine)
-    if (stamp === undefined) return
-    machine.stamp = (bytes, start, end, now) =>
+    const { timestamps } = machine
+    if (timestamps === undefined) return
+    const stamp = timestamps.stamp.bind(timestamps)
+    timestamps.stamp = (bytes, start, end, now) =>
       stamp(bytes, start, end, () => {
         const timeMs = now()
         if (timeMs !== null) return this.#check(replica, timeMs)

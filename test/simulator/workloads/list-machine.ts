@@ -1,6 +1,6 @@
 import { EpaxosError } from '../../../src/consensus/base/errors.ts'
 import type { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
-import { ChunkReader, ChunkWriter, lanesOf } from '../../../src/consensus/execution/chunks.ts'
+import { ChunkReader, ChunkWriter, hashChunks, lanesOf } from '../../../src/consensus/execution/chunks.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
 import type { ClusterVersion } from '../../../src/consensus/protocol/cluster-version.ts'
@@ -17,7 +17,10 @@ const decoder = new TextDecoder()
  * `stateSum`.
  */
 export class ListMachine implements StateMachine {
+  readonly versioning = this
+  readonly checksums = this
   readonly version: number = 1
+  readonly names = {}
   #lists = new Map<string, string[]>()
   #isLater = false
   #sum = 0
@@ -43,6 +46,10 @@ export class ListMachine implements StateMachine {
     this.#lists.set(key, list)
     this.#addToSum(key, list.length, value)
     result.text(String(list.push(value)))
+  }
+
+  stateHash(): string {
+    return hashChunks(this.snapshot())
   }
 
   stateSum(): number {

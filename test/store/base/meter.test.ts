@@ -76,7 +76,7 @@ test('a sequence that is rolled back notifies no watch and no listener, even if 
   const watch = store.watch([{ key: utf8('k'), unchanged: new Uint8Array(0) }])
   watch.hasChanged = false
   let changes = 0
-  store.changed = () => void changes++
+  store.watches.changed = () => void changes++
   const command = sequenceCommand([dataCommand('flushall', []), putCommand('new', 'x'.repeat(1000))])
   assert.is(applyMetered(store, command, { growth: 0 }).excess?.resource, 'growth')
   assert.equal([watch.hasChanged, changes, text(apply(store, getCommand('k')))], [false, 0, '\0old'])
@@ -91,7 +91,7 @@ test('renewing the TTL of a string does not copy its value, and is rolled back w
   const state = () => [store.stateHash(), store.liveBytes, store.expiries.nextMs, client.say('pttl k')]
   const before = state()
   let changes = 0
-  store.changed = () => void changes++
+  store.watches.changed = () => void changes++
   store.allowance = { ...DEFAULT_ALLOWANCE, memory: 10_000, growth: 0 }
   client.nowMs += 1000
   throws(() => client.say('multi; expire k 20; expire k 30; set other 1; exec'), /exceeded growth/)
@@ -121,7 +121,7 @@ test('SORT STORE and ZUNIONSTORE need little memory besides their results', () =
 
 test('what a listener reads is not charged to the command', () => {
   const [plain, observed] = [new KeyValueMachine(), new KeyValueMachine()]
-  observed.changed = () => void observed.has(utf8('k'))
+  observed.watches.changed = () => void observed.has(utf8('k'))
   for (const command of [putCommand('k', 'v'), dataCommand('rpush', ['l'], ['a']), deleteCommand('k')]) {
     assert.is(applyMetered(observed, command).work, applyMetered(plain, command).work)
   }

@@ -50,7 +50,7 @@ const test = suite('strings and TTLs')
 /** Stamps the command, as the receiving replica does. */
 function applyAt(machine: StateMachine, command: Uint8Array, nowMs: number): Uint8Array {
   const stamped = command.slice()
-  machine.stamp?.(stamped, 0, stamped.length, () => nowMs)
+  machine.timestamps?.stamp(stamped, 0, stamped.length, () => nowMs)
   return apply(machine, stamped)
 }
 
@@ -114,7 +114,7 @@ test('random operations, alone, in sequences and in transactions, do what a plai
     if (i % 500 > 0) continue
     const copy = checkedKeyValueStore()
     copy.restore(machine.snapshot())
-    assert.is(copy.stateHash?.(), machine.stateHash?.(), why)
+    assert.is(copy.checksums?.stateHash(), machine.checksums?.stateHash(), why)
     machine = copy
   }
   for (const [name, count] of Object.entries(counts)) volume(`string operations: ${name}`, count)
@@ -284,7 +284,7 @@ test('a clear is atomic beside a snapshot, a watch and the sorted index; a failu
     'reply',
   )
   assert.is(store.stateHash(), before)
-  store.changed = (bytes, start, end, value) => void (value === null && gone.push(latin1(bytes, start, end)))
+  store.watches.changed = (bytes, start, end, value) => void (value === null && gone.push(latin1(bytes, start, end)))
   assert.is(
     readResult(apply(store, sequenceCommand([...clearAll, putCommand('new', '1')]))).outcome,
     ResultOutcome.done,
@@ -313,7 +313,7 @@ test('a clear after other changes in a sequence is rolled back together with the
   assert.is(applyMetered(store, sequenceCommand([...steps, ...large]), { reply: 4 << 20 }).excess?.resource, 'reply')
   assert.equal([store.stateHash(), store.size, store.expiries.nextMs], [before, 3, 5001])
   const notified: string[] = []
-  store.changed = (bytes, start, end, value, from, to) =>
+  store.watches.changed = (bytes, start, end, value, from, to) =>
     void notified.push(`${latin1(bytes, start, end)} ${value ? latin1(value, from, to) : 'gone'}`)
   assert.is(readResult(apply(store, sequenceCommand(steps))).outcome, ResultOutcome.done)
   const last = new Map(notified.map((change) => change.split(' ') as [string, string]))

@@ -29,7 +29,7 @@ test('a machine that touches what its footprint names passes', () => {
   apply(machine, getCommand('k'))
   const copy = checkedKeyValueStore()
   copy.restore(machine.snapshot())
-  assert.is(copy.stateHash?.(), machine.stateHash?.())
+  assert.is(copy.checksums?.stateHash(), machine.checksums?.stateHash())
 })
 
 test('a machine that writes or reads another key than it names is caught', () => {

@@ -119,7 +119,7 @@ test('a failed allocation in a read-only transaction leaves no undo log open', (
   result.begin()
   withMethod(result, 'bytes', failAllocation, () => throws(() => store.apply(read, 0, read.length, result), RangeError))
   let changes = 0
-  store.changed = () => changes++
+  store.watches.changed = () => changes++
   apply(store, putCommand('k', '2'))
   assert.is(changes, 1)
 })

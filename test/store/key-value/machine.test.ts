@@ -147,7 +147,7 @@ test('a transaction with a failing operation changes nothing', () => {
   const machine = checkedKeyValueStore()
   run(machine, putCommand('a', 'old'))
   run(machine, putCommand('text', 'no number'))
-  const before = machine.stateHash?.()
+  const before = machine.checksums?.stateHash()
   const result = readTransactionResult(
     apply(
       machine,
@@ -164,7 +164,7 @@ test('a transaction with a failing operation changes nothing', () => {
   )
   assert.is(result.outcome, ResultOutcome.notCounter)
   assert.is(result.failedAt, 3)
-  assert.is(machine.stateHash?.(), before)
+  assert.is(machine.checksums?.stateHash(), before)
   assert.is(run(machine, getCommand('a')), 'done old')
   assert.is(run(machine, getCommand('b')), 'absent')
 })
@@ -212,7 +212,7 @@ test('random commands give what a plain model gives, touch only their footprint,
     if (i % 5000 === 0) {
       const copy = checkedKeyValueStore()
       copy.restore(machine.snapshot())
-      assert.is(copy.stateHash?.(), machine.stateHash?.(), `seed ${seed}, step ${i}`)
+      assert.is(copy.checksums?.stateHash(), machine.checksums?.stateHash(), `seed ${seed}, step ${i}`)
       machine = copy
     }
   }
@@ -246,7 +246,7 @@ test('a listener is notified of exactly the changed keys, after each change', ()
   }
   for (let i = 0; i < 5000; i++) {
     if (i % 1000 === 500) machine.restore(chunks(machine))
-    machine.changed = i % 1000 < 900 ? listen : null
+    machine.watches.changed = i % 1000 < 900 ? listen : null
     const before = new Map(model.values)
     const step = randomStep(random, 12)
     heard = new Set()
@@ -255,7 +255,7 @@ test('a listener is notified of exactly the changed keys, after each change', ()
     const changed = [...new Set([...before.keys(), ...model.values.keys()])].filter(
       (key) => before.get(key) !== model.values.get(key),
     )
-    if (machine.changed === null) assert.is(heard.size, 0)
+    if (machine.watches.changed === null) assert.is(heard.size, 0)
     else for (const key of changed) assert.ok(heard.has(key), `${key}, step ${i}, seed ${seed}`)
     for (const key of heard) assert.ok(writtenBy(step).has(key), `${key}, step ${i}, seed ${seed}`)
   }

@@ -4,7 +4,6 @@ import {
   type Footprint,
   FootprintBuilder,
   isSameHash,
-  namespaceOf,
   withoutRepeatedReads,
 } from '../../../src/consensus/engine/footprint.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
@@ -15,6 +14,7 @@ import { ResultOutcome } from '../../../src/store/encoding/command-results.ts'
 import { getCommand, putCommand, sequenceCommand } from '../../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../../src/store/encoding/data-command.ts'
 import { storedKey } from '../../../src/store/encoding/databases.ts'
+import { namespaceOf } from '../../../src/store/encoding/namespaces.ts'
 import { MAX_NAMESPACES, missingScope, withScope } from '../../../src/store/encoding/script-command.ts'
 import { deleteExpiredCommand } from '../../../src/store/encoding/string-commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EVERYTHING, FootprintBuilder, hashed, hashKey, namespaceOf } from '../../../src/consensus/engine/footprint.ts'
+import { EVERYTHING, FootprintBuilder, hashed, hashKey } from '../../../src/consensus/engine/footprint.ts'
 import { NO_LIMITS } from '../../../src/consensus/execution/allowance.ts'
 import { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
 import { meter } from '../../../src/store/base/meter.ts'
@@ -9,6 +9,7 @@ import { Arguments } from '../../../src/store/commands/handler/arguments.ts'
 import type { CommandDefinition } from '../../../src/store/commands/handler/definition.ts'
 import { readResult, readTransactionResult } from '../../../src/store/encoding/command-results.ts'
 import { getCommand, incrementCommand, putCommand, sequenceCommand } from '../../../src/store/encoding/commands.ts'
+import { namespaceOf } from '../../../src/store/encoding/namespaces.ts'
 import {
   encodeNamespaces,
   readScript,

@@ -1,5 +1,6 @@
-import { FootprintBuilder, hashed, hashOrder, namespaceOf } from '../../../src/consensus/engine/footprint.ts'
+import { FootprintBuilder, hashed } from '../../../src/consensus/engine/footprint.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
+import { hashOrder, namespaceOf } from '../../../src/store/encoding/namespaces.ts'
 import { isReserved } from '../../../src/store/encoding/reserved-keys.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { Keyspace } from '../../../src/store/keyspace/keyspace.ts'
@@ -47,10 +48,10 @@ export function checkedMachine(
         allowed = null
       }
     },
-    stamp: (bytes, start, end, now) => machine.stamp?.(bytes, start, end, now),
+    timestamps: { stamp: (...args) => machine.timestamps?.stamp(...args), expiries: null },
     snapshot: () => machine.snapshot(),
     restore: (chunks) => machine.restore(chunks),
-    ...(machine.stateHash === undefined ? {} : { stateHash: () => (machine.stateHash as () => string)() }),
+    checksums: machine.checksums,
   }
 }
 

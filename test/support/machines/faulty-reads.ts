@@ -1,4 +1,5 @@
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
+import { keyspaceWith } from './capabilities.ts'
 
 /**
  * A state machine that counts `w` commands. The other commands read the count and misbehave: `h` halts its group, `t`
@@ -16,8 +17,11 @@ export function faultyReads(): StateMachine {
       if (letterAt(bytes, start) === 'w') keys.write(Uint8Array.of(1))
       else keys.read(Uint8Array.of(1))
     },
-    stamp(bytes, start) {
-      if (letterAt(bytes, start) === 's') fail()
+    timestamps: {
+      expiries: null,
+      stamp(bytes, start) {
+        if (letterAt(bytes, start) === 's') fail()
+      },
     },
     apply(bytes, start, _, result) {
       const letter = letterAt(bytes, start)
@@ -26,18 +30,18 @@ export function faultyReads(): StateMachine {
       if (letter === 'h') result.halt()
       if (letter === 't') fail()
     },
-    queries: {
-      has: (bytes, start) => 'plq'.includes(letterAt(bytes, start)),
-      prepare(bytes, start) {
-        const letter = letterAt(bytes, start)
-        if (letter === 'p') fail()
-        return letter === 'l' ? { [Symbol.iterator]: fail } : null
+    keyspace: keyspaceWith({
+      queries: {
+        has: (bytes, start) => 'plq'.includes(letterAt(bytes, start)),
+        prepare(bytes, start) {
+          const letter = letterAt(bytes, start)
+          if (letter === 'p') fail()
+          return letter === 'l' ? { [Symbol.iterator]: fail } : null
+        },
+        evaluate: fail,
       },
-      evaluate: fail,
-      order: () => null,
-      each: fail,
-    },
-    changed: null,
+    }),
+    watches: { changed: null, order: () => null, each: fail, hides: () => false },
     snapshot: () => [Uint8Array.of(count)],
     restore(chunks) {
       for (const chunk of chunks) count = chunk[0] as number

@@ -26,6 +26,7 @@ const KEY = Uint8Array.of(1)
 
 /** A state machine that observes its allowance, and whose state is the list of the writes that it has applied. */
 export class MeteredMachine implements StateMachine {
+  readonly sizes = this
   applied: string[] = []
   liveBytes = 0
   /** The work of all commands, including those that were rolled back. */

@@ -38,7 +38,7 @@ export class Security {
   }
 
   /** Records that a port is open on the host, for the warning about missing TLS. */
-  recordListener(host: string, audience: 'replicas' | 'clients' | 'Redis clients'): void {
+  recordListener(host: string, audience: string): void {
     if (!isLoopback(host)) this.#exposed.add(audience)
   }
 

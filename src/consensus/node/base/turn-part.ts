@@ -48,7 +48,7 @@ export interface PartOptions {
   /** The time after which a request gets a response, whether or not it has completed. */
   readonly requestTimeoutMs: number
   readonly maxAllowances: MaxAllowances
-  /** The agreed time (`StateMachine.stamp`); null while it is unknown. */
+  /** The agreed time (`Timestamps.stamp`); null while it is unknown. */
   readonly time: () => number | null
   /** Null if the member is ready to serve clients; otherwise the reason. */
   readonly notReady: () => string | null

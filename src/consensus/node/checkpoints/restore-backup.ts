@@ -88,9 +88,9 @@ export async function restoreBackup(options: RestoreBackupOptions): Promise<Rest
       readBatch: null,
     })
     state.end(0)
-    machine.useVersion?.(written)
+    machine.versioning?.useVersion(written)
     state.executor.restore((section) => reader.chunks(section))
-    machine.useVersion?.(clusterVersion)
+    machine.versioning?.useVersion(clusterVersion)
     state.executor.sessions.resetClaims()
     const owner = { cluster, id, replicas, ...machineIn(machine) }
     const fill = (path: string) => writeOnly(path, cluster, id, members.clusterVersion, state)

@@ -128,7 +128,7 @@ async function restoreStateBefore(options: RestoreOptions, reader: CheckpointRea
   if (!state.executor.closed) {
     throw corruptDirectory([`the journal up to entry ${header.journal} does not end epoch ${members.epoch}`])
   }
-  machine.useVersion?.(identity.members.clusterVersion)
+  machine.versioning?.useVersion(identity.members.clusterVersion)
   logger.info({ epoch: members.epoch }, 'replayed the journal up to the last membership change')
 }
 
@@ -161,7 +161,7 @@ async function readVerified(
     const state = hasState || header.withoutState ? null : executor.beginRestore(chunksOf)
     for (const { name } of sections) if (!STATE_SECTIONS.includes(name)) await inSlices(chunksOf(name), clock)
     // A machine without incremental restore reads its chunks only after the rest is installed, so verify them now.
-    if (state !== null && machine.beginRestore === undefined) await inSlices(chunksOf('machine'), clock)
+    if (state !== null && machine.incremental === undefined) await inSlices(chunksOf('machine'), clock)
     if (state !== null) await inSlices(state.steps, clock)
     return { reader, state }
   } catch (error) {
@@ -265,7 +265,7 @@ export class OfflineReplica {
   readonly executor: Executor
 
   constructor({ members, row, engine, machine, sessions, readBatch, skip }: OfflineReplicaOptions) {
-    machine.useVersion?.(members.clusterVersion)
+    machine.versioning?.useVersion(members.clusterVersion)
     this.core = new Core({ id: row, members, engine, random: Math.random, timing: DEFAULT_TIMING, start: 1, readBatch })
     this.executor = new Executor({
       engine,

@@ -31,7 +31,7 @@ import { StreamPool } from './writes/stream-pool.ts'
 
 /** The parts of a member that serve client requests in one epoch. */
 export interface ServingParts {
-  readonly options: { readonly machine: Pick<StateMachine, 'queries'> }
+  readonly options: { readonly machine: Pick<StateMachine, 'keyspace'> }
   readonly core: Pick<Core, 'executed' | 'quorums' | 'peers'>
   readonly executor: Pick<Executor, 'unfinished'>
   readonly expiries: Pick<Expiries, 'before'>
@@ -249,6 +249,6 @@ class ResponseMetrics {
 }
 
 /** Whether the group starts with a query. If so, it must contain only queries. */
-function startsWithQuery(group: Uint8Array, { queries }: Pick<StateMachine, 'queries'>): boolean {
-  return queries?.has(group, GROUP_HEADER_BYTES + (group[5] as number) + 4) === true
+function startsWithQuery(group: Uint8Array, { keyspace }: Pick<StateMachine, 'keyspace'>): boolean {
+  return keyspace?.queries.has(group, GROUP_HEADER_BYTES + (group[5] as number) + 4) === true
 }

@@ -72,7 +72,7 @@ export class LearnerState {
   static async load(reader: CheckpointReader, options: LearnerStateOptions): Promise<LearnerState> {
     const { machine, sessionLimits, clock, throwIfAborted } = options
     const replicas = reader.header.executed.length
-    machine.useVersion?.(clusterVersionOf(reader.header))
+    machine.versioning?.useVersion(clusterVersionOf(reader.header))
     const executor = new LearnerExecutor({
       machine,
       replicas,

@@ -1,6 +1,5 @@
 import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import type { StateMachine } from '../../execution/machine.ts'
-import { isKeyValueStore } from '../../execution/traits.ts'
 import { type ClusterVersion, FORMAT_VERSION, type StoredVersions, versionsOf } from '../../protocol/cluster-version.ts'
 import { rowOf } from '../../protocol/membership.ts'
 import type { CheckpointStore } from '../../storage/checkpoints.ts'
@@ -30,11 +29,11 @@ export function assertOwnDirectory(
 }
 
 /** Returns what a data directory records about its state machine. */
-export function machineIn(machine: StateMachine): Required<StoredVersions> & Pick<Owner, 'otherMachine'> {
-  return { ...versionsOf(knownWith(machine)), otherMachine: !isKeyValueStore(machine) }
+export function machineIn(machine: StateMachine): Required<StoredVersions> & Pick<Owner, 'machineKind'> {
+  return { ...versionsOf(knownWith(machine)), machineKind: machine.keyspace?.kind ?? '' }
 }
 
 /** The highest cluster version that this binary and the state machine support. */
-export function knownWith({ version = 0 }: StateMachine): ClusterVersion {
-  return { format: FORMAT_VERSION, machine: version }
+export function knownWith({ versioning }: StateMachine): ClusterVersion {
+  return { format: FORMAT_VERSION, machine: versioning?.version ?? 0 }
 }

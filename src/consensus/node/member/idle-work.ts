@@ -10,11 +10,11 @@ export class IdleWork implements TurnPart {
   }
 
   get dueMs(): number {
-    return this.#machine.maintenance?.isDue === true ? 0 : Number.POSITIVE_INFINITY
+    return this.#machine.keyspace?.maintenance.isDue === true ? 0 : Number.POSITIVE_INFINITY
   }
 
   poll(): void {
-    const { maintenance } = this.#machine
+    const maintenance = this.#machine.keyspace?.maintenance
     if (maintenance?.isDue === true) maintenance.step(true)
   }
 }

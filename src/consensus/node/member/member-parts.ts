@@ -97,7 +97,7 @@ export abstract class MemberParts implements LongCommandListener {
     const { identity, epochStart, engine, machine, sessions, journal, transport, clock, random, logger } = options
     const { id, members } = identity
     const row = rowOf(members, id)
-    machine.useVersion?.(members.clusterVersion)
+    machine.versioning?.useVersion(members.clusterVersion)
     this.time = options.time ?? new AgreedTime({ clock, logger, members: members.members.length })
     this.memoryLimit = options.memoryLimit ?? new MemoryLimit(machine, logger)
     this.memoryLimit.keepOnly(members)
@@ -123,7 +123,7 @@ export abstract class MemberParts implements LongCommandListener {
         return this.limits.onlyReads ? Refuses.writes : Refuses.nothing
       },
       // Without `stateHash` this only warns: equal states can have different snapshots if their order differs.
-      differs: machine.stateHash === undefined ? warnOnce(logger) : undefined,
+      differs: machine.checksums === undefined ? warnOnce(logger) : undefined,
       slotsAhead: options.slotsAhead,
       wideAreaMs: options.wideAreaMs,
       isThrifty: options.isThrifty,
@@ -289,7 +289,7 @@ export abstract class MemberParts implements LongCommandListener {
           })
     this.expiries = new Expiries({
       ...parts,
-      expiries: machine.expiries ?? NO_EXPIRIES,
+      expiries: machine.timestamps?.expiries ?? NO_EXPIRIES,
       time: this.time,
       members: members.members.length,
       proposals: this.proposals,

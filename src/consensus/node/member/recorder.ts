@@ -1,6 +1,6 @@
 import { EpaxosError } from '../../base/errors.ts'
 import type { Engine, InstanceId } from '../../engine/engine.ts'
-import { hashed, hashOrder, namespaceOf } from '../../engine/footprint.ts'
+import { FootprintBuilder, hashed } from '../../engine/footprint.ts'
 import { readU32 } from '../../execution/bytes.ts'
 import type { Executor } from '../../execution/executor.ts'
 import { GROUP_HEADER_BYTES, groupSize } from '../../execution/groups.ts'
@@ -275,9 +275,13 @@ export class Recorder {
 
   /** Returns the most recent recorded instances that touch the key or write its namespace, newest first. */
   touching(key: Uint8Array, max: number): InstanceId[] {
-    const namespace = namespaceOf(key)
-    hashOrder(key)
+    const keys = new FootprintBuilder()
+    const { keyspace } = this.#member.options.machine
+    if (keyspace === undefined) keys.read(key)
+    else keyspace.footprintOfKey(key, keys)
+    if (!keys.isOneRead()) return []
     const { lo, hi } = hashed
+    const namespace = keys.namespace ?? { lo, hi }
     const found: { readonly row: number; readonly slot: number; readonly begunMs: number }[] = []
     for (let at = 0; at < this.#entries.length; at += this.#fields) {
       const trail = this.#entries[at + At.trail] as number

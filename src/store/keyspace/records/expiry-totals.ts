@@ -1,5 +1,4 @@
-import { DATABASE_MARK } from '../../../consensus/engine/footprint.ts'
-import { DATABASES } from '../../encoding/databases.ts'
+import { DATABASE_MARK, DATABASES } from '../../encoding/databases.ts'
 
 /** Times are summed in two parts, below and above this, because their plain sum would soon be rounded. */
 const SPLIT = 2 ** 26

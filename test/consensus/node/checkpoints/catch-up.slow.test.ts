@@ -156,7 +156,12 @@ test('a machine that fails to restore the state stops the replica, since the res
   const restore = () => {
     throw new EpaxosError('corrupt', 'a state that this machine does not know')
   }
-  const machine: StateMachine = Object.assign(new KeyValueMachine(), { beginRestore: undefined, restore })
+  const machine: StateMachine = Object.assign(new KeyValueMachine(), {
+    incremental: undefined,
+    capture: undefined,
+    beginRestore: undefined,
+    restore,
+  })
   try {
     await leaveBehind(trio, LONG)
     await trio.start(LAGGARD, machine)

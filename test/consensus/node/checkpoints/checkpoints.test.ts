@@ -172,7 +172,7 @@ function restoredAtOnce(): StateMachine {
     for (const _ of steps);
     finish()
   }
-  return Object.assign(machine, { beginRestore: undefined, restore })
+  return Object.assign(machine, { incremental: undefined, capture: undefined, beginRestore: undefined, restore })
 }
 
 for (const makeMachine of [() => new KeyValueMachine(), restoredAtOnce]) {

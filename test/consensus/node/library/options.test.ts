@@ -43,10 +43,40 @@ test('a state machine that would lose its state is refused before it has one', (
     [() => Promise.resolve([]), /Uint8Array chunks, got object/],
   ]
   for (const [snapshot, given] of snapshots) {
-    refused({ machine: Object.assign(new PrintingMachine(), { snapshot, capture: undefined }) as StateMachine }, given)
+    refused(
+      { machine: Object.assign(new PrintingMachine(), { snapshot, incremental: undefined }) as StateMachine },
+      given,
+    )
   }
   const apply = async () => {}
   refused({ machine: Object.assign(new PrintingMachine(), { apply }) }, /the method apply must not be async/)
+})
+
+test('a capability is complete or absent, and a member outside its capability is not silently ignored', () => {
+  const method = () => {}
+  const cases: [members: object, why: RegExp][] = [
+    [
+      { changed: null },
+      /changed has no effect outside its capability; define watches: { changed, order, each, hides }/,
+    ],
+    [{ stateHash: method }, /define checksums: { stateHash, stateSum }/],
+    [{ watches: { changed: null } }, /watches.order must be a method, got undefined/],
+    [{ incremental: { capture: method } }, /incremental.beginRestore must be a method/],
+    [{ incremental: true }, /incremental must be an object with capture, beginRestore, got true/],
+    [
+      { sizes: { liveBytes: Number.NaN, resultBytes: method } },
+      /sizes.liveBytes must be an integer of 0 or more, got NaN/,
+    ],
+    [{ versioning: { version: -1, names: {}, useVersion: method } }, /versioning.version must be an integer/],
+    [{ versioning: { version: 1, names: { add: '1' }, useVersion: method } }, /versioning.names must be an object/],
+    [{ timestamps: { stamp: method } }, /timestamps.expiries must be null or an object/],
+    [{ timestamps: { stamp: method, expiries: { nextMs: 0 } } }, /timestamps.expiries.due must be a method/],
+    [{ timestamps: { stamp: async () => {}, expiries: null } }, /timestamps.stamp must not be async/],
+    [{ async *snapshot() {} }, /snapshot must not be async/],
+  ]
+  for (const [members, why] of cases) refused({ machine: Object.assign(new PrintingMachine(), members) }, why)
+  refused({ machine: PrintingMachine } as object, /got a function; pass an instance of it/)
+  refused({ machine: { create: method } } as object, /must be a state machine, .* got undefined/)
 })
 
 test('a replica that joins has neither id nor peers, a port, and a disk', () => {

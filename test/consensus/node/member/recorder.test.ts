@@ -1,10 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { FootprintBuilder, hashed, hashKey, namespaceOf } from '../../../../src/consensus/engine/footprint.ts'
+import { FootprintBuilder, hashed, hashKey } from '../../../../src/consensus/engine/footprint.ts'
 import { InstanceObservers } from '../../../../src/consensus/node/member/instance-observers.ts'
 import { KeyTrail } from '../../../../src/consensus/node/member/key-trail.ts'
 import { type Recorded, Recorder } from '../../../../src/consensus/node/member/recorder.ts'
 import type { Instance } from '../../../../src/consensus/protocol/instance.ts'
+import { declareKey, namespaceOf } from '../../../../src/store/encoding/namespaces.ts'
 
 const test = suite('the instance recorder')
 const bytes = (text: string) => new TextEncoder().encode(text)
@@ -37,7 +38,7 @@ test('the trail finds keys in the last footprints, and evicts the oldest', () =>
 
 test('a writer of a namespace touches its keys, and a command on another of its keys does not', () => {
   const [trail, builder] = [new KeyTrail(), new FootprintBuilder()]
-  builder.write(bytes('a:1'), 0, 3, true)
+  declareKey(builder, true, bytes('a:1'))
   builder.writeNamespace(namespaceOf(bytes('b:1')))
   const at = trail.add(builder.take())
   assert.equal(
@@ -57,7 +58,7 @@ test('a footprint that is too large is cut, and everything touches every key', (
 })
 
 test('a dependency is a conflict only if one of the two instances writes a key that the other accesses', () => {
-  const options = { engine: { replicas: 6 }, clock: { now: () => 1 } }
+  const options = { machine: {}, engine: { replicas: 6 }, clock: { now: () => 1 } }
   const core = { executed: { has: () => true }, instance: () => undefined }
   const recorder = new Recorder({ options, core, time: { now: () => 1 } } as unknown as Recorded)
   const propose = (row: number, written: string, read: string, commands = new Uint8Array(64)) => {
@@ -80,7 +81,12 @@ test('a dependency is a conflict only if one of the two instances writes a key t
 
 test('a replica reports how far back it knows the keys of all instances', () => {
   let nowMs = 1000
-  const options = { engine: { replicas: 1 }, clock: { now: () => nowMs }, observers: new InstanceObservers() }
+  const options = {
+    machine: {},
+    engine: { replicas: 1 },
+    clock: { now: () => nowMs },
+    observers: new InstanceObservers(),
+  }
   const recorder = new Recorder({ options } as unknown as Recorded)
   assert.equal(recorder.reach, { lastMs: 0, isTruncated: false })
   const commands = new Uint8Array(64)

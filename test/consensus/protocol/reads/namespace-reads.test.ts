@@ -1,7 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { FootprintBuilder, hashed, hashKey, namespaceOf } from '../../../../src/consensus/engine/footprint.ts'
+import { FootprintBuilder, hashed, hashKey } from '../../../../src/consensus/engine/footprint.ts'
 import { MessageType, type Probe } from '../../../../src/consensus/protocol/messages.ts'
+import { namespaceOf } from '../../../../src/store/encoding/namespaces.ts'
 import { engineMakers } from '../../../support/clusters/engine-makers.ts'
 import { Story } from '../story.ts'
 

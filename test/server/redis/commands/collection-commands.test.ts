@@ -204,7 +204,7 @@ test('no expiry is reported for a key that the same command overwrites', () => {
   const ask = (line: string) => local.ask(line.split(' '))
   for (const line of ['sadd s 1', 'set v 1', 'rpush l 1', 'set target 1']) ask(line)
   const received: string[] = []
-  local.store.changed = (bytes, start, end, value) => {
+  local.store.watches.changed = (bytes, start, end, value) => {
     if (String(Buffer.from(bytes.subarray(start, end))) === 'target') received.push(value === null ? 'gone' : 'put')
   }
   const lines = ['sunionstore target s', 'zunionstore target 1 s', 'sort l store target', 'bitop not target v']

@@ -51,7 +51,7 @@ test('is the same in all binaries with this format version', () => assertSameInF
 
 function digestAt(clusterVersion: ClusterVersion): string {
   const store: StateMachine & KeyValueStore = new KeyValueStore()
-  store.useVersion?.(clusterVersion)
+  store.versioning?.useVersion(clusterVersion)
   const digest = createHash('sha256').update(luaWasm).update(PRELUDE)
   const result = new ResultBuffer()
   let nowMs = 1_700_000_000_000

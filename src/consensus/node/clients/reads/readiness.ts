@@ -171,7 +171,7 @@ export class Readiness implements TurnPart {
 
   #write(): void {
     const { machine, clock, proposals, drawHashKey } = this.#options
-    const needsKey = machine.hashing?.hasKey === false
+    const needsKey = machine.keyspace?.hashing.hasKey === false
     if (needsKey && clock.now() < this.#drawMs) return
     this.#stage = 'writes'
     const respond: Respond = ({ outcome }) => {

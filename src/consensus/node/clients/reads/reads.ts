@@ -235,7 +235,7 @@ export class Reads implements TurnPart {
   }
 
   get #machineQueries(): Queries {
-    return this.#options.machine.queries as Queries
+    return this.#options.machine.keyspace?.queries as Queries
   }
 
   #checkQueries(bytes: Uint8Array): void {

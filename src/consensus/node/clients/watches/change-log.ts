@@ -1,6 +1,6 @@
 import { copyBytes, equalBytes, latin1, readU32 } from '../../../execution/bytes.ts'
 import type { ChunkWriter } from '../../../execution/chunks.ts'
-import type { Queries } from '../../../execution/machine.ts'
+import type { Watchable } from '../../../execution/machine.ts'
 import { CHANGE_HEADER_BYTES, ChangeType, writeChangeHeader } from '../../../execution/watch.ts'
 import { ExecutedSet } from '../../../protocol/executed.ts'
 
@@ -144,14 +144,19 @@ function* changesIn(block: Uint8Array): Iterable<{ readonly key: Uint8Array; rea
 }
 
 /** Copies the changes of a block whose keys have the prefix, except those that the state machine hides. */
-export function copyChanges(block: Uint8Array, prefix: Uint8Array, out: ChunkWriter, queries?: Queries): void {
+export function copyChanges(
+  block: Uint8Array,
+  prefix: Uint8Array,
+  out: ChunkWriter,
+  keys: Pick<Watchable, 'hides'>,
+): void {
   for (let at = 0; at < block.length; ) {
     const keyStart = at + CHANGE_HEADER_BYTES
     const keyLength = readU32(block, at + 1)
     const end = keyStart + keyLength + readU32(block, at + 5)
     const isWanted =
       keyLength >= prefix.length && equalBytes(block, keyStart, keyStart + prefix.length, prefix, 0, prefix.length)
-    if (isWanted && !queries?.hides?.(prefix, block, keyStart, keyStart + keyLength)) out.bytes(block, at, end)
+    if (isWanted && !keys.hides(prefix, block, keyStart, keyStart + keyLength)) out.bytes(block, at, end)
     at = end
   }
 }

@@ -1,8 +1,9 @@
 import { EpaxosError, ErrorCode } from '../../../base/errors.ts'
 import { decodeWatchToken, encodeWatchToken, type WatchPosition } from '../../../codec/token.ts'
+import { isRange } from '../../../engine/footprint.ts'
 import { ChunkWriter } from '../../../execution/chunks.ts'
 import type { Executor } from '../../../execution/executor.ts'
-import type { ChangeListener } from '../../../execution/machine.ts'
+import type { ChangeListener, Watchable } from '../../../execution/machine.ts'
 import { refusalOf } from '../../../execution/machine.ts'
 import { ResultWriter, Status } from '../../../execution/results.ts'
 import { ChangeType, decodeWatch, FROM_NOW, FROM_PRESENT } from '../../../execution/watch.ts'
@@ -105,6 +106,11 @@ export class Watches implements TurnPart {
     this.#options = options
   }
 
+  /** The capability of the machine. Without it, no request is accepted and no log is started. */
+  get #keys(): Watchable {
+    return this.#options.machine.watches as Watchable
+  }
+
   /** Whether a client has watched recently, so that turns must check for changes to send. */
   get hasWork(): boolean {
     return this.#log !== null
@@ -112,11 +118,11 @@ export class Watches implements TurnPart {
 
   /** Accepts a watch request; `respond` is called exactly once. Throws an `EpaxosError` if the request is refused. */
   submit(group: Uint8Array, respond: Respond): void {
-    const { machine, clock, arm } = this.#options
+    const { clock, arm } = this.#options
     const { prefix, token } = decodeWatch(group)
     if (token.length > MAX_TOKEN_LENGTH) throw new EpaxosError(ErrorCode.malformed, 'invalid watch token')
     if (this.#waiting.size === MAX_WATCHES) throw new EpaxosError(ErrorCode.busy, 'too many concurrent watches')
-    if (machine.changed === undefined) {
+    if (this.#options.machine.watches === undefined) {
       throw new EpaxosError(ErrorCode.badCommand, 'this state machine does not support watches')
     }
     this.keep()
@@ -139,7 +145,7 @@ export class Watches implements TurnPart {
   keep(forMs = KEEP_MS): void {
     const { machine, executor, clock } = this.#options
     this.#keptMs = Math.max(this.#keptMs, clock.now() + forMs)
-    if (machine.changed === undefined) return
+    if (machine.watches === undefined) return
     // A log that started in the middle of an instance would lack its earlier changes.
     if (this.#log === null && executor.unfinished === null) this.#begin()
     this.#isWanted = this.#log === null
@@ -152,7 +158,7 @@ export class Watches implements TurnPart {
       return
     }
     const isWhole = this.#log.executed(row, slot)
-    if (!isWhole || this.#options.machine.changed !== this.#listener) this.restart()
+    if (!isWhole || this.#keys.changed !== this.#listener) this.restart()
   }
 
   /** Called when the state was replaced, or changes are missing: all watchers receive all keys. */
@@ -200,15 +206,18 @@ export class Watches implements TurnPart {
     for (const { respond } of waiting) respond({ outcome: 'refused', code: ErrorCode.notReady, message })
   }
 
-  readonly #listener: ChangeListener = (bytes, start, end, value = NOTHING, from = 0, to = 0, hasExpired = false) => {
+  readonly #listener: ChangeListener = (bytes, start, end, value, from = 0, to = value?.length ?? 0, hasExpired) => {
     this.#others?.(bytes, start, end, value, from, to, hasExpired)
-    this.#log?.changed(bytes, start, end, value, from, to, hasExpired)
+    // A report from plain JavaScript may be incomplete. Watchers then get the current keys, instead of a wrong change.
+    if (isRange(bytes, start, end) && (value === null || isRange(value, from, to)))
+      this.#log?.changed(bytes, start, end, value, from, to, hasExpired === true)
+    else this.#keys.changed = this.#others
   }
 
   #begin(): void {
-    const { machine, core, random } = this.#options
-    this.#others = machine.changed ?? null
-    machine.changed = this.#listener
+    const { core, random } = this.#options
+    this.#others = this.#keys.changed
+    this.#keys.changed = this.#listener
     this.#name = Math.floor(random() * 2 ** 32)
       .toString(16)
       .padStart(8, '0')
@@ -218,8 +227,7 @@ export class Watches implements TurnPart {
   }
 
   #end(): void {
-    const { machine } = this.#options
-    if (machine.changed === this.#listener) machine.changed = this.#others
+    if (this.#log !== null && this.#keys.changed === this.#listener) this.#keys.changed = this.#others
     this.#log = null
   }
 
@@ -298,7 +306,7 @@ export class Watches implements TurnPart {
       // The client has seen this instance on another replica.
       if (has(seen, row, slot)) continue
       read.push({ row, first: slot, count: 1 })
-      copyChanges(changes, prefix, this.#out, this.#options.machine.queries)
+      copyChanges(changes, prefix, this.#out, this.#keys)
     }
     if (position < log.end) this.#reschedule()
     const now = this.#executedAt(log)
@@ -311,23 +319,21 @@ export class Watches implements TurnPart {
    * executed.
    */
   #readKeys(prefix: Uint8Array, cursor: WatchPosition, log: ChangeLog, endMs: number): WatchPosition {
-    const { machine, executor, clock } = this.#options
+    const { executor, clock } = this.#options
     const isNow = cursor.position === log.end && contains(this.#executedAt(log), cursor.seen)
     if (!isNow || executor.unfinished !== null || this.#out.length >= RESPONSE_BYTES) return cursor
-    const { queries } = machine
-    const steps = queries?.order() ?? []
-    for (const _ of steps) {
+    for (const _ of this.#keys.order() ?? []) {
       if (clock.now() < endMs) continue
       this.#reschedule()
       return cursor
     }
     let last = cursor.after as Uint8Array
-    const isEnd = queries?.each(prefix, last, (bytes, start, end, value, valueStart, valueEnd) => {
-      last = bytes.slice(start, end)
+    const isEnd = this.#keys.each(prefix, last, (bytes, start, end, value, valueStart, valueEnd) => {
+      last = Uint8Array.from(bytes.subarray(start, end))
       this.#writeChange(ChangeType.put, last, value.subarray(valueStart, valueEnd))
       return this.#out.length < RESPONSE_BYTES
     })
-    if (isEnd === false) return { ...cursor, after: last }
+    if (!isEnd) return { ...cursor, after: last }
     this.#writeMark(ChangeType.current)
     return { ...cursor, after: null }
   }

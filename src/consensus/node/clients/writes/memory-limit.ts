@@ -22,7 +22,7 @@ const RECOVERED = 1 / 20
  * when it returns. That limit is forgotten when the member is removed, or when this replica restarts.
  */
 export class MemoryLimit implements TurnPart {
-  readonly #machine: Pick<StateMachine, 'liveBytes'>
+  readonly #machine: Pick<StateMachine, 'sizes'>
   readonly #logger: Logger
   readonly #configuredBytes: number
   #ownBytes: number
@@ -31,7 +31,7 @@ export class MemoryLimit implements TurnPart {
   #bytes: number
   #wasFull = false
 
-  constructor(machine: Pick<StateMachine, 'liveBytes'>, logger: Logger, bytes = MAX_MEMORY_LIMIT_BYTES) {
+  constructor(machine: Pick<StateMachine, 'sizes'>, logger: Logger, bytes = MAX_MEMORY_LIMIT_BYTES) {
     this.#machine = machine
     this.#logger = logger
     this.#configuredBytes = this.#ownBytes = this.#bytes = bytes
@@ -49,7 +49,7 @@ export class MemoryLimit implements TurnPart {
 
   /** The bytes left below the limit: negative above it, and infinite if the machine does not report its size. */
   get freeBytes(): number {
-    const { liveBytes } = this.#machine
+    const liveBytes = this.#machine.sizes?.liveBytes
     return liveBytes === undefined ? Number.POSITIVE_INFINITY : this.#bytes - liveBytes
   }
 
@@ -86,7 +86,7 @@ export class MemoryLimit implements TurnPart {
   }
 
   get metrics(): Pick<Metrics, 'liveBytes' | 'memoryLimitBytes' | 'ownMemoryLimitBytes' | 'memoryFull'> {
-    const { liveBytes = null } = this.#machine
+    const liveBytes = this.#machine.sizes?.liveBytes ?? null
     return {
       liveBytes,
       memoryLimitBytes: liveBytes === null ? null : this.#bytes,
@@ -96,7 +96,7 @@ export class MemoryLimit implements TurnPart {
   }
 
   get #logFields(): object {
-    return { liveBytes: this.#machine.liveBytes, limitBytes: this.#bytes }
+    return { liveBytes: this.#machine.sizes?.liveBytes, limitBytes: this.#bytes }
   }
 
   #update(): void {

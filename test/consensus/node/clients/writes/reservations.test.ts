@@ -11,16 +11,18 @@ const test = suite('The memory limit at admission')
 const MIB = 1 << 20
 const LIMIT = 96 * MIB
 
+const machineOf = (liveBytes: number) => ({ sizes: { liveBytes, resultBytes: () => 0 } })
+
 /** One of three members, whose state has this size. */
 function member(liveBytes: number) {
-  const machine = { liveBytes }
+  const machine = machineOf(liveBytes)
   const reservations = new Reservations(new MemoryLimit(machine, SILENT, LIMIT), 3)
   /** Runs a write that grows the state by `bytes`; returns whether it was allowed to. */
   const write = (bytes: number, requester: Requester) => {
     const grant = reservations.grant(4 * Math.abs(bytes), Math.max(bytes, 0), requester) as Grant
     const growth = bytes <= grant.bytes ? bytes : 0
     assert.ok(growth === bytes || bytes > grant.room)
-    machine.liveBytes += growth
+    machine.sizes.liveBytes += growth
     reservations.release(grant, growth, requester)
     return growth === bytes
   }
@@ -72,14 +74,14 @@ test('a write for which there is no room is refused without waiting for others',
 test('a client without credit fills the state exactly to the limit', () => {
   const { machine, write } = member(0)
   while (write(MIB, ANY_REQUESTER));
-  assert.is(machine.liveBytes, LIMIT)
+  assert.is(machine.sizes.liveBytes, LIMIT)
 })
 
 test('a thousand producers that keep trying leave credit for a worker, which regains what it frees', () => {
   const { machine, write } = member(LIMIT)
   const producers = Array.from({ length: 1000 }, withCredit)
   for (let round = 0; round < 100; round++) for (const producer of producers) write(1000, producer)
-  assert.ok(machine.liveBytes < 1.125 * LIMIT)
+  assert.ok(machine.sizes.liveBytes < 1.125 * LIMIT)
   const worker = withCredit()
   for (let job = 0; job < 100; job++) assert.ok(write(5000, worker) && write(-5000, worker))
 })
@@ -89,7 +91,7 @@ test('a producer that connects once per job gets one credit, and a worker gets a
   const requesters = new Requesters()
   const connectedAt = (ms: number) => requesters.of({ sinceMs: ms, lastMs: ms })
   for (let ms = 0; ms < 50_000; ms += 10) write(1000, connectedAt(ms))
-  assert.ok(machine.liveBytes < 1.01 * LIMIT)
+  assert.ok(machine.sizes.liveBytes < 1.01 * LIMIT)
   assert.ok(write(100_000, requesters.of({ sinceMs: 0, lastMs: 50_000 })), 'an older connection has its own credit')
   assert.ok(write(100_000, connectedAt(51_000)))
 })
@@ -101,7 +103,7 @@ test('no limit applies to a state machine that does not report its size', () => 
 })
 
 test('the limit of a member counts until the member is removed', () => {
-  const limit = new MemoryLimit({ liveBytes: 0 }, SILENT, LIMIT)
+  const limit = new MemoryLimit(machineOf(0), SILENT, LIMIT)
   limit.heard(1, 2 * LIMIT)
   limit.heard(2, MIB)
   limit.keepOnly(initialMembership(['a:1', 'b:1', 'c:1']))
@@ -112,10 +114,10 @@ test('the limit of a member counts until the member is removed', () => {
 
 test('the log reports once that the cluster is full, and once that it has room again', () => {
   const lines: string[] = []
-  const machine = { liveBytes: 0 }
+  const machine = machineOf(0)
   const limit = new MemoryLimit(machine, { ...SILENT, warn: (_: object, line: string) => lines.push(line) }, 1000)
   for (const bytes of [980, 999, 980, 1010, 900, 980]) {
-    machine.liveBytes = bytes
+    machine.sizes.liveBytes = bytes
     limit.poll()
   }
   assert.match(lines.join('\n'), /^the memory limit is reached.*\n.*below the memory limit again$/)
