@@ -1,26 +1,24 @@
 /** Opens and wires what a `Replica` runs on: the data directory, engine, TLS credentials, transport and clock. */
-import { randomBytes } from 'node:crypto'
+import type { Runtime } from '../base/runtime.ts'
 import { INCARNATION_BYTES, START_NONCE_BYTES } from '../codec/primitives/limits.ts'
 import type { Engine } from '../engine/engine.ts'
-import { loadEngine, ReferenceEngine } from '../engine/index.ts'
+import { ReferenceEngine } from '../engine/index.ts'
 import type { Membership } from '../protocol/membership.ts'
-import { DataDirectory } from '../storage/directory.ts'
-import type { DiskSpace } from '../storage/space.ts'
 import { Credentials } from '../tls/credentials.ts'
-import { type ChosenServer, chooseServer, secureServer } from '../transport/server.ts'
+import { type ChosenServer, secureServer } from '../transport/server.ts'
 import type { Identity } from '../transport/transport.ts'
-import { WebSocketTransport } from '../transport/websocket.ts'
 import { formatAddress } from './base/addresses.ts'
-import { realClock } from './base/clock.ts'
+import type { Clock } from './base/clock.ts'
 import { Security } from './base/security.ts'
 import { type EpochStart, newestEpochStart } from './checkpoints/epoch-start.ts'
 import { CHECKPOINT_LIMITS, type CheckpointLimits } from './checkpoints/write-checkpoint.ts'
-import { closeDisk, type Disk, openDisk } from './disk.ts'
+import { closeDisk, type Disk } from './disk.ts'
 import { EpochRunner } from './epochs/epoch-runner.ts'
 import type { EpochRunnerOptions } from './epochs/epoch-runner-options.ts'
 import { asMember, firstOf } from './identity/bootstrap-guard.ts'
 import { assertSecretIfExposed, type ReplicaOptions, type ResolvedOptions, resolveOptions } from './options.ts'
-import { assertOwnMachine, type LocalNode, logFieldsOf, ownerOf, selfByDirectory, selfByOptions } from './self.ts'
+import { platformOf, type ReplicaPlatform } from './platform.ts'
+import { type LocalNode, logFieldsOf, ownerOf, selfByDirectory, selfByOptions } from './self.ts'
 
 /** What a replica is constructed from, once its options are validated and its data directory is open. */
 export interface ReplicaParts {
@@ -28,7 +26,12 @@ export interface ReplicaParts {
   readonly engine: Engine
   readonly server: ChosenServer
   readonly security: Security
-  // The build strips the next three from the declarations, which must compile without the types of Node.
+  readonly clock: Clock
+  /** See `ReplicaPlatform.runtime`. */
+  readonly runtime: Runtime
+  // The build strips the rest from the declarations, which must compile without the types of Node.
+  /** @internal */
+  readonly platform: ReplicaPlatform
   /** @internal */
   readonly self: LocalNode
   /** @internal */
@@ -41,19 +44,21 @@ export interface ReplicaParts {
 export async function assemble<Made>(options: ReplicaOptions, construct: (parts: ReplicaParts) => Made): Promise<Made> {
   const resolved = resolveOptions(options)
   const { data, logger, secret } = resolved
-  const server = await (resolved.tls === null ? chooseServer(resolved.server) : secureServer())
+  const platform = platformOf(options)
+  const server = await (resolved.tls === null ? platform.chooseServer(resolved.server) : secureServer())
   const asked = selfByOptions(resolved, resolved.known)
   // The engine is created before anything is written, because there may not be enough memory for it.
-  const engine = await makeEngine(resolved, asked.members)
+  const engine = await makeEngine(platform, resolved, asked.members)
+  const common = { options: resolved, server, platform, clock: platform.clock, runtime: platform.runtime }
   if (data === null) {
-    await assertOwnMachine(asked)
+    await platform.assertOwnMachine(asked)
     const security = await securityOf(resolved, asked)
-    return construct({ options: resolved, self: asked, engine, server, security, disk: null, epochStart: null })
+    return construct({ ...common, self: asked, engine, security, disk: null, epochStart: null })
   }
-  const disk = await openDisk(await DataDirectory.open(data, ownerOf(resolved, asked), resolved.journal))
+  const disk = await platform.openDisk(data, ownerOf(resolved, asked), resolved.journal)
   try {
     // Check the id before the directory records it.
-    if (disk.isNew) await assertOwnMachine(asked)
+    if (disk.isNew) await platform.assertOwnMachine(asked)
     const newest = newestEpochStart(disk.checkpoints)
     const { owner, initialVersion } = disk.directory
     const self = disk.isNew ? asked : selfByDirectory(resolved, owner, newest, initialVersion)
@@ -64,9 +69,9 @@ export async function assemble<Made>(options: ReplicaOptions, construct: (parts:
     const security = await securityOf(resolved, self)
     if (newest === null) await disk.directory.setOwner(ownerOf(resolved, self), disk.isNew)
     const isSameSize = (self.members?.quorums.replicas ?? 1) === engine.replicas
-    const own = isSameSize ? engine : await makeEngine(resolved, self.members)
+    const own = isSameSize ? engine : await makeEngine(platform, resolved, self.members)
     const epochStart = newest?.start ?? null
-    return construct({ options: resolved, self, engine: own, server, security, disk, epochStart })
+    return construct({ ...common, self, engine: own, security, disk, epochStart })
   } catch (error) {
     await closeDisk(disk)
     throw error
@@ -74,11 +79,11 @@ export async function assemble<Made>(options: ReplicaOptions, construct: (parts:
 }
 
 /**
- * Creates the runner of a replica on the real disk, network and clock. Does not start it.
+ * Creates the runner of a replica on the disk, network and clock of its platform. Does not start it.
  * @internal
  */
 export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions, 'linked' | 'failed'>): EpochRunner {
-  const { options, self, engine, server, security, disk, epochStart } = parts
+  const { options, self, engine, server, security, disk, epochStart, platform } = parts
   const { machine, secret, logger, requestTimeoutMs, sessionTtlMs, backlogLimitBytes, upgradeAfterMs } = options
   const initialMember = identityOf(parts)
   const rules = { initialMember: options.bootstrap ? asMember(initialMember) : null, exits: options.exitIfRefused }
@@ -91,9 +96,9 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
     epochStart,
     // Restoring a backup bootstraps a new cluster, even if the old one is still running.
     ...(disk?.directory.origin === null && epochStart === null && { bootstrapGuard: rules }),
-    startNonce: randomBytes(START_NONCE_BYTES),
+    startNonce: platform.randomBytes(START_NONCE_BYTES),
     engine,
-    makeEngine: (members) => makeEngine(options, members),
+    makeEngine: (members) => makeEngine(platform, options, members),
     machine,
     journal: disk?.journal ?? null,
     ...(disk !== null && {
@@ -103,9 +108,9 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
       space: disk.space,
       checkpointLimits: checkpointLimits(disk.space),
     }),
-    transport: new WebSocketTransport(links),
-    clock: realClock,
-    random: Math.random,
+    transport: platform.transport(links),
+    clock: platform.clock,
+    random: platform.random,
     logger,
     requestTimeoutMs,
     commandLimits: options,
@@ -118,11 +123,11 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
   })
 }
 
-function identityOf({ options, self, disk }: ReplicaParts): Identity {
+function identityOf({ options, self, disk, platform }: ReplicaParts): Identity {
   const { members, id, listen } = self
   const { cluster, clientUrl, known, upgradeAfterMs, machine } = options
   const autoUpgrade = upgradeAfterMs < Number.POSITIVE_INFINITY
-  const incarnation = disk?.directory.incarnation ?? randomBytes(INCARNATION_BYTES)
+  const incarnation = disk?.directory.incarnation ?? platform.randomBytes(INCARNATION_BYTES)
   const origin = disk?.directory.origin ?? null
   const address = formatAddress(listen)
   const named = { cluster, members, id, incarnation, address, clientUrl, known, autoUpgrade }
@@ -139,12 +144,16 @@ async function securityOf({ tls, logger }: ResolvedOptions, { listen }: LocalNod
 }
 
 /** @param members null for a learner, which does not use its engine yet */
-function makeEngine({ engine }: ResolvedOptions, members: Membership | null): Promise<Engine> {
+function makeEngine(
+  platform: ReplicaPlatform,
+  { engine }: ResolvedOptions,
+  members: Membership | null,
+): Promise<Engine> {
   const replicas = members?.quorums.replicas ?? 1
-  return engine === 'wasm' ? loadEngine({ replicas }) : Promise.resolve(new ReferenceEngine(replicas))
+  return engine === 'wasm' ? platform.loadEngine(replicas) : Promise.resolve(new ReferenceEngine(replicas))
 }
 
 /** Two checkpoints and the journal between them must also fit on a small disk. */
-function checkpointLimits({ totalBytes }: DiskSpace): CheckpointLimits {
+function checkpointLimits({ totalBytes }: Disk['space']): CheckpointLimits {
   return { ...CHECKPOINT_LIMITS, minBytes: Math.min(CHECKPOINT_LIMITS.minBytes, totalBytes / 16) }
 }

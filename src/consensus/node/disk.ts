@@ -1,14 +1,28 @@
 import type { CheckpointStore } from '../storage/checkpoints.ts'
 import type { DataDirectory } from '../storage/directory.ts'
-import type { DiskJournal } from '../storage/file-journal.ts'
+import type { Journal, JournalKind } from '../storage/journal.ts'
 import { openCheckpoints } from '../storage/lmdb-checkpoints.ts'
 import { DiskSpace } from '../storage/space.ts'
+import type { Space } from './member/space.ts'
 
+/** An open data directory. Implementations: that of {@link openDisk}, and the one in memory of `testCluster`. */
 export interface Disk {
-  readonly directory: DataDirectory
-  readonly journal: DiskJournal
+  readonly directory: Pick<
+    DataDirectory,
+    | 'path'
+    | 'incarnation'
+    | 'origin'
+    | 'owner'
+    | 'initialVersion'
+    | 'requiredVersion'
+    | 'assertReads'
+    | 'setOwner'
+    | 'raiseVersion'
+    | 'close'
+  >
+  readonly journal: Journal & { readonly kind?: JournalKind }
   readonly checkpoints: CheckpointStore
-  readonly space: DiskSpace
+  readonly space: Space & { readonly totalBytes: number }
   /** True if the directory has no journal values and no complete checkpoint. */
   readonly isNew: boolean
 }

@@ -1,10 +1,9 @@
-import { setTimeout as pause } from 'node:timers/promises'
 import { CommandError, ErrorCode } from '../base/errors.ts'
 import { assertBytes, built } from '../execution/arguments.ts'
 import { encodeGroup, type GroupOptions } from '../execution/groups.ts'
 import { onlyResult } from '../execution/results.ts'
 import type { WatchPoll } from '../execution/watch.ts'
-import { realClock } from './base/clock.ts'
+import { type Clock, pause, realClock } from './base/clock.ts'
 import type { GroupResponse, Requests, Stream } from './base/requests.ts'
 import { CallQueue } from './call-queue.ts'
 
@@ -13,8 +12,11 @@ export abstract class LocalCalls {
   readonly #writes: CallQueue
   readonly #reads: CallQueue
 
-  constructor({ requestTimeoutMs, ordered }: { readonly requestTimeoutMs: number; readonly ordered: boolean }) {
-    const options = { replica: this, clock: realClock, requestTimeoutMs, hasEnded: () => this.hasEnded }
+  constructor(
+    { requestTimeoutMs, ordered }: { readonly requestTimeoutMs: number; readonly ordered: boolean },
+    clock: Clock,
+  ) {
+    const options = { replica: this, clock, requestTimeoutMs, hasEnded: () => this.hasEnded }
     this.#writes = new CallQueue({ ...options, consistency: 'log', isOrdered: ordered })
     this.#reads = new CallQueue({ ...options, consistency: 'linearizable', isOrdered: false })
   }
@@ -57,7 +59,7 @@ export abstract class LocalCalls {
 const RETRY_MS = 100
 
 /** Returns the function with which a watch polls one replica. The watch waits while the replica is not ready. */
-export function askReplica(replica: Pick<Requests, 'read'>): WatchPoll {
+export function askReplica(replica: Pick<Requests, 'read'>, clock = realClock): WatchPoll {
   return async (group, isOpen) => {
     while (isOpen()) {
       const response = await new Promise<Uint8Array | Exclude<GroupResponse, { outcome: 'done' }>>((resolve) => {
@@ -69,7 +71,7 @@ export function askReplica(replica: Pick<Requests, 'read'>): WatchPoll {
       if (response instanceof Uint8Array) return response
       if (response.code !== ErrorCode.notReady)
         throw new CommandError(response.code, response.outcome, response.message)
-      await pause(RETRY_MS)
+      await pause(clock, RETRY_MS)
     }
     return null
   }

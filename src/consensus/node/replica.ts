@@ -1,4 +1,3 @@
-import { setTimeout as pause } from 'node:timers/promises'
 import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { VERSION } from '../base/version.ts'
 import { FORMAT_VERSION } from '../codec/primitives/limits.ts'
@@ -8,7 +7,7 @@ import { clusterVersionText, isSameClusterVersion, MIN_CLUSTER_VERSION } from '.
 import type { ChosenServer } from '../transport/server.ts'
 import { assemble, createRunner, type ReplicaParts } from './assemble.ts'
 import { whyNotAdvertised } from './base/addresses.ts'
-import { realClock } from './base/clock.ts'
+import { type Clock, pause } from './base/clock.ts'
 import { warn } from './base/logger.ts'
 import type {
   Backup,
@@ -52,6 +51,7 @@ const READ_ONLY = 'the cluster is read-only since its final backup: run `epaxos 
 /** One replica of a replicated state machine. It accepts commands and returns their results once they have executed. */
 export class Replica extends LocalCalls implements Requests {
   readonly #options: ResolvedOptions
+  readonly #clock: Clock
   /** Null for durability "memory". */
   readonly #disk: Disk | null
   readonly #runner: EpochRunner
@@ -88,8 +88,9 @@ export class Replica extends LocalCalls implements Requests {
   }
 
   protected constructor(parts: ReplicaParts) {
-    const { options, server, security, disk } = parts
-    super(options)
+    const { options, server, security, disk, clock } = parts
+    super(options, clock)
+    this.#clock = clock
     this.#options = options
     this.#readinessLog = new ReadinessLog(options.logger)
     this.#server = server
@@ -161,8 +162,8 @@ export class Replica extends LocalCalls implements Requests {
       )
     }
     const stops = [
-      realClock.every(REASON_MS, () => this.notReady),
-      realClock.every(SECURITY_MS, () => void this.security.refresh().then(() => this.security.logWarnings())),
+      this.#clock.every(REASON_MS, () => this.notReady),
+      this.#clock.every(SECURITY_MS, () => void this.security.refresh().then(() => this.security.logWarnings())),
     ]
     this.#stopTimers = () => {
       for (const stop of stops) stop()
@@ -183,15 +184,15 @@ export class Replica extends LocalCalls implements Requests {
    */
   async ready(): Promise<void> {
     let lastWarning = ''
-    let sinceMs = realClock.now()
+    let sinceMs = this.#clock.now()
     for (let reason = this.notReady; reason !== null; reason = this.notReady) {
       if (this.#closing !== null) throw this.#ended()
-      if (reason !== lastWarning && realClock.now() - sinceMs >= READY_SILENT_MS) {
+      if (reason !== lastWarning && this.#clock.now() - sinceMs >= READY_SILENT_MS) {
         warn(this.#options.logger, `the replica is not ready: ${reason}`)
         lastWarning = reason
-        sinceMs = realClock.now()
+        sinceMs = this.#clock.now()
       }
-      await pause(READY_POLL_MS)
+      await pause(this.#clock, READY_POLL_MS)
     }
   }
 
@@ -244,7 +245,7 @@ export class Replica extends LocalCalls implements Requests {
    * waits while the replica is not ready, and ends when it is closed.
    */
   watch(prefix: string | Uint8Array, options: WatchOptions = {}): Watch {
-    const ask = askReplica(this)
+    const ask = askReplica(this, this.#clock)
     return new Watch(prefix, options, (group, isOpen) => ask(group, () => isOpen() && this.#closing === null))
   }
 

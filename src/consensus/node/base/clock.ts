@@ -1,6 +1,6 @@
 /**
- * The clock and timers of a replica. Implementations: {@link realClock}, and the simulator's. A scheduled action never
- * runs before the call returns.
+ * The clock and timers of a replica. Implementations: {@link realClock}, the simulator's, and that of
+ * `testCluster`. A scheduled action never runs before the call returns.
  */
 export interface Clock {
   /** Monotonic time, in ms. */
@@ -34,4 +34,9 @@ export const realClock: Clock = {
     const timer = setInterval(action, ms)
     return () => clearInterval(timer)
   },
+}
+
+/** Resolves after `ms` on the clock. */
+export function pause(clock: Clock, ms: number): Promise<void> {
+  return new Promise((resolve) => clock.after(ms, resolve))
 }
