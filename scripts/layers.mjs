@@ -67,14 +67,14 @@ const LAYERS = {
   'store/tree': storePart('base'),
   'store/keyspace': storePart('base', 'encoding', 'tree'),
   'store/users': storePart('base', 'encoding'),
-  'store/commands': storePart('base', 'encoding', 'tree', 'keyspace', 'users'),
+  'store/json': storePart('base', 'encoding', 'keyspace'),
+  'store/commands': storePart('base', 'encoding', 'tree', 'keyspace', 'users', 'json'),
   'store/scripting': storePart('base', 'encoding', 'keyspace', 'commands'),
   'store/scripting/lua': [
     ['consensus/execution/bytes.ts', 'store/base/meter.ts', 'store/scripting/script-texts.ts'],
     NODE,
   ],
-  'store/key-value': storePart('base', 'encoding', 'keyspace', 'users', 'commands', 'scripting'),
-  'store/json': storePart('encoding', 'keyspace'),
+  'store/key-value': storePart('base', 'encoding', 'keyspace', 'users', 'json', 'commands', 'scripting'),
   'store/requests.ts': [['consensus/node', ...within('store', 'users', 'key-value')]],
   'store/replica.ts': [
     [...consensus('execution', 'node'), ...within('store', 'encoding', 'users', 'key-value', 'json', 'requests.ts')],

@@ -2,10 +2,11 @@
  * `epaxos`: everything in `epaxos/consensus`, plus the key-value store, `jsonMachine` and the servers. Its
  * {@link Replica} extends the library's, and replaces it here. test/exports.test.ts lists the exports.
  */
+export { CallError } from './consensus/base/errors.ts'
 export * from './consensus/index.ts'
 export { type ClientServer, type ServeOptions, serveClients } from './server/http/server.ts'
 export { type RedisOptions, type RedisServer, serveRedis } from './server/redis/server.ts'
-export { KeyValueStore } from './server/redis/store.ts'
+export { type JsonMachine, jsonMachine, KeyValueStore, type KeyValueStoreOptions } from './server/redis/store.ts'
 export type { OperationResult, PutOptions, TransactionResponse } from './store/encoding/calls.ts'
 export {
   type CommandResult,
@@ -28,7 +29,6 @@ export {
   transactionCommand,
 } from './store/encoding/commands.ts'
 export { type SetOptions, setCommand, type Ttl } from './store/encoding/string-commands.ts'
-export { type JsonMachine, jsonMachine } from './store/json/machine.ts'
 export { agreedTime } from './store/json/run.ts'
 export type { JsonCommands, JsonRead, JsonWrite } from './store/json/types.ts'
 export { Replica } from './store/replica.ts'

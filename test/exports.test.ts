@@ -6,6 +6,7 @@ import * as client from '../src/client/index.ts'
 import * as engine from '../src/consensus/engine/index.ts'
 import * as consensus from '../src/consensus/index.ts'
 import * as epaxos from '../src/index.ts'
+import { PrintingMachine } from '../src/store/printing.ts'
 import { freePorts } from './support/ports.ts'
 import { rejects } from './support/throws.ts'
 
@@ -23,7 +24,7 @@ const CONSENSUS = [
   'encodeGroup',
   'restoreBackup',
 ]
-const MACHINES = ['KeyValueStore', 'agreedTime', 'jsonMachine']
+const MACHINES = ['CallError', 'KeyValueStore', 'agreedTime', 'jsonMachine']
 const SERVERS = ['serveClients', 'serveRedis']
 const BUILDERS = [
   'compareAndSetCommand',
@@ -58,7 +59,15 @@ async function modulesOf(entryPoint: string): Promise<string[]> {
 test('each entry point exports exactly these values', () => {
   assertExports(consensus, CONSENSUS)
   assertExports(epaxos, [...CONSENSUS, ...MACHINES, ...SERVERS, ...BUILDERS, ...READERS])
-  assertExports(client, [...ERRORS, 'Connection', 'ResultReader', 'ResultStatus', 'connect', 'encodeGroup'])
+  assertExports(client, [
+    ...ERRORS,
+    'CallError',
+    'Connection',
+    'ResultReader',
+    'ResultStatus',
+    'connect',
+    'encodeGroup',
+  ])
   assertExports(engine, [
     'EVERYTHING',
     'FootprintBuilder',
@@ -101,7 +110,7 @@ test('the servers refuse the Replica of epaxos/consensus', async () => {
 
 test('serveRedis refuses a custom state machine, which would misinterpret the commands of the store', async () => {
   const peers = (await freePorts(1)).map((port) => `127.0.0.1:${port}`)
-  const machine = epaxos.jsonMachine({ ping: { keys: () => ['key'], run: () => ({ result: 'pong' }) } })
+  const machine = new PrintingMachine()
   const replica = await epaxos.Replica.open({ id: 0, peers, durability: 'memory', machine })
   try {
     const served = epaxos.serveRedis(replica, { host: '127.0.0.1', port: 0 }).then((server) => server.close())

@@ -35,7 +35,7 @@ import {
 import type { Watches } from './watches.ts'
 
 /**
- * A client of the key-value store, created by `connect`. {@link call} invokes commands of a `jsonMachine`, and
+ * A client of the key-value store, created by `connect`. {@link call} invokes its JSON commands, and
  * {@link execute} those of any state machine. Calls are pipelined: there is no need to await one before making the
  * next, and calls made in the same event-loop turn are sent as one group.
  *
@@ -48,7 +48,7 @@ export class Client<Machine = unknown> {
   readonly #pipeline: Pipeline
   readonly #watches: Watches
   readonly #leases: Leases
-  /** Commands of a `jsonMachine` that are known to be read-only, and so can bypass the log. */
+  /** JSON commands that are known to be read-only, and so can bypass the log. */
   readonly #reading = new Set<string>()
 
   constructor(pipeline: Pipeline, watches: Watches, platform: Platform) {
@@ -243,17 +243,14 @@ export class Client<Machine = unknown> {
   }
 
   /**
-   * Calls a command of a `jsonMachine` and resolves with its result: see `Replica.call`. In TypeScript, `connect<typeof
+   * Calls a JSON command of the store and resolves with its result: see `Replica.call`. In TypeScript, `connect<typeof
    * machine>(…)` types the names, arguments and results.
    */
   async call<Name extends JsonName<Machine>>(
     name: Name,
     ...args: JsonArguments<Machine, Name>
   ): Promise<JsonResult<Machine, Name>> {
-    if (!this.#pipeline.failover.otherMachine) {
-      throw new CommandError(ErrorCode.badCommand, 'refused', 'call() requires a jsonMachine, not a key-value store')
-    }
-    const { command, parse } = built(() => jsonCall<JsonResult<Machine, Name>>(name, args))
+    const { command, parse } = this.#built(() => jsonCall<JsonResult<Machine, Name>>(name, args))
     const reads = this.#reading.has(name)
     return this.#pipeline.execute(command, reads, reads ? this.#mode({}) : LOG, (result) => {
       if (isReadResult(result)) this.#reading.add(name)
@@ -290,7 +287,7 @@ export class Client<Machine = unknown> {
   /** Builds a key-value command. Refuses if the cluster runs another state machine, which would misread it. */
   #built<Built>(build: () => Built): Built {
     if (!this.#pipeline.failover.otherMachine) return built(build)
-    const why = 'this method requires the key-value store; use call() or execute() with a custom state machine'
+    const why = 'this method requires the key-value store; use execute() with a custom state machine'
     throw new CommandError(ErrorCode.badCommand, 'refused', why)
   }
 

@@ -2,7 +2,7 @@ import type { Client } from './client.ts'
 import { type ConnectOptions, connectOn } from './connect.ts'
 import { systemPlatform } from './platform.ts'
 
-export { CommandError, EpaxosError, ErrorCode, type Outcome } from '../consensus/base/errors.ts'
+export { CallError, CommandError, EpaxosError, ErrorCode, type Outcome } from '../consensus/base/errors.ts'
 export { encodeGroup, type GroupOptions } from '../consensus/execution/groups.ts'
 export { ResultReader, Status as ResultStatus } from '../consensus/execution/results.ts'
 export type { Change, Watch, WatchOptions } from '../consensus/execution/watch.ts'

@@ -9,14 +9,13 @@ import type { PutOptions, TransactionResponse } from './encoding/calls.ts'
 import * as calls from './encoding/calls.ts'
 import type { Bytes, Transaction } from './encoding/commands.ts'
 import { jsonCall } from './json/call.ts'
-import { JsonMachine } from './json/machine.ts'
 import type { JsonArguments, JsonName, JsonResult } from './json/types.ts'
 import { KeyValueMachine } from './key-value/machine.ts'
 import type { StoreRequests } from './requests.ts'
 import type { Users } from './users/users.ts'
 
 /**
- * The replica of `epaxos/consensus`, plus the calls of the key-value store and of a `jsonMachine`. It runs any state
+ * The replica of `epaxos/consensus`, plus the calls of the key-value store and its JSON commands. It runs any state
  * machine, and `serveClients` and `serveRedis` accept it.
  */
 export class Replica<Machine extends StateMachine = StateMachine> extends ConsensusReplica implements StoreRequests {
@@ -50,23 +49,19 @@ export class Replica<Machine extends StateMachine = StateMachine> extends Consen
   }
 
   /**
-   * Calls a command of a `jsonMachine`, and resolves with its result. Rejects with a `CommandError` like {@link
-   * propose}. If the function throws, the error has code `command_failed` and the thrown message, and nothing has
-   * changed.
+   * Calls a JSON command of the store, and resolves with its result. Rejects with a `CommandError` like {@link
+   * propose}. If the function throws, that is a `CallError` with the thrown code and message, and nothing has changed.
    */
   async call<Name extends JsonName<Machine>>(
     name: Name,
     ...args: JsonArguments<Machine, Name>
   ): Promise<JsonResult<Machine, Name>> {
-    const machine = this.#machine
-    if (!(machine instanceof JsonMachine)) {
-      throw new CommandError(ErrorCode.badCommand, 'refused', 'call() requires a jsonMachine')
-    }
+    this.#assertKeys()
     const { group, parse } = built(() => {
       const { command, parse } = jsonCall<JsonResult<Machine, Name>>(name, args)
       return { group: encodeGroup([command]), parse }
     })
-    return parse(await this.request(group, machine.reads(name) ? 'linearizable' : 'log'))
+    return parse(await this.request(group, this.keys?.calls.reads(name) ? 'linearizable' : 'log'))
   }
 
   // Sets a key. This call and the following ones require a `KeyValueStore`, and behave like those of `Client`.

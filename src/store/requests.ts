@@ -12,6 +12,7 @@ export interface StoreRequests extends Requests {
   /** Inspects and watches keys in the local state; null if the state machine is not a key-value store. */
   readonly keys: Pick<
     KeyValueMachine,
+    | 'calls'
     | 'databases'
     | 'expiredKeys'
     | 'has'

@@ -2,8 +2,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ErrorCode } from '../../src/consensus/base/errors.ts'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
+import { jsonMachine } from '../../src/server/redis/store.ts'
 import { jsonCall } from '../../src/store/json/call.ts'
-import { jsonMachine } from '../../src/store/json/machine.ts'
 import { quietOptions } from '../simulator/cluster/quiet.ts'
 import { World } from '../simulator/cluster/world.ts'
 import { referenceEngine } from '../support/clusters/engine-makers.ts'
@@ -35,7 +35,7 @@ function call(replica: Replica, name: string, key: string): Promise<string> {
 async function loaded(name: string): Promise<World> {
   const world = new World(quietOptions(3), referenceEngine, { diverges: true })
   const machine = functions()
-  Object.assign(world.workload, { machine: () => machine.fresh() })
+  Object.assign(world.workload, { machine: () => machine.create() })
   for (const replica of world.replicas) replica.start()
   await reached(world, () => world.isAtRest(), 'the cluster is bootstrapped')
   const write = (number: number): void => {

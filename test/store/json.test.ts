@@ -1,22 +1,26 @@
 import { runInNewContext } from 'node:vm'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { CommandError } from '../../src/consensus/base/errors.ts'
+import { CallError } from '../../src/consensus/base/errors.ts'
 import { FootprintBuilder } from '../../src/consensus/engine/footprint.ts'
 import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
 import { Session, SessionTotals } from '../../src/consensus/execution/session.ts'
 import { MIN_CLUSTER_VERSION } from '../../src/consensus/protocol/cluster-version.ts'
+import { jsonMachine, KeyValueStore } from '../../src/server/redis/store.ts'
 import { MAX_VALUE_BYTES } from '../../src/store/encoding/commands.ts'
 import { jsonCall } from '../../src/store/json/call.ts'
-import { type JsonMachine, jsonMachine } from '../../src/store/json/machine.ts'
 import { agreedTime } from '../../src/store/json/run.ts'
 import type { JsonCommands } from '../../src/store/json/types.ts'
 import { throws } from '../support/throws.ts'
 
 const test = suite('a state machine of functions')
 
+function storeOf(commands: JsonCommands): KeyValueStore {
+  return new KeyValueStore({ commands })
+}
+
 /** The bytes of the result, as replicas keep them. */
-function apply(machine: JsonMachine, command: Uint8Array, nowMs: number | null = null): Uint8Array {
+function apply(machine: KeyValueStore, command: Uint8Array, nowMs: number | null = null): Uint8Array {
   // A command is a part of a larger array.
   const bytes = Uint8Array.of(1, 2, 3, ...command, 4)
   const [start, end] = [3, bytes.length - 1]
@@ -28,21 +32,21 @@ function apply(machine: JsonMachine, command: Uint8Array, nowMs: number | null =
   return result.copy()
 }
 
-function call(machine: JsonMachine, name: string, ...args: unknown[]): unknown {
+function call(machine: KeyValueStore, name: string, ...args: unknown[]): unknown {
   const { command, parse } = jsonCall(name, args)
   return parse(apply(machine, command))
 }
 
 /** A machine with one command for one key. */
-function one(run: (value: unknown, ...args: unknown[]) => unknown): JsonMachine {
-  return jsonMachine({
+function one(run: (value: unknown, ...args: unknown[]) => unknown): KeyValueStore {
+  return storeOf({
     run: { keys: () => ['key'], run: ([value]: unknown[], ...args) => run(value, ...args) as object },
     value: { keys: () => ['key'], read: ([value]) => value },
-  } as JsonCommands)
+  })
 }
 
 test('functions read and change values, and undefined deletes one', () => {
-  const machine: JsonMachine = jsonMachine({
+  const machine = storeOf({
     move: {
       keys: (from, to) => [from, to],
       run: ([a, b], _from, _to, n) => ({ values: [a - n || undefined, (b ?? 0) + n] }),
@@ -144,7 +148,7 @@ test('a promise that rejects later does not end the process', async () => {
   for (const run of [later, () => ({ result: later() }), () => ({ values: [[later()]] })]) {
     throws(() => call(one(run), 'run'), ['command_failed', /returned a Promise|is a Promise/])
   }
-  const machine: JsonMachine = jsonMachine({ a: { keys: () => later() as never, run: () => ({}) } })
+  const machine = storeOf({ a: { keys: () => later() as never, run: () => ({}) } })
   throws(() => call(machine, 'a'), ['bad_command', /keys must return an array/])
   await new Promise((resolve) => setTimeout(resolve, 5))
 })
@@ -172,7 +176,7 @@ test('a value or a result that is too large is refused, and nothing changes', ()
 })
 
 test('mutations of values and arguments are not visible outside the function', () => {
-  const machine: JsonMachine = jsonMachine({
+  const machine = storeOf({
     add: {
       keys: (names) => [names.sort().pop()],
       run: ([list = []], names) => ({ values: [[...list, names.push('mine')]], result: names }),
@@ -184,7 +188,7 @@ test('mutations of values and arguments are not visible outside the function', (
 })
 
 test('an invalid call is refused before it is proposed', () => {
-  const machine: JsonMachine = jsonMachine({
+  const machine = storeOf({
     set: { keys: (...keys) => keys, run: (values) => ({ values }) },
     odd: { keys: () => 'text' as never, run: () => ({}) },
     many: { keys: (count: number) => Array.from({ length: count }, (_, i) => `${i}`), run: () => ({}) },
@@ -206,7 +210,7 @@ test('an invalid call is refused before it is proposed', () => {
   for (const [[name, ...args], why] of refusals) throws(() => call(machine, name, ...args), ['bad_command', why])
   throws(() => call(machine, 'many', 1025), 'too_large')
   for (const bytes of [[], [1], Array(9).fill(0), [...Array(9).fill(0), ...Buffer.from('{"a":1}')]]) {
-    throws(() => apply(machine, Uint8Array.from(bytes)), ['bad_command', /this cluster runs a jsonMachine/])
+    throws(() => apply(machine, Uint8Array.from(bytes)), ['bad_command', /^invalid key-value command/])
   }
   // A custom client could send this, and a function that recurses over it would stop every replica.
   const deep = Buffer.from(`\u000012345678["set",[${'['.repeat(5000)}${']'.repeat(5000)}]]`)
@@ -254,7 +258,7 @@ test('error messages may differ between Node versions, so replicas do not compar
     )
     const totals = new SessionTotals()
     new Session(totals).enter(1, result)
-    throws(() => jsonCall('run', []).parse(result), CommandError)
+    throws(() => jsonCall('run', []).parse(result), CallError)
     return [totals.lo, totals.hi, totals.bytes]
   })
   assert.equal(hashes[0], hashes[1])
@@ -268,18 +272,18 @@ test('a call of a command that this binary lacks stops the replica, because the 
 })
 
 test('a command of a later version is refused until the cluster is upgraded', () => {
-  const machine: JsonMachine = jsonMachine({
+  const machine = storeOf({
     add: { keys: () => ['n'], run: ([n = 0]) => ({ values: [n + 1], result: n + 1 }) },
     addTwo: { since: 3, keys: () => ['n'], run: ([n = 0]) => ({ values: [n + 2], result: n + 2 }) },
   })
-  assert.equal([machine.version, machine.names], [3, { add: 0, addTwo: 3 }])
-  machine.useVersion({ ...MIN_CLUSTER_VERSION, machine: 2 })
+  assert.equal([machine.versioning.version, machine.versioning.names], [3, { add: 0, addTwo: 3 }])
+  machine.versioning.useVersion({ ...MIN_CLUSTER_VERSION, machine: 2 })
   assert.is(call(machine, 'add'), 1)
   throws(
     () => call(machine, 'addTwo'),
     ['bad_command', /addTwo needs state machine version 3, but the cluster uses 2; run epaxos upgrade/],
   )
-  machine.useVersion({ ...MIN_CLUSTER_VERSION, machine: 3 })
+  machine.versioning.useVersion({ ...MIN_CLUSTER_VERSION, machine: 3 })
   assert.is(call(machine, 'addTwo'), 3)
 })
 
@@ -288,13 +292,13 @@ test('full and incremental snapshots restore the state, and corruption is detect
     set: { keys: (key) => [key], run: (_, _key, value) => ({ values: [value] }) },
     get: { keys: (key) => [key], read: ([value]) => value },
   }
-  const machine = jsonMachine(commands)
+  const machine = storeOf(commands)
   for (let i = 0; i < 1000; i++) call(machine, 'set', `key ${i}`, { i })
   const incremental = machine.capture()
   const chunks = [...incremental.chunks]
   incremental.release()
   for (const given of [[...machine.snapshot()], chunks]) {
-    const other = machine.fresh()
+    const other = storeOf(commands)
     assert.is(call(other, 'get', 'key 7'), undefined)
     other.restore(given)
     assert.equal([call(other, 'get', 'key 7'), other.stateHash()], [{ i: 7 }, machine.stateHash()])

@@ -190,15 +190,22 @@ export function jsonOf(target: Target, { body }: HttpResponse): unknown {
 function parseResponse(status: number, body: Uint8Array) {
   const error = errorIn(body)
   /** Whether a replica reported this error. A proxy may also respond, with any status. */
-  const isRefusal = Object.hasOwn(ERROR_MAPPINGS, error?.code ?? '')
+  const isRefusal = error?.thrown === true || Object.hasOwn(ERROR_MAPPINGS, error?.code ?? '')
   const text = error === null ? `HTTP status ${status}` : `${error.message} (${error.code})`
   /** The human-readable error message. */
   const message = isRefusal ? text : `${text}: the response is not from a replica's client port`
   return { status, body, isRefusal, code: error?.code, message }
 }
 
+interface ReportedError {
+  readonly code: string
+  readonly message: string
+  /** True if the function of a JSON command failed. The code may then be any string. */
+  readonly thrown?: boolean
+}
+
 /** Errors are JSON, `{"error": {"code", "message"}}`; null if it is something else. */
-function errorIn(body: Uint8Array): { readonly code: string; readonly message: string } | null {
+function errorIn(body: Uint8Array): ReportedError | null {
   try {
     return JSON.parse(new TextDecoder().decode(body)).error ?? null
   } catch {

@@ -98,7 +98,7 @@ const cas = keyCommand({
 const call = keyCommand({
   name: 'call',
   args: ['<NAME>', '[ARGUMENT...]'],
-  summary: 'Calls a command of a custom jsonMachine and prints the result as JSON.',
+  summary: 'Calls a JSON command of your application and prints the result as JSON.',
   flags: clientFlags,
   examples: [
     ['epaxos call reserve 12A Ada', 'arguments that are not valid JSON are passed as strings'],

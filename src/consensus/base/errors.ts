@@ -33,11 +33,11 @@ export const ErrorCode = {
   contradiction: 'contradiction',
   /** The state machine cannot parse the command. */
   badCommand: 'bad_command',
-  /** The command's function threw an error or returned a value that is not JSON. Nothing was changed. */
+  /** The command's function threw an error without a code, or returned an invalid value. Nothing was changed. */
   commandFailed: 'command_failed',
   /** The value is not a counter, or the result would be out of range. Nothing was changed. */
   notCounter: 'not_counter',
-  /** The key holds a Redis collection, and the command is for another type. Nothing was changed. */
+  /** The key holds a type that the command is not for: a Redis collection, or not JSON. Nothing was changed. */
   wrongType: 'wrong_type',
   /** The `If-Match` or `If-None-Match` precondition failed. Nothing was changed. */
   changed: 'changed',
@@ -150,5 +150,19 @@ export class CommandError extends EpaxosError {
   constructor(code: ErrorCode, outcome: Outcome, message: string, options?: { cause?: unknown }) {
     super(code, message, options)
     this.outcome = outcome
+  }
+}
+
+/**
+ * The function of a JSON command threw, or returned an invalid value. Nothing was changed, and the call is never
+ * retried, whatever the code.
+ */
+export class CallError extends CommandError {
+  /** The `code` of the thrown error if that is 1 to 64 printable ASCII characters, and `command_failed` otherwise. */
+  // biome-ignore lint/suspicious/noExplicitAny: it is any string, which the type of the inherited property excludes.
+  declare readonly code: any
+
+  constructor(code: string, message: string) {
+    super(code as ErrorCode, 'refused', message)
   }
 }

@@ -74,16 +74,12 @@ const MISPLACED: Readonly<Record<string, keyof Capabilities>> = {
   changed: 'watches',
 }
 
-/** A method of a machine that many replicas may share: it returns an empty instance. */
-export const NEW_INSTANCE = Symbol('new instance')
-
 /**
  * Returns the machine that holds the state of one replica: the given one, or a new one from a factory. Throws an
  * `EpaxosError` with code `configuration` if it lacks a required method, or has a part of a capability.
  */
 export function instantiate<Machine extends StateMachine>(given: Machine | MachineFactory<Machine>): Machine {
-  const shared = (given as { [NEW_INSTANCE]?(): Machine } | undefined)?.[NEW_INSTANCE]?.()
-  const machine = shared ?? (isFactory(given) ? given.create() : given)
+  const machine = isFactory(given) ? given.create() : given
   assertMachine(machine)
   return machine
 }

@@ -289,7 +289,7 @@ export class Principal {
 
   /** Whether the principal may run a command of the key-value store. Throws if the command is invalid. */
   may(command: Uint8Array): boolean {
-    return mayDo(this.roles, command, 0, command.length, this.#replica.users)
+    return mayDo(this.roles, command, 0, command.length, this.#replica.users, this.#replica.keys?.calls)
   }
 
   submit(group: Uint8Array, respond: Respond, requester?: Requester): void {
@@ -330,9 +330,10 @@ export class Principal {
     const isKnown =
       reader.kind === GroupKind.commands || reader.kind === GroupKind.open || reader.kind === GroupKind.expire
     if (!isKnown || roles === NO_ROLES) throw forbidden(this.name)
+    const { users, keys } = this.#replica
     while (reader.next()) {
       const { commandStart, commandEnd } = reader
-      if (!mayDo(roles, group, commandStart, commandEnd, this.#replica.users)) throw forbidden(this.name)
+      if (!mayDo(roles, group, commandStart, commandEnd, users, keys?.calls)) throw forbidden(this.name)
     }
   }
 

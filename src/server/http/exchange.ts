@@ -1,7 +1,7 @@
 import { type IncomingMessage, type ServerResponse, STATUS_CODES } from 'node:http'
 import type { Socket } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+import { type CallError, EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { ERROR_MAPPINGS, UNKNOWN_STATUS } from '../outcomes.ts'
 import { BadRequest } from './request.ts'
 
@@ -227,6 +227,12 @@ export class HttpReply {
   /** Responds with an error for a request that was definitely not applied. */
   refuse(code: ErrorCode, message: string, headers: Record<string, string> = {}): void {
     this.send(ContentType.json, errorBody(code, message), headers, ERROR_MAPPINGS[code].status)
+  }
+
+  /** Responds that the function of a JSON command failed. The status does not depend on the code that it chose. */
+  refuseCall({ code, message }: CallError): void {
+    const body = JSON.stringify({ error: { code, message, thrown: true } })
+    this.send(ContentType.json, body, {}, ERROR_MAPPINGS[ErrorCode.commandFailed].status)
   }
 
   /** Responds with an unknown outcome: the request may have been applied, or may still be. */

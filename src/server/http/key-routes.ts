@@ -1,4 +1,4 @@
-import { CommandError, EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+import { CallError, CommandError, EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { union } from '../../consensus/codec/token.ts'
 import { encodeGroup, type GroupOptions } from '../../consensus/execution/groups.ts'
 import { onlyResult } from '../../consensus/execution/results.ts'
@@ -91,6 +91,7 @@ export function responding(
       } else if (response.outcome === 'refused') reply.refuse(response.code, response.message)
       else reply.unknown(response.code, response.message)
     } catch (error) {
+      if (error instanceof CallError) return reply.refuseCall(error)
       const isUnknown = error instanceof CommandError && error.outcome === 'unknown'
       if (isUnknown) return reply.unknown(error.code, error.message)
       if (onTooLarge && error instanceof CommandError && error.code === ErrorCode.tooLarge) return onTooLarge()
@@ -209,7 +210,7 @@ export function transact(call: HttpCall): void {
   })
 }
 
-/** Calls a command of a `jsonMachine`; the body holds the arguments. A command without a result responds with null. */
+/** Calls a JSON command; the body holds the arguments. A command without a result responds with null. */
 export function callFunction(name: string, call: HttpCall): void {
   readArguments(call, (args) => {
     const { command, parse } = jsonCall<unknown>(name, args)

@@ -182,7 +182,7 @@ export type RouteTarget =
   | { readonly name: 'value' | 'increment' | 'browse'; readonly key: Uint8Array }
   | CollectionTarget
   | { readonly name: 'user'; readonly user: string }
-  /** `command` is the name of a command of a `jsonMachine`. */
+  /** `command` is the name of a JSON command. */
   | { readonly name: 'call'; readonly command: string }
   /** `instance` is what follows `/instances/`; empty for a query by key. */
   | { readonly name: 'instances'; readonly instance: string }
@@ -196,11 +196,8 @@ interface Rules {
    * if the path reveals nothing.
    */
   readonly role: Role | null
-  /**
-   * True if the path requires the key-value store, because another state machine would misinterpret its commands. False
-   * if it requires another state machine.
-   */
-  readonly isOfStore?: boolean
+  /** Whether the path requires the key-value store, because another state machine would misinterpret its commands. */
+  readonly isOfStore?: true
 }
 
 const READ = ['get', 'head']
@@ -214,7 +211,7 @@ export const RULES: Readonly<Record<RouteTarget['name'], Rules>> = {
   keys: { methods: READ, role: null, isOfStore: true },
   watch: { methods: ['get'], role: null },
   transaction: { methods: ['post'], role: null, isOfStore: true },
-  call: { methods: ['post'], role: null, isOfStore: false },
+  call: { methods: ['post'], role: null, isOfStore: true },
   members: { methods: [...READ, 'post'], role: Role.read },
   page: { methods: READ, role: null },
   events: { methods: ['get'], role: Role.read },

@@ -120,11 +120,10 @@ export class Routes {
         Allow: allowed,
       })
     }
-    if (isOfStore !== undefined && isOfStore !== (replica.users !== null)) {
-      const why = `the state machine of this cluster is ${isOfStore ? 'not a' : 'a'} key-value store`
+    if (isOfStore && replica.users === null) {
       throw new EpaxosError(
         ErrorCode.notFound,
-        `path not found: ${why}${isOfStore ? '; POST /call/NAME calls a function' : ''}`,
+        'path not found: the state machine of this cluster is not a key-value store',
       )
     }
     const session = hasOptions ? sessionOf(header) : undefined

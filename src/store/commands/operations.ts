@@ -18,6 +18,7 @@ import {
   MAX_KEY_BYTES,
   MAX_VALUE_BYTES,
   maxItems,
+  type NamedKey,
   STEP_BYTES,
   StatFlag,
   TAG_BYTES,
@@ -137,12 +138,6 @@ export function* itemsOf(bytes: Uint8Array, start: number, end: number): Iterabl
     yield { code: bytes[at] as Code, bytes, keyStart, keyEnd: keyStart + readU16(bytes, at + 2), end: itemEnd }
     at = itemEnd + 4
   }
-}
-
-/** A view of a key that an item names. */
-interface NamedKey {
-  readonly key: Uint8Array
-  readonly isWritten: boolean
 }
 
 /** The keys that an item names. Not for scripts, which list their keys separately. */

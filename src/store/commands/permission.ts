@@ -1,8 +1,9 @@
 import { latin1, readU16 } from '../../consensus/execution/bytes.ts'
-import { Code, EXPECTED_BYTES, isUserCommand } from '../encoding/commands.ts'
+import { Code, EXPECTED_BYTES, isCall, isUserCommand, type NamedKey } from '../encoding/commands.ts'
 import { PAGE_HEADER_BYTES, Query, SCAN_HEADER_BYTES } from '../encoding/queries.ts'
 import { Role, type Roles } from '../encoding/roles.ts'
 import { readScript } from '../encoding/script-command.ts'
+import type { JsonCalls } from '../json/json-calls.ts'
 import { isCheckedFor, readUser, type Users } from '../users/users.ts'
 import { readDataCommand } from './decoding.ts'
 import type { CommandDefinition, DataCommand } from './handler/definition.ts'
@@ -14,11 +15,20 @@ import { type CheckedItem, checkCommand, itemsOf, keysOf } from './operations.ts
  * is decided here. Unknown commands require unrestricted access.
  *
  * @param users the current users: changing a user requires managing all of that user's roles
+ * @param calls the JSON commands of the store, which compute the keys of a call
  * @throws EpaxosError with code `bad_command` or `too_large` for an invalid command
  */
-export function mayDo(roles: Roles, bytes: Uint8Array, start: number, end: number, users: Users | null): boolean {
+export function mayDo(
+  roles: Roles,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  users: Users | null,
+  calls?: JsonCalls,
+): boolean {
   const code = bytes[start] as number
   if (code >= Query.page) return mayQuery(roles, bytes, start, end)
+  if (calls !== undefined && isCall(bytes, start, end)) return mayUse(roles, calls.keysOf(bytes, start, end))
   checkCommand(bytes, start, end, null)
   for (const item of itemsOf(bytes, start, end)) if (!mayDoItem(roles, item, users)) return false
   return true
@@ -47,7 +57,11 @@ function mayDoItem(roles: Roles, item: CheckedItem, users: Users | null): boolea
     const command = readDataCommand(bytes, keyStart, keyEnd, end) as DataCommand
     return mayAccess(roles, command.definition, command)
   }
-  return keysOf(item).every(({ key, isWritten }) => roles.has(isWritten ? Role.write : Role.read, key))
+  return mayUse(roles, keysOf(item))
+}
+
+function mayUse(roles: Roles, keys: readonly NamedKey[]): boolean {
+  return keys.every(({ key, isWritten }) => roles.has(isWritten ? Role.write : Role.read, key))
 }
 
 /** Whether a user with these roles may access the keys of a data command. */

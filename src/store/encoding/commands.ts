@@ -35,7 +35,8 @@ import { writeU16, writeU32, writeU64 } from '../../consensus/execution/bytes.ts
  *
  * A command is either a single item other than a condition, or a transaction or sequence: `u8 code, u8 0, u16
  * conditions, u16 then, u16 else`, followed by that many items, each prefixed with its u32 size. Any item can be one of
- * their operations, except compareAndSet, putUser and deleteUser.
+ * their operations, except compareAndSet, putUser and deleteUser. The call of a JSON command is no item: see {@link
+ * isCall}.
  */
 export const Code = {
   put: 1,
@@ -61,6 +62,17 @@ export const Code = {
   data: 38,
 } as const
 export type Code = (typeof Code)[keyof typeof Code]
+
+/** Whether the command `bytes[start, end)` calls a JSON command. ../json/call.ts describes its encoding. */
+export function isCall(bytes: Uint8Array, start: number, end: number): boolean {
+  return bytes[start] === 0 && start < end
+}
+
+/** A view of a key that a command names. */
+export interface NamedKey {
+  readonly key: Uint8Array
+  readonly isWritten: boolean
+}
 
 /** Conditions are valid only in transactions and sequences. */
 export function isCondition(code: number): boolean {

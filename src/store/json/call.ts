@@ -1,16 +1,17 @@
-import { CommandError, EpaxosError, ErrorCode, isOutOfMemory } from '../../consensus/base/errors.ts'
+import { CallError, CommandError, EpaxosError, ErrorCode, isOutOfMemory } from '../../consensus/base/errors.ts'
 import { readU64, writeU64 } from '../../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import type { Call } from '../encoding/calls.ts'
 import { jsonText } from './text.ts'
 
-// The encoding of the calls of a `jsonMachine`, for replicas and clients.
+// The encoding of the calls of JSON commands, for replicas and clients.
 //
-// A command is: u8 0, which starts neither a key-value command nor a query; u64 time in ms since 1970, which the
+// A command is: u8 0, which starts no other command of the store and no query; u64 time in ms since 1970, which the
 // replica fills in (0 if it does not know the agreed time); and `[name, arguments]` as JSON text.
 //
 // A successful result is u8 0 (255 for a read-only command), followed by the returned value as JSON text (empty for
-// undefined). A failed result is the index of an error code, followed by the error message.
+// undefined). A failed result is the index of an error code, followed by the error message and by the `code` of
+// the thrown error. Both are padded with zeros.
 
 const TIME_AT = 1
 const TEXT_AT = 9
@@ -19,14 +20,18 @@ const DONE = 0
 const READ = 255
 
 /** The error codes of failed functions. Results store the index, so never reorder them. */
-const CODES = [null, ErrorCode.commandFailed, ErrorCode.tooLarge, ErrorCode.clock] as const
+const CODES = [null, ErrorCode.commandFailed, ErrorCode.tooLarge, ErrorCode.clock, ErrorCode.wrongType] as const
 
 /**
- * Error messages may differ between Node versions, and replicas compare the length and the first bytes of results
- * (`contentOf` in execution/session.ts). So a failed result has a fixed size, and the message follows those bytes.
+ * Messages and codes of errors may differ between Node versions, and replicas compare the length and the first bytes of
+ * results (`contentOf` in execution/session.ts). So a failed result has a fixed size, and both follow those bytes.
  */
-const REASON_BYTES = 512
-const REASON_AT = 16
+const FAILURE_BYTES = 576
+const MESSAGE_AT = 16
+const CODE_AT = 512
+
+/** The codes of thrown errors that reach the caller. */
+const THROWN_CODE = /^[ -~]{1,64}$/
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
@@ -42,15 +47,20 @@ export function jsonCall<Result>(name: string, args: readonly unknown[]): Call<R
   return { command, parse: parseResult<Result> }
 }
 
-/** Parses the name and the arguments of a command. Throws an `EpaxosError` with code `bad_command`. */
-export function readCall(bytes: Uint8Array, start: number, end: number): { name: string; args: unknown[] } {
+export interface SentCall {
+  readonly name: string
+  readonly args: unknown[]
+}
+
+/** Parses the call `bytes[start, end)`; null if it is malformed. */
+export function readCall(bytes: Uint8Array, start: number, end: number): SentCall | null {
   try {
     const [name, args] = JSON.parse(strictDecoder.decode(bytes.subarray(start + TEXT_AT, end)))
-    if (bytes[start] === 0 && typeof name === 'string' && Array.isArray(args)) return { name, args }
+    if (typeof name === 'string' && Array.isArray(args)) return { name, args }
   } catch (error) {
     if (isOutOfMemory(error)) throw error
   }
-  throw new EpaxosError(ErrorCode.badCommand, 'invalid command: this cluster runs a jsonMachine; use call(name, …)')
+  return null
 }
 
 /** The time of a command; 0 if the replica did not know the agreed time. */
@@ -70,11 +80,24 @@ export function writeSuccess(text: Uint8Array, reads: boolean, result: ResultBuf
 
 /** @param cause the value that a function threw */
 export function writeFailure(cause: unknown, result: ResultBuffer): void {
-  const bytes = new Uint8Array(REASON_BYTES)
-  const code = cause instanceof EpaxosError ? CODES.indexOf(cause.code as (typeof CODES)[number]) : 0
-  bytes[0] = Math.max(1, code)
-  encoder.encodeInto(messageOf(cause), bytes.subarray(REASON_AT))
+  const bytes = new Uint8Array(FAILURE_BYTES)
+  const index = cause instanceof EpaxosError ? CODES.indexOf(cause.code as (typeof CODES)[number]) : 0
+  bytes[0] = Math.max(1, index)
+  encoder.encodeInto(messageOf(cause), bytes.subarray(MESSAGE_AT, CODE_AT))
+  encoder.encodeInto(codeOf(cause), bytes.subarray(CODE_AT))
   result.bytes(bytes)
+}
+
+/** The `code` of a thrown value; empty if it has none that can be kept. */
+function codeOf(cause: unknown): string {
+  try {
+    const { code } = cause as { readonly code?: unknown }
+    // The checks of what a function returns throw `bad_command`, although the call itself was valid.
+    if (cause instanceof EpaxosError && code === ErrorCode.badCommand) return ''
+    return typeof code === 'string' && THROWN_CODE.test(code) ? code : ''
+  } catch {
+    return ''
+  }
 }
 
 /**
@@ -99,7 +122,12 @@ export function isReadResult(result: Uint8Array): boolean {
 function parseResult<Result>(result: Uint8Array): Result {
   const code = CODES[result[0] as number] ?? null
   if (code === null) return (result.length === 1 ? undefined : JSON.parse(decoder.decode(result.subarray(1)))) as Result
-  const end = result.indexOf(0, REASON_AT)
-  const why = decoder.decode(result.subarray(REASON_AT, end < 0 ? result.length : end))
-  throw new CommandError(code, 'refused', why)
+  const why = unpadded(result.subarray(MESSAGE_AT, CODE_AT))
+  if (code !== ErrorCode.commandFailed) throw new CommandError(code, 'refused', why)
+  throw new CallError(unpadded(result.subarray(CODE_AT)) || code, why)
+}
+
+function unpadded(text: Uint8Array): string {
+  const end = text.indexOf(0)
+  return decoder.decode(end < 0 ? text : text.subarray(0, end))
 }

@@ -5,7 +5,7 @@ import type { JsonCommands } from './types.ts'
 /** Validates the commands, for callers in plain JavaScript. Throws an `EpaxosError` with code `configuration`. */
 export function checkCommands(commands: JsonCommands): void {
   const all = typeof commands === 'object' && commands !== null ? Object.entries(commands) : []
-  check(all.length > 0, 'invalid jsonMachine: expected an object of commands, such as { add: { keys, run } }')
+  check(all.length > 0, 'invalid commands: expected an object of commands, such as { add: { keys, run } }')
   for (const [name, command] of all) {
     assertNames(`the command ${name}`, command, ['keys', 'run', 'read', 'since'], ErrorCode.configuration)
     const { since = 0, ...functions } = command

@@ -2,7 +2,8 @@ import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { assertNames } from '../../consensus/execution/arguments.ts'
 import { NOTHING } from '../../consensus/execution/result-buffer.ts'
 import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../encoding/commands.ts'
-import { isPromise, jsonText } from './text.ts'
+import { isReserved } from '../encoding/reserved-keys.ts'
+import { isPromise, jsonText, parseValue, quoted } from './text.ts'
 import type { JsonRead, JsonWrite } from './types.ts'
 
 const MAX_KEYS = 1024
@@ -22,14 +23,14 @@ export interface CallEffects {
 let timeMs: number | null = null
 
 /**
- * Returns the time on which the replicas agree, in ms since 1970, for use in the functions of a `jsonMachine`. Unlike
+ * Returns the time on which the replicas agree, in ms since 1970, for use in the functions of JSON commands. Unlike
  * `Date.now()`, it is the same on every replica. It is not monotonic: a later call may see a time that is a few ms
  * earlier. Throws an `EpaxosError` with code `clock` while the replica does not know the agreed time, and with code
  * `configuration` outside such a function.
  */
 export function agreedTime(): number {
   if (timeMs === null) {
-    throw new EpaxosError(ErrorCode.configuration, 'agreedTime() can be called only in run or read of a jsonMachine')
+    throw new EpaxosError(ErrorCode.configuration, 'agreedTime() can be called only in run or read of a command')
   }
   if (timeMs === 0) throw new EpaxosError(ErrorCode.clock, 'agreed time is unknown on this replica')
   return timeMs
@@ -60,18 +61,19 @@ export function keysOf({ keys }: JsonWrite | JsonRead, args: readonly unknown[])
 /**
  * Runs the function of a command. This does not change the state, so the function may throw anything.
  *
- * @param values the values of the keys as JSON text; undefined for absent keys
+ * @param values the stored values of the keys; undefined for absent keys
  * @param args copies, because the function may modify them
  * @param atMs the agreed time, or 0 if it is unknown
  */
 export function runCommand(
   command: JsonWrite | JsonRead,
   keys: readonly Uint8Array[],
-  values: readonly (string | undefined)[],
+  values: readonly (Uint8Array | undefined)[],
   args: readonly unknown[],
   atMs: number,
 ): CallEffects {
-  const copies = values.map((text) => (text === undefined ? undefined : JSON.parse(text)))
+  const parsed = values.map((bytes, i) => bytes && parseValue(keys[i] as Uint8Array, bytes))
+  const [texts, copies] = [parsed.map((one) => one?.text), parsed.map((one) => one?.value)]
   let returned: unknown
   timeMs = atMs
   try {
@@ -83,7 +85,7 @@ export function runCommand(
   if (!('run' in command)) return { result: bytesOf(returned, 'result'), changes: [] }
   assertNames('the object that run returns', returned, ['values', 'result'])
   const { values: after, result } = returned as { values?: unknown; result?: unknown }
-  return { result: bytesOf(result, 'result'), changes: after === undefined ? [] : changesOf(keys, values, after) }
+  return { result: bytesOf(result, 'result'), changes: after === undefined ? [] : changesOf(keys, texts, after) }
 }
 
 function changesOf(
@@ -96,9 +98,19 @@ function changesOf(
   }
   return keys.flatMap((key, i) => {
     const text = after[i] === undefined ? undefined : jsonText(after[i], `values[${i}]`)
-    if (text === before[i]) return []
+    if (isUnchanged(before[i], text)) return []
+    if (isReserved(key)) throw bad(`the key ${quoted(key)} is reserved: a command may read it, but not change it`)
     return [[key, text === undefined ? null : encoded(text, `values[${i}]`)] as const]
   })
+}
+
+/**
+ * Whether a function has returned the value that it received. The stored text may differ from the serialized one in its
+ * white space, or have more digits than a number holds. It is parsed again, because the function may change its copy.
+ */
+function isUnchanged(before: string | undefined, after: string | undefined): boolean {
+  if (before === after) return true
+  return before !== undefined && after !== undefined && JSON.stringify(JSON.parse(before)) === after
 }
 
 function bytesOf(result: unknown, what: string): Uint8Array {

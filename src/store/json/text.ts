@@ -1,7 +1,36 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+import { EpaxosError, ErrorCode, isOutOfMemory } from '../../consensus/base/errors.ts'
 
 /** The maximum nesting depth. It ensures that every replica can parse a stored value, whatever its stack size. */
 const MAX_DEPTH = 1000
+
+const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
+
+/** The key of a call as a string literal, for error messages. */
+export function quoted(key: Uint8Array): string {
+  return JSON.stringify(decoder.decode(key))
+}
+
+/** A stored value, before and after parsing. */
+export interface Parsed {
+  readonly text: string
+  readonly value: unknown
+}
+
+/**
+ * Parses the value of a key, which any command of the store may have written. Throws an `EpaxosError` with code
+ * `wrong_type` for what no function could have returned, such as nesting that would overflow its stack.
+ */
+export function parseValue(key: Uint8Array, bytes: Uint8Array): Parsed {
+  try {
+    const text = decoder.decode(bytes)
+    const value: unknown = JSON.parse(text)
+    assertJson(value, 'value')
+    return { text, value }
+  } catch (error) {
+    if (isOutOfMemory(error)) throw error
+    throw new EpaxosError(ErrorCode.wrongType, `the key ${quoted(key)} holds a value that is not JSON`)
+  }
+}
 
 /** Serializes the value. Throws like {@link assertJson}. */
 export function jsonText(value: unknown, what: string): string {

@@ -1,4 +1,4 @@
-// The types of a `jsonMachine`. Clients use them too, without importing its functions.
+// The types of JSON commands. Clients use them too, without importing the functions.
 
 /** Any JSON value, unless the author of a function declares a narrower type. */
 type Any = ReturnType<typeof JSON.parse>

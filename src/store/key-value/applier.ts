@@ -7,7 +7,8 @@ import { definitionAt, readDataCommand } from '../commands/decoding.ts'
 import { Arguments } from '../commands/handler/arguments.ts'
 import { useHashKey } from '../commands/handler/members.ts'
 import { applyOperation } from '../commands/operations.ts'
-import { Code, ITEM_HEADER_BYTES, isList, isUserCommand } from '../encoding/commands.ts'
+import { Code, ITEM_HEADER_BYTES, isCall, isList, isUserCommand } from '../encoding/commands.ts'
+import type { JsonCalls } from '../json/json-calls.ts'
 import { ENTRY_BYTES } from '../keyspace/records/records.ts'
 import { applyScript, type ScriptRunner } from '../scripting/script.ts'
 import { liveBytesOf, type StoreState } from './state.ts'
@@ -17,11 +18,13 @@ import { type ApplyItem, applyTransaction } from './transaction.ts'
 export class Applier {
   readonly #state: StoreState
   readonly #scripts: ScriptRunner | null
+  readonly #calls: JsonCalls
   readonly #profiler: Profiler
 
-  constructor(state: StoreState, scripts: ScriptRunner | null, profiler: Profiler) {
+  constructor(state: StoreState, scripts: ScriptRunner | null, calls: JsonCalls, profiler: Profiler) {
     this.#state = state
     this.#scripts = scripts
+    this.#calls = calls
     this.#profiler = profiler
   }
 
@@ -61,6 +64,7 @@ export class Applier {
     keyspace.undo.begin()
     try {
       if (isList(bytes[start] as number)) applyTransaction(keyspace, bytes, start, end, result, this.#applyItem)
+      else if (isCall(bytes, start, end)) this.#calls.apply(keyspace, bytes, start, end, result)
       else this.#applyItem(keyspace, bytes, start, end, result)
       meter.check('reply', result.written)
       // Caching is optional, so a script that only reads or deletes also runs when there is no room for its text.

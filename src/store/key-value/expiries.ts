@@ -1,12 +1,14 @@
+import { EpaxosError } from '../../consensus/base/errors.ts'
 import { hashed, hashKey } from '../../consensus/engine/footprint.ts'
 import type { MachineExpiries } from '../../consensus/execution/machine.ts'
 import { definitionAt } from '../commands/decoding.ts'
 import { MAX_REMOVED } from '../commands/hashes/field-ttls.ts'
 import { type CheckedItem, isCommand, itemsOf, keysOf } from '../commands/operations.ts'
-import { Code } from '../encoding/commands.ts'
+import { Code, isCall } from '../encoding/commands.ts'
 import { dataCommand } from '../encoding/data-command.ts'
 import { declaredKeys, readScript, type SentScript } from '../encoding/script-command.ts'
 import { deleteExpiredCommand } from '../encoding/string-commands.ts'
+import type { JsonCalls } from '../json/json-calls.ts'
 import { fieldsDue } from '../keyspace/collection.ts'
 import { nextFieldExpiry } from '../keyspace/collection-storage.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
@@ -22,10 +24,12 @@ function expireFieldsCommand(key: Uint8Array, timeMs: number, ...options: readon
 export class KeyExpiries implements MachineExpiries {
   readonly #keyspace: Keyspace
   readonly #reserved: Keyspace
+  readonly #calls: JsonCalls
 
-  constructor(keyspace: Keyspace, reserved: Keyspace) {
+  constructor(keyspace: Keyspace, reserved: Keyspace, calls: JsonCalls) {
     this.#keyspace = keyspace
     this.#reserved = reserved
+    this.#calls = calls
   }
 
   get nextMs(): number {
@@ -76,17 +80,28 @@ export class KeyExpiries implements MachineExpiries {
 
   before(bytes: Uint8Array, start: number, end: number, timeMs: number): Uint8Array[] {
     const commands: Uint8Array[] = []
-    for (const item of isCommand(bytes, start, end) ? itemsOf(bytes, start, end) : []) {
-      for (const key of touchedKeys(item)) {
-        const keyspace = this.#keyspace.keyspaceFor(key)
-        const record = keyspace.find(key, 0, key.length)
-        const expiresAt = keyspace.records.expiresAt(record)
-        if (expiresAt > 0 && expiresAt <= timeMs) commands.push(deleteExpiredCommand(key, expiresAt))
-        const fieldsMs = nextFieldExpiry(keyspace.records, record)
-        if (fieldsMs > 0 && fieldsMs <= timeMs) commands.push(expireFieldsCommand(key, timeMs))
-      }
+    for (const key of this.#accessedKeys(bytes, start, end)) {
+      const keyspace = this.#keyspace.keyspaceFor(key)
+      const record = keyspace.find(key, 0, key.length)
+      const expiresAt = keyspace.records.expiresAt(record)
+      if (expiresAt > 0 && expiresAt <= timeMs) commands.push(deleteExpiredCommand(key, expiresAt))
+      const fieldsMs = nextFieldExpiry(keyspace.records, record)
+      if (fieldsMs > 0 && fieldsMs <= timeMs) commands.push(expireFieldsCommand(key, timeMs))
     }
     return commands
+  }
+
+  /** The keys that a command accesses; none if it is invalid. */
+  #accessedKeys(bytes: Uint8Array, start: number, end: number): readonly Uint8Array[] {
+    if (!isCall(bytes, start, end)) {
+      return isCommand(bytes, start, end) ? [...itemsOf(bytes, start, end)].flatMap(touchedKeys) : []
+    }
+    try {
+      return this.#calls.keysOf(bytes, start, end).map(({ key }) => key)
+    } catch (error) {
+      if (error instanceof EpaxosError) return []
+      throw error
+    }
   }
 }
 

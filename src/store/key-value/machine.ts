@@ -14,6 +14,7 @@ import type {
   Sizes,
   StateMachine,
   Timestamps,
+  Versioning,
   Watchable,
 } from '../../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
@@ -22,10 +23,13 @@ import { definitionAt } from '../commands/decoding.ts'
 import { isUnchanged } from '../commands/keys/ttl-operations.ts'
 import { checkCommand, Seeds, stampCommand } from '../commands/operations.ts'
 import { undeliveredOf } from '../commands/streams/consumer-group.ts'
-import { Code, ITEM_HEADER_BYTES, isList } from '../encoding/commands.ts'
+import { Code, ITEM_HEADER_BYTES, isCall, isList } from '../encoding/commands.ts'
 import { databaseSizes } from '../encoding/databases.ts'
 import { declareKey } from '../encoding/namespaces.ts'
 import { readScript } from '../encoding/script-command.ts'
+import { readCall, writeTime } from '../json/call.ts'
+import { JsonCalls } from '../json/json-calls.ts'
+import type { JsonCommands } from '../json/types.ts'
 import { progressOf, sizeOf, type TypeName, typeAt } from '../keyspace/collection.ts'
 import { KeyQueries } from '../keyspace/key-queries.ts'
 import { KeyWatch, type WatchedKey } from '../keyspace/key-watches.ts'
@@ -56,11 +60,14 @@ export class KeyValueMachine implements StateMachine {
   readonly timestamps: Timestamps = this
   readonly keyspace: KeyspaceSupport = this
   readonly watches: Watchable
+  /** A store without JSON commands has it too, so that it rejects the peers that have some. */
+  readonly versioning: Versioning
   readonly kind: string = 'key-value store'
   readonly queries: KeyQueries
   readonly expiries: MachineExpiries
   readonly hashing: KeyedHashing
   readonly maintenance: Maintenance
+  readonly calls: JsonCalls
   readonly users: Users
   readonly texts: ScriptTexts
   readonly profiler: Profiler = new Profiler()
@@ -73,27 +80,31 @@ export class KeyValueMachine implements StateMachine {
    * @param makeKeyspace creates an empty keyspace; tests pass one that records accesses
    * @param scripts runs Redis scripts, which are refused without it; all replicas must have it, or none
    * @param random returns a number from 0 to 1; tests pass a seeded generator
+   * @param commands valid JSON commands
    */
   constructor(
     makeKeyspace: () => Keyspace = () => new Keyspace(),
     scripts: ScriptRunner | null = null,
     random = Math.random,
+    commands: JsonCommands = {},
   ) {
     this.#makeKeyspace = makeKeyspace
     this.#state = emptyState(makeKeyspace)
     const { keyspace, reserved, users, texts } = this.#state
     this.users = users
     this.texts = texts
-    this.#applier = new Applier(this.#state, scripts, this.profiler)
+    this.versioning = this.calls = new JsonCalls(commands)
+    this.#applier = new Applier(this.#state, scripts, this.calls, this.profiler)
     this.#seeds = new Seeds(random() * 2 ** 32, random() * 2 ** 32)
     this.hashing = keyspace
     this.maintenance = new KeyspaceMaintenance([keyspace, reserved])
     this.queries = new KeyQueries(keyspace, this.profiler)
     this.watches = this.queries
-    this.expiries = new KeyExpiries(keyspace, reserved)
+    this.expiries = new KeyExpiries(keyspace, reserved, this.calls)
   }
 
   describe(bytes: Uint8Array, start: number, end: number): CommandDescription {
+    if (isCall(bytes, start, end)) return { name: readCall(bytes, start, end)?.name }
     const code = bytes[start]
     if (code === Code.data) return { name: definitionAt(bytes, start)?.name }
     const name = Object.entries(Code).find(([, value]) => value === code)?.[0]
@@ -193,11 +204,13 @@ export class KeyValueMachine implements StateMachine {
   }
 
   footprint(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder): void {
-    checkCommand(bytes, start, end, keys)
+    if (isCall(bytes, start, end)) this.calls.footprint(bytes, start, end, keys)
+    else checkCommand(bytes, start, end, keys)
   }
 
   stamp(bytes: Uint8Array, start: number, end: number, now: () => number | null): void {
-    stampCommand(bytes, start, end, now, this.#seeds)
+    if (isCall(bytes, start, end)) writeTime(bytes, start, now() ?? 0)
+    else stampCommand(bytes, start, end, now, this.#seeds)
   }
 
   /** Applies a command within `result.allowance`. A command that would exceed it changes nothing. */

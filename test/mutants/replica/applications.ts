@@ -80,9 +80,9 @@ export const APPLICATIONS: readonly Mutant[] = [
     to: '{ increment: keys.token, by: 0 }',
   }),
   mutant('application: a jsonMachine stores only the first change of a call', 'json', {
-    file: 'store/json/machine.ts',
-    from: 'of effects?.changes ?? []) {',
-    to: 'of effects?.changes.slice(0, 1) ?? []) {',
+    file: 'store/json/json-calls.ts',
+    from: 'of effects.changes) store(',
+    to: 'of effects.changes.slice(0, 1)) store(',
   }),
   {
     name: 'of many elements that are popped, the last one stays, and is popped again',

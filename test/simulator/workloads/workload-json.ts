@@ -1,5 +1,5 @@
+import { jsonMachine } from '../../../src/server/redis/store.ts'
 import { jsonCall } from '../../../src/store/json/call.ts'
-import { jsonMachine } from '../../../src/store/json/machine.ts'
 import { agreedTime } from '../../../src/store/json/run.ts'
 import type { KeyOptions } from '../options.ts'
 import type { Workload } from './workload.ts'
@@ -55,7 +55,7 @@ export function jsonWorkload(keys: KeyOptions): Workload<ListInput> {
     value === null ? jsonCall('list', [key]) : jsonCall('append', [key, value])
   return {
     ...listWorkload(keys),
-    machine: () => STORE.fresh(),
+    machine: () => STORE.create(),
     isMetered: true,
     command: (input) => callOf(input).command,
     marker: (unique) => callOf({ key: unique, value: null }).command,

@@ -38,7 +38,7 @@ export function keyValueWorkload({ reads, transactions }: KeyOptions): Workload<
   const lastValues = new Map<string, string>()
   const seeds = new Random(1)
   return {
-    machine: () => new KeyValueStore(() => seeds.next()),
+    machine: () => new KeyValueStore({}, () => seeds.next()),
     isMetered: true,
     draw: (random, pool, unique) => {
       const input = drawInput(random, pool, unique, { reads, transactions, lastValues })

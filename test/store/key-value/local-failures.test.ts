@@ -1,16 +1,16 @@
 import { runInNewContext } from 'node:vm'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { CallError } from '../../../src/consensus/base/errors.ts'
 import { ChunkWriter } from '../../../src/consensus/execution/chunks.ts'
 import { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
 import { TABLE } from '../../../src/server/redis/commands/index.ts'
-import { KeyValueStore } from '../../../src/server/redis/store.ts'
+import { jsonMachine, KeyValueStore } from '../../../src/server/redis/store.ts'
 import { deleteCommand, getCommand, putCommand, sequenceCommand } from '../../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../../src/store/encoding/data-command.ts'
 import { RespWriter } from '../../../src/store/encoding/resp-writer.ts'
 import { scriptCommand } from '../../../src/store/encoding/script-command.ts'
 import { jsonCall } from '../../../src/store/json/call.ts'
-import { jsonMachine } from '../../../src/store/json/machine.ts'
 import { Keyspace } from '../../../src/store/keyspace/keyspace.ts'
 import { apply } from '../../support/machines/apply.ts'
 import { strayTrees } from '../../support/store/stray-trees.ts'
@@ -30,7 +30,7 @@ function failAllocation(): never {
 function call(run: (argument: string) => never, argument = ''): unknown {
   const machine = jsonMachine({ run: { keys: (_: string) => ['key'], run: (_, given: string) => run(given) } })
   const { command, parse } = jsonCall('run', [argument])
-  return parse(apply(machine, command))
+  return parse(apply(machine.create(), command))
 }
 
 /** Runs `action` while a method of an object is replaced. */
@@ -73,7 +73,7 @@ test("an argument that is V8's complete message does not stop the replica", () =
     const run = (message: string) => {
       throw echo(message)
     }
-    for (const message of [STACK_OVERFLOW, ALLOCATION_FAILED]) throws(() => call(run, message), 'command_failed')
+    for (const message of [STACK_OVERFLOW, ALLOCATION_FAILED]) throws(() => call(run, message), CallError)
   }
   assert.is(RangeError, original)
 })

@@ -1,7 +1,8 @@
 import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import { loadEngine } from '../../engine/index.ts'
 import { assertNames } from '../../execution/arguments.ts'
-import type { StateMachine } from '../../execution/machine.ts'
+import { instantiate } from '../../execution/capabilities.ts'
+import type { MachineFactory, StateMachine } from '../../execution/machine.ts'
 import { type ClusterVersion, clusterVersionOf, clusterVersionText, supports } from '../../protocol/cluster-version.ts'
 import { initialMembership } from '../../protocol/membership.ts'
 import { MAX_REPLICAS } from '../../protocol/quorums.ts'
@@ -29,8 +30,8 @@ export interface RestoreBackupOptions {
   readonly cluster?: string
   /** The journal implementation of the directory; see `ReplicaOptions`. */
   readonly journal?: JournalKind
-  /** An empty state machine of the kind that the old cluster ran. */
-  readonly machine: StateMachine
+  /** An empty state machine of the kind that the old cluster ran, or a factory for one. */
+  readonly machine: StateMachine | MachineFactory
   readonly progress?: Progress
 }
 
@@ -58,7 +59,8 @@ export interface RestoredBackup {
  */
 export async function restoreBackup(options: RestoreBackupOptions): Promise<RestoredBackup> {
   assertNames('a restore', options, OPTIONS, ErrorCode.configuration)
-  const { file, data, id, replicas, cluster = 'local', journal = DEFAULT_JOURNAL, machine, progress } = options
+  const { file, data, id, replicas, cluster = 'local', journal = DEFAULT_JOURNAL, progress } = options
+  const machine = instantiate(options.machine)
   check(
     isCount(replicas) && replicas >= 1 && replicas <= MAX_REPLICAS,
     `invalid replicas: must be 1 to ${MAX_REPLICAS}, got ${replicas}`,

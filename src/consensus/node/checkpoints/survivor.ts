@@ -3,7 +3,7 @@ import { loadEngine } from '../../engine/index.ts'
 import { assertNames } from '../../execution/arguments.ts'
 import { instantiate } from '../../execution/capabilities.ts'
 import { coalesced } from '../../execution/chunks.ts'
-import type { StateMachine } from '../../execution/machine.ts'
+import type { MachineFactory, StateMachine } from '../../execution/machine.ts'
 import { versionsOf } from '../../protocol/cluster-version.ts'
 import { initialMembership, type Membership, rowOf } from '../../protocol/membership.ts'
 import { RecordType } from '../../protocol/records.ts'
@@ -48,8 +48,8 @@ export interface BackUpSurvivorOptions {
   readonly data: string
   /** The path of the backup; it must not exist. */
   readonly file: string
-  /** An empty state machine of the kind that the cluster runs. It executes the journal after the last checkpoint. */
-  readonly machine: StateMachine
+  /** An empty state machine of the kind that the cluster runs, or its factory. It executes the rest of the journal. */
+  readonly machine: StateMachine | MachineFactory
   /**
    * The instances to leave out because they hold a poison command, as `epaxos inspect` names them for this directory:
    * `['0.17']`. Every command in their batches is lost. Default: none.

@@ -33,7 +33,7 @@ const fatalAt = (poisoned: string) => poisonMachine((key) => key === poisoned &&
 /** Starts a single member, runs `action` when it is ready, and closes it. Its warnings are added to `warnings`. */
 async function run(
   data: string,
-  machine: StateMachine,
+  machine: typeof HARMLESS,
   action: (replica: Replica) => Promise<unknown> = async () => {},
   warnings: string[] = [],
 ): Promise<void> {
@@ -204,7 +204,7 @@ test(
     assert.equal(skip, ['0.3', '0.4'])
     const { mayBeLost } = await backUpSurvivor({ data, file, machine: FATAL, skip })
     assert.equal(mayBeLost, { committed: [], undecided: [], skipped: skip })
-    await restoreBackup({ file, data: join(folder, 'new'), id: 0, replicas: 1, machine: FATAL.fresh() })
+    await restoreBackup({ file, data: join(folder, 'new'), id: 0, replicas: 1, machine: FATAL })
     await run(join(folder, 'new'), FATAL, async (replica) => {
       const values = ['before', 'neighbour', 'first', 'other', 'second', 'after'].map((key) => replica.call('get', key))
       assert.equal(await Promise.all(values), [1, null, null, null, null, 1])

@@ -38,7 +38,7 @@ function has<Type>(): <Given>(
   return (given) => given
 }
 
-async function alone<Machine extends typeof seats>(machine: Machine): Promise<Replica<Machine>> {
+async function alone(machine: typeof seats) {
   const [port] = await freePorts(1)
   return await Replica.open({ id: 0, peers: [`127.0.0.1:${port}`], durability: 'memory', machine })
 }
@@ -60,7 +60,7 @@ test('an application calls them by name, and TypeScript knows their arguments an
   await db.call('reserve', '12D')
   // @ts-expect-error a seat is a text
   await rejects(db.call('holder', 12), 'bad_command')
-  await rejects(db.put('a', 'b'), ['bad_command', /requires a KeyValueStore/])
+  assert.is(await db.get('12A'), '"Ada"')
   const any: Replica = db
   assert.is(await any.call('holder', '12A'), 'Ada')
   await db.close()
@@ -127,17 +127,18 @@ test('and from the command line, where an argument that is not JSON is a string'
   await server.close()
 })
 
-test('a key-value store has no functions, and reports that', async () => {
+test('a plain store has no functions, and reports that', async () => {
   const [port] = await freePorts(1)
   const machine = new KeyValueStore()
   const db = await Replica.open({ id: 0, peers: [`127.0.0.1:${port}`], durability: 'memory', machine })
   const server = await serveClients(db, { host: '127.0.0.1', port: 0 })
   await db.ready()
   const client = await connect(`ws://127.0.0.1:${server.port}`)
+  // @ts-expect-error there are no commands
   for (const call of [db.call('reserve'), client.call('reserve')]) {
-    await rejects(call, ['bad_command', /call\(\) requires a jsonMachine/])
+    await rejects(call, ['bad_command', /this store has no commands/])
   }
-  assert.is((await ask(`http://127.0.0.1:${server.port}`, 'POST', '/call/reserve')).status, 404)
+  assert.is((await ask(`http://127.0.0.1:${server.port}`, 'POST', '/call/reserve')).status, 400)
   await Promise.all([client.close(), db.close()])
   await server.close()
 })

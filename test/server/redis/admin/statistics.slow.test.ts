@@ -127,8 +127,8 @@ test('profiling changes neither the reply of a command nor its metered work', ()
     }
   }
   const [plain, profiled] = [
-    new LocalClient(new KeyValueStore(() => 0.5)),
-    new LocalClient(new ProfiledStore(() => 0.5)),
+    new LocalClient(new KeyValueStore({}, () => 0.5)),
+    new LocalClient(new ProfiledStore({}, () => 0.5)),
   ]
   profiled.store.profiler.now = () => 0
   const random = new Random(1)

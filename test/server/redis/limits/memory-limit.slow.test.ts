@@ -3,8 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../../../src/client/index.ts'
 import { serveRedis } from '../../../../src/server/redis/index.ts'
-import { KeyValueStore } from '../../../../src/server/redis/store.ts'
-import { jsonMachine } from '../../../../src/store/json/machine.ts'
+import { jsonMachine, KeyValueStore } from '../../../../src/server/redis/store.ts'
 import type { Replica } from '../../../../src/store/replica.ts'
 import { Replicas, type ReplicasOptions } from '../../../support/clusters/replicas.ts'
 import { assertWithin } from '../../../support/time-limits.ts'
@@ -211,9 +210,9 @@ test('a call of a jsonMachine that would grow the state is refused and changes n
   const set = { keys: () => ['a', 'b'], run: (_: unknown[], ...values: unknown[]) => ({ values }) }
   const get = { keys: () => ['a', 'b'], read: (values: unknown[]) => values }
   const machine = jsonMachine({ set, get })
-  const replicas = await Replicas.open({ count: 1, machine: () => machine })
+  const replicas = await Replicas.open({ count: 1, machine: machine.create })
   try {
-    const replica = replicas.replica(0) as Replica<typeof machine>
+    const replica = replicas.replica(0) as Replica<ReturnType<typeof machine.create>>
     await replica.call('set', 'long', 'b')
     replica.setMemoryLimit(1)
     assert.is(await codeOf(replica.call('set', 'a', 'longer')), 'memory_full refused')

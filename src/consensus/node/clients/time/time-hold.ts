@@ -37,7 +37,7 @@ interface HeldRequest {
  * After {@link MAX_HOLD_MS}, or if the time is unknown for another reason, these requests are refused with `clock`, and
  * clients retry on another replica: a command that finds out only while it executes that it needs the time would fail
  * permanently. If the time is still unknown after {@link REFUSAL_MS}, they proceed without it: most commands that ask
- * for it, such as `HSET` or the calls of a `jsonMachine`, never use it. The cycle restarts once the time has been
+ * for it, such as `HSET` or the calls of JSON commands, never use it. The cycle restarts once the time has been
  * known.
  */
 export class TimeHold implements TurnPart {

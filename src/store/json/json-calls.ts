@@ -1,0 +1,156 @@
+import { EpaxosError, ErrorCode, isOutOfMemory } from '../../consensus/base/errors.ts'
+import type { FootprintBuilder } from '../../consensus/engine/footprint.ts'
+import { refusalOf, type Versioning } from '../../consensus/execution/machine.ts'
+import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import type { ClusterVersion } from '../../consensus/protocol/cluster-version.ts'
+import { AllowanceExceeded, meter } from '../base/meter.ts'
+import { ResultOutcome } from '../encoding/command-results.ts'
+import type { NamedKey } from '../encoding/commands.ts'
+import { declareKey } from '../encoding/namespaces.ts'
+import { isReserved } from '../encoding/reserved-keys.ts'
+import type { Keyspace } from '../keyspace/keyspace.ts'
+import { readCall, type SentCall, timeOf, writeFailure, writeSuccess } from './call.ts'
+import { imitatesOutOfMemory } from './imitation.ts'
+import { type CallEffects, keysOf, runCommand } from './run.ts'
+import { assertJson, quoted } from './text.ts'
+import type { JsonCommands, JsonRead, JsonWrite } from './types.ts'
+
+/** The cost of a call that does nothing, in ns. */
+const CALL_WORK = 16_000
+/** The cost of parsing or serializing one byte of JSON, in ns. */
+const JSON_WORK = 16
+
+/** Each argument takes stack space, and a stack overflow would stop every replica. */
+const MAX_ARGUMENTS = 1024
+
+/** Validates and applies the calls of the JSON commands of one store. A plain store has no such commands. */
+export class JsonCalls implements Versioning {
+  readonly version: number
+  readonly names: Readonly<Record<string, number>>
+  readonly #byName: ReadonlyMap<string, JsonWrite | JsonRead>
+  /** The state machine version that the cluster uses. */
+  #clusterVersion = Number.POSITIVE_INFINITY
+
+  constructor(commands: JsonCommands) {
+    // A lookup in the object would also find inherited properties such as `toString`.
+    this.#byName = new Map(Object.entries(commands))
+    this.names = Object.fromEntries(Object.entries(commands).map(([name, { since = 0 }]) => [name, since]))
+    this.version = Math.max(0, ...Object.values(this.names))
+  }
+
+  useVersion({ machine }: ClusterVersion): void {
+    this.#clusterVersion = machine
+  }
+
+  /** Whether the command exists and is read-only. */
+  reads(name: string): boolean {
+    return 'read' in (this.#byName.get(name) ?? {})
+  }
+
+  /**
+   * Validates the call `bytes[start, end)`, and returns its keys. Footprints, roles and expiry all follow from these.
+   *
+   * @throws EpaxosError with code `bad_command` or `too_large`
+   */
+  keysOf(bytes: Uint8Array, start: number, end: number): NamedKey[] {
+    const call = readCall(bytes, start, end)
+    if (call === null) throw bad('invalid key-value command: malformed call')
+    const { name, args } = call
+    const command = this.#available(name)
+    if (args.length > MAX_ARGUMENTS) throw bad(`${name}: too many arguments (limit ${MAX_ARGUMENTS}); pass an array`)
+    // A function that recurses over deeply nested arguments would overflow the stack and stop every replica.
+    assertJson(args, `${name}: arguments`)
+    try {
+      return keysOf(command, args).map((key) => ({ key, isWritten: 'run' in command && !isReserved(key) }))
+    } catch (error) {
+      // Clients act on the code of a refusal, so the `keys` function must not choose one such as `busy`.
+      const refusal = refusalOf(error)
+      throw refusal.code === ErrorCode.tooLarge ? refusal : bad(refusal.message)
+    }
+  }
+
+  #available(name: string): JsonWrite | JsonRead {
+    const command = this.#byName.get(name)
+    if (command === undefined) {
+      const names = [...this.#byName.keys()].join(', ')
+      throw bad(
+        `unknown command ${name}; ${names === '' ? 'this store has no commands' : `available commands: ${names}`}`,
+      )
+    }
+    const [{ since = 0 }, used] = [command, this.#clusterVersion]
+    if (since <= used) return command
+    throw bad(`${name} needs state machine version ${since}, but the cluster uses ${used}; run epaxos upgrade`)
+  }
+
+  footprint(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder): void {
+    for (const { key, isWritten } of this.keysOf(bytes, start, end)) declareKey(keys, isWritten, key)
+  }
+
+  /**
+   * Applies a call under the meter, within an attempt of the keyspace. Throws an `EpaxosError` with code `outdated` if
+   * the store lacks the command: other replicas have applied the call, so this one must not go on without it.
+   */
+  apply(keyspace: Keyspace, bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
+    const call = readCall(bytes, start, end)
+    if (call === null) return result.u8(ResultOutcome.invalid)
+    const command = this.#byName.get(call.name)
+    if (command === undefined) {
+      const why = `the journal contains unknown command ${call.name}; start the replica from a program that defines it`
+      throw new EpaxosError(ErrorCode.outdated, why)
+    }
+    meter.spend(CALL_WORK)
+    charge(end - start)
+    // Each function gets its own copy of the arguments, because it may change them.
+    const copies = () => (readCall(bytes, start, end) as SentCall).args
+    const run = (args: unknown[]): CallEffects => {
+      const keys = keysOf(command, args)
+      const values = keys.map((key) => storedValue(keyspace, key))
+      return runCommand(command, keys, values, copies(), timeOf(bytes, start))
+    }
+    let effects: CallEffects
+    try {
+      effects = run(call.args)
+    } catch (error) {
+      if (error instanceof AllowanceExceeded) throw error
+      // Other replicas may have enough memory, so a real lack of it must not become a result.
+      if (isOutOfMemory(error) && !imitatesOutOfMemory(() => meter.unmetered(() => run(copies())))) throw error
+      return writeFailure(error, result)
+    }
+    for (const [key, value] of effects.changes) store(keyspace, key, value)
+    charge(effects.result.length)
+    writeSuccess(effects.result, 'read' in command, result)
+  }
+}
+
+/** A view of the string at a key; undefined if the key does not exist. Throws `wrong_type` for a collection. */
+function storedValue(keys: Keyspace, key: Uint8Array): Uint8Array | undefined {
+  const keyspace = keys.keyspaceFor(key)
+  const { records } = keyspace
+  const entry = keyspace.find(key, 0, key.length)
+  if (entry < 0) return undefined
+  if (records.isCollection(entry)) {
+    throw new EpaxosError(ErrorCode.wrongType, `the key ${quoted(key)} holds a collection, not a JSON value`)
+  }
+  charge(records.valueLength(entry))
+  return records.bytes(entry).subarray(records.valueStart(entry), records.valueEnd(entry))
+}
+
+/** Replaces the value of a key, which keeps its TTL; null deletes the key. */
+function store(keyspace: Keyspace, key: Uint8Array, value: Uint8Array | null): void {
+  if (value === null) keyspace.remove(key, 0, key.length)
+  else {
+    charge(value.length)
+    const expiresAt = keyspace.records.expiresAt(keyspace.find(key, 0, key.length))
+    keyspace.put(key, 0, key.length, value, 0, value.length, expiresAt)
+  }
+}
+
+/** Charges for holding this many bytes of JSON text, and for converting them from or to values. */
+function charge(bytes: number): void {
+  meter.reserve(bytes)
+  meter.spend(JSON_WORK * bytes)
+}
+
+function bad(what: string): EpaxosError {
+  return new EpaxosError(ErrorCode.badCommand, what)
+}
