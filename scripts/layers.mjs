@@ -17,8 +17,11 @@ const NODE = ['node:*']
 
 const CORE = consensus('engine', 'protocol', 'execution')
 
+/** What serves the client protocol, on a port or within the process. */
+const SERVING = within('store', 'requests.ts', 'client-websockets.ts', 'in-process-server.ts')
+
 /** The parts of `src/store` that need Node. A layer that may import the store must name these to import them. */
-const STORE_ON_NODE = within('store', 'scripting/lua', 'replica.ts', 'requests.ts')
+const STORE_ON_NODE = [...within('store', 'scripting/lua', 'replica.ts'), ...SERVING]
 
 const BELOW_NODE = [...CORE, ...consensus('codec', 'system', 'tls', 'transport', 'storage', 'metrics', 'trace')]
 
@@ -30,7 +33,13 @@ const STORE = [...CORE, 'store']
 const DASHBOARD = [...STORE, 'consensus/trace', 'tools/planner', 'tools/dashboard']
 const PLAYGROUND = [...DASHBOARD, 'tools/playground']
 const SERVER = [...consensus('execution', 'transport', 'node'), 'store', 'store/requests.ts', 'server/auth']
-const HTTP = [...SERVER, ...consensus('codec', 'metrics', 'trace'), 'client', 'tools/dashboard']
+const HTTP = [
+  ...SERVER,
+  ...consensus('codec', 'metrics', 'trace'),
+  'store/client-websockets.ts',
+  'client',
+  'tools/dashboard',
+]
 
 /**
  * The layers, innermost first, each with the parts of `src` and the packages that it may import. The last entry that
@@ -76,8 +85,17 @@ const LAYERS = {
   ],
   'store/key-value': storePart('base', 'encoding', 'keyspace', 'users', 'json', 'commands', 'scripting'),
   'store/requests.ts': [['consensus/node', ...within('store', 'users', 'key-value')]],
+  'store/client-websockets.ts': [
+    [...consensus('execution', 'codec', 'transport', 'node'), ...within('store', 'users', 'requests.ts')],
+    NODE,
+  ],
+  'store/in-process-server.ts': [['consensus/node', 'store/base', ...SERVING]],
   'store/replica.ts': [
-    [...consensus('execution', 'node'), ...within('store', 'encoding', 'users', 'key-value', 'json', 'requests.ts')],
+    [
+      ...consensus('execution', 'node'),
+      ...within('store', 'base', 'encoding', 'users', 'key-value', 'json'),
+      ...SERVING,
+    ],
   ],
 
   'tools/planner': [consensus('engine', 'protocol')],

@@ -2,6 +2,18 @@
  * `epaxos`: everything in `epaxos/consensus`, plus the key-value store, `jsonMachine` and the servers. Its
  * {@link Replica} extends the library's, and replaces it here. test/exports.test.ts lists the exports.
  */
+export {
+  type Abortable,
+  type Client,
+  type ConnectOptions,
+  connect,
+  type ElectOptions,
+  type InProcessOptions,
+  type Leader,
+  type Leadership,
+  type Lease,
+  type LockOptions,
+} from './client/index.ts'
 export { CallError } from './consensus/base/errors.ts'
 export * from './consensus/index.ts'
 export { type ClientServer, type ServeOptions, serveClients } from './server/http/server.ts'

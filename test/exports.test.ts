@@ -58,7 +58,7 @@ async function modulesOf(entryPoint: string): Promise<string[]> {
 
 test('each entry point exports exactly these values', () => {
   assertExports(consensus, CONSENSUS)
-  assertExports(epaxos, [...CONSENSUS, ...MACHINES, ...SERVERS, ...BUILDERS, ...READERS])
+  assertExports(epaxos, [...CONSENSUS, ...MACHINES, ...SERVERS, ...BUILDERS, ...READERS, 'connect'])
   assertExports(client, [
     ...ERRORS,
     'CallError',

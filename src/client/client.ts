@@ -32,7 +32,15 @@ import {
   type ReadOptions,
   type ReadResult,
 } from './reads.ts'
+import { type Abortable, including, NO_SIGNALS, type Signals, takeSignal } from './signals.ts'
 import type { Watches } from './watches.ts'
+
+/** What a client is made of. */
+export interface ClientParts {
+  readonly pipeline: Pipeline
+  readonly watches: Watches
+  readonly platform: Platform
+}
 
 /**
  * A client of the key-value store, created by `connect`. {@link call} invokes its JSON commands, and
@@ -41,20 +49,45 @@ import type { Watches } from './watches.ts'
  *
  * Every method rejects with a `CommandError`. Its `outcome` is `refused` if the command was certainly not applied, or
  * `unknown` if it may have been applied, or may still be. Its `code` is one of `timeout`, `not_ready`, `clock`,
- * `foreign_cluster`, `busy`, `disk_full`, `read_only`, `closed`, `session_expired`, `result_gone`, `bad_command` and
- * `too_large`. Keys are 1 to 1024 bytes long, values up to 1 MiB; strings are encoded as UTF-8.
+ * `foreign_cluster`, `busy`, `disk_full`, `read_only`, `closed`, `session_expired`, `result_gone`, `bad_command`,
+ * `too_large` and `aborted`. Keys are 1 to 1024 bytes long, values up to 1 MiB; strings are encoded as UTF-8.
  */
 export class Client<Machine = unknown> {
   readonly #pipeline: Pipeline
   readonly #watches: Watches
   readonly #leases: Leases
   /** JSON commands that are known to be read-only, and so can bypass the log. */
-  readonly #reading = new Set<string>()
+  readonly #reading: Set<string>
+  readonly #onClose: () => void
+  /** The signals of a view; none for the client that `connect` returns. */
+  readonly #signals: Signals
 
-  constructor(pipeline: Pipeline, watches: Watches, platform: Platform) {
-    this.#pipeline = pipeline
-    this.#watches = watches
-    this.#leases = new Leases(this, platform)
+  /** Internal: use `connect`. */
+  static of<Machine>(parts: ClientParts, onClose = () => {}): Client<Machine> {
+    return new Client<Machine>({ ...parts, onClose }, NO_SIGNALS)
+  }
+
+  /** @param from the parts of a new client, or the client of which this is a view */
+  private constructor(from: (ClientParts & { onClose: () => void }) | Client<Machine>, signals: Signals) {
+    const isView = from instanceof Client
+    this.#pipeline = isView ? from.#pipeline : from.pipeline
+    this.#watches = isView ? from.#watches : from.watches
+    this.#leases = isView ? from.#leases : new Leases(this, from.platform)
+    this.#reading = isView ? from.#reading : new Set()
+    this.#onClose = isView ? from.#onClose : from.onClose
+    this.#signals = signals
+  }
+
+  /**
+   * Returns a view of this client whose calls, and those of its collections, are aborted by the signal. The view shares
+   * the connection, the session and the order of writes; it needs no cleanup, and closing it closes the client.
+   *
+   * An aborted call rejects at once with code `aborted`, and the signal's reason as `cause`. The outcome is `refused`,
+   * unless it is a write that was already sent: that is `unknown`, and if the write is applied, it is applied once and
+   * in order. Watches and {@link leaders} end. Waits for locks are cancelled, but acquired locks stay held.
+   */
+  withSignal(signal: AbortSignal): Client<Machine> {
+    return new Client(this, including(this.#signals, signal))
   }
 
   /** The id of this client's cluster. Pass it to `connect` as `clusterId` to reject any other cluster. */
@@ -70,8 +103,9 @@ export class Client<Machine = unknown> {
     return this.#pipeline.token
   }
 
-  async put(key: Bytes, value: Bytes, options: PutOptions = {}): Promise<void> {
-    return this.#write(() => calls.put(key, value, options))
+  async put(key: Bytes, value: Bytes, options: PutOptions & Abortable = {}): Promise<void> {
+    const [put, signals] = takeSignal(options, this.#signals)
+    return this.#write(() => calls.put(key, value, put), signals)
   }
 
   /**
@@ -152,7 +186,7 @@ export class Client<Machine = unknown> {
   async transaction(transaction: Transaction): Promise<TransactionResponse> {
     const { command, parse } = this.#built(() => calls.transaction(transaction))
     const reads = branches(transaction).every((operation) => 'get' in operation || 'ttl' in operation)
-    return this.#pipeline.execute(command, reads, LOG, parse)
+    return this.#pipeline.execute(command, reads, LOG, parse, this.#signals)
   }
 
   /**
@@ -206,10 +240,10 @@ export class Client<Machine = unknown> {
   /**
    * Watches the keys with a prefix; iterate with `for await`. Each change is delivered at least once, in order per key,
    * even across failovers. {@link Watch.token} marks the position, so that a later watch can resume on any replica. The
-   * watch ends on `break`, or when it or the client is closed.
+   * watch ends on `break`, when its signal aborts, or when it or the client is closed.
    */
-  watch(prefix: Bytes = '', options: WatchOptions = {}): Watch {
-    return this.#watches.watch(prefix, options)
+  watch(prefix: Bytes = '', options: WatchOptions & Abortable = {}): Watch {
+    return this.#watches.watch(prefix, ...takeSignal(options, this.#signals))
   }
 
   /**
@@ -217,21 +251,21 @@ export class Client<Machine = unknown> {
    * `held` after `waitMs`. The lock can be lost: see {@link Lease.signal}.
    */
   lock(name: string, options: LockOptions = {}): Promise<Lease> {
-    return this.#leases.lock(name, options)
+    return this.#leases.lock(name, options, this.#signals)
   }
 
   /** Waits until this client is the leader of the named election. Otherwise like {@link lock}. */
   elect(name: string, options: ElectOptions = {}): Promise<Leadership> {
-    return this.#leases.elect(name, options)
+    return this.#leases.elect(name, options, this.#signals)
   }
 
   /**
    * Yields the current leader of the named election, and then each change; null while there is no leader. The iteration
    * ends on `break`, when the signal aborts, or when the client is closed.
    */
-  leaders(name: string, options: { signal?: AbortSignal } = {}): AsyncGenerator<Leader | null, void, undefined> {
+  leaders(name: string, options: Abortable = {}): AsyncGenerator<Leader | null, void, undefined> {
     built(() => assertNames('leaders', options, ['signal']))
-    return this.#leases.leaders(name, options.signal)
+    return this.#leases.leaders(name, options.signal === undefined ? this : this.withSignal(options.signal))
   }
 
   /**
@@ -252,10 +286,16 @@ export class Client<Machine = unknown> {
   ): Promise<JsonResult<Machine, Name>> {
     const { command, parse } = this.#built(() => jsonCall<JsonResult<Machine, Name>>(name, args))
     const reads = this.#reading.has(name)
-    return this.#pipeline.execute(command, reads, reads ? this.#mode({}) : LOG, (result) => {
-      if (isReadResult(result)) this.#reading.add(name)
-      return parse(result)
-    })
+    return this.#pipeline.execute(
+      command,
+      reads,
+      reads ? this.#mode({}) : LOG,
+      (result) => {
+        if (isReadResult(result)) this.#reading.add(name)
+        return parse(result)
+      },
+      this.#signals,
+    )
   }
 
   /** Executes a raw command on any state machine, and resolves with the raw result. */
@@ -264,11 +304,18 @@ export class Client<Machine = unknown> {
     const { reads = options.consistency === 'stale' || options.consistency === 'min', ...read } = options
     const mode = this.#mode(read)
     // Copy the command: it is sent at the end of this turn, and the caller may reuse its buffer before that.
-    return this.#pipeline.execute(new Uint8Array(command), reads, reads ? mode : LOG, (result) => result.slice())
+    return this.#pipeline.execute(
+      new Uint8Array(command),
+      reads,
+      reads ? mode : LOG,
+      (result) => result.slice(),
+      this.#signalsOf(read),
+    )
   }
 
   /** Releases the client's locks, waits for calls in flight, ends the session, and closes the connection. */
   close(): Promise<void> {
+    this.#onClose()
     this.#leases.close()
     this.#watches.close()
     return this.#pipeline.close()
@@ -291,14 +338,14 @@ export class Client<Machine = unknown> {
     throw new CommandError(ErrorCode.badCommand, 'refused', why)
   }
 
-  #write<Result>(make: () => calls.Call<Result>): Promise<Result> {
+  #write<Result>(make: () => calls.Call<Result>, signals = this.#signals): Promise<Result> {
     const { command, parse } = this.#built(make)
-    return this.#pipeline.execute(command, false, LOG, parse)
+    return this.#pipeline.execute(command, false, LOG, parse, signals)
   }
 
   #read<Result>(make: () => calls.Call<Result>, options: ReadOptions): Promise<Result> {
     const { command, parse } = this.#built(make)
-    return this.#pipeline.execute(command, true, this.#mode(options), parse)
+    return this.#pipeline.execute(command, true, this.#mode(options), parse, this.#signalsOf(options))
   }
 
   #page<Page>(
@@ -313,7 +360,12 @@ export class Client<Machine = unknown> {
       true,
       mode,
       (result) => parse(readPage(result)),
+      this.#signalsOf(read),
     )
+  }
+
+  #signalsOf({ signal }: Abortable): Signals {
+    return signal === undefined ? this.#signals : including(this.#signals, signal)
   }
 
   #mode(options: ReadOptions): RequestMode {

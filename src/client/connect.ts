@@ -1,7 +1,7 @@
 import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
 import { assertNames } from '../consensus/execution/arguments.ts'
 import { MAX_SESSION_ID_BYTES } from '../consensus/execution/groups.ts'
-import { Client } from './client.ts'
+import { Client, type ClientParts } from './client.ts'
 import { CONNECTION_OPTIONS, type ConnectionOptions } from './connection.ts'
 import { Pipeline, type PipelineOptions } from './pipeline.ts'
 import type { Platform } from './platform.ts'
@@ -42,6 +42,15 @@ export async function connectOn<Machine = unknown>(
   urls: string | readonly string[],
   options: ConnectOptions,
 ): Promise<Client<Machine>> {
+  return Client.of(await openParts(platform, urls, options))
+}
+
+/** Validates the options, and opens the first connection. */
+export async function openParts(
+  platform: Platform,
+  urls: string | readonly string[],
+  options: ConnectOptions,
+): Promise<ClientParts> {
   const names = ['session', 'firstRequest', 'learn', 'requestTimeoutMs', ...CONNECTION_OPTIONS]
   assertNames('a client', options, names, ErrorCode.configuration)
   const { session = true, firstRequest = 1, learn = true, requestTimeoutMs = 10_000, ...connection } = options
@@ -58,7 +67,7 @@ export async function connectOn<Machine = unknown>(
   const pipeline = new Pipeline(list, pipelineOptions, platform)
   await pipeline.failover.open()
   const watches = new Watches(list, () => ({ ...connection, learn, clusterId: pipeline.failover.clusterId }), platform)
-  return new Client(pipeline, watches, platform)
+  return { pipeline, watches, platform }
 }
 
 function sessionName(session: boolean | string): PipelineOptions['session'] {

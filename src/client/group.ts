@@ -3,6 +3,7 @@ import type { Consistency } from '../consensus/codec/client-messages.ts'
 import { encodeGroup, MAX_GROUP_COMMANDS } from '../consensus/execution/groups.ts'
 import { errorOf, ResultReader } from '../consensus/execution/results.ts'
 import type { Connection } from './connection.ts'
+import type { Signals } from './signals.ts'
 
 /** The consistency mode of a command, with the token of a `min` read. */
 export interface RequestMode {
@@ -24,6 +25,7 @@ export interface PendingCommand {
   /** The sequence number of the call. */
   readonly order: number
   readonly deadlineMs: number
+  readonly signals?: Signals
   /** Called with the result as a view that is valid until this returns. */
   readonly done: (result: Uint8Array) => void
   readonly fail: (error: CommandError) => void
@@ -96,6 +98,19 @@ export class RequestGroup {
     part.mayBeApplied = mayBeApplied
     part.refusal = this.refusal
     return part
+  }
+
+  /** The parts that remain without some commands, with the same request numbers. */
+  without(isLeftOut: (entry: PendingCommand) => boolean): RequestGroup[] {
+    const parts: RequestGroup[] = []
+    let from = 0
+    for (let to = 0; to <= this.entries.length; to++) {
+      const entry = this.entries[to]
+      if (entry !== undefined && !isLeftOut(entry)) continue
+      if (to > from) parts.push(this.part(from, to))
+      from = to + 1
+    }
+    return parts
   }
 }
 

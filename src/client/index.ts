@@ -1,11 +1,14 @@
+import type { EmbeddedReplica } from '../store/base/in-process.ts'
 import type { Client } from './client.ts'
 import { type ConnectOptions, connectOn } from './connect.ts'
+import { connectInProcess, type InProcessOptions } from './in-process.ts'
 import { systemPlatform } from './platform.ts'
 
 export { CallError, CommandError, EpaxosError, ErrorCode, type Outcome } from '../consensus/base/errors.ts'
 export { encodeGroup, type GroupOptions } from '../consensus/execution/groups.ts'
 export { ResultReader, Status as ResultStatus } from '../consensus/execution/results.ts'
 export type { Change, Watch, WatchOptions } from '../consensus/execution/watch.ts'
+export type { EmbeddedReplica } from '../store/base/in-process.ts'
 export type { OperationResult, PutOptions, TransactionResponse } from '../store/encoding/calls.ts'
 export type { Bytes, Condition, Operation, Transaction } from '../store/encoding/commands.ts'
 export type { KeyRange, PageEntry } from '../store/encoding/queries.ts'
@@ -13,9 +16,11 @@ export type { Client } from './client.ts'
 export type { Hash, List, MemberSet, SortedSet, Stream, StreamEntry } from './collections.ts'
 export type { ConnectOptions } from './connect.ts'
 export { Connection, type ConnectionOptions, type ConnectionResponse } from './connection.ts'
+export type { InProcessOptions } from './in-process.ts'
 export type { ElectOptions, Leader, Leadership, Lease, LockOptions } from './leases.ts'
 export type { RateLimit, RateLimitResult } from './rate-limit.ts'
 export type { EntriesPage, ExecuteOptions, KeysOptions, KeysPage, ReadOptions, ReadResult } from './reads.ts'
+export type { Abortable } from './signals.ts'
 export type { ClientTls } from './socket.ts'
 
 /**
@@ -31,7 +36,23 @@ export type { ClientTls } from './socket.ts'
  */
 export function connect<Machine = unknown>(
   urls: string | readonly string[],
+  options?: ConnectOptions,
+): Promise<Client<Machine>>
+/**
+ * Connects to a `Replica` of `epaxos` in this process, without a port, and resolves once the replica is ready. The
+ * client has full access, whatever users exist. It uses only this replica: while that is not ready, calls wait up to
+ * `requestTimeoutMs`. When the replica closes, fails or stops after its removal, the client is closed too.
+ *
+ * Rejects with an `EpaxosError`: `configuration`, `foreign_cluster`, or `closed` if the replica closes first.
+ */
+export function connect<Machine = unknown>(
+  replica: EmbeddedReplica<Machine>,
+  options?: InProcessOptions,
+): Promise<Client<Machine>>
+export function connect<Machine>(
+  target: string | readonly string[] | EmbeddedReplica<Machine>,
   options: ConnectOptions = {},
 ): Promise<Client<Machine>> {
-  return connectOn(systemPlatform, urls, options)
+  const isReplica = typeof target === 'object' && target !== null && 'ready' in target
+  return isReplica ? connectInProcess(target, options) : connectOn(systemPlatform, target, options)
 }

@@ -5,6 +5,7 @@ import { closingOnReturn, type Watch } from '../consensus/execution/watch.ts'
 import { utf8 } from '../store/encoding/calls.ts'
 import { type Claim, Lease, type LeaseKeys, type LeaseStore, leaseKeys } from './lease.ts'
 import { type Platform, systemPlatform } from './platform.ts'
+import { abortedBy, firstAborted, including, NO_SIGNALS, onAbort, type Signals } from './signals.ts'
 import { Waiter } from './waiter.ts'
 
 export type { Lease } from './lease.ts'
@@ -17,8 +18,8 @@ export interface LockOptions {
   readonly ttlMs?: number
   /** Rejects with code `held` after waiting this many ms; 0 does not wait. By default there is no limit. */
   readonly waitMs?: number
-  /** Cancels the wait: the call rejects with the signal's reason. */
-  readonly signal?: AbortSignal
+  /** Cancels the wait: the call rejects with code `aborted`. It does not release a lock that was acquired. */
+  readonly signal?: AbortSignal | undefined
   /**
    * No other client acquires the lock for this many ms after acquisition, even if it is released sooner or this process
    * dies. With `waitMs: 0`, a short job that starts on several machines at about the same time runs once. Default 0.
@@ -73,37 +74,31 @@ export class Leases {
     this.#platform = platform
   }
 
-  async lock(name: string, options: LockOptions): Promise<Lease> {
+  async lock(name: string, options: LockOptions, signals = NO_SIGNALS): Promise<Lease> {
     built(() => assertNames('a lock', options, ['minHoldMs', ...LOCK_OPTIONS]))
-    return this.#take(leaseKeys('locks', name), name, options, '', Lease)
+    return this.#take(leaseKeys('locks', name), name, options, signals, '', Lease)
   }
 
-  async elect(name: string, options: ElectOptions): Promise<Leadership> {
+  async elect(name: string, options: ElectOptions, signals = NO_SIGNALS): Promise<Leadership> {
     built(() => assertNames('a candidate', options, ['value', ...LOCK_OPTIONS]))
-    return this.#take(leaseKeys('leaders', name), name, options, options.value ?? '', Leadership)
+    return this.#take(leaseKeys('leaders', name), name, options, signals, options.value ?? '', Leadership)
   }
 
-  leaders(name: string, signal?: AbortSignal): AsyncGenerator<Leader | null, void, undefined> {
+  /** @param store a view of the client with the signals that end the iteration */
+  leaders(name: string, store: LeaseStore): AsyncGenerator<Leader | null, void, undefined> {
     const keys = leaseKeys('leaders', name)
-    const watch = this.#store.watch(keys.holder)
-    return closingOnReturn(watch, this.#leaders(keys, watch, signal))
+    const watch = store.watch(keys.holder)
+    return closingOnReturn(watch, this.#leaders(keys, watch, store))
   }
 
-  async *#leaders(
-    keys: LeaseKeys,
-    watch: Watch,
-    signal: AbortSignal | undefined,
-  ): AsyncGenerator<Leader | null, void, undefined> {
-    const end = () => watch.close()
-    signal?.addEventListener('abort', end)
-    if (signal?.aborted) end()
+  async *#leaders(keys: LeaseKeys, watch: Watch, store: LeaseStore): AsyncGenerator<Leader | null, void, undefined> {
     let [last, lastTerm]: [string | null, number] = [null, -1]
     try {
       for await (const { changes } of watch.batches()) {
         // Skip the leader's periodic renewals.
         const isSame = changes.every(({ type, valueBytes }) => type === 'put' && utf8(valueBytes) === last)
         if (isSame && lastTerm >= 0) continue
-        const { results } = await this.#store.transaction({ then: [{ get: keys.holder }, { get: keys.token }] })
+        const { results } = await store.transaction({ then: [{ get: keys.holder }, { get: keys.token }] })
         const [holder, token] = (results as { value: Uint8Array | null }[]).map(({ value }) => value && utf8(value))
         last = holder ?? null
         const term = last === null ? 0 : Number(token)
@@ -111,8 +106,8 @@ export class Leases {
         lastTerm = term
         yield last === null ? null : { term, value: last.slice(ID_LENGTH) }
       }
-    } finally {
-      signal?.removeEventListener('abort', end)
+    } catch (error) {
+      if (!(error instanceof CommandError && error.code === ErrorCode.aborted)) throw error
     }
   }
 
@@ -128,31 +123,44 @@ export class Leases {
     keys: LeaseKeys,
     name: string,
     { ttlMs = 10_000, waitMs, signal, minHoldMs = 0 }: LockOptions,
+    others: Signals,
     shown: string,
     Kind: new (...args: ConstructorParameters<typeof Lease>) => Kind,
   ): Promise<Kind> {
     checkMs('ttlMs', ttlMs, MIN_TTL_MS, MAX_TTL_MS)
     if (waitMs !== undefined) checkMs('waitMs', waitMs, 0, MAX_WAIT_MS)
     checkMs('minHoldMs', minHoldMs, 0, MAX_WAIT_MS)
-    signal?.throwIfAborted()
+    const signals = signal === undefined ? others : including(others, signal)
+    const aborted = firstAborted(signals)
+    if (aborted !== undefined) throw abortedBy(aborted, 'refused')
     const id = hexOf(this.#platform.randomBytes(ID_LENGTH / 2))
     const value = `${id}${shown}`
     const claim: Claim = { store: this.#store, runtime: this.#platform, name, keys, id, value, ttlMs, minHoldMs }
     const waiter = new Waiter(claim)
-    const abort = () => waiter.giveUp(signal?.reason)
-    signal?.addEventListener('abort', abort)
     this.#waiters.add(waiter)
-    try {
-      const acquired = await waiter.take(waitMs)
-      // No await follows, so from here on only the lease can release the lock.
-      waiter.throwIfGivenUp()
-      const lease = new Kind(claim, acquired, (ended) => this.#held.delete(ended))
-      this.#held.add(lease)
-      return lease
-    } finally {
-      this.#waiters.delete(waiter)
-      signal?.removeEventListener('abort', abort)
-    }
+    return new Promise((resolve, reject) => {
+      // The call rejects at once. The waiter leaves the queue as soon as a replica responds.
+      const stopListening = onAbort(signals, (signal) => {
+        const error = abortedBy(signal, 'refused')
+        stopListening()
+        waiter.giveUp(error)
+        reject(error)
+      })
+      const acquire = async () => {
+        try {
+          const acquired = await waiter.take(waitMs)
+          // No await follows, so from here on only the lease can release the lock.
+          waiter.throwIfGivenUp()
+          const lease = new Kind(claim, acquired, (ended) => this.#held.delete(ended))
+          this.#held.add(lease)
+          return lease
+        } finally {
+          this.#waiters.delete(waiter)
+          stopListening()
+        }
+      }
+      acquire().then(resolve, reject)
+    })
   }
 }
 

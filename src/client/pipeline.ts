@@ -18,6 +18,7 @@ import {
   readerOf,
 } from './group.ts'
 import type { Platform } from './platform.ts'
+import { abortedBy, firstAborted, NO_SIGNALS, onAbort, type Signals } from './signals.ts'
 import { RequestStream } from './stream.ts'
 import { Tokens } from './tokens.ts'
 
@@ -97,6 +98,8 @@ export class Pipeline {
   #opening = false
   #closing: Promise<void> | null = null
   #drained: () => void = () => {}
+  /** Why nothing can be sent any more; see {@link abandon}. */
+  #abandoned: Reason | null = null
 
   /** Throws an `EpaxosError` with code `configuration`. */
   constructor(urls: readonly string[], options: PipelineOptions, platform: Platform) {
@@ -124,12 +127,20 @@ export class Pipeline {
     reads: boolean,
     mode: RequestMode,
     parse: (result: Uint8Array) => Result,
+    signals: Signals = NO_SIGNALS,
   ): Promise<Result> {
-    const refusal = this.#refusalOf(command)
+    const aborted = firstAborted(signals)
+    const refusal = aborted === undefined ? this.#refusalOf(command) : abortedBy(aborted, 'refused')
     if (refusal !== null) return Promise.reject(refusal)
     const deadlineMs = this.#platform.now() + this.#options.requestTimeoutMs
     return new Promise<Result>((resolve, reject) => {
+      const stopListening = signals.length === 0 ? null : onAbort(signals, this.#abort)
+      const fail = (error: CommandError) => {
+        stopListening?.()
+        reject(error)
+      }
       const done = (result: Uint8Array) => {
+        stopListening?.()
         try {
           resolve(parse(result))
         } catch (error) {
@@ -137,11 +148,9 @@ export class Pipeline {
         }
       }
       const batch = mode.consistency === 'log' ? this.#logged : this.#reads
-      batch.push({ command, reads, mode, order: this.#called++, deadlineMs, done, fail: reject })
+      batch.push({ command, reads, mode, order: this.#called++, deadlineMs, signals, done, fail })
       this.#batchedBytes += command.length
-      if (this.#flushing) return
-      this.#flushing = true
-      this.#platform.soon(() => this.#flush())
+      this.#flushSoon()
     })
   }
 
@@ -156,6 +165,45 @@ export class Pipeline {
     return this.#closing
   }
 
+  /** Fails all commands that are not in flight, now and from now on, because no replica will accept them. */
+  abandon(reason: Reason): void {
+    this.#abandoned = reason
+    this.#advance()
+  }
+
+  /**
+   * Fails the commands of an aborted signal. Those that certainly have not run are withdrawn, like refused ones. The
+   * others keep their request numbers and are retried as usual, so that later writes still take effect after them.
+   */
+  readonly #abort = (signal: AbortSignal): void => {
+    const isAborted = ({ signals }: PendingCommand) => signals?.includes(signal) === true
+    const withdraw = (entries: readonly PendingCommand[]) => {
+      for (const entry of entries) if (isAborted(entry)) entry.fail(abortedBy(signal, 'refused'))
+      return entries.filter((entry) => !isAborted(entry))
+    }
+    // The application counts the numbers of a named session, so a write uses its number whenever it is aborted.
+    if (typeof this.#options.session === 'string') this.#flushLogged()
+    this.#held = withdraw(this.#held)
+    this.#logged = withdraw(this.#logged)
+    this.#reads = withdraw(this.#reads)
+    this.#batchedBytes = [...this.#logged, ...this.#reads].reduce((sum, { command }) => sum + command.length, 0)
+    for (const group of [...this.#open]) {
+      const aborted = group.entries.filter(isAborted)
+      const mayHaveRun = group.mayBeApplied || group.connection !== null
+      if (aborted.length > 0 && !mayHaveRun) this.#replace(group, group.without(isAborted))
+      for (const { reads, fail } of aborted) fail(abortedBy(signal, mayHaveRun && !reads ? 'unknown' : 'refused'))
+    }
+    this.#waiting = this.#waiting.filter(({ settled }) => !settled)
+    // Not at once: other listeners of the signal may abort more commands, which must not be sent first.
+    this.#flushSoon()
+  }
+
+  #flushSoon(): void {
+    if (this.#flushing) return
+    this.#flushing = true
+    this.#platform.soon(() => this.#flush())
+  }
+
   async #close(): Promise<void> {
     if (this.#open.size > 0 || this.#flushing) {
       await new Promise<void>((resolve) => {
@@ -168,6 +216,7 @@ export class Pipeline {
 
   #refusalOf(command: Uint8Array): CommandError | null {
     const refused = (code: ErrorCode, message: string) => new CommandError(code, 'refused', message)
+    if (this.#abandoned !== null) return refused(this.#abandoned.code, this.#abandoned.message)
     if (this.#closing !== null) return refused(ErrorCode.closed, 'the client is closed')
     const max = MAX_GROUP_BYTES - GROUP_HEADROOM_BYTES
     if (command.length > max) return refused(ErrorCode.tooLarge, `command too large: the limit is ${max} bytes`)
@@ -187,7 +236,7 @@ export class Pipeline {
     for (const { command } of reads) this.#batchedBytes -= command.length
     this.#flushLogged()
     for (const alike of byConsistency(reads)) for (const some of inGroups(alike)) this.#wait(new RequestGroup(some))
-    this.#pump()
+    this.#advance()
   }
 
   /** Without a session, commands accumulate while a write is open, and then form the next group together. */
@@ -258,6 +307,7 @@ export class Pipeline {
   }
 
   #pump(): void {
+    if (this.#abandoned !== null) return this.#failUnsent(this.#abandoned)
     const connection = this.failover.current
     if (connection === null) {
       if (this.#open.size > 0) this.failover.want()
@@ -425,6 +475,12 @@ export class Pipeline {
     for (const group of lost) this.#fail(group, why(group))
     if (lost.length > 0) this.#waiting = this.#waiting.filter(({ settled }) => !settled)
     this.#advance()
+  }
+
+  #failUnsent(reason: Reason): void {
+    for (const group of this.#open) if (group.connection === null) this.#fail(group, reason)
+    this.#waiting = []
+    if (this.#open.size === 0 && this.#logged.length > 0) this.#flushSoon()
   }
 
   #advance(): void {

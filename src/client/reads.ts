@@ -4,10 +4,11 @@ import { assertNames } from '../consensus/execution/arguments.ts'
 import { isBytes } from '../consensus/execution/bytes.ts'
 import type { Bytes } from '../store/encoding/commands.ts'
 import { assertPrefix, type KeyRange, type PageEntry } from '../store/encoding/queries.ts'
+import type { Abortable } from './signals.ts'
 
 // Options and results of reads.
 
-export interface ReadOptions {
+export interface ReadOptions extends Abortable {
   /**
    * - `linearizable` (default): sees every write that any replica acknowledged before. Contacts a quorum.
    * - `log`: the same guarantee, as a command in the log.
@@ -33,7 +34,7 @@ export interface ReadResult {
 }
 
 /** A key range, and the consistency of the read: {@link ReadOptions} without `log`. */
-export interface KeysOptions extends KeyRange {
+export interface KeysOptions extends KeyRange, Abortable {
   readonly consistency?: 'linearizable' | 'stale' | 'min'
   readonly token?: string
 }
@@ -58,7 +59,7 @@ export interface ExecuteOptions extends ReadOptions {
 
 /** Throws an `EpaxosError` with code `bad_command`. */
 export function assertRead(given: ReadOptions): void {
-  assertNames('a read', given, ['consistency', 'token'])
+  assertNames('a read', given, ['consistency', 'token', 'signal'])
   const { consistency = 'linearizable' } = given
   if (CONSISTENCIES.includes(consistency)) return
   const expected = CONSISTENCIES.join(', ')
@@ -73,7 +74,7 @@ export function keysOptions(given: KeysArguments): KeysOptions {
   if (given.length === 0) return {}
   const [which] = given
   if (typeof which === 'string' || isBytes(which)) return { prefix: which }
-  assertNames('a page of keys', which, ['prefix', 'after', 'limit', 'consistency', 'token'])
+  assertNames('a page of keys', which, ['prefix', 'after', 'limit', 'consistency', 'token', 'signal'])
   assertPrefix(which as KeysOptions)
   return which as KeysOptions
 }

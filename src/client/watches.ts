@@ -5,6 +5,7 @@ import type { Bytes } from '../store/encoding/commands.ts'
 import type { Connection, ConnectionResponse } from './connection.ts'
 import { Failover, type FailoverOptions } from './failover.ts'
 import type { Platform } from './platform.ts'
+import { firstAborted, onAbort, type Signals } from './signals.ts'
 
 /** An idle watch gets a response every few seconds, so its connection tolerates longer silence. */
 const SILENCE_MS = 3000
@@ -37,10 +38,15 @@ export class Watches {
     this.#options = options
   }
 
-  watch(prefix: Bytes, options: WatchOptions): Watch {
+  watch(prefix: Bytes, options: WatchOptions, signals: Signals): Watch {
     const ask: WatchPoll = (group, isOpen) => this.#ask(group, isOpen)
-    const watch: Watch = new Watch(prefix, options, ask, () => this.#ended(watch))
-    if (this.#closed) watch.close()
+    const watch: Watch = new Watch(prefix, options, ask, () => {
+      stopListening()
+      this.#ended(watch)
+    })
+    const isAborted = firstAborted(signals) !== undefined
+    const stopListening = onAbort(signals, () => watch.close())
+    if (this.#closed || isAborted) watch.close()
     else this.#open.add(watch)
     return watch
   }

@@ -5,9 +5,11 @@ import type { StateMachine } from '../consensus/execution/machine.ts'
 import type { ReplicaParts } from '../consensus/node/assemble.ts'
 import type { ReplicaOptions } from '../consensus/node/options.ts'
 import { Replica as ConsensusReplica } from '../consensus/node/replica.ts'
+import { IN_PROCESS, type InProcessPort } from './base/in-process.ts'
 import type { PutOptions, TransactionResponse } from './encoding/calls.ts'
 import * as calls from './encoding/calls.ts'
 import type { Bytes, Transaction } from './encoding/commands.ts'
+import { InProcessServer } from './in-process-server.ts'
 import { jsonCall } from './json/call.ts'
 import type { JsonArguments, JsonName, JsonResult } from './json/types.ts'
 import { KeyValueMachine } from './key-value/machine.ts'
@@ -22,6 +24,7 @@ export class Replica<Machine extends StateMachine = StateMachine> extends Consen
   readonly #machine: StateMachine
   readonly users: Users | null
   readonly keys: KeyValueMachine | null
+  readonly #inProcess: InProcessServer
 
   /**
    * Opens the data directory, replays the journal, listens, and connects to the peers. Resolves once the replica
@@ -46,6 +49,19 @@ export class Replica<Machine extends StateMachine = StateMachine> extends Consen
     this.#machine = machine
     this.keys = machine instanceof KeyValueMachine ? machine : null
     this.users = this.keys?.users ?? null
+    this.#inProcess = new InProcessServer(this, parts.runtime)
+  }
+
+  /** Internal: serves `connect(replica)`. */
+  [IN_PROCESS](): InProcessPort<Machine> {
+    return this.#inProcess
+  }
+
+  /** Also closes the clients of `connect(replica)`. Close them first, so that they release their locks. */
+  override close(): Promise<void> {
+    const closed = super.close()
+    this.#inProcess.close(closed)
+    return closed
   }
 
   /**

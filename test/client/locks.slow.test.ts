@@ -140,7 +140,7 @@ test('a waiter gives up after waitMs, and those behind it keep their positions',
   const [fourth] = await inLine('limited', () => [c.lock('limited')])
   await rejects(a.lock('limited', { waitMs: 100 }), 'held')
   stop.abort(new Error('enough'))
-  await rejects(third, /^enough$/)
+  await rejects(third, ['aborted', /aborted/])
   await lock.release()
   const next = await second
   const isTaken = await Promise.race([fourth.then(() => true), pause(150, false)])
@@ -159,7 +159,7 @@ test('a waiter that cancels before it knows its predecessor leaves the queue unc
   const stop = new AbortController()
   const third = b.lock('early', { signal: stop.signal })
   stop.abort(new Error('enough'))
-  await rejects(third, /^enough$/)
+  await rejects(third, ['aborted', /aborted/])
   for (let now = await last(); now !== before; now = await last()) {
     assert.is.not(now, null, 'the queue is lost')
     await pause(5)
@@ -255,7 +255,7 @@ test('wrong options are refused', async () => {
   await rejects(db.lock('x'.repeat(2000)), 'too_large')
   await rejects(db.rateLimit('x', { limit: 0, windowMs: 1 }), 'bad_command')
   await rejects(db.rateLimit('x', { limit: 1, windowMs: 0.5 }), 'bad_command')
-  await rejects(db.lock('x', { signal: AbortSignal.abort(new Error('enough')) }), /^enough$/)
+  await rejects(db.lock('x', { signal: AbortSignal.abort(new Error('enough')) }), ['aborted', /aborted/])
 })
 
 test('tokens grow also after all replicas were restarted', async () => {

@@ -4,8 +4,8 @@ import { Security } from '../../../src/consensus/node/base/security.ts'
 import { ClientUrls } from '../../../src/consensus/node/client-urls.ts'
 import { MIN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import { Accounts } from '../../../src/server/auth/accounts.ts'
-import { ClientWebSockets } from '../../../src/server/http/client-websockets.ts'
 import { RedisPort } from '../../../src/server/redis/server.ts'
+import { ClientWebSockets } from '../../../src/store/client-websockets.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import type { StoreRequests } from '../../../src/store/requests.ts'
 import { Users } from '../../../src/store/users/users.ts'
@@ -102,10 +102,7 @@ export class Servers {
       const events = this.#webSockets.opened({
         remoteAddress: '127.0.0.1',
         bufferedBytes: 0,
-        isSecure: false,
         send: (message) => end.send(message as Uint8Array),
-        ping: () => {},
-        certificateCovers: () => false,
         markAuthenticated: () => {},
         end: close,
         close,

@@ -1,6 +1,6 @@
 import { randomBytes, timingSafeEqual } from 'node:crypto'
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
-import { type Runtime, systemRuntime, type Timer } from '../../consensus/base/runtime.ts'
+import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
+import { type Runtime, systemRuntime, type Timer } from '../consensus/base/runtime.ts'
 import {
   ClientMessageType,
   decodeFromClient,
@@ -11,24 +11,23 @@ import {
   type FromClient,
   type Hello,
   type Request,
-} from '../../consensus/codec/client.ts'
-import { frames } from '../../consensus/codec/frame.ts'
+} from '../consensus/codec/client.ts'
+import { frames } from '../consensus/codec/frame.ts'
 import {
   CLIENT_VERSION,
   MAX_FRAME_BYTES,
   MAX_RESULTS_BYTES,
   NONCE_BYTES,
   OLDEST_CLIENT_VERSION,
-} from '../../consensus/codec/primitives/limits.ts'
-import { readToken, union } from '../../consensus/codec/token.ts'
-import { MAX_GROUP_COMMANDS } from '../../consensus/execution/groups.ts'
-import { ResultReader, ResultWriter, SMALL_RESULT_BYTES } from '../../consensus/execution/results.ts'
-import type { Logger } from '../../consensus/node/base/logger.ts'
-import type { GroupResponse, Requester } from '../../consensus/node/base/requests.ts'
-import type { AcceptedSocket, SocketEvents, SocketOptions } from '../../consensus/transport/link-server.ts'
-import type { StoreRequests } from '../../store/requests.ts'
-import { type Exchange, proofOf } from '../../store/users/credentials.ts'
-import type { Accounts, Principal } from '../auth/accounts.ts'
+} from '../consensus/codec/primitives/limits.ts'
+import { readToken, union } from '../consensus/codec/token.ts'
+import { MAX_GROUP_COMMANDS } from '../consensus/execution/groups.ts'
+import { ResultReader, ResultWriter, SMALL_RESULT_BYTES } from '../consensus/execution/results.ts'
+import type { Logger } from '../consensus/node/base/logger.ts'
+import type { GroupResponse, Requester, Requests } from '../consensus/node/base/requests.ts'
+import type { AcceptedSocket, SocketEvents, SocketOptions } from '../consensus/transport/link-server.ts'
+import type { StoreRequests } from './requests.ts'
+import { type Exchange, proofOf } from './users/credentials.ts'
 
 /** A connection is closed if its client does not send its part of the handshake in this time. */
 const HANDSHAKE_TIMEOUT_MS = 3000
@@ -68,10 +67,30 @@ export const CLIENT_SOCKET_OPTIONS: SocketOptions = {
   pings: true,
 }
 
+type ClientSocket = Omit<AcceptedSocket, 'ping' | 'isSecure' | 'certificateCovers'>
+
+/** The identity of a client: it passes on the requests that the client may make. */
+type Principal = Pick<Requests, 'submit' | 'read'>
+
+/** Decides who a client is. See `Accounts` (server/auth), which implements it for a port. */
+export interface Authenticator {
+  readonly isOpen: boolean
+  readonly anonymous: Principal
+  readonly administrator: Principal
+  computed<Result>(result: Promise<Result>): Promise<Result>
+  challenge(name: string): Pick<Exchange, 'salt' | 'iterations'>
+  prove(
+    exchange: Exchange,
+    proof: Uint8Array,
+    address: string,
+  ): Promise<{ readonly principal: Principal; readonly signature: Uint8Array }>
+  onInvalidated(principal: Principal, listener: () => void): () => void
+}
+
 /** One client's WebSocket. `socket` is null once it has closed, because using a closed socket throws. */
 class ClientConnection {
   readonly nonce = randomBytes(NONCE_BYTES)
-  socket: AcceptedSocket | null
+  socket: ClientSocket | null
   stage: 'challenged' | 'proving' | 'admitted' = 'challenged'
   /** The client's identity, once it is admitted. */
   principal: Principal
@@ -87,7 +106,7 @@ class ClientConnection {
   unsent: Uint8Array[] = []
   unsentBytes = 0
 
-  constructor(socket: AcceptedSocket, principal: Principal) {
+  constructor(socket: ClientSocket, principal: Principal) {
     this.socket = socket
     this.principal = principal
   }
@@ -99,7 +118,7 @@ class ClientConnection {
  */
 export class ClientWebSockets {
   readonly #replica: StoreRequests
-  readonly #accounts: Accounts
+  readonly #accounts: Authenticator
   readonly #secret: Uint8Array | null
   readonly #logger: Logger
   readonly #runtime: Runtime
@@ -112,7 +131,7 @@ export class ClientWebSockets {
 
   constructor(
     replica: StoreRequests,
-    accounts: Accounts,
+    accounts: Authenticator,
     secret: Uint8Array | null,
     logger: Logger,
     runtime: Runtime = systemRuntime,
@@ -159,7 +178,7 @@ export class ClientWebSockets {
     for (const connection of [...this.#connections]) this.#hangUp(connection, 1001)
   }
 
-  opened(socket: AcceptedSocket): SocketEvents {
+  opened(socket: ClientSocket): SocketEvents {
     const connection = new ClientConnection(socket, this.#accounts.anonymous)
     this.#connections.add(connection)
     this.#waitFor(connection, 'timed out waiting for the client hello', HANDSHAKE_TIMEOUT_MS)

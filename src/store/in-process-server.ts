@@ -1,0 +1,77 @@
+import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
+import type { Runtime } from '../consensus/base/runtime.ts'
+import { SILENT } from '../consensus/node/base/logger.ts'
+import type { InProcessEnd, InProcessPort } from './base/in-process.ts'
+import { type Authenticator, ClientWebSockets } from './client-websockets.ts'
+import type { StoreRequests } from './requests.ts'
+
+/**
+ * Serves the clients of `connect(replica)`. Frames are passed on in microtasks, so that a client never runs within a
+ * turn of the replica, nor the replica within a call of a client.
+ */
+export class InProcessServer implements InProcessPort<never> {
+  readonly runtime: Runtime
+  readonly #replica: StoreRequests
+  /** Null until the first client connects, so that a replica without one has no work per turn. */
+  #connections: ClientWebSockets | null = null
+  readonly #closing = new AbortController()
+
+  constructor(replica: StoreRequests, runtime: Runtime) {
+    this.runtime = runtime
+    this.#replica = replica
+  }
+
+  get closing(): AbortSignal {
+    return this.#closing.signal
+  }
+
+  open(client: InProcessEnd): InProcessEnd {
+    this.#connections ??= this.#start()
+    const close = () => queueMicrotask(() => client.closed())
+    const events = this.#connections.opened({
+      remoteAddress: '',
+      bufferedBytes: 0,
+      send: (frame) => queueMicrotask(() => client.message(frame as Uint8Array)),
+      markAuthenticated: () => {},
+      end: close,
+      close,
+    })
+    return {
+      message: (frame) => queueMicrotask(() => events.message(frame, true)),
+      closed: () => queueMicrotask(() => events.closed('')),
+    }
+  }
+
+  /** Tells the clients that the replica is closing. Requests in flight can still complete until `closed` settles. */
+  close(closed: Promise<void>): void {
+    if (this.closing.aborted) return
+    this.#closing.abort()
+    const hangUp = () => {
+      this.#connections?.flush()
+      this.#connections?.close()
+    }
+    closed.then(hangUp, hangUp)
+  }
+
+  #start(): ClientWebSockets {
+    const connections = new ClientWebSockets(this.#replica, trusting(this.#replica), null, SILENT, this.runtime)
+    this.#replica.onTurn(() => connections.flush())
+    return connections
+  }
+}
+
+/** Gives every client full access: code that holds the replica can propose any command anyway. */
+function trusting(replica: StoreRequests): Authenticator {
+  const noUsers = () => {
+    throw new EpaxosError(ErrorCode.unauthorized, 'a client in the process of its replica has no user')
+  }
+  return {
+    isOpen: true,
+    anonymous: replica,
+    administrator: replica,
+    computed: (result) => result,
+    challenge: noUsers,
+    prove: noUsers,
+    onInvalidated: () => () => {},
+  }
+}
