@@ -106,6 +106,13 @@ If no replica provides a backup, the exit code is ${CommandExit.refused}.`,
       storage: 'Check the disk and the file permissions, then run the command again.',
     },
   },
+  {
+    title: 'A test fails',
+    text: 'Only `epaxos/testing` throws this error.',
+    columns: [],
+    figures: () => [],
+    advice: { broken_rule: 'Fix the state machine: see [the rules](testing.md#the-rules).' },
+  },
 ]
 
 const INTRODUCTION = `# Errors

@@ -13,6 +13,9 @@ const consensus = (...names) => within('consensus', ...names)
 /** Every layer may import this one. */
 const BASE = 'consensus/base'
 
+/** No other part of `src` may import this one, not even those that may import everything else. */
+const TESTING = 'testing'
+
 const NODE = ['node:*']
 
 const CORE = consensus('engine', 'protocol', 'execution')
@@ -114,6 +117,8 @@ const LAYERS = {
   'server/redis': [[...SERVER, 'consensus/system', 'store/scripting/lua'], NODE],
   'server/redis/commands': [[...SERVER, 'store/scripting/lua', 'server/redis']],
   'server/http': [[...HTTP, 'server/json.ts', 'server/outcomes.ts'], NODE],
+
+  [TESTING]: [['consensus', 'store', 'store/replica.ts', 'tools/planner'], NODE],
 }
 
 /** Matches an import, a re-export or an `import()`, as the formatter writes them. */
@@ -144,6 +149,8 @@ function contains(part, path) {
 }
 
 function layerViolations({ file, target, isPackage, description }) {
+  if (!isPackage && contains(TESTING, target) && !contains(TESTING, file))
+    return [`${description}, but production code never imports from src/${TESTING}`]
   const layer = Object.keys(LAYERS).findLast((part) => contains(part, file))
   if (layer === undefined) return []
   const [parts, packages = []] = LAYERS[layer]

@@ -7,6 +7,7 @@ import * as engine from '../src/consensus/engine/index.ts'
 import * as consensus from '../src/consensus/index.ts'
 import * as epaxos from '../src/index.ts'
 import { PrintingMachine } from '../src/store/printing.ts'
+import * as testing from '../src/testing/index.ts'
 import { freePorts } from './support/ports.ts'
 import { rejects } from './support/throws.ts'
 
@@ -68,6 +69,7 @@ test('each entry point exports exactly these values', () => {
     'connect',
     'encodeGroup',
   ])
+  assertExports(testing, ['MachineCheckError', 'checkMachine'])
   assertExports(engine, [
     'EVERYTHING',
     'FootprintBuilder',

@@ -55,6 +55,7 @@ test('an import outwards fails with its location, in any syntax', async () => {
     ['consensus/execution/bad.ts', "export const a = import('../node/status.ts')\n", 'src/consensus/protocol'],
     ['consensus/execution/bad.ts', "export { now } from 'node:perf_hooks'\n", 'src/consensus/protocol'],
     ['consensus/storage/bad.ts', "export * from '../transport/links.ts'\n", 'only from src/consensus/engine'],
+    ['cli/bad.ts', "export * from '../testing/index.ts'\n", 'production code never imports'],
     ['consensus/base/bad.ts', "export * from '../engine/engine.ts'\n", 'only from itself'],
     ['consensus/index.ts', "export * from '../store/key-value/machine.ts'\n", 'only from itself'],
     ['consensus/new/bad.ts', "export * from '../../server/json.ts'\n", 'only from itself'],

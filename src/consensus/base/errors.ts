@@ -90,6 +90,8 @@ export const ErrorCode = {
   removed: 'removed',
   /** A native dependency has no binary for this platform. */
   unsupportedPlatform: 'unsupported_platform',
+  /** `checkMachine` has found that a state machine breaks a rule on which replication depends. */
+  brokenRule: 'broken_rule',
 } as const
 export type ErrorCode = (typeof ErrorCode)[keyof typeof ErrorCode]
 

@@ -85,7 +85,7 @@ export function instantiate<Machine extends StateMachine>(given: Machine | Machi
 }
 
 /** A machine may have a method `create` of its own. */
-function isFactory<Machine extends StateMachine>(
+export function isFactory<Machine extends StateMachine>(
   given: Machine | MachineFactory<Machine>,
 ): given is MachineFactory<Machine> {
   return isObject(given) && typeof given.create === 'function' && given.apply === undefined

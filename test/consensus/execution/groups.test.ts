@@ -8,7 +8,7 @@ import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import { prepareGroup } from '../../../src/consensus/execution/prepare-group.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
-import { interferes } from '../../support/machines/interference.ts'
+import { interferes } from '../../../src/testing/check/commands.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { volume } from '../../support/volumes.ts'
 

@@ -18,10 +18,10 @@ import { namespaceOf } from '../../../src/store/encoding/namespaces.ts'
 import { MAX_NAMESPACES, missingScope, withScope } from '../../../src/store/encoding/script-command.ts'
 import { deleteExpiredCommand } from '../../../src/store/encoding/string-commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
+import { interferes } from '../../../src/testing/check/commands.ts'
 import { script } from '../../simulator/workloads/scripts.ts'
 import { apply, footprint } from '../../support/machines/apply.ts'
 import { checkedKeyValueStore } from '../../support/machines/checked-machine.ts'
-import { interferes } from '../../support/machines/interference.ts'
 import { utf8 } from '../support.ts'
 
 const test = suite('namespaces')

@@ -6,8 +6,8 @@ import type { Instance } from '../../../src/consensus/protocol/instance.ts'
 import { CommandKind, type Message, Phase } from '../../../src/consensus/protocol/messages.ts'
 import type { JournalRecord } from '../../../src/consensus/protocol/records.ts'
 import type { Timing } from '../../../src/consensus/protocol/timing.ts'
+import { interferes } from '../../../src/testing/check/commands.ts'
 import { nameOf } from '../formats/batches.ts'
-import { interferes } from '../machines/interference.ts'
 import { TestReplica } from './test-replica.ts'
 
 export interface Sent {

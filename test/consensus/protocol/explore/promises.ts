@@ -5,8 +5,8 @@ import { equal, includes } from '../../../../src/consensus/protocol/executed.ts'
 import type { Instance } from '../../../../src/consensus/protocol/instance.ts'
 import { CommandKind, type Commit, MessageType, Phase } from '../../../../src/consensus/protocol/messages.ts'
 import { addVote, countVotes } from '../../../../src/consensus/protocol/quorums.ts'
+import { interferes } from '../../../../src/testing/check/commands.ts'
 import type { Sent } from '../../../support/clusters/cluster.ts'
-import { interferes } from '../../../support/machines/interference.ts'
 
 /** What one replica has sent about one instance, across all its restarts. */
 interface SentState {

@@ -1,0 +1,109 @@
+import { NO_LIMITS } from '../../consensus/execution/allowance.ts'
+import type { StateMachine } from '../../consensus/execution/machine.ts'
+import { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import { snapshotChunks } from '../../consensus/execution/snapshot.ts'
+import { knownWith } from '../../consensus/node/identity/own-directory.ts'
+import { alone, type Command, type Range } from './commands.ts'
+import { blaming, contrasted, MachineCheckError, type MachineRule, shown } from './violation.ts'
+
+/** All that replicas can compare of a state. */
+export interface State {
+  readonly snapshot: Uint8Array
+  readonly stateHash: string
+  readonly stateSum: number
+  readonly liveBytes: number
+}
+
+/** The result of a command, and how it ended. */
+export interface Result {
+  readonly bytes: Uint8Array
+  readonly ending: 'a result' | 'a halt' | 'an excess' | 'an exception'
+}
+
+export interface ApplyOptions {
+  /** By default, the command is in an array of its own. */
+  readonly range?: Range
+  readonly budget?: number
+  /** The rule to blame if a write throws. */
+  readonly rule?: MachineRule
+}
+
+/** A machine under test. It is called as a replica would call it. */
+export class Subject {
+  readonly machine: StateMachine & { readonly lifecycle?: { endBatch(): void; close(): void } | undefined }
+
+  constructor(machine: StateMachine) {
+    this.machine = machine
+    machine.versioning?.useVersion(knownWith(machine))
+    const hashing = machine.keyspace?.hashing
+    if (hashing?.hasKey === false) hashing.setKey(0x2545f491, 0x9e3779b9)
+  }
+
+  apply(command: Command, { range = alone(command.bytes), budget, rule = 'apply' }: ApplyOptions = {}): Result {
+    const result = new ResultBuffer()
+    result.allow(NO_LIMITS)
+    result.begin(budget)
+    try {
+      this.machine.apply(...range, result)
+    } catch (cause) {
+      if (command.isRead) return { bytes: new Uint8Array(0), ending: 'an exception' }
+      throw new MachineCheckError(rule, [command.index], `${command.label} threw ${String(cause)}`, { cause })
+    }
+    return { bytes: result.copy(), ending: result.isHalted ? 'a halt' : result.excess ? 'an excess' : 'a result' }
+  }
+
+  endBatch(): void {
+    blaming('batches', [], 'endBatch', () => this.machine.lifecycle?.endBatch())
+  }
+
+  get sums(): Pick<State, 'stateSum' | 'liveBytes'> {
+    const { checksums, sizes } = this.machine
+    return { stateSum: (checksums?.stateSum() ?? 0) >>> 0, liveBytes: sizes?.liveBytes ?? 0 }
+  }
+
+  state(): State {
+    this.endBatch()
+    const snapshot = blaming('snapshot', [], 'snapshot', () => joined(snapshotChunks(this.machine)))
+    return { snapshot, stateHash: this.machine.checksums?.stateHash() ?? '', ...this.sums }
+  }
+
+  /** Restores a snapshot from chunks of `chunkBytes`, and blames `rule` if that throws. */
+  restore(snapshot: Uint8Array, rule: MachineRule, chunkBytes = Number.POSITIVE_INFINITY): void {
+    this.endBatch()
+    const how = chunkBytes < snapshot.length ? `in chunks of ${chunkBytes}` : 'in one chunk'
+    const what = `restore of ${snapshot.length} bytes ${how}`
+    blaming(rule, [], what, () => this.machine.restore(split(snapshot, chunkBytes)))
+  }
+
+  close(): void {
+    this.endBatch()
+    this.machine.lifecycle?.close()
+  }
+}
+
+/** Copies each chunk before it takes the next, because a machine may refill one buffer. */
+export function joined(chunks: Iterable<Uint8Array>): Uint8Array {
+  return new Uint8Array(Buffer.concat(Array.from(chunks, (chunk) => new Uint8Array(chunk))))
+}
+
+/** Yields views of a copy. Unless there is only one, they start at odd offsets of their buffer. */
+export function* split(bytes: Uint8Array, chunkBytes: number): Iterable<Uint8Array> {
+  const offset = chunkBytes < bytes.length ? 1 : 0
+  const copy = new Uint8Array(offset + bytes.length)
+  copy.set(bytes, offset)
+  for (let at = offset; at < copy.length; at += chunkBytes) yield copy.subarray(at, at + chunkBytes)
+}
+
+/** Describes how two results differ; null if they do not. */
+export function resultDifference(a: Result, b: Result): string | null {
+  if (a.ending !== b.ending) return `${a.ending} ${shown(a.bytes)} and ${b.ending} ${shown(b.bytes)}`
+  return Buffer.compare(a.bytes, b.bytes) === 0 ? null : contrasted(a.bytes, b.bytes)
+}
+
+/** Describes how two states differ; null if they do not. */
+export function stateDifference(a: State, b: State, equal: (a: Uint8Array, b: Uint8Array) => boolean): string | null {
+  if (Buffer.compare(a.snapshot, b.snapshot) !== 0 && !equal(a.snapshot.slice(), b.snapshot.slice()))
+    return `the snapshots are ${contrasted(a.snapshot, b.snapshot)}`
+  const name = (['stateHash', 'stateSum', 'liveBytes'] as const).find((name) => a[name] !== b[name])
+  return name === undefined ? null : `${name} is ${a[name]} and ${b[name]}`
+}
