@@ -2,13 +2,13 @@ import { SILENT } from '../../src/consensus/node/base/logger.ts'
 import type { Respond } from '../../src/consensus/node/base/requests.ts'
 import { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
 import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
+import { MemoryCheckpoints } from '../../src/testing/memory/memory-checkpoints.ts'
+import { MemoryDisk } from '../../src/testing/memory/memory-disk.ts'
+import { MemoryNetwork, MemoryTransport } from '../../src/testing/memory/memory-links.ts'
+import { VirtualTime } from '../../src/testing/memory/virtual-time.ts'
 import { SimulatedProcess } from '../../test/simulator/cluster/process.ts'
-import { VirtualTime } from '../../test/simulator/cluster/time.ts'
 import { wasmEngine } from '../../test/support/clusters/engine-makers.ts'
 import { memberAddress, members } from '../../test/support/clusters/members.ts'
-import { MemoryCheckpoints } from '../../test/support/memory/memory-checkpoints.ts'
-import { MemoryDisk } from '../../test/support/memory/memory-disk.ts'
-import { MemoryNetwork, MemoryTransport } from '../../test/support/memory/memory-links.ts'
 
 const REPLICAS = 3
 const WRITE_MS = 1

@@ -11,10 +11,10 @@ import { JoinProcess } from '../../src/consensus/node/epochs/join-process.ts'
 import { isSuperseded } from '../../src/consensus/node/member/epoch-end.ts'
 import { initialMembership, type Membership } from '../../src/consensus/protocol/membership.ts'
 import type { CheckpointReader, CheckpointStore } from '../../src/consensus/storage/checkpoints.ts'
+import { MemoryCheckpoints } from '../../src/testing/memory/memory-checkpoints.ts'
 import type { ReplicaRun } from '../simulator/cluster/replica-run.ts'
 import type { World } from '../simulator/cluster/world.ts'
 import { ListMachine } from '../simulator/workloads/list-machine.ts'
-import { MemoryCheckpoints } from '../support/memory/memory-checkpoints.ts'
 import { ask, bootstrapped, idsOf, load, type Replica, reached, settled, startLearner } from './steps.ts'
 
 /** Joining, and closing an epoch, where something else happens at the same time. */

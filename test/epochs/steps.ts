@@ -5,6 +5,7 @@ import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { ResultReader } from '../../src/consensus/execution/results.ts'
 import { GUEST_EPOCH } from '../../src/consensus/node/epochs/other-epoch-links.ts'
 import { initialMembership } from '../../src/consensus/protocol/membership.ts'
+import type { MemoryNetworkOptions } from '../../src/testing/memory/memory-links.ts'
 import { judge } from '../simulator/checks/judge.ts'
 import { type QuietOverrides, quietOptions } from '../simulator/cluster/quiet.ts'
 import type { SimulatedReplica } from '../simulator/cluster/simulated-replica.ts'
@@ -12,7 +13,6 @@ import { World } from '../simulator/cluster/world.ts'
 import { laterForeignDirectory, startForeignReplica } from '../simulator/faults/foreign-directory.ts'
 import { SimulatedClient } from '../simulator/workloads/client.ts'
 import { referenceEngine } from '../support/clusters/engine-makers.ts'
-import type { MemoryNetworkOptions } from '../support/memory/memory-links.ts'
 
 export type Replica = SimulatedReplica
 

@@ -9,9 +9,9 @@ import { DEFAULT_JOURNAL } from '../../../src/consensus/storage/journal.ts'
 import { openCheckpoints } from '../../../src/consensus/storage/lmdb-checkpoints.ts'
 import { putCommand } from '../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
+import { MemoryNetwork, MemoryTransport } from '../../../src/testing/memory/memory-links.ts'
 import { wasmEngine } from '../../support/clusters/engine-makers.ts'
 import { memberAddress, members } from '../../support/clusters/members.ts'
-import { MemoryNetwork, MemoryTransport } from '../../support/memory/memory-links.ts'
 import { until } from '../../support/until.ts'
 
 /** Limits that cause frequent checkpoints. */

@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert'
 import type { CheckpointReader, CheckpointReceiver } from '../../../src/consensus/storage/checkpoints.ts'
-import { MemoryCheckpoints } from '../../support/memory/memory-checkpoints.ts'
+import { MemoryCheckpoints } from '../../../src/testing/memory/memory-checkpoints.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { rejects } from '../../support/throws.ts'
 import type { Subject } from './checkpoint-compliance.ts'

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { MemoryCheckpoints } from '../../support/memory/memory-checkpoints.ts'
+import { MemoryCheckpoints } from '../../../src/testing/memory/memory-checkpoints.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { checkpointCompliance } from './checkpoint-compliance.ts'
 import { header, take } from './checkpoint-samples.ts'

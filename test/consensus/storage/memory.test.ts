@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { MemoryDisk } from '../../support/memory/memory-disk.ts'
+import { MemoryDisk } from '../../../src/testing/memory/memory-disk.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
 import { journalCompliance, text } from './compliance.ts'

@@ -108,7 +108,7 @@ export const DURABILITY: readonly Mutant[] = [
     name: 'a disk reports as durable what arrived during a write',
     patches: [
       {
-        file: '../test/support/memory/memory-disk.ts',
+        file: 'testing/memory/memory-disk.ts',
         from: '      this.#onDurable(upTo)\n',
         to: '      this.#onDurable(this.last)\n',
       },

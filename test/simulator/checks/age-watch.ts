@@ -1,6 +1,6 @@
 import { TTL_TICKS } from '../../../src/consensus/execution/age.ts'
 import type { ExpiredSessions } from '../../../src/consensus/execution/sessions.ts'
-import type { VirtualTime } from '../cluster/time.ts'
+import type { VirtualTime } from '../../../src/testing/memory/virtual-time.ts'
 import type { Counters } from '../counters.ts'
 import type { Options } from '../options.ts'
 import { Violation } from './violation.ts'

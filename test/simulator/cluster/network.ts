@@ -3,10 +3,10 @@ import { type Unsealed, unsealed } from '../../../src/consensus/codec/frame.ts'
 import { type Membership, rowOf } from '../../../src/consensus/protocol/membership.ts'
 import { type AnyMessage, MessageType } from '../../../src/consensus/protocol/messages.ts'
 import { MAX_BACKPRESSURE_BYTES } from '../../../src/consensus/transport/transport.ts'
-import { MemoryNetwork, type MemoryNetworkOptions } from '../../support/memory/memory-links.ts'
+import { MemoryNetwork, type MemoryNetworkOptions } from '../../../src/testing/memory/memory-links.ts'
+import type { VirtualTime } from '../../../src/testing/memory/virtual-time.ts'
 import type { Counters } from '../counters.ts'
 import { type Options, stream } from '../options.ts'
-import type { VirtualTime } from './time.ts'
 
 export interface NetworkContext {
   readonly options: Options

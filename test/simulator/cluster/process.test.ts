@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import type { VirtualTime } from '../../../src/testing/memory/virtual-time.ts'
 import { SimulatedProcess } from './process.ts'
-import type { VirtualTime } from './time.ts'
 
 const test = suite('a simulated process')
 

@@ -1,6 +1,6 @@
 import type { Clock } from '../../../src/consensus/node/base/clock.ts'
+import type { VirtualTime } from '../../../src/testing/memory/virtual-time.ts'
 import { Slew } from '../faults/slew.ts'
-import type { VirtualTime } from './time.ts'
 
 export interface ProcessOptions {
   /** The rate of the machine's clocks; 1 is exact. */

@@ -4,9 +4,10 @@ import { GUEST_EPOCH } from '../../../src/consensus/node/epochs/other-epoch-link
 import { supports } from '../../../src/consensus/protocol/cluster-version.ts'
 import type { Membership } from '../../../src/consensus/protocol/membership.ts'
 import type { Message } from '../../../src/consensus/protocol/messages.ts'
+import type { MemoryNetwork, MemoryNetworkOptions } from '../../../src/testing/memory/memory-links.ts'
+import { VirtualTime } from '../../../src/testing/memory/virtual-time.ts'
 import type { EngineMaker } from '../../support/clusters/engine-makers.ts'
 import { members } from '../../support/clusters/members.ts'
-import type { MemoryNetwork, MemoryNetworkOptions } from '../../support/memory/memory-links.ts'
 import type { Random } from '../../support/random.ts'
 import { AgeWatch } from '../checks/age-watch.ts'
 import { ApplyWatch } from '../checks/apply-watch.ts'
@@ -25,7 +26,6 @@ import { Pools, type Workload, workloadOf } from '../workloads/workload.ts'
 import { makeNetwork } from './network.ts'
 import type { ReplicaRun, Stage } from './replica-run.ts'
 import { type ReplicaOptions, SimulatedReplica } from './simulated-replica.ts'
-import { VirtualTime } from './time.ts'
 
 /** A cluster of the shipped code on virtual time, with all its observers. It has no clients or faults of its own. */
 export class World {

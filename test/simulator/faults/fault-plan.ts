@@ -1,4 +1,4 @@
-import type { Cut } from '../../support/memory/memory-links.ts'
+import type { Cut } from '../../../src/testing/memory/memory-links.ts'
 import type { Random } from '../../support/random.ts'
 import type { Stage } from '../cluster/replica-run.ts'
 import type { SpaceLimits } from '../cluster/simulated-space.ts'

@@ -14,9 +14,9 @@ import { EpochRunner } from '../../../../src/consensus/node/epochs/epoch-runner.
 import { DataDirectory } from '../../../../src/consensus/storage/directory.ts'
 import { openCheckpoints } from '../../../../src/consensus/storage/lmdb-checkpoints.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
+import { MemoryNetwork, MemoryTransport } from '../../../../src/testing/memory/memory-links.ts'
 import { wasmEngine } from '../../../support/clusters/engine-makers.ts'
 import { memberAddress, members } from '../../../support/clusters/members.ts'
-import { MemoryNetwork, MemoryTransport } from '../../../support/memory/memory-links.ts'
 import { until } from '../../../support/until.ts'
 import { fill, LIMITS } from '../on-disk.ts'
 

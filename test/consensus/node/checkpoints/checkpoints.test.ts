@@ -10,11 +10,11 @@ import { EpochRunner } from '../../../../src/consensus/node/epochs/epoch-runner.
 import type { Space } from '../../../../src/consensus/node/member/space.ts'
 import { incrementCommand, putCommand } from '../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
+import { MemoryCheckpoints } from '../../../../src/testing/memory/memory-checkpoints.ts'
+import { MemoryDisk } from '../../../../src/testing/memory/memory-disk.ts'
+import { MemoryNetwork, MemoryTransport } from '../../../../src/testing/memory/memory-links.ts'
 import { wasmEngine } from '../../../support/clusters/engine-makers.ts'
 import { memberAddress, members } from '../../../support/clusters/members.ts'
-import { MemoryCheckpoints } from '../../../support/memory/memory-checkpoints.ts'
-import { MemoryDisk } from '../../../support/memory/memory-disk.ts'
-import { MemoryNetwork, MemoryTransport } from '../../../support/memory/memory-links.ts'
 import { until } from '../../../support/until.ts'
 
 const test = suite('checkpoints of a replica')

@@ -15,13 +15,13 @@ import type { Journal } from '../../../../src/consensus/storage/journal.ts'
 import { readResult } from '../../../../src/store/encoding/command-results.ts'
 import { getCommand, putCommand } from '../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
+import { MemoryDisk } from '../../../../src/testing/memory/memory-disk.ts'
+import { MemoryNetwork, MemoryTransport } from '../../../../src/testing/memory/memory-links.ts'
 import { Cluster, type Sent } from '../../../support/clusters/cluster.ts'
 import { wasmEngine } from '../../../support/clusters/engine-makers.ts'
 import { memberAddress, members } from '../../../support/clusters/members.ts'
 import { batch } from '../../../support/formats/batches.ts'
 import { apply } from '../../../support/machines/apply.ts'
-import { MemoryDisk } from '../../../support/memory/memory-disk.ts'
-import { MemoryNetwork, MemoryTransport } from '../../../support/memory/memory-links.ts'
 
 const test = suite('the order of a replay')
 

@@ -9,11 +9,11 @@ import { OWN_CLUSTER_VERSION } from '../../../../src/consensus/protocol/cluster-
 import { CommandKind } from '../../../../src/consensus/protocol/messages.ts'
 import { RecordType } from '../../../../src/consensus/protocol/records.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
+import { MemoryDisk } from '../../../../src/testing/memory/memory-disk.ts'
+import { MemoryNetwork, MemoryTransport } from '../../../../src/testing/memory/memory-links.ts'
 import { wasmEngine } from '../../../support/clusters/engine-makers.ts'
 import { memberAddress, members } from '../../../support/clusters/members.ts'
 import { batch } from '../../../support/formats/batches.ts'
-import { MemoryDisk } from '../../../support/memory/memory-disk.ts'
-import { MemoryNetwork, MemoryTransport } from '../../../support/memory/memory-links.ts'
 
 const test = suite('a replica that replays a long journal')
 

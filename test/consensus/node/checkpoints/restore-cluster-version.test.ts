@@ -7,9 +7,9 @@ import { OfflineReplica, restoreCheckpoint } from '../../../../src/consensus/nod
 import { writeFirstCheckpoint } from '../../../../src/consensus/node/checkpoints/write-checkpoint.ts'
 import { OLDEST_MEMBER_FORMAT } from '../../../../src/consensus/protocol/cluster-version.ts'
 import { initialMembership, rolledOver } from '../../../../src/consensus/protocol/membership.ts'
+import { MemoryCheckpoints } from '../../../../src/testing/memory/memory-checkpoints.ts'
+import { MemoryDisk } from '../../../../src/testing/memory/memory-disk.ts'
 import { ListMachine } from '../../../simulator/workloads/list-machine.ts'
-import { MemoryCheckpoints } from '../../../support/memory/memory-checkpoints.ts'
-import { MemoryDisk } from '../../../support/memory/memory-disk.ts'
 
 const test = suite('the cluster version of a state that is restored')
 

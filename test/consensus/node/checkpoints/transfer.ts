@@ -5,7 +5,7 @@ import { CheckpointSender, executedBy } from '../../../../src/consensus/node/che
 import { contains, type Executed, plus } from '../../../../src/consensus/protocol/executed.ts'
 import { type CheckpointMessage, MessageType } from '../../../../src/consensus/protocol/messages.ts'
 import type { CheckpointReceiver, CheckpointStore } from '../../../../src/consensus/storage/checkpoints.ts'
-import { MemoryCheckpoints } from '../../../support/memory/memory-checkpoints.ts'
+import { MemoryCheckpoints } from '../../../../src/testing/memory/memory-checkpoints.ts'
 import { Random } from '../../../support/random.ts'
 import { header, type Sample, sampleOf, take } from '../../storage/checkpoint-samples.ts'
 import { nextTurn, text } from '../../storage/compliance.ts'

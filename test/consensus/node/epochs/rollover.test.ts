@@ -4,8 +4,8 @@ import { EpaxosError } from '../../../../src/consensus/base/errors.ts'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
 import { EpochRollover } from '../../../../src/consensus/node/epochs/rollover.ts'
 import type { Backlog } from '../../../../src/consensus/node/member/backlog.ts'
+import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
 import { SimulatedProcess } from '../../../simulator/cluster/process.ts'
-import { VirtualTime } from '../../../simulator/cluster/time.ts'
 
 const test = suite('EpochRollover')
 

@@ -6,10 +6,10 @@ import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
 import { EpochRunner } from '../../../../src/consensus/node/epochs/epoch-runner.ts'
 import { putCommand } from '../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
+import { MemoryDisk } from '../../../../src/testing/memory/memory-disk.ts'
+import { MemoryNetwork, MemoryTransport } from '../../../../src/testing/memory/memory-links.ts'
+import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
 import { SimulatedProcess } from '../../../simulator/cluster/process.ts'
-import { VirtualTime } from '../../../simulator/cluster/time.ts'
-import { MemoryDisk } from '../../../support/memory/memory-disk.ts'
-import { MemoryNetwork, MemoryTransport } from '../../../support/memory/memory-links.ts'
 import { identityOf } from '../../transport/observer.ts'
 
 const test = suite('a replica whose disk hangs')

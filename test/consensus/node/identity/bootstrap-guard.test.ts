@@ -1,8 +1,8 @@
 import * as assert from 'uvu/assert'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
 import { BootstrapGuard, LISTEN_MS } from '../../../../src/consensus/node/identity/bootstrap-guard.ts'
+import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
 import { SimulatedProcess } from '../../../simulator/cluster/process.ts'
-import { VirtualTime } from '../../../simulator/cluster/time.ts'
 import { suite } from '../../../support/suite.ts'
 import { identityOf } from '../../transport/observer.ts'
 

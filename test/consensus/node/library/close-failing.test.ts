@@ -9,10 +9,10 @@ import type { GroupResponse } from '../../../../src/consensus/node/base/requests
 import { EpochRunner } from '../../../../src/consensus/node/epochs/epoch-runner.ts'
 import { putCommand } from '../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
+import { MemoryDisk } from '../../../../src/testing/memory/memory-disk.ts'
+import { MemoryNetwork, MemoryTransport } from '../../../../src/testing/memory/memory-links.ts'
 import { wasmEngine } from '../../../support/clusters/engine-makers.ts'
 import { memberAddress, members } from '../../../support/clusters/members.ts'
-import { MemoryDisk } from '../../../support/memory/memory-disk.ts'
-import { MemoryNetwork, MemoryTransport } from '../../../support/memory/memory-links.ts'
 import { until } from '../../../support/until.ts'
 
 const test = suite('closing a replica whose storage fails')

@@ -7,10 +7,10 @@ import { EpochRunner } from '../../../../src/consensus/node/epochs/epoch-runner.
 import { DEFAULT_TIMING } from '../../../../src/consensus/protocol/timing.ts'
 import { putCommand } from '../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
+import { MemoryDisk } from '../../../../src/testing/memory/memory-disk.ts'
+import { MemoryNetwork, MemoryTransport } from '../../../../src/testing/memory/memory-links.ts'
+import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
 import { SimulatedProcess } from '../../../simulator/cluster/process.ts'
-import { VirtualTime } from '../../../simulator/cluster/time.ts'
-import { MemoryDisk } from '../../../support/memory/memory-disk.ts'
-import { MemoryNetwork, MemoryTransport } from '../../../support/memory/memory-links.ts'
 import { identityOf } from '../../transport/observer.ts'
 
 const test = suite('an idle replica')

@@ -1,7 +1,7 @@
 import * as assert from 'uvu/assert'
 import { Pace } from '../../../../src/consensus/node/member/turns.ts'
+import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
 import { SimulatedProcess } from '../../../simulator/cluster/process.ts'
-import { VirtualTime } from '../../../simulator/cluster/time.ts'
 import { suite } from '../../../support/suite.ts'
 
 const test = suite('the pace of a member')

@@ -23,10 +23,10 @@ import {
   transactionCommand,
 } from '../../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../../src/store/key-value/machine.ts'
+import { MemoryDisk } from '../../../../../src/testing/memory/memory-disk.ts'
+import { MemoryNetwork, MemoryTransport } from '../../../../../src/testing/memory/memory-links.ts'
 import { wasmEngine } from '../../../../support/clusters/engine-makers.ts'
 import { memberAddress, members } from '../../../../support/clusters/members.ts'
-import { MemoryDisk } from '../../../../support/memory/memory-disk.ts'
-import { MemoryNetwork, MemoryTransport } from '../../../../support/memory/memory-links.ts'
 import { until } from '../../../../support/until.ts'
 
 const test = suite('reads without the log')

@@ -5,9 +5,9 @@ import { realClock } from '../../../../../src/consensus/node/base/clock.ts'
 import { SILENT } from '../../../../../src/consensus/node/base/logger.ts'
 import { EpochRunner } from '../../../../../src/consensus/node/epochs/epoch-runner.ts'
 import { KeyValueMachine } from '../../../../../src/store/key-value/machine.ts'
+import { MemoryNetwork, MemoryTransport } from '../../../../../src/testing/memory/memory-links.ts'
 import { wasmEngine } from '../../../../support/clusters/engine-makers.ts'
 import { memberAddress, members } from '../../../../support/clusters/members.ts'
-import { MemoryNetwork, MemoryTransport } from '../../../../support/memory/memory-links.ts'
 import { until } from '../../../../support/until.ts'
 
 const test = suite('stale reads')

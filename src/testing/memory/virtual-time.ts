@@ -1,4 +1,4 @@
-import { EventQueue } from '../../../src/tools/planner/world.ts'
+import { EventQueue } from '../../tools/planner/world.ts'
 
 interface Planned {
   readonly action: () => void
@@ -38,7 +38,10 @@ export class VirtualTime {
   }
 }
 
+/** The function is captured at load time: a test that installs fake timers would otherwise stall the time. */
+const { setImmediate } = globalThis
+
 /** Resolves when all promises so far have settled, and everything that follows from them without time advancing. */
-function settled(): Promise<void> {
+export function settled(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve))
 }

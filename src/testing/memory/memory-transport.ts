@@ -1,6 +1,6 @@
-import { EpaxosError } from '../../../src/consensus/base/errors.ts'
-import { addressesOf } from '../../../src/consensus/protocol/membership.ts'
-import { AGAIN_MS, Backoff, STABLE_MS } from '../../../src/consensus/transport/backoff.ts'
+import { EpaxosError } from '../../consensus/base/errors.ts'
+import { addressesOf } from '../../consensus/protocol/membership.ts'
+import { AGAIN_MS, Backoff, STABLE_MS } from '../../consensus/transport/backoff.ts'
 import {
   announcedId,
   checkIdentity,
@@ -9,7 +9,7 @@ import {
   probeError,
   refusalOfDialled,
   refusalOfDialler,
-} from '../../../src/consensus/transport/handshake-rules.ts'
+} from '../../consensus/transport/handshake-rules.ts'
 import {
   type Claim,
   type Identity,
@@ -18,7 +18,7 @@ import {
   type Transport,
   type TransportHandlers,
   type Verdict,
-} from '../../../src/consensus/transport/transport.ts'
+} from '../../consensus/transport/transport.ts'
 import { type LinkEnds, MemoryLink, SILENCE_MS } from './memory-link.ts'
 import type { HandshakeResponse, MemoryNetwork, NetworkEnd } from './memory-network.ts'
 

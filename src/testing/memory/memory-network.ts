@@ -1,4 +1,4 @@
-import { type Claim, MAX_BACKPRESSURE_BYTES, type Refusal } from '../../../src/consensus/transport/transport.ts'
+import { type Claim, MAX_BACKPRESSURE_BYTES, type Refusal } from '../../consensus/transport/transport.ts'
 import { type MemoryLink, SILENCE_MS } from './memory-link.ts'
 
 export interface MemoryNetworkOptions {
