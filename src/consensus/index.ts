@@ -13,6 +13,7 @@ export type {
   IncrementalSnapshot,
   KeyedHashing,
   KeyspaceSupport,
+  Lifecycle,
   MachineExpiries,
   MachineFactory,
   Maintenance,

@@ -47,6 +47,8 @@ const MEMBERS = {
     sessionTtlMs: 0,
     backlogLimitBytes: 0,
     memoryLimitBytes: 0,
+    checkpointIntervalBytes: 0,
+    checkpointBytesPerSecond: 0,
     upgradeAfterMs: 0,
     forwarding: 0,
     ordered: 0,
@@ -96,6 +98,7 @@ const MEMBERS = {
     sizes: 0,
     timestamps: 0,
     watches: 0,
+    lifecycle: 0,
     keyspace: 0,
   } satisfies Record<keyof StateMachine, 0>,
 }

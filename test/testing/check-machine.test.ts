@@ -65,7 +65,7 @@ function bank(accounts = new Map<number, number>()): StateMachine {
 }
 
 /** Returns the members that replace those of a correct machine. */
-type Change = (right: StateMachine, accounts: Map<number, number>) => Partial<StateMachine> & { lifecycle?: object }
+type Change = (right: StateMachine, accounts: Map<number, number>) => Partial<StateMachine>
 
 const changed = (change: Change) => (): StateMachine => {
   const accounts = new Map<number, number>()

@@ -10,6 +10,7 @@ type Shape<Members> = { readonly [Name in keyof Members]-?: Rule | AnyShape }
 type AnyShape = { readonly [name: string]: Rule | AnyShape }
 
 const METHOD: Rule = ['a method', (value) => typeof value === 'function']
+const AWAITED_METHOD: Rule = [...METHOD]
 const FLAG: Rule = ['true or false', (value) => typeof value === 'boolean']
 const VERSION: Rule = ['an integer from 0 to 2^32 - 2', isVersion]
 
@@ -56,6 +57,7 @@ const CAPABILITIES: { readonly [Name in keyof Capabilities]: Shape<NonNullable<C
     each: METHOD,
     hides: METHOD,
   },
+  lifecycle: { endBatch: METHOD, close: AWAITED_METHOD },
   keyspace: KEYSPACE,
 }
 
@@ -72,6 +74,7 @@ const MISPLACED: Readonly<Record<string, keyof Capabilities>> = {
   liveBytes: 'sizes',
   stamp: 'timestamps',
   changed: 'watches',
+  endBatch: 'lifecycle',
 }
 
 /**
@@ -119,7 +122,7 @@ function assertShape(object: Record<string, unknown>, shape: AnyShape, path: str
     const value = object[name]
     if (!isRule(rule)) assertPart(value, rule, path + name)
     else if (!rule[1](value)) throw invalid(`${path}${name} must be ${rule[0]}, got ${kindOf(value)}`)
-    else if (typeof value === 'function' && value.constructor?.name.startsWith('Async'))
+    else if (rule !== AWAITED_METHOD && typeof value === 'function' && value.constructor?.name.startsWith('Async'))
       throw invalid(`the method ${path}${name} must not be async, because it is not awaited`)
   }
 }

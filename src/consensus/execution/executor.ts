@@ -12,16 +12,12 @@ import {
 } from './batch-execution.ts'
 import { hashChunks } from './chunks.ts'
 import { areGroups, GroupReader } from './group-reader.ts'
+import { endBatch } from './lifecycle.ts'
 import type { IncrementalRestore, StateMachine } from './machine.ts'
+import { snapshotChunks } from './machine-snapshot.ts'
 import { type ExceededCounts, ResultWriter } from './results.ts'
 import { SessionRegistry } from './sessions.ts'
-import {
-  beginExecutionRestore,
-  captureExecution,
-  type ExecutedSection,
-  type ExecutionSnapshot,
-  snapshotChunks,
-} from './snapshot.ts'
+import { beginExecutionRestore, captureExecution, type ExecutedSection, type ExecutionSnapshot } from './snapshot.ts'
 import type { SessionLimits } from './sweep.ts'
 
 interface ExecutorOptions {
@@ -114,6 +110,8 @@ export class Executor {
   /** Whether anything was committed since the engine last returned an order. */
   #fresh = false
   #running = false
+  /** Whether the current call of {@link run} has executed a part of a batch. */
+  #hasApplied = false
 
   constructor(options: ExecutorOptions) {
     this.#options = options
@@ -187,6 +185,8 @@ export class Executor {
     if (this.#members === 0 && this.#at === this.#words) this.#takeOrder()
     let instances = 0
     while ((this.#current !== null || this.#begin(budget)) && this.#resume(budget)) instances++
+    if (this.#hasApplied) endBatch(this.#options.machine)
+    this.#hasApplied = false
     this.#running = false
     return instances
   }
@@ -197,6 +197,7 @@ export class Executor {
    */
   stateHash(): string {
     const { machine } = this.#options
+    if (machine.checksums === undefined) endBatch(machine)
     return this.#withSessions(machine.checksums?.stateHash() ?? hashChunks(machine.snapshot()))
   }
 
@@ -297,6 +298,7 @@ export class Executor {
     const hasEnded = this.#batch.resume(budget)
     const { row, slot, batch, results, sumBefore } = this.#current as CurrentInstance
     if (batch !== null) this.#batch.observer?.afterSlice(hasEnded)
+    this.#hasApplied ||= batch !== null
     if (!hasEnded) return false
     const change = ((this.#options.machine.checksums?.stateSum() ?? 0) - sumBefore) | 0
     this.#current = null
@@ -341,6 +343,7 @@ export class SnapshotHash {
     if (this.#isDisabled) return null
     const now = executed.join()
     if (now === this.#executed) return this.#hash
+    endBatch(this.#machine)
     try {
       this.#hash = hashChunks(this.#beginning())
     } catch (error) {
@@ -401,6 +404,11 @@ export class LearnerExecutor {
   /** Continues until the batch ends or the budget is spent; returns whether it has ended. */
   resume(budget: Budget): boolean {
     return this.#batch.resume(budget)
+  }
+
+  /** Called at the end of a turn that has applied commands; see `Lifecycle.endBatch`. */
+  endBatch(): void {
+    endBatch(this.#machine)
   }
 
   /** See `Executor.capture`. Called between two batches. */

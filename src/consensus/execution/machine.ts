@@ -9,7 +9,7 @@ import type { ResultBuffer } from './result-buffer.ts'
  * randomness, no files.
  *
  * Four methods are required. Each of the other properties is a capability, which is either absent or an object with all
- * of its members; `Replica.open` rejects anything else. No method may be async.
+ * of its members; `Replica.open` rejects anything else. Only `close` may be async.
  *
  * A command is passed as a range of a larger array, `bytes[start, end)`. The array is valid only during the call, and
  * the bytes outside the range belong to other commands.
@@ -32,11 +32,17 @@ export interface StateMachine {
    * you build an expensive result, but never let the effects of a command depend on it.
    */
   apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void
-  /** Returns the entire state in chunks. Equal states must yield equal bytes. */
+  /**
+   * Returns the entire state in chunks of any size. Equal states must yield equal bytes. Each chunk is copied before
+   * the next is requested. If this throws, only that checkpoint fails.
+   */
   snapshot(): Iterable<Uint8Array>
   /**
    * Replaces the state with the chunks from {@link snapshot} or {@link Incremental.capture}. For any other input, it
    * must throw an `EpaxosError` with code `corrupt` and leave the state unchanged.
+   *
+   * It is called at every start with a data directory, and when the replica joins or catches up. It gets the chunks as
+   * they were yielded, and may iterate them repeatedly during the call, keep them and modify them.
    */
   restore(chunks: Iterable<Uint8Array>): void
 
@@ -52,7 +58,12 @@ export interface StateMachine {
   readonly timestamps?: Timestamps | undefined
   /** For `Replica.watch` and the watches of clients, which are refused without it. */
   readonly watches?: Watchable | undefined
-  /** For a general-purpose store that has its own hash tables and memory management. */
+  /** For a machine that is backed by a database: one transaction for many commands, and closing. */
+  readonly lifecycle?: Lifecycle | undefined
+  /**
+   * For a general-purpose store that has its own hash tables and memory management. Such a machine keeps its state in
+   * memory, starts empty, and restores a snapshot however its chunks are cut.
+   */
   readonly keyspace?: KeyspaceSupport | undefined
 }
 
@@ -169,6 +180,22 @@ export interface Watchable {
   hides(prefix: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean
 }
 
+/** The state is rebuilt from the last checkpoint at each start, so the database of a machine need not be durable. */
+export interface Lifecycle {
+  /**
+   * Called after a run of commands from the log, before the replica returns to the event loop; and before every
+   * snapshot, capture and restore, even if nothing has been applied since the last call. Runs differ between replicas,
+   * so it may commit a transaction, but must not change the state. If it throws, the replica stops.
+   */
+  endBatch(): void
+  /**
+   * Called exactly once, when the replica is closed, has failed, or has failed to open; and at the end of
+   * `restoreBackup` and `backUpSurvivor`. After a failure, a batch may be open. It may return a promise. An error
+   * is only logged.
+   */
+  close(): void | Promise<void>
+}
+
 export interface KeyspaceSupport {
   /** The name of the snapshot and command format. A data directory records it, and refuses any other machine. */
   readonly kind: string
@@ -276,7 +303,7 @@ export interface IncrementalRestore {
 export interface IncrementalSnapshot {
   /**
    * The input for `restore`, with entries in any order. Iterated once. Each step does a small amount of work and may
-   * yield an empty chunk; commands may be applied between two steps.
+   * yield an empty chunk; commands may be applied between two steps. Each chunk is copied at once.
    */
   readonly chunks: Iterable<Uint8Array>
   /** The memory that the snapshot uses: bytes that were copied on write and have not been read yet. */

@@ -1,22 +1,34 @@
 /** Opens and wires what a `Replica` runs on: the data directory, engine, TLS credentials, transport and clock. */
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import type { Runtime } from '../base/runtime.ts'
 import { INCARNATION_BYTES, START_NONCE_BYTES } from '../codec/primitives/limits.ts'
 import type { Engine } from '../engine/engine.ts'
 import { ReferenceEngine } from '../engine/index.ts'
+import { instantiate } from '../execution/capabilities.ts'
+import { closeMachine } from '../execution/lifecycle.ts'
+import type { StateMachine } from '../execution/machine.ts'
 import type { Membership } from '../protocol/membership.ts'
 import { Credentials } from '../tls/credentials.ts'
 import { type ChosenServer, secureServer } from '../transport/server.ts'
 import type { Identity } from '../transport/transport.ts'
 import { formatAddress } from './base/addresses.ts'
 import type { Clock } from './base/clock.ts'
+import { SILENT, warn } from './base/logger.ts'
 import { Security } from './base/security.ts'
 import { type EpochStart, newestEpochStart } from './checkpoints/epoch-start.ts'
+import { storeInitialState } from './checkpoints/initial-state.ts'
 import { CHECKPOINT_LIMITS, type CheckpointLimits } from './checkpoints/write-checkpoint.ts'
 import { closeDisk, type Disk } from './disk.ts'
 import { EpochRunner } from './epochs/epoch-runner.ts'
 import type { EpochRunnerOptions } from './epochs/epoch-runner-options.ts'
 import { asMember, firstOf } from './identity/bootstrap-guard.ts'
-import { assertSecretIfExposed, type ReplicaOptions, type ResolvedOptions, resolveOptions } from './options.ts'
+import {
+  assertOptionNames,
+  assertSecretIfExposed,
+  type ReplicaOptions,
+  type ResolvedOptions,
+  resolveOptions,
+} from './options.ts'
 import { platformOf, type ReplicaPlatform } from './platform.ts'
 import { type LocalNode, logFieldsOf, ownerOf, selfByDirectory, selfByOptions } from './self.ts'
 
@@ -40,11 +52,34 @@ export interface ReplicaParts {
   readonly epochStart: EpochStart | null
 }
 
-/** Opens what a replica needs and passes it to `construct`. Closes the data directory again if anything throws. */
+/** The machines that a replica uses or has used. Each holds the state of that replica. */
+const usedMachines = new WeakSet<StateMachine>()
+
+/** Opens what a replica needs and passes it to `construct`. Closes the directory and the machine if anything throws. */
 export async function assemble<Made>(options: ReplicaOptions, construct: (parts: ReplicaParts) => Made): Promise<Made> {
-  const resolved = resolveOptions(options)
+  assertOptionNames(options)
+  const machine = instantiate(options.machine)
+  if (usedMachines.has(machine)) {
+    const why = 'must be a new object for each replica and each start, got one that another replica uses or has used'
+    throw new EpaxosError(ErrorCode.configuration, `invalid machine: ${why}`)
+  }
+  usedMachines.add(machine)
+  try {
+    return await openParts(resolveOptions({ ...options, machine }), platformOf(options), construct)
+  } catch (error) {
+    // No command has been applied to the machine yet, so it may be used again unless it is closed.
+    if (machine.lifecycle === undefined) usedMachines.delete(machine)
+    await closeMachine(machine, (message) => warn(SILENT, message))
+    throw error
+  }
+}
+
+async function openParts<Made>(
+  resolved: ResolvedOptions,
+  platform: ReplicaPlatform,
+  construct: (parts: ReplicaParts) => Made,
+): Promise<Made> {
   const { data, logger, secret } = resolved
-  const platform = platformOf(options)
   const server = await (resolved.tls === null ? platform.chooseServer(resolved.server) : secureServer())
   const asked = selfByOptions(resolved, resolved.known)
   // The engine is created before anything is written, because there may not be enough memory for it.
@@ -68,6 +103,7 @@ export async function assemble<Made>(options: ReplicaOptions, construct: (parts:
     assertSecretIfExposed(self.listen, secret)
     const security = await securityOf(resolved, self)
     if (newest === null) await disk.directory.setOwner(ownerOf(resolved, self), disk.isNew)
+    if (disk.isNew) await storeInitialState(disk.openInitialState, resolved.machine)
     const isSameSize = (self.members?.quorums.replicas ?? 1) === engine.replicas
     const own = isSameSize ? engine : await makeEngine(platform, resolved, self.members)
     const epochStart = newest?.start ?? null
@@ -105,8 +141,9 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
       needs: disk.directory,
       directory: disk.directory.path,
       checkpoints: disk.checkpoints,
+      openInitialState: disk.openInitialState,
       space: disk.space,
-      checkpointLimits: checkpointLimits(disk.space),
+      checkpointLimits: checkpointLimits(options, disk.space),
     }),
     transport: platform.transport(links),
     clock: platform.clock,
@@ -153,7 +190,13 @@ function makeEngine(
   return engine === 'wasm' ? platform.loadEngine(replicas) : Promise.resolve(new ReferenceEngine(replicas))
 }
 
-/** Two checkpoints and the journal between them must also fit on a small disk. */
-function checkpointLimits({ totalBytes }: Disk['space']): CheckpointLimits {
-  return { ...CHECKPOINT_LIMITS, minBytes: Math.min(CHECKPOINT_LIMITS.minBytes, totalBytes / 16) }
+function checkpointLimits(options: ResolvedOptions, { totalBytes }: Disk['space']): CheckpointLimits {
+  const { checkpointIntervalBytes: intervalBytes, checkpointBytesPerSecond } = options
+  return {
+    ...CHECKPOINT_LIMITS,
+    // Two checkpoints and the journal between them must also fit on a small disk.
+    minBytes: Math.min(intervalBytes ?? CHECKPOINT_LIMITS.minBytes, totalBytes / 16),
+    ...(intervalBytes !== null && { minInstances: Number.POSITIVE_INFINITY }),
+    bytesPerMs: Math.min(checkpointBytesPerSecond, Number.MAX_SAFE_INTEGER) / 1000,
+  }
 }

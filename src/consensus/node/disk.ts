@@ -1,8 +1,10 @@
+import { rm } from 'node:fs/promises'
 import type { CheckpointStore } from '../storage/checkpoints.ts'
 import type { DataDirectory } from '../storage/directory.ts'
 import type { Journal, JournalKind } from '../storage/journal.ts'
 import { openCheckpoints } from '../storage/lmdb-checkpoints.ts'
 import { DiskSpace } from '../storage/space.ts'
+import type { OpenInitialState } from './checkpoints/initial-state.ts'
 import type { Space } from './member/space.ts'
 
 /** An open data directory. Implementations: that of {@link openDisk}, and the one in memory of `testCluster`. */
@@ -22,6 +24,7 @@ export interface Disk {
   >
   readonly journal: Journal & { readonly kind?: JournalKind }
   readonly checkpoints: CheckpointStore
+  readonly openInitialState: OpenInitialState
   readonly space: Space & { readonly totalBytes: number }
   /** True if the directory has no journal values and no complete checkpoint. */
   readonly isNew: boolean
@@ -37,7 +40,10 @@ export async function openDisk(directory: DataDirectory): Promise<Disk> {
     opened.unshift(checkpoints)
     const space = await DiskSpace.of(directory.path, directory.requiredFiles(journal))
     const isNew = journal.last === 0 && checkpoints.complete.length === 0
-    return { directory, journal, checkpoints, space, isNew }
+    const { initialStatePath } = directory
+    // A trimmed journal cannot be replayed on the initial state. If the removal fails, the next start repeats it.
+    if (journal.first > 1) await rm(initialStatePath, { recursive: true, force: true }).catch(() => {})
+    return { directory, journal, checkpoints, openInitialState: () => openCheckpoints(initialStatePath), space, isNew }
   } catch (error) {
     for (const one of opened) await one.close()
     throw error

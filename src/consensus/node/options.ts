@@ -2,8 +2,9 @@ import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { COMMAND_LIMIT_RANGES, COMMAND_LIMITS, type CommandLimits } from '../execution/allowance.ts'
 import { assertNames } from '../execution/arguments.ts'
 import { instantiate } from '../execution/capabilities.ts'
+import { endBatch } from '../execution/lifecycle.ts'
 import type { MachineFactory, StateMachine } from '../execution/machine.ts'
-import { snapshotChunks } from '../execution/snapshot.ts'
+import { snapshotChunks } from '../execution/machine-snapshot.ts'
 import type { ClusterVersion } from '../protocol/cluster-version.ts'
 import { MAX_REPLICAS } from '../protocol/quorums.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS, type JournalKind } from '../storage/journal.ts'
@@ -21,6 +22,7 @@ import {
   SESSION_TTL_MS,
   UPGRADE_AFTER_MS,
 } from './base/requests.ts'
+import { CHECKPOINT_LIMITS } from './checkpoints/write-checkpoint.ts'
 import { isClusterName } from './identity/cluster-name.ts'
 import { knownWith } from './identity/own-directory.ts'
 
@@ -108,6 +110,18 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
    */
   readonly memoryLimitBytes?: number
   /**
+   * The growth of the journal, in bytes, after which a checkpoint is taken; at least 1,024. It is raised to the size of
+   * the last checkpoint, and limited to a sixteenth of the disk. By default it is 67,108,864 (64 MiB), and a state that
+   * is smaller than that may also be checkpointed after 2,000 batches.
+   */
+  readonly checkpointIntervalBytes?: number
+  /**
+   * The rate at which a checkpoint is written, in addition to twice the growth of the journal; at least 1,024, or
+   * `Infinity`. A higher rate ends an incremental snapshot sooner, but delays the journal on the same disk. Default
+   * 4,096,000.
+   */
+  readonly checkpointBytesPerSecond?: number
+  /**
    * The time in ms after which the cluster upgrades automatically once all members support a newer cluster version.
    * `Infinity` on any member disables automatic upgrades. Default 86,400,000 (a day).
    */
@@ -134,8 +148,15 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
 
 /** Validated options. Fields that are not listed here keep their given value or have their default. */
 export interface ResolvedOptions
-  extends Required<Omit<ReplicaOptions, 'id' | 'peers' | 'join' | 'data' | 'server' | 'secret' | 'tls' | 'advertise'>> {
+  extends Required<
+    Omit<
+      ReplicaOptions,
+      'id' | 'peers' | 'join' | 'data' | 'server' | 'secret' | 'tls' | 'advertise' | 'checkpointIntervalBytes'
+    >
+  > {
   readonly machine: StateMachine
+  /** Null for the default. */
+  readonly checkpointIntervalBytes: number | null
   /** Null for a learner. */
   readonly id: number | null
   /** The addresses of the initial members, by id; empty for a learner. */
@@ -178,6 +199,8 @@ const NAMES: Record<keyof ReplicaOptions, true> = {
   sessionTtlMs: true,
   backlogLimitBytes: true,
   memoryLimitBytes: true,
+  checkpointIntervalBytes: true,
+  checkpointBytesPerSecond: true,
   advertise: true,
   upgradeAfterMs: true,
   forwarding: true,
@@ -186,17 +209,24 @@ const NAMES: Record<keyof ReplicaOptions, true> = {
   onFailure: true,
 }
 
+/** Rejects misspelled options: without `bootstrap: false`, a replica that lost its disk could form a new cluster. */
+export function assertOptionNames(options: ReplicaOptions): void {
+  assertNames('a replica', options, Object.keys(NAMES), ErrorCode.configuration)
+}
+
 /** Checks the options and fills in the defaults. Throws an `EpaxosError` with code `configuration`. */
 export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
-  // Reject misspelled options: without its `bootstrap: false`, a replica that lost its disk could form a new cluster.
-  assertNames('a replica', options, Object.keys(NAMES), ErrorCode.configuration)
+  assertOptionNames(options)
   const { cluster = 'local', durability = 'fsync', engine = 'wasm', server } = options
   const { journal = DEFAULT_JOURNAL } = options
   const placement =
     options.join === undefined ? initialMemberPlacement(options) : learnerPlacement(options, options.join)
   const machine = instantiate(options.machine)
   // Fail now instead of at the first checkpoint. A state machine with `incremental` does not need `snapshot`.
-  if (machine.incremental === undefined) Array.from(snapshotChunks(machine))
+  if (machine.incremental === undefined) {
+    endBatch(machine)
+    for (const _ of snapshotChunks(machine));
+  }
   check(isClusterName(cluster), `invalid cluster name: must be 1 to 64 letters, digits or . _ -, got ${cluster}`)
   check(
     durability === 'fsync' || durability === 'memory',
@@ -260,6 +290,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     sessionTtlMs,
     backlogLimitBytes,
     memoryLimitBytes,
+    ...checkpointOptions(options),
     clientUrl: advertise,
     server: server ?? null,
     upgradeAfterMs,
@@ -270,6 +301,20 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     logger: options.logger ?? SILENT,
     onFailure: options.onFailure ?? (options.logger === undefined ? warnOfFailure : () => {}),
   }
+}
+
+function checkpointOptions(options: ReplicaOptions) {
+  const { checkpointIntervalBytes = null, checkpointBytesPerSecond = 1000 * CHECKPOINT_LIMITS.bytesPerMs } = options
+  check(
+    checkpointIntervalBytes === null ||
+      (Number.isSafeInteger(checkpointIntervalBytes) && checkpointIntervalBytes >= 1024),
+    `invalid checkpointIntervalBytes: must be an integer of 1024 or more, got ${checkpointIntervalBytes}`,
+  )
+  check(
+    typeof checkpointBytesPerSecond === 'number' && checkpointBytesPerSecond >= 1024,
+    `invalid checkpointBytesPerSecond: must be a number of 1024 or more, got ${checkpointBytesPerSecond}`,
+  )
+  return { checkpointIntervalBytes, checkpointBytesPerSecond }
 }
 
 function commandLimit(options: ReplicaOptions, name: keyof CommandLimits): number {

@@ -1,6 +1,7 @@
 import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { VERSION } from '../base/version.ts'
 import { FORMAT_VERSION } from '../codec/primitives/limits.ts'
+import { closeMachine } from '../execution/lifecycle.ts'
 import { Watch, type WatchOptions } from '../execution/watch.ts'
 import { type Metrics, statusOf } from '../metrics/metrics.ts'
 import { clusterVersionText, isSameClusterVersion, MIN_CLUSTER_VERSION } from '../protocol/cluster-version.ts'
@@ -64,6 +65,7 @@ export class Replica extends LocalCalls implements Requests {
   #stopTimers: () => void = () => {}
   #starting: Promise<void> | null = null
   #closing: Promise<void> | null = null
+  #machineClosing: Promise<void> | null = null
   /** The error that stopped the replica, if any. */
   #failure: Error | null = null
 
@@ -174,6 +176,7 @@ export class Replica extends LocalCalls implements Requests {
     } catch (error) {
       this.#stopTimers()
       await this.#disk?.directory.close()
+      await this.#closeMachine()
       throw error
     }
   }
@@ -322,6 +325,7 @@ export class Replica extends LocalCalls implements Requests {
 
   /** An exception from the state machine must not hide the rest of the status or crash the server. */
   get #stateHash(): string {
+    if (this.#machineClosing !== null && this.#options.machine.lifecycle !== undefined) return ''
     try {
       return this.#runner.stateHash
     } catch {
@@ -402,7 +406,19 @@ export class Replica extends LocalCalls implements Requests {
 
   async #close(): Promise<void> {
     this.#stopTimers()
-    await this.#runner.close()
-    await this.#disk?.directory.close()
+    try {
+      await this.#runner.close()
+      await this.#disk?.directory.close()
+    } finally {
+      // A start in progress may still be restoring the machine.
+      if (this.#options.machine.lifecycle !== undefined) await this.#starting?.catch(() => {})
+      await this.#closeMachine()
+    }
+  }
+
+  #closeMachine(): Promise<void> {
+    const { machine, logger } = this.#options
+    this.#machineClosing ??= closeMachine(machine, (message) => warn(logger, message))
+    return this.#machineClosing
   }
 }

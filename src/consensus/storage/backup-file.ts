@@ -114,7 +114,7 @@ export class BackupFile {
   /** Identifies the backup: its SHA-256, in hexadecimal. */
   readonly digest: string
   readonly bytes: number
-  /** The state, as in a checkpoint: the sections `machine` and `sessions`. */
+  /** The state, as in a checkpoint: the sections of the machine, and `sessions`. */
   readonly reader: CheckpointReader
   readonly #handle: FileHandle
 

@@ -31,6 +31,7 @@ export const LEARNER_ID = -1
 
 export const JOURNAL = 'journal'
 export const CHECKPOINTS = 'checkpoints'
+const INITIAL_STATE = 'initial-state'
 /** The journal of a directory that has no identity yet. */
 const NEW_JOURNAL = '.new-journal'
 
@@ -220,6 +221,11 @@ export class DataDirectory {
   /** The path for `openCheckpoints`. */
   get checkpointsPath(): string {
     return join(this.path, CHECKPOINTS)
+  }
+
+  /** The path for `openCheckpoints` of the state that precedes the first command. */
+  get initialStatePath(): string {
+    return join(this.path, INITIAL_STATE)
   }
 
   /** The files that must stay in place while the journal and the checkpoints are open. */

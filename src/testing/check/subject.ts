@@ -1,7 +1,7 @@
 import { NO_LIMITS } from '../../consensus/execution/allowance.ts'
 import type { StateMachine } from '../../consensus/execution/machine.ts'
+import { snapshotChunks } from '../../consensus/execution/machine-snapshot.ts'
 import { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
-import { snapshotChunks } from '../../consensus/execution/snapshot.ts'
 import { knownWith } from '../../consensus/node/identity/own-directory.ts'
 import { alone, type Command, type Range } from './commands.ts'
 import { blaming, contrasted, MachineCheckError, type MachineRule, shown } from './violation.ts'
@@ -30,7 +30,7 @@ export interface ApplyOptions {
 
 /** A machine under test. It is called as a replica would call it. */
 export class Subject {
-  readonly machine: StateMachine & { readonly lifecycle?: { endBatch(): void; close(): void } | undefined }
+  readonly machine: StateMachine
 
   constructor(machine: StateMachine) {
     this.machine = machine
@@ -77,7 +77,7 @@ export class Subject {
 
   close(): void {
     this.endBatch()
-    this.machine.lifecycle?.close()
+    void this.machine.lifecycle?.close()
   }
 }
 

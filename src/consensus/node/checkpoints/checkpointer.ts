@@ -10,6 +10,7 @@ import type { PartOptions, TurnPart } from '../base/turn-part.ts'
 import type { Incarnations } from '../identity/incarnations.ts'
 import { BackupBarrier, CheckpointRequests, type ProposeBarrier } from './backup-barrier.ts'
 import type { EpochStart } from './epoch-start.ts'
+import type { OpenInitialState } from './initial-state.ts'
 import { restoreCheckpoint } from './restore.ts'
 import type { CheckpointLimits } from './write-checkpoint.ts'
 import { headerOf, type Piece, slicesOf } from './write-checkpoint.ts'
@@ -37,6 +38,7 @@ export interface CheckpointerOptions extends PartOptions {
   readonly limits: CheckpointLimits
   /** See {@link restoreCheckpoint}. */
   readonly hasState: boolean
+  readonly openInitialState?: OpenInitialState | undefined
   readonly barrier: ProposeBarrier
 }
 
@@ -240,7 +242,13 @@ export class Checkpointer implements TurnPart {
   background(): void {
     const writing = this.#writing
     if (writing === null || writing.waits) return
-    const slice = writing.slices.next().value
+    let slice: Piece | undefined
+    try {
+      slice = writing.slices.next().value
+    } catch (error) {
+      if (!isSnapshotFailure(error)) throw error
+      return this.#giveUp(writing, error)
+    }
     if (slice?.[1].length === 0) return this.#options.arm()
     writing.waits = true
     if (slice === undefined) return this.#finish(writing)
@@ -348,14 +356,17 @@ export class Checkpointer implements TurnPart {
     const { store, limits, clock } = this.#options
     const { clusterVersion } = identity.members
     const snapshot = core.snapshot()
+    let execution: ExecutionSnapshot | undefined
     let writer: CheckpointWriter
     try {
+      execution = executor.capture()
       writer = store.begin(headerOf({ ...identity, clusterVersion }, journal.last, snapshot.head))
     } catch (error) {
       snapshot.release()
+      if (execution === undefined && !isSnapshotFailure(error)) throw error
+      execution?.release()
       return this.#reportFailure(error as Error)
     }
-    const execution = executor.capture()
     const contents = {
       clusterVersion,
       start,
@@ -432,6 +443,11 @@ export class Checkpointer implements TurnPart {
     this.#trimmedTo = upTo
     core.leftToCheckpoints = journal.bytes > limits.longFactor * this.#dueBytes ? this.#number : 0
   }
+}
+
+/** Whether the machine has failed to produce its snapshot, which leaves the replica intact. */
+function isSnapshotFailure(error: unknown): error is EpaxosError {
+  return error instanceof EpaxosError && error.code === ErrorCode.storage
 }
 
 function release({ snapshot, execution }: CheckpointInProgress): void {

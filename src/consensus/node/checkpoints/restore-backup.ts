@@ -2,6 +2,7 @@ import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import { loadEngine } from '../../engine/index.ts'
 import { assertNames } from '../../execution/arguments.ts'
 import { instantiate } from '../../execution/capabilities.ts'
+import { closeMachine } from '../../execution/lifecycle.ts'
 import type { MachineFactory, StateMachine } from '../../execution/machine.ts'
 import { type ClusterVersion, clusterVersionOf, clusterVersionText, supports } from '../../protocol/cluster-version.ts'
 import { initialMembership } from '../../protocol/membership.ts'
@@ -12,6 +13,7 @@ import { DataDirectory } from '../../storage/directory.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS, type JournalKind } from '../../storage/journal.ts'
 import { openCheckpoints } from '../../storage/lmdb-checkpoints.ts'
 import { realClock } from '../base/clock.ts'
+import { SILENT, warn } from '../base/logger.ts'
 import { isClusterName } from '../identity/cluster-name.ts'
 import { knownWith, machineIn } from '../identity/own-directory.ts'
 import { OfflineReplica } from './restore.ts'
@@ -30,7 +32,7 @@ export interface RestoreBackupOptions {
   readonly cluster?: string
   /** The journal implementation of the directory; see `ReplicaOptions`. */
   readonly journal?: JournalKind
-  /** An empty state machine of the kind that the old cluster ran, or a factory for one. */
+  /** A state machine of the kind that the old cluster ran. It is overwritten, and closed. */
   readonly machine: StateMachine | MachineFactory
   readonly progress?: Progress
 }
@@ -59,8 +61,16 @@ export interface RestoredBackup {
  */
 export async function restoreBackup(options: RestoreBackupOptions): Promise<RestoredBackup> {
   assertNames('a restore', options, OPTIONS, ErrorCode.configuration)
-  const { file, data, id, replicas, cluster = 'local', journal = DEFAULT_JOURNAL, progress } = options
   const machine = instantiate(options.machine)
+  try {
+    return await createDirectory(options, machine)
+  } finally {
+    await closeMachine(machine, (message) => warn(SILENT, message))
+  }
+}
+
+async function createDirectory(options: RestoreBackupOptions, machine: StateMachine): Promise<RestoredBackup> {
+  const { file, data, id, replicas, cluster = 'local', journal = DEFAULT_JOURNAL, progress } = options
   check(
     isCount(replicas) && replicas >= 1 && replicas <= MAX_REPLICAS,
     `invalid replicas: must be 1 to ${MAX_REPLICAS}, got ${replicas}`,

@@ -4,6 +4,7 @@ import { decodeCoreSnapshot } from '../../codec/core-snapshot.ts'
 import type { Engine } from '../../engine/engine.ts'
 import { Executor } from '../../execution/executor.ts'
 import type { IncrementalRestore, StateMachine } from '../../execution/machine.ts'
+import { MACHINE_SECTIONS } from '../../execution/machine-snapshot.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
 import { clusterVersionOf, clusterVersionText, OLDEST_MEMBER_FORMAT, supports } from '../../protocol/cluster-version.ts'
 import { Core } from '../../protocol/core.ts'
@@ -18,6 +19,7 @@ import type { Clock } from '../base/clock.ts'
 import type { PartOptions } from '../base/turn-part.ts'
 import type { Incarnations } from '../identity/incarnations.ts'
 import { corruptDirectory, type EpochStart, epochStartOf } from './epoch-start.ts'
+import { type OpenInitialState, restoreInitialState } from './initial-state.ts'
 import { inSlices } from './slices.ts'
 import { STATE_SECTIONS } from './write-checkpoint.ts'
 
@@ -29,6 +31,8 @@ export interface RestoreOptions
   readonly incarnations: Pick<Incarnations, 'restore'>
   /** The machine and the sessions have the state of the newest checkpoint already. */
   readonly hasState: boolean
+  /** Without it, the machine must be in its initial state. */
+  readonly openInitialState?: OpenInitialState | undefined
 }
 
 /** The checkpoint that a replica was restored from. */
@@ -42,8 +46,8 @@ export interface Restored {
 
 /**
  * Restores the replica from the newest checkpoint, if there is one. A corrupt checkpoint is never used: the replica
- * falls back to the previous one, or to none, if the journal reaches back far enough. A directory restored from a
- * backup started with a checkpoint, so its journal alone never suffices.
+ * falls back to the previous one, or to the initial state, if the journal reaches back far enough. A directory
+ * restored from a backup started with a checkpoint, so its journal alone never suffices.
  *
  * @throws EpaxosError `corrupt` if the journal does not reach back, with a message that says what to do
  */
@@ -85,6 +89,9 @@ export async function restoreCheckpoint(options: RestoreOptions): Promise<Restor
     if (problems.length === 0) problems.push(`the journal starts at entry ${journal.first}, and there is no checkpoint`)
     throw corruptDirectory(problems)
   }
+  const { openInitialState, machine, clock } = options
+  if (openInitialState !== undefined)
+    await restoreInitialState(openInitialState, machine, members.clusterVersion, clock)
   return { number: 0, bytes: 0, withoutState: false }
 }
 
@@ -161,7 +168,9 @@ async function readVerified(
     const state = hasState || header.withoutState ? null : executor.beginRestore(chunksOf)
     for (const { name } of sections) if (!STATE_SECTIONS.includes(name)) await inSlices(chunksOf(name), clock)
     // A machine without incremental restore reads its chunks only after the rest is installed, so verify them now.
-    if (state !== null && machine.incremental === undefined) await inSlices(chunksOf('machine'), clock)
+    if (state !== null && machine.incremental === undefined) {
+      for (const name of MACHINE_SECTIONS) await inSlices(chunksOf(name), clock)
+    }
     if (state !== null) await inSlices(state.steps, clock)
     return { reader, state }
   } catch (error) {

@@ -3,6 +3,7 @@ import { loadEngine } from '../../engine/index.ts'
 import { assertNames } from '../../execution/arguments.ts'
 import { instantiate } from '../../execution/capabilities.ts'
 import { coalesced } from '../../execution/chunks.ts'
+import { closeMachine } from '../../execution/lifecycle.ts'
 import type { MachineFactory, StateMachine } from '../../execution/machine.ts'
 import { versionsOf } from '../../protocol/cluster-version.ts'
 import { initialMembership, type Membership, rowOf } from '../../protocol/membership.ts'
@@ -16,7 +17,7 @@ import type { Journal } from '../../storage/journal.ts'
 import { openCheckpoints } from '../../storage/lmdb-checkpoints.ts'
 import { NewFile } from '../../storage/new-file.ts'
 import { realClock } from '../base/clock.ts'
-import { SILENT } from '../base/logger.ts'
+import { SILENT, warn } from '../base/logger.ts'
 import { Incarnations } from '../identity/incarnations.ts'
 import { knownWith, machineIn } from '../identity/own-directory.ts'
 import { newestEpochStart } from './epoch-start.ts'
@@ -48,7 +49,7 @@ export interface BackUpSurvivorOptions {
   readonly data: string
   /** The path of the backup; it must not exist. */
   readonly file: string
-  /** An empty state machine of the kind that the cluster runs, or its factory. It executes the rest of the journal. */
+  /** A state machine of the kind that the cluster runs. It is overwritten, executes the journal, and is closed. */
   readonly machine: StateMachine | MachineFactory
   /**
    * The instances to leave out because they hold a poison command, as `epaxos inspect` names them for this directory:
@@ -66,8 +67,16 @@ export interface BackUpSurvivorOptions {
  */
 export async function backUpSurvivor(options: BackUpSurvivorOptions): Promise<Omit<Survivor, 'pieces'>> {
   assertNames('an offline backup', options, ['data', 'file', 'machine', 'skip'], ErrorCode.configuration)
-  const skip = parseSkip(options.skip ?? [])
   const machine = instantiate(options.machine)
+  try {
+    return await writeBackup(options, machine)
+  } finally {
+    await closeMachine(machine, (message) => warn(SILENT, message))
+  }
+}
+
+async function writeBackup(options: BackUpSurvivorOptions, machine: StateMachine): Promise<Omit<Survivor, 'pieces'>> {
+  const skip = parseSkip(options.skip ?? [])
   const created = await NewFile.create(options.file)
   try {
     const { pieces, ...survivor } = await readSurvivor(options.data, machine, new Date().toISOString(), skip)
@@ -173,7 +182,8 @@ async function readState(
   }
   const makeEngine = ({ quorums }: Membership) => loadEngine({ replicas: quorums.replicas })
   const parts = { core, executor, machine, makeEngine, incarnations, hasState: false, clock: realClock, logger: SILENT }
-  const { number } = await restoreCheckpoint({ ...parts, store: kept, journal, identity })
+  const openInitialState = () => openCheckpoints(directory.initialStatePath)
+  const { number } = await restoreCheckpoint({ ...parts, store: kept, journal, identity, openInitialState })
   assertSkippable(skip, { directory: directory.path, members, core, journal, after: number })
   // No replica gets past the first poison command, so only this replay can find the next one.
   const poison = new PoisonDetector({
@@ -209,9 +219,13 @@ function survivorOf(
   const execution = executor.capture()
   function* pieces(): Iterable<Uint8Array> {
     const encoder = new BackupEncoder()
-    yield encoder.begin(about)
-    for (const { name, chunks } of execution.sections) {
-      for (const chunk of splitChunks(coalesced(chunks))) yield encoder.chunk(name, chunk)
+    try {
+      yield encoder.begin(about)
+      for (const { name, chunks } of execution.sections) {
+        for (const chunk of splitChunks(coalesced(chunks))) yield encoder.chunk(name, chunk)
+      }
+    } finally {
+      execution.release()
     }
     yield encoder.end(header)
   }

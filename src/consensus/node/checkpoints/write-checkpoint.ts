@@ -1,5 +1,6 @@
 import { encodeRecords } from '../../codec/core.ts'
 import { encodeCoreSnapshot } from '../../codec/core-snapshot.ts'
+import { MACHINE_SECTIONS } from '../../execution/machine-snapshot.ts'
 import type { ExecutionSnapshot } from '../../execution/snapshot.ts'
 import { type ClusterVersion, versionsOf } from '../../protocol/cluster-version.ts'
 import type { MemberRecord } from '../../protocol/records.ts'
@@ -9,7 +10,7 @@ import type { Clock } from '../base/clock.ts'
 import { EPOCH_SECTION, type EpochStart, encodeEpochStart } from './epoch-start.ts'
 
 /** The sections that hold the applied state, which is all that a backup needs. */
-export const STATE_SECTIONS: readonly string[] = ['machine', 'sessions']
+export const STATE_SECTIONS: readonly string[] = [...MACHINE_SECTIONS, 'sessions']
 
 /** The time spent per turn, in ms. */
 const SLICE_MS = 5

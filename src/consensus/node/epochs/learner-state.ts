@@ -170,6 +170,7 @@ export class LearnerState {
       this.#queue.shift()
       this.#applied++
     }
+    this.executor.endBatch()
     if (this.#queue.length === 0) this.#request()
     else this.#scheduleApply()
   }

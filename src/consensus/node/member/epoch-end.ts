@@ -123,6 +123,7 @@ export class EpochEnd {
     const store = options.checkpoints as CheckpointStore
     await checkpointer.end()
     for (;;) {
+      this.#assertRunning()
       try {
         return await writeFirstCheckpoint({
           start,

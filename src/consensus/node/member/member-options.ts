@@ -16,6 +16,7 @@ import type { Clock } from '../base/clock.ts'
 import type { Logger } from '../base/logger.ts'
 import type { BroadcastListener } from '../base/requests.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
+import type { OpenInitialState } from '../checkpoints/initial-state.ts'
 import type { CheckpointLimits } from '../checkpoints/write-checkpoint.ts'
 import type { AgreedTime } from '../clients/time/agreed-time.ts'
 import type { MemoryLimit } from '../clients/writes/memory-limit.ts'
@@ -52,6 +53,8 @@ export interface MemberOptions {
   readonly directory?: string
   /** Where checkpoints are kept; without it none are taken, and the journal is never trimmed. */
   readonly checkpoints?: CheckpointStore
+  /** Opens the state that precedes the first checkpoint; without it, the machine must be in that state at the start. */
+  readonly openInitialState?: OpenInitialState
   /** When checkpoints are taken; {@link CHECKPOINT_LIMITS} by default. */
   readonly checkpointLimits?: CheckpointLimits
   /** The free space of the journal's disk; not watched if absent. */

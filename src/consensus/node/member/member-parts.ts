@@ -164,10 +164,7 @@ export abstract class MemberParts implements LongCommandListener {
       },
       reconfigure: (membership) => this.closesEpoch(membership),
       onSnapshotError: ({ message }) => {
-        warn(
-          logger,
-          `snapshot() of the state machine failed; the replica will stop when it needs a snapshot: ${message}`,
-        )
+        warn(logger, `snapshot() of the state machine failed; states are no longer compared: ${message}`)
       },
     })
     const parts = {
@@ -268,6 +265,7 @@ export abstract class MemberParts implements LongCommandListener {
             journalWriter: this.journal,
             store: checkpoints,
             hasState: sessions !== null,
+            openInitialState: options.openInitialState,
             barrier: (ended) =>
               this.proposals.submitEmpty(EVERYTHING, (response) =>
                 ended(response.outcome === 'done' ? null : response.message),

@@ -1,0 +1,170 @@
+/**
+ * The only way by which the state of a machine is stored and restored. No buffer is shared between the machine and the
+ * replica, and a restore gets the chunks that the machine has yielded, however they were cut for storage.
+ */
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
+import { isBytes } from './bytes.ts'
+import { ChunkReader, ChunkWriter, coalesced, inChunks } from './chunks.ts'
+import { endBatch, messageOf } from './lifecycle.ts'
+import type { IncrementalRestore, IncrementalSnapshot, StateMachine } from './machine.ts'
+
+/**
+ * `machine` holds the bytes of all chunks, and `lengths` a `u64` for each. `lengths` is empty for a machine with
+ * `keyspace`, which accepts any chunking, and in backups of format 11.
+ */
+export const MACHINE_SECTIONS = ['machine', 'lengths'] as const
+
+const SMALL_CHUNK_BYTES = 16 << 10
+const NO_BYTES = new Uint8Array(0)
+
+export type MachineSection = (typeof MACHINE_SECTIONS)[number]
+
+export interface MachineSnapshot extends Omit<IncrementalSnapshot, 'chunks'> {
+  /** Each is iterated once, in order. A step throws an `EpaxosError` with code `storage` if the machine throws. */
+  readonly sections: readonly { readonly name: MachineSection; readonly chunks: Iterable<Uint8Array> }[]
+}
+
+/**
+ * Starts a snapshot. Throws an `EpaxosError` with code `storage` if the machine fails to, which leaves its state
+ * intact; any other error is fatal. `release` never throws.
+ */
+export function captureMachine(machine: StateMachine): MachineSnapshot {
+  endBatch(machine)
+  const lengths: number[] = []
+  const keepsLengths = machine.keyspace === undefined
+  function* measured(chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
+    for (const chunk of chunks) {
+      if (keepsLengths) lengths.push(chunk.length)
+      yield chunk
+    }
+  }
+  const { incremental } = machine
+  const snapshot = guarded(() =>
+    incremental === undefined ? copyAtOnce(measured(snapshotChunks(machine))) : incremental.capture(),
+  )
+  let isReleased = false
+  function* read(): Generator<Uint8Array> {
+    try {
+      if (incremental === undefined) yield* snapshot.chunks
+      else yield* copied(measured(checked(snapshot.chunks, 'capture()')))
+      snapshot.release()
+      isReleased = true
+    } catch (cause) {
+      throw snapshotError(cause)
+    }
+  }
+  const chunks = read()
+  return {
+    sections: [
+      { name: 'machine', chunks },
+      { name: 'lengths', chunks: inChunks(lengths, (length, out) => out.u64(length)) },
+    ],
+    get waitingBytes() {
+      return snapshot.waitingBytes
+    },
+    release() {
+      if (isReleased) return
+      isReleased = true
+      // The snapshot has failed or was abandoned, so a further error changes nothing.
+      ignoringErrors(() => chunks.return(undefined))
+      ignoringErrors(() => snapshot.release())
+    },
+  }
+}
+
+/**
+ * Copies each chunk before the machine can overwrite it, in its next step or its next command. Small chunks are joined,
+ * because each stored chunk has a fixed cost. Every step yields, so that the reader can end its turn.
+ */
+function* copied(chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
+  const out = new ChunkWriter()
+  for (const chunk of chunks) {
+    if (out.length === 0 && chunk.length >= SMALL_CHUNK_BYTES) yield new Uint8Array(chunk)
+    else {
+      out.bytes(chunk)
+      yield out.full ? out.take() : NO_BYTES
+    }
+  }
+  if (out.length > 0) yield out.take()
+}
+
+/** A machine without `incremental` is restored at once, at the end. */
+export function beginMachineRestore(
+  machine: StateMachine,
+  chunksOf: (section: MachineSection) => Iterable<Uint8Array>,
+): IncrementalRestore {
+  const chunks = { [Symbol.iterator]: () => originalChunks(chunksOf) }
+  endBatch(machine)
+  const restore = machine.incremental?.beginRestore(chunks) ?? { steps: [], finish: () => machine.restore(chunks) }
+  return {
+    steps: restore.steps,
+    finish: () => {
+      endBatch(machine)
+      restore.finish()
+    },
+  }
+}
+
+function* originalChunks(chunksOf: (section: MachineSection) => Iterable<Uint8Array>): Generator<Uint8Array> {
+  const lengths = new ChunkReader(chunksOf('lengths'))
+  if (lengths.hasEnded) return yield* chunksOf('machine')
+  const source = new ChunkReader(chunksOf('machine'))
+  while (!lengths.hasEnded) yield source.bytes(lengths.u64())
+  source.end()
+}
+
+/**
+ * Yields the chunks of `machine.snapshot()`. Throws an `EpaxosError` with code `configuration` for anything but byte
+ * arrays: a string, or a single array instead of a list, would be stored incorrectly and go unnoticed until a restart.
+ */
+export function* snapshotChunks(machine: StateMachine): Iterable<Uint8Array> {
+  yield* checked(machine.snapshot(), 'snapshot()')
+}
+
+function* checked(chunks: Partial<Iterable<Uint8Array>> | undefined, method: string): Iterable<Uint8Array> {
+  if (typeof chunks?.[Symbol.iterator] !== 'function') throw noChunk(chunks, method)
+  for (const chunk of chunks as Iterable<Uint8Array>) {
+    if (!isBytes(chunk)) throw noChunk(chunk, method)
+    yield chunk
+  }
+}
+
+function noChunk(given: unknown, method: string): EpaxosError {
+  const why = `${method} of a state machine must return an iterable of Uint8Array chunks, got ${typeof given}`
+  return new EpaxosError(ErrorCode.configuration, why)
+}
+
+/** The fallback for a machine without `incremental`: copies its entire state at once. */
+function copyAtOnce(state: Iterable<Uint8Array>): IncrementalSnapshot {
+  let chunks = [...coalesced(state)]
+  function* take(): Iterable<Uint8Array> {
+    for (let chunk = chunks.shift(); chunk !== undefined; chunk = chunks.shift()) yield chunk
+  }
+  return {
+    chunks: take(),
+    get waitingBytes() {
+      return chunks.reduce((sum, { length }) => sum + length, 0)
+    },
+    release() {
+      chunks = []
+    },
+  }
+}
+
+function guarded(start: () => IncrementalSnapshot): IncrementalSnapshot {
+  try {
+    return start()
+  } catch (cause) {
+    throw snapshotError(cause)
+  }
+}
+
+function snapshotError(cause: unknown): EpaxosError {
+  return new EpaxosError(ErrorCode.storage, `the snapshot of the state machine failed: ${messageOf(cause)}`, { cause })
+}
+
+function ignoringErrors(act: () => unknown): void {
+  try {
+    act()
+  } catch {}
+}

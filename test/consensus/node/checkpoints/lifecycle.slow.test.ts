@@ -1,0 +1,156 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { restoreBackup } from '../../../../src/consensus/node/checkpoints/restore-backup.ts'
+import { backUpSurvivor } from '../../../../src/consensus/node/checkpoints/survivor.ts'
+import { Replica } from '../../../../src/consensus/node/replica.ts'
+import { rejects } from '../../../support/throws.ts'
+import { until } from '../../../support/until.ts'
+import { IncrementalNotes, Notes, proposeAll, Site } from './custom-machines.ts'
+
+const test = suite('the lifecycle of a state machine')
+
+/** Records the initials of apply, endBatch, snapshot, restore and close; and `!` if a batch outlives its turn. */
+class Recording extends Notes {
+  calls = ''
+  readonly lifecycle = {
+    endBatch: () => {
+      this.calls += 'e'
+    },
+    close: async () => {
+      this.calls += 'c'
+    },
+  }
+
+  override apply(bytes: Uint8Array, start: number, end: number): void {
+    this.calls += 'a'
+    queueMicrotask(() => {
+      if (this.calls.endsWith('a')) this.calls += '!'
+    })
+    super.apply(bytes, start, end)
+  }
+
+  override snapshot(): Iterable<Uint8Array> {
+    this.calls += 's'
+    return super.snapshot()
+  }
+
+  override restore(chunks: Iterable<Uint8Array>): void {
+    this.calls += 'r'
+    super.restore(chunks)
+  }
+
+  assertClosedOnce(): void {
+    assert.match(this.calls, /^(a*e[sr]?)*c$/)
+  }
+}
+
+test('a batch ends before each return to the event loop, snapshot and restore, also in a replay and on a learner', () =>
+  Site.cluster(async (site) => {
+    const [machine, restarted, joined] = [new Recording(), new Recording(), new Recording()]
+    const replica = await site.single(machine)
+    await Promise.all(Array.from({ length: 100 }, () => replica.propose(Buffer.from('x'))))
+    assert.match(machine.calls, /aa/)
+    // Turns end in the middle of these batches.
+    await Promise.all(Array.from({ length: 12 }, () => replica.propose(Buffer.alloc(1 << 20))))
+    await Promise.all([replica.close(), replica.close()])
+    replica.status()
+    const first = await site.single(restarted)
+    const second = await site.open(site.options(joined, 1))
+    let isJoining = true
+    const writing = until(() => proposeAll(first, ['y']).then(() => !isJoining), 'the join')
+    await first.change({ kind: 'add', address: site.addresses[1] as string }, true)
+    isJoining = false
+    await writing
+    await Promise.all([first.close(), second.close()])
+    for (const one of [machine, restarted, joined]) one.assertClosedOnce()
+  }))
+
+test('an error in endBatch stops the replica, which closes the machine and loses nothing', () =>
+  Site.run(async (site) => {
+    const machine = new Recording()
+    const failures: string[] = []
+    const replica = await site.single(machine, { onFailure: ({ message }) => failures.push(message) })
+    await proposeAll(replica, ['a'])
+    machine.lifecycle.endBatch = () => assert.unreachable('the disk is full')
+    await proposeAll(replica, ['b']).catch(() => {})
+    await until(() => failures.length > 0, 'the failure')
+    assert.equal(failures, ['endBatch() of the state machine failed: the disk is full'])
+    await replica.close()
+    assert.match(machine.calls, /^[^c]*c$/)
+    const restarted = new Notes()
+    await site.single(restarted)
+    assert.is(restarted.texts[0], 'a')
+  }))
+
+test('a failed open closes the machine, unless another replica uses it', () =>
+  Site.cluster(async (site) => {
+    const running = new Recording()
+    await site.open(site.options(running))
+    const failures = [
+      [{ id: 7 }, 'configuration'],
+      [{}, 'locked'],
+      [{ data: site.path('other') }, /EADDRINUSE|in use/],
+    ] as const
+    for (const [wrong, expected] of failures) {
+      const machine = new Recording()
+      await rejects(Replica.open({ ...site.options(machine), ...wrong }), expected)
+      machine.assertClosedOnce()
+      await rejects(Replica.open(site.options(machine)), ['configuration', /new object/])
+    }
+    await rejects(Replica.open({ ...site.options(running), id: 7 }), 'configuration')
+    assert.not.match(running.calls, /c/)
+  }))
+
+test('a close during the start closes the machine last', () =>
+  Site.run(async (site) => {
+    for (let turns = 0; turns < 30; turns += 3) {
+      const machine = new Recording()
+      const replica = await Replica.create(site.options(machine))
+      const started = replica.start().catch(() => {})
+      for (let turn = 0; turn < turns; turn++) await new Promise((resolve) => setImmediate(resolve))
+      await Promise.all([replica.close(), started])
+      machine.assertClosedOnce()
+    }
+  }))
+
+test('offline backups and restores close the machine, and an error in close is only logged', () =>
+  Site.run(async (site) => {
+    const [machine, reading, restoring] = [new Recording(), new Recording(), new Recording()]
+    machine.lifecycle.close = () => Promise.reject(new Error('still busy'))
+    const replica = await site.single(machine)
+    await proposeAll(replica, ['a'])
+    await replica.close()
+    assert.match(site.problems.join(), /failed to close the state machine: still busy/)
+    const file = site.path('backup')
+    await backUpSurvivor({ data: site.path('0'), file, machine: reading })
+    await restoreBackup({ file, data: site.path('new'), id: 0, replicas: 1, machine: restoring })
+    for (const one of [reading, restoring]) one.assertClosedOnce()
+  }))
+
+test('the options set the interval of checkpoints, and how long a capture stays open', () =>
+  Site.run(async (site) => {
+    for (const wrong of [0, Number.NaN, '2048' as unknown as number]) {
+      for (const name of ['checkpointIntervalBytes', 'checkpointBytesPerSecond'])
+        await rejects(site.single(new Notes(), { [name]: wrong }), ['configuration', new RegExp(`invalid ${name}`)])
+    }
+    for (const checkpointBytesPerSecond of [1024, Number.POSITIVE_INFINITY]) {
+      const options = { checkpointIntervalBytes: 200_000, checkpointBytesPerSecond }
+      const machine = new IncrementalNotes()
+      const replica = await site.single(machine, { ...options, data: site.path(`${checkpointBytesPerSecond}`) })
+      const { capture } = machine.incremental
+      let open = 0
+      machine.incremental.capture = () => ({ ...capture(), release: () => void open--, waitingBytes: open++ })
+      await proposeAll(replica, ['x'.repeat(100_000)])
+      assert.is(open, 0)
+      await proposeAll(replica, ['x'.repeat(900_000)])
+      await until(() => open > 0 || replica.metrics().checkpoints > 0, 'a checkpoint to begin')
+      // At the low rate, the checkpoint takes a quarter of an hour.
+      if (checkpointBytesPerSecond === 1024) await proposeAll(replica, Array(50).fill('y'))
+      else await until(() => replica.metrics().checkpoints > 0, 'the checkpoint')
+      assert.is(open, checkpointBytesPerSecond === 1024 ? 1 : 0)
+      await replica.close()
+      assert.is(open, 0)
+    }
+  }))
+
+test.run()
