@@ -5,7 +5,12 @@ import { join } from 'node:path'
 
 const ROOT = join(import.meta.dirname, '../..')
 
-export const PACKAGE_DIRECTORIES = ['examples/bullmq', 'scripts/lua', 'test/server/redis/applications'] as const
+export const PACKAGE_DIRECTORIES = [
+  'examples/bullmq',
+  'scripts/lua',
+  'test/docs/node-24-types',
+  'test/server/redis/applications',
+] as const
 
 type PackageDirectory = (typeof PACKAGE_DIRECTORIES)[number]
 

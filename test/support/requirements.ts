@@ -31,6 +31,7 @@ const PROBES: Readonly<Record<string, () => boolean>> = {
   'Redis 8': () => redisBinary() !== null,
   'uWebSockets.js': () => loads('uWebSockets.js'),
   'Node 22': () => NODE_VERSION >= 22 || installedNode(22) !== null,
+  'Node 24': () => NODE_VERSION >= 24 || installedNode(24) !== null,
   'three versions of Node': () => NODES.length >= 3,
   ...Object.fromEntries(PACKAGE_DIRECTORIES.map((path) => [`packages of ${path}`, () => hasPackages(path)])),
   'Python applications': () => succeeds('/usr/bin/python3', '-c', 'import django_redis, rq, celery, channels_redis'),

@@ -49,7 +49,7 @@ for (const Machine of [Notes, IncrementalNotes]) {
     }))
 
   test(`${Machine.name} gets its own chunks as a learner, and after missing a membership change`, () =>
-    Site.cluster(async (site) => {
+    Site.run(async (site) => {
       const open = (id: number, machine = new Machine()) => site.open(site.options(machine, id, 3))
       const [first, , third] = (await Promise.all([0, 1, 2].map((id) => open(id)))) as [Replica, Replica, Replica]
       await Promise.all([first.ready(), third.ready()])
@@ -63,6 +63,23 @@ for (const Machine of [Notes, IncrementalNotes]) {
       await learner.close()
       await open(3, restarted)
       for (const machine of [joined, behind, restarted]) assertTexts(machine)
+    }))
+
+  test(`${Machine.name} gets its own chunks when it catches up from a peer's checkpoint`, () =>
+    Site.run(async (site) => {
+      const often = { checkpointIntervalBytes: 1024, checkpointBytesPerSecond: Number.POSITIVE_INFINITY }
+      const open = (id: number, machine = new Machine()) => site.open({ ...site.options(machine, id, 3), ...often })
+      const [first, second, third] = (await Promise.all([0, 1, 2].map((id) => open(id)))) as [Replica, Replica, Replica]
+      await Promise.all([first.ready(), second.ready(), third.ready()])
+      await third.close()
+      // A peer is sent a checkpoint only if that is much smaller than the journal.
+      await proposeAll(first, [...Array<string>(30).fill('!'.repeat(100_000)), ...TEXTS])
+      for (const replica of [first, second]) await site.backUp(replica)
+      const behind = new Machine()
+      const restarted = await open(2, behind)
+      await restarted.ready()
+      assert.is(restarted.metrics().checkpointsInstalled, 1)
+      assertTexts(behind)
     }))
 }
 
@@ -128,8 +145,19 @@ for (const place of FAULTS) {
     }))
 }
 
+test('a checkpoint that has failed is repeated without a request', () =>
+  Site.run(async (site) => {
+    const machine = faulty('capture')
+    const replica = await site.single(machine, { checkpointIntervalBytes: 50_000 })
+    machine.arm()
+    await proposeAll(replica, ['x'.repeat(60_000)])
+    await until(() => replica.metrics().checkpointFailures === 1, 'the failure')
+    site.skippedMs += 10_000
+    await until(() => replica.metrics().checkpoints === 1, 'the retry')
+  }))
+
 test('a capture that throws on a learner, or at the end of an epoch, is repeated', () =>
-  Site.cluster(async (site) => {
+  Site.run(async (site) => {
     const [leaving, joining] = [faulty('capture'), faulty('capture')]
     const first = await site.single(leaving)
     await proposeAll(first, ['a'])

@@ -1,7 +1,9 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { StateMachine } from '../../../../src/consensus/execution/machine.ts'
+import { LISTEN_MS } from '../../../../src/consensus/node/identity/bootstrap-guard.ts'
 import type { ReplicaOptions } from '../../../../src/consensus/node/options.ts'
+import { PLATFORM, platformOf } from '../../../../src/consensus/node/platform.ts'
 import { Replica } from '../../../../src/consensus/node/replica.ts'
 import { withFolder } from '../../../support/cli.ts'
 import { freePorts } from '../../../support/ports.ts'
@@ -9,8 +11,8 @@ import { freePorts } from '../../../support/ports.ts'
 const KEY = Uint8Array.of(1)
 
 /**
- * A list of texts; a command appends one. It does with chunks all that the contract permits: it yields each text as one
- * chunk in the same buffer, reads them twice in a restore, keeps them, and modifies them.
+ * A list of texts; a command appends one, unless it starts with `!`. It does with chunks all that the contract permits:
+ * it yields each text as one chunk in the same buffer, reads them twice in a restore, keeps them, and modifies them.
  */
 export class Notes implements StateMachine {
   #notes: Uint8Array[] = []
@@ -22,7 +24,7 @@ export class Notes implements StateMachine {
   footprint: StateMachine['footprint'] = (_bytes, _start, _end, keys) => keys.write(KEY, 0, 1)
 
   apply(bytes: Uint8Array, start: number, end: number): void {
-    this.#notes.push(flipped(new Uint8Array(bytes.subarray(start, end))))
+    if (bytes[start] !== '!'.charCodeAt(0)) this.#notes.push(flipped(new Uint8Array(bytes.subarray(start, end))))
   }
 
   snapshot(): Iterable<Uint8Array> {
@@ -70,22 +72,15 @@ export class Site {
   /** The messages of the warnings and errors, each with its `error` field. */
   readonly problems: string[] = []
   readonly folder: string
+  /** Four free peer addresses. */
   readonly addresses: readonly string[]
+  /** How far the clock of the replicas from {@link single} is ahead. */
+  skippedMs = 0
   readonly #opened: Replica[] = []
 
-  /** For one replica. On port 0, it bootstraps without first listening for an existing cluster. */
   static run(body: (site: Site) => Promise<void>): Promise<void> {
-    return Site.#run([0], body)
-  }
-
-  /** For up to four replicas. */
-  static async cluster(body: (site: Site) => Promise<void>): Promise<void> {
-    return Site.#run(await freePorts(4), body)
-  }
-
-  static #run(ports: readonly number[], body: (site: Site) => Promise<void>): Promise<void> {
     return withFolder(async (folder) => {
-      const site = new Site(folder, ports)
+      const site = new Site(folder, await freePorts(4))
       try {
         await body(site)
       } finally {
@@ -127,7 +122,14 @@ export class Site {
 
   /** Opens the only member of a cluster, and waits until it is ready. */
   async single(machine: StateMachine, more: Partial<ReplicaOptions> = {}): Promise<Replica> {
-    const replica = await this.open({ ...this.options(machine), ...more })
+    const options = { ...this.options(machine), ...more }
+    const system = platformOf(options)
+    const platform = {
+      [PLATFORM]: { ...system, clock: { ...system.clock, now: () => system.clock.now() + this.skippedMs } },
+    }
+    const replica = await this.open({ ...options, ...platform })
+    // A new replica first listens for an existing cluster.
+    if (replica.id === null) this.skippedMs += LISTEN_MS
     await replica.ready()
     return replica
   }

@@ -83,7 +83,7 @@ test('survives a first start that ends before or after the initial state is stor
   }))
 
 test('is overwritten when the replica joins', () =>
-  Site.cluster(async (site) => {
+  Site.run(async (site) => {
     const first = await site.single(account(site.path('balance'), 7))
     await proposeAll(first, ['100'])
     const machine = account(site.path('other'), 5000)
@@ -94,7 +94,7 @@ test('is overwritten when the replica joins', () =>
   }))
 
 test('is reported if the initial members have different states', () =>
-  Site.cluster(async (site) => {
+  Site.run(async (site) => {
     const open = (id: number) => site.open(site.options(account(site.path(`balance ${id}`), id >> 1), id, 3))
     await Promise.all([0, 1, 2].map(open))
     await until(() => site.problems.some((problem) => /differ/.test(problem)), 'the warning')

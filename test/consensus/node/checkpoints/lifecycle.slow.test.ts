@@ -45,7 +45,7 @@ class Recording extends Notes {
 }
 
 test('a batch ends before each return to the event loop, snapshot and restore, also in a replay and on a learner', () =>
-  Site.cluster(async (site) => {
+  Site.run(async (site) => {
     const [machine, restarted, joined] = [new Recording(), new Recording(), new Recording()]
     const replica = await site.single(machine)
     await Promise.all(Array.from({ length: 100 }, () => replica.propose(Buffer.from('x'))))
@@ -83,7 +83,7 @@ test('an error in endBatch stops the replica, which closes the machine and loses
   }))
 
 test('a failed open closes the machine, unless another replica uses it', () =>
-  Site.cluster(async (site) => {
+  Site.run(async (site) => {
     const running = new Recording()
     await site.open(site.options(running))
     const failures = [

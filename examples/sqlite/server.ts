@@ -1,0 +1,56 @@
+// One replica of the database, with an HTTP port on loopback. docs/databases.md shows how to run it.
+import { mkdirSync } from 'node:fs'
+import { createServer, type IncomingMessage } from 'node:http'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { parseArgs } from 'node:util'
+import { EpaxosError, Replica } from 'epaxos/consensus'
+import { command, isRead, sqliteMachine } from './machine.ts'
+
+const { values: flags } = parseArgs({
+  options: {
+    id: { type: 'string', default: '0' },
+    peers: { type: 'string', default: '127.0.0.1:7301,127.0.0.1:7302,127.0.0.1:7303' },
+    join: { type: 'string' },
+    folder: { type: 'string', default: 'bank' },
+    port: { type: 'string', default: '8300' },
+  },
+})
+
+mkdirSync(flags.folder, { recursive: true })
+const replica = await Replica.open({
+  ...(flags.join === undefined ? { id: Number(flags.id), peers: flags.peers.split(',') } : { join: flags.join }),
+  data: join(flags.folder, 'replica'),
+  machine: sqliteMachine(join(flags.folder, 'bank.sqlite')),
+  requestTimeoutMs: 10_000,
+  onFailure(error) {
+    console.error(error.message)
+    process.exit(1)
+  },
+})
+
+/** `POST /NAME` runs a statement, and `POST /replace` replaces a member. The body holds the parameters. */
+async function respond(request: IncomingMessage): Promise<Uint8Array | string> {
+  const name = request.url?.slice(1) ?? ''
+  const parameters = JSON.parse((await text(request)) || '{}')
+  if (name === 'replace') {
+    const { id, address } = parameters
+    return JSON.stringify(await replica.change({ kind: 'replace', id, address }, false))
+  }
+  // A query sees every write that any replica has acknowledged, and adds nothing to the log.
+  if (isRead(name)) return replica.query(command(name, parameters), { consistency: 'linearizable' })
+  return replica.propose(command(name, parameters))
+}
+
+createServer((request, response) => {
+  respond(request).then(
+    (body) => response.end(body),
+    (error) => {
+      const isOurs = error instanceof EpaxosError && error.code !== 'bad_command'
+      response.writeHead(isOurs ? 503 : 400).end(JSON.stringify({ error: error.message }))
+    },
+  )
+}).listen(Number(flags.port), '127.0.0.1')
+
+await replica.ready()
+console.log(`replica ${replica.id} is ready`)
