@@ -12,7 +12,7 @@ test('the machine obeys the rules of replication', () => {
       command('balance', { name: 'Ada' }),
       // These change nothing.
       command('transfer', { from: 'Zoë\n', to: 'Ada', amount: 1000 }),
-      command('transfer', { from: 'Ada', to: 'nobody', amount: 1 }),
+      command('transfer', { from: 'Ada', to: 'Bob', amount: 1 }),
       command('deposit', { name: 'Ada', amount: 0.5 }),
       command('deposit', { name: 'Ada', amount: 'all' }),
       command('deposit', { name: 'Ada', amount: Number.MAX_SAFE_INTEGER }),
