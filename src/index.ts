@@ -44,4 +44,3 @@ export { type SetOptions, setCommand, type Ttl } from './store/encoding/string-c
 export { agreedTime } from './store/json/run.ts'
 export type { JsonCommands, JsonRead, JsonWrite } from './store/json/types.ts'
 export { Replica } from './store/replica.ts'
-export type { StoreRequests } from './store/requests.ts'

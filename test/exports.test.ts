@@ -96,15 +96,18 @@ test('epaxos/consensus loads no module of the store, the server or Lua', async (
   }
 })
 
-test('the servers refuse the Replica of epaxos/consensus', async () => {
+test('the servers accept the Replica of epaxos/consensus, and refuse what is not a replica', async () => {
   const peers = (await freePorts(1)).map((port) => `127.0.0.1:${port}`)
   const machine = new epaxos.KeyValueStore()
   const replica = await consensus.Replica.open({ id: 0, peers, durability: 'memory', machine })
   try {
-    for (const serve of [epaxos.serveClients, epaxos.serveRedis]) {
-      // @ts-expect-error: only JavaScript can make this mistake.
-      await rejects(serve(replica, { host: '127.0.0.1', port: 0 }), epaxos.ErrorCode.configuration)
-    }
+    const address = { host: '127.0.0.1', port: 0 }
+    await (await epaxos.serveClients(replica, address)).close()
+    await (await epaxos.serveRedis(replica, address)).close()
+    // @ts-expect-error: only JavaScript can make this mistake.
+    await rejects(epaxos.serveClients(Promise.resolve(replica), address), ['configuration', /await it/])
+    // @ts-expect-error: only JavaScript can make this mistake.
+    await rejects(epaxos.serveRedis(Promise.resolve(replica), address), ['configuration', /await it/])
   } finally {
     await replica.close()
   }

@@ -3,6 +3,7 @@
  * longest turn while a client requests the first page, reads all pages, and scans. Turns are reported in wall time and
  * CPU time, because on a busy machine a turn also waits for other processes.
  */
+
 import { readFileSync } from 'node:fs'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
@@ -12,6 +13,7 @@ import { putCommand } from '../../src/store/encoding/commands.ts'
 import { MAX_PAGE_KEYS, pageCommand, readPage, readScan, scanCommand } from '../../src/store/encoding/queries.ts'
 import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 import { Replica } from '../../src/store/replica.ts'
+import { storeRequestsOf } from '../../src/store/requests.ts'
 import { freePorts } from '../../test/support/ports.ts'
 
 const KEYS = Number(process.env.BENCH_KEYS ?? 1_000_000)
@@ -76,7 +78,7 @@ async function scanAll(): Promise<number> {
 
 function ask(query: Uint8Array, consistency: Consistency = 'linearizable'): Promise<Uint8Array> {
   return new Promise((resolve, reject) => {
-    replica.read(encodeGroup([query]), consistency, (response) => {
+    storeRequestsOf(replica).read(encodeGroup([query]), consistency, (response) => {
       if (response.outcome === 'done') resolve(onlyResult(response.results).slice())
       else reject(new Error(response.message))
     })

@@ -1,7 +1,8 @@
 /** `epaxos/consensus`: replicates your own {@link StateMachine}. It loads no part of the store, the servers or Lua. */
 
+export type { Abortable } from './base/abort.ts'
 export { CommandError, EpaxosError, ErrorCode, type Outcome } from './base/errors.ts'
-export { FootprintBuilder } from './engine/footprint.ts'
+export { FootprintBuilder, type Key } from './engine/footprint.ts'
 export { encodeGroup, type GroupOptions } from './execution/groups.ts'
 export type {
   ChangeListener,
@@ -26,6 +27,7 @@ export type {
 } from './execution/machine.ts'
 export { ResultBuffer } from './execution/result-buffer.ts'
 export type { Change, Watch, WatchOptions } from './execution/watch.ts'
+export type { Metrics } from './metrics/metrics.ts'
 export type { Logger } from './node/base/logger.ts'
 export type {
   Backup,
@@ -33,15 +35,14 @@ export type {
   Consistency,
   Durability,
   EngineKind,
-  GroupResponse,
   Members,
-  Requests,
-  Respond,
   Status,
 } from './node/base/requests.ts'
 export { type RestoreBackupOptions, type RestoredBackup, restoreBackup } from './node/checkpoints/restore-backup.ts'
 export { type BackUpSurvivorOptions, backUpSurvivor } from './node/checkpoints/survivor.ts'
+export type { Calls, ProposeOptions, QueryOptions } from './node/local-calls.ts'
 export type { ReplicaOptions } from './node/options.ts'
 export { Replica } from './node/replica.ts'
+export type { AnyMachine, IfWatchable, Unsupported } from './node/support.ts'
 export type { TlsFiles } from './tls/credentials.ts'
 export type { ServerKind } from './transport/server.ts'

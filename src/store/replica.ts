@@ -1,29 +1,37 @@
+import { type Abortable, NO_SIGNALS, takeSignal } from '../consensus/base/abort.ts'
 import { CommandError, ErrorCode } from '../consensus/base/errors.ts'
 import { built } from '../consensus/execution/arguments.ts'
-import { encodeGroup } from '../consensus/execution/groups.ts'
 import type { StateMachine } from '../consensus/execution/machine.ts'
-import type { ReplicaParts } from '../consensus/node/assemble.ts'
+import type { QueryOptions } from '../consensus/node/local-calls.ts'
 import type { ReplicaOptions } from '../consensus/node/options.ts'
 import { Replica as ConsensusReplica } from '../consensus/node/replica.ts'
+import type { AnyMachine, Unsupported } from '../consensus/node/support.ts'
 import { IN_PROCESS, type InProcessPort } from './base/in-process.ts'
+import type { ReplicaParts } from '../consensus/node/assemble.ts'
+import { storeRequestsOf } from './requests.ts'
 import type { PutOptions, TransactionResponse } from './encoding/calls.ts'
 import * as calls from './encoding/calls.ts'
 import type { Bytes, Transaction } from './encoding/commands.ts'
 import { InProcessServer } from './in-process-server.ts'
 import { jsonCall } from './json/call.ts'
-import type { JsonArguments, JsonName, JsonResult } from './json/types.ts'
+import type { JsonArguments, JsonCommands, JsonName, JsonResult } from './json/types.ts'
 import { KeyValueMachine } from './key-value/machine.ts'
-import type { StoreRequests } from './requests.ts'
-import type { Users } from './users/users.ts'
+
+/** `Type` if the machine is a key-value store. */
+export type IfStore<Machine, Type> = Machine extends { readonly users: KeyValueMachine['users'] }
+  ? Type
+  : Type & Unsupported<'this method needs a KeyValueStore'>
+
+/** `Type` if the machine has JSON commands. */
+export type IfCallable<Machine, Type> = Machine extends { readonly commands: JsonCommands }
+  ? Type
+  : Type & Unsupported<'this method needs a state machine with JSON commands'>
 
 /**
  * The replica of `epaxos/consensus`, plus the calls of the key-value store and its JSON commands. It runs any state
- * machine, and `serveClients` and `serveRedis` accept it.
+ * machine; a call that the machine does not support is a compile error.
  */
-export class Replica<Machine extends StateMachine = StateMachine> extends ConsensusReplica implements StoreRequests {
-  readonly #machine: StateMachine
-  readonly users: Users | null
-  readonly keys: KeyValueMachine | null
+export class Replica<Machine extends StateMachine = AnyMachine> extends ConsensusReplica<Machine> {
   readonly #inProcess: InProcessServer
 
   /**
@@ -45,11 +53,7 @@ export class Replica<Machine extends StateMachine = StateMachine> extends Consen
 
   private constructor(parts: ReplicaParts) {
     super(parts)
-    const { machine } = parts.options
-    this.#machine = machine
-    this.keys = machine instanceof KeyValueMachine ? machine : null
-    this.users = this.keys?.users ?? null
-    this.#inProcess = new InProcessServer(this, parts.runtime)
+    this.#inProcess = new InProcessServer(storeRequestsOf(this), parts.runtime)
   }
 
   /** Internal: serves `connect(replica)`. */
@@ -69,55 +73,50 @@ export class Replica<Machine extends StateMachine = StateMachine> extends Consen
    * propose}. If the function throws, that is a `CallError` with the thrown code and message, and nothing has changed.
    */
   async call<Name extends JsonName<Machine>>(
-    name: Name,
+    name: IfCallable<Machine, Name>,
     ...args: JsonArguments<Machine, Name>
   ): Promise<JsonResult<Machine, Name>> {
-    this.#assertKeys()
-    const { group, parse } = built(() => {
-      const { command, parse } = jsonCall<JsonResult<Machine, Name>>(name, args)
-      return { group: encodeGroup([command]), parse }
-    })
-    return parse(await this.request(group, this.keys?.calls.reads(name) ? 'linearizable' : 'log'))
+    const { machine } = this
+    const { command, parse } = storeCall(machine, () => jsonCall<JsonResult<Machine, Name>>(name, args))
+    const reads = machine instanceof KeyValueMachine && machine.calls.reads(name)
+    return parse(await (reads ? this.query(command) : this.propose(command)))
   }
 
-  // Sets a key. This call and the following ones require a `KeyValueStore`, and behave like those of `Client`.
-
-  async put(key: Bytes, value: Bytes, options: PutOptions = {}): Promise<void> {
-    return this.#call(() => calls.put(key, value, options))
+  /** Sets a key. This call and the following ones require a `KeyValueStore`, and behave like those of `Client`. */
+  async put(key: IfStore<Machine, Bytes>, value: Bytes, options: PutOptions & Abortable = {}): Promise<void> {
+    const [rest, [signal]] = takeSignal(options, NO_SIGNALS)
+    const { command, parse } = storeCall(this.machine, () => calls.put(key, value, rest))
+    return parse(await this.propose(command, { signal }))
   }
 
-  /**
-   * Resolves with the value as text, or null if the key does not exist. The read is linearizable, and bypasses the log.
-   */
-  async get(key: Bytes): Promise<string | null> {
-    this.#assertKeys()
-    const { command, parse } = built(() => calls.get(key))
-    return parse(await this.request(encodeGroup([command]), 'linearizable'))
+  /** Resolves with the value as text, or null if the key does not exist. The read bypasses the log. */
+  async get(key: IfStore<Machine, Bytes>, options?: QueryOptions): Promise<string | null> {
+    const { command, parse } = storeCall(this.machine, () => calls.get(key))
+    return parse(await this.query(command, options))
   }
 
   /** Resolves with whether the key existed. */
-  async delete(key: Bytes): Promise<boolean> {
-    return this.#call(() => calls.remove(key))
-  }
-
-  async increment(key: Bytes, by?: number): Promise<number> {
-    return this.#call(() => calls.increment(key, by))
-  }
-
-  async transaction(transaction: Transaction): Promise<TransactionResponse> {
-    return this.#call(() => calls.transaction(transaction))
-  }
-
-  async #call<Result>(make: () => calls.Call<Result>): Promise<Result> {
-    this.#assertKeys()
-    const { command, parse } = built(make)
+  async delete(key: IfStore<Machine, Bytes>): Promise<boolean> {
+    const { command, parse } = storeCall(this.machine, () => calls.remove(key))
     return parse(await this.propose(command))
   }
 
-  /** Another state machine would misinterpret the bytes as one of its own commands. */
-  #assertKeys(): void {
-    if (this.#machine instanceof KeyValueMachine) return
-    const why = 'this method requires a KeyValueStore; use propose() with other state machines'
-    throw new CommandError(ErrorCode.badCommand, 'refused', why)
+  /** Adds `by`, 1 by default, to the integer at a key, and resolves with the sum. */
+  async increment(key: IfStore<Machine, Bytes>, by?: number): Promise<number> {
+    const { command, parse } = storeCall(this.machine, () => calls.increment(key, by))
+    return parse(await this.propose(command))
   }
+
+  /** Atomically checks the conditions of a transaction, and runs one of its two lists of operations. */
+  async transaction(transaction: IfStore<Machine, Transaction>): Promise<TransactionResponse> {
+    const { command, parse } = storeCall(this.machine, () => calls.transaction(transaction))
+    return parse(await this.propose(command))
+  }
+}
+
+/** Builds a call of the store. Another state machine would misinterpret its bytes as one of its own commands. */
+function storeCall<Result>(machine: StateMachine, build: () => calls.Call<Result>): calls.Call<Result> {
+  if (machine instanceof KeyValueMachine) return built(build)
+  const why = 'this method requires a KeyValueStore; use propose() with other state machines'
+  throw new CommandError(ErrorCode.badCommand, 'refused', why)
 }

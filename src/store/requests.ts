@@ -1,7 +1,8 @@
 import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
 import type { Requests } from '../consensus/node/base/requests.ts'
-import { LocalCalls } from '../consensus/node/local-calls.ts'
-import type { KeyValueMachine } from './key-value/machine.ts'
+import type { Replica } from '../consensus/node/replica.ts'
+import { isReplica, requestsOf } from '../consensus/node/replica-requests.ts'
+import { KeyValueMachine } from './key-value/machine.ts'
 import type { Users } from './users/users.ts'
 
 /** What the servers need from a replica: its requests, and read access to the local state of the store. */
@@ -30,16 +31,21 @@ export interface StoreRequests extends Requests {
   > | null
 }
 
-/** Throws an `EpaxosError` with code `configuration` for the `Replica` of `epaxos/consensus`. */
-export function assertServable(replica: Requests): void {
-  if (replica instanceof LocalCalls && !('users' in replica)) {
-    throw new EpaxosError(ErrorCode.configuration, "a server needs the Replica of 'epaxos', not of 'epaxos/consensus'")
-  }
+/**
+ * Returns what servers use a `Replica` through. A stand-in for a replica is returned as it is. Throws an `EpaxosError`
+ * with code `configuration` for anything else.
+ */
+export function storeRequestsOf(replica: Replica | StoreRequests): StoreRequests {
+  if (!isReplica(replica) && typeof (replica as Partial<Requests> | null)?.submit === 'function')
+    return replica as StoreRequests
+  const requests = requestsOf(replica)
+  const keys = requests.machine instanceof KeyValueMachine ? requests.machine : null
+  return Object.assign(requests, { keys, users: keys?.users ?? null })
 }
 
 /** Throws an `EpaxosError` with code `configuration` for a replica that runs a custom state machine. */
-export function assertKeyValueStore(replica: StoreRequests): void {
-  if (replica instanceof LocalCalls && replica.keys === null) {
+export function assertKeyValueStore(replica: Replica | StoreRequests): void {
+  if (isReplica(replica) && storeRequestsOf(replica).keys === null) {
     throw new EpaxosError(ErrorCode.configuration, 'the Redis server requires a replica that runs a KeyValueStore')
   }
 }

@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { socketUrl } from '../../src/client/urls.ts'
+import { storeRequestsOf } from '../../src/store/requests.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
 import { requiring } from '../support/requirements.ts'
 import { withSourcePage } from '../support/source-page.ts'
@@ -19,7 +20,10 @@ browserTest('a page of an allowed origin can use the cluster, and a page of anot
     const foreign = await Replicas.open({ count: 1 })
     try {
       await addUser(replicas.replica(0), 'ann', 'correct horse', 'read')
-      await until(() => replicas.served.every(({ replica }) => replica.users?.size === 1), 'the user at all replicas')
+      await until(
+        () => replicas.served.every(({ replica }) => storeRequestsOf(replica).users?.size === 1),
+        'the user at all replicas',
+      )
       const seen = await page.evaluate(async ({ url, args }) => (await import(url)).useClient(...args), {
         url: '/test/client/in-browser.ts',
         args: [replicas.urls, foreign.url(0), SECRET],

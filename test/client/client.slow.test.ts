@@ -6,6 +6,7 @@ import { fromLatin1 } from '../../src/consensus/execution/bytes.ts'
 import { GroupReader } from '../../src/consensus/execution/group-reader.ts'
 import { encodeExpire, GroupKind } from '../../src/consensus/execution/groups.ts'
 import { getCommand, incrementCommand, putCommand } from '../../src/store/encoding/commands.ts'
+import { storeRequestsOf } from '../../src/store/requests.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
 import { throws } from '../support/throws.ts'
 import { assertWithin, enforcesTimeLimits, timeoutFor } from '../support/time-limits.ts'
@@ -95,9 +96,9 @@ test('a transaction gives a result for each operation of its branch', async () =
 
 test('an evicted session is replaced, and commands that were sent once are applied', async () => {
   const replica = replicas.replica(0)
-  const submit = replica.submit.bind(replica)
+  const submit = storeRequestsOf(replica).submit.bind(replica)
   const names = new Set<string>()
-  replica.submit = (group, respond) => {
+  storeRequestsOf(replica).submit = (group, respond) => {
     const reader = new GroupReader()
     reader.open(group, 0)
     if (reader.kind === GroupKind.commands && reader.hasSession) names.add(reader.session())
@@ -115,14 +116,14 @@ test('an evicted session is replaced, and commands that were sent once are appli
   const inOrder = after.map((_, i) => i + 2)
   assert.equal(await Promise.all(after), inOrder)
   assert.is(names.size, 2)
-  replica.submit = submit
+  storeRequestsOf(replica).submit = submit
   await client.close()
 })
 
 test('each call gets its full timeout, even behind an older one that waits for the same session', async () => {
   const replica = replicas.replica(0)
-  const submit = replica.submit.bind(replica)
-  replica.submit = (group, respond) => {
+  const submit = storeRequestsOf(replica).submit.bind(replica)
+  storeRequestsOf(replica).submit = (group, respond) => {
     const copy = group.slice()
     setTimeout(() => submit(copy, respond), 1000)
   }
@@ -139,7 +140,7 @@ test('each call gets its full timeout, even behind an older one that waits for t
     })
     assert.is((await old).code, 'timeout')
   } finally {
-    replica.submit = submit
+    storeRequestsOf(replica).submit = submit
     await client.close()
   }
 })

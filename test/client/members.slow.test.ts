@@ -15,6 +15,7 @@ import { CLIENT_VERSION, NONCE_BYTES } from '../../src/consensus/codec/primitive
 import { type ClientServer, serveClients } from '../../src/server/http/server.ts'
 import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 import { Replica } from '../../src/store/replica.ts'
+import { storeRequestsOf } from '../../src/store/requests.ts'
 import { type FakeMember, FakeRequests, fakeMember } from '../support/clusters/fake-requests.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
 import { freePorts } from '../support/ports.ts'
@@ -252,7 +253,8 @@ test('a real replica always reports the URLs of exactly the members that it list
   const seen = new Set<string>()
   let isAdded = false
   const poll = () => {
-    for (const replica of replicas) seen.add(`${replica.clientUrls.length} of ${replica.members().members.length}`)
+    for (const replica of replicas)
+      seen.add(`${storeRequestsOf(replica).clientUrls.length} of ${replica.members().members.length}`)
     if (!isAdded) setImmediate(poll)
   }
   try {

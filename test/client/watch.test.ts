@@ -3,6 +3,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
 import { type Change, connect, type Watch } from '../../src/client/index.ts'
 import { isWatch } from '../../src/consensus/execution/watch.ts'
+import { storeRequestsOf } from '../../src/store/requests.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
 import { freePorts } from '../support/ports.ts'
 import { serverSuite } from '../support/servers.ts'
@@ -67,8 +68,8 @@ test('a stream that is made of a watch ends when it is destroyed, not at the nex
 test('a waiter acquires the lock even if its replica is at the watch limit', async () => {
   const replicas = await Replicas.open()
   const full = replicas.replica(0)
-  const read = full.read.bind(full)
-  full.read = (group, consistency, respond, min) => {
+  const read = storeRequestsOf(full).read.bind(full)
+  storeRequestsOf(full).read = (group, consistency, respond, min) => {
     if (!isWatch(group)) return read(group, consistency, respond, min)
     respond({ outcome: 'refused', code: 'busy', message: 'too many concurrent watches' })
   }

@@ -3,6 +3,7 @@ import { formatAddress, isAnyHost, isLoopback } from '../../consensus/node/base/
 import type { Logger } from '../../consensus/node/base/logger.ts'
 import { UPGRADE_AFTER_MS } from '../../consensus/node/base/requests.ts'
 import type { ReplicaOptions } from '../../consensus/node/options.ts'
+import { requestsOf } from '../../consensus/node/replica-requests.ts'
 import { MAX_REPLICAS } from '../../consensus/protocol/quorums.ts'
 import { DESCRIPTORS_TO_LOAD, descriptorLimit, descriptorsForUnauthenticated } from '../../consensus/system/limits.ts'
 import { type Address, parseAddress } from '../../consensus/transport/links.ts'
@@ -63,7 +64,7 @@ function shareDescriptors(spare: number, warmUpMs: number, logger: Logger): Shar
 async function reloadCertificate(replica: Replica, logger: Logger): Promise<void> {
   try {
     await replica.reloadCertificate()
-    const { certificateUntil } = replica.security.status
+    const { certificateUntil } = requestsOf(replica).security.status
     logger.info({ certificateUntil }, 'SIGHUP: certificate reloaded; it applies to new connections')
   } catch (error) {
     logger.error({}, `SIGHUP: failed to reload the certificate; keeping the old one: ${(error as Error).message}`)
@@ -99,7 +100,7 @@ async function serve(
       servers.push(await serveRedis(replica, { ...parseAddress(redis), ...common, ...(advertise && { advertise }) }))
     }
     if (await shutdown.after(replica.start())) {
-      const at = { client: replica.clientUrl, ...(redis !== undefined && { redis }) }
+      const at = { client: requestsOf(replica).clientUrl, ...(redis !== undefined && { redis }) }
       logger.info({ id: replica.id, ...at, maxConnections }, 'started')
       if (warmUpMs > 0) {
         warmingUp = warmUp(options, warmUpMs, warmUpControl, redis !== undefined).catch(({ message: error }: Error) => {

@@ -112,8 +112,8 @@ export interface Checksums {
   /** Returns a hash of the state; equal states must have equal hashes. Idle replicas compare it. */
   stateHash(): string
   /**
-   * Returns a 32-bit hash of the state that is the sum, modulo 2³², of one hash per key and value; or always 0. Replicas
-   * compare it under load. It is called twice per batch, so maintain the sum in `apply`.
+   * Returns a 32-bit hash of the state that is the sum, modulo 2³², of one hash per key and value; or always 0.
+   * Replicas compare it under load. It is called twice per batch, so maintain the sum in `apply`.
    *
    * A command must change the sum by the same amount on every replica, regardless of the order in which non-interfering
    * commands are applied. Otherwise healthy replicas stop. To add or change the sum in a running cluster, increment

@@ -1,9 +1,11 @@
+import { abortedBy, firstAborted, NO_SIGNALS, onAbort, type Signals } from '../base/abort.ts'
 import { CommandError, ErrorCode } from '../base/errors.ts'
 import { onlyResult, onlyStatus, Status } from '../execution/results.ts'
 import type { Clock } from './base/clock.ts'
 import {
   type Consistency,
   type GroupResponse,
+  type Requester,
   type Requests,
   type Respond,
   type Stream,
@@ -24,14 +26,21 @@ export interface CallQueueOptions {
   readonly replica: Pick<Requests, 'notReady' | 'read' | 'openStream'>
   readonly clock: Pick<Clock, 'now' | 'after'>
   readonly requestTimeoutMs: number
-  readonly consistency: Consistency
   /** Whether the calls form a stream. */
   readonly isOrdered: boolean
   /** Whether the replica will never be ready again. */
   readonly hasEnded: () => boolean
 }
 
-interface Call {
+export interface CallOptions {
+  readonly signals?: Signals
+  /** Present if the command must only read. By default it goes through the log, and may write. */
+  readonly read?: { readonly consistency: Consistency; readonly token: string } | undefined
+}
+
+const READER: Requester = { acceptsLargeReplies: false, onlyReads: true }
+
+interface Call extends Pick<CallOptions, 'read'> {
   readonly group: Uint8Array
   readonly order: number
   readonly resolve: (result: Uint8Array) => void
@@ -39,6 +48,8 @@ interface Call {
   /** When the call stops waiting, in ms; null until it first has to wait. */
   deadlineMs: number | null
   refusal: Refusal
+  /** An aborted call is never submitted again. */
+  state: 'waiting' | 'submitted' | 'aborted'
 }
 
 /** Submits the calls of an embedding application, and retries those that certainly have not run. */
@@ -55,15 +66,27 @@ export class CallQueue {
   }
 
   /** Resolves with the result of the only command of the group. Rejects with a `CommandError`. */
-  call(group: Uint8Array): Promise<Uint8Array> {
-    return new Promise((resolve, reject) => {
-      this.#submit({ group, order: this.#calls++, resolve, reject, deadlineMs: null, refusal: BEHIND })
+  call(group: Uint8Array, { signals = NO_SIGNALS, read }: CallOptions = {}): Promise<Uint8Array> {
+    const aborted = firstAborted(signals)
+    if (aborted !== undefined) return Promise.reject(abortedBy(aborted, 'refused'))
+    let stopListening: (() => void) | undefined
+    const result = new Promise<Uint8Array>((resolve, reject) => {
+      const order = this.#calls++
+      const call: Call = { group, read, order, resolve, reject, deadlineMs: null, refusal: BEHIND, state: 'waiting' }
+      if (signals.length > 0) stopListening = onAbort(signals, (signal) => abort(call, signal))
+      this.#submit(call)
     })
+    return stopListening === undefined ? result : result.finally(stopListening)
   }
 
   #submit(call: Call): void {
-    const { replica, consistency, isOrdered } = this.#options
-    if (!isOrdered) return replica.read(call.group, consistency, (response) => this.#onResponse(call, response))
+    const { replica, isOrdered } = this.#options
+    const { group, read } = call
+    call.state = 'submitted'
+    if (!isOrdered) {
+      const respond: Respond = (response) => this.#onResponse(call, response)
+      return replica.read(group, read?.consistency ?? 'log', respond, read?.token, read && READER)
+    }
     this.#stream ??= replica.openStream()
     if (this.#stream === null || this.#waiting.length > 0) return this.#wait(call)
     if (this.#unsettled++ === 0) this.#stream.abandon()
@@ -73,7 +96,7 @@ export class CallQueue {
       if (response.outcome === 'done' && onlyStatus(response.results) === Status.deferred) this.#wait(call)
       else this.#onResponse(call, response)
     })
-    replica.read(call.group, consistency, respond, '', { acceptsLargeReplies: false, stream: place })
+    replica.read(group, 'log', respond, '', { acceptsLargeReplies: false, stream: place })
   }
 
   #onResponse(call: Call, response: GroupResponse): void {
@@ -90,6 +113,8 @@ export class CallQueue {
   }
 
   #wait(call: Call): void {
+    if (call.state === 'aborted') return
+    call.state = 'waiting'
     const { clock, requestTimeoutMs } = this.#options
     call.deadlineMs ??= clock.now() + requestTimeoutMs
     if (this.#waiting.push(call) === 1) clock.after(RETRY_MS, () => this.#retry())
@@ -103,6 +128,7 @@ export class CallQueue {
     const calls = this.#waiting.sort((a, b) => a.order - b.order)
     this.#waiting = []
     for (const call of calls) {
+      if (call.state === 'aborted') continue
       if (nowMs >= (call.deadlineMs as number) || hasEnded()) {
         const { code, message } = notReady === null ? call.refusal : { code: ErrorCode.notReady, message: notReady }
         call.reject(new CommandError(code, 'refused', message))
@@ -110,4 +136,9 @@ export class CallQueue {
       else this.#wait(call)
     }
   }
+}
+
+function abort(call: Call, signal: AbortSignal): void {
+  call.reject(abortedBy(signal, call.state === 'submitted' && call.read === undefined ? 'unknown' : 'refused'))
+  call.state = 'aborted'
 }

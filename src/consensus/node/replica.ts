@@ -2,6 +2,7 @@ import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { VERSION } from '../base/version.ts'
 import { FORMAT_VERSION } from '../codec/primitives/limits.ts'
 import { closeMachine } from '../execution/lifecycle.ts'
+import type { StateMachine } from '../execution/machine.ts'
 import { Watch, type WatchOptions } from '../execution/watch.ts'
 import { type Metrics, statusOf } from '../metrics/metrics.ts'
 import { clusterVersionText, isSameClusterVersion, MIN_CLUSTER_VERSION } from '../protocol/cluster-version.ts'
@@ -10,20 +11,7 @@ import { assemble, createRunner, type ReplicaParts } from './assemble.ts'
 import { whyNotAdvertised } from './base/addresses.ts'
 import { type Clock, pause } from './base/clock.ts'
 import { warn } from './base/logger.ts'
-import type {
-  Backup,
-  BroadcastListener,
-  ChangeRequest,
-  Instances,
-  Members,
-  QuickStatus,
-  ReadMode,
-  Requester,
-  Requests,
-  Respond,
-  Status,
-  Stream,
-} from './base/requests.ts'
+import type { Backup, ChangeRequest, Members, QuickStatus, Status } from './base/requests.ts'
 import type { Security } from './base/security.ts'
 import { ClientUrls } from './client-urls.ts'
 import { MEMORY_FULL } from './clients/writes/memory-limit.ts'
@@ -33,6 +21,8 @@ import type { EpochRunner } from './epochs/epoch-runner.ts'
 import { askReplica, LocalCalls } from './local-calls.ts'
 import type { ReplicaOptions, ResolvedOptions } from './options.ts'
 import { ReadinessLog } from './readiness-log.ts'
+import { registerRequests } from './replica-requests.ts'
+import type { AnyMachine, IfWatchable } from './support.ts'
 
 /** The polling interval of {@link Replica.ready}. */
 const READY_POLL_MS = 10
@@ -50,14 +40,14 @@ const SECURITY_MS = 60_000
 const READ_ONLY = 'the cluster is read-only since its final backup: run `epaxos resume` to accept writes again'
 
 /** One replica of a replicated state machine. It accepts commands and returns their results once they have executed. */
-export class Replica extends LocalCalls implements Requests {
+export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCalls {
   readonly #options: ResolvedOptions
   readonly #clock: Clock
   /** Null for durability "memory". */
   readonly #disk: Disk | null
   readonly #runner: EpochRunner
   readonly #server: ChosenServer
-  readonly security: Security
+  readonly #security: Security
   readonly #urls: ClientUrls
   readonly #readinessLog: ReadinessLog
   /** The last observed value of {@link notReady}. */
@@ -73,15 +63,15 @@ export class Replica extends LocalCalls implements Requests {
    * Opens the data directory, replays the journal, listens and connects to the peers. Resolves when the replica has
    * started, which may be before it is ready.
    */
-  static async open(options: ReplicaOptions): Promise<Replica> {
+  static async open<Machine extends StateMachine>(options: ReplicaOptions<Machine>): Promise<Replica<Machine>> {
     const replica = await Replica.create(options)
     await replica.start()
     return replica
   }
 
   /** Like {@link open}, but does not start the replica, so that servers can report "not ready" during the start. */
-  static create(options: ReplicaOptions): Promise<Replica> {
-    return Replica.assemble(options, (parts) => new Replica(parts))
+  static create<Machine extends StateMachine>(options: ReplicaOptions<Machine>): Promise<Replica<Machine>> {
+    return Replica.assemble(options, (parts) => new Replica<Machine>(parts))
   }
 
   /** Opens what a replica needs and passes it to `construct`. Closes the data directory again if anything throws. */
@@ -96,7 +86,7 @@ export class Replica extends LocalCalls implements Requests {
     this.#options = options
     this.#readinessLog = new ReadinessLog(options.logger)
     this.#server = server
-    this.security = security
+    this.#security = security
     this.#disk = disk
     this.#urls = new ClientUrls(() => this.id, options.clientUrl)
     this.#runner = createRunner(parts, {
@@ -105,6 +95,14 @@ export class Replica extends LocalCalls implements Requests {
         this.#failure = error
         void this.close().finally(() => options.onFailure(error))
       },
+    })
+    registerRequests(this, {
+      runner: this.#runner,
+      machine: options.machine,
+      security,
+      clientUrl: options.clientUrl,
+      clientUrls: () => this.#urls.list(this.#runner.members),
+      quickStatus: () => this.#quickStatus(),
     })
   }
 
@@ -139,11 +137,6 @@ export class Replica extends LocalCalls implements Requests {
     return reason
   }
 
-  /** Null if the replica can serve stale reads; otherwise the reason why it cannot. */
-  get notReadable(): string | null {
-    return this.#runner.notReadable
-  }
-
   /** Replays the journal, then listens and connects. Idempotent; {@link open} calls it. */
   start(): Promise<void> {
     this.#starting ??= this.#start()
@@ -165,12 +158,12 @@ export class Replica extends LocalCalls implements Requests {
     }
     const stops = [
       this.#clock.every(REASON_MS, () => this.notReady),
-      this.#clock.every(SECURITY_MS, () => void this.security.refresh().then(() => this.security.logWarnings())),
+      this.#clock.every(SECURITY_MS, () => void this.#security.refresh().then(() => this.#security.logWarnings())),
     ]
     this.#stopTimers = () => {
       for (const stop of stops) stop()
     }
-    this.security.logWarnings()
+    this.#security.logWarnings()
     try {
       await this.#runner.start()
     } catch (error) {
@@ -209,26 +202,15 @@ export class Replica extends LocalCalls implements Requests {
     return new EpaxosError(ErrorCode.closed, `the replica has failed: ${cause.message}`, { cause })
   }
 
-  submit(group: Uint8Array, respond: Respond, requester?: Requester): void {
-    this.#runner.requests.submit(group, respond, requester)
-  }
-
-  get isWideArea(): boolean {
-    return this.#runner.requests.isWideArea
-  }
-
-  openStream(): Stream | null {
-    return this.#runner.requests.openStream()
-  }
-
-  read(group: Uint8Array, mode: ReadMode, respond: Respond, min = '', requester?: Requester): void {
-    this.#runner.requests.read(group, mode, respond, min, requester)
-  }
-
+  /**
+   * A token for everything that has executed on this replica. A `min` read with this token sees all of it, on any
+   * replica. Empty before the bootstrap.
+   */
   get token(): string {
     return this.#runner.requests.token
   }
 
+  /** The local state may lack writes that were acknowledged in the last `ageMs` ms. Null if that is unknown. */
   get ageMs(): number | null {
     return this.#runner.requests.ageMs
   }
@@ -247,23 +229,20 @@ export class Replica extends LocalCalls implements Requests {
    * Watches the keys with a prefix for changes. The state machine must report them (`StateMachine.watches`). The watch
    * waits while the replica is not ready, and ends when it is closed.
    */
-  watch(prefix: string | Uint8Array, options: WatchOptions = {}): Watch {
-    const ask = askReplica(this, this.#clock)
+  watch(prefix: IfWatchable<Machine, string | Uint8Array>, options: WatchOptions = {}): Watch {
+    const ask = askReplica(this.#runner.requests, this.#clock)
     return new Watch(prefix, options, (group, isOpen) => ask(group, () => isOpen() && this.#closing === null))
   }
 
+  /**
+   * Takes a backup that contains every write that any replica acknowledged before this call. Rejects with an
+   * `EpaxosError`: `not_ready`, `not_found` for durability "memory", `disk_full`, `storage`, or `closed`.
+   */
   backup(): Promise<Backup> {
     return this.#runner.backup(new Date().toISOString())
   }
 
-  get clientUrl(): string {
-    return this.#options.clientUrl
-  }
-
-  get clientUrls(): readonly string[] {
-    return this.#urls.list(this.#runner.members)
-  }
-
+  /** Returns the membership, even if the replica is not ready. */
   members(): Members {
     const {
       epoch = 0,
@@ -287,15 +266,23 @@ export class Replica extends LocalCalls implements Requests {
     }
   }
 
-  get forWrites(): readonly number[] {
-    return this.#runner.forWrites
-  }
-
-  async change(change: ChangeRequest, force: boolean): Promise<Members> {
+  /**
+   * Adds, removes or replaces a member, or changes the cluster otherwise. Resolves with the new membership once it is
+   * durable on this replica. Rejects with an `EpaxosError` if nothing was changed: `bad_change`, `busy` if another
+   * change came first, `not_ready`, `no_quorum`. Rejects with a `CommandError` with outcome `unknown` if the change may
+   * have been applied.
+   *
+   * @param force apply the change even if fewer than a quorum of the new members are up
+   */
+  async change(change: ChangeRequest, force = false): Promise<Members> {
     await this.#runner.change(change, force)
     return this.members()
   }
 
+  /**
+   * Sets `memoryLimitBytes` until the replica restarts, or with null restores the configured value. Throws an
+   * `EpaxosError` with code `configuration` unless `bytes` is null or a positive integer.
+   */
   setMemoryLimit(bytes: number | null): void {
     if (bytes !== null && !(Number.isInteger(bytes) && bytes > 0)) {
       throw new EpaxosError(ErrorCode.configuration, `invalid memory limit: must be a positive integer, got ${bytes}`)
@@ -303,24 +290,9 @@ export class Replica extends LocalCalls implements Requests {
     this.#runner.memoryLimit.setOwn(bytes)
   }
 
-  onTurn(listener: () => void): () => void {
-    return this.#runner.onTurn(listener)
-  }
-
-  broadcast(notice: Uint8Array): void {
-    this.#runner.broadcast(notice)
-  }
-
-  onBroadcast(listener: BroadcastListener): () => void {
-    return this.#runner.onBroadcast(listener)
-  }
-
-  get instances(): Instances {
-    return this.#runner.instances
-  }
-
+  /** What `epaxos status` shows. Unless the machine has `checksums`, this reads its entire state. */
   status(): Status {
-    return { ...this.quickStatus(), stateHash: this.#stateHash }
+    return { ...this.#quickStatus(), stateHash: this.#stateHash }
   }
 
   /** An exception from the state machine must not hide the rest of the status or crash the server. */
@@ -333,7 +305,7 @@ export class Replica extends LocalCalls implements Requests {
     }
   }
 
-  quickStatus(): QuickStatus {
+  #quickStatus(): QuickStatus {
     const { cluster, durability, engine } = this.#options
     const metrics = this.metrics()
     const { members, clusterVersion } = this.members()
@@ -352,7 +324,7 @@ export class Replica extends LocalCalls implements Requests {
       durability,
       engine,
       server: this.#server.kind,
-      ...this.security.status,
+      ...this.#security.status,
       warnings: this.#warningsOf(metrics),
     }
   }
@@ -360,7 +332,7 @@ export class Replica extends LocalCalls implements Requests {
   #warningsOf({ nearlyFull, full, memoryFull }: Metrics): string[] {
     const isReadOnly = this.#runner.members?.isReadOnly === true
     const refusesWrites = nearlyFull === 1 && full === 0
-    const warnings = [...this.security.warnings, ...(isReadOnly ? [READ_ONLY] : [])]
+    const warnings = [...this.#security.warnings, ...(isReadOnly ? [READ_ONLY] : [])]
     if (memoryFull === 1) warnings.push(MEMORY_FULL)
     return [...warnings, ...(refusesWrites ? [NEARLY_FULL] : []), ...this.#upgradeWarnings]
   }
@@ -380,8 +352,9 @@ export class Replica extends LocalCalls implements Requests {
     return [`the cluster is at ${current} and can be upgraded to ${highest}: ${todo}`]
   }
 
+  /** Returns the current metrics, as served by `GET /metrics`. */
   metrics(): Metrics {
-    const certificateExpiresAtMs = this.security.tls?.expiresAtMs ?? null
+    const certificateExpiresAtMs = this.#security.tls?.expiresAtMs ?? null
     return { ...this.#runner.metrics, ...this.#runner.requests.responses.metrics, certificateExpiresAtMs }
   }
 
@@ -390,7 +363,7 @@ export class Replica extends LocalCalls implements Requests {
    * with an `EpaxosError` with code `configuration` and keeps the old certificate.
    */
   async reloadCertificate(): Promise<void> {
-    await this.security.tls?.reload()
+    await this.#security.tls?.reload()
   }
 
   /** Stops accepting commands, waits up to the request timeout for those in flight, syncs the journal and closes. */

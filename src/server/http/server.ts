@@ -8,11 +8,12 @@ import { isLoopback } from '../../consensus/node/base/addresses.ts'
 import type { Logger } from '../../consensus/node/base/logger.ts'
 import { SILENT } from '../../consensus/node/base/logger.ts'
 import { secretBytes } from '../../consensus/node/options.ts'
+import type { Replica } from '../../consensus/node/replica.ts'
 import { listen } from '../../consensus/transport/links.ts'
 import { UnauthenticatedConnections, watchHandshakes } from '../../consensus/transport/unauthenticated.ts'
 import { WsAcceptor } from '../../consensus/transport/ws-acceptor.ts'
 import { CLIENT_SOCKET_OPTIONS, ClientWebSockets } from '../../store/client-websockets.ts'
-import { assertServable, type StoreRequests } from '../../store/requests.ts'
+import { type StoreRequests, storeRequestsOf } from '../../store/requests.ts'
 import { Accounts } from '../auth/accounts.ts'
 import { ERROR_MAPPINGS } from '../outcomes.ts'
 import { Access } from './access.ts'
@@ -95,8 +96,11 @@ export interface ClientServer {
  * is still replaying its journal; requests are refused until the replica is ready. Rejects with an `EpaxosError` with
  * code `configuration` for invalid options, including a non-loopback address without a secret.
  */
-export async function serveClients(replica: StoreRequests, options: ServeOptions): Promise<ClientServer> {
-  assertServable(replica)
+export function serveClients(replica: Replica, options: ServeOptions): Promise<ClientServer>
+/** @internal */
+export function serveClients(replica: Replica | StoreRequests, options: ServeOptions): Promise<ClientServer>
+export async function serveClients(given: Replica | StoreRequests, options: ServeOptions): Promise<ClientServer> {
+  const replica = storeRequestsOf(given)
   assertNames('a server', options, OPTIONS, ErrorCode.configuration)
   const { host, port: wanted } = options
   if (typeof host !== 'string' || !(wanted >= 0 && wanted <= 65_535)) {

@@ -5,11 +5,12 @@ import { type Runtime, systemRuntime } from '../../consensus/base/runtime.ts'
 import { formatAddress, isLoopback } from '../../consensus/node/base/addresses.ts'
 import { type Logger, SILENT } from '../../consensus/node/base/logger.ts'
 import { secretBytes } from '../../consensus/node/options.ts'
+import type { Replica } from '../../consensus/node/replica.ts'
 import { Subscribers } from '../../consensus/node/subscribers.ts'
 import { listen } from '../../consensus/transport/links.ts'
 import { UnauthenticatedConnections, watchHandshakes } from '../../consensus/transport/unauthenticated.ts'
 import { RespWriter } from '../../store/encoding/resp-writer.ts'
-import { assertKeyValueStore, assertServable, type StoreRequests } from '../../store/requests.ts'
+import { assertKeyValueStore, type StoreRequests, storeRequestsOf } from '../../store/requests.ts'
 import type { Principal } from '../auth/accounts.ts'
 import { Accounts } from '../auth/accounts.ts'
 import { applyToClients } from './admin/clients.ts'
@@ -78,9 +79,12 @@ export interface RedisServer {
  * journal; commands fail with `LOADING` until the replica is ready. Rejects with an `EpaxosError` with code
  * `configuration` for invalid options, a non-loopback address without a secret, or a custom state machine.
  */
-export async function serveRedis(replica: StoreRequests, options: RedisOptions): Promise<RedisServer> {
-  assertServable(replica)
-  assertKeyValueStore(replica)
+export function serveRedis(replica: Replica, options: RedisOptions): Promise<RedisServer>
+/** @internal */
+export function serveRedis(replica: Replica | StoreRequests, options: RedisOptions): Promise<RedisServer>
+export async function serveRedis(given: Replica | StoreRequests, options: RedisOptions): Promise<RedisServer> {
+  const replica = storeRequestsOf(given)
+  assertKeyValueStore(given)
   const secret = secretBytes(options.secret)
   if (secret === null && !isLoopback(options.host)) {
     const what = `a secret is required to serve Redis clients on a non-loopback address (${options.host})`

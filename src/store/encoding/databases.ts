@@ -7,8 +7,8 @@ export const DATABASES = 16
 
 /**
  * Maps a key of a Redis database to a key of the store. Keys of database 0 are stored unchanged, except for three
- * ambiguous kinds, which are prefixed with DATABASE_MARK and 0: the empty key, keys that start with {@link DATABASE_MARK}, and keys with
- * a reserved prefix. So no Redis command can name the key of a lock.
+ * ambiguous kinds, which are prefixed with {@link DATABASE_MARK} and 0: the empty key, keys that start with that mark,
+ * and keys with a reserved prefix. So no Redis command can name the key of a lock.
  */
 export function storedKey(database: number, key: Uint8Array): Uint8Array {
   if (database === 0 && key.length > 0 && key[0] !== DATABASE_MARK && !isReserved(key)) return key

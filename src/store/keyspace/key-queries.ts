@@ -27,8 +27,8 @@ const PAGE_BYTES = 1 << 20
 const HOMES_PER_SCAN = 1 << 13
 
 /**
- * Executes the queries of queries.ts on a keyspace, and shows its keys to watches. Only a page or a watch with a reserved
- * prefix shows reserved keys.
+ * Executes the queries of queries.ts on a keyspace, and shows its keys to watches. Only a page or a watch with a
+ * reserved prefix shows reserved keys.
  */
 export class KeyQueries implements Queries, Watchable {
   readonly #keyspace: Keyspace

@@ -3,6 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Status } from '../../../src/consensus/node/base/requests.ts'
 import { serveClients } from '../../../src/server/http/server.ts'
+import { storeRequestsOf } from '../../../src/store/requests.ts'
 import { killAllCli, runCli } from '../../support/cli.ts'
 import { FakeRequests, fakeMember } from '../../support/clusters/fake-requests.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
@@ -16,7 +17,7 @@ test('reports a replica of another cluster at an advertised address', async () =
   const other = await Replicas.open({ count: 1 })
   const replicas = await Replicas.open({ advertise: ['', other.url(0)] })
   try {
-    await until(() => replicas.replica(0).clientUrls.every((url) => url !== ''), 'addresses learned')
+    await until(() => storeRequestsOf(replicas.replica(0)).clientUrls.every((url) => url !== ''), 'addresses learned')
     const { stdout, code } = await runCli(['status', '--json', '--url', replicas.url(0)])
     assert.is(code, 0)
     const reports = JSON.parse(stdout) as { error?: string }[]

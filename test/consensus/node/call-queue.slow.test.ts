@@ -24,7 +24,7 @@ function callerAt({ runner, process: clock }: Site, isOrdered: boolean): (comman
     openStream: () => requests.openStream(),
   }
   const hasEnded = () => runner.isLeaving
-  const queue = new CallQueue({ replica, clock, requestTimeoutMs: 5000, consistency: 'log', isOrdered, hasEnded })
+  const queue = new CallQueue({ replica, clock, requestTimeoutMs: 5000, isOrdered, hasEnded })
   return (command) =>
     queue.call(encodeGroup([command])).then(
       (result) => Buffer.from(readResult(result).value).toString(),

@@ -3,6 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { statesOfSilent } from '../../../src/server/http/diagnostics.ts'
 import { serveClients } from '../../../src/server/http/server.ts'
+import { storeRequestsOf } from '../../../src/store/requests.ts'
 import type { InstanceTraces } from '../../../src/tools/dashboard/explanation.ts'
 import { type StreamEvent, StreamEventReader, unpack, type Vitals } from '../../../src/tools/dashboard/wire.ts'
 import { FakeRequests, fakeMember } from '../../support/clusters/fake-requests.ts'
@@ -115,7 +116,7 @@ test('an instance is explained with what every member knows, and so is a key', a
   const areLinked = ({ replica }: (typeof replicas.served)[number]) => replica.members().members.every(({ up }) => up)
   await until(() => replicas.served.every(areLinked), 'all links')
   await until(
-    () => replicas.served.every(({ replica }) => replica.instances.touching(WHY, 1).length === 1),
+    () => replicas.served.every(({ replica }) => storeRequestsOf(replica).instances.touching(WHY, 1).length === 1),
     'the write',
   )
   await until(() => new Set(replicas.served.map(({ replica }) => replica.status().stateHash)).size === 1, 'all')

@@ -5,6 +5,7 @@ import { readResult } from '../../../src/store/encoding/command-results.ts'
 import { getCommand } from '../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { Replica } from '../../../src/store/replica.ts'
+import { requestsOf } from '../../../src/consensus/node/replica-requests.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { freePorts } from '../../support/ports.ts'
 import { serverSuite } from '../../support/servers.ts'
@@ -86,7 +87,7 @@ test('a stale read is refused while the journal is being replayed', async () => 
   const [port] = (await freePorts(1)) as [number]
   const peers = [`127.0.0.1:${port}`]
   const replica = await Replica.create({ id: 0, peers, machine: new KeyValueMachine(), durability: 'memory' })
-  assert.match(replica.notReadable ?? '', /journal is being replayed/)
+  assert.match(requestsOf(replica).notReadable ?? '', /journal is being replayed/)
   throws(() => replica.readStale(getCommand('k')), /journal is being replayed/)
   await replica.close()
 })

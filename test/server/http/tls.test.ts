@@ -14,6 +14,7 @@ import { type ClientServer, serveClients } from '../../../src/server/http/server
 import { type RedisServer, serveRedis } from '../../../src/server/redis/index.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
 import { Replica } from '../../../src/store/replica.ts'
+import { storeRequestsOf } from '../../../src/store/requests.ts'
 import { TestCa, validFor } from '../../support/clusters/certificates.ts'
 import { freePorts } from '../../support/ports.ts'
 import { rejects } from '../../support/throws.ts'
@@ -158,7 +159,7 @@ test('a new certificate applies to new connections, and open ones continue; a ba
   }
   // The replica also reloads the files by itself within a minute.
   write(good)
-  await replica.security.refresh()
+  await storeRequestsOf(replica).security.refresh()
   for (const port of [http.port, redis.port]) assert.is.not(await serialNow(port), serial)
   let received = ''
   before.on('data', (bytes) => {

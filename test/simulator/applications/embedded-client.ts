@@ -21,7 +21,6 @@ export class EmbeddedClient {
       replica,
       clock: run.process,
       requestTimeoutMs: host.world.options.requestTimeoutMs,
-      consistency: 'log',
       isOrdered: true,
       hasEnded: () => run.runner.isLeaving,
     })

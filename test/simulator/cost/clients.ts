@@ -52,9 +52,11 @@ async function library(site: Site): Promise<Execute> {
 function embedded({ runner: { requests }, process }: Site, isOrdered: boolean): Execute {
   const replica = { notReady: null, read: requests.read.bind(requests), openStream: () => requests.openStream() }
   const options = { replica, clock: process, requestTimeoutMs: 5000, hasEnded: () => false }
-  const logged = new CallQueue({ ...options, consistency: 'log', isOrdered })
-  const unlogged = new CallQueue({ ...options, consistency: 'linearizable', isOrdered: false })
-  return ({ bytes, reads }) => (reads ? unlogged : logged).call(encodeGroup([bytes]))
+  const logged = new CallQueue({ ...options, isOrdered })
+  const unlogged = new CallQueue({ ...options, isOrdered: false })
+  const read = { consistency: 'linearizable', token: '' } as const
+  return ({ bytes, reads }) =>
+    reads ? unlogged.call(encodeGroup([bytes]), { read }) : logged.call(encodeGroup([bytes]))
 }
 
 /** Encodes a call of a data command; null for any other command, or if its keys cannot be located. */

@@ -65,6 +65,8 @@ export function whenSettled(response: GroupResponse, listener: Respond): void {
 export interface Requester {
   /** Whether replies may be as large as `maxReplyBytes`. Otherwise they are also limited to 8 MiB. */
   readonly acceptsLargeReplies: boolean
+  /** Whether a group that may write is refused with `bad_command`. By default it goes through the log. */
+  readonly onlyReads?: boolean
   /**
    * Lets the client write into the reserve above the memory limit. The replica records in `owedBytes`, initially 0, how
    * much of the reserve the client uses. `unlimited` is for writes that restore what was just removed.

@@ -1,9 +1,11 @@
 import { CommandError, EpaxosError, ErrorCode } from '../../base/errors.ts'
 import { decodeToken, encodeToken } from '../../codec/token.ts'
 import type { Vector } from '../../engine/engine.ts'
+import { FootprintBuilder } from '../../engine/footprint.ts'
 import type { Executor } from '../../execution/executor.ts'
 import { GROUP_HEADER_BYTES } from '../../execution/groups.ts'
 import type { StateMachine } from '../../execution/machine.ts'
+import { prepareGroup } from '../../execution/prepare-group.ts'
 import { isWatch } from '../../execution/watch.ts'
 import { DurationHistogram } from '../../metrics/durations.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
@@ -31,7 +33,7 @@ import { StreamPool } from './writes/stream-pool.ts'
 
 /** The parts of a member that serve client requests in one epoch. */
 export interface ServingParts {
-  readonly options: { readonly machine: Pick<StateMachine, 'keyspace'> }
+  readonly options: { readonly machine: StateMachine }
   readonly core: Pick<Core, 'executed' | 'quorums' | 'peers'>
   readonly executor: Pick<Executor, 'unfinished'>
   readonly expiries: Pick<Expiries, 'before'>
@@ -191,6 +193,8 @@ export class ClientRequests {
     // through the log, where the key is deleted first.
     const isQuorumRead = mode !== 'log' && to.expiries.before(group) === null
     if (isQuorumRead && to.reads.submit(group, nowMs, null, respond, mode === 'ordered', requester)) return
+    if (requester.onlyReads === true && mayWrite(group, to.options.machine))
+      throw new EpaxosError(ErrorCode.badCommand, 'a query must not write: propose this command instead')
     to.proposals.submit(group, nowMs, respond, requester)
   }
 }
@@ -208,6 +212,10 @@ function dispatchQuery(
     throw new EpaxosError(ErrorCode.badCommand, 'invalid consistency for a query: queries cannot go through the log')
   if (to.suspended) throw new EpaxosError(ErrorCode.notReady, 'the disk is full')
   to.reads.query(group, consistency === 'min' ? upTo(to, min) : consistency, respond, requester)
+}
+
+function mayWrite(group: Uint8Array, machine: StateMachine): boolean {
+  return prepareGroup(Uint8Array.from(group), machine, new FootprintBuilder(), null).writeCommands > 0
 }
 
 /** Decodes a read token. Instances that are missing here arrive without being requested, or the read times out. */

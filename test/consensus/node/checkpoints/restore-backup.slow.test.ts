@@ -21,6 +21,7 @@ import { readResult } from '../../../../src/store/encoding/command-results.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
 import { Replica } from '../../../../src/store/replica.ts'
+import { storeRequestsOf } from '../../../../src/store/requests.ts'
 import { runCli, withFolder } from '../../../support/cli.ts'
 import { freePorts } from '../../../support/ports.ts'
 import { until } from '../../../support/until.ts'
@@ -69,7 +70,7 @@ async function read(replica: Replica, key: string): Promise<string> {
 /** The name of a session that a command has opened. */
 function openSession(replica: Replica): Promise<Uint8Array> {
   return new Promise((resolve, reject) => {
-    replica.submit(encodeOpen(), (response) => {
+    storeRequestsOf(replica).submit(encodeOpen(), (response) => {
       if (response.outcome === 'done') resolve(onlyResult(response.results).slice())
       else reject(new CommandError(response.code, response.outcome, response.message))
     })

@@ -9,6 +9,7 @@ import { MAX_FRAME_BYTES } from '../../../../src/consensus/transport/transport.t
 import { incrementCommand, putCommand } from '../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
 import { Replica } from '../../../../src/store/replica.ts'
+import { storeRequestsOf } from '../../../../src/store/requests.ts'
 import { freePorts } from '../../../support/ports.ts'
 import { serverSuite } from '../../../support/servers.ts'
 import { until } from '../../../support/until.ts'
@@ -104,7 +105,7 @@ test('garbage, unknown types, rows, epochs and long frames are dropped and have 
       await peer.hungUp()
     }
     assert.is(victim.status().stateHash, before.stateHash)
-    assert.is(victim.instances.account(NOOP.row, NOOP.slot)?.state, 'unknown')
+    assert.is(storeRequestsOf(victim).instances.account(NOOP.row, NOOP.slot)?.state, 'unknown')
     assert.is(Buffer.from((await victim.propose(incrementCommand('n', 1))).subarray(1)).toString(), '1')
     await until(() => other.status().stateHash === victim.status().stateHash, 'equal states')
   } finally {

@@ -23,7 +23,7 @@ test('an invalid option is refused and named', () => {
     { peers: '127.0.0.1:7101' as unknown as string[] },
     /peers: must be an array of addresses, got 127\.0\.0\.1:7101/,
   )
-  refused({ machine: KeyValueMachine as unknown as KeyValueMachine }, /a state machine with the method footprint/)
+  refused({ machine: KeyValueMachine as unknown as KeyValueMachine }, /must be a state machine.*got a function/)
   refused({ peers: ['127.0.0.1'] }, /must be HOST:PORT, got 127\.0\.0\.1$/)
   refused({ peers: ['127.0.0.1:65536'] }, /invalid address/)
   refused({ peers: ['[::g]:1'] }, /invalid address/)

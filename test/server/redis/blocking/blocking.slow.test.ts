@@ -5,6 +5,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type RedisServer, serveRedis } from '../../../../src/server/redis/index.ts'
 import { KeyValueStore } from '../../../../src/server/redis/store.ts'
+import { storeRequestsOf } from '../../../../src/store/requests.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
 import { HANG_MS, until } from '../../../support/until.ts'
 import { Client } from '../compatibility/conversation.ts'
@@ -47,9 +48,9 @@ async function waits(id: number, command: string): Promise<Client> {
 /** Replica 1 refuses the next request that is submitted to its log. */
 function refuseNextWrite(): void {
   const replica = replicas.replica(1)
-  const { submit } = replica
-  replica.submit = (_, respond) => {
-    replica.submit = submit
+  const { submit } = storeRequestsOf(replica)
+  storeRequestsOf(replica).submit = (_, respond) => {
+    storeRequestsOf(replica).submit = submit
     respond({ outcome: 'refused', code: 'busy', message: 'too much' })
   }
 }
@@ -144,16 +145,16 @@ test('a stream entry wakes all readers, and one consumer per group', async () =>
 /** Counts the requests that replica 1 submits to the log while `body` runs. */
 async function submittedDuring(body: () => Promise<void>): Promise<number> {
   const replica = replicas.replica(1)
-  const { submit } = replica
+  const { submit } = storeRequestsOf(replica)
   let count = 0
-  replica.submit = (group, respond) => {
+  storeRequestsOf(replica).submit = (group, respond) => {
     count++
     submit.call(replica, group, respond)
   }
   try {
     await body()
   } finally {
-    replica.submit = submit
+    storeRequestsOf(replica).submit = submit
   }
   return count
 }

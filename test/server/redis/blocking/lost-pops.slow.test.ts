@@ -3,6 +3,7 @@ import * as assert from 'uvu/assert'
 import type { Respond } from '../../../../src/consensus/node/base/requests.ts'
 import { type RedisServer, serveRedis } from '../../../../src/server/redis/index.ts'
 import { KeyValueStore } from '../../../../src/server/redis/store.ts'
+import { storeRequestsOf } from '../../../../src/store/requests.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
 import { until } from '../../../support/until.ts'
 import { Client } from '../compatibility/conversation.ts'
@@ -41,14 +42,14 @@ function stall(): () => void {
 /** Holds back the next write of the Redis port until the returned function is called. */
 async function holdNextWrite(cause: () => void): Promise<() => void> {
   const replica = replicas.replica(0)
-  const { submit } = replica
+  const { submit } = storeRequestsOf(replica)
   const held = new Promise<[Uint8Array, Respond]>((resolve) => {
-    replica.submit = (group, respond) => resolve([group, respond])
+    storeRequestsOf(replica).submit = (group, respond) => resolve([group, respond])
   })
   cause()
   const [group, respond] = await held
-  replica.submit = submit
-  return () => replica.submit(group, respond)
+  storeRequestsOf(replica).submit = submit
+  return () => storeRequestsOf(replica).submit(group, respond)
 }
 
 test('a pop that is applied after its UNKNOWN reply is put back; other commands are not', async () => {
@@ -71,7 +72,7 @@ test('a pop that is applied after its UNKNOWN reply is put back; other commands 
   })
   for (const received of await Promise.all(replies)) assert.match(received.at(-1) as string, /^-UNKNOWN/)
   resume()
-  await until(() => replicas.replica(0).keys?.has(Buffer.from('text')) === false, 'the late commands')
+  await until(() => storeRequestsOf(replicas.replica(0)).keys?.has(Buffer.from('text')) === false, 'the late commands')
   await replicas.ready()
   const reader = connect()
   await reader.untilReply('sort jobs alpha', /^\*3 \$1 a \$1 b \$1 c$/)

@@ -3,6 +3,7 @@ import { connect, type Socket } from 'node:net'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type RedisOptions, type RedisServer, serveRedis } from '../../../../src/server/redis/index.ts'
+import { storeRequestsOf } from '../../../../src/store/requests.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
 import { rejects } from '../../../support/throws.ts'
 import { assertWithin } from '../../../support/time-limits.ts'
@@ -267,7 +268,7 @@ test('a wildcard address is never advertised: clients get the local address of t
     return one
   }
   try {
-    await until(() => others.replica(0).forWrites.length === 3, 'all to be known as ready')
+    await until(() => storeRequestsOf(others.replica(0)).forWrites.length === 3, 'all to be known as ready')
     const listeners: Client[] = []
     for (const host of ['127.0.0.1', '127.0.0.2']) {
       const [one, other] = [await clientAt(a, host), await clientAt(b, host)]

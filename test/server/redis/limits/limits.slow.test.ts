@@ -3,7 +3,7 @@ import { text } from 'node:stream/consumers'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type RedisServer, serveRedis } from '../../../../src/server/redis/index.ts'
-import type { StoreRequests } from '../../../../src/store/requests.ts'
+import { storeRequestsOf } from '../../../../src/store/requests.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
 import { until } from '../../../support/until.ts'
 import { Client } from '../compatibility/conversation.ts'
@@ -80,7 +80,7 @@ test('an atomic operation that is too large gets an error, and other clients are
 
 test('an unexpected error closes its own connection, and no other', async () => {
   const logged: string[] = []
-  const broken = new Proxy(replicas.replica(0) as StoreRequests, {
+  const broken = new Proxy(storeRequestsOf(replicas.replica(0)), {
     get(replica, name) {
       if (name === 'submit') throw new TypeError('no such thing')
       const found = Reflect.get(replica, name, replica)
