@@ -2,13 +2,12 @@ import { type Abortable, NO_SIGNALS, takeSignal } from '../consensus/base/abort.
 import { CommandError, ErrorCode } from '../consensus/base/errors.ts'
 import { built } from '../consensus/execution/arguments.ts'
 import type { StateMachine } from '../consensus/execution/machine.ts'
+import type { ReplicaParts } from '../consensus/node/assemble.ts'
 import type { QueryOptions } from '../consensus/node/local-calls.ts'
 import type { ReplicaOptions } from '../consensus/node/options.ts'
 import { Replica as ConsensusReplica } from '../consensus/node/replica.ts'
 import type { AnyMachine, Unsupported } from '../consensus/node/support.ts'
 import { IN_PROCESS, type InProcessPort } from './base/in-process.ts'
-import type { ReplicaParts } from '../consensus/node/assemble.ts'
-import { storeRequestsOf } from './requests.ts'
 import type { PutOptions, TransactionResponse } from './encoding/calls.ts'
 import * as calls from './encoding/calls.ts'
 import type { Bytes, Transaction } from './encoding/commands.ts'
@@ -16,6 +15,7 @@ import { InProcessServer } from './in-process-server.ts'
 import { jsonCall } from './json/call.ts'
 import type { JsonArguments, JsonCommands, JsonName, JsonResult } from './json/types.ts'
 import { KeyValueMachine } from './key-value/machine.ts'
+import { storeRequestsOf } from './requests.ts'
 
 /** `Type` if the machine is a key-value store. */
 export type IfStore<Machine, Type> = Machine extends { readonly users: KeyValueMachine['users'] }

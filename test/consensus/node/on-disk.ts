@@ -33,7 +33,8 @@ export interface OnDisk {
 
 /** Opens a single-member replica in a real data directory, and waits until it is ready. */
 export async function openMember(path: string, journalKind = DEFAULT_JOURNAL): Promise<OnDisk> {
-  const owner = { cluster: 'on-disk', id: 0, replicas: 1, formatVersion: FORMAT_VERSION }
+  const machine = new KeyValueMachine()
+  const owner = { cluster: 'on-disk', id: 0, replicas: 1, formatVersion: FORMAT_VERSION, machineKind: machine.kind }
   const directory = await DataDirectory.open(path, owner, journalKind)
   const failures: Error[] = []
   try {
@@ -52,7 +53,7 @@ export async function openMember(path: string, journalKind = DEFAULT_JOURNAL): P
       startNonce: randomBytes(START_NONCE_BYTES),
       identity,
       engine: wasmEngine.make(1),
-      machine: new KeyValueMachine(),
+      machine,
       journal,
       checkpoints: await openCheckpoints(directory.checkpointsPath),
       checkpointLimits: LIMITS,

@@ -10,7 +10,9 @@ function followsBinary(name: string, from: string): Mutant {
     {
       file: 'consensus/node/member/member-parts.ts',
       from: 'machine.versioning?.useVersion(members.clusterVersion)',
-      to: 'machine.versioning?.useVersion(members.clusterVersion)\n' + '    machine.isLaterProgram = identity.known?.machine > 0',
+      to:
+        'machine.versioning?.useVersion(members.clusterVersion)\n' +
+        '    machine.isLaterProgram = identity.known?.machine > 0',
     },
     { file: LIST_MACHINE, from, to: from.replace('#isLater', 'isLaterProgram') },
   ]
