@@ -111,6 +111,15 @@ export function reasonOf(error: Error & { readonly code?: string }): string {
   return message === 'socket hang up' ? 'connection closed without a response (the port may require TLS)' : message
 }
 
+/** Returns what was thrown if it is an error, from any realm; otherwise an error that has it as its cause. */
+export function asError(thrown: unknown): Error {
+  if (thrown instanceof Error || Object.prototype.toString.call(thrown) === '[object Error]') return thrown as Error
+  // `String` throws for an object without a prototype.
+  const isObject = typeof thrown === 'object' && thrown !== null
+  const text = isObject ? (thrown as { readonly message?: unknown }).message : String(thrown)
+  return new Error(typeof text === 'string' ? text : 'an object that is not an Error was thrown', { cause: thrown })
+}
+
 /** V8's complete messages. A part of a message proves nothing, because messages may quote the input of a client. */
 const OUT_OF_MEMORY: ReadonlySet<string> = new Set([
   'Maximum call stack size exceeded',

@@ -10,11 +10,12 @@ import { MAX_INSTANCE_RESULT_BYTES, type ResultWriter, Status } from './results.
 import { EXCEEDED, NO_EFFECT, type Session } from './session.ts'
 import type { SessionRegistry } from './sessions.ts'
 import { enterStream, NOT_NEXT } from './streams.ts'
+import { callApply } from './user-code.ts'
 
 /** The fixed cost of a command or an instance, as the number of bytes that can be copied in about the same time. */
 export const COMMAND_WORK = 1024
 
-/** The work between two checks of the clock. */
+/** The work between two checks of the clock, if the work of commands bounds their time. */
 const CLOCK_CHECK_WORK = 32 * COMMAND_WORK
 
 /** The machine's maintenance waits until commands have done this much work: that of a few small ones. */
@@ -39,6 +40,8 @@ export interface BudgetLimits {
   /** Returns the current time in ms. */
   readonly now: () => number
   readonly listener?: LongCommandListener | undefined
+  /** Whether any command may block for long, whatever its work. The clock is then checked after each. */
+  readonly mayBlock?: boolean
 }
 
 /**
@@ -49,6 +52,7 @@ export class Budget {
   /** Whether nothing is left for this turn. */
   spent = false
   readonly #limits: BudgetLimits
+  readonly #checkWork: number
   #left = 0
   #endMs = 0
   /** The work since the clock was last checked. */
@@ -58,6 +62,7 @@ export class Budget {
 
   constructor(limits: BudgetLimits) {
     this.#limits = limits
+    this.#checkWork = limits.mayBlock === true ? 0 : CLOCK_CHECK_WORK
     this.renew()
   }
 
@@ -81,7 +86,7 @@ export class Budget {
     this.#left -= work
     if (this.#left <= 0) this.spent = true
     this.#unseen += work
-    if (this.#unseen < CLOCK_CHECK_WORK) return
+    if (this.#unseen < this.#checkWork) return
     this.#unseen = 0
     if (work >= LONG_WORK) this.#limits.listener?.afterLongCommand(work, this.#seenMs)
     this.#seenMs = this.#limits.now()
@@ -439,7 +444,7 @@ export class BatchExecution {
   #applyTo(result: ResultBuffer): boolean {
     const account = this.#account
     result.allow(account.forWrite(this.#machine.sizes?.liveBytes ?? 0))
-    this.#machine.apply(this.#bytes, this.#group.commandStart, this.#group.commandEnd, result)
+    callApply(this.#machine, this.#bytes, this.#group.commandStart, this.#group.commandEnd, result)
     const { work, excess } = result
     this.#work += work
     account.drawWrite(work, excess === null ? result.written : 0)

@@ -1,3 +1,4 @@
+import { asError } from '../base/errors.ts'
 import type { Engine, Vector } from '../engine/engine.ts'
 import { assert } from '../protocol/assert.ts'
 import type { ExecutedSet } from '../protocol/executed.ts'
@@ -224,6 +225,11 @@ export class Executor {
     return (hi >>> 11) * 2 ** 32 + (lo >>> 0) || 1
   }
 
+  /** Whether {@link quickHash} can cover the state, so that peers can compare it with theirs. */
+  get isComparable(): boolean {
+    return this.#options.machine.checksums !== undefined || !this.#snapshotHash.isDisabled
+  }
+
   /**
    * Starts a snapshot of the current state and sessions. Call it only {@link betweenComponents}, so that it reflects
    * the set of executed instances. One snapshot is open at a time. The call is fast unless the machine has no
@@ -338,6 +344,10 @@ export class SnapshotHash {
     this.#isDisabled = machine.incremental !== undefined
   }
 
+  get isDisabled(): boolean {
+    return this.#isDisabled
+  }
+
   /** Returns the hash of the state after `executed`, or null if hashing is disabled. */
   after(executed: Vector): string | null {
     if (this.#isDisabled) return null
@@ -348,7 +358,7 @@ export class SnapshotHash {
       this.#hash = hashChunks(this.#beginning())
     } catch (error) {
       this.#isDisabled = true
-      this.#failed(error as Error)
+      this.#failed(asError(error))
     }
     this.#executed = now
     return this.#isDisabled ? null : this.#hash

@@ -1,4 +1,3 @@
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import type { FootprintBuilder } from '../engine/footprint.ts'
 import type { ClusterVersion } from '../protocol/cluster-version.ts'
 import type { ResultBuffer } from './result-buffer.ts'
@@ -11,8 +10,14 @@ import type { ResultBuffer } from './result-buffer.ts'
  * Four methods are required. Each of the other properties is a capability, which is either absent or an object with all
  * of its members; `Replica.open` rejects anything else. Only `close` may be async.
  *
- * A command is passed as a range of a larger array, `bytes[start, end)`. The array is valid only during the call, and
- * the bytes outside the range belong to other commands.
+ * A command is passed as a range of a larger array, `bytes[start, end)`. The array is valid only during the call, must
+ * not be modified, and holds other commands outside the range. `keys` and `result` are valid only during the call, too.
+ *
+ * Each call blocks the event loop. The replica handles its peers between slow calls, but takes a single call that waits
+ * for more than a second for a pause of its process: the outcome of the requests in flight is then unknown.
+ *
+ * An object serves one replica, once: `Replica.open` refuses one that another replica uses or has used. If a method
+ * calls `propose` or `close` of a replica, that takes effect after the method has returned; `readStale` is refused.
  */
 export interface StateMachine {
   /**
@@ -26,7 +31,8 @@ export interface StateMachine {
    * Applies the command and writes its result to `result`.
    *
    * A command whose footprint has no written key must not modify the state. It is applied only on the replica that
-   * responds to the client, and is refused if this method throws. For any other command, this method must not throw.
+   * responds to the client, and is refused if this method throws. For any other command, this method must not throw:
+   * the replica would stop, and so would its peers. Returning a promise counts as throwing.
    *
    * The buffer drops a result that no client is waiting for or that exceeds `result.budget`. Check the budget before
    * you build an expensive result, but never let the effects of a command depend on it.
@@ -336,43 +342,3 @@ export type ChangeListener = (
   valueEnd?: number,
   hasExpired?: boolean,
 ) => void
-
-/**
- * Adds the footprint of a command to `keys`. Throws only `EpaxosError`s: any other error from the machine becomes
- * `bad_command`, because an invalid command from a client must not stop the replica.
- */
-export function addFootprint(
-  machine: StateMachine,
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-  keys: FootprintBuilder,
-): void {
-  try {
-    machine.footprint(bytes, start, end, keys)
-  } catch (cause) {
-    throw refusalOf(cause)
-  }
-}
-
-/** Writes the time into a command; see {@link Timestamps.stamp}. Throws like {@link addFootprint}. */
-export function addTime(
-  machine: StateMachine,
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-  now: () => number | null,
-): void {
-  try {
-    machine.timestamps?.stamp(bytes, start, end, now)
-  } catch (cause) {
-    throw refusalOf(cause)
-  }
-}
-
-/** Returns the error for a client whose command the machine rejected by throwing `cause`. */
-export function refusalOf(cause: unknown): EpaxosError {
-  if (cause instanceof EpaxosError) return cause
-  const why = cause instanceof Error ? cause.message : String(cause)
-  return new EpaxosError(ErrorCode.badCommand, `the state machine rejected the command: ${why}`, { cause })
-}

@@ -4,7 +4,7 @@ import { writeU32 } from './bytes.ts'
 import { GroupReader } from './group-reader.ts'
 import { GroupKind, MAX_GROUP_KEYS, MAX_SESSION_ID_BYTES, malformed, ONLY_READS } from './groups.ts'
 import type { StateMachine } from './machine.ts'
-import { refusalOf } from './machine.ts'
+import { addFootprint, addTime, refusalOf } from './user-code.ts'
 
 export interface PreparedGroup {
   readonly kind: GroupKind
@@ -80,8 +80,8 @@ function prepareCommands(
   while (reader.next()) {
     const { commandStart, commandEnd } = reader
     const { writes, unchanging } = keys
-    machine.footprint(group, commandStart, commandEnd, keys)
-    if (now !== null) machine.timestamps?.stamp(group, commandStart, commandEnd, now)
+    addFootprint(machine, group, commandStart, commandEnd, keys)
+    if (now !== null) addTime(machine, group, commandStart, commandEnd, now)
     const onlyReads = keys.writes === writes
     if (!onlyReads) writeCommands++
     if (keys.writes - writes > keys.unchanging - unchanging) changes++

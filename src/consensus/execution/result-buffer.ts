@@ -1,4 +1,5 @@
-import { type Allowance, type Excess, NO_LIMITS, type Resource } from './allowance.ts'
+import { isRange } from '../engine/footprint.ts'
+import { type Allowance, type Excess, NO_LIMITS, RESOURCES, type Resource } from './allowance.ts'
 import { copyBytes, writeU32 } from './bytes.ts'
 
 /** The empty result. */
@@ -13,6 +14,9 @@ const encoder = new TextEncoder()
  * The buffer to which a state machine appends the result of a command. The caller sets a size limit with {@link begin}.
  * A result that exceeds the limit is dropped, so a machine need not check it; one whose results are expensive to build
  * should check {@link budget} first.
+ *
+ * The buffer is valid only during the call of `apply`. It holds the results of other commands too, so its methods throw
+ * a `RangeError` for arguments that would corrupt those.
  */
 export class ResultBuffer {
   #start = 0
@@ -50,8 +54,9 @@ export class ResultBuffer {
     this.end += 4
   }
 
-  /** Appends `source[start, end)`. */
+  /** Appends a copy of `source[start, end)`. Throws a `RangeError` if that is not a range of a `Uint8Array`. */
   bytes(source: Uint8Array, start = 0, end = source.length): void {
+    if (!isRange(source, start, end)) throw notBytes(source, start, end)
     if (!this.#reserve(end - start)) return
     copyBytes(source, start, end, this.all, this.end)
     this.end += end - start
@@ -62,9 +67,11 @@ export class ResultBuffer {
     this.bytes(encoder.encode(text))
   }
 
-  /** Replaces the `u32` that was written when {@link length} was `at`. */
+  /** Replaces the `u32` that was written when {@link length} was `at`. Throws a `RangeError` if there is none. */
   patchU32(at: number, value: number): void {
-    if (this.#limit >= 0) writeU32(this.all, this.#start + at, value)
+    if (this.#limit < 0) return
+    if (at >>> 0 !== at || at + 4 > this.length) throw invalid('offset', 'that of a u32 in the result', at)
+    writeU32(this.all, this.#start + at, value)
   }
 
   /** Drops the result. Call it if the result would exceed the budget, or is expensive and not wanted. */
@@ -86,6 +93,7 @@ export class ResultBuffer {
    * all replicas, because the writes of a group share that allowance.
    */
   addWork(work: number): void {
+    if (typeof work !== 'number' || !(work >= 0)) throw invalid('work', 'a number of 0 or more', work)
     this.work += work
   }
 
@@ -111,6 +119,8 @@ export class ResultBuffer {
    * its {@link allowance}. The replica retries it with a larger allowance, or returns an error to its client.
    */
   exceed(resource: Resource, needed: number): void {
+    if (!RESOURCES.includes(resource)) throw invalid('resource', `one of ${RESOURCES.join(', ')}`, resource)
+    if (typeof needed !== 'number' || !(needed >= 0)) throw invalid('amount', 'a number of 0 or more', needed)
     this.excess = { resource, needed }
   }
 
@@ -188,6 +198,16 @@ export class ResultBuffer {
     larger.set(this.all.subarray(0, this.end))
     this.all = larger
   }
+}
+
+function invalid(what: string, rule: string, given: unknown): RangeError {
+  return new RangeError(`invalid ${what} in a result: must be ${rule}, got ${String(given)}`)
+}
+
+function notBytes(source: Uint8Array, start: number, end: number): RangeError {
+  if (!isRange(source, 0, 0))
+    return invalid('bytes', 'a Uint8Array', Object.prototype.toString.call(source).slice(8, -1))
+  return invalid('range', `within ${source.length} bytes`, `${start} to ${end}`)
 }
 
 /**

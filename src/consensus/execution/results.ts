@@ -1,9 +1,10 @@
-import { CommandError, EpaxosError, ErrorCode } from '../base/errors.ts'
+import { asError, CommandError, EpaxosError, ErrorCode } from '../base/errors.ts'
 import { ProtocolError } from '../protocol/assert.ts'
 import { type Allowance, NO_LIMITS, RESOURCES, type Resource } from './allowance.ts'
 import { readU32, writeU32 } from './bytes.ts'
 import type { StateMachine } from './machine.ts'
 import { NOTHING, ResultBuffer } from './result-buffer.ts'
+import { callApply } from './user-code.ts'
 
 export { NOTHING }
 
@@ -108,6 +109,7 @@ export class ResultWriter {
     out.begin()
     this.#groupStart = out.end
     out.skip(GROUP_HEADER_BYTES)
+    out.clear(out.end)
     this.#count = 0
   }
 
@@ -138,6 +140,8 @@ export class ResultWriter {
     }
     out.all[this.#resultStart] = status
     writeU32(out.all, this.#resultStart + 1, length)
+    // A machine that has kept the buffer must not write between two results.
+    out.clear(out.end)
     this.#count++
     return length
   }
@@ -174,7 +178,7 @@ export class ResultWriter {
     out.allow(allowance)
     let work = 0
     try {
-      machine.apply(bytes, start, end, out)
+      callApply(machine, bytes, start, end, out)
       // The cost is at least the bytes of the result, including dropped ones up to the budget.
       work = Math.max(Math.min(out.written, budget), out.work)
       if (out.excess === null && !out.isHalted) this.end(Status.applied)
@@ -201,7 +205,7 @@ export class ResultWriter {
   /** Adds the result of a read that failed with `error`. Rethrows the error if it is an invariant violation. */
   fail(error: unknown): void {
     if (error instanceof ProtocolError) throw error
-    const why = error instanceof Error ? error.message : String(error)
+    const why = asError(error).message
     this.add(Status.failed, new TextEncoder().encode(why.slice(0, MAX_REASON_LENGTH)))
   }
 
@@ -250,6 +254,7 @@ export class ResultWriter {
     out.u8(status)
     out.u32(result.length)
     out.bytes(result)
+    out.clear(out.end)
     this.#count++
   }
 }

@@ -199,7 +199,8 @@ export class Watch implements AsyncIterable<Change> {
     if (!isBytes(bytes))
       throw new EpaxosError(ErrorCode.badCommand, 'invalid watch prefix: must be a string or a Uint8Array')
     const { token, present = false } = options
-    this.#prefix = bytes.slice()
+    // `slice` would not copy a `Buffer`.
+    this.#prefix = new Uint8Array(bytes)
     this.#token = token ?? (present ? FROM_PRESENT : FROM_NOW)
     this.#poll = poll
     this.#ended = ended

@@ -1,6 +1,7 @@
 import { abortedBy, firstAborted, NO_SIGNALS, onAbort, type Signals } from '../base/abort.ts'
 import { CommandError, ErrorCode } from '../base/errors.ts'
 import { onlyResult, onlyStatus, Status } from '../execution/results.ts'
+import { isInUserCode } from '../execution/user-code.ts'
 import type { Clock } from './base/clock.ts'
 import {
   type Consistency,
@@ -14,6 +15,12 @@ import {
 
 /** The interval at which waiting calls are retried. */
 const RETRY_MS = 10
+
+/**
+ * Submitting a call runs `footprint` and `stamp` of the state machine. Once a burst of calls has taken this many ms,
+ * the others wait, so that the replica handles its peers, and does not take the delay for a pause of its process.
+ */
+const BURST_MS = 200
 
 /** The refusals that end by themselves. `busy` is not retried, because it is the backpressure on the application. */
 const TRANSIENT: readonly ErrorCode[] = [ErrorCode.notReady, ErrorCode.clock]
@@ -60,6 +67,8 @@ export class CallQueue {
   #stream: Stream | null = null
   /** The ordered calls that may still execute here, including those that were reported as unknown. */
   #unsettled = 0
+  /** The time that submitting has taken in the current burst, in ms. */
+  #burstMs = 0
 
   constructor(options: CallQueueOptions) {
     this.#options = options
@@ -80,6 +89,21 @@ export class CallQueue {
   }
 
   #submit(call: Call): void {
+    if (this.#burstMs >= BURST_MS || isInUserCode()) return this.#wait(call)
+    const { clock } = this.#options
+    const startMs = clock.now()
+    this.#send(call)
+    const beforeMs = this.#burstMs
+    this.#burstMs += clock.now() - startMs
+    // The timer runs once the event loop has turned, so calls that are spread over many turns never wait.
+    if (beforeMs < BURST_MS / 2 && this.#burstMs >= BURST_MS / 2) clock.after(0, () => this.#endBurst())
+  }
+
+  #endBurst(): void {
+    this.#burstMs = 0
+  }
+
+  #send(call: Call): void {
     const { replica, isOrdered } = this.#options
     const { group, read } = call
     call.state = 'submitted'

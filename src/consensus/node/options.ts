@@ -13,7 +13,7 @@ import type { TlsFiles } from '../tls/credentials.ts'
 import { type Address, parseAddress } from '../transport/links.ts'
 import type { ServerKind } from '../transport/server.ts'
 import { formatAddress, isAnyHost, isLoopback, whyNotAdvertised } from './base/addresses.ts'
-import { type Logger, SILENT } from './base/logger.ts'
+import { guardedLogger, type Logger } from './base/logger.ts'
 import {
   BACKLOG_LIMIT_BYTES,
   type Durability,
@@ -141,7 +141,8 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
   readonly logger?: Logger
   /**
    * Called once if the replica stops because of an error: storage failed, the peers refused it, the state machine
-   * threw, or an invariant was violated. Without `onFailure` and `logger`, a process warning is emitted.
+   * threw, or an invariant was violated. Without `onFailure` and `logger`, a process warning is emitted. The replica
+   * has closed by then. An error that the callback throws is an unhandled rejection.
    */
   readonly onFailure?: (error: Error) => void
 }
@@ -209,6 +210,17 @@ const NAMES: Record<keyof ReplicaOptions, true> = {
   onFailure: true,
 }
 
+/** The options whose other checks would accept a wrong type, such as the text of an environment variable. */
+const TYPES = {
+  bootstrap: 'boolean',
+  exitIfRefused: 'boolean',
+  data: 'string',
+  advertise: 'string',
+  requestTimeoutMs: 'number',
+  upgradeAfterMs: 'number',
+  onFailure: 'function',
+} as const
+
 /** Rejects misspelled options: without `bootstrap: false`, a replica that lost its disk could form a new cluster. */
 export function assertOptionNames(options: ReplicaOptions): void {
   assertNames('a replica', options, Object.keys(NAMES), ErrorCode.configuration)
@@ -217,6 +229,10 @@ export function assertOptionNames(options: ReplicaOptions): void {
 /** Checks the options and fills in the defaults. Throws an `EpaxosError` with code `configuration`. */
 export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   assertOptionNames(options)
+  for (const [name, type] of Object.entries(TYPES)) {
+    const value = options[name as keyof typeof TYPES]
+    check(value == null || typeof value === type, `invalid ${name}: must be a ${type}, got ${typeof value}`)
+  }
   const { cluster = 'local', durability = 'fsync', engine = 'wasm', server } = options
   const { journal = DEFAULT_JOURNAL } = options
   const placement =
@@ -298,7 +314,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     ordered,
     known: knownWith(machine),
     data: durability === 'fsync' ? (options.data as string) : null,
-    logger: options.logger ?? SILENT,
+    logger: guardedLogger(options.logger),
     onFailure: options.onFailure ?? (options.logger === undefined ? warnOfFailure : () => {}),
   }
 }
@@ -337,7 +353,8 @@ function warnOfFailure({ message, stack = '' }: Error): void {
 export function secretBytes(given: Uint8Array | string | null | undefined): Uint8Array | null {
   const secret = typeof given === 'string' ? new TextEncoder().encode(given) : (given ?? null)
   check(secret === null || secret.length >= 8, 'invalid secret: must be at least 8 bytes long')
-  return secret
+  // The caller may erase its copy.
+  return secret === null ? null : new Uint8Array(secret)
 }
 
 /** Throws an `EpaxosError` with code `configuration` if other machines could connect without a secret. */

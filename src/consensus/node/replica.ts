@@ -3,6 +3,7 @@ import { VERSION } from '../base/version.ts'
 import { FORMAT_VERSION } from '../codec/primitives/limits.ts'
 import { closeMachine } from '../execution/lifecycle.ts'
 import type { StateMachine } from '../execution/machine.ts'
+import { isInUserCode } from '../execution/user-code.ts'
 import { Watch, type WatchOptions } from '../execution/watch.ts'
 import { type Metrics, statusOf } from '../metrics/metrics.ts'
 import { clusterVersionText, isSameClusterVersion, MIN_CLUSTER_VERSION } from '../protocol/cluster-version.ts'
@@ -17,6 +18,7 @@ import { ClientUrls } from './client-urls.ts'
 import { MEMORY_FULL } from './clients/writes/memory-limit.ts'
 import { NEARLY_FULL } from './clients/writes/write-limits.ts'
 import type { Disk } from './disk.ts'
+import { checkedChange } from './epochs/changes.ts'
 import type { EpochRunner } from './epochs/epoch-runner.ts'
 import { askReplica, LocalCalls } from './local-calls.ts'
 import type { ReplicaOptions, ResolvedOptions } from './options.ts'
@@ -275,7 +277,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
    * @param force apply the change even if fewer than a quorum of the new members are up
    */
   async change(change: ChangeRequest, force = false): Promise<Members> {
-    await this.#runner.change(change, force)
+    await this.#runner.change(checkedChange(change, force), force)
     return this.members()
   }
 
@@ -332,7 +334,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
   #warningsOf({ nearlyFull, full, memoryFull }: Metrics): string[] {
     const isReadOnly = this.#runner.members?.isReadOnly === true
     const refusesWrites = nearlyFull === 1 && full === 0
-    const warnings = [...this.#security.warnings, ...(isReadOnly ? [READ_ONLY] : [])]
+    const warnings = [...this.#runner.stateWarnings, ...this.#security.warnings, ...(isReadOnly ? [READ_ONLY] : [])]
     if (memoryFull === 1) warnings.push(MEMORY_FULL)
     return [...warnings, ...(refusesWrites ? [NEARLY_FULL] : []), ...this.#upgradeWarnings]
   }
@@ -368,7 +370,8 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
 
   /** Stops accepting commands, waits up to the request timeout for those in flight, syncs the journal and closes. */
   close(): Promise<void> {
-    this.#closing ??= this.#close()
+    // Called by the state machine or the logger, it must not stop the replica in the middle of a command.
+    this.#closing ??= isInUserCode() ? Promise.resolve().then(() => this.#close()) : this.#close()
     return this.#closing
   }
 

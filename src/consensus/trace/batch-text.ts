@@ -3,7 +3,7 @@ import { bytesOfKey, FootprintBuilder, type Key } from '../engine/footprint.ts'
 import { GroupReader } from '../execution/group-reader.ts'
 import { GROUP_KIND_AT, GroupKind } from '../execution/groups.ts'
 import type { StateMachine } from '../execution/machine.ts'
-import { addFootprint } from '../execution/machine.ts'
+import { addFootprint } from '../execution/user-code.ts'
 import { keyText } from './key-text.ts'
 
 /** The maximum number of keys shown. */

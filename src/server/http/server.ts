@@ -5,8 +5,7 @@ import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { assertNames } from '../../consensus/execution/arguments.ts'
 import type { PortMetrics } from '../../consensus/metrics/metrics.ts'
 import { isLoopback } from '../../consensus/node/base/addresses.ts'
-import type { Logger } from '../../consensus/node/base/logger.ts'
-import { SILENT } from '../../consensus/node/base/logger.ts'
+import { guardedLogger, type Logger } from '../../consensus/node/base/logger.ts'
 import { secretBytes } from '../../consensus/node/options.ts'
 import type { Replica } from '../../consensus/node/replica.ts'
 import { listen } from '../../consensus/transport/links.ts'
@@ -151,7 +150,8 @@ class ClientPort {
   #warnedAtMs = Number.NEGATIVE_INFINITY
 
   constructor(replica: StoreRequests, options: ServeOptions & { readonly secret: Uint8Array | null }) {
-    const { host, allowedOrigins = [], openPaths, logger = SILENT, secret, isPrepared = () => true } = options
+    const { host, allowedOrigins = [], openPaths, secret, isPrepared = () => true } = options
+    const logger = guardedLogger(options.logger)
     this.#options = options
     this.replica = replica
     this.logger = logger

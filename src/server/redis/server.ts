@@ -3,7 +3,7 @@ import { createServer as createTlsServer } from 'node:tls'
 import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { type Runtime, systemRuntime } from '../../consensus/base/runtime.ts'
 import { formatAddress, isLoopback } from '../../consensus/node/base/addresses.ts'
-import { type Logger, SILENT } from '../../consensus/node/base/logger.ts'
+import { guardedLogger, type Logger, SILENT } from '../../consensus/node/base/logger.ts'
 import { secretBytes } from '../../consensus/node/options.ts'
 import type { Replica } from '../../consensus/node/replica.ts'
 import { Subscribers } from '../../consensus/node/subscribers.ts'
@@ -148,7 +148,8 @@ export class RedisPort implements Port, RedisServer {
     options: RedisOptions & { readonly secret: Uint8Array | null },
     runtime: Runtime,
   ) {
-    const { host, port, advertise, secret, maxConnections, logger = SILENT } = options
+    const { host, port, advertise, secret, maxConnections } = options
+    const logger = guardedLogger(options.logger)
     this.replica = replica
     this.runtime = runtime
     this.sinceMs = runtime.now()

@@ -1,4 +1,10 @@
-/** The logger interface of a replica; pino loggers are compatible. */
+import { asError, EpaxosError, ErrorCode } from '../../base/errors.ts'
+import { callUserCode, isPromise } from '../../execution/user-code.ts'
+
+/**
+ * The logger interface of a replica; pino loggers are compatible. If a method throws or rejects, its line is lost, and
+ * the first such failure is reported as a process warning.
+ */
 export interface Logger {
   info(fields: object, message: string): void
   warn(fields: object, message: string): void
@@ -11,4 +17,33 @@ export const SILENT: Logger = { info: () => {}, warn: () => {}, error: () => {} 
 export function warn(logger: Logger, message: string): void {
   if (logger === SILENT) process.emitWarning(message, 'EpaxosWarning')
   else logger.warn({}, message)
+}
+
+/**
+ * Returns a logger that never throws, for the option `logger`: lines are logged in the middle of changes of state.
+ * Throws an `EpaxosError` with code `configuration` if a method is missing.
+ */
+export function guardedLogger(given: Logger | undefined): Logger {
+  const logger = given ?? SILENT
+  if (logger === SILENT) return SILENT
+  let hasFailed = false
+  const failed = (thrown: unknown): void => {
+    if (!hasFailed) warn(SILENT, `failed to log a line: ${asError(thrown).message}`)
+    hasFailed = true
+  }
+  const guarded = (level: keyof Logger): Logger[keyof Logger] => {
+    if (typeof logger[level] !== 'function') {
+      const why = `must have the methods info, warn and error, got one without ${level}`
+      throw new EpaxosError(ErrorCode.configuration, `invalid logger: ${why}`)
+    }
+    return (fields, message) => {
+      try {
+        const returned: unknown = callUserCode(() => logger[level](fields, message))
+        if (isPromise(returned)) returned.then(undefined, failed)
+      } catch (thrown) {
+        failed(thrown)
+      }
+    }
+  }
+  return { info: guarded('info'), warn: guarded('warn'), error: guarded('error') }
 }

@@ -1,4 +1,5 @@
 import { Budget, type LongCommandListener } from '../../execution/batch-execution.ts'
+import type { StateMachine } from '../../execution/machine.ts'
 import type { Clock } from '../base/clock.ts'
 
 /** About 10 ms for a machine as fast as the key-value store. */
@@ -7,9 +8,16 @@ export const WORK_PER_TURN = 8 << 20
 /** The time limit per turn, regardless of work units, so that waiting peers do not suspect this replica. */
 const TURN_MS = 20
 
-/** The budget per turn for one kind of work. */
-export function turnBudget(clock: Clock, work = WORK_PER_TURN, listener?: LongCommandListener): Budget {
-  return new Budget({ work, ms: TURN_MS, now: () => clock.now(), listener })
+interface BudgetOptions {
+  readonly clock: Pick<Clock, 'now'>
+  readonly machine: StateMachine
+  readonly workPerTurn?: number | undefined
+}
+
+/** The budget per turn for one kind of work. Only a general-purpose store is trusted to report all of its work. */
+export function turnBudget(options: BudgetOptions, listener?: LongCommandListener): Budget {
+  const { clock, machine, workPerTurn: work = WORK_PER_TURN } = options
+  return new Budget({ work, ms: TURN_MS, now: () => clock.now(), listener, mayBlock: machine.keyspace === undefined })
 }
 
 /** The time spent per turn, in ms. */

@@ -19,6 +19,37 @@ const GIVE_WAY_MS = 500
 /** A change request. An upgrade has its target version filled in. */
 export type PlannedChange = Exclude<ChangeRequest, { kind: 'upgrade' }> | Extract<MembershipChange, { kind: 'upgrade' }>
 
+/**
+ * Returns a copy of a request from plain JavaScript, with only the properties of its kind. Throws an `EpaxosError` with
+ * code `bad_change` if one has the wrong type: `force: 'false'` would otherwise force the change.
+ */
+export function checkedChange(request: ChangeRequest, force: boolean | undefined): ChangeRequest {
+  if (force !== undefined) typed('force', force, 'boolean')
+  switch (request?.kind) {
+    case 'add':
+      return { kind: 'add', address: typed('address', request.address, 'string') }
+    case 'remove':
+      return { kind: 'remove', id: typed('id', request.id, 'number') }
+    case 'replace': {
+      const address = request.address === undefined ? {} : { address: typed('address', request.address, 'string') }
+      return { kind: 'replace', id: typed('id', request.id, 'number'), ...address }
+    }
+    case 'writes':
+      return { kind: 'writes', isReadOnly: typed('isReadOnly', request.isReadOnly, 'boolean') }
+    case 'upgrade':
+      return { kind: 'upgrade' }
+    default: {
+      const why = `must be add, remove, replace, writes or upgrade, got ${(request as ChangeRequest | null)?.kind}`
+      throw new EpaxosError(ErrorCode.badChange, `invalid kind of a change: ${why}`)
+    }
+  }
+}
+
+function typed<Value>(name: string, value: Value, type: 'string' | 'number' | 'boolean'): Value {
+  if (typeof value === type) return value
+  throw new EpaxosError(ErrorCode.badChange, `invalid ${name} of a change: must be a ${type}, got ${typeof value}`)
+}
+
 /** The view of the cluster against which a change is validated. */
 export interface ClusterView {
   /** Returns the identity of the replica at an address. */

@@ -17,6 +17,7 @@ import { assertOwnDirectory } from '../identity/own-directory.ts'
 import { type InFlight, refuse } from '../member/epoch-end.ts'
 import { Member } from '../member/member.ts'
 import { type MemberMetrics, NO_MEMBER } from '../member/metrics.ts'
+import { stateWarnings } from '../member/state-warnings.ts'
 import { CurrentInstances } from './current-instances.ts'
 import { EpochLinks, type NodeView } from './epoch-links.ts'
 import { type EpochRunnerOptions, nonceOf } from './epoch-runner-options.ts'
@@ -100,6 +101,11 @@ export class EpochRunner {
   /** The hash of the state; empty for a learner. */
   get stateHash(): string {
     return this.#current.member?.executor.stateHash() ?? ''
+  }
+
+  /** Warnings about the comparison of the state with those of the peers; none for a learner. */
+  get stateWarnings(): string[] {
+    return this.#current.member === null ? [] : stateWarnings(this.#current.member)
   }
 
   /** The metrics of the current member, or of the last one. */

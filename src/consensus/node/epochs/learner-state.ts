@@ -63,7 +63,7 @@ export class LearnerState {
     this.executor = executor
     this.#feed = header.id
     this.#checkpoint = number
-    this.#budget = turnBudget(clock)
+    this.#budget = turnBudget(options)
     this.#stopTimer = clock.every(REQUEST_MS, () => this.#poll())
     this.#request()
   }

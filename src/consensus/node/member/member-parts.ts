@@ -34,6 +34,7 @@ import { BEHIND_BYTES, type MemberOptions, WINDOW } from './member-options.ts'
 import { DropCounter, JournalWriter, PeerFrames } from './outgoing.ts'
 import { Recorder } from './recorder.ts'
 import { SpaceWatch } from './space.ts'
+import { DIVERGENCE_CAUSES } from './state-warnings.ts'
 
 /** Creates and wires the core, the executor and the other parts of a member, and declares what they need from it. */
 export abstract class MemberParts implements LongCommandListener {
@@ -225,7 +226,7 @@ export abstract class MemberParts implements LongCommandListener {
     })
     this.executor.respondThrough(this.proposals.proposer.forwarder)
     this.reads = new Reads(parts)
-    this.staleReads = new StaleReads({ ...parts, budget: turnBudget(clock, options.workPerTurn, this) })
+    this.staleReads = new StaleReads({ ...parts, budget: turnBudget(options, this) })
     this.watches = new Watches({
       ...parts,
       random,
@@ -337,7 +338,7 @@ export abstract class MemberParts implements LongCommandListener {
 function warnOnce(logger: Logger): (why: string) => void {
   let hasWarned = false
   return (why) => {
-    if (!hasWarned) warn(logger, `apply() or snapshot() of the state machine is not deterministic: ${why}`)
+    if (!hasWarned) warn(logger, `${why}: ${DIVERGENCE_CAUSES}`)
     hasWarned = true
   }
 }

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../base/errors.ts'
+import { asError, EpaxosError, ErrorCode } from '../../base/errors.ts'
 import { equalBytes } from '../../execution/bytes.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
 import { versionsOf } from '../../protocol/cluster-version.ts'
@@ -289,8 +289,10 @@ export class Member extends MemberParts implements ServingParts {
   /**
    * Fail-stop: pending requests fail with outcome `unknown` and nothing more is sent. Every fatal error ends up here.
    */
-  fail(error: Error): void {
+  fail(thrown: Error): void {
     if (this.#failure !== null) return
+    // The state machine may throw any value.
+    const error = asError(thrown)
     this.isRunning = false
     this.#failure = error
     this.options.logger.error(

@@ -48,7 +48,7 @@ export class Turns {
 
   constructor(member: MemberParts, epochEnd: EpochEnd, parts: readonly TurnPart[]) {
     const { core, options } = member
-    const { clock, workPerTurn } = options
+    const { clock } = options
     this.#member = member
     this.#clock = clock
     this.#epochEnd = epochEnd
@@ -64,8 +64,8 @@ export class Turns {
     this.#turnParts = parts.filter((part) => part.turn !== undefined) as WithMethod<'turn'>[]
     this.#turnedParts = parts.filter((part) => part.turned !== undefined) as WithMethod<'turned'>[]
     this.#backgroundParts = parts.filter((part) => part.background !== undefined) as WithMethod<'background'>[]
-    this.#budget = turnBudget(clock, workPerTurn, member)
-    this.#readBudget = turnBudget(clock, workPerTurn, member)
+    this.#budget = turnBudget(options, member)
+    this.#readBudget = turnBudget(options, member)
     this.longCommands = new LongCommands({
       clock,
       quorumPeers: core.quorums.slow - 1,
@@ -245,10 +245,14 @@ export class Turns {
     const { core, drops, reads } = this.#member
     this.noticeStall(nowMs)
     this.longCommands.discountSilence(nowMs)
-    for (const part of this.#parts) part.poll?.(nowMs)
-    drops.outOfRange(core.counts.dropped)
-    if (reads.pending) this.arm()
-    this.turned()
+    try {
+      for (const part of this.#parts) part.poll?.(nowMs)
+      drops.outOfRange(core.counts.dropped)
+      if (reads.pending) this.arm()
+      this.turned()
+    } catch (error) {
+      this.#member.fail(error as Error)
+    }
   }
 
   /** Lets the parts produce their responses, and the servers flush them. */

@@ -42,7 +42,7 @@ test('ends a replay in progress', async () => {
   try {
     await (await Replica.create(options)).close()
     await fillJournal(join(data, 'journal'))
-    const replica = await Replica.create(options)
+    const replica = await Replica.create({ ...options, machine: new KeyValueMachine() })
     const started = replica.start().then(
       () => 'started',
       (error) => error.code as string,

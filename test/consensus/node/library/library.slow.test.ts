@@ -156,7 +156,7 @@ test('ready() reports after a few seconds what the replica is waiting for, even 
   const logger = { ...SILENT, warn: (_: object, message: string) => logged.push(message) }
   const about = { id: 0, durability: 'memory', machine: new KeyValueMachine() } as const
   const silent = await Replica.open({ ...about, peers: peers.slice(0, 2) })
-  const logging = await Replica.open({ ...about, peers: peers.slice(2), logger })
+  const logging = await Replica.open({ ...about, machine: new KeyValueMachine(), peers: peers.slice(2), logger })
   const ends = [silent, logging].map((replica) => replica.ready().catch(({ code }) => code))
   const [warning] = (await once(process, 'warning')) as [Error]
   assert.match(warning.message, `not ready: bootstrap: waiting for replica 1 (${peers[1]})`)

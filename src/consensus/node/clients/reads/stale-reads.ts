@@ -1,13 +1,17 @@
 import { CommandError, EpaxosError, ErrorCode } from '../../../base/errors.ts'
 import { FootprintBuilder } from '../../../engine/footprint.ts'
+import { assertBytes, built } from '../../../execution/arguments.ts'
 import type { Budget } from '../../../execution/batch-execution.ts'
 import { GroupReader } from '../../../execution/group-reader.ts'
-import { addFootprint, addTime } from '../../../execution/machine.ts'
 import { ResultBuffer } from '../../../execution/result-buffer.ts'
 import { excessError, NO_HALT } from '../../../execution/results.ts'
+import { addFootprint, addTime, callApply, isInUserCode } from '../../../execution/user-code.ts'
+import { ProtocolError } from '../../../protocol/assert.ts'
 import { ANY_REQUESTER, type GroupResponse, type Requester, type Respond, refusalBy } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
 import { AppliedReads, isOneGroup, MAX_OPEN_READS, ReadQueue } from './read-groups.ts'
+
+const REENTERED = 'invalid stale read: must not be called by a state machine or a logger, which run inside a replica'
 
 interface StaleReadsOptions extends PartOptions {
   /** A separate budget per turn for stale reads, so that they neither starve other work nor are starved by it. */
@@ -98,27 +102,34 @@ export class StaleReads implements TurnPart {
 
   /**
    * Applies one read-only command to the current state, and returns its result. Throws a `CommandError` (`refused`) if
-   * the command is invalid, writes or exceeds a limit, and propagates errors of the state machine.
+   * the command is invalid, writes or exceeds a limit, or if the state machine throws. The caller owns the result.
    */
-  read(command: Uint8Array): Uint8Array {
-    try {
-      this.#check(command, 0, command.length)
-    } catch (error) {
-      const { code, message } = refusalBy(error)
-      throw new CommandError(code, 'refused', message)
-    }
+  read(given: Uint8Array): Uint8Array {
+    const command = built(() => {
+      assertBytes(given)
+      if (isInUserCode()) throw new EpaxosError(ErrorCode.badCommand, REENTERED)
+      // Stamping modifies the command.
+      const copy = new Uint8Array(given)
+      this.#check(copy, 0, copy.length)
+      return copy
+    })
     const result = new ResultBuffer()
     const allowance = this.#options.maxAllowances.of(ANY_REQUESTER)
     result.begin()
     result.allow(allowance)
     const { machine, budget } = this.#options
     budget.resume()
-    machine.apply(command, 0, command.length, result)
+    try {
+      callApply(machine, command, 0, command.length, result)
+    } catch (cause) {
+      if (cause instanceof ProtocolError) throw cause
+      throw new CommandError(ErrorCode.badCommand, 'refused', (cause as Error).message, { cause })
+    }
     this.hasWork = true
     budget.spend(result.work)
     if (result.excess !== null) throw excessError(result.excess.resource, allowance[result.excess.resource])
     if (result.isHalted) throw new CommandError(ErrorCode.badCommand, 'refused', NO_HALT)
-    return result.copy()
+    return result.all.slice(0, result.end)
   }
 
   /** Refuses the waiting reads. They have no effects, so clients can retry on another replica. */

@@ -2,6 +2,7 @@ import { EpaxosError } from '../../../base/errors.ts'
 import { GroupReader } from '../../../execution/group-reader.ts'
 import { encodeGroup } from '../../../execution/groups.ts'
 import type { MachineExpiries } from '../../../execution/machine.ts'
+import { refusalOf } from '../../../execution/user-code.ts'
 import type { Core } from '../../../protocol/core.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
@@ -169,7 +170,12 @@ export class Expiries implements TurnPart {
       if (error instanceof EpaxosError) return null
       throw error
     }
-    while (reader.next()) commands.push(...expiries.before(group, reader.commandStart, reader.commandEnd, passedMs))
+    try {
+      while (reader.next()) commands.push(...expiries.before(group, reader.commandStart, reader.commandEnd, passedMs))
+    } catch (cause) {
+      // The commands have not been validated yet, so any client could cause this.
+      throw refusalOf(cause)
+    }
     return commands.length === 0 ? null : encodeGroup(commands)
   }
 }

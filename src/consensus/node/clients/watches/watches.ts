@@ -4,8 +4,8 @@ import { isRange } from '../../../engine/footprint.ts'
 import { ChunkWriter } from '../../../execution/chunks.ts'
 import type { Executor } from '../../../execution/executor.ts'
 import type { ChangeListener, Watchable } from '../../../execution/machine.ts'
-import { refusalOf } from '../../../execution/machine.ts'
 import { ResultWriter, Status } from '../../../execution/results.ts'
+import { refusalOf } from '../../../execution/user-code.ts'
 import { ChangeType, decodeWatch, FROM_NOW, FROM_PRESENT } from '../../../execution/watch.ts'
 import { ProtocolError } from '../../../protocol/assert.ts'
 import type { Core } from '../../../protocol/core.ts'
@@ -278,9 +278,9 @@ export class Watches implements TurnPart {
       return refuse(error)
     }
     if (!this.#isIn(waiting.cursor, log)) waiting.cursor = this.#allKeys(waiting.cursor.seen, log)
-    // Output that is already buffered is sent first.
-    if (this.#out.length === 0) waiting.cursor = this.#readOn(prefix, waiting.cursor, log)
     try {
+      // Output that is already buffered is sent first.
+      if (this.#out.length === 0) waiting.cursor = this.#readOn(prefix, waiting.cursor, log)
       if (waiting.cursor.after !== null) waiting.cursor = this.#readKeys(prefix, waiting.cursor, log, endMs)
     } catch (cause) {
       if (cause instanceof ProtocolError) throw cause

@@ -1,0 +1,100 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import type { EpaxosError } from '../../../../src/consensus/base/errors.ts'
+import { BatchExecution } from '../../../../src/consensus/execution/batch-execution.ts'
+import { encodeGroup } from '../../../../src/consensus/execution/groups.ts'
+import type { StateMachine } from '../../../../src/consensus/execution/machine.ts'
+import { SessionRegistry } from '../../../../src/consensus/execution/sessions.ts'
+import { turnBudget } from '../../../../src/consensus/node/checkpoints/slices.ts'
+import type { Replica } from '../../../../src/consensus/node/replica.ts'
+import { putCommand } from '../../../../src/index.ts'
+import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
+import { Replicas } from '../../../support/clusters/replicas.ts'
+import { until } from '../../../support/until.ts'
+import { machineWith, openAlone } from './lone-replica.ts'
+
+const test = suite('the boundary between a replica and its state machine')
+
+const COMMAND = Uint8Array.of(1)
+
+/** Runs one slice of 20 ms over 40 commands, with a clock that advances by `stepMs` whenever it is read. */
+function slice(machine: StateMachine, stepMs: number): { applied: number; clockReads: number } {
+  let clockReads = 0
+  const batch = new BatchExecution(machine, new SessionRegistry(), 1, () => false)
+  batch.begin(encodeGroup(Array.from({ length: 40 }, () => putCommand('a', 'b'))), null, 0)
+  batch.resume(turnBudget({ machine, clock: { now: () => stepMs * clockReads++ } }))
+  return { applied: batch.done, clockReads }
+}
+
+test('a slice ends after the first slow command of a custom machine', () => {
+  assert.is(slice(machineWith(), 40).applied, 1)
+})
+
+test('small commands of the store do not read the clock each', () => {
+  const { applied, clockReads } = slice(new KeyValueMachine(), 0)
+  assert.is(applied, 40)
+  assert.ok(clockReads <= 4)
+})
+
+for (const method of ['apply', 'footprint'] as const) {
+  test(`40 concurrent calls succeed although ${method} blocks for 40 ms`, async () => {
+    const block = () => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 40)
+    const replica = await openAlone(machineWith({ [method]: block }))
+    try {
+      await Promise.all(Array.from({ length: 40 }, () => replica.propose(COMMAND)))
+    } finally {
+      await replica.close()
+    }
+  })
+}
+
+async function refusalOf(opening: Promise<Replica>): Promise<string> {
+  try {
+    await (await opening).close()
+    return 'opened'
+  } catch (error) {
+    return `${(error as EpaxosError).code}: ${(error as EpaxosError).message}`
+  }
+}
+
+const IN_USE = /^configuration: invalid machine: must be a new object for each replica/
+
+test('a machine object serves one replica, also if two open at once or the first has closed', async () => {
+  const machine = machineWith()
+  const outcomes = await Promise.all([refusalOf(openAlone(machine)), refusalOf(openAlone(machine))])
+  assert.is(outcomes.filter((outcome) => IN_USE.test(outcome)).length, 1)
+  assert.ok(outcomes.includes('opened'))
+  assert.match(await refusalOf(openAlone(machine)), IN_USE)
+})
+
+test('a machine object is still new after invalid options', async () => {
+  const machine = machineWith()
+  assert.match(await refusalOf(openAlone(machine, { engine: 'steam' })), 'invalid engine')
+  assert.is(await refusalOf(openAlone(machine)), 'opened')
+})
+
+async function assertAllWarn(snapshot: (id: number) => Uint8Array, warning: RegExp): Promise<void> {
+  let made = 0
+  const machine = () => {
+    const id = made++
+    return machineWith({ snapshot: () => [snapshot(id)] })
+  }
+  const replicas = await Replicas.open({ machine })
+  try {
+    await replicas.replica(0).propose(COMMAND)
+    const warns = (id: number) => replicas.replica(id).status().warnings
+    await until(() => [0, 1, 2].every((id) => warns(id).some((text) => warning.test(text))), 'all replicas warn')
+  } finally {
+    await replicas.close()
+  }
+}
+
+test('the status warns on both sides of a difference between states, and names footprints', async () => {
+  await assertAllWarn((id) => Uint8Array.of(id === 0 ? 1 : 2), /state differs .* footprint/)
+})
+
+test('the status warns if the state is too large to be compared, and names footprints', async () => {
+  await assertAllWarn(() => new Uint8Array(300 << 10), /cannot compare .* footprint/)
+})
+
+test.run()
