@@ -125,7 +125,7 @@ spec:
             preStop:
               exec:
                 command: [sleep, "5"]
-          # The default of --memory-limit-bytes follows from the memory limit of the container: here 106 MiB of data.
+          # The default of --memory-limit-bytes follows from the memory limit of the container: here 265 MiB of data.
           resources:
             requests:
               cpu: "1"

@@ -46,6 +46,7 @@ const MEMBERS = {
     maxReplyBytes: 0,
     sessionTtlMs: 0,
     backlogLimitBytes: 0,
+    availableMemoryBytes: 0,
     memoryLimitBytes: 0,
     checkpointIntervalBytes: 0,
     checkpointBytesPerSecond: 0,

@@ -4,7 +4,7 @@ import { join, resolve } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { CommandError } from '../../consensus/base/errors.ts'
 import { makeDirectory } from '../../consensus/storage/files.ts'
-import { availableMemory, defaultMemoryLimit } from '../../consensus/system/memory.ts'
+import { availableMemory } from '../../consensus/system/memory.ts'
 import { ReplicaExit } from '../../server/outcomes.ts'
 import { ask, caFor, type Target } from '../base/http.ts'
 import { Exit } from '../base/output.ts'
@@ -27,8 +27,8 @@ import { type cluster, type commonFlags, replica } from '../definitions/commands
 export async function runCluster(given: ParsedInput<typeof cluster.flags>): Promise<number> {
   const { replicas, clientPort, peerPort, redisPort, data, ...shared } = given.settings
   // The replicas share the memory of this machine.
-  const { memoryLimitBytes = defaultMemoryLimit(availableMemory() / replicas) } = shared
-  const common = { ...shared, memoryLimitBytes }
+  const { availableMemoryBytes = Math.floor(availableMemory() / replicas) } = shared
+  const common = { ...shared, availableMemoryBytes }
   const plan: ClusterPlan = { replicas, clientPort, peerPort, redisPort, data, common }
   const secret = readSecret(given)
   const tls = tlsOf(common)

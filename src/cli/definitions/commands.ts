@@ -66,6 +66,11 @@ export const commonFlags = {
     [0],
     BACKLOG_LIMIT_BYTES,
   ),
+  availableMemoryBytes: integer(
+    'N',
+    'memory that the replica may use (default: the limit of its cgroup, or its share of the machine)',
+    [1, Number.MAX_SAFE_INTEGER],
+  ),
   memoryLimitBytes: integer(
     'N',
     'maximum size of the data; the smallest limit among the members applies (default: derived from the memory)',

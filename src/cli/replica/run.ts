@@ -162,6 +162,7 @@ function optionsOf(
       server,
       secret,
       tls,
+      availableMemoryBytes: settings.availableMemoryBytes,
       memoryLimitBytes: settings.memoryLimitBytes,
     }),
     ...identity,

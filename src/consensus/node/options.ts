@@ -8,7 +8,7 @@ import { snapshotChunks } from '../execution/machine-snapshot.ts'
 import type { ClusterVersion } from '../protocol/cluster-version.ts'
 import { MAX_REPLICAS } from '../protocol/quorums.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS, type JournalKind } from '../storage/journal.ts'
-import { defaultMemoryLimit, MAX_MEMORY_LIMIT_BYTES } from '../system/memory.ts'
+import { availableMemory, defaultMemoryLimit, MAX_MEMORY_LIMIT_BYTES } from '../system/memory.ts'
 import type { TlsFiles } from '../tls/credentials.ts'
 import { type Address, parseAddress } from '../transport/links.ts'
 import type { ServerKind } from '../transport/server.ts'
@@ -104,9 +104,14 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
    */
   readonly backlogLimitBytes?: number
   /**
-   * The maximum size of the state (`Sizes.liveBytes`), at most 8 GiB. The smallest limit among the members
-   * applies. Writes that would exceed it fail with `memory_full`; nothing is evicted. The default is a little under a
-   * sixth of the memory of the cgroup or the machine.
+   * The memory that this replica may use, from which its buffers, its sessions and the default of `memoryLimitBytes`
+   * are derived. The default is the smallest limit of the process's cgroups, or else the memory of the machine.
+   */
+  readonly availableMemoryBytes?: number
+  /**
+   * The maximum size of the state (`Sizes.liveBytes`), at most 8 GiB. The smallest limit among the members applies.
+   * Writes that would exceed it fail with `memory_full`; nothing is evicted. The default is the most that fits into
+   * `availableMemoryBytes`: 265 MiB of 1 GiB, and 1,782 MiB of 4 GiB.
    */
   readonly memoryLimitBytes?: number
   /**
@@ -199,6 +204,7 @@ const NAMES: Record<keyof ReplicaOptions, true> = {
   maxReplyBytes: true,
   sessionTtlMs: true,
   backlogLimitBytes: true,
+  availableMemoryBytes: true,
   memoryLimitBytes: true,
   checkpointIntervalBytes: true,
   checkpointBytesPerSecond: true,
@@ -266,11 +272,6 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   const { backlogLimitBytes = BACKLOG_LIMIT_BYTES } = options
   const isLimit = Number.isSafeInteger(backlogLimitBytes) && backlogLimitBytes >= 0
   check(isLimit, `invalid backlogLimitBytes: must be an integer of 0 or more, got ${backlogLimitBytes}`)
-  const { memoryLimitBytes = defaultMemoryLimit() } = options
-  check(
-    Number.isInteger(memoryLimitBytes) && memoryLimitBytes >= 1 && memoryLimitBytes <= MAX_MEMORY_LIMIT_BYTES,
-    `invalid memoryLimitBytes: must be an integer from 1 to ${MAX_MEMORY_LIMIT_BYTES}, got ${memoryLimitBytes}`,
-  )
   const { upgradeAfterMs = UPGRADE_AFTER_MS } = options
   check(upgradeAfterMs >= 0, `invalid upgradeAfterMs: must be 0 or more, got ${upgradeAfterMs}`)
   const { forwarding = true, ordered = false } = options
@@ -305,7 +306,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     maxReplyBytes: commandLimit(options, 'maxReplyBytes'),
     sessionTtlMs,
     backlogLimitBytes,
-    memoryLimitBytes,
+    ...memoryOptions(options),
     ...checkpointOptions(options),
     clientUrl: advertise,
     server: server ?? null,
@@ -317,6 +318,21 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     logger: guardedLogger(options.logger),
     onFailure: options.onFailure ?? (options.logger === undefined ? warnOfFailure : () => {}),
   }
+}
+
+function memoryOptions(options: ReplicaOptions) {
+  const { availableMemoryBytes = availableMemory() } = options
+  check(
+    Number.isSafeInteger(availableMemoryBytes) && availableMemoryBytes >= 1,
+    `invalid availableMemoryBytes: must be a positive integer, got ${availableMemoryBytes}`,
+  )
+  const commandBytes = commandLimit(options, 'maxCommandMemoryBytes')
+  const { memoryLimitBytes = defaultMemoryLimit(availableMemoryBytes, commandBytes) } = options
+  check(
+    Number.isInteger(memoryLimitBytes) && memoryLimitBytes >= 1 && memoryLimitBytes <= MAX_MEMORY_LIMIT_BYTES,
+    `invalid memoryLimitBytes: must be an integer from 1 to ${MAX_MEMORY_LIMIT_BYTES}, got ${memoryLimitBytes}`,
+  )
+  return { availableMemoryBytes, memoryLimitBytes }
 }
 
 function checkpointOptions(options: ReplicaOptions) {

@@ -1,28 +1,60 @@
+/** How a replica divides its memory. `docs/memory.md` explains the sum. */
 import { totalmem } from 'node:os'
+import { cgroupMemoryLimit } from './cgroups.ts'
+
+const MIB = 2 ** 20
 
 /** The highest memory limit: 8 GiB. The store addresses 16 GiB, which must also hold the reserve and unused space. */
-export const MAX_MEMORY_LIMIT_BYTES = 8 * 2 ** 30
+export const MAX_MEMORY_LIMIT_BYTES = 8192 * MIB
 
-/** The default on a machine that is too small for the formula below. */
-const MIN_DEFAULT_BYTES = 32 << 20
+/** The reserve above the memory limit, as a fraction of the limit. */
+export const RESERVE = 1 / 8
 
-/** The memory of a replica under load, apart from its state: code, heap, buffers and requests in flight. */
-const BASE_BYTES = 384 << 20
+/** The default limit on a machine that is too small for the sum. */
+const MIN_DEFAULT_BYTES = 32 * MIB
+
+/** The memory of a replica under load that does not depend on its data or its clients: code, heap and garbage. */
+const BASE_BYTES = 150 * MIB
 
 /**
- * A replica that catches up holds two states, each with its reserve and with the unused space of its allocator, beside
- * the backlog and uncollected garbage. `npm run bench -- full` has measured up to 4.7.
+ * The memory for each byte that the limit counts. It includes the unused space of the allocator, and what a checkpoint
+ * in progress retains. `npm run bench -- full` checks it.
  */
-const BYTES_PER_LIVE_BYTE = 6
+const BYTES_PER_LIVE_BYTE = 1.5
 
-/** The memory that this process may use: the limit of its cgroup, or else the memory of the machine. */
-export function availableMemory(): number {
-  // Without a cgroup limit, Node.js returns undefined, 0 or 2^64, depending on its version.
-  return Math.min(process.constrainedMemory() || Number.POSITIVE_INFINITY, totalmem())
+/** The parts of a replica's memory that do not belong to its state, in bytes. */
+export interface MemoryShares {
+  /** For everything that is in transit: requests, replies, frames, and the batches of the backlog. */
+  readonly budgetBytes: number
+  /** For the replicated sessions, above which this replica admits no more. */
+  readonly sessionBytes: number
 }
 
-/** The memory limit, in whole MiB, with which a replica stays within `availableBytes`. */
-export function defaultMemoryLimit(availableBytes: number = availableMemory()): number {
-  const bytes = Math.floor((availableBytes - BASE_BYTES) / BYTES_PER_LIVE_BYTE / 2 ** 20) * 2 ** 20
-  return Math.min(Math.max(bytes, MIN_DEFAULT_BYTES), MAX_MEMORY_LIMIT_BYTES)
+/** The memory that this process may use: the smallest limit of its cgroups, or else the memory of the machine. */
+export function availableMemory(): number {
+  // Without a limit, Node.js returns undefined, 0 or 2^64, depending on its version.
+  return Math.min(process.constrainedMemory() || Number.POSITIVE_INFINITY, cgroupMemoryLimit(), totalmem())
+}
+
+export function memoryShares(availableBytes: number): MemoryShares {
+  const budgetBytes = Math.min(availableBytes / 4, 128 * MIB + availableBytes / 8)
+  return {
+    budgetBytes: wholeMib(budgetBytes, 128 * MIB, 2048 * MIB),
+    sessionBytes: wholeMib(availableBytes / 24, 16 * MIB, 1024 * MIB),
+  }
+}
+
+/**
+ * The highest memory limit, in whole MiB, with which a replica stays within `availableBytes`.
+ *
+ * @param commandBytes the transient memory of one command
+ */
+export function defaultMemoryLimit(availableBytes: number, commandBytes: number): number {
+  const { budgetBytes, sessionBytes } = memoryShares(availableBytes)
+  const stateBytes = availableBytes - BASE_BYTES - commandBytes - sessionBytes - budgetBytes
+  return wholeMib(stateBytes / BYTES_PER_LIVE_BYTE / (1 + RESERVE), MIN_DEFAULT_BYTES, MAX_MEMORY_LIMIT_BYTES)
+}
+
+function wholeMib(bytes: number, min: number, max: number): number {
+  return Math.min(Math.max(Math.floor(bytes / MIB) * MIB, min), max)
 }

@@ -105,7 +105,7 @@ async function checkStatus(url: string): Promise<void> {
       [true, true, true],
     )
     assert.is(report.durability, 'fsync')
-    assert.is(report.memory?.limitBytes, defaultMemoryLimit(availableMemory() / 3))
+    assert.is(report.memory?.limitBytes, defaultMemoryLimit(Math.floor(availableMemory() / 3), 128 << 20))
     assert.is(report.ready, true)
   }
   const table = await epaxos(url, 'status')

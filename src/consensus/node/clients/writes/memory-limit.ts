@@ -1,7 +1,7 @@
 import type { StateMachine } from '../../../execution/machine.ts'
 import type { Metrics } from '../../../metrics/metrics.ts'
 import type { Membership } from '../../../protocol/membership.ts'
-import { MAX_MEMORY_LIMIT_BYTES } from '../../../system/memory.ts'
+import { MAX_MEMORY_LIMIT_BYTES, RESERVE } from '../../../system/memory.ts'
 import type { Logger } from '../../base/logger.ts'
 import type { Requester } from '../../base/requests.ts'
 import type { TurnPart } from '../../base/turn-part.ts'
@@ -133,9 +133,6 @@ export interface GrowthGrants {
    */
   release(grant: Grant, growth: number, requester: Requester): void
 }
-
-/** The reserve above the memory limit, as a fraction of the limit. */
-const RESERVE = 1 / 8
 
 /**
  * A client may owe this fraction of the reserve that is left. So any number of clients leave some for the next one. It

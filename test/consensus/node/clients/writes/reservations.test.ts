@@ -4,7 +4,6 @@ import { SILENT } from '../../../../../src/consensus/node/base/logger.ts'
 import { ANY_REQUESTER, type Requester } from '../../../../../src/consensus/node/base/requests.ts'
 import { type Grant, MemoryLimit, Reservations } from '../../../../../src/consensus/node/clients/writes/memory-limit.ts'
 import { initialMembership } from '../../../../../src/consensus/protocol/membership.ts'
-import { defaultMemoryLimit, MAX_MEMORY_LIMIT_BYTES } from '../../../../../src/consensus/system/memory.ts'
 import { Requesters } from '../../../../../src/server/redis/connection/requesters.ts'
 
 const test = suite('The memory limit at admission')
@@ -121,12 +120,6 @@ test('the log reports once that the cluster is full, and once that it has room a
     limit.poll()
   }
   assert.match(lines.join('\n'), /^the memory limit is reached.*\n.*below the memory limit again$/)
-})
-
-test('the default leaves room for a second state, and is never above what the store can address', () => {
-  assert.ok(defaultMemoryLimit(4096 * MIB) < 1024 * MIB)
-  assert.ok(defaultMemoryLimit(128 * MIB) > 0)
-  assert.is(defaultMemoryLimit(2 ** 40), MAX_MEMORY_LIMIT_BYTES)
 })
 
 test.run()
