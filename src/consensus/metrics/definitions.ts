@@ -177,6 +177,14 @@ export const METRICS = {
   memoryLimitBytes: gauge('epaxos_memory_limit_bytes', 'Memory limit of the cluster: the smallest among the members.'),
   ownMemoryLimitBytes: gauge('epaxos_memory_own_limit_bytes', 'Memory limit of this replica.'),
   memoryFull: gauge('epaxos_memory_full', 'Whether writes that add data are refused at the memory limit (1 or 0).'),
+  budgetUsedBytes: gauge('epaxos_budget_used_bytes', 'Memory held or reserved for clients: requests and replies.'),
+  budgetLimitBytes: gauge('epaxos_budget_limit_bytes', 'Memory budget for the clients of all ports together.'),
+  budgetWaiting: gauge('epaxos_budget_waiting', 'Requests and replies that wait for room in the memory budget.'),
+  budgetWaits: counter('epaxos_budget_waits_total', 'Times that a request or reply waited for the memory budget.'),
+  budgetDisconnections: counter(
+    'epaxos_budget_disconnections_total',
+    'Clients disconnected because they held memory that others needed, and made no progress.',
+  ),
   certificateExpiresAtMs: gauge(
     'epaxos_certificate_expiry_timestamp_seconds',
     'Unix time at which the TLS certificate or its CA expires.',

@@ -8,6 +8,7 @@ import { instantiate } from '../execution/capabilities.ts'
 import { closeMachine } from '../execution/lifecycle.ts'
 import type { StateMachine } from '../execution/machine.ts'
 import type { Membership } from '../protocol/membership.ts'
+import { CLIENT_SHARE, memoryShares } from '../system/memory.ts'
 import { Credentials } from '../tls/credentials.ts'
 import { type ChosenServer, secureServer } from '../transport/server.ts'
 import type { Identity } from '../transport/transport.ts'
@@ -154,6 +155,7 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
     sessionTtlMs,
     backlogLimitBytes,
     memoryLimitBytes: options.memoryLimitBytes,
+    clientBudgetBytes: CLIENT_SHARE * memoryShares(options.availableMemoryBytes).budgetBytes,
     upgradeAfterMs,
     forwarding: options.forwarding,
     ...hooks,

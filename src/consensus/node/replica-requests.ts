@@ -40,6 +40,7 @@ export function registerRequests(replica: PublicPart, { runner, clientUrls, ...r
   const { requests } = runner
   REQUESTS.set(replica, {
     ...rest,
+    budget: runner.budget,
     get id() {
       return replica.id
     },

@@ -357,7 +357,8 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
   /** Returns the current metrics, as served by `GET /metrics`. */
   metrics(): Metrics {
     const certificateExpiresAtMs = this.#security.tls?.expiresAtMs ?? null
-    return { ...this.#runner.metrics, ...this.#runner.requests.responses.metrics, certificateExpiresAtMs }
+    const { metrics, requests, budget } = this.#runner
+    return { ...metrics, ...requests.responses.metrics, ...budget.metrics, certificateExpiresAtMs }
   }
 
   /**

@@ -10,6 +10,9 @@ export const MAX_MEMORY_LIMIT_BYTES = 8192 * MIB
 /** The reserve above the memory limit, as a fraction of the limit. */
 export const RESERVE = 1 / 8
 
+/** The fraction of the budget that is for clients. The rest is for peers. */
+export const CLIENT_SHARE = 3 / 4
+
 /** The default limit on a machine that is too small for the sum. */
 const MIN_DEFAULT_BYTES = 32 * MIB
 

@@ -20,6 +20,8 @@ test.after(() => replicas.close())
 
 /** The names are a stable interface: dashboards and alerts use them. */
 const PROMISED = `
+counter epaxos_budget_disconnections_total
+counter epaxos_budget_waits_total
 counter epaxos_checkpoint_failures_total
 counter epaxos_checkpoint_requests_deferred_total
 counter epaxos_checkpoint_sent_bytes_total
@@ -56,6 +58,9 @@ gauge epaxos_admission_latency_seconds
 gauge epaxos_agreed_time_known
 gauge epaxos_backlog_bytes
 gauge epaxos_backlog_instances
+gauge epaxos_budget_limit_bytes
+gauge epaxos_budget_used_bytes
+gauge epaxos_budget_waiting
 gauge epaxos_certificate_expiry_timestamp_seconds
 gauge epaxos_checkpoint_bytes
 gauge epaxos_checkpoint_fetch_received_bytes

@@ -155,6 +155,7 @@ function requestsOf({ runner, process, machine, boot }: ServedRun, { counters }:
     get forWrites() {
       return runner.forWrites
     },
+    budget: runner.budget,
     // Microtasks call these, too. They run outside of any event of the process, which may have ended just before.
     submit(group, respond, requester) {
       const step = requester?.stream

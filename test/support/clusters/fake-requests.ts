@@ -3,7 +3,9 @@ import { Status as ResultStatus, ResultWriter } from '../../../src/consensus/exe
 import { METRICS } from '../../../src/consensus/metrics/definitions.ts'
 import { DurationHistogram } from '../../../src/consensus/metrics/durations.ts'
 import { type Metrics, statusOf } from '../../../src/consensus/metrics/metrics.ts'
+import { realClock } from '../../../src/consensus/node/base/clock.ts'
 import { SILENT } from '../../../src/consensus/node/base/logger.ts'
+import { MemoryBudget } from '../../../src/consensus/node/base/memory-budget.ts'
 import type {
   Backup,
   ChangeRequest,
@@ -37,6 +39,7 @@ export class FakeRequests implements StoreRequests {
   notReady: string | null = null
   readonly token = ''
   readonly security = new Security(null, SILENT)
+  readonly budget = new MemoryBudget({ clock: realClock, requestTimeoutMs: 2000 })
   readonly ageMs = null
   readonly users = new Users()
   readonly keys = null

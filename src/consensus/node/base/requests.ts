@@ -6,6 +6,7 @@ import type { Metrics, StatusMetrics } from '../../metrics/metrics.ts'
 import type { ClusterVersion } from '../../protocol/cluster-version.ts'
 import type { InstanceEvent, InstanceReport, KeyCoverage } from '../../trace/events.ts'
 import type { ServerKind } from '../../transport/server.ts'
+import type { MemoryBudget } from './memory-budget.ts'
 import type { Security } from './security.ts'
 
 export { MAX_NOTICE_BYTES } from '../../codec/primitives/limits.ts'
@@ -226,6 +227,8 @@ export interface Instances {
 export interface Requests {
   /** The TLS configuration of all servers of the replica. Each server registers its listen address here. */
   readonly security: Security
+  /** Every port reserves from it what it holds for its clients. */
+  readonly budget: MemoryBudget
   /** The member id; null until the replica has joined a cluster. */
   readonly id: number | null
   /** Equal on all members and unique to the cluster; null until the bootstrap is complete. */

@@ -23,6 +23,8 @@ export interface EpochRunnerOptions extends Shared {
   readonly needs?: RequiredVersion
   /** See `ReplicaOptions.memoryLimitBytes`; by default the highest possible limit. */
   readonly memoryLimitBytes?: number
+  /** See `MemoryBudgetOptions`. */
+  readonly clientBudgetBytes?: number
   /** The delay of an automatic upgrade after all members support a newer version; a day by default. */
   readonly upgradeAfterMs?: number
   /** Creates the engine for a later epoch; the first one uses `engine`. */

@@ -8,6 +8,7 @@ import { addressesOf, Epochs, haveSameMembers, type Membership, rowOf } from '..
 import { Refuses } from '../../protocol/messages.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Claim, Identity, MemberIdentity } from '../../transport/transport.ts'
+import { MemoryBudget } from '../base/memory-budget.ts'
 import type { Backup, BroadcastListener, ChangeRequest } from '../base/requests.ts'
 import { type EpochStart, memberWith, peersIn } from '../checkpoints/epoch-start.ts'
 import { ClientRequests } from '../clients/client-requests.ts'
@@ -44,6 +45,7 @@ export class EpochRunner {
   /** The entry point for client requests. Operator requests are methods of the runner. */
   readonly requests: ClientRequests
   readonly memoryLimit: MemoryLimit
+  readonly budget: MemoryBudget
   readonly #options: EpochRunnerOptions
   readonly #context: RunnerContext
   /** The live view of this replica that the links and the other parts share. */
@@ -68,6 +70,7 @@ export class EpochRunner {
   constructor(options: EpochRunnerOptions) {
     this.#options = options
     this.memoryLimit = new MemoryLimit(options.machine, options.logger, options.memoryLimitBytes)
+    this.budget = new MemoryBudget(options)
     this.#context = this.#makeContext()
     this.requests = new ClientRequests(this, options.clock)
     const { startNonce, transport, logger, linked = () => {} } = options

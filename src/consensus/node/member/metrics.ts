@@ -1,12 +1,13 @@
 import { METRICS } from '../../metrics/definitions.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
+import type { BudgetMetrics } from '../base/memory-budget.ts'
 import { backlogBytes } from './backlog.ts'
 import type { MemberParts } from './member-parts.ts'
 
 /** The metrics of a member in its epoch. Responses to clients are counted separately, across epochs. */
 export type MemberMetrics = Omit<
   Metrics,
-  'done' | 'refused' | 'unknown' | 'responseMs' | 'rollovers' | 'certificateExpiresAtMs'
+  'done' | 'refused' | 'unknown' | 'responseMs' | 'rollovers' | 'certificateExpiresAtMs' | keyof BudgetMetrics
 >
 
 /** @param own the metrics that only the member itself has */
