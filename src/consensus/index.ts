@@ -19,6 +19,7 @@ export type {
   MachineFactory,
   Maintenance,
   Queries,
+  Releasing,
   Sizes,
   StateMachine,
   Timestamps,

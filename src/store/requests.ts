@@ -10,7 +10,11 @@ export interface StoreRequests extends Requests {
   /** The users in the local state; null if the state machine has no users. */
   readonly users: Users | null
 
-  /** Inspects and watches keys in the local state; null if the state machine is not a key-value store. */
+  /**
+   * Inspects and watches keys in the local state; null if the state machine is not a key-value store. What it reports
+   * is only a hint: the replica may lag, and has no keys while it loads a checkpoint. The load ends with a notification
+   * of every watch.
+   */
   readonly keys: Pick<
     KeyValueMachine,
     | 'calls'

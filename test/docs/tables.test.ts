@@ -95,6 +95,7 @@ const MEMBERS = {
     restore: 0,
     versioning: 0,
     incremental: 0,
+    releasing: 0,
     checksums: 0,
     sizes: 0,
     timestamps: 0,

@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
+import { MachineGate } from '../../src/consensus/execution/machine-gate.ts'
 import { SessionRegistry } from '../../src/consensus/execution/sessions.ts'
 import { captureExecution } from '../../src/consensus/execution/snapshot.ts'
 import { realClock } from '../../src/consensus/node/base/clock.ts'
@@ -247,7 +248,7 @@ test('a learner abandons a member that goes down while its checkpoint is loading
   const joining = new JoinProcess({
     cluster: '',
     incarnation: new Uint8Array(16),
-    machine: new ListMachine(),
+    machine: new MachineGate(new ListMachine()),
     store: {} as CheckpointStore,
     journal: null,
     clock,

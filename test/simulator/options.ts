@@ -13,6 +13,7 @@ import {
   drawCheckpointFaults,
   drawDirectoryFaults,
   drawFaults,
+  drawLoadFaults,
   drawLongTurns,
   drawShortDisks,
   type Fault,
@@ -148,6 +149,8 @@ export interface Options {
   readonly disk: DiskOptions
   /** The limits are small, so that every run takes checkpoints. */
   readonly checkpoints: CheckpointLimits
+  /** How much longer it takes to release the state and to load a peer's checkpoint, in ms; 0 if absent. */
+  readonly loadMs?: number
   /** The space that replicas keep free on their disks; null if they do not monitor it. */
   readonly space: SpaceLimits | null
   /** The rate of each replica's clock. */
@@ -188,6 +191,8 @@ export function drawOptions(seed: number, durationMs?: number): Options {
   const roundMs = 2 * (network.distanceMs + network.jitterMs + disk.maxMs)
   const space = stream(seed, 'space').chance(0.2) ? SPACE_LIMITS : null
   const scene = { replicas, crashes, durationMs: lasting, clients: clients.count, duel }
+  const loads = stream(seed, 'loads')
+  const loadMs = loads.pick([0, 30, 30, 200])
   const options: Options = {
     seed,
     replicas,
@@ -208,6 +213,7 @@ export function drawOptions(seed: number, durationMs?: number): Options {
     network,
     disk,
     checkpoints: drawCheckpoints(stream(seed, 'checkpoints')),
+    loadMs,
     space,
     clockRates: Array.from({ length: replicas }, () => (random.chance(0.3) ? 0.7 + random.next() * 0.7 : 1)),
     faults: [
@@ -215,6 +221,7 @@ export function drawOptions(seed: number, durationMs?: number): Options {
       ...drawLongTurns(stream(seed, 'long turns'), scene),
       ...drawDirectoryFaults(stream(seed, 'directories'), replicas, lasting),
       ...drawCheckpointFaults(stream(seed, 'checkpoint faults'), scene),
+      ...drawLoadFaults(loads, lasting, loadMs),
       ...(space === null ? [] : drawShortDisks(stream(seed, 'short disks'), scene, space)),
     ],
     backups: [],

@@ -278,6 +278,18 @@ const MISTAKES: Record<string, [MachineRule, number[] | null, Change]> = {
       },
     }),
   ],
+  'a releaseState that frees what restore needs': [
+    'releasing',
+    [],
+    (right) => {
+      let isFreed = false
+      const releaseState = () => {
+        isFreed = true
+        return []
+      }
+      return { releasing: { releaseState }, restore: (chunks) => (isFreed ? undefined : right.restore(chunks)) }
+    },
+  ],
   'a stateSum that is no sum': [
     'sums',
     [0, 1],

@@ -45,6 +45,7 @@ const CAPABILITIES: { readonly [Name in keyof Capabilities]: Shape<NonNullable<C
     useVersion: METHOD,
   },
   incremental: { capture: METHOD, beginRestore: METHOD },
+  releasing: { releaseState: METHOD },
   checksums: { stateHash: METHOD, stateSum: METHOD },
   sizes: {
     liveBytes: ['an integer of 0 or more', (value) => Number.isSafeInteger(value) && (value as number) >= 0],
@@ -69,6 +70,7 @@ const MISPLACED: Readonly<Record<string, keyof Capabilities>> = {
   useVersion: 'versioning',
   capture: 'incremental',
   beginRestore: 'incremental',
+  releaseState: 'releasing',
   stateHash: 'checksums',
   stateSum: 'checksums',
   liveBytes: 'sizes',

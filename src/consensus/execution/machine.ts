@@ -56,6 +56,8 @@ export interface StateMachine {
   readonly versioning?: Versioning | undefined
   /** For large states. Without it, the replica blocks for an entire {@link snapshot} or {@link restore}. */
   readonly incremental?: Incremental | undefined
+  /** For large states in memory. Without it, a replica that catches up holds the old and the new state at once. */
+  readonly releasing?: Releasing | undefined
   /** For detecting divergence at any size and under load. Without it, idle replicas compare their snapshots. */
   readonly checksums?: Checksums | undefined
   /** For the memory limit of the cluster, which does not apply without it. */
@@ -107,10 +109,21 @@ export interface Incremental {
    */
   capture(): IncrementalSnapshot
   /**
-   * The incremental form of {@link StateMachine.restore}. It is used on restart, and to load a peer's checkpoint
-   * alongside the current state while the replica keeps voting.
+   * The incremental form of {@link StateMachine.restore}. It is used on restart, and to load a peer's checkpoint while
+   * the replica keeps voting.
    */
   beginRestore(chunks: Iterable<Uint8Array>): IncrementalRestore
+}
+
+export interface Releasing {
+  /**
+   * Discards the state, because a peer's checkpoint is about to replace it. Returns the work of freeing its memory as
+   * small steps, which are iterated once; a replica that closes may not finish them. No capture is open.
+   *
+   * Until a restore has finished, the replica calls nothing that needs the state, and refuses stale reads. A restore
+   * that fails may be followed by another. Code that uses the machine directly must not rely on its state meanwhile.
+   */
+  releaseState(): Iterable<unknown>
 }
 
 /** A replica whose checksums differ from those of the majority stops with the code `contradiction`. */
@@ -294,7 +307,7 @@ export interface Queries {
   evaluate(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void
 }
 
-/** A restore in progress: the new state is built from chunks alongside the current one. */
+/** A restore in progress: the new state is built from chunks alongside the current one, unless that is released. */
 export interface IncrementalRestore {
   /**
    * Iterated once, to the end; each step does a small amount of work. A step throws an `EpaxosError` with code

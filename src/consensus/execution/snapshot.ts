@@ -43,7 +43,7 @@ export function captureExecution(machine: StateMachine, sessions: SessionSnapsho
   }
 }
 
-/** Reads a snapshot incrementally, alongside the current state and sessions. Both are replaced at the end. */
+/** Reads a snapshot incrementally, alongside what the machine and the registry hold, and replaces that at the end. */
 export function beginExecutionRestore(
   machine: StateMachine,
   registry: SessionRegistry,

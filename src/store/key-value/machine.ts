@@ -11,6 +11,7 @@ import type {
   KeyspaceSupport,
   MachineExpiries,
   Maintenance,
+  Releasing,
   Sizes,
   StateMachine,
   Timestamps,
@@ -42,7 +43,7 @@ import { Applier } from './applier.ts'
 import { KeyExpiries } from './expiries.ts'
 import { resultBytes } from './result-bytes.ts'
 import { captureState, readState, writeState } from './snapshot.ts'
-import { emptyState, liveBytesOf, replaceState, type StoreState } from './state.ts'
+import { emptyState, liveBytesOf, releaseKeys, replaceState, type StoreState } from './state.ts'
 
 /** The keys of one Redis database. */
 export interface DatabaseTotals {
@@ -55,6 +56,7 @@ export interface DatabaseTotals {
 /** The state machine of the key-value store. `../encoding` describes its commands and their results. */
 export class KeyValueMachine implements StateMachine {
   readonly incremental: Incremental = this
+  readonly releasing: Releasing = this
   readonly checksums: Checksums = this
   readonly sizes: Sizes = this
   readonly timestamps: Timestamps = this
@@ -252,7 +254,20 @@ export class KeyValueMachine implements StateMachine {
 
   beginRestore(chunks: Iterable<Uint8Array>): IncrementalRestore {
     const restored = emptyState(this.#makeKeyspace)
-    return { steps: readState(restored, chunks), finish: () => replaceState(this.#state, restored) }
+    function* steps() {
+      try {
+        yield* readState(restored, chunks)
+      } catch (error) {
+        // Another restore may follow at once.
+        yield* releaseKeys(restored)
+        throw error
+      }
+    }
+    return { steps: steps(), finish: () => replaceState(this.#state, restored) }
+  }
+
+  releaseState(): Iterable<unknown> {
+    return releaseKeys(this.#state)
   }
 
   stateHash(): string {

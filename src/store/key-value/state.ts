@@ -1,3 +1,4 @@
+import { freeArrays } from '../base/free-arrays.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { ScriptTexts } from '../scripting/script-texts.ts'
 import { Users } from '../users/users.ts'
@@ -23,6 +24,18 @@ export function replaceState(state: StoreState, source: StoreState): void {
   state.reserved.replaceWith(source.reserved)
   state.users.replace(source.users)
   state.texts.replaceWith(source.texts)
+}
+
+/**
+ * Removes all keys, and returns the steps that free their memory. The users and the scripts are small, and stay until
+ * they are replaced: servers read them at any time, and a port without users would be open to every client.
+ */
+export function releaseKeys({ keyspace, reserved }: StoreState): Iterable<void> {
+  const parts = [keyspace.release(), reserved.release()]
+  function* steps() {
+    for (const arrays of parts) yield* freeArrays(arrays)
+  }
+  return steps()
 }
 
 export function liveBytesOf({ keyspace, reserved, users, texts }: StoreState): number {

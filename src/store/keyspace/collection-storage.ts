@@ -1,7 +1,8 @@
 import { assert } from '../../consensus/protocol/assert.ts'
+import type { OwnedArray } from '../base/free-arrays.ts'
 import { BTree, cursor } from '../tree/btree.ts'
 import { Entry, sizeOfLength, writeLength } from '../tree/entries.ts'
-import type { Leaf } from '../tree/nodes.ts'
+import { type Leaf, Leaves } from '../tree/nodes.ts'
 import { idOf, isLarge, nextExpiryIn, TIME_BYTES, type Trees, timeAt, timeBytes } from './collection-root.ts'
 import type { Records } from './records/records.ts'
 
@@ -35,6 +36,17 @@ export class CollectionStorage {
   /** The number of large collections. */
   get size(): number {
     return this.#stored.size
+  }
+
+  /** The arrays of the large collections. Copies share some. */
+  *arrays(): Iterable<OwnedArray> {
+    for (const { trees } of this.#stored.values()) {
+      for (const tree of trees) {
+        if (tree === undefined) continue
+        const leaves = new Leaves(tree.root)
+        for (let leaf = leaves.next(); leaf !== null; leaf = leaves.next()) yield leaf.bytes
+      }
+    }
   }
 
   /** Returns an id for the record that is put next. Nothing leaks if the meter prevents that. */

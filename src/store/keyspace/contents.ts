@@ -1,3 +1,4 @@
+import type { OwnedArray } from '../base/free-arrays.ts'
 import { CollectionStorage } from './collection-storage.ts'
 import type { IncrementalKeyspaceSnapshot, KeyspaceTotals } from './incremental-snapshot.ts'
 import { KeyOrder } from './key-order.ts'
@@ -20,6 +21,14 @@ export interface Contents {
   readonly totals: KeyspaceTotals
   readonly liveBytes: number
   readonly snapshot: IncrementalKeyspaceSnapshot | null
+}
+
+/** The arrays that hold nearly all the memory of the contents. */
+export function* arraysOf({ records, collections, index, order }: Contents): Iterable<OwnedArray> {
+  yield* records.arrays()
+  yield* collections.arrays()
+  yield* index.arrays()
+  yield* order?.arrays() ?? []
 }
 
 /** Returns contents without keys. They keep the hash key, and have a sorted index if the given contents do. */

@@ -1,4 +1,5 @@
 import { assert } from '../../consensus/protocol/assert.ts'
+import type { OwnedArray } from '../base/free-arrays.ts'
 import type { Records } from './records/records.ts'
 
 const LEAF_RECORDS = 256
@@ -28,6 +29,10 @@ export class KeyOrder {
 
   get allocatedBytes(): number {
     return this.#leaves.length * 4 * LEAF_RECORDS
+  }
+
+  arrays(): Iterable<OwnedArray> {
+    return this.#leaves
   }
 
   get isComplete(): boolean {

@@ -2,6 +2,7 @@ import { hashed, hashKey } from '../../consensus/engine/footprint.ts'
 import { hex } from '../../consensus/execution/chunks.ts'
 import type { ChangeListener, KeyedHashing } from '../../consensus/execution/machine.ts'
 import { assert } from '../../consensus/protocol/assert.ts'
+import type { OwnedArray } from '../base/free-arrays.ts'
 import { meter } from '../base/meter.ts'
 import type { Span } from '../base/spans.ts'
 import { UndoLog } from '../base/undo-log.ts'
@@ -11,7 +12,7 @@ import { freeRecord, NONE, type RecordChange, RecordChanges } from './changes.ts
 import { CollectionRecords } from './collection-records.ts'
 import { logicalSize } from './collection-root.ts'
 import { CollectionStorage } from './collection-storage.ts'
-import { type Contents, emptied, FIRST_HOMES } from './contents.ts'
+import { arraysOf, type Contents, emptied, FIRST_HOMES } from './contents.ts'
 import { IncrementalKeyspaceSnapshot, type KeyspaceTotals } from './incremental-snapshot.ts'
 import type { KeyOrder } from './key-order.ts'
 import { KeyWatches } from './key-watches.ts'
@@ -448,6 +449,18 @@ export class Keyspace implements KeyedHashing {
     const former = new Keyspace()
     former.#contents = cleared
     notifyCleared(this, former)
+  }
+
+  /**
+   * Removes all keys without notifying listeners, which {@link replaceWith} does later. Returns the arrays that held
+   * them, which nothing uses any more.
+   */
+  release(): Iterable<OwnedArray> {
+    assert(this.#snapshot === null, 'a keyspace is not released while a snapshot reads it')
+    this.#changes.forget()
+    const before = this.#contents
+    this.#contents = emptied(before)
+    return arraysOf(before)
   }
 
   /** Takes over the contents of `other`, which must not be used afterwards. The listener and the watches remain. */

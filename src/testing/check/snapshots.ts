@@ -20,6 +20,11 @@ export function checkSnapshots(reference: Reference): void {
       restore('replace', 'on a used machine')
       for (const size of [Math.ceil(snapshot.length / MAX_CHUNKS), Math.ceil(snapshot.length / 2)])
         restore('chunks', `from chunks of ${size} of ${snapshot.length} bytes`, size)
+      const { releasing } = subject.machine
+      if (releasing === undefined) return
+      subject.endBatch()
+      blaming('releasing', [], 'releaseState', () => [...releasing.releaseState()])
+      restore('releasing', 'on a released machine')
     })
   }
 }

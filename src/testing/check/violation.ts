@@ -13,6 +13,7 @@ const RULES = {
   replace: 'restore must replace the entire state, not add to it',
   chunks: 'restore must accept a snapshot however it is split into chunks',
   incremental: 'an incremental snapshot or restore must be isolated from the state that is in use',
+  releasing: 'restore must accept a snapshot after the state was released',
   commute:
     'commands whose footprints do not conflict must commute; declare each key that they read or write, and sort ' +
     'what the snapshot lists',

@@ -1,8 +1,10 @@
 import type { Mutant } from '../mutant.ts'
 
 const FETCHER = 'consensus/node/checkpoints/checkpoint-fetcher.ts'
+const CATCH_UP = 'consensus/node/checkpoints/catch-up.ts'
+const GATE = 'consensus/execution/machine-gate.ts'
 
-/** Defects that leave a replica without the state that it waits for, although a peer has it (protocol.md §10, §11). */
+/** Defects in fetching the state of a peer, and in replacing the own state with it (protocol.md §10, §11). */
 export const STATE_TRANSFER: readonly Mutant[] = [
   {
     name: 'a state that a peer needs is written at the rate of a background checkpoint',
@@ -37,5 +39,39 @@ export const STATE_TRANSFER: readonly Mutant[] = [
     name: 'a peer that does not start to respond is asked for the state for seconds',
     patches: [{ file: FETCHER, from: ' : FIRST_RESPONSE_MS\n', to: ' : 8 * SILENCE_MS\n' }],
     detector: { by: 'story', story: 'a peer that is stopped when it is asked for the state is left soon' },
+  },
+  {
+    name: 'a capture runs while the state is released',
+    patches: [
+      {
+        file: 'consensus/node/checkpoints/checkpointer.ts',
+        from: '    if (this.#options.machine.isReleased) return false\n',
+        to: '',
+      },
+      { file: GATE, from: 'capture: refuse,', to: 'capture: () => incremental.capture(),' },
+    ],
+    detector: { by: 'simulator', variant: 'relay' },
+  },
+  {
+    name: 'a stale read runs while the state is released',
+    patches: [
+      {
+        file: 'consensus/node/member/member.ts',
+        from: '    if (this.options.machine.isReleased) return RELEASED\n',
+        to: '',
+      },
+      { file: GATE, from: 'this.#current.apply(', to: 'this.#machine.apply(' },
+    ],
+    detector: { by: 'simulator', variant: 'relay' },
+  },
+  {
+    name: 'a checkpoint is loaded although the state is not released',
+    patches: [{ file: CATCH_UP, from: '      await this.#release()\n', to: '' }],
+    detector: { by: 'simulator', variant: 'relay' },
+  },
+  {
+    name: 'the state is released before the checkpoint is verified',
+    patches: [{ file: CATCH_UP, from: 'of STATE_SECTIONS)', to: 'of STATE_SECTIONS.slice(0, 0))' }],
+    detector: { by: 'test', file: 'consensus/node/checkpoints/releasing.test.ts' },
   },
 ]

@@ -13,6 +13,7 @@ import type { Journal } from '../../../src/consensus/storage/journal.ts'
 import { MemoryTransport } from '../../../src/testing/memory/memory-links.ts'
 import { memberAddress } from '../../support/clusters/members.ts'
 import type { Random } from '../../support/random.ts'
+import { ReleaseWatch } from '../checks/release-watch.ts'
 import { Violation } from '../checks/violation.ts'
 import { type Corruption, CorruptJournal } from '../faults/corrupt-journal.ts'
 import { limitsOf } from '../faults/limits.ts'
@@ -32,8 +33,8 @@ export const CLUSTER = 'simulated'
  */
 export type RunKind = 'own' | 'copy' | 'foreign'
 
-/** The stages that a replica passes during a membership change. */
-export type Stage = 'closes' | 'has closed' | 'fetches' | 'rolls over' | 'leaves'
+/** The stages that a replica passes during a membership change or a catch-up. */
+export type Stage = 'closes' | 'has closed' | 'fetches' | 'rolls over' | 'leaves' | 'loads'
 
 /** The consistency mode of a request, with the token of a `min` read. */
 export interface ReadMode {
@@ -76,6 +77,7 @@ export class ReplicaRun {
   readonly boot: Boot
   readonly process: SimulatedProcess
   readonly machine: StateMachine
+  readonly releases: ReleaseWatch
   readonly runner: EpochRunner
   readonly #world: World
   readonly #handlers: RunHandlers
@@ -138,13 +140,14 @@ export class ReplicaRun {
     const { sabotage } = world
     this.machine = world.workload.machine()
     world.applies.watch(this.machine)
+    this.releases = new ReleaseWatch(world, this.process, this.machine, () => handlers.reached('loads'))
     this.runner = new EpochRunner({
       identity,
       epochStart: newest?.start ?? null,
       startNonce: this.startNonce,
       engine: members === null ? world.makeEngine(1) : this.#watch.prepare(members).engine,
       makeEngine: async (next) => this.#watch.prepare(next).engine,
-      machine: this.machine,
+      machine: this.releases.machine,
       needs: this.#needs,
       journal: sabotage.journal?.(opened, this.process) ?? opened,
       checkpoints: this.#watch.checkpoints(store),

@@ -50,7 +50,7 @@ export class SimulatedReplica {
   readonly backups: Directory[] = []
   /** The replica runs on a copy or on an empty directory that no member may trust. The operator leaves it alone. */
   away = false
-  /** The replica stopped because its peers refuse it. The operator restarts it. */
+  /** The replica stopped because its peers refuse it, or after a failed load. The operator restarts it. */
   gaveUp = false
   /** The code with which the replica stopped by itself; null if it did not. */
   ended: string | null = null
@@ -357,6 +357,8 @@ export class SimulatedReplica {
     this.#world.happened('stops', this.id, error.message)
     this.ended = code ?? 'internal'
     if (code === 'removed') return this.#leaves(run)
+    if (run.releases.hasFailed && !isOriginal && (code === ErrorCode.storage || code === ErrorCode.corrupt))
+      return this.#abandonsLoad(run, code)
     if (code === ErrorCode.outdated) this.binary = LATER
     // A replica may only be refused if it has not completed the bootstrap, and so has nothing to lose, or if it is a
     // copy.
@@ -369,6 +371,13 @@ export class SimulatedReplica {
       else this.#end(run)
       this.gaveUp = (isRefused || code === ErrorCode.outdated) && !this.away && !isOriginal
     } else this.#world.fail(error instanceof Violation ? error : asFailure(this.id, error))
+  }
+
+  /** Ends a replica that has no state after a failed load. It must recover from its own directory. */
+  #abandonsLoad(run: ReplicaRun, code: ErrorCode): void {
+    this.#world.counters.add(code === ErrorCode.storage ? 'stopped: an abandoned load' : 'stopped: a failed load')
+    this.#end(run)
+    this.gaveUp = true
   }
 
   /** Ends a replica that was removed, and that no member needs any more. */

@@ -103,12 +103,12 @@ export type Fault = Planned &
     /** The cluster is read-only for a while, in separate epochs. */
     | { readonly kind: 'endWrites'; readonly forMs: number }
     /**
-     * Hits the next replica that reaches this stage of a change. `crashAll` hits all replicas, `change` another one.
+     * Hits the next replica that reaches this stage. `crashAll` hits all replicas, `change` another one.
      */
     | {
         readonly kind: 'atStage'
         readonly stage: Stage
-        readonly what: 'crash' | 'crashAll' | 'fullCheckpoints' | 'change'
+        readonly what: 'crash' | 'crashAll' | 'fullCheckpoints' | 'change' | 'failLoads'
         readonly afterMs: number
         readonly forMs: number
       }
@@ -248,6 +248,17 @@ export function drawChanges(random: Random, durationMs: number): Fault[] {
     const usual = stage === 'closes' ? 'fullCheckpoints' : 'crash'
     const then = random.pick(['crash', usual, 'crashAll', 'fullCheckpoints', 'change'] as const)
     faults.push({ atMs, kind: 'atStage', stage, what: then, afterMs, forMs })
+  }
+  return faults
+}
+
+/** Draws crashes and failures for replicas that load the checkpoint of a peer, which takes at least `loadMs`. */
+export function drawLoadFaults(random: Random, durationMs: number, loadMs: number): Fault[] {
+  const faults: Fault[] = []
+  for (let atMs = 0; atMs < durationMs && random.chance(0.8); atMs += 2000 * random.next()) {
+    const what = random.pick(['crash', 'crash', 'crashAll', 'failLoads'] as const)
+    const forMs = random.pick([20, 200, 1000])
+    faults.push({ atMs, kind: 'atStage', stage: 'loads', what, afterMs: random.next() * loadMs, forMs })
   }
   return faults
 }

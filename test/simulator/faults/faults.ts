@@ -195,16 +195,17 @@ export class Faults {
     return true
   }
 
-  /** Injects the fault that waits for the next replica at this stage of a change. */
+  /** Injects the fault that waits for the next replica at this stage. */
   #reached(replica: SimulatedReplica, stage: Stage): void {
     const fault = this.#atStage.get(stage)
-    if (fault === undefined || this.#world.healed) return
+    if (fault === undefined || this.#world.healed || !replica.up) return
     const { atMs, what, afterMs, forMs } = fault
     this.#atStage.delete(stage)
     this.#world.counters.add(`${what} when a replica ${stage}`)
     const other = this.#world.replicas.find((one) => one !== replica && one.ready)
     const { id } = replica
     if (what === 'fullCheckpoints') this.#strikeOne(replica, { atMs, kind: what, replica: id, forMs })
+    else if (what === 'failLoads') (replica.run as ReplicaRun).releases.failsUntilMs = this.#world.time.now + forMs
     else if (what === 'change' && other !== undefined) {
       this.#changes.change(other, { atMs, kind: what, what: 'remove', replica: other.id, member: id, force: false })
     } else this.#later(afterMs, () => (what === 'crashAll' ? this.#blackout(forMs) : this.#crash(replica, forMs)))

@@ -144,6 +144,8 @@ export class RunWatch {
     const { counters } = this.#world
     this.#member?.count()
     if (this.#checkpointing) counters.add('checkpoints that a crash interrupts')
+    const { isReleased, hasFailed } = this.#run.releases
+    if (isReleased && !hasFailed) counters.add('loads that a crash interrupts')
     if (this.#closing === 'begun') counters.add('closing checkpoints that a crash interrupts')
     if (this.#closing === 'whole') counters.add('crashes between closing and the next epoch')
     if (this.#run.runner.members === null && this.#run.runner.notReady?.startsWith('joining') === true) {

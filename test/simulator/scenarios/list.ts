@@ -1,5 +1,6 @@
 import { APPLICATIONS } from './applications.ts'
 import { CLIENTS } from './clients.ts'
+import { LOADS } from './loads.ts'
 import { MEMBERSHIP } from './membership.ts'
 import { REPLICATION } from './replication.ts'
 import type { Scenario } from './scenario.ts'
@@ -9,6 +10,7 @@ import { STREAMS } from './streams.ts'
 export const SCENARIOS: readonly Scenario[] = [
   ...REPLICATION,
   ...STORAGE,
+  ...LOADS,
   ...MEMBERSHIP,
   ...CLIENTS,
   ...APPLICATIONS,

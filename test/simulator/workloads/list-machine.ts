@@ -19,6 +19,7 @@ const decoder = new TextDecoder()
 export class ListMachine implements StateMachine {
   readonly versioning = this
   readonly checksums = this
+  readonly releasing = this
   readonly version: number = 1
   readonly names = {}
   #lists = new Map<string, string[]>()
@@ -68,6 +69,12 @@ export class ListMachine implements StateMachine {
     out.u32(bytes.length)
     out.bytes(bytes)
     yield out.take()
+  }
+
+  releaseState(): Iterable<unknown> {
+    this.#lists = new Map()
+    this.#sum = 0
+    return []
   }
 
   restore(chunks: Iterable<Uint8Array>): void {

@@ -2,6 +2,7 @@ import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import { decodeCoreSnapshot } from '../../codec/core-snapshot.ts'
 import { MAX_RUNS } from '../../codec/primitives/limits.ts'
 import type { IncrementalRestore } from '../../execution/machine.ts'
+import { type MachineGate, RELEASED } from '../../execution/machine-gate.ts'
 import { clusterVersionOf, isSameClusterVersion } from '../../protocol/cluster-version.ts'
 import { coarse, contains, type Executed, plus } from '../../protocol/executed.ts'
 import type { MemberInfo } from '../../protocol/membership.ts'
@@ -13,6 +14,7 @@ import { CheckpointFetcher } from './checkpoint-fetcher.ts'
 import { CheckpointSender, executedBy } from './checkpoint-sender.ts'
 import type { Checkpointer } from './checkpointer.ts'
 import { inSlices } from './slices.ts'
+import { STATE_SECTIONS } from './write-checkpoint.ts'
 
 /** How long to wait after a peer reports a needed instance as truncated: another peer may still supply it. */
 const BEHIND_MS = 1000
@@ -20,7 +22,10 @@ const BEHIND_MS = 1000
 /** The delay before retrying a checkpoint that failed or that another install aborted. */
 const SETTLE_MS = 100
 
+const ABANDONED = "the state was released for a peer's checkpoint that failed to load: restart the replica"
+
 export interface CatchUpOptions extends PartOptions {
+  readonly machine: MachineGate
   readonly store: CheckpointStore
   readonly checkpointer: Checkpointer
   readonly frames: {
@@ -30,6 +35,8 @@ export interface CatchUpOptions extends PartOptions {
   readonly listener: { asked(peer: number, ask: CheckpointAsk): void; readonly feed: { skipsAhead(): void } | null }
   readonly readiness: { restart(): void }
   readonly watches: { restart(): void }
+  /** The parts that hold requests which would read the state later. */
+  readonly readers: readonly Required<Pick<TurnPart, 'abandon'>>[]
   readonly proposer: { executedElsewhere(slots: Iterable<number>): void }
 }
 
@@ -37,6 +44,8 @@ export interface CatchUpOptions extends PartOptions {
  * Catch-up through checkpoints (protocol.md §10). Sends this replica's checkpoints to peers, and fetches and installs a
  * peer's checkpoint when the peers have truncated instances that this replica lacks. During a fetch the replica keeps
  * voting but does not execute, so the checkpoint still covers the local state when it is complete.
+ *
+ * The local state is released before the checkpoint is loaded. That changes nothing on disk, so a restart recovers it.
  */
 export class CatchUp implements TurnPart {
   readonly #options: CatchUpOptions
@@ -46,6 +55,7 @@ export class CatchUp implements TurnPart {
   hasWork = false
   #stopped = false
   #overtaken = false
+  #isLoading = false
   #installed = 0
   /** The time at which this replica fell behind, in ms; null if it is not behind. */
   #behindMs: number | null = null
@@ -97,7 +107,7 @@ export class CatchUp implements TurnPart {
 
   /** Why this replica serves no clients while execution is paused. */
   get reason(): string {
-    return `behind: ${this.#fetcher.waitsFor ?? 'a checkpoint is needed'}`
+    return `behind: ${this.#isLoading ? 'loading a checkpoint' : (this.#fetcher.waitsFor ?? 'a checkpoint is needed')}`
   }
 
   get dueMs(): number {
@@ -142,14 +152,17 @@ export class CatchUp implements TurnPart {
   }
 
   poll(nowMs: number): void {
-    const { executor } = this.#options
+    const { executor, machine, failed } = this.#options
     this.#sender.poll(nowMs)
     const isBehind = this.#isBehind
     if (isBehind) this.#setPaused(true)
     // The request includes the executed set, so a component in progress must finish first.
     if (!executor.paused || !executor.betweenComponents) return
     this.#fetcher.poll(nowMs, isBehind)
-    if (!this.#fetcher.active) this.#setPaused(false)
+    if (this.#fetcher.active) return
+    // After a failed load, the fetcher tries other checkpoints. Once it has given up, there is no state to continue with.
+    if (machine.isReleased) failed(new EpaxosError(ErrorCode.storage, ABANDONED))
+    else this.#setPaused(false)
   }
 
   /** Pauses or resumes execution. */
@@ -186,9 +199,13 @@ export class CatchUp implements TurnPart {
 
   async #install(checkpoint: CheckpointReceiver): Promise<void> {
     const reader = checkpoint.read()
+    this.#isLoading = true
     try {
+      await this.#verify(reader)
+      await this.#release()
       await this.#takeOver(reader)
     } finally {
+      this.#isLoading = false
       reader.close()
     }
     this.#installed++
@@ -196,13 +213,28 @@ export class CatchUp implements TurnPart {
     void this.#settle(checkpoint)
   }
 
-  async #takeOver(reader: CheckpointReader): Promise<void> {
-    const { executor, identity, checkpointer, failed, arm } = this.#options
+  /** Reads every chunk that the install needs, so that a corrupt one is found while the replica still has its state. */
+  async #verify(reader: CheckpointReader): Promise<void> {
+    const { identity } = this.#options
     checkHeader(reader, identity)
-    const read = executor.beginRestore((section) => reader.chunks(section))
     await this.#inSlices(decodeCoreSnapshot(reader.chunks('core'), identity.members))
+    for (const section of STATE_SECTIONS) await this.#inSlices(reader.chunks(section))
+  }
+
+  async #release(): Promise<void> {
+    const { machine, checkpointer, readers } = this.#options
+    // A checkpoint in progress reads the state. No other one starts while the state is released.
+    checkpointer.stop()
+    const steps = machine.release()
+    if (machine.isReleased) for (const reader of readers) reader.abandon(ErrorCode.notReady, RELEASED)
+    await this.#inSlices(steps)
+  }
+
+  async #takeOver(reader: CheckpointReader): Promise<void> {
+    const { executor, checkpointer, failed, arm } = this.#options
+    const read = executor.beginRestore((section) => reader.chunks(section))
     await this.#inSlices(read.steps)
-    // A checkpoint in progress would hold the state from before the install.
+    // If the machine has kept its state, a checkpoint of that may have started meanwhile.
     checkpointer.stop()
     try {
       this.#replace(reader, read)

@@ -1,5 +1,6 @@
 import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import type { Engine } from '../../engine/engine.ts'
+import type { MachineGate } from '../../execution/machine-gate.ts'
 import type { ExecutionSnapshot } from '../../execution/snapshot.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { Membership } from '../../protocol/membership.ts'
@@ -28,6 +29,7 @@ const RETRY_MS = 10_000
 const TRIM_MS = 1000
 
 export interface CheckpointerOptions extends PartOptions {
+  readonly machine: MachineGate
   readonly makeEngine: (members: Membership) => Promise<Engine>
   readonly incarnations: Incarnations
   readonly epochStart: EpochStart | null
@@ -318,6 +320,7 @@ export class Checkpointer implements TurnPart {
   }
 
   get #mayBegin(): boolean {
+    if (this.#options.machine.isReleased) return false
     return !this.#ended && this.#writing === null && this.#abandoning === null && !this.#backupBarrier.inFlight
   }
 

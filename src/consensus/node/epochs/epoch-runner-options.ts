@@ -1,6 +1,8 @@
 import { createHash } from 'node:crypto'
 import { START_NONCE_BYTES } from '../../codec/primitives/limits.ts'
 import type { Engine } from '../../engine/engine.ts'
+import type { StateMachine } from '../../execution/machine.ts'
+import type { MachineGate } from '../../execution/machine-gate.ts'
 import type { Membership } from '../../protocol/membership.ts'
 import type { Announcement, Identity, Transport } from '../../transport/transport.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
@@ -9,10 +11,21 @@ import type { RequiredVersion } from './upgrade.ts'
 
 type Shared = Omit<
   MemberOptions,
-  'identity' | 'epochs' | 'epochStart' | 'sessions' | 'makeEngine' | 'listener' | 'ended' | 'transport' | 'memoryLimit'
+  | 'machine'
+  | 'identity'
+  | 'epochs'
+  | 'epochStart'
+  | 'sessions'
+  | 'makeEngine'
+  | 'listener'
+  | 'ended'
+  | 'transport'
+  | 'memoryLimit'
 >
 
-export interface EpochRunnerOptions extends Shared {
+export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate> extends Shared {
+  /** The runner puts the machine behind a gate, and its parts get only that. */
+  readonly machine: Machine
   /** The identity in the epoch that {@link newestEpochStart} returns, or that of a learner. */
   readonly identity: Identity
   /** The result of {@link newestEpochStart} for the data directory. */

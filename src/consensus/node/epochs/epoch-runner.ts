@@ -1,6 +1,8 @@
 import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import type { Engine } from '../../engine/engine.ts'
 import { loadEngine } from '../../engine/index.ts'
+import type { StateMachine } from '../../execution/machine.ts'
+import { MachineGate } from '../../execution/machine-gate.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import { isSameClusterVersion } from '../../protocol/cluster-version.ts'
@@ -11,6 +13,7 @@ import type { Claim, Identity, MemberIdentity } from '../../transport/transport.
 import { MemoryBudget } from '../base/memory-budget.ts'
 import type { Backup, BroadcastListener, ChangeRequest } from '../base/requests.ts'
 import { type EpochStart, memberWith, peersIn } from '../checkpoints/epoch-start.ts'
+import { inSlices } from '../checkpoints/slices.ts'
 import { ClientRequests } from '../clients/client-requests.ts'
 import { MemoryLimit } from '../clients/writes/memory-limit.ts'
 import type { BootstrapGuard } from '../identity/bootstrap-guard.ts'
@@ -67,7 +70,8 @@ export class EpochRunner {
   #rollovers = 0
   #stopMountWatch = () => {}
 
-  constructor(options: EpochRunnerOptions) {
+  constructor(given: EpochRunnerOptions<StateMachine>) {
+    const options = { ...given, machine: new MachineGate(given.machine) }
     this.#options = options
     this.memoryLimit = new MemoryLimit(options.machine, options.logger, options.memoryLimitBytes)
     this.budget = new MemoryBudget(options)
@@ -101,8 +105,9 @@ export class EpochRunner {
     return this.#current.member
   }
 
-  /** The hash of the state; empty for a learner. */
+  /** The hash of the state; empty for a learner, and while the state is released. */
   get stateHash(): string {
+    if (this.#options.machine.isReleased) return ''
     return this.#current.member?.executor.stateHash() ?? ''
   }
 
@@ -318,7 +323,7 @@ export class EpochRunner {
   }
 
   async #begin(start: EpochStart, sessions: SessionRegistry | null): Promise<void> {
-    const { transport, logger } = this.#options
+    const { machine, transport, clock, logger } = this.#options
     const { members, previous } = start
     await this.#options.needs?.raiseVersion(members.clusterVersion, this.#epochs === null)
     const isRollover =
@@ -333,6 +338,8 @@ export class EpochRunner {
     else this.#epochs.holds(members)
     this.#become({ ...identity, members, id })
     if (this.#isMember) {
+      // The directory has left the previous epoch, whose member has ended: nothing needs that state any more.
+      if (sessions === null) await inSlices(machine.release(), clock)
       const engine = await this.#makeEngine(members)
       this.#current.member = this.#make(engine, nonceOf(this.#options, members.epoch), sessions)
       if (this.#closing !== null) return

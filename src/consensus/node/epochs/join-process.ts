@@ -1,5 +1,5 @@
 import { EpaxosError, ErrorCode } from '../../base/errors.ts'
-import type { StateMachine } from '../../execution/machine.ts'
+import type { MachineGate } from '../../execution/machine-gate.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
 import type { SessionLimits } from '../../execution/sweep.ts'
 import type { LogAsk, LogEnd, LogEntry, NotYet } from '../../protocol/messages.ts'
@@ -15,7 +15,7 @@ import { LearnerState } from './learner-state.ts'
 export interface JoinProcessOptions {
   readonly cluster: string
   readonly incarnation: Uint8Array
-  readonly machine: StateMachine
+  readonly machine: MachineGate
   readonly sessionLimits?: SessionLimits
   readonly store: CheckpointStore
   /** The journal is fully durable, and contains at most the peer records of an abandoned bootstrap. */

@@ -1,6 +1,6 @@
 import type { Budget } from '../../execution/batch-execution.ts'
 import { LearnerExecutor } from '../../execution/executor.ts'
-import type { StateMachine } from '../../execution/machine.ts'
+import type { MachineGate } from '../../execution/machine-gate.ts'
 import type { SessionLimits } from '../../execution/sweep.ts'
 import { clusterVersionOf } from '../../protocol/cluster-version.ts'
 import { type LogAsk, type LogEnd, type LogEntry, MessageType, type NotYet } from '../../protocol/messages.ts'
@@ -15,7 +15,7 @@ const GAP_MS = 20
 const GONE_MS = 10_000
 
 export interface LearnerStateOptions {
-  readonly machine: StateMachine
+  readonly machine: MachineGate
   readonly sessionLimits?: SessionLimits
   readonly send: (peer: number, message: LogAsk) => void
   readonly clock: Clock
@@ -72,6 +72,8 @@ export class LearnerState {
   static async load(reader: CheckpointReader, options: LearnerStateOptions): Promise<LearnerState> {
     const { machine, sessionLimits, clock, throwIfAborted } = options
     const replicas = reader.header.executed.length
+    // The state of an earlier attempt to join is useless, even if this checkpoint turns out to be corrupt.
+    await inSlices(machine.release(), clock, throwIfAborted)
     machine.versioning?.useVersion(clusterVersionOf(reader.header))
     const executor = new LearnerExecutor({
       machine,

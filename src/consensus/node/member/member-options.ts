@@ -1,6 +1,6 @@
 import type { Engine } from '../../engine/engine.ts'
 import type { CommandLimits } from '../../execution/allowance.ts'
-import type { StateMachine } from '../../execution/machine.ts'
+import type { MachineGate } from '../../execution/machine-gate.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
 import type { SessionLimits } from '../../execution/sweep.ts'
 import type { CoreOptions } from '../../protocol/context.ts'
@@ -37,7 +37,7 @@ export interface MemberOptions {
   readonly engine: Engine
   /** Creates another engine, for the epoch with these members. */
   readonly makeEngine: (members: Membership) => Promise<Engine>
-  readonly machine: StateMachine
+  readonly machine: MachineGate
   /**
    * The sessions, if the state machine already has the initial state of the epoch; neither is then restored. Null if
    * both are loaded from disk.

@@ -19,7 +19,7 @@ import { Freshness, Readiness } from '../clients/reads/readiness.ts'
 import { Reads } from '../clients/reads/reads.ts'
 import { StaleReads } from '../clients/reads/stale-reads.ts'
 import { AgreedTime } from '../clients/time/agreed-time.ts'
-import { Expiries, NO_EXPIRIES } from '../clients/time/expiries.ts'
+import { Expiries } from '../clients/time/expiries.ts'
 import { Sweeper } from '../clients/time/sweeper.ts'
 import { TimeHold } from '../clients/time/time-hold.ts'
 import { WATCHED, Watches } from '../clients/watches/watches.ts'
@@ -118,7 +118,7 @@ export abstract class MemberParts implements LongCommandListener {
       timing: options.timing ?? DEFAULT_TIMING,
       start: integerOf(options.startNonce),
       readBatch,
-      stateHash: () => this.executor.quickHash(),
+      stateHash: () => (machine.isReleased ? 0 : this.executor.quickHash()),
       refuses: () => {
         if (this.notReady !== null) return Refuses.everything
         return this.limits.onlyReads ? Refuses.writes : Refuses.nothing
@@ -284,11 +284,11 @@ export abstract class MemberParts implements LongCommandListener {
             frames: this.frames,
             readiness: this.readiness,
             watches: this.watches,
+            readers: [this.reads, this.staleReads, this.watches],
             proposer: this.proposals.proposer,
           })
     this.expiries = new Expiries({
       ...parts,
-      expiries: machine.timestamps?.expiries ?? NO_EXPIRIES,
       time: this.time,
       members: members.members.length,
       proposals: this.proposals,

@@ -1,5 +1,6 @@
 import { asError, EpaxosError, ErrorCode } from '../../base/errors.ts'
 import { equalBytes } from '../../execution/bytes.ts'
+import { RELEASED } from '../../execution/machine-gate.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
 import { versionsOf } from '../../protocol/cluster-version.ts'
 import { type MemberInfo, type Membership, rowOf } from '../../protocol/membership.ts'
@@ -157,7 +158,9 @@ export class Member extends MemberParts implements ServingParts {
    * arbitrarily older than what clients read here before the restart.
    */
   get notReadable(): string | null {
-    return this.#notRunning ?? (this.clusterId === null ? 'the cluster is not bootstrapped yet' : null)
+    if (this.#notRunning !== null) return this.#notRunning
+    if (this.options.machine.isReleased) return RELEASED
+    return this.clusterId === null ? 'the cluster is not bootstrapped yet' : null
   }
 
   get #notRunning(): string | null {

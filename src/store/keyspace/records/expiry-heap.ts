@@ -1,3 +1,5 @@
+import type { OwnedArray } from '../../base/free-arrays.ts'
+
 /** The heap grows by pages of 2¹³ entries, so that it never has to be copied. */
 const PAGE_BITS = 13
 const PAGE_MASK = (1 << PAGE_BITS) - 1
@@ -18,6 +20,10 @@ export class ExpiryHeap {
 
   get allocatedBytes(): number {
     return this.#times.length * (12 << PAGE_BITS)
+  }
+
+  arrays(): Iterable<OwnedArray> {
+    return [...this.#times, ...this.#records]
   }
 
   at(position: number): number {

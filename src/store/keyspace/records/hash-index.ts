@@ -1,3 +1,5 @@
+import type { OwnedArray } from '../../base/free-arrays.ts'
+
 /** The 64 secret bits that determine where keys and members are placed, as two little-endian 32-bit words. */
 export interface HashKey {
   readonly lo: number
@@ -67,6 +69,10 @@ class HashIndex {
   constructor(homes: number) {
     this.homes = homes
     this.#words = new Int32Array(2 * (homes + FIRST_TAIL))
+  }
+
+  get array(): OwnedArray {
+    return this.#words
   }
 
   home(hash: number): number {
@@ -200,6 +206,11 @@ export class GrowingHashIndex {
   /** @param homes a power of two */
   constructor(homes: number) {
     this.#current = new HashIndex(homes)
+  }
+
+  *arrays(): Iterable<OwnedArray> {
+    yield this.#current.array
+    if (this.#previous !== null) yield this.#previous.array
   }
 
   /** The index that is responsible for a hash. The result is valid until the next {@link insert} or {@link vacate}. */

@@ -1,4 +1,5 @@
 import { compareBytes, copyBytes, equalBytes } from '../../../consensus/execution/bytes.ts'
+import type { OwnedArray } from '../../base/free-arrays.ts'
 import { ExpiryHeap } from './expiry-heap.ts'
 import { ExpiryTotals } from './expiry-totals.ts'
 import { type BlockOwner, Slab, UNIT_BITS, unitsOf } from './slab.ts'
@@ -241,6 +242,11 @@ export class Records implements BlockOwner {
   /** The memory of the records and of their expiry times, in bytes. */
   get allocatedBytes(): number {
     return this.#slab.allocatedBytes + this.expiries.allocatedBytes
+  }
+
+  *arrays(): Iterable<OwnedArray> {
+    yield* this.#slab.arrays()
+    yield* this.expiries.arrays()
   }
 
   /** Whether {@link compact} has work to do. */

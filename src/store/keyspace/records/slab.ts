@@ -1,4 +1,5 @@
 import { assert } from '../../../consensus/protocol/assert.ts'
+import type { OwnedArray } from '../../base/free-arrays.ts'
 
 export const UNIT_BITS = 4
 const PAGE_BITS = 20
@@ -78,6 +79,11 @@ export class Slab {
   /** The size of all arrays, in bytes. */
   get allocatedBytes(): number {
     return (this.#pages.length - this.#releasedPages.length) * 2 ** PAGE_BITS + this.#aloneBytes
+  }
+
+  *arrays(): Iterable<OwnedArray> {
+    yield* this.#pages
+    for (const bytes of this.#alone) if (bytes !== null) yield bytes
   }
 
   /** Whether {@link compact} has work to do. */

@@ -1,7 +1,7 @@
 import { EpaxosError } from '../../../base/errors.ts'
 import { GroupReader } from '../../../execution/group-reader.ts'
 import { encodeGroup } from '../../../execution/groups.ts'
-import type { MachineExpiries } from '../../../execution/machine.ts'
+import type { MachineExpiries, StateMachine } from '../../../execution/machine.ts'
 import { refusalOf } from '../../../execution/user-code.ts'
 import type { Core } from '../../../protocol/core.ts'
 import type { Clock } from '../../base/clock.ts'
@@ -42,7 +42,7 @@ export const NO_EXPIRIES: MachineExpiries = {
 }
 
 export interface ExpiriesOptions extends Pick<PartOptions, 'notReady' | 'arm'> {
-  readonly expiries: MachineExpiries
+  readonly machine: Pick<StateMachine, 'timestamps'>
   readonly time: Pick<AgreedTime, 'now' | 'passed'>
   readonly clock: Pick<Clock, 'now'>
   readonly core: Pick<Core, 'id'> & { readonly peers: Pick<Core['peers'], 'alive' | 'farthestMs'> }
@@ -76,15 +76,20 @@ export class Expiries implements TurnPart {
     this.#endedMs = Array.from({ length: options.members }, () => 0)
   }
 
+  get #expiries(): MachineExpiries {
+    return this.#options.machine.timestamps?.expiries ?? NO_EXPIRIES
+  }
+
   get dueMs(): number {
-    const { expiries, time, clock } = this.#options
-    const { nextMs } = expiries
+    const { time, clock } = this.#options
+    const { nextMs } = this.#expiries
     const timeMs = nextMs === Number.POSITIVE_INFINITY ? null : time.now()
     return timeMs === null ? Number.POSITIVE_INFINITY : Math.max(clock.now() + nextMs - timeMs, this.#nextCheckMs, 1)
   }
 
   turned(nowMs: number): void {
-    const { expiries, time, notReady } = this.#options
+    const { time, notReady } = this.#options
+    const expiries = this.#expiries
     if (this.#isRunning || expiries.nextMs === Number.POSITIVE_INFINITY || nowMs < this.#nextCheckMs) return
     const passedMs = time.passed()
     const isDue = expiries.nextMs <= passedMs
@@ -149,7 +154,7 @@ export class Expiries implements TurnPart {
     if (!this.#isDue || commands.length === 0) return
     const group = this.#group
     group.reopen(commands, 0)
-    if (!group.next() || !this.#options.expiries.isExpireCommand(commands, group.commandStart)) return
+    if (!group.next() || !this.#expiries.isExpireCommand(commands, group.commandStart)) return
     this.#endedMs[row] = this.#options.clock.now()
   }
 
@@ -158,7 +163,8 @@ export class Expiries implements TurnPart {
    * if the group is malformed.
    */
   before(group: Uint8Array): Uint8Array | null {
-    const { expiries, time } = this.#options
+    const { time } = this.#options
+    const expiries = this.#expiries
     if (expiries.nextMs === Number.POSITIVE_INFINITY) return null
     const passedMs = time.passed()
     if (expiries.nextMs > passedMs) return null

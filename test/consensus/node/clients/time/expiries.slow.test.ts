@@ -93,7 +93,7 @@ test('a round that was stalled for long, as without a majority, is followed by t
   let nowMs = 1
   const rounds: Respond[] = []
   const expiries = new Expiries({
-    expiries: { ...NO_EXPIRIES, nextMs: 0, due: () => [getCommand('k')] },
+    machine: { timestamps: { stamp: () => {}, expiries: { ...NO_EXPIRIES, nextMs: 0, due: () => [getCommand('k')] } } },
     time: { now: () => nowMs, passed: () => nowMs },
     clock: { now: () => nowMs },
     core: { id: 0, peers: { alive: () => true, farthestMs: 0 } },
