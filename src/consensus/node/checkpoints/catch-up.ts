@@ -160,7 +160,7 @@ export class CatchUp implements TurnPart {
     if (!executor.paused || !executor.betweenComponents) return
     this.#fetcher.poll(nowMs, isBehind)
     if (this.#fetcher.active) return
-    // After a failed load, the fetcher tries other checkpoints. Once it has given up, there is no state to continue with.
+    // After a failed load, the fetcher tries other checkpoints. If it gives up, no state is left to continue with.
     if (machine.isReleased) failed(new EpaxosError(ErrorCode.storage, ABANDONED))
     else this.#setPaused(false)
   }
