@@ -1,12 +1,16 @@
 /** The calls of the capability `lifecycle`. */
+
+import { asError } from '../base/errors.ts'
 import type { StateMachine } from './machine.ts'
+import { callMachine } from './user-code.ts'
 
 /** Throws a plain `Error`, never an `EpaxosError`, so that no caller mistakes it for a failure that a retry cures. */
 export function endBatch({ lifecycle }: StateMachine): void {
+  if (lifecycle === undefined) return
   try {
-    lifecycle?.endBatch()
+    callMachine('endBatch', () => lifecycle.endBatch())
   } catch (cause) {
-    throw new Error(`endBatch() of the state machine failed: ${messageOf(cause)}`, { cause })
+    throw new Error(`endBatch() of the state machine failed: ${asError(cause).message}`, { cause })
   }
 }
 
@@ -15,11 +19,6 @@ export async function closeMachine({ lifecycle }: StateMachine, warn: (message: 
   try {
     await lifecycle?.close()
   } catch (cause) {
-    warn(`failed to close the state machine: ${messageOf(cause)}`)
+    warn(`failed to close the state machine: ${asError(cause).message}`)
   }
-}
-
-/** A machine may throw anything. */
-export function messageOf(thrown: unknown): string {
-  return thrown instanceof Error ? thrown.message : String(thrown)
 }

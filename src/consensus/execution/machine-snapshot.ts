@@ -2,11 +2,12 @@
  * The only way by which the state of a machine is stored and restored. No buffer is shared between the machine and the
  * replica, and a restore gets the chunks that the machine has yielded, however they were cut for storage.
  */
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
+import { asError, EpaxosError, ErrorCode } from '../base/errors.ts'
 import { isBytes } from './bytes.ts'
 import { ChunkReader, ChunkWriter, coalesced, inChunks } from './chunks.ts'
-import { endBatch, messageOf } from './lifecycle.ts'
+import { endBatch } from './lifecycle.ts'
 import type { IncrementalRestore, IncrementalSnapshot, StateMachine } from './machine.ts'
+import { callMachine } from './user-code.ts'
 
 /**
  * `machine` holds the bytes of all chunks, and `lengths` a `u64` for each. `lengths` is empty for a machine with
@@ -95,12 +96,13 @@ export function beginMachineRestore(
 ): IncrementalRestore {
   const chunks = { [Symbol.iterator]: () => originalChunks(chunksOf) }
   endBatch(machine)
-  const restore = machine.incremental?.beginRestore(chunks) ?? { steps: [], finish: () => machine.restore(chunks) }
+  const restore = callMachine('beginRestore', () => machine.incremental?.beginRestore(chunks))
   return {
-    steps: restore.steps,
+    steps: restore?.steps ?? [],
     finish: () => {
       endBatch(machine)
-      restore.finish()
+      if (restore === undefined) callMachine('restore', () => machine.restore(chunks))
+      else callMachine('finish', () => restore.finish())
     },
   }
 }
@@ -153,14 +155,15 @@ function copyAtOnce(state: Iterable<Uint8Array>): IncrementalSnapshot {
 
 function guarded(start: () => IncrementalSnapshot): IncrementalSnapshot {
   try {
-    return start()
+    return callMachine('capture', start)
   } catch (cause) {
     throw snapshotError(cause)
   }
 }
 
 function snapshotError(cause: unknown): EpaxosError {
-  return new EpaxosError(ErrorCode.storage, `the snapshot of the state machine failed: ${messageOf(cause)}`, { cause })
+  const why = asError(cause).message
+  return new EpaxosError(ErrorCode.storage, `the snapshot of the state machine failed: ${why}`, { cause })
 }
 
 function ignoringErrors(act: () => unknown): void {

@@ -25,6 +25,17 @@ export function callUserCode<Result>(callback: () => Result): Result {
   }
 }
 
+/** Runs `call`, which calls the named method of a machine. Throws like {@link callApply}. */
+export function callMachine<Result>(method: string, call: () => Result): Result {
+  try {
+    const returned = callUserCode(call)
+    assertNoPromise(method, returned)
+    return returned
+  } catch (thrown) {
+    throw asError(thrown)
+  }
+}
+
 /** Calls `machine.apply`. Throws an `Error` if that throws anything, or returns a promise. */
 export function callApply(
   machine: Pick<StateMachine, 'apply'>,

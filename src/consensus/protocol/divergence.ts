@@ -11,6 +11,11 @@ import type { Peer } from './peers.ts'
 /** A difference must persist this long, in ms, so that every peer that is up has reported its state meanwhile. */
 const LASTING_MS = 1000
 
+/** What makes the states of replicas differ although they have executed the same instances. */
+export const DIVERGENCE_CAUSES =
+  'a footprint omits a key that its command reads or writes, or apply() or snapshot() of the state machine is not ' +
+  'deterministic'
+
 const RECOVERY =
   'If a majority is still up, replace this member. Otherwise restore a new cluster from the directory of one ' +
   'replica: see docs/backup.md#replicas-have-diverged'
@@ -96,6 +101,6 @@ function stopIfOutvoted(context: Context): void {
   if (against < agreeing || nowMs < differentSinceMs + LASTING_MS) return
   const { vector } = context.executed
   const why = `state divergence: ${against} peer(s) differ after executing the same instances [${vector}]`
-  if (options.differs === undefined) throw contradiction(`${why}. ${RECOVERY}`)
+  if (options.differs === undefined) throw contradiction(`${why}: ${DIVERGENCE_CAUSES}. ${RECOVERY}`)
   options.differs(why)
 }

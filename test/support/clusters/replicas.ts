@@ -29,6 +29,7 @@ export interface ReplicasOptions {
   readonly advertise?: readonly string[]
   /** The key-value store by default. */
   readonly machine?: () => StateMachine
+  readonly onFailure?: (error: Error) => void
   /** The replicas reach each other through proxies, so that {@link Replicas.cutOff} works. */
   readonly proxies?: boolean
 }
@@ -105,6 +106,7 @@ export class Replicas {
       advertise: advertise?.[id] || this.url(id),
       ...(this.#folder === null ? {} : { data: join(this.#folder, String(id)) }),
       ...(secret === undefined ? {} : { secret }),
+      ...(this.#options.onFailure && { onFailure: this.#options.onFailure }),
     })
     const server = await serveClients(replica, {
       host: '127.0.0.1',

@@ -3,6 +3,7 @@ import { EVERYTHING } from '../../engine/footprint.ts'
 import type { LongCommandListener } from '../../execution/batch-execution.ts'
 import { Executor } from '../../execution/executor.ts'
 import { Core } from '../../protocol/core.ts'
+import { DIVERGENCE_CAUSES } from '../../protocol/divergence.ts'
 import { type MemberInfo, rowOf } from '../../protocol/membership.ts'
 import { MessageType, Refuses } from '../../protocol/messages.ts'
 import { DEFAULT_TIMING } from '../../protocol/timing.ts'
@@ -34,7 +35,6 @@ import { BEHIND_BYTES, type MemberOptions, WINDOW } from './member-options.ts'
 import { DropCounter, JournalWriter, PeerFrames } from './outgoing.ts'
 import { Recorder } from './recorder.ts'
 import { SpaceWatch } from './space.ts'
-import { DIVERGENCE_CAUSES } from './state-warnings.ts'
 
 /** Creates and wires the core, the executor and the other parts of a member, and declares what they need from it. */
 export abstract class MemberParts implements LongCommandListener {

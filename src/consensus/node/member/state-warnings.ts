@@ -1,10 +1,6 @@
 import type { Executor } from '../../execution/executor.ts'
 import type { Core } from '../../protocol/core.ts'
-
-/** What makes the states of replicas differ although they have executed the same instances. */
-export const DIVERGENCE_CAUSES =
-  'a footprint omits a key that its command reads or writes, or apply() or snapshot() of the state machine is not ' +
-  'deterministic'
+import { DIVERGENCE_CAUSES } from '../../protocol/divergence.ts'
 
 const NOT_COMPARABLE =
   'the replicas cannot compare their states, so a wrong footprint would go unnoticed: the state machine has no ' +

@@ -73,28 +73,72 @@ test('a machine object is still new after invalid options', async () => {
   assert.is(await refusalOf(openAlone(machine)), 'opened')
 })
 
-async function assertAllWarn(snapshot: (id: number) => Uint8Array, warning: RegExp): Promise<void> {
+function warnsOf(replicas: Replicas, warning: RegExp): boolean {
+  return [0, 1, 2].every((id) => {
+    const { warnings } = replicas.replica(id).status()
+    return warnings.some((text) => warning.test(text))
+  })
+}
+
+test('the status warns on both sides of a difference between states, and names footprints', async () => {
   let made = 0
   const machine = () => {
-    const id = made++
-    return machineWith({ snapshot: () => [snapshot(id)] })
+    const state = Uint8Array.of(made++ === 0 ? 1 : 2)
+    return machineWith({ snapshot: () => [state] })
   }
   const replicas = await Replicas.open({ machine })
   try {
     await replicas.replica(0).propose(COMMAND)
-    const warns = (id: number) => replicas.replica(id).status().warnings
-    await until(() => [0, 1, 2].every((id) => warns(id).some((text) => warning.test(text))), 'all replicas warn')
+    await until(() => warnsOf(replicas, /state differs .* footprint/), 'all replicas warn')
   } finally {
     await replicas.close()
   }
-}
-
-test('the status warns on both sides of a difference between states, and names footprints', async () => {
-  await assertAllWarn((id) => Uint8Array.of(id === 0 ? 1 : 2), /state differs .* footprint/)
 })
 
-test('the status warns if the state is too large to be compared, and names footprints', async () => {
-  await assertAllWarn(() => new Uint8Array(300 << 10), /cannot compare .* footprint/)
+/** Gives each command the next ID from a counter that no footprint declares. */
+function undeclaredCounter(paddingBytes: number, hasChecksums: boolean): StateMachine {
+  const named: string[] = []
+  return machineWith({
+    apply: (bytes, start, end, result) => result.text(String(named.push(bytes.subarray(start, end).join()))),
+    snapshot: () => [Buffer.from(named.join(' ')), new Uint8Array(paddingBytes)],
+    ...(hasChecksums && { checksums: { stateHash: () => named.join(' '), stateSum: () => 0 } }),
+  })
+}
+
+/** Proposes at all replicas at once, until two of them return the same ID. */
+async function drawDuplicate(replicas: Replicas): Promise<void> {
+  for (let round = 0, distinct = 3; distinct === 3; round++) {
+    const calls = [0, 1, 2].map((id) => replicas.replica(id).propose(Buffer.from(`${id} ${round}`)))
+    distinct = new Set((await Promise.all(calls)).map(String)).size
+  }
+}
+
+for (const [state, paddingBytes, warning] of [
+  ['small', 0, /state differs .* footprint/],
+  ['too large to be compared', 300 << 10, /cannot compare .* footprint/],
+] as const) {
+  test(`the status warns of an undeclared counter if the state is ${state}`, async () => {
+    const replicas = await Replicas.open({ machine: () => undeclaredCounter(paddingBytes, false) })
+    try {
+      await drawDuplicate(replicas)
+      await until(() => warnsOf(replicas, warning), 'all replicas warn')
+    } finally {
+      await replicas.close()
+    }
+  })
+}
+
+test('with checksums, an undeclared counter in a large state stops a replica, which names footprints', async () => {
+  const failures: Error[] = []
+  const onFailure = (error: Error) => void failures.push(error)
+  const replicas = await Replicas.open({ machine: () => undeclaredCounter(300 << 10, true), onFailure })
+  try {
+    await drawDuplicate(replicas)
+    await until(() => failures.length > 0, 'a replica stops')
+    assert.match(failures[0]?.message as string, /state divergence.* footprint/)
+  } finally {
+    await replicas.close()
+  }
 })
 
 test.run()

@@ -2,7 +2,9 @@ import { once } from 'node:events'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { EpaxosError } from '../../../../src/consensus/base/errors.ts'
+import { closeMachine } from '../../../../src/consensus/execution/lifecycle.ts'
 import type { StateMachine, Watchable } from '../../../../src/consensus/execution/machine.ts'
+import { beginMachineRestore, captureMachine } from '../../../../src/consensus/execution/machine-snapshot.ts'
 import type { ResultBuffer } from '../../../../src/consensus/execution/result-buffer.ts'
 import { ResultReader, ResultWriter, Status } from '../../../../src/consensus/execution/results.ts'
 import { decodeWatch, Watch } from '../../../../src/consensus/execution/watch.ts'
@@ -76,6 +78,42 @@ test('a method that returns a promise counts as one that throws', async () => {
       assert.match(await outcomeOf(replica.propose(READ)), /^bad_command.*must not return a promise/)
     })
   }
+})
+
+test('endBatch, restore and finish must not return a promise either', async () => {
+  const late = () => Promise.resolve()
+  const machines = {
+    endBatch: machineWith({ lifecycle: { endBatch: late, close: () => {} } }),
+    restore: machineWith({ restore: late }),
+    finish: machineWith({
+      incremental: { capture: throwing(null), beginRestore: () => ({ steps: [], finish: late }) },
+    }),
+  }
+  for (const [method, machine] of Object.entries(machines)) {
+    const restore = async () => beginMachineRestore(machine, () => []).finish()
+    assert.match(await outcomeOf(restore()), `${method} must not return a promise`)
+  }
+})
+
+test('a value without a prototype that snapshot or close throws fails only that call', async () => {
+  const fail = throwing(Object.create(null))
+  throws(() => captureMachine(machineWith({ snapshot: fail })), 'storage')
+  const warnings: string[] = []
+  await closeMachine(machineWith({ lifecycle: { endBatch: () => {}, close: fail } }), (text) => warnings.push(text))
+  assert.is(warnings.length, 1)
+})
+
+test('within endBatch, close waits for the end of the turn', async () => {
+  let inner: () => void = () => {}
+  await using({ lifecycle: { endBatch: () => inner(), close: () => {} } }, async (replica) => {
+    const seen: unknown[] = []
+    inner = () => {
+      void replica.close()
+      seen.push(replica.notReady)
+    }
+    await replica.propose(WRITE)
+    assert.is(seen[0], null)
+  })
 })
 
 test('an exception in the work of a timer stops the replica, not the process', async () => {
