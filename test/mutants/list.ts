@@ -13,6 +13,7 @@ import { APPLICATIONS } from './replica/applications.ts'
 import { CHANGES } from './replica/changes.ts'
 import { CHECKPOINTS } from './replica/checkpoints.ts'
 import { CLUSTER_VERSIONS } from './replica/cluster-versions.ts'
+import { CONTRACT } from './replica/contract.ts'
 import { COST } from './replica/cost.ts'
 import { DIVERGENCE } from './replica/divergence.ts'
 import { EXECUTION } from './replica/execution.ts'
@@ -39,6 +40,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...CHANGES,
   ...CLUSTER_VERSIONS,
   ...EXECUTION,
+  ...CONTRACT,
   ...ALLOWANCES,
   ...COST,
   ...DIVERGENCE,

@@ -10,7 +10,7 @@ import type { Patch } from '../support/patches.ts'
  * do only that, on the Redis port and the client library. `json`: they use a `jsonMachine`. `no time`: they use
  * transactions while all replicas lack the agreed time for long.
  * `limits`: the key-value store has small allowances and a small memory limit.
- * `regions`: distant replicas contend for keys.
+ * `regions`: distant replicas contend for keys. `demanding`: the state machine does all that its contract permits.
  */
 export type Variant =
   | 'absences'
@@ -26,6 +26,7 @@ export type Variant =
   | 'no time'
   | 'limits'
   | 'regions'
+  | 'demanding'
 
 /**
  * The check that must kill a mutant: the simulator, over seeds; the model checker, within bounds; a story of changing

@@ -2,7 +2,7 @@
  * Simulates whole clusters of the shipped code on virtual time; a seed determines everything:
  *
  *     npm run simulate -- --seed N [--minutes M] [--seeds COUNT] [--engine wasm|reference|both] [--absences] [--shrink]
- *     npm run simulate -- --seeds COUNT --only upgrades|collections|applications|redis|json|limits|regions[,…]
+ *     npm run simulate -- --seeds COUNT --only KIND[,…]
  *     npm run simulate -- --options '{…}'
  *
  * `--minutes` is the virtual length of the safety phase. `--seeds` runs a series over COUNT seeds from N on, which
@@ -10,9 +10,12 @@
  * `--shrink` minimizes the first failure. `--options` runs exactly these options. Without them, some runs also have
  * clients that use TTLs and scripts (`withStrings`), or applications on the Redis port and the client library
  * (`withApplications`), and half of them have membership changes (`withChanges`). Some have small allowances and a
- * small memory limit (`withLimits`), and some span regions (`withRegions`). `--only` keeps the seeds that draw two
- * binaries, clients of collections, any applications, those on the key-value store (`redis`), those on a `jsonMachine`,
- * small limits, or regions.
+ * small memory limit (`withLimits`), and some span regions (`withRegions`). Half of the runs of the list
+ * machine get a demanding one (`withDemands`).
+ *
+ * `--only` keeps the seeds that draw two binaries (`upgrades`), clients of `collections`, any `applications`, those on
+ * the key-value store (`redis`), those on a `jsonMachine` (`json`), small `limits`, `regions`, or a `demanding`
+ * machine.
  */
 import { parseArgs } from 'node:util'
 import { ENDS } from '../consensus/protocol/explore/steps.ts'
@@ -27,7 +30,7 @@ import { SCENARIOS } from './scenarios/list.ts'
 import { runWith, Series } from './series.ts'
 import { Shrinker } from './shrink.ts'
 import type { SimulationOutcome } from './simulation.ts'
-import { withAbsences, withApplications, withChanges, withStrings, withUpgrades } from './variants.ts'
+import { withAbsences, withApplications, withChanges, withDemands, withStrings, withUpgrades } from './variants.ts'
 
 const { values } = parseArgs({
   options: {
@@ -57,7 +60,11 @@ const ONLY: Readonly<Record<string, (options: Options) => boolean>> = {
   limits: ({ limits }) => limits !== undefined,
   regions: ({ isAcrossRegions }) => isAcrossRegions === true,
   json: ({ machine }) => machine === 'json',
+  demanding: ({ demands }) => demands !== undefined,
 }
+
+/** Applied in this order. */
+const VARIANTS = [withStrings, withApplications, withChanges, withUpgrades, withLimits, withRegions, withDemands]
 
 /** Most runs reach these paths. If this many seeds all miss one, the simulator is broken. */
 const COMMON_PATHS = ['operations completed', 'fast', 'slow', 'recovered', 'restarts', 'checkpoints taken']
@@ -72,8 +79,7 @@ const isWanted = filters.includes(undefined) ? undefined : (options: Options) =>
 const seed = values.seed === undefined ? freshSeed() : Number(values.seed)
 const seeds = Number(values.seeds)
 const withAbsencesIfAsked = (options: Options) => (values.absences ? withAbsences(options) : options)
-const altered = (options: Options) =>
-  withRegions(withLimits(withUpgrades(withChanges(withApplications(withStrings(withAbsencesIfAsked(options)))))))
+const altered = (options: Options) => VARIANTS.reduce((drawn, variant) => variant(drawn), withAbsencesIfAsked(options))
 const minutes = values.minutes === undefined ? undefined : Number(values.minutes)
 if (
   engines === undefined ||

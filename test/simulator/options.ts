@@ -20,6 +20,7 @@ import {
 import type { ReplicaLimits } from './faults/limits.ts'
 import type { ChangeOptions } from './operations/changes.ts'
 import type { UpgradeOptions } from './operations/upgrades.ts'
+import type { Demands } from './workloads/demanding-machine.ts'
 
 export type MachineKind = 'kv' | 'list' | 'print' | 'json'
 
@@ -111,6 +112,8 @@ export interface Options {
   /** e: the number of crashes that the fast path tolerates. */
   readonly fastCrashes: number
   readonly machine: MachineKind
+  /** If present, the list machine is a `DemandingMachine`. */
+  readonly demands?: Demands
   /** How long faults are injected; then the cluster must come to rest. */
   readonly durationMs: number
   readonly timing: Timing

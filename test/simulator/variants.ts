@@ -5,6 +5,7 @@ import type { Random } from '../support/random.ts'
 import type { ApplicationOptions } from './applications/applications.ts'
 import { drawChanges, drawClockFaults, drawSlews, type Fault } from './faults/fault-plan.ts'
 import { type Options, stream } from './options.ts'
+import { CAPABILITIES, type Capability } from './workloads/demanding-machine.ts'
 
 /**
  * Adds members that are down for long, while the others take checkpoints often and keep little of their journals. This
@@ -245,4 +246,23 @@ function drawApplications(random: Random): ApplicationOptions {
     delayMs: random.pick([0.1, 1, 10]),
     breakMs: random.pick([0, 500, 3000]),
   }
+}
+
+/** No capability, each one in turn, and all. */
+export const ABSENT_CAPABILITIES: readonly (readonly Capability[])[] = [
+  [],
+  ...CAPABILITIES.map((name) => [name]),
+  CAPABILITIES,
+]
+
+/** Gives half of the runs of the list machine a demanding one. It comes after {@link withApplications}. */
+export function withDemands(options: Options): Options {
+  const random = stream(options.seed, 'demands or not')
+  return options.machine === 'list' && random.chance(0.5)
+    ? demanding(options, random.pick(ABSENT_CAPABILITIES))
+    : options
+}
+
+export function demanding(options: Options, absent: readonly Capability[]): Options {
+  return { ...options, machine: 'list', demands: { absent, isOneChunk: stream(options.seed, 'chunks').chance(0.3) } }
 }

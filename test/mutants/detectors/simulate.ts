@@ -11,6 +11,7 @@ import { drawOptions, type Options, withRelay } from '../../simulator/options.ts
 import { STREAMS } from '../../simulator/scenarios/streams.ts'
 import { Simulation, type SimulationOutcome } from '../../simulator/simulation.ts'
 import {
+  demanding,
   withAbsences,
   withApplications,
   withChanges,
@@ -53,6 +54,7 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   'no time': withoutTime,
   limits: (options) => withSmallLimits(withStrings({ ...options, machine: 'kv' })),
   regions: (options) => (options.replicas < 3 || options.replicas > 5 ? null : acrossRegions(options)),
+  demanding: (options) => demanding(withAbsences(options), []),
   json: (drawn) => {
     const options = withApplications({ ...drawn, machine: 'list' })
     return options.machine === 'json' ? withChanges(options) : null

@@ -19,7 +19,9 @@ import { limitsOf } from '../faults/limits.ts'
 import { RunWatch } from '../observers/run-watch.ts'
 import type { WatchedMember } from '../observers/watched-member.ts'
 import { stream } from '../options.ts'
+import { DemandingMachine } from '../workloads/demanding-machine.ts'
 import type { Directory } from './directory.ts'
+import { hostOf, initialStateOf } from './machine-host.ts'
 import { SimulatedProcess } from './process.ts'
 import { SimulatedSpace } from './simulated-space.ts'
 import type { World } from './world.ts'
@@ -138,6 +140,8 @@ export class ReplicaRun {
     const { sabotage } = world
     this.machine = world.workload.machine()
     world.applies.watch(this.machine)
+    const demanding = this.machine instanceof DemandingMachine ? this.machine : null
+    if (demanding !== null) demanding.host = hostOf(world, this)
     this.runner = new EpochRunner({
       identity,
       epochStart: newest?.start ?? null,
@@ -148,6 +152,7 @@ export class ReplicaRun {
       needs: this.#needs,
       journal: sabotage.journal?.(opened, this.process) ?? opened,
       checkpoints: this.#watch.checkpoints(store),
+      ...(demanding !== null && { openInitialState: initialStateOf(world) }),
       checkpointLimits: world.checkpointLimits,
       ...(this.space !== null && { space: this.space }),
       transport: this.#watch.transport(this.#transport),
@@ -185,7 +190,10 @@ export class ReplicaRun {
       this.#begin(serving)
     }
     if (members !== null && !this.runner.isLeaving) this.#begin(this.runner.member)
-    this.process.afterwards = () => this.#watch.check()
+    this.process.afterwards = () => {
+      this.#watch.check()
+      demanding?.checkNoBatch('the end of a turn')
+    }
   }
 
   #begin(member: ServingParts): void {

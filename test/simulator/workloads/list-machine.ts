@@ -1,5 +1,4 @@
 import { EpaxosError } from '../../../src/consensus/base/errors.ts'
-import type { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
 import { ChunkReader, ChunkWriter, hashChunks, lanesOf } from '../../../src/consensus/execution/chunks.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
@@ -25,11 +24,20 @@ export class ListMachine implements StateMachine {
   #isLater = false
   #sum = 0
 
+  get lists(): ReadonlyMap<string, readonly string[]> {
+    return this.#lists
+  }
+
   useVersion({ machine }: ClusterVersion): void {
     this.#isLater = machine > 0
   }
 
-  footprint(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder): void {
+  footprint(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    keys: Record<'read' | 'write', (key: Uint8Array) => void>,
+  ): void {
     const [verb, key, value] = wordsOf(bytes.subarray(start, end))
     if (key === undefined || (verb !== 'r' && (verb !== 'a' || value === undefined))) {
       throw new EpaxosError('bad_command', 'a command of the list machine is "a KEY VALUE" or "r KEY"')
@@ -39,7 +47,7 @@ export class ListMachine implements StateMachine {
     else keys.write(name)
   }
 
-  apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
+  apply(bytes: Uint8Array, start: number, end: number, result: Pick<ResultBuffer, 'text'>): void {
     const [verb, key, value] = wordsOf(bytes.subarray(start, end)) as [string, string, string]
     const list = this.#lists.get(key) ?? []
     if (verb === 'r') return result.text(list.join(','))
@@ -85,6 +93,6 @@ export class ListMachine implements StateMachine {
   }
 }
 
-function wordsOf(command: Uint8Array): string[] {
+export function wordsOf(command: Uint8Array): string[] {
   return decoder.decode(command).split(' ')
 }

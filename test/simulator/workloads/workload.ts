@@ -2,6 +2,7 @@ import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import type { Model } from '../../linearizability/history.ts'
 import type { Random } from '../../support/random.ts'
 import type { KeyOptions, MachineKind, Options } from '../options.ts'
+import { DemandingMachine } from './demanding-machine.ts'
 import { jsonWorkload } from './workload-json.ts'
 import { keyValueWorkload } from './workload-key-value.ts'
 import { listWorkload } from './workload-list.ts'
@@ -79,6 +80,7 @@ const WORKLOADS: Record<MachineKind, (keys: KeyOptions) => Workload> = {
   print: () => printWorkload() as unknown as Workload,
 }
 
-export function workloadOf({ machine, keys }: Options): Workload {
-  return WORKLOADS[machine](keys)
+export function workloadOf({ machine, keys, demands }: Options): Workload {
+  const workload = WORKLOADS[machine](keys)
+  return demands === undefined ? workload : { ...workload, machine: () => new DemandingMachine(demands) }
 }
