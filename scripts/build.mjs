@@ -85,6 +85,8 @@ function buildLibrary(folder) {
   for (const name of readdirSync(folder)) if (!PROGRAM.includes(name)) rmSync(join(folder, name), { recursive: true })
   run('node_modules/typescript/bin/tsc', '-p', 'tsconfig.build.json', '--outDir', folder)
   dropHiddenTypes(folder)
+  const [, base64] = /engineWasm: string =\s+'(.+)'/.exec(readFileSync(engine, 'utf8'))
+  writeFileSync(join(folder, 'engine.wasm'), Buffer.from(base64, 'base64'))
 }
 
 /** Keeps only the declarations that are reachable from the entry points: the others cannot be imported. */

@@ -77,7 +77,7 @@ ${ReplicaExit.internal}, and a port that is already in use causes exit code ${Re
       configuration: 'Fix the flag, variable or file that the message names.',
       resources: 'Raise the limit that the message names (`ulimit -n`, `ulimit -v`).',
       unsupported_platform:
-        'Use a supported platform. If the dependency is uWebSockets.js, install it or use `--server node`.',
+        'Follow the message; see [runtimes](embed.md#supported-runtimes). Without uWebSockets.js, use `--server node`.',
       locked: 'Stop the other process, or wait until it exits.',
       foreign_directory: 'Check `--data`. `epaxos inspect DIR` shows which replica the directory belongs to.',
       disk_full: 'Free space, then restart the replica.',

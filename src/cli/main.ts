@@ -19,9 +19,6 @@ const EXIT_BEFORE_START = new Map([
 /** Error codes for exhausted resources: file descriptors (per process or system-wide) and memory. */
 const SCARCE = new Set(['EMFILE', 'ENFILE', 'ENOMEM'])
 
-/** The start of `lmdb`'s error message when its native binary is missing or built for another platform. */
-const NO_BINARY = 'No native build was found'
-
 // Node.js 22 and newer load a WebAssembly module together with `node:http`. Without enough memory for it, they reject a
 // promise that cannot be handled. This program does not need that module, and reports failures of its own modules.
 process.on('unhandledRejection', (error) => {
@@ -39,13 +36,7 @@ try {
 } catch (error) {
   const [what = ''] = (error as Error).message.split('\n')
   const isScarce = descriptors < DESCRIPTORS_TO_LOAD || SCARCE.has((error as NodeJS.ErrnoException).code ?? '')
-  // Without a free descriptor, `lmdb` cannot list its binaries, and reports that it has none.
-  if (what.startsWith(NO_BINARY) && !isScarce) {
-    printError(
-      `${what}: reinstall the packages on this platform, including optional dependencies (unsupported_platform)`,
-    )
-  } else if (isScarce) {
-    printError(`out of file descriptors or memory (ulimit -n is ${descriptors}; also check ulimit -v): ${what}`)
-  } else throw error
+  if (!isScarce) throw error
+  printError(`out of file descriptors or memory (ulimit -n is ${descriptors}; also check ulimit -v): ${what}`)
   process.exitCode = 2
 }

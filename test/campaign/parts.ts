@@ -66,6 +66,11 @@ export const PARTS: readonly Part[] = [
     ],
   },
   {
+    name: 'runtimes',
+    summary: 'the package on Bun, Deno and workerd, and bundled by webpack',
+    steps: [tests(['--tiers', 'campaign', 'test/runtimes/'])],
+  },
+  {
     name: 'histories',
     summary: 'the linearizability checker, on recorded histories with known verdicts',
     variable: 'EPAXOS_HISTORIES',

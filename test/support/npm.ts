@@ -8,7 +8,9 @@ const ROOT = join(import.meta.dirname, '../..')
 export const PACKAGE_DIRECTORIES = [
   'examples/bullmq',
   'scripts/lua',
+  'scripts/reference',
   'test/docs/node-24-types',
+  'test/runtimes',
   'test/server/redis/applications',
 ] as const
 

@@ -88,7 +88,7 @@ export const ErrorCode = {
   outdated: 'outdated',
   /** This replica was removed from its cluster, and stops. */
   removed: 'removed',
-  /** A native dependency has no binary for this platform. */
+  /** A native dependency does not load, or the runtime refuses to compile WebAssembly. */
   unsupportedPlatform: 'unsupported_platform',
   /** `checkMachine` has found that a state machine breaks a rule on which replication depends. */
   brokenRule: 'broken_rule',

@@ -1,7 +1,7 @@
 import { closeSync, existsSync, openSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
 import { constants, devNull } from 'node:os'
 import { join } from 'node:path'
-import { open, type RootDatabase } from 'lmdb'
+import type { open, RootDatabase } from 'lmdb'
 import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { sizesOf } from './space.ts'
 
@@ -35,16 +35,36 @@ const ONE_TRANSACTION_PER_TURN = { txnStartThreshold: Number.MAX_SAFE_INTEGER }
  */
 const CORRUPTION_CODES = new Set([-30796, -30797, -30793, -30794, -30781])
 
+let lmdb: { readonly open: typeof open } | undefined
+
+/**
+ * Loads the package `lmdb` and its native binary. Only a data directory needs them, so no module imports them directly.
+ * Rejects with an `EpaxosError` with code `unsupported_platform`, or with EMFILE if no file descriptors are left.
+ */
+export async function loadLmdb(): Promise<void> {
+  try {
+    lmdb ??= await import('lmdb')
+  } catch (cause) {
+    // Without a free descriptor, lmdb cannot list its binaries, and reports that it has none.
+    checkDescriptors()
+    const [why] = (cause as Error).message.split('\n')
+    const remedy = 'reinstall the packages on this platform, including optional dependencies, and do not bundle lmdb'
+    const message = `failed to load lmdb, which a data directory needs: ${why}; ${remedy}`
+    throw new EpaxosError(ErrorCode.unsupportedPlatform, message, { cause })
+  }
+}
+
 /**
  * Opens an LMDB environment with numeric keys and binary values in an existing directory. The writes of one turn of the
  * event loop form one transaction with one sync; the promise of a write resolves when the data and the meta page are on
  * disk. lmdb keeps a pointer to the value until then. Throws the file system's error if there is no space for the
- * files.
+ * files. {@link loadLmdb} must have resolved.
  */
 export function openEnvironment(path: string): RootDatabase<Uint8Array, number> {
+  if (lmdb === undefined) throw new Error('lmdb is not loaded')
   checkDescriptors()
   if (!existsSync(join(path, 'lock.mdb'))) tryToMakeFiles(path)
-  return open({
+  return lmdb.open({
     path,
     noSubdir: false,
     mapSize: MAP_BYTES,

@@ -8,7 +8,15 @@ import type { NumberedRecord, RecordFile, RecordFiles } from './checkpoint-forma
 import { FileCheckpoints } from './checkpoint-store.ts'
 import type { CheckpointOrigin, CheckpointStore } from './checkpoints.ts'
 import { checkDataFile } from './datafile.ts'
-import { assertFreeSpace, checkAddressSpace, openEnvironment, owned, reasonOf, storageError } from './environment.ts'
+import {
+  assertFreeSpace,
+  checkAddressSpace,
+  loadLmdb,
+  openEnvironment,
+  owned,
+  reasonOf,
+  storageError,
+} from './environment.ts'
 import { makeDirectory, syncDirectory } from './files.ts'
 
 /** The name prefix of an incomplete checkpoint. */
@@ -21,11 +29,12 @@ const UNFINISHED = '.unfinished-'
  *
  * The caller holds the lock of the data directory (lock.ts).
  *
- * @throws EpaxosError `storage` if it cannot be read or created
+ * @throws EpaxosError `storage` if it cannot be read or created, or `unsupported_platform` if lmdb does not load
  */
 export async function openCheckpoints(directory: string): Promise<CheckpointStore> {
   const path = resolve(directory)
   try {
+    await loadLmdb()
     makeDirectory(path)
     const names = await readdir(path)
     const unfinished = names.filter((name) => name.startsWith(UNFINISHED))

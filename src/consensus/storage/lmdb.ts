@@ -7,6 +7,7 @@ import { checkDataFile, replaceRefusedMeta, writeMetaAgain } from './datafile.ts
 import {
   assertFreeSpace,
   checkAddressSpace,
+  loadLmdb,
   openEnvironment,
   owned,
   readable,
@@ -68,12 +69,14 @@ export class LmdbJournal extends DiskJournal {
   /**
    * Opens the journal in `directory`. Creates the journal and the directory if they do not exist.
    *
-   * @throws EpaxosError `corrupt`, `storage` if it cannot be read or created, or `resources` if it cannot be mapped
+   * @throws EpaxosError `corrupt`, `storage` if it cannot be read or created, `resources` if it cannot be mapped, or
+   *   `unsupported_platform` if lmdb does not load
    */
   static async open(directory: string): Promise<LmdbJournal> {
     const path = resolve(directory)
     checkAddressSpace('the journal', freeAddressSpace())
     try {
+      await loadLmdb()
       makeDirectory(path)
       const dataFile = join(path, DATA_FILE)
       if (existsSync(dataFile)) {

@@ -25,7 +25,7 @@ const MAX_ROUNDS = 100
 
 const NOT_ON_BUN = [
   ErrorCode.unsupportedPlatform,
-  'Bun cannot detect whether another process uses a data directory: use Node.js, or durability memory',
+  'this version of Bun cannot detect whether another process uses a data directory: use Bun 1.5 or later, or Node.js',
 ] as const
 
 /**
@@ -50,8 +50,8 @@ const NOT_ON_BUN = [
  * rename, and already contains a dead generation 0.
  *
  * Limits: it does not see processes on other machines (network file systems), and it refuses directories on file
- * systems without sockets and hard links. Bun reports every failed connection to a socket file as ENOENT, so a replica
- * with a data directory does not run there.
+ * systems without sockets and hard links. Bun 1.3 reports every failed connection to a socket file as ENOENT, so a
+ * replica with a data directory does not run there.
  */
 export class DirectoryLock {
   readonly #server: Server

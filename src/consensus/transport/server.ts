@@ -61,9 +61,7 @@ async function nodeServer(reason: string): Promise<ChosenServer> {
  * this system, and in a worker thread: if such a thread ends without closing the server, by an error or by
  * `terminate()`, Node.js finds its sockets open and aborts the whole process.
  */
-export async function loadUWebSockets(
-  load: () => Promise<{ default: unknown }> = () => import('uWebSockets.js'),
-): Promise<unknown> {
+export async function loadUWebSockets(load = () => importUnbundled('uWebSockets.js')): Promise<unknown> {
   if (!isMainThread) {
     throw new EpaxosError('unsupported_platform', 'uWebSockets.js does not run in a worker thread')
   }
@@ -72,6 +70,11 @@ export async function loadUWebSockets(
   } catch (cause) {
     throw new EpaxosError('unsupported_platform', whyNotLoaded(cause as NodeJS.ErrnoException), { cause })
   }
+}
+
+/** Imports a package at run time. A bundler would fail on a literal name if the package is absent or has binaries. */
+function importUnbundled(name: string): Promise<{ default: unknown }> {
+  return import(/* webpackIgnore: true */ /* @vite-ignore */ name)
 }
 
 function whyNotLoaded({ code, message }: NodeJS.ErrnoException): string {

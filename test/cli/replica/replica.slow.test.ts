@@ -115,13 +115,9 @@ test('refuses unknown flags and keys, and arguments, with 2', () =>
 
 test('packages that were installed for another system are refused with 2 and a remedy', () =>
   withFolder(async (cwd) => {
-    const args = ['replica', '--id', '0', '--peers', '127.0.0.1:7101', '--client', '127.0.0.1:7001', '--data', 'data']
-    const { code, stderr } = await runCli(args, { cwd, env: { npm_config_arch: 'another' } })
-    assert.is(code, 2)
-    assert.match(
-      stderr,
-      /^epaxos: No native build .*: reinstall the packages on this platform.*\(unsupported_platform\)\n$/,
-    )
+    const { args } = await alone(cwd)
+    const result = await runCli(args, { cwd, env: { npm_config_arch: 'another' } })
+    endedWith(result, 2, /failed to load lmdb.*: No native build .*; reinstall the packages on this platform/)
   }))
 
 withProc('a data directory that the file system does not make is refused with 4, and not tried for ever', async () => {
