@@ -71,6 +71,11 @@ export const PARTS: readonly Part[] = [
     steps: [tests(['--tiers', 'campaign', 'test/runtimes/'])],
   },
   {
+    name: 'reference',
+    summary: 'the API reference, which must list every export',
+    steps: [tests(['--tiers', 'campaign', 'test/docs/reference'])],
+  },
+  {
     name: 'histories',
     summary: 'the linearizability checker, on recorded histories with known verdicts',
     variable: 'EPAXOS_HISTORIES',

@@ -19,7 +19,7 @@ const ROOT = join(import.meta.dirname, '../..')
  */
 const NOT_RUN = [
   /^(sudo|systemctl|journalctl|kubectl|docker)/,
-  /^npm (ci --prefix scripts|test|run (check|chaos|mutants|model-check)\b)/,
+  /^npm (ci --prefix scripts|test|run (check|chaos|mutants|model-check|reference)\b)/,
   /npm run bench -- meter$/,
 ]
 
