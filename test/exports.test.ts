@@ -69,7 +69,7 @@ test('each entry point exports exactly these values', () => {
     'connect',
     'encodeGroup',
   ])
-  assertExports(testing, ['MachineCheckError', 'checkMachine'])
+  assertExports(testing, ['MachineCheckError', 'checkMachine', 'testCluster'])
   assertExports(engine, [
     'EVERYTHING',
     'FootprintBuilder',

@@ -23,6 +23,10 @@ export class Random {
     return this.next() < probability
   }
 
+  bytes(count: number): Buffer {
+    return Buffer.from(Array.from({ length: count }, () => this.below(256)))
+  }
+
   pick<T>(items: readonly T[]): T {
     return items[this.below(items.length)] as T
   }

@@ -21,20 +21,31 @@ export class VirtualTime {
     this.#agenda.enter(this.now + Math.max(0, ms), { action, settles })
   }
 
+  /** Runs the next action and returns true, unless there is none until `endMs`. */
+  step(endMs: number): boolean {
+    return this.#step(endMs) !== null
+  }
+
   /** Advances time until the condition holds (returns true), or until `endMs` (returns false). */
   async run(endMs: number, condition: () => boolean = () => false): Promise<boolean> {
     while (!condition()) {
-      const { next } = this.#agenda
-      if (next === undefined || next.atMs > endMs) {
+      const planned = this.#step(endMs)
+      if (planned === null) {
         this.now = Math.max(this.now, endMs)
         return false
       }
-      this.#agenda.remove()
-      this.now = next.atMs
-      next.what.action()
-      if (next.what.settles || this.unsettled > 0) await settled()
+      if (planned.settles || this.unsettled > 0) await settled()
     }
     return true
+  }
+
+  #step(endMs: number): Planned | null {
+    const { next } = this.#agenda
+    if (next === undefined || next.atMs > endMs) return null
+    this.#agenda.remove()
+    this.now = next.atMs
+    next.what.action()
+    return next.what
   }
 }
 

@@ -1,0 +1,263 @@
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+import { loadEngine } from '../../consensus/engine/index.ts'
+import { assertNames } from '../../consensus/execution/arguments.ts'
+import type { StateMachine } from '../../consensus/execution/machine.ts'
+import type { ReplicaOptions } from '../../consensus/node/options.ts'
+import { MAX_REPLICAS } from '../../consensus/protocol/quorums.ts'
+import type { Replica } from '../../store/replica.ts'
+import { type MachineSource, machinesOf } from '../base/machine-source.ts'
+import { Random } from '../base/random.ts'
+import { MemoryNetwork } from '../memory/memory-network.ts'
+import { DemandTime } from './demand-time.ts'
+import { Host } from './host.ts'
+import { START_MS } from './process-clock.ts'
+
+/** The options of `Replica.open` that concern neither addresses nor files. */
+const SHARED = [
+  'requestTimeoutMs',
+  'maxCommandWorkMs',
+  'maxCommandMemoryBytes',
+  'maxReplyBytes',
+  'sessionTtlMs',
+  'memoryLimitBytes',
+  'checkpointIntervalBytes',
+  'checkpointBytesPerSecond',
+  'upgradeAfterMs',
+  'ordered',
+  'logger',
+  'onFailure',
+] as const
+
+/** The options that are not listed here are those of `Replica.open`, and apply to every replica. */
+export interface TestClusterOptions<Machine extends StateMachine = StateMachine>
+  extends Pick<ReplicaOptions, (typeof SHARED)[number]> {
+  /** Returns a new state machine for each start of a replica; or is a factory, such as a `jsonMachine`. */
+  readonly machine: MachineSource<Machine>
+  /** The number of replicas. Default 3. */
+  readonly replicas?: number | undefined
+  /** Decides the delays of the network and the disks, and what a crash loses: 0 to 2³² − 1. Default 1. */
+  readonly seed?: number | undefined
+}
+
+/**
+ * Real replicas in one process, on a network, disks and a clock in memory. Time is virtual: it passes while a call is
+ * pending, much faster than real time.
+ *
+ * The methods throw or reject with an `EpaxosError`: `configuration` for an invalid argument, `closed` after
+ * {@link close}. Those that return a promise take effect in the order of their calls.
+ */
+export interface TestCluster<Machine extends StateMachine = StateMachine> {
+  /** Returns the replica with an id from 0. After a crash it is closed, and a restart replaces it with a new object. */
+  replica(id: number): Replica<Machine>
+  /** The current {@link replica} of each id. */
+  readonly replicas: readonly Replica<Machine>[]
+  /** The wall-clock time of the replicas, in ms since 1970. It starts at 2030-01-01. */
+  readonly now: number
+  /**
+   * Cuts the power of a replica: writes that its disk had not synced may be lost, its pending calls reject, and its
+   * clients and its machine are closed. Does nothing if it has crashed already.
+   */
+  crash(id: number): Promise<void>
+  /**
+   * Crashes a replica if it is running, and starts it from its disk with a new machine. Resolves when every replica
+   * that can reach a majority is ready. Rejects like `Replica.open`, or with `not_ready` after a virtual minute.
+   */
+  restart(id: number): Promise<void>
+  /**
+   * Splits the network into groups of ids, and one more for the replicas that are not listed: `partition([0])` isolates
+   * replica 0. Replaces an earlier partition. Resolves like {@link restart}.
+   */
+  partition(...groups: readonly (readonly number[])[]): Promise<void>
+  /** Ends the partition. Resolves like {@link restart}. */
+  heal(): Promise<void>
+  /** Lets `ms` of virtual time pass. */
+  advance(ms: number): Promise<void>
+  /**
+   * Crashes all replicas. Without the option `onFailure`, rejects with the first error that has stopped a replica, such
+   * as an exception from `apply`. It may be called more than once.
+   */
+  close(): Promise<void>
+  /** For `await using`. */
+  [Symbol.asyncDispose](): Promise<void>
+}
+
+/**
+ * Starts a cluster without ports or files, and resolves when all replicas are ready. The same seed and calls give the
+ * same run. Rejects with an `EpaxosError` with code `configuration` for an invalid option or machine.
+ */
+export async function testCluster<Machine extends StateMachine>(
+  options: TestClusterOptions<Machine>,
+): Promise<TestCluster<Machine>> {
+  assertNames('testCluster', options, ['machine', 'replicas', 'seed', ...SHARED], ErrorCode.configuration)
+  const { machine, replicas = 3, seed = 1, ...shared } = options
+  assertInteger('replicas', replicas, 1, MAX_REPLICAS)
+  assertInteger('seed', seed, 0, 2 ** 32 - 1)
+  if (shared.onFailure !== undefined && typeof shared.onFailure !== 'function')
+    throw invalid(`onFailure: must be a function, got ${typeof shared.onFailure}`)
+  const nextMachine = machinesOf(machine)
+  // The first engine of a process takes real time to compile, during which virtual time must not pass.
+  await loadEngine({ replicas })
+  const cluster = new Cluster(replicas, new Random(seed), () => ({ ...shared, machine: nextMachine() }))
+  await cluster.start()
+  return cluster
+}
+
+const POLL_MS = 10
+const READY_WITHIN_MS = 60_000
+
+class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
+  readonly #time = new DemandTime()
+  readonly #network: MemoryNetwork
+  readonly #hosts: readonly Host<Machine>[]
+  readonly #nextOptions: () => ReplicaOptions<Machine>
+  /** The last operation; it never rejects. */
+  #last: Promise<unknown> = Promise.resolve()
+  #closing: Promise<void> | null = null
+  readonly #failures: Error[] = []
+
+  constructor(replicas: number, random: Random, nextOptions: () => ReplicaOptions<Machine>) {
+    const time = this.#time
+    const network = new MemoryNetwork({
+      schedule: (ms, action) => time.after(ms, action),
+      delayMs: () => 0.2 + 1.8 * random.next(),
+      random: random.next,
+    })
+    this.#network = network
+    this.#hosts = Array.from({ length: replicas }, () => new Host<Machine>({ time, network, random }))
+    this.#nextOptions = nextOptions
+  }
+
+  async start(): Promise<void> {
+    try {
+      await this.#inTurn(async () => {
+        for (const id of this.#hosts.keys()) await this.#start(id)
+        await this.#untilReady()
+      })
+    } catch (error) {
+      await this.close()
+      throw error
+    }
+  }
+
+  replica(id: number): Replica<Machine> {
+    return this.#host(id).replica
+  }
+
+  get replicas(): readonly Replica<Machine>[] {
+    return this.#hosts.map(({ replica }) => replica)
+  }
+
+  get now(): number {
+    return START_MS + Math.floor(this.#time.now)
+  }
+
+  crash(id: number): Promise<void> {
+    return this.#inTurn(() => this.#host(id).crash())
+  }
+
+  restart(id: number): Promise<void> {
+    return this.#inTurn(async () => {
+      await this.#host(id).crash()
+      await this.#start(id)
+      await this.#untilReady()
+    })
+  }
+
+  partition(...groups: readonly (readonly number[])[]): Promise<void> {
+    return this.#inTurn(async () => {
+      if (groups.length === 0 || !groups.every(Array.isArray))
+        throw invalid(`groups: must be one or more arrays of ids, such as [0], got ${groups.join(', ') || 'none'}`)
+      const listed = groups.flat()
+      for (const id of listed) this.#host(id)
+      if (new Set(listed).size < listed.length) throw invalid(`groups: must list each id once, got ${listed}`)
+      const groupOf = (id: number) => groups.findIndex((group) => group.includes(id))
+      this.#network.healAll()
+      for (const from of this.#hosts.keys())
+        for (const to of this.#hosts.keys()) if (groupOf(from) !== groupOf(to)) this.#network.cut(from, to)
+      await this.#untilReady()
+    })
+  }
+
+  heal(): Promise<void> {
+    return this.partition([])
+  }
+
+  advance(ms: number): Promise<void> {
+    return this.#inTurn(async () => {
+      if (!Number.isFinite(ms) || ms < 0) throw invalid(`ms: must be a finite number of 0 or more, got ${shown(ms)}`)
+      await this.#time.pass(ms)
+    })
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.#inTurn(async () => {
+      await Promise.all(this.#hosts.map((host) => host.crash()))
+      const failure = this.#failures.find((error) => (error as EpaxosError).code !== ErrorCode.removed)
+      if (failure !== undefined) throw failure
+    })
+    return this.#closing
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
+  }
+
+  /** Runs an operation after the earlier ones, and lets time pass until it ends. */
+  #inTurn(operation: () => Promise<void>): Promise<void> {
+    if (this.#closing !== null) return Promise.reject(new EpaxosError(ErrorCode.closed, 'the test cluster is closed'))
+    const done = this.#last.then(operation)
+    this.#last = done.catch(() => {})
+    return this.#time.during(done)
+  }
+
+  #host(id: number): Host<Machine> {
+    assertInteger('id', id, 0, this.#hosts.length - 1)
+    return this.#hosts[id] as Host<Machine>
+  }
+
+  async #start(id: number): Promise<void> {
+    const options = this.#nextOptions()
+    const { onFailure = (error: Error) => void this.#failures.push(error) } = options
+    const peers = this.#hosts.map((_, at) => `127.0.0.1:${7101 + at}`)
+    await this.#host(id).start({ ...options, id, peers, data: `memory-${id}`, onFailure })
+  }
+
+  async #untilReady(): Promise<void> {
+    const endMs = this.#time.now + READY_WITHIN_MS
+    for (;;) {
+      await this.#time.pass(POLL_MS)
+      const reason = this.#whyNotReady()
+      if (reason === null) return
+      if (this.#time.now >= endMs) throw new EpaxosError(ErrorCode.notReady, reason)
+    }
+  }
+
+  /** Null if each replica that can reach a majority of its members is ready, and is linked to all that it can reach. */
+  #whyNotReady(): string | null {
+    for (const [id, { isRunning, replica }] of this.#hosts.entries()) {
+      if (!isRunning) continue
+      const { members, leaving } = replica.members()
+      if (members.length === 0) return `replica ${id} is not ready: ${replica.notReady}`
+      const reachable = members.filter(
+        (member) => this.#hosts[member.id]?.isRunning === true && this.#network.cutBetween(id, member.id) === null,
+      )
+      if (leaving || 2 * reachable.length <= members.length) continue
+      const reason = replica.notReady ?? (reachable.every(({ up }) => up) ? null : 'a link to a peer is down')
+      if (reason !== null) return `replica ${id} is not ready: ${reason}`
+    }
+    return null
+  }
+}
+
+function assertInteger(name: string, value: number, min: number, max: number): void {
+  if (!Number.isInteger(value) || value < min || value > max)
+    throw invalid(`${name}: must be an integer from ${min} to ${max}, got ${shown(value)}`)
+}
+
+function shown(value: unknown): string {
+  return typeof value === 'number' ? `${value}` : typeof value
+}
+
+function invalid(what: string): EpaxosError {
+  return new EpaxosError(ErrorCode.configuration, `invalid ${what}`)
+}

@@ -1,0 +1,81 @@
+/** Runs `checkMachine` on each state machine that the pages and the examples show. */
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import * as epaxos from '../../src/index.ts'
+import { checkMachine, type TestCommand } from '../../src/testing/index.ts'
+import { blocksOf } from '../docs/page.ts'
+
+const test = suite('checkMachine on the examples')
+
+const ROOT = join(import.meta.dirname, '../..')
+
+const read = (path: string) => readFileSync(join(ROOT, path), 'utf8')
+const filesIn = (folder: string) => readdirSync(join(ROOT, folder)).map((name) => `${folder}/${name}`)
+
+const DEFINES_MACHINE = /\bfootprint[(:]|\bkeys: \(/
+
+/** What each program contains, the expression that makes its machine, and commands for it. */
+const MACHINES: [contains: string, make: string, commands: unknown[]][] = [
+  ['function counter()', 'counter()', [[1], [10], [0], [255]].map((bytes) => Uint8Array.from(bytes))],
+  ['function ledger()', 'ledger()', [Uint8Array.of(7, 100), Uint8Array.of(8, 1), Uint8Array.of(7, 50)]],
+  ['const seats = jsonMachine({\n  reserve:', 'seats', seatCalls('reserve')],
+  ['const machine = jsonMachine({\n  reserve:', 'machine', seatCalls('reserve')],
+  ['const seats = jsonMachine({\n  hold:', 'seats', [...seatCalls('hold'), ['holder', '12A']]],
+  [
+    'const commands = {\n  publish:',
+    'new KeyValueStore({ commands })',
+    [['publish', 1, 'refused'], epaxos.incrementCommand('locks/editor/token'), ['publish', 1, 'accepted']],
+  ],
+]
+
+function seatCalls(name: string): string[][] {
+  return [
+    [name, '12A', 'Ada'],
+    [name, '12B', 'Bob'],
+    [name, '12A', 'Bob'],
+  ]
+}
+
+const pages = ['README.md', ...filesIn('docs'), ...filesIn('examples')].filter((path) => path.endsWith('.md'))
+
+const programs = [
+  ...pages.flatMap((page) => blocksOf(read(page)).map(({ text, line }) => ({ place: `${page}:${line}`, text }))),
+  ...filesIn('examples')
+    .filter((path) => path.endsWith('.mjs'))
+    .map((place) => ({ place, text: read(place) })),
+].filter(({ text }) => DEFINES_MACHINE.test(text) && !text.includes('checkMachine('))
+
+for (const { place, text } of programs) {
+  test(`passes the machine of ${place}`, () => {
+    const [contains, make, commands] = MACHINES.find(([contains]) => text.includes(contains)) ?? []
+    assert.ok(contains, 'add this machine to MACHINES')
+    // The definition ends at the first closing brace in the first column. The rest of the program would open ports.
+    const [definition = ''] = text.match(/^.*?^\}\)?$/ms) ?? []
+    const body = `${definition.replaceAll(/^import .*$/gm, '')}\nreturn () => ${make}`
+    const source = new Function(...Object.keys(epaxos), body)(...Object.values(epaxos))
+    checkMachine(source, commands as TestCommand[])
+  })
+}
+
+test('has found every listed machine', () => {
+  for (const [contains] of MACHINES)
+    assert.ok(
+      programs.some(({ text }) => text.includes(contains)),
+      contains,
+    )
+})
+
+test('each example in a folder that defines a machine has a test with checkMachine', () => {
+  const folders = filesIn('examples').filter((path) => !path.includes('.'))
+  for (const folder of folders) {
+    const texts = filesIn(folder)
+      .filter((path) => /\.(ts|mjs)$/.test(path))
+      .map(read)
+    const isChecked = texts.some((text) => text.includes('checkMachine('))
+    assert.ok(isChecked || !texts.some((text) => DEFINES_MACHINE.test(text)), folder)
+  }
+})
+
+test.run()
