@@ -24,8 +24,8 @@ const MACHINES: [contains: string, make: string, commands: unknown[]][] = [
   ['const machine = jsonMachine({\n  reserve:', 'machine', seatCalls('reserve')],
   ['const seats = jsonMachine({\n  hold:', 'seats', [...seatCalls('hold'), ['holder', '12A']]],
   [
-    'const commands = {\n  publish:',
-    'new KeyValueStore({ commands })',
+    'const machine = new KeyValueStore({\n  commands: {\n    publish:',
+    'machine',
     [['publish', 1, 'refused'], epaxos.incrementCommand('locks/editor/token'), ['publish', 1, 'accepted']],
   ],
 ]
