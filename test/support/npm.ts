@@ -7,6 +7,7 @@ const ROOT = join(import.meta.dirname, '../..')
 
 export const PACKAGE_DIRECTORIES = [
   'examples/bullmq',
+  'examples/fastify',
   'scripts/lua',
   'scripts/reference',
   'test/docs/node-24-types',
