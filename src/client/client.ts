@@ -1,3 +1,4 @@
+import { type Abortable, including, NO_SIGNALS, type Signals, takeSignal } from '../consensus/base/abort.ts'
 import { CommandError, ErrorCode } from '../consensus/base/errors.ts'
 import { assertBytes, assertNames, built } from '../consensus/execution/arguments.ts'
 import type { Watch, WatchOptions } from '../consensus/execution/watch.ts'
@@ -32,7 +33,6 @@ import {
   type ReadOptions,
   type ReadResult,
 } from './reads.ts'
-import { type Abortable, including, NO_SIGNALS, type Signals, takeSignal } from './signals.ts'
 import type { Watches } from './watches.ts'
 
 /** What a client is made of. */

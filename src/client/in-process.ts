@@ -1,10 +1,10 @@
+import { onAbort } from '../consensus/base/abort.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
 import { assertNames } from '../consensus/execution/arguments.ts'
 import { type EmbeddedReplica, IN_PROCESS, type InProcessEnd, type InProcessPort } from '../store/base/in-process.ts'
 import { Client } from './client.ts'
 import { type ConnectOptions, openParts } from './connect.ts'
 import { type Platform, systemPlatform } from './platform.ts'
-import { onAbort } from './signals.ts'
 import type { Socket } from './socket.ts'
 
 const OPTIONS = ['session', 'firstRequest', 'requestTimeoutMs', 'clusterId'] as const

@@ -4,6 +4,7 @@ import { type ConnectOptions, connectOn } from './connect.ts'
 import { connectInProcess, type InProcessOptions } from './in-process.ts'
 import { systemPlatform } from './platform.ts'
 
+export type { Abortable } from '../consensus/base/abort.ts'
 export { CallError, CommandError, EpaxosError, ErrorCode, type Outcome } from '../consensus/base/errors.ts'
 export { encodeGroup, type GroupOptions } from '../consensus/execution/groups.ts'
 export { ResultReader, Status as ResultStatus } from '../consensus/execution/results.ts'
@@ -20,7 +21,6 @@ export type { InProcessOptions } from './in-process.ts'
 export type { ElectOptions, Leader, Leadership, Lease, LockOptions } from './leases.ts'
 export type { RateLimit, RateLimitResult } from './rate-limit.ts'
 export type { EntriesPage, ExecuteOptions, KeysOptions, KeysPage, ReadOptions, ReadResult } from './reads.ts'
-export type { Abortable } from './signals.ts'
 export type { ClientTls } from './socket.ts'
 
 /**

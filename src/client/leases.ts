@@ -1,3 +1,4 @@
+import { abortedBy, firstAborted, including, NO_SIGNALS, onAbort, type Signals } from '../consensus/base/abort.ts'
 import { CommandError, ErrorCode } from '../consensus/base/errors.ts'
 import { assertNames, built } from '../consensus/execution/arguments.ts'
 import { hexOf } from '../consensus/execution/bytes.ts'
@@ -5,7 +6,6 @@ import { closingOnReturn, type Watch } from '../consensus/execution/watch.ts'
 import { utf8 } from '../store/encoding/calls.ts'
 import { type Claim, Lease, type LeaseKeys, type LeaseStore, leaseKeys } from './lease.ts'
 import { type Platform, systemPlatform } from './platform.ts'
-import { abortedBy, firstAborted, including, NO_SIGNALS, onAbort, type Signals } from './signals.ts'
 import { Waiter } from './waiter.ts'
 
 export type { Lease } from './lease.ts'

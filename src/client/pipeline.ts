@@ -1,3 +1,4 @@
+import { abortedBy, firstAborted, NO_SIGNALS, onAbort, type Signals } from '../consensus/base/abort.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
 import type { Timer } from '../consensus/base/runtime.ts'
 import { RETRY_ELSEWHERE } from '../consensus/codec/client-messages.ts'
@@ -18,7 +19,6 @@ import {
   readerOf,
 } from './group.ts'
 import type { Platform } from './platform.ts'
-import { abortedBy, firstAborted, NO_SIGNALS, onAbort, type Signals } from './signals.ts'
 import { RequestStream } from './stream.ts'
 import { Tokens } from './tokens.ts'
 

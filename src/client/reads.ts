@@ -1,10 +1,10 @@
+import type { Abortable } from '../consensus/base/abort.ts'
 import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
 import { CONSISTENCIES } from '../consensus/codec/client-messages.ts'
 import { assertNames } from '../consensus/execution/arguments.ts'
 import { isBytes } from '../consensus/execution/bytes.ts'
 import type { Bytes } from '../store/encoding/commands.ts'
 import { assertPrefix, type KeyRange, type PageEntry } from '../store/encoding/queries.ts'
-import type { Abortable } from './signals.ts'
 
 // Options and results of reads.
 

@@ -1,3 +1,4 @@
+import { firstAborted, onAbort, type Signals } from '../consensus/base/abort.ts'
 import { CommandError, ErrorCode } from '../consensus/base/errors.ts'
 import { onlyResult } from '../consensus/execution/results.ts'
 import { Watch, type WatchOptions, type WatchPoll } from '../consensus/execution/watch.ts'
@@ -5,7 +6,6 @@ import type { Bytes } from '../store/encoding/commands.ts'
 import type { Connection, ConnectionResponse } from './connection.ts'
 import { Failover, type FailoverOptions } from './failover.ts'
 import type { Platform } from './platform.ts'
-import { firstAborted, onAbort, type Signals } from './signals.ts'
 
 /** An idle watch gets a response every few seconds, so its connection tolerates longer silence. */
 const SILENCE_MS = 3000
