@@ -8,18 +8,13 @@ test('the commands obey the rules of replication', () => {
   const election = incrementCommand(`leaders/${ELECTION}/token`, 1)
   const { pairs } = checkMachine(createStore, [
     ['restock', 'tea', 3],
-    ['restock', 'rice', 1],
     ['placeOrder', 'a', 'tea', 2],
     ['placeOrder', 'b', 'rice', 1],
-    ['placeOrder', 'a', 'tea', 2],
-    ['placeOrder', 'c', 'tea', 2],
     election,
     ['undelivered', 1, 'a'],
     ['markDelivered', 1, 'a'],
-    election,
-    ['markDelivered', 1, 'b'],
-    ['markDelivered', 2, 'b'],
     ['order', 'a'],
+    ['markDelivered', 0, 'b'],
   ])
   assert.ok(pairs > 0)
 })

@@ -43,15 +43,18 @@ class Shop {
   readonly delivered = new Set<string>()
   /** While true, the webhook neither accepts nor responds. */
   isStalled = false
-  stalled = 0
+  /** The instance whose message the webhook has stalled. */
+  stalledSender: number | null = null
   readonly #data = mkdtempSync(join(tmpdir(), 'epaxos-fastify-'))
   readonly #processes: ChildProcess[] = []
   readonly #firstPort: number
   readonly #webhook = createServer((request, response) => {
     request.resume()
-    if (this.isStalled) return void this.stalled++
-    this.delivered.add(String(request.headers['idempotency-key']))
-    response.end()
+    if (this.isStalled) this.stalledSender = Number(request.url?.slice(1))
+    else {
+      this.delivered.add(String(request.headers['idempotency-key']))
+      response.end()
+    }
   })
 
   constructor(firstPort: number) {
@@ -65,7 +68,7 @@ class Shop {
 
   /** Resolves when the instance serves the shop. */
   async start(id: number): Promise<void> {
-    const webhook = `http://127.0.0.1:${(this.#webhook.address() as AddressInfo).port}`
+    const webhook = `http://127.0.0.1:${(this.#webhook.address() as AddressInfo).port}/${id}`
     const flags = ['--id', id, '--first-port', this.#firstPort, '--data', this.#data, '--webhook', webhook].map(String)
     const child = spawn(process.execPath, [...LOADER, 'main.ts', ...flags], { cwd: EXAMPLE })
     this.#processes[id] = child
@@ -113,7 +116,7 @@ withFastify('no call fails at the others when the leader is killed and replaced,
       const response = await shop.ask(instance, 'PUT', `/orders/${id}`, { item: 'tea', count: 1 }).catch(String)
       if (typeof response === 'object' && response.status === 200) placed.push(id)
       else failures.push(response)
-      await new Promise((resolve) => setTimeout(resolve, 50))
+      await new Promise((resolve) => setTimeout(resolve, 100))
     }
   }
   const moreOrders = (count = placed.length + 10) =>
@@ -121,25 +124,27 @@ withFastify('no call fails at the others when the leader is killed and replaced,
   try {
     await shop.open()
     await shop.ask(0, 'POST', '/stock/tea', { count: STOCK })
-    // Instance 0 becomes the leader, as the others resign on their way out.
-    for (const id of [1, 2]) {
-      assert.is(await shop.stop(id, 'SIGTERM'), 0)
-      await shop.start(id)
-    }
     await shop.ask(0, 'PUT', '/orders/first', { item: 'tea', count: 1 })
-    await until(async () => /"deliveredInTerm":\d/.test((await shop.ask(1, 'GET', '/orders/first')).text), 'a delivery')
-    const term = Number((await shop.ask(4, 'GET', '/kv/leaders/outbox/token')).text)
+    const termOf = async (instance: number, id: string) =>
+      JSON.parse((await shop.ask(instance, 'GET', `/orders/${id}`)).text).deliveredInTerm
+    await until(async () => (await termOf(1, 'first')) > 0, 'a delivery')
+    const term = await termOf(1, 'first')
 
     shop.isStalled = true
-    const ordering = Promise.all([order(1), order(2)])
-    await until(() => shop.stalled > 0, 'a delivery in flight')
-    await shop.stop(0, 'SIGKILL')
+    await shop.ask(0, 'PUT', '/orders/stalled', { item: 'tea', count: 1 })
+    placed.push('stalled')
+    await until(() => shop.stalledSender !== null, 'a delivery in flight')
+    const leader = shop.stalledSender as number
+    const [second, third] = [(leader + 1) % 3, (leader + 2) % 3]
+    const ordering = Promise.all([order(second), order(third)])
+    await moreOrders(placed.length + 2)
+    await shop.stop(leader, 'SIGKILL')
     shop.isStalled = false
     await moreOrders()
 
-    shop.loseDisk(0)
-    const replaced = async () => (await shop.ask(4, 'POST', '/members', { replace: 0 })).status === 200
-    await Promise.all([shop.start(0), until(replaced, 'the replacement')])
+    shop.loseDisk(leader)
+    const replaced = async () => (await shop.ask(3 + second, 'POST', '/members', { replace: leader })).status === 200
+    await Promise.all([shop.start(leader), until(replaced, 'the replacement')])
     await moreOrders()
     isOrdering = false
     await ordering
@@ -147,14 +152,14 @@ withFastify('no call fails at the others when the leader is killed and replaced,
 
     await until(() => placed.every((id) => shop.delivered.has(id)), 'all messages')
     for (const id of placed) {
-      const termOf = async () => JSON.parse((await shop.ask(0, 'GET', `/orders/${id}`)).text).deliveredInTerm
-      await until(async () => (await termOf()) > term, `order ${id}, delivered by a later leader`)
+      await until(async () => (await termOf(leader, id)) > term, `order ${id}, delivered by a later leader`)
     }
-    assert.is((await shop.ask(0, 'POST', '/stock/tea', { count: 1 })).text, `{"stock":${STOCK - placed.length}}`)
+    assert.is((await shop.ask(leader, 'POST', '/stock/tea', { count: 1 })).text, `{"stock":${STOCK - placed.length}}`)
     const tooMany = await shop.ask(0, 'PUT', '/orders/large', { item: 'tea', count: STOCK })
     assert.equal([tooMany.status, JSON.parse(tooMany.text).code], [409, 'out_of_stock'])
     assert.is((await shop.ask(0, 'PUT', '/orders/bad', { item: 'tea' })).status, 400)
     assert.is((await shop.ask(0, 'GET', '/orders/large')).status, 404)
+    assert.is(await shop.stop(second, 'SIGTERM'), 0)
   } finally {
     isOrdering = false
     await shop.close()
