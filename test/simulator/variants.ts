@@ -179,7 +179,7 @@ export function withClocksApart(options: Options): Options {
 
 /**
  * Adds applications that use the Redis port and the client library to some runs. They get the clocks of {@link
- * withStrings}, so this variant comes after that one. Some runs of the list machine get a `jsonMachine` instead.
+ * withStrings}, so this variant comes after that one. Some runs of the list machine get JSON commands instead.
  */
 export function withApplications(options: Options): Options {
   const random = stream(options.seed, 'with applications')
@@ -188,7 +188,6 @@ export function withApplications(options: Options): Options {
     if (strings === undefined || strings.absence !== undefined) return options
     const applications = {
       ...drawApplications(random),
-      redis: 0,
       scenarios: ['streams', 'writes', 'transactions'] as const,
     }
     return mostlyAvailable({ ...json, machine: 'json', applications }, random)

@@ -98,7 +98,8 @@ export class Applications {
       const inspector = new LastClient(host)
       const scenarios: readonly Scenario[] = [...this.#scenarios, new WakeUps(this.#world)]
       for (const scenario of scenarios) {
-        await (this.#isJson ? scenario.checkJson?.(inspector) : scenario.checkStore?.(inspector))
+        await scenario.checkStore?.(inspector)
+        if (this.#isJson) await scenario.checkJson?.(inspector)
       }
     })
     await this.#untilEnded('the last checks of the applications get no replies')
@@ -152,11 +153,12 @@ export class Applications {
 
   async #useLibrary(host: Host): Promise<void> {
     const { random } = host
-    const step = this.#isJson ? 'json' : 'library'
-    const scenarios = this.#scenarios.filter((scenario) => scenario[step] !== undefined)
+    const steps = this.#isJson ? (['json', 'library'] as const) : (['library'] as const)
+    const scenarios = this.#scenarios.filter((scenario) => steps.some((step) => scenario[step] !== undefined))
     while (scenarios.length > 0 && !this.#isStopped) {
       const client = await LibraryClient.connect(host, random.chance(0.8))
       while (client !== null && !this.#isStopped && !random.chance(0.05)) {
+        const step = this.#isJson && random.chance(0.7) ? 'json' : 'library'
         await random.pick(scenarios)[step]?.(client)
         await this.#think(host)
       }

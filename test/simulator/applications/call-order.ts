@@ -162,7 +162,10 @@ export class CallOrder implements Scenario {
     const [tag, number, isPlain] = [`write-${host.unique()};`, ++caller.calls, host.random.chance(0.85)]
     const write: Write = { tag, caller, number, isPlain, positions: new Set(), moment: 0, outcome: 'unknown' }
     this.#writes.set(tag, write)
-    write.outcome = outcomeOf(await commands.write(key, tag.padEnd(host.random.pick([0, 40]), '.'), isPlain))
+    const text = tag.padEnd(host.random.pick([0, 40]), '.')
+    // A call fails on a key whose value is not JSON.
+    const value = host.world.options.machine === 'json' ? JSON.stringify(text) : text
+    write.outcome = outcomeOf(await commands.write(key, value, isPlain))
     host.world.counters.add(`ordered writes ${write.outcome}`)
     checkCount(write)
     return write.outcome === 'done' ? write : undefined

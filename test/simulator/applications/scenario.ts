@@ -11,13 +11,13 @@ export interface Scenario {
   redis?(client: RedisClient): Promise<void>
   /** Does one step with the client library, on the key-value store. */
   library?(client: LibraryClient): Promise<void>
-  /** Does one step with the client library, on the `jsonMachine`. */
+  /** Does one step with the client library, with JSON commands on the same keys, if the store has some. */
   json?(client: LibraryClient): Promise<void>
-  /** Does one step in the process of a replica, on either state machine. */
+  /** Does one step in the process of a replica, with or without JSON commands. */
   embedded?(client: EmbeddedClient): Promise<void>
   /** Checks the key-value store when the faults are over and all applications have ended. */
   checkStore?(inspector: Inspector): Promise<void>
-  /** Checks the `jsonMachine` at that time. */
+  /** Checks the same with JSON commands, if the store has some. */
   checkJson?(inspector: Inspector): Promise<void>
 }
 
@@ -27,7 +27,7 @@ export interface Inspector {
   connectAll(): RedisClient[]
   /** Sends the commands in one transaction until it succeeds, and resolves with their replies. */
   retryUntilDone(...commands: readonly RedisCommand[]): Promise<readonly Reply[]>
-  /** Reads numbers of the `jsonMachine` atomically, until that succeeds. */
+  /** Reads numbers atomically with a JSON command, until that succeeds. */
   numbers(...keys: readonly string[]): Promise<readonly number[]>
   sleep(ms: number): Promise<void>
 }

@@ -63,6 +63,7 @@ export class WriteOrder implements Scenario {
   }
 
   json(client: LibraryClient): Promise<void> {
+    if (client.hasSession && client.host.random.chance(0.3)) return incrementExpiring(client)
     return this.#burst(client, (key, needsTime) => client.db.call('increment', key, needsTime))
   }
 
@@ -124,4 +125,20 @@ function operationsOn(key: string): readonly Operation[] {
 async function send(client: RedisClient, operations: readonly Operation[]): Promise<(readonly [Operation, Reply])[]> {
   const replies = await client.pipeline(operations.flatMap(({ commands }) => commands))
   return operations.map((operation) => [operation, replies.splice(0, operation.commands.length).at(-1) as Reply])
+}
+
+/** Calls a JSON command on a key that is about to expire. The call either keeps the TTL, or finds no key. */
+async function incrementExpiring({ db, host }: LibraryClient): Promise<void> {
+  const { random, world } = host
+  const key = `${APP}expiring-${host.unique()}`
+  const ttlMs = random.pick([1, 20, 5000])
+  if ((await host.attempt(`put ${key}`, db.put(key, '100', { ttlMs }))) instanceof CommandError) return
+  await host.sleep(40 * random.next())
+  const count = await host.attempt(`increment ${key}`, db.call('increment', key, false))
+  const leftMs = await host.attempt(`ttl ${key}`, db.ttl(key))
+  if (count instanceof CommandError || leftMs instanceof CommandError) return
+  if (count !== (leftMs === Number.POSITIVE_INFINITY ? 1 : 101)) {
+    throw new Violation('Atomicity', `a call counts ${count} in ${key}, and leaves a TTL of ${leftMs}`)
+  }
+  world.counters.add(count === 1 ? 'calls on an expired key' : 'calls that keep a TTL')
 }

@@ -85,7 +85,7 @@ export class World {
     this.initialMembers = members(options.replicas, options.fastCrashes)
     this.epochs = new Epochs((what) => this.fail(new Violation('Epochs', what)), this.counters)
     this.epochs.members('the initial members', this.initialMembers)
-    this.epochs.hasTtls = options.strings !== undefined
+    this.epochs.hasTtls = options.strings !== undefined || options.machine === 'json'
     this.timeWatch = options.strings !== undefined || options.machine === 'json' ? new TimeWatch(this) : null
     this.sabotage = sabotage
     this.network = makeNetwork(this, network)

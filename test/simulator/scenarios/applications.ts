@@ -94,8 +94,8 @@ export const APPLICATIONS: readonly Scenario[] = [
   },
   {
     name: 'applications call a jsonMachine',
-    options: running({ scenarios: ['writes', 'transactions'], redis: 0 }, { machine: 'json', durationMs: 1000 }),
-    reaches: ['calls of a jsonMachine'],
+    options: running({ scenarios: ['writes', 'transactions'], redis: 1 }, { machine: 'json', durationMs: 1000 }),
+    reaches: ['calls of a jsonMachine', 'calls on an expired key', 'calls that keep a TTL'],
   },
   {
     name: 'distant replicas contend for counters, and each is cut off once',
