@@ -25,7 +25,7 @@ const MACHINES: [contains: string, make: string, commands: unknown[]][] = [
   ['const seats = jsonMachine({\n  hold:', 'seats', [...seatCalls('hold'), ['holder', '12A']]],
   [
     'const machine = new KeyValueStore({\n  commands: {\n    publish:',
-    'machine',
+    'new KeyValueStore({ commands: machine.commands })',
     [['publish', 1, 'refused'], epaxos.incrementCommand('locks/editor/token'), ['publish', 1, 'accepted']],
   ],
 ]
