@@ -175,8 +175,14 @@ test('it is closed when its replica fails, and the outcome of the write in fligh
     async (replicas) => {
       const db = await connect(replicas.replica(0), { requestTimeoutMs: 600_000 })
       await assertEnds(db, await connect(replicas.replica(1)), async () => {
-        Object.assign(machines[0] as KeyValueStore, { apply: () => assert.unreachable('a broken machine') })
-        assert.is(await db.put('k', 'v').catch(failureOf), 'closed unknown')
+        const store = machines[0] as KeyValueStore
+        const apply = store.apply.bind(store)
+        // Only the write throws: a read of the waiter that threw would be refused, and end the waiter too early.
+        store.apply = (bytes, start, end, result) => {
+          assert.not.ok(Buffer.from(bytes.subarray(start, end)).includes('poison'), 'a broken machine')
+          apply(bytes, start, end, result)
+        }
+        assert.is(await db.put('k', 'poison').catch(failureOf), 'closed unknown')
       })
     },
     { machine },
