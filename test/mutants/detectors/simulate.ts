@@ -8,10 +8,10 @@ import type { ScenarioName } from '../../simulator/applications/applications.ts'
 import { withSmallLimits } from '../../simulator/faults/limits.ts'
 import { acrossRegions } from '../../simulator/faults/regions.ts'
 import { drawOptions, type Options, withRelay } from '../../simulator/options.ts'
+import { DEMANDING } from '../../simulator/scenarios/storage.ts'
 import { STREAMS } from '../../simulator/scenarios/streams.ts'
 import { Simulation, type SimulationOutcome } from '../../simulator/simulation.ts'
 import {
-  demanding,
   withAbsences,
   withApplications,
   withChanges,
@@ -54,7 +54,7 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   'no time': withoutTime,
   limits: (options) => withSmallLimits(withStrings({ ...options, machine: 'kv' })),
   regions: (options) => (options.replicas < 3 || options.replicas > 5 ? null : acrossRegions(options)),
-  demanding: (options) => demanding(withAbsences(options), []),
+  demanding: ({ seed }) => ({ ...DEMANDING.options, seed }),
   json: (drawn) => {
     const options = withApplications({ ...drawn, machine: 'list' })
     return options.machine === 'json' ? withChanges(options) : null

@@ -1,5 +1,24 @@
 import { crash, injected, type Scenario, scripted } from './scenario.ts'
 
+export const DEMANDING: Scenario = {
+  name: 'a demanding state machine is slow, fails its captures, and is restored',
+  options: scripted({
+    machine: 'list',
+    demands: { absent: [], isOneChunk: false },
+    durationMs: 1500,
+    checkpoints: { minBytes: 100 },
+    faults: [crash(700, 1, 300)],
+  }),
+  reaches: [
+    'batches ended',
+    'captures that throw',
+    'releases that throw',
+    'slow commands',
+    'snapshots that throw at their end',
+    'states restored',
+  ].map((path) => `demanding machine: ${path}`),
+}
+
 /** Faults of disks and of data directories. */
 export const STORAGE: readonly Scenario[] = [
   {
@@ -39,24 +58,7 @@ export const STORAGE: readonly Scenario[] = [
     }),
     reaches: ['checkpoints that a crash interrupts', 'histories searched'],
   },
-  {
-    name: 'a demanding state machine is slow, fails its captures, and is restored',
-    options: scripted({
-      machine: 'list',
-      demands: { absent: [], isOneChunk: false },
-      durationMs: 1500,
-      checkpoints: { minBytes: 100 },
-      faults: [crash(700, 1, 300)],
-    }),
-    reaches: [
-      'batches ended',
-      'captures that throw',
-      'releases that throw',
-      'slow commands',
-      'snapshots that throw at their end',
-      'states restored',
-    ].map((path) => `demanding machine: ${path}`),
-  },
+  DEMANDING,
   {
     name: 'another program fills the disks',
     options: scripted({

@@ -2,30 +2,34 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { wasmEngine } from '../../support/clusters/engine-makers.ts'
 import { freshSeed } from '../../support/random.ts'
-import { rounds } from '../../support/volumes.ts'
-import { drawOptions } from '../options.ts'
+import { some } from '../../support/volumes.ts'
+import { drawOptions, type Options } from '../options.ts'
 import { failureText } from '../report.ts'
+import { DEMANDING } from '../scenarios/storage.ts'
 import { runWith } from '../series.ts'
 import { ABSENT_CAPABILITIES, demanding, withChanges } from '../variants.ts'
 
 const test = suite('simulated clusters of a demanding state machine')
 
-const DURATION_MS = 1500
+const DURATION_MS = 2000
 
-/** Larger clusters take much longer, and are left to the campaign. */
-const REPLICAS = 3
+async function run(options: Options): Promise<void> {
+  const outcome = await runWith(options, [wasmEngine])
+  assert.is(outcome.failure, null, outcome.failure === null ? '' : failureText(outcome))
+}
 
 for (const [index, absent] of ABSENT_CAPABILITIES.entries()) {
-  test(`keep every guarantee ${absent.length === 0 ? 'with all capabilities' : `without ${absent}`}`, async () => {
-    let seed = freshSeed() + 1000 * index
-    for (let round = 0; round < rounds(1); round++, seed++) {
-      while (drawOptions(seed).replicas !== REPLICAS) seed++
-      const options = withChanges(drawOptions(seed, DURATION_MS))
-      const checkpoints = { ...options.checkpoints, minBytes: 100 }
-      const outcome = await runWith(demanding({ ...options, checkpoints }, absent), [wasmEngine])
-      assert.is(outcome.failure, null, outcome.failure === null ? '' : failureText(outcome))
-    }
+  const capabilities = absent.length === 0 ? 'with all capabilities' : `without ${absent.join(', ')}`
+  test(`keep every guarantee over a restart, ${capabilities}`, async () => {
+    await run(demanding({ ...DEMANDING.options, seed: freshSeed() + index }, absent))
   })
 }
+
+test('keep every guarantee under faults and membership changes, from a fresh seed on', async () => {
+  let seed = freshSeed()
+  for (const absent of some('capabilities that a simulated machine lacks', ABSENT_CAPABILITIES, 2)) {
+    await run(demanding(withChanges(drawOptions(seed++, DURATION_MS)), absent))
+  }
+})
 
 test.run()
