@@ -54,11 +54,16 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   'no time': withoutTime,
   limits: (options) => withSmallLimits(withStrings({ ...options, machine: 'kv' })),
   regions: (options) => (options.replicas < 3 || options.replicas > 5 ? null : acrossRegions(options)),
-  demanding: ({ seed }) => ({ ...DEMANDING.options, seed }),
+  demanding: withRetriedCaptures,
   json: (drawn) => {
     const options = withApplications({ ...drawn, machine: 'list' })
     return options.machine === 'json' ? withChanges(options) : null
   },
+}
+
+/** Lasts longer than the 10 s after which a failed checkpoint is tried again. */
+function withRetriedCaptures({ seed }: Options): Options {
+  return { ...DEMANDING.options, seed, durationMs: 12_000 }
 }
 
 /** Pipelined reads wait for commits that are lost, and nothing else happens. */

@@ -19,6 +19,11 @@ export const CONTRACT: readonly Mutant[] = [
     from: 'const keepsLengths = machine.keyspace === undefined',
     to: 'const keepsLengths = false',
   }),
+  simulated('a failed capture is not released', {
+    file: SNAPSHOT,
+    from: 'ignoringErrors(() => snapshot.release())',
+    to: '',
+  }),
   simulated('a capture that throws stops the replica', {
     file: 'consensus/node/checkpoints/checkpointer.ts',
     from: 'execution === undefined && !isSnapshotFailure(error)',
