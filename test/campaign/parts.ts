@@ -66,6 +66,16 @@ export const PARTS: readonly Part[] = [
     ],
   },
   {
+    name: 'runtimes',
+    summary: 'the package on Bun, Deno and workerd, and bundled by webpack',
+    steps: [tests(['--tiers', 'campaign', 'test/runtimes/'])],
+  },
+  {
+    name: 'reference',
+    summary: 'the API reference, which must list every export',
+    steps: [tests(['--tiers', 'campaign', 'test/docs/reference'])],
+  },
+  {
     name: 'histories',
     summary: 'the linearizability checker, on recorded histories with known verdicts',
     variable: 'EPAXOS_HISTORIES',

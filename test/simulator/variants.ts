@@ -5,6 +5,7 @@ import type { Random } from '../support/random.ts'
 import type { ApplicationOptions } from './applications/applications.ts'
 import { drawChanges, drawClockFaults, drawSlews, type Fault } from './faults/fault-plan.ts'
 import { type Options, stream } from './options.ts'
+import { CAPABILITIES, type Capability } from './workloads/demanding-machine.ts'
 
 /**
  * Adds members that are down for long, while the others take checkpoints often and keep little of their journals. This
@@ -178,7 +179,7 @@ export function withClocksApart(options: Options): Options {
 
 /**
  * Adds applications that use the Redis port and the client library to some runs. They get the clocks of {@link
- * withStrings}, so this variant comes after that one. Some runs of the list machine get a `jsonMachine` instead.
+ * withStrings}, so this variant comes after that one. Some runs of the list machine get JSON commands instead.
  */
 export function withApplications(options: Options): Options {
   const random = stream(options.seed, 'with applications')
@@ -187,7 +188,6 @@ export function withApplications(options: Options): Options {
     if (strings === undefined || strings.absence !== undefined) return options
     const applications = {
       ...drawApplications(random),
-      redis: 0,
       scenarios: ['streams', 'writes', 'transactions'] as const,
     }
     return mostlyAvailable({ ...json, machine: 'json', applications }, random)
@@ -245,4 +245,23 @@ function drawApplications(random: Random): ApplicationOptions {
     delayMs: random.pick([0.1, 1, 10]),
     breakMs: random.pick([0, 500, 3000]),
   }
+}
+
+/** No capability, each one in turn, and all. */
+export const ABSENT_CAPABILITIES: readonly (readonly Capability[])[] = [
+  [],
+  ...CAPABILITIES.map((name) => [name]),
+  CAPABILITIES,
+]
+
+/** Gives half of the runs of the list machine a demanding one. It comes after {@link withApplications}. */
+export function withDemands(options: Options): Options {
+  const random = stream(options.seed, 'demands or not')
+  return options.machine === 'list' && random.chance(0.5)
+    ? demanding(options, random.pick(ABSENT_CAPABILITIES))
+    : options
+}
+
+export function demanding(options: Options, absent: readonly Capability[]): Options {
+  return { ...options, machine: 'list', demands: { absent, isOneChunk: stream(options.seed, 'chunks').chance(0.3) } }
 }

@@ -7,8 +7,11 @@ const ROOT = join(import.meta.dirname, '../..')
 
 export const PACKAGE_DIRECTORIES = [
   'examples/bullmq',
+  'examples/fastify',
   'scripts/lua',
+  'scripts/reference',
   'test/docs/node-24-types',
+  'test/runtimes',
   'test/server/redis/applications',
 ] as const
 

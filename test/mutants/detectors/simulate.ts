@@ -8,6 +8,7 @@ import type { ScenarioName } from '../../simulator/applications/applications.ts'
 import { withSmallLimits } from '../../simulator/faults/limits.ts'
 import { acrossRegions } from '../../simulator/faults/regions.ts'
 import { drawOptions, type Options, withRelay } from '../../simulator/options.ts'
+import { DEMANDING } from '../../simulator/scenarios/storage.ts'
 import { STREAMS } from '../../simulator/scenarios/streams.ts'
 import { Simulation, type SimulationOutcome } from '../../simulator/simulation.ts'
 import {
@@ -53,10 +54,16 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   'no time': withoutTime,
   limits: (options) => withSmallLimits(withStrings({ ...options, machine: 'kv' })),
   regions: (options) => (options.replicas < 3 || options.replicas > 5 ? null : acrossRegions(options)),
+  demanding: withRetriedCaptures,
   json: (drawn) => {
     const options = withApplications({ ...drawn, machine: 'list' })
     return options.machine === 'json' ? withChanges(options) : null
   },
+}
+
+/** Lasts longer than the 10 s after which a failed checkpoint is tried again. */
+function withRetriedCaptures({ seed }: Options): Options {
+  return { ...DEMANDING.options, seed, durationMs: 12_000 }
 }
 
 /** Pipelined reads wait for commits that are lost, and nothing else happens. */
