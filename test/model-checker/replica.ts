@@ -288,6 +288,8 @@ export class Replica {
       refuses: 0,
       memoryLimit: 0,
       forwardingCost: 0,
+      peerBytes: 0,
+      sessionBytes: 0,
     }
     for (let to = 0; to < this.#replicas; to++) if (to !== this.id) this.#outputs.push({ to, message })
   }
@@ -323,6 +325,8 @@ export class Replica {
       refuses: 0,
       memoryLimit: 0,
       forwardingCost: 0,
+      peerBytes: 0,
+      sessionBytes: 0,
     }
     for (const [peer, said] of heard.entries()) {
       if (said === null) continue

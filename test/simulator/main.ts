@@ -10,19 +10,19 @@
  * `--shrink` minimizes the first failure. `--options` runs exactly these options. Without them, some runs also have
  * clients that use TTLs and scripts (`withStrings`), or applications on the Redis port and the client library
  * (`withApplications`), and half of them have membership changes (`withChanges`). Some have small allowances and a
- * small memory limit (`withLimits`), and some span regions (`withRegions`). Half of the runs of the list
- * machine get a demanding one (`withDemands`).
+ * small memory limit (`withLimits`), some have tiny shares of memory (`withShares`), and some span regions
+ * (`withRegions`). Half of the runs of the list machine get a demanding one (`withDemands`).
  *
  * `--only` keeps the seeds that draw two binaries (`upgrades`), clients of `collections`, any `applications`, those on
- * the key-value store (`redis`), those on a `jsonMachine` (`json`), small `limits`, `regions`, or a `demanding`
- * machine.
+ * the key-value store (`redis`), those on a `jsonMachine` (`json`), small `limits`, tiny `shares`, `regions`, or a
+ * `demanding` machine.
  */
 import { parseArgs } from 'node:util'
 import { ENDS } from '../consensus/protocol/explore/steps.ts'
 import { type EngineMaker, engineMakers, referenceEngine, wasmEngine } from '../support/clusters/engine-makers.ts'
 import { freshSeed } from '../support/random.ts'
 import { checkCost } from './cost/cost.ts'
-import { withLimits } from './faults/limits.ts'
+import { withLimits, withShares } from './faults/limits.ts'
 import { withRegions } from './faults/regions.ts'
 import { drawOptions, type Options } from './options.ts'
 import { countersText, failureText, outcomeLine } from './report.ts'
@@ -58,13 +58,23 @@ const ONLY: Readonly<Record<string, (options: Options) => boolean>> = {
   applications: ({ applications }) => applications !== undefined,
   redis: ({ applications, machine }) => applications !== undefined && machine === 'kv',
   limits: ({ limits }) => limits !== undefined,
+  shares: ({ shares }) => shares !== undefined,
   regions: ({ isAcrossRegions }) => isAcrossRegions === true,
   json: ({ machine }) => machine === 'json',
   demanding: ({ demands }) => demands !== undefined,
 }
 
 /** Applied in this order. */
-const VARIANTS = [withStrings, withApplications, withChanges, withUpgrades, withLimits, withRegions, withDemands]
+const VARIANTS = [
+  withStrings,
+  withApplications,
+  withChanges,
+  withUpgrades,
+  withLimits,
+  withRegions,
+  withDemands,
+  withShares,
+]
 
 /** Most runs reach these paths. If this many seeds all miss one, the simulator is broken. */
 const COMMON_PATHS = ['operations completed', 'fast', 'slow', 'recovered', 'restarts', 'checkpoints taken']

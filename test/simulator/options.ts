@@ -2,6 +2,7 @@ import { COMMAND_WORK } from '../../src/consensus/execution/batch-execution.ts'
 import { SESSION_LIMITS, type SessionLimits } from '../../src/consensus/execution/sweep.ts'
 import { SESSION_TTL_MS } from '../../src/consensus/node/base/requests.ts'
 import type { CheckpointLimits } from '../../src/consensus/node/checkpoints/write-checkpoint.ts'
+import type { Shares } from '../../src/consensus/protocol/messages.ts'
 import { quorums } from '../../src/consensus/protocol/quorums.ts'
 import { MAX_SLOTS_AHEAD } from '../../src/consensus/protocol/ranges.ts'
 import { DEFAULT_TIMING, type Timing } from '../../src/consensus/protocol/timing.ts'
@@ -142,6 +143,8 @@ export interface Options {
   readonly applications?: ApplicationOptions
   /** The small limits of the replicas, by id modulo its length. If absent, all have the defaults. */
   readonly limits?: readonly ReplicaLimits[]
+  /** The tiny shares of memory of the replicas, by id modulo its length. If absent, memory is not limited. */
+  readonly shares?: readonly Shares[]
   /** Set by `acrossRegions`, so that a series can select such runs. */
   readonly isAcrossRegions?: true
   /** If absent, the membership never changes. */

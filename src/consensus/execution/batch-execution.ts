@@ -256,7 +256,7 @@ export class BatchExecution {
     this.#completed = 0
     this.#results?.beginGroup(this.#account.maxResultBytes)
     if (group.kind === GroupKind.expire) this.#sessions.expire(group.session())
-    else if (group.kind === GroupKind.sweep) this.#sessions.sweep(group.first)
+    else if (group.kind === GroupKind.sweep) this.#sessions.sweep(group.first, group.acknowledged)
     else if (group.kind === GroupKind.open) this.#openSession()
     else if (group.kind === GroupKind.tick) {
       this.#sessions.tick(group.first, this.#row, group.acknowledged, this.#majority)

@@ -148,7 +148,7 @@ export class GroupReader {
       if (!hasId || count !== 0 || !areValidRequestNumbers(first, acknowledged, 0))
         throw malformed('invalid chain step')
     } else if (this.kind === GroupKind.sweep) {
-      if (this.hasSession || count !== 0 || acknowledged !== 0 || !Number.isSafeInteger(first))
+      if (this.hasSession || count !== 0 || !Number.isSafeInteger(acknowledged) || !Number.isSafeInteger(first))
         throw malformed('invalid sweep')
     } else if (this.kind === GroupKind.tick) {
       const areIntegers = Number.isSafeInteger(first) && Number.isSafeInteger(acknowledged)

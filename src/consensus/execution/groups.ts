@@ -15,7 +15,8 @@ import { readU32, writeU16, writeU32, writeU64 } from './bytes.ts'
  * | 8 | u32 count of commands |
  * | 12 | u64 request number of the first command, 0 without a session; of a sweep: the generation that it ends; of a
  *        tick: its number |
- * | 20 | u64 acknowledged: the client has the results of its requests up to here; of a tick: the epoch |
+ * | 20 | u64 acknowledged: the client has the results of its requests up to here; of a tick: the epoch; of a
+ *        sweep: the share of memory |
  * | 28 | session id, then per command u32 length with bit 31 = {@link ONLY_READS}, and its bytes |
  * | at the end | the allowance (group-allowance.ts), unless the flags are 0 |
  *
@@ -142,9 +143,11 @@ export function assignSessionName(group: Uint8Array, { row, slot, count, epoch, 
 /**
  * Encodes a sweep of all sessions (sweep.ts). Only replicas propose it, in a batch of its own that interferes with
  * everything.
+ *
+ * @param shareBytes the memory for sessions, from which every replica derives the same limits; 0 for no limit
  */
-export function encodeSweep(generation: number): Uint8Array {
-  return encodeHeader(GroupKind.sweep, 0, 0, { first: generation })
+export function encodeSweep(generation: number, shareBytes = 0): Uint8Array {
+  return encodeHeader(GroupKind.sweep, 0, 0, { first: generation, acknowledged: shareBytes })
 }
 
 /** Encodes the claim that a tick of the session clock has ended (age.ts). It is proposed like a sweep. */

@@ -1,13 +1,16 @@
 import type { SessionClockState } from './age.ts'
 import { fromLatin1 } from './bytes.ts'
 import { ChunkWriter } from './chunks.ts'
-import { markerOf, type Session } from './session.ts'
+import { markerOf, OmittedResult, type Session } from './session.ts'
 
 /** The number of small sessions that are visited in one step. */
 const SESSIONS_PER_STEP = 256
 
 /** The length that stands for the first of the `MARKERS`. The others have the lengths below it. */
 export const MARKER_LENGTH = 0xffff_ffff
+
+/** The length that stands for an `OmittedResult`. Its real length and its hashed bytes follow. */
+export const OMITTED_LENGTH = 0xffff_0000
 
 /** The totals of a session registry at the start of a snapshot. */
 export interface SessionRegistryTotals {
@@ -152,7 +155,10 @@ function* writeSession({ id, session }: SessionCopy, out: ChunkWriter): Iterable
     for (const [number, result] of session.entries) {
       out.u64(number)
       const marker = markerOf(result)
-      out.u32(marker < 0 ? result.length : MARKER_LENGTH - marker)
+      if (result instanceof OmittedResult) {
+        out.u32(OMITTED_LENGTH)
+        out.u32(result.fullLength)
+      } else out.u32(marker < 0 ? result.length : MARKER_LENGTH - marker)
       out.bytes(result)
       if (out.full) yield out.take()
     }

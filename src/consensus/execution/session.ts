@@ -10,8 +10,11 @@ import { NOTHING, Status } from './results.ts'
 export const MAX_REQUEST_WINDOW = 1 << 20
 export const MAX_KEPT_BYTES = 64 << 20
 
-/** The cost of a kept result beside its bytes: the objects that hold it. */
-export const RESULT_COST_BYTES = 128
+/** The cost of a kept result beside its bytes: the objects that hold it. Shorter results than two bytes are shared. */
+export const RESULT_COST_BYTES = 320
+
+/** While the rings of a set of sessions have at most this many slots, none shrinks, so a pipeline can reuse its own. */
+const SPARE_SLOTS = 1 << 14
 
 /** Stands for the result of a request that was executed but whose result is not kept. */
 export const GONE: Uint8Array = new Uint8Array(0)
@@ -30,6 +33,34 @@ export function markerOf(result: Uint8Array): number {
   return result.length > 0 ? -1 : MARKERS.indexOf(result)
 }
 
+/**
+ * The number of bytes of a result that are hashed. The cost must not grow with the results, whose effect the hash of
+ * the state machine covers.
+ */
+export const HASHED_BYTES = 16
+
+/** A result up to this size is never omitted. Admission control bounds how many of those are in flight. */
+const MAX_SMALL_BYTES = 1024
+
+/**
+ * Stands for a result that this replica had no memory for: the bytes that are hashed, and its length. Writes that were
+ * admitted before the registry was full may return any amount before the next sweep. The replicated state counts and
+ * hashes this like the result itself, but a retry at this replica gets the status `gone`.
+ */
+export class OmittedResult extends Uint8Array {
+  readonly fullLength: number
+
+  constructor(beginning: Uint8Array, fullLength: number) {
+    super(HASHED_BYTES)
+    this.set(beginning.subarray(0, HASHED_BYTES))
+    this.fullLength = fullLength
+  }
+}
+
+function lengthOf(result: Uint8Array): number {
+  return result.length === HASHED_BYTES && result instanceof OmittedResult ? result.fullLength : result.length
+}
+
 const FIRST_CAPACITY = 4
 
 /** The combined usage and hash of a set of sessions. Each session keeps its own share up to date. */
@@ -39,6 +70,11 @@ export class SessionTotals {
   bytes = 0
   /** Remembered request numbers, with or without kept results. */
   numbers = 0
+  /** The capacity of all rings. It depends on their history, so it is not replicated. */
+  slots = 0
+  /** The part of {@link bytes} that is not in memory, and the memory above which results are omitted; both local. */
+  omittedBytes = 0
+  maxHeldBytes = Number.POSITIVE_INFINITY
   lo = 0
   hi = 0
 
@@ -59,9 +95,10 @@ export class Session {
   acknowledged = 0
   /** Requests that are remembered. */
   size = 0
-  /** The number of requests with kept results, and the bytes of those results. */
+  /** The number of kept results that are not shared, and the bytes of all kept results. */
   #kept = 0
   #bytes = 0
+  #omittedBytes = 0
   /** The cached argument and result of {@link #bytesUpTo}. Adding or trimming a request resets it to 0. */
   #addedUpTo = 0
   #addedBytes = 0
@@ -92,6 +129,7 @@ export class Session {
     this.#salt = salt
     this.#usedIn = usedIn
     totals.sessions++
+    totals.slots += FIRST_CAPACITY
     this.#hashHeader(1)
   }
 
@@ -122,6 +160,7 @@ export class Session {
     if (found === GONE) return Status.gone
     if (found !== undefined && found !== NO_EFFECT) {
       this.kept = found
+      if (found instanceof OmittedResult) return Status.gone
       return markerOf(found) < 0 ? Status.kept : Status.exceeded
     }
     if (number - Math.max(acknowledged, this.acknowledged) > MAX_REQUEST_WINDOW) return Status.refused
@@ -156,6 +195,9 @@ export class Session {
   enter(number: number, result: Uint8Array): void {
     const offset = number - this.acknowledged - 1
     if (offset < 0) return
+    const totals = this.#totals
+    const isOmitted = result.length > MAX_SMALL_BYTES && totals.bytes - totals.omittedBytes > totals.maxHeldBytes
+    if (isOmitted) return this.enter(number, new OmittedResult(result, result.length))
     if (this.#find(number) === NO_EFFECT) this.#remove(number, NO_EFFECT)
     this.#addedUpTo = 0
     if (offset >= this.#ring.length && offset < 4 * (this.size + FIRST_CAPACITY)) this.#grow(offset + 1)
@@ -184,8 +226,7 @@ export class Session {
     if (this.#far !== null) this.#trimFar(this.#far, upTo)
     this.acknowledged = upTo
     this.#hashHeader(1)
-    if (this.size === 0 && this.#ring.length > 1024) this.#ring = new Array(FIRST_CAPACITY).fill(null)
-    this.#head &= this.#ring.length - 1
+    if (this.#ring.length > 8 * this.size + FIRST_CAPACITY && this.#totals.slots > SPARE_SLOTS) this.#shrink()
   }
 
   /** Drops the results, but remembers that their requests were executed. */
@@ -214,7 +255,9 @@ export class Session {
   /** Removes the session from the totals of its registry. */
   leave(): void {
     this.#totals.sessions--
+    this.#totals.slots -= this.#ring.length
     this.#totals.bytes -= this.cost
+    this.#totals.omittedBytes -= this.#omittedBytes
     this.#totals.numbers -= this.size
     this.#totals.addHash(-this.#lo, -this.#hi)
   }
@@ -260,8 +303,8 @@ export class Session {
     if (acknowledged === this.#addedUpTo) return this.#addedBytes
     let bytes = 0
     const near = Math.min(acknowledged - this.acknowledged, this.#ring.length)
-    for (let offset = 0; offset < near; offset++) bytes += this.#ring[this.#ringIndex(offset)]?.length ?? 0
-    for (const [number, { length }] of this.#far ?? []) if (number <= acknowledged) bytes += length
+    for (let offset = 0; offset < near; offset++) bytes += lengthOf(this.#ring[this.#ringIndex(offset)] ?? GONE)
+    for (const [number, result] of this.#far ?? []) if (number <= acknowledged) bytes += lengthOf(result)
     this.#addedUpTo = acknowledged
     this.#addedBytes = bytes
     return bytes
@@ -274,9 +317,13 @@ export class Session {
     totals.numbers += sign
     const marker = markerOf(result)
     if (marker < 0) {
-      this.#kept += sign
-      this.#bytes += sign * result.length
-      totals.bytes += sign * (RESULT_COST_BYTES + result.length)
+      const length = lengthOf(result)
+      const objects = length > 1 ? sign : 0
+      this.#kept += objects
+      this.#bytes += sign * length
+      totals.bytes += objects * RESULT_COST_BYTES + sign * length
+      this.#omittedBytes += sign * (length - result.length)
+      totals.omittedBytes += sign * (length - result.length)
     }
     const content = marker >= 0 ? ~marker : contentOf(result)
     this.#addHash(sign * mix(this.#salt.lo, number, content), sign * mix(this.#salt.hi, number, content))
@@ -308,6 +355,27 @@ export class Session {
     while (capacity < minCapacity) capacity *= 2
     const ring: (Uint8Array | null)[] = new Array(capacity).fill(null)
     for (let i = 0; i < old.length; i++) ring[i] = old[this.#ringIndex(i)] as Uint8Array | null
+    this.#replaceRing(ring)
+  }
+
+  /** Makes the ring as small as its requests allow. Those that lie beyond it move to the map. */
+  #shrink(): void {
+    let capacity = FIRST_CAPACITY
+    while (capacity < 2 * this.size) capacity *= 2
+    const ring: (Uint8Array | null)[] = new Array(capacity).fill(null)
+    for (let i = 0; i < this.#ring.length && this.size > 0; i++) {
+      const result = this.#ring[this.#ringIndex(i)] as Uint8Array | null
+      if (i < capacity) ring[i] = result
+      else if (result !== null) {
+        this.#far ??= new Map()
+        this.#far.set(this.acknowledged + 1 + i, result)
+      }
+    }
+    this.#replaceRing(ring)
+  }
+
+  #replaceRing(ring: (Uint8Array | null)[]): void {
+    this.#totals.slots += ring.length - this.#ring.length
     this.#ring = ring
     this.#head = 0
   }
@@ -317,15 +385,9 @@ function* numbersFrom(first: number, last: number): Iterable<number> {
   for (let number = first; number <= last; number++) yield number
 }
 
-/**
- * The number of bytes of a result that are hashed. The cost must not grow with the results, whose effect the hash of
- * the state machine covers.
- */
-const HASHED_BYTES = 16
-
 /** A hash of the length of a result and of its first bytes, a 32-bit integer that is not negative. */
 function contentOf(result: Uint8Array): number {
-  const { length } = result
+  const length = lengthOf(result)
   let h = 0x811c9dc5 ^ length
   for (let i = 0; i < length && i < HASHED_BYTES; i++) h = Math.imul(h ^ (result[i] as number), 0x01000193)
   return h >>> 1

@@ -5,10 +5,12 @@ import { fromLatin1, latin1 } from './bytes.ts'
 import { ChunkReader, hex, type Lanes, lanesOf } from './chunks.ts'
 import type { IncrementalRestore } from './machine.ts'
 import { shared } from './result-buffer.ts'
-import { MARKERS, mix, Session, SessionTotals } from './session.ts'
-import { MARKER_LENGTH, type SessionRegistryTotals, SessionSnapshot } from './session-snapshot.ts'
+import { HASHED_BYTES, MARKERS, mix, OmittedResult, Session, SessionTotals } from './session.ts'
+import { MARKER_LENGTH, OMITTED_LENGTH, type SessionRegistryTotals, SessionSnapshot } from './session-snapshot.ts'
 import {
   kindOf,
+  limitsWithin,
+  memoryOf,
   SESSION_LIMITS,
   type SessionKind,
   type SessionLimits,
@@ -53,7 +55,7 @@ export class SessionRegistry {
   #snapshot: SessionSnapshot | null = null
   #snapshotNumber = 0
 
-  /** @param limits the same at all replicas */
+  /** @param limits the same at all replicas; a sweep may carry lower ones */
   constructor(limits: SessionLimits = SESSION_LIMITS) {
     this.limits = limits
   }
@@ -74,6 +76,17 @@ export class SessionRegistry {
   keptBy(kind: SessionKind): SessionLimits {
     const { bytes, numbers, sessions } = this.#totals[kind]
     return { bytes, numbers, sessions, tombstones: kind === 'chosen' ? this.#tombstones.size : 0 }
+  }
+
+  /** The memory of the whole registry at this replica, in bytes: an estimate that errs on the high side. */
+  get memoryBytes(): number {
+    const { opened, chosen } = this.#totals
+    return memoryOf(this.kept) - opened.omittedBytes - chosen.omittedBytes
+  }
+
+  /** Sets the memory for the results of each kind, above which this replica omits large ones (`OmittedResult`). */
+  set maxHeldBytes(bytes: number) {
+    this.#totals.opened.maxHeldBytes = this.#totals.chosen.maxHeldBytes = bytes
   }
 
   /** The number of completed ticks of the session clock. */
@@ -139,11 +152,13 @@ export class SessionRegistry {
   /**
    * Ends `generation`, and frees space if usage is high (sweep.ts). Returns null if another sweep has already ended it.
    * Every replica must call this between the same writes.
+   *
+   * @param shareBytes the memory that the proposer of the sweep allows for sessions; 0 for no limit
    */
-  sweep(generation: number): SweepResult | null {
+  sweep(generation: number, shareBytes = 0): SweepResult | null {
     if (generation !== this.generation) return null
     this.generation++
-    return sweepSessions(this, this.#sessions)
+    return sweepSessions(this, shareBytes === 0 ? this.limits : limitsWithin(shareBytes, this.limits), this.#sessions)
   }
 
   /**
@@ -298,13 +313,19 @@ function readClockState(source: ChunkReader): SessionClockState {
   return { ticks, epoch, claims, begins: Array.from({ length: count }, () => source.u64()) }
 }
 
+function readResult(source: ChunkReader): Uint8Array {
+  const length = source.u32()
+  if (length !== OMITTED_LENGTH) return MARKERS[MARKER_LENGTH - length] ?? shared(source.bytes(length))
+  const fullLength = source.u32()
+  return new OmittedResult(source.view(HASHED_BYTES), fullLength)
+}
+
 function readSession(source: ChunkReader, session: Session): void {
   session.usedIn = source.u64()
   session.trim(source.u64())
   for (let left = source.u32(); left > 0; left--) {
     const number = source.u64()
-    const length = source.u32()
-    if (!session.restore(number, MARKERS[MARKER_LENGTH - length] ?? shared(source.bytes(length)))) {
+    if (!session.restore(number, readResult(source))) {
       throw new EpaxosError(ErrorCode.corrupt, 'corrupt session snapshot: duplicate or out-of-range request number')
     }
   }

@@ -24,14 +24,39 @@ export interface SessionLimits {
   readonly tombstones: number
 }
 
-/**
- * Results: 128 MiB. Numbers: up to 100 MiB if they lie far apart. Sessions: up to 100 MiB. Tombstones: up to 150 MiB.
- */
+/** The limits with any amount of memory. They bound the time of a sweep, and the size of a checkpoint. */
 export const SESSION_LIMITS: SessionLimits = {
   bytes: 128 << 20,
   numbers: 1 << 21,
   sessions: 1 << 17,
   tombstones: 1 << 20,
+}
+
+/**
+ * The memory of a request number that lies far from the others, and of a session and a tombstone with the longest name,
+ * in bytes. `sessions-memory.slow.test.ts` measures them.
+ */
+const NUMBER_BYTES = 64
+const SESSION_BYTES = 640
+const TOMBSTONE_BYTES = 144
+
+/** Estimates the memory of sessions with this usage, in bytes. */
+export function memoryOf({ bytes, numbers, sessions, tombstones }: SessionLimits): number {
+  return bytes + NUMBER_BYTES * numbers + SESSION_BYTES * sessions + TOMBSTONE_BYTES * tombstones
+}
+
+/**
+ * Lowers the limits, so that both kinds of sessions together fit into `shareBytes`. Each kind gets three eighths, and
+ * the tombstones a quarter. A sweep carries a share, so this function is part of the format.
+ */
+export function limitsWithin(shareBytes: number, limits: SessionLimits): SessionLimits {
+  const part = (thirtySeconds: number, cost: number) => Math.floor((thirtySeconds * shareBytes) / 32 / cost)
+  return {
+    bytes: Math.min(limits.bytes, part(5, 1)),
+    numbers: Math.min(limits.numbers, part(3, NUMBER_BYTES)),
+    sessions: Math.min(limits.sessions, part(4, SESSION_BYTES)),
+    tombstones: Math.min(limits.tombstones, part(8, TOMBSTONE_BYTES)),
+  }
 }
 
 /**
@@ -56,7 +81,6 @@ export interface SweepResult {
 
 /** What a sweep sees of the session registry. */
 interface Registry {
-  readonly limits: SessionLimits
   keptBy(kind: SessionKind): SessionLimits
   expire(id: string): void
   beforeChange(id: string, session: Session): void
@@ -105,19 +129,23 @@ function exceeds(kept: SessionUsage, limits: SessionLimits, share: number): bool
  * closes sessions. It starts with the least recently used sessions, and among those with the largest. The outcome
  * depends only on the contents of the registry, not on the order in which sessions were added.
  */
-export function sweepSessions(registry: Registry, open: Iterable<readonly [string, Session]>): SweepResult {
+export function sweepSessions(
+  registry: Registry,
+  limits: SessionLimits,
+  open: Iterable<readonly [string, Session]>,
+): SweepResult {
   const swept = { resultsDropped: [], cut: [], expired: [] }
-  for (const kind of SESSION_KINDS) sweepKind(kind, registry, open, swept)
+  for (const kind of SESSION_KINDS) sweepKind(kind, registry, limits, open, swept)
   return swept
 }
 
 function sweepKind(
   own: SessionKind,
   registry: Registry,
+  limits: SessionLimits,
   open: Iterable<readonly [string, Session]>,
   swept: Record<keyof SweepResult, string[]>,
 ): void {
-  const { limits } = registry
   let sessions: (readonly [string, Session])[] | null = null
   const each = (
     kind: keyof SessionUsage,

@@ -45,7 +45,7 @@ export const METRICS = {
   ),
   deferred: counter(
     'epaxos_peer_requests_deferred_total',
-    'Peer requests ignored because the peer exceeded its rate limit. The peer retries them.',
+    'Peer messages dropped because of a rate limit, a full link or a slow disk. They are retried.',
   ),
   dropped: counter(
     'epaxos_peer_drops_total',
@@ -76,6 +76,17 @@ export const METRICS = {
     'Instances retained because a member may not have executed them yet.',
   ),
   backlogBytes: gauge('epaxos_backlog_bytes', 'Approximate size of the backlog, in memory and in the journal.'),
+  peerMemoryBytes: gauge(
+    'epaxos_peer_memory_bytes',
+    'Estimated memory held for peers or from them: the backlog, waiting batches, send queues and a learner.',
+  ),
+  peerShareBytes: gauge('epaxos_peer_share_bytes', 'The smallest share of memory for peers among the members.'),
+  spilledBytes: gauge('epaxos_spilled_batch_bytes', 'Size of the unexecuted batches that are only in the journal.'),
+  sessionMemoryBytes: gauge('epaxos_session_memory_bytes', 'Estimated memory of all sessions and tombstones.'),
+  sessionShareBytes: gauge(
+    'epaxos_session_share_bytes',
+    'The smallest share of memory for sessions among the members.',
+  ),
   truncatedInstances: counter(
     'epaxos_truncated_instances_total',
     'Instances truncated after all members executed them.',

@@ -128,6 +128,7 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
   const peers = identity.members === null ? new Map<number, string>() : self.peers
   const namedHosts = options.peers.map(({ host }) => host)
   const links = { identity, listen: self.listen, peers, namedHosts, secret, tls: security.tls, server }
+  const { budgetBytes, sessionBytes } = memoryShares(options.availableMemoryBytes)
   return new EpochRunner({
     identity,
     epochStart,
@@ -155,7 +156,8 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
     sessionTtlMs,
     backlogLimitBytes,
     memoryLimitBytes: options.memoryLimitBytes,
-    clientBudgetBytes: CLIENT_SHARE * memoryShares(options.availableMemoryBytes).budgetBytes,
+    clientBudgetBytes: CLIENT_SHARE * budgetBytes,
+    ownShares: { peerBytes: (1 - CLIENT_SHARE) * budgetBytes, sessionBytes },
     upgradeAfterMs,
     forwarding: options.forwarding,
     ...hooks,

@@ -47,7 +47,7 @@ export function resendAccept(context: Context, instance: Instance, attempt: Acce
   const { ballot, votes, holders } = attempt
   const deps = instance.deps as Vector
   const bare: Accept = { type: MessageType.accept, epoch: context.epoch, row, slot, ballot, command, deps, batch: null }
-  const withBatch = command === CommandKind.batch ? { ...bare, batch: instance.batch } : bare
+  const withBatch = command === CommandKind.batch ? { ...bare, batch: context.openBatch(instance) } : bare
   for (const { id } of context.peers.others) {
     if (!hasVote(to & ~votes, id)) continue
     const message = hasVote(holders, id) ? bare : withBatch

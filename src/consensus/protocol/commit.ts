@@ -6,6 +6,7 @@ import type { CommitPath } from './effects.ts'
 import { equal, zeros } from './executed.ts'
 import type { Instance } from './instance.ts'
 import { type Batch, batchBytes, CommandKind, type Commit, MessageType, Mode } from './messages.ts'
+import { isSpilled } from './open-batches.ts'
 import { addVote, hasVote, type Votes } from './quorums.ts'
 import { wakeReads } from './reads.ts'
 import { type ComRecord, RecordType } from './records.ts'
@@ -110,7 +111,7 @@ export function sendCommit(
   // A peer that has executed instances which this replica has not cannot install this replica's checkpoint, and perhaps
   // no other replica's either, so it gets every batch (protocol.md §10).
   const isOwed = instance.batchNumber > context.leftToCheckpoints || context.peers.of(to).checkpointRefusals > 1
-  const message = commitMessage(context, instance, instance.batch !== null || isOwed)
+  const message = commitMessage(context, instance, instance.batch !== null || isSpilled(instance) || isOwed)
   if (message.command === CommandKind.batch && message.batch === null) gone()
   const size = message.batch === null ? 0 : batchBytes(message.batch)
   const isLong = size > maxBytes

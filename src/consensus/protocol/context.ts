@@ -1,9 +1,11 @@
 import type { Engine, Vector } from '../engine/engine.ts'
+import type { Footprint } from '../engine/footprint.ts'
 import { type CommitPath, type Effects, type Envelope, type Progress, ProtocolCounts } from './effects.ts'
 import { DurablyExecuted, ExecutedSet, zeros } from './executed.ts'
 import { type Instance, MAX_RESERVED, OwnSlots, Row, transition } from './instance.ts'
 import type { Membership } from './membership.ts'
-import { type Batch, type InstanceMessage, type Message, MessageType } from './messages.ts'
+import { type Batch, type InstanceMessage, type Message, MessageType, type Shares } from './messages.ts'
+import { isSpilled, OpenBatches, readSpilled } from './open-batches.ts'
 import { OpenReads, type Read } from './open-reads.ts'
 import { Peers } from './peers.ts'
 import { hasVote, type Quorums, type Votes } from './quorums.ts'
@@ -46,6 +48,10 @@ export interface CoreOptions {
   readonly refuses?: () => number
   /** The memory limits of the members, in bytes. The core only carries them in heartbeats. */
   readonly memoryLimits?: { own(): number; onPeerLimit(row: number, bytes: number): void }
+  /** The shares of the members' memory. The core only carries them in heartbeats. */
+  readonly shares?: { readonly own: Shares; onPeerShares(row: number, shares: Shares): void }
+  /** Returns the memory for batches that have not executed, in bytes. It needs a journal. Default: no limit. */
+  readonly openBatchBytes?: () => number
   /** Called when the state has diverged from that of the peers. Without this callback, the replica stops. */
   readonly differs?: ((why: string) => void) | undefined
   /** How far a message may reach beyond the known slots of a row. Default: {@link MAX_SLOTS_AHEAD}; less in tests. */
@@ -113,6 +119,8 @@ export class Context {
   /** Called after each commit while there are {@link waits}. */
   onCommitted: (context: Context) => void = () => {}
   readonly reads: OpenReads
+  /** Null if all batches stay in memory until they have executed. */
+  readonly openBatches: OpenBatches | null
 
   /** Whether all members have durably recorded each other. Until then this replica is passive (protocol.md §9). */
   bootstrapped = false
@@ -180,6 +188,9 @@ export class Context {
     this.rows = Array.from({ length: replicas }, (_, row) => new Row(row))
     this.peers = new Peers(options.id, replicas, options.timing.suspectMs)
     this.reads = new OpenReads(replicas)
+    const { openBatchBytes } = options
+    this.openBatches =
+      openBatchBytes !== undefined && this.isJournaled ? new OpenBatches(openBatchBytes, this.id) : null
     // After a restart the row continues after the reserved slots, which must be within the reach that peers allow.
     const max = Math.min(MAX_RESERVED, Math.floor((options.slotsAhead ?? Number.POSITIVE_INFINITY) / 4))
     this.ownSlots = new OwnSlots(options.slotsReserved ?? max)
@@ -263,6 +274,7 @@ export class Context {
     if ('batch' in record && record.batch !== null) {
       instance.batchNumber = this.nextNumber
       instance.batchIndex = this.#records.length
+      this.openBatches?.recorded(instance)
       // The batch leaves memory once it has executed, and must then be readable from the journal.
       this.#urgent = true
     }
@@ -273,6 +285,17 @@ export class Context {
     this.#records.push(...records)
     this.#urgent = true
     return this.nextNumber
+  }
+
+  /** Returns the batch of an instance that has not executed, from the journal if it is spilled; null if unknown. */
+  openBatch(instance: Instance): Batch | null {
+    return isSpilled(instance) && this.readBatch !== null ? readSpilled(instance, this.readBatch) : instance.batch
+  }
+
+  /** Like {@link openBatch}, for its footprint, which the conflict index has too. */
+  openFootprint(instance: Instance): Footprint | null {
+    const indexed = isSpilled(instance) ? this.engine.footprint(instance.row, instance.slot) : null
+    return indexed ?? this.openBatch(instance)?.footprint ?? null
   }
 
   /** Returns the batch to include in a record, or null if the journal already has it. */
@@ -401,6 +424,7 @@ export class Context {
     this.#writingMs = this.nowMs
     this.durableNumber = number
     this.durably.durable(number)
+    this.openBatches?.durable(number)
     for (let n = first; n <= number; n++) {
       const waiting = this.#waiting.get(n)
       if (waiting === undefined) continue

@@ -10,7 +10,15 @@ import { type Backlog, type Lag, truncate } from './floor.ts'
 import { isIdle, onHeartbeat, sendHeartbeats, suspect } from './heartbeat.ts'
 import { type Instance, type InstanceOutcome, outcomeBytes } from './instance.ts'
 import { checkOpenInstances, onAsk, onNack, onPeerDown, onTryRecover, retryAfterReconnect } from './liveness.ts'
-import { type Batch, CommandKind, type InstanceMessage, type Message, MessageType, Refuses } from './messages.ts'
+import {
+  type Batch,
+  CommandKind,
+  hasBatch,
+  type InstanceMessage,
+  type Message,
+  MessageType,
+  Refuses,
+} from './messages.ts'
 import type { Read } from './open-reads.ts'
 import { onPreAccept, onPreAcceptOk, propose } from './preaccept.ts'
 import type { Votes } from './quorums.ts'
@@ -291,6 +299,8 @@ export class Core extends Context {
     if (!this.bootstrapped) return
     if (message.type === MessageType.probe) return onProbe(this, from, message)
     if (message.type === MessageType.probeOk) return onProbeOk(this, from, message)
+    // The message is resent or requested again, as if it were lost.
+    if (this.openBatches?.isFull === true && hasBatch(message)) return void this.counts.deferred++
     const outOfRange = whyOutOfRange(this, from, message)
     if (outOfRange !== null) this.counts.drops[outOfRange]++
     else (HANDLERS[message.type] as Handler<InstanceMessage>)(this, from, message)
@@ -391,8 +401,9 @@ export class Core extends Context {
     const isDue = instance?.committed === true && !this.executed.has(row, slot)
     assert(isDue, 'an instance is committed and not executed', row, slot)
     if (instance.command === CommandKind.noop) return null
-    assert(instance.batch !== null, 'a batch is in memory until it executes', instance)
-    return instance.batch
+    const batch = this.openBatch(instance)
+    assert(batch !== null, 'a committed instance has its batch', instance)
+    return batch
   }
 
   /**
@@ -411,6 +422,7 @@ export class Core extends Context {
     this.durably.executed(row, slot, Math.max(instance.comNumber, this.lastNumber))
     // The journal before a checkpoint is deleted, and with it the batches of the instances that were open then.
     const isInJournal = this.readBatch !== null && instance.batchNumber > 0
+    this.openBatches?.executed(instance)
     this.row(row).keep(slot, instance as InstanceOutcome, isInJournal ? null : batch)
     if (this.reads.mayBeWaiting) wakeReads(this, row, slot)
   }

@@ -50,6 +50,8 @@ export function sendHeartbeats(context: Context): void {
       refuses: context.options.refuses?.() ?? Refuses.nothing,
       memoryLimit: context.options.memoryLimits?.own() ?? 0,
       forwardingCost,
+      peerBytes: context.options.shares?.own.peerBytes ?? 0,
+      sessionBytes: context.options.shares?.own.sessionBytes ?? 0,
     })
   }
 }
@@ -95,6 +97,7 @@ export function onHeartbeat(context: Context, from: number, message: Heartbeat):
   peer.refuses = message.refuses
   peer.forwardingCost = message.forwardingCost
   context.options.memoryLimits?.onPeerLimit(from, message.memoryLimit)
+  context.options.shares?.onPeerShares(from, message)
   peer.rowFloor = Math.max(peer.rowFloor, Math.min(message.rowFloor, reachOf(context, from)))
   compareStates(context, peer, message)
   if (message.echoMs > 0) {

@@ -34,12 +34,14 @@ export class Instance {
   mode: Mode = Mode.all
   ok = true
 
-  /** Whether the batch was ever known here; it leaves memory after execution. */
+  /** Whether the batch was ever known here; it leaves memory after execution, or earlier (open-batches.ts). */
   known = false
   batch: Batch | null = null
   /** The journal value that holds the batch (0 if none does), and the index of the record in it. */
   batchNumber = 0
   batchIndex = 0
+  /** The size of the batch if `OpenBatches` counts it; otherwise 0. */
+  recordedBytes = 0
   /** The journal value with the instance's COM record; 0 if it is not committed. */
   comNumber = 0
 
@@ -49,7 +51,7 @@ export class Instance {
   writing: WritingCommit | null = null
   /** Whether this replica proposed the instance before a restart, and may have committed it then (protocol.md §9). */
   mayHaveCommitted = false
-  /** Whether the instance has executed, so that this object is only a copy of its retained outcome. */
+  /** Whether the instance has executed, so that changing this object has no effect on its retained outcome. */
   kept = false
 
   /** This replica's attempt to coordinate the instance, if any. */
@@ -75,6 +77,11 @@ export class Instance {
 
   get committed(): boolean {
     return this.phase === Phase.committed
+  }
+
+  /** The size of the batch of an instance that has not executed; 0 if it is unknown. */
+  get batchBytes(): number {
+    return this.batch === null ? this.recordedBytes : batchBytes(this.batch)
   }
 
   /** Stores the batch. The batch of an instance never changes. */

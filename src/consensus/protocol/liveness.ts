@@ -10,7 +10,7 @@ import {
 import { requested, sendCommit } from './commit.ts'
 import type { Context } from './context.ts'
 import type { Instance, Row } from './instance.ts'
-import { type Ask, batchBytes, MessageType, type Nack, type TryRecover } from './messages.ts'
+import { type Ask, MessageType, type Nack, type TryRecover } from './messages.ts'
 import type { Peer } from './peers.ts'
 import { decidePreAccept, resendPreAccept } from './preaccept.ts'
 import { addVote, type Votes } from './quorums.ts'
@@ -273,7 +273,7 @@ export function onAsk(context: Context, from: number, message: Ask): void {
       // The requester lacks the batch.
       instance.attempt.holders &= ~addVote(0, from)
       resend(context, instance, addVote(0, from))
-      const sent = instance.batch === null ? 0 : batchBytes(instance.batch)
+      const sent = instance.batchBytes
       chargeResponse(context, from, sent)
       bytes += sent
     }

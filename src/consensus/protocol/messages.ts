@@ -21,6 +21,11 @@ export function batchBytes({ commands, footprint }: Batch): number {
   return commands.length + footprint.byteLength
 }
 
+/** Whether the message carries a batch. Any such message may be dropped: it is resent, or requested again. */
+export function hasBatch(message: AnyMessage): boolean {
+  return 'batch' in message && message.batch !== null
+}
+
 export const Phase = { none: 0, preAccepted: 1, accepted: 2, committed: 3 } as const
 export type Phase = (typeof Phase)[keyof typeof Phase]
 
@@ -186,11 +191,19 @@ export interface Truncated extends About {
 /** Which client requests a replica refuses. The core only carries this value. */
 export const Refuses = { nothing: 0, writes: 1, everything: 2 } as const
 
+/** The parts of a replica's memory whose use depends on the other members, in bytes below 2^32; 0 for no limit. */
+export interface Shares {
+  /** For everything that is held for peers or from them. */
+  readonly peerBytes: number
+  /** For the session registry. */
+  readonly sessionBytes: number
+}
+
 /**
  * Sent to every peer periodically, regardless of other traffic. Timestamps are in ms on the sender's monotonic clock,
  * and are echoed back to the sender.
  */
-export interface Heartbeat {
+export interface Heartbeat extends Shares {
   readonly type: typeof MessageType.heartbeat
   readonly epoch: number
   readonly sentMs: number

@@ -239,7 +239,7 @@ function isSettled(context: Context, { read, row, slot }: WaitingRead, beyond: b
   if (instance === undefined) return false
   if (instance.committed && instance.command === CommandKind.noop) return true
   if (!instance.known || read.everything) return false
-  return beyond || !writes(instance.batch?.footprint as Footprint, read)
+  return beyond || !writes(context.openFootprint(instance) as Footprint, read)
 }
 
 function writes(footprint: Footprint, read: Read): boolean {

@@ -6,7 +6,7 @@ import { requested, SHORT_BYTES } from './commit.ts'
 import type { Context } from './context.ts'
 import { equal } from './executed.ts'
 import type { Instance } from './instance.ts'
-import { batchBytes, MessageType, Mode, Phase, type Recover, type RecoverOk } from './messages.ts'
+import { MessageType, Mode, Phase, type Recover, type RecoverOk } from './messages.ts'
 import { addVote, countVotes, hasVote, MAX_BALLOT, mayLack, nextBallot, type Votes } from './quorums.ts'
 import { rejectsBallotJump } from './ranges.ts'
 import { RecordType } from './records.ts'
@@ -51,8 +51,10 @@ function promise(context: Context, instance: Instance, ballot: number): void {
   context.progress?.(instance, 'recovering', null)
 }
 
-function recoverOkOf({ epoch }: Context, instance: Instance): RecoverOk {
-  const { row, slot, ballot, voteBallot, phase, command, mode, ok, initDeps, deps, batch } = instance
+function recoverOkOf(context: Context, instance: Instance): RecoverOk {
+  const { epoch } = context
+  const { row, slot, ballot, voteBallot, phase, command, mode, ok, initDeps, deps } = instance
+  const batch = context.openBatch(instance)
   const maybeCommitted = instance.mayHaveCommitted && phase === Phase.preAccepted
   const vote = { ballot, voteBallot, phase, command, mode, ok, initDeps, deps, batch, maybeCommitted }
   return { type: MessageType.recoverOk, epoch, row, slot, ...vote }
@@ -71,7 +73,7 @@ export function onRecover(context: Context, from: number, message: Recover): voi
   } else if (instance.phase === Phase.accepted && instance.voteBallot === ballot) {
     return
   }
-  const bytes = instance.batch === null ? 0 : batchBytes(instance.batch)
+  const bytes = instance.batchBytes
   // A large response may still be in flight. A small one is never delayed, because a link can stay congested for as
   // long as clients write.
   if (bytes > SHORT_BYTES && !mayRepeat(context, from)) return

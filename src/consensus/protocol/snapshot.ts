@@ -4,7 +4,7 @@ import { assert, contradiction } from './assert.ts'
 import { enterCommitted, learnBatch } from './commit.ts'
 import type { Context } from './context.ts'
 import { contains, equal, executedOf, union } from './executed.ts'
-import { type Instance, transition } from './instance.ts'
+import { Instance, transition } from './instance.ts'
 import { type Batch, CommandKind, Mode, Phase } from './messages.ts'
 import { wakeReads } from './reads.ts'
 import { type InstanceRecord, RecordType, type RowRecord } from './records.ts'
@@ -60,7 +60,8 @@ export class CoreSnapshot {
   readonly head: SnapshotHead
   readonly #context: Context
   readonly #number: number
-  readonly #open: readonly InstanceRecord[]
+  /** Copies of the instances that have not executed. Spilled batches are read one at a time, as they are written. */
+  readonly #open: readonly Instance[]
   #isOpen = true
 
   constructor(context: Context) {
@@ -78,7 +79,9 @@ export class CoreSnapshot {
       sums: rows.map(({ row, sums }) => sums.upTo(executed.prefix(row)) as number),
       changes: rows.map(({ row, sums }) => (beyond[row] as number[]).map((slot) => sums.earlyChange(slot))),
     }
-    this.#open = context.rows.flatMap((row) => [...row.open].flatMap((instance) => recordsOf(context, instance)))
+    this.#open = context.rows.flatMap((row) =>
+      [...row.open].map((open) => Object.assign(new Instance(open.row, open.slot), open)),
+    )
     context.openSnapshots++
   }
 
@@ -90,7 +93,9 @@ export class CoreSnapshot {
       for (let slot = (truncated[row] as number) + 1; slot <= last; slot++) yield this.#executed(row, slot)
       for (const slot of beyond[row] as readonly number[]) yield this.#executed(row, slot)
     }
-    for (const record of this.#open) yield { kind: 'open', record }
+    for (const instance of this.#open) {
+      for (const record of recordsOf(this.#context, instance)) yield { kind: 'open', record }
+    }
   }
 
   /** Ends the snapshot, whether or not it was read, so that truncation can resume. */
@@ -123,13 +128,14 @@ export class CoreSnapshot {
 }
 
 /** Returns the records from which a restart can rebuild an instance that has not executed. */
-function recordsOf({ epoch }: Context, instance: Instance): InstanceRecord[] {
+function recordsOf(context: Context, instance: Instance): InstanceRecord[] {
+  const { epoch } = context
   const { row, slot, phase, ballot, voteBallot, command, mode, ok, initDeps } = instance
   const deps = instance.deps as Vector
   const about = { epoch, row, slot }
   const records: InstanceRecord[] = []
   // The batch goes into the first record that can carry it.
-  let carried: Batch | null = instance.batch
+  let carried = context.openBatch(instance)
   const carry = (): Batch | null => {
     const batch = carried
     carried = null
@@ -246,7 +252,8 @@ export function install(context: Context, parts: Iterable<SnapshotPart>): Instal
     if (part.kind !== 'executed' || context.executed.has(part.executed.row, part.executed.slot)) continue
     const { row, slot, isNoop } = part.executed
     // The index also needs the payload of a no-op, which the sender may never have seen.
-    const footprint = part.executed.footprint ?? context.find(row, slot)?.batch?.footprint ?? null
+    const known = context.find(row, slot)
+    const footprint = part.executed.footprint ?? (known === undefined ? null : context.openFootprint(known))
     installExecuted(context, part.executed)
     indexed.push({ row, slot, footprint })
     if (row === context.id && !isNoop) executedElsewhere.push(slot)
@@ -308,6 +315,7 @@ function installExecuted(context: Context, part: ExecutedPart): void {
   // A batch that is not in the local journal stays in memory, because a third member may request it.
   const isInJournal = context.readBatch !== null && batchNumber > 0
   const batch = isNoop || isInJournal ? null : (known?.batch ?? part.batch)
+  if (known !== undefined) context.openBatches?.executed(known)
   context.row(row).keep(slot, outcome, batch)
   assert(isNoop || footprint !== null, 'a batch has a footprint', row, slot)
 }
@@ -315,14 +323,15 @@ function installExecuted(context: Context, part: ExecutedPart): void {
 /** Rebuilds the engine: executed instances are only indexed, and committed ones are queued for execution. */
 function rebuild(context: Context, indexed: readonly Indexed[]): void {
   const { engine, rows } = context
+  const open = rows.flatMap((row) =>
+    [...row.open].map((instance) => [instance, context.openFootprint(instance)] as const),
+  )
   engine.restart(context.truncated)
   for (const { row, slot, footprint } of indexed) engine.enterExecuted(row, slot, footprint)
-  for (const row of rows) {
-    for (const instance of row.open) {
-      if (instance.batch !== null) engine.enter(row.row, instance.slot, instance.batch.footprint)
-      // A commit that was decided here may still wait for its record.
-      if (instance.committed) context.execute(instance)
-    }
+  for (const [instance, footprint] of open) {
+    if (footprint !== null) engine.enter(instance.row, instance.slot, footprint)
+    // A commit that was decided here may still wait for its record.
+    if (instance.committed) context.execute(instance)
   }
 }
 
@@ -340,6 +349,7 @@ export function replay(context: Context, record: InstanceRecord | RowRecord, num
     learnBatch(context, instance, record.batch)
     instance.batchNumber = number
     instance.batchIndex = index
+    context.openBatches?.replayed(instance)
   }
   transition(instance, record)
   if (record.type !== RecordType.com) return

@@ -90,6 +90,8 @@ const messages: readonly [AnyMessage, string, object][] = [
       refuses: 1,
       memoryLimit: 1,
       forwardingCost: 1,
+      peerBytes: 2,
+      sessionBytes: 3,
     },
     'Heartbeat',
     {
@@ -107,6 +109,8 @@ const messages: readonly [AnyMessage, string, object][] = [
       refuses: 1,
       memory_limit: { lo: 1, hi: 0 },
       forwarding_cost: { lo: 1, hi: 0 },
+      peer_bytes: 2,
+      session_bytes: 3,
     },
   ],
   [

@@ -125,6 +125,8 @@ export function message(random: Random, type: MessageType, replicas: number): An
         refuses: random.below(3),
         memoryLimit: random.below(3),
         forwardingCost: random.below(1000),
+        peerBytes: random.below(2 ** 30),
+        sessionBytes: random.below(2 ** 30),
       }
       return { type, epoch: id.epoch, sentMs: ms(), echoMs: ms(), committed, executed, floor, ...numbers }
     }

@@ -32,7 +32,7 @@ import { Replica } from './support.ts'
 const test = suite('the effect of commands')
 
 /** For each format version, a digest of the effects of a few thousand commands. */
-const KNOWN: Readonly<Record<number, string>> = { 12: '5ccdd4e4cf40aff6107fcd442687f8fa' }
+const KNOWN: Readonly<Record<number, string>> = { 12: '9af6635cc45b014a1c1ee71fb034a578' }
 
 const CHANGED =
   'Commands do something else than before (a result, a state, a footprint, a sweep of sessions), or one is new'
@@ -175,7 +175,7 @@ function digestAt(clusterVersion: ClusterVersion): string {
     const acknowledged = Math.max(0, first - 1 - random.below(9))
     propose(encodeGroup(made, random.chance(0.5) ? { session, first, acknowledged } : undefined))
     if (random.chance(0.01)) propose(encodeExpire(session))
-    if (i % 50 === 0) run(encodeSweep(replica.executor.sessions.generation))
+    if (i % 50 === 0) run(encodeSweep(replica.executor.sessions.generation, i % 100 === 0 ? 0 : 20_000))
     if (i % 100 === 0) for (const row of [0, 1]) run(encodeTick(ticks, 0), row)
     if (i % 100 === 0) ticks++
   }

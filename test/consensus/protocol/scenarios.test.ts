@@ -293,6 +293,8 @@ each('25: slots around 2³²', (maker) => {
       refuses: 0,
       memoryLimit: 0,
       forwardingCost: 0,
+      peerBytes: 0,
+      sessionBytes: 0,
     }
     const heartbeat = { type: MessageType.heartbeat, epoch: 0, sentMs: 1, echoMs: 0, ...said }
     story.at(1).receive(peer, heartbeat)

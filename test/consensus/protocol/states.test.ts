@@ -43,6 +43,8 @@ function coreOf(
     refuses: 0,
     memoryLimit: 0,
     forwardingCost: 0,
+    peerBytes: 0,
+    sessionBytes: 0,
   }
   return {
     core,
@@ -158,6 +160,8 @@ function lagBehind(changeAtPeer: number): void {
       refuses: 0,
       memoryLimit: 0,
       forwardingCost: 0,
+      peerBytes: 0,
+      sessionBytes: 0,
     })
     if (slot <= 3) continue
     const about = { epoch: 0, row: 1, slot: slot - 3, ballot: 0, command: CommandKind.batch }

@@ -54,10 +54,10 @@ export const INSTALLS: readonly Mutant[] = [
     patches: [
       {
         file: INSTALL,
-        from: '      if (instance.batch !== null) engine.enter(',
+        from: '    if (footprint !== null) engine.enter(',
         to:
-          '      if (!instance.committed) instance.phase = instance.ballot = instance.voteBallot = 0\n' +
-          '      if (instance.batch !== null) engine.enter(',
+          '    if (!instance.committed) instance.phase = instance.ballot = instance.voteBallot = 0\n' +
+          '    if (footprint !== null) engine.enter(',
       },
     ],
     detector: { by: 'test', file: 'consensus/protocol/truncation/install-stories.test.ts' },
@@ -91,7 +91,7 @@ export const INSTALLS: readonly Mutant[] = [
   },
   {
     name: 'an install discards the payload of a no-op that the sender has never seen',
-    patches: [{ file: INSTALL, from: ' ?? context.find(row, slot)?.batch?.footprint ?? null\n', to: '\n' }],
+    patches: [{ file: INSTALL, from: ' ?? (known === undefined ? null : context.openFootprint(known))\n', to: '\n' }],
     detector: {
       by: 'model-check',
       bounds: '--replicas 5 --opening installed-noop --instances 2 --proposers 0,2 --recoveries 2 --checkpoints 1',
@@ -99,7 +99,7 @@ export const INSTALLS: readonly Mutant[] = [
   },
   {
     name: 'what is committed here and not in the checkpoint does not execute',
-    patches: [{ file: INSTALL, from: '      if (instance.committed) context.execute(instance)\n', to: '' }],
+    patches: [{ file: INSTALL, from: '    if (instance.committed) context.execute(instance)\n', to: '' }],
     detector: byTest,
   },
   {

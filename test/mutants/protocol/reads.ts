@@ -91,8 +91,8 @@ export const READ_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: READS,
-        from: '  return beyond || !writes(instance.batch',
-        to: '  return instance.known || !writes(instance.batch',
+        from: '  return beyond || !writes(',
+        to: '  return instance.known || !writes(',
       },
     ],
     detector: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 0 --reads 1' },

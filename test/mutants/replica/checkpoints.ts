@@ -42,7 +42,7 @@ export const CHECKPOINTS: readonly Mutant[] = [
   },
   {
     name: 'the journal is deleted although a peer may need it',
-    patches: [{ file: CHECKPOINTER, from: 'Math.min(this.#number, this.#owedFrom - 1)', to: 'this.#number' }],
+    patches: [{ file: CHECKPOINTER, from: 'this.#number, this.#owedFrom - 1,', to: 'this.#number,' }],
     detector: byRelay,
   },
   {
@@ -107,7 +107,7 @@ export const CHECKPOINTS: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/protocol/snapshot.ts',
-        from: "    for (const record of this.#open) yield { kind: 'open', record }\n",
+        from: "      for (const record of recordsOf(this.#context, instance)) yield { kind: 'open', record }\n",
         to: '',
       },
     ],

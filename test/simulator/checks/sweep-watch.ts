@@ -1,5 +1,5 @@
 import { Status } from '../../../src/consensus/execution/results.ts'
-import { NO_EFFECT, type Session } from '../../../src/consensus/execution/session.ts'
+import { NO_EFFECT, OmittedResult, type Session } from '../../../src/consensus/execution/session.ts'
 import type { SessionRegistry } from '../../../src/consensus/execution/sessions.ts'
 import type { SweepResult } from '../../../src/consensus/execution/sweep.ts'
 import type { Counters } from '../counters.ts'
@@ -41,8 +41,8 @@ export class SweepWatch {
    */
   watch(registry: SessionRegistry, isTrusted: () => boolean): void {
     const sweep = registry.sweep.bind(registry)
-    registry.sweep = (generation) => {
-      const swept = sweep(generation)
+    registry.sweep = (generation, shareBytes) => {
+      const swept = sweep(generation, shareBytes)
       if (swept !== null) this.#onSwept(generation, swept)
       return swept
     }
@@ -83,6 +83,7 @@ export class SweepWatch {
       session.classify = (number, acknowledged) => {
         const status = judge(number, acknowledged)
         if (status === Status.applied && isTrusted()) this.#ages.used(`${id}#${number}`)
+        if (status === Status.gone && session.kept instanceof OmittedResult) this.#lost.resultsDropped.add(id)
         return status
       }
       const enter = session.enter.bind(session)

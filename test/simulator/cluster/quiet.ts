@@ -18,6 +18,7 @@ export interface QuietOverrides extends Partial<ChangeOptions> {
   readonly never?: number
   /** The rate of background checkpoints. A low rate simulates a large state. */
   readonly bytesPerMs?: number
+  readonly shares?: Options['shares']
 }
 
 /**
@@ -25,7 +26,7 @@ export interface QuietOverrides extends Partial<ChangeOptions> {
  */
 export function quietOptions(replicas: number, quiet: QuietOverrides = {}): Options {
   const { requestTimeoutMs = 2000, sessionTtlMs = SESSION_TTL_MS, bytesPerMs = 250 } = quiet
-  const { upgradeAfterMs = UPGRADE_AFTER_MS, never = -1, ...changes } = quiet
+  const { upgradeAfterMs = UPGRADE_AFTER_MS, never = -1, shares, ...changes } = quiet
   const ids = Array.from({ length: replicas }, (_, id) => id)
   return {
     seed: 1,
@@ -42,6 +43,7 @@ export function quietOptions(replicas: number, quiet: QuietOverrides = {}): Opti
     thrifty: null,
     sessions: SESSION_LIMITS,
     sessionTtlMs,
+    ...(shares !== undefined && { shares }),
     clients: {
       count: 4,
       withSession: 4,

@@ -16,7 +16,7 @@ import type { Random } from '../../support/random.ts'
 import { ReleaseWatch } from '../checks/release-watch.ts'
 import { Violation } from '../checks/violation.ts'
 import { type Corruption, CorruptJournal } from '../faults/corrupt-journal.ts'
-import { limitsOf } from '../faults/limits.ts'
+import { limitsOf, sharesOf } from '../faults/limits.ts'
 import { RunWatch } from '../observers/run-watch.ts'
 import type { WatchedMember } from '../observers/watched-member.ts'
 import { stream } from '../options.ts'
@@ -179,6 +179,7 @@ export class ReplicaRun {
       ...(options.thrifty !== null && { isThrifty: this.#isThrifty(options.thrifty) }),
       behindBytes: options.network.behindBytes,
       ...limitsOf(world, id),
+      ...sharesOf(world, id),
       sessionLimits: options.sessions,
       sessionTtlMs: options.sessionTtlMs,
       ...(options.changes !== undefined && { backlogLimitBytes: options.changes.backlogLimitBytes }),

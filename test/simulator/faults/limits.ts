@@ -1,6 +1,8 @@
 import type { CommandLimits } from '../../../src/consensus/execution/allowance.ts'
 import { MaxAllowances } from '../../../src/consensus/node/base/max-allowances.ts'
+import type { EpochRunnerOptions } from '../../../src/consensus/node/epochs/epoch-runner-options.ts'
 import type { Member } from '../../../src/consensus/node/member/member.ts'
+import type { Shares } from '../../../src/consensus/protocol/messages.ts'
 import type { Random } from '../../support/random.ts'
 import type { World } from '../cluster/world.ts'
 import { type Options, stream } from '../options.ts'
@@ -34,6 +36,26 @@ export function withSmallLimits(options: Options): Options {
     ...(strings !== undefined && { strings: { ...strings, clients: Math.max(strings.clients, MIN_STRING_CLIENTS) } }),
   }
   return random.chance(0.25) ? limited : withBetterNetwork(limited)
+}
+
+/**
+ * Gives the replicas tiny shares of memory in a quarter of the runs, so that batches are spilled and dropped, and
+ * sweeps carry limits. The backlog is limited only in runs that expect rollovers.
+ */
+export function withShares(options: Options): Options {
+  const random = stream(options.seed, 'shares')
+  if (!random.chance(0.25)) return options
+  const draw = () => ({
+    // The feed of a learner needs memory for each instance.
+    peerBytes: random.pick(options.changes === undefined ? [2000, 8000, 30_000] : [200_000, 400_000]),
+    sessionBytes: random.pick([0, 200_000, 400_000]),
+  })
+  return { ...options, shares: Array.from({ length: random.pick([1, 3]) }, draw) }
+}
+
+/** The options of the `EpochRunner` for the shares of a replica. */
+export function sharesOf({ options: { shares } }: World, id: number): Partial<EpochRunnerOptions> {
+  return shares === undefined ? {} : { ownShares: shares[id % shares.length] as Shares, backlogLimitBytes: 0 }
 }
 
 /** Draws limits near what the commands of the run need. Scripts and collections need far more than single keys. */

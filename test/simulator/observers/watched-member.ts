@@ -192,7 +192,8 @@ export class WatchedMember {
     const { epoch } = this.members
     this.#world.happened('executes', this.#of.id, row, slot)
     const isFirst = (this.#watched as WatchedRun).execution.executed(row, slot)
-    const commands = core.instance(row, slot)?.batch?.commands
+    const instance = core.instance(row, slot)
+    const commands = instance === undefined ? undefined : core.openBatch(instance)?.commands
     if (commands === undefined) return
     if (isFirst) this.#world.record.executed(commands, { epoch, row, slot })
     this.#world.applies.executes(commands, { epoch, row, slot })

@@ -470,7 +470,7 @@ function writeTruncated(to: Writer, value: types.Truncated): void {
 }
 
 function readHeartbeat(from: Reader): types.Heartbeat {
-  from.enter('Heartbeat', 14)
+  from.enter('Heartbeat', 16)
   return {
     type: 15,
     epoch: from.uint32(0, 'epoch'),
@@ -487,16 +487,24 @@ function readHeartbeat(from: Reader): types.Heartbeat {
     refuses: from.within(from.byte(11, 'refuses'), 0, 2, 'refuses'),
     memoryLimit: from.uint53(12, 'memory_limit'),
     forwardingCost: from.uint53(13, 'forwarding_cost'),
+    peerBytes: from.uint32(14, 'peer_bytes'),
+    sessionBytes: from.uint32(15, 'session_bytes'),
   }
 }
 
 const HEARTBEAT = [
   shape(0x50585045, 15, 88, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80]),
   shape(0x50585045, 15, 89, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 88, 72, 80]),
+  shape(0x50585045, 15, 92, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 88]),
+  shape(0x50585045, 15, 93, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 92, 72, 80, 88]),
+  shape(0x50585045, 15, 92, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 0, 88]),
+  shape(0x50585045, 15, 93, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 92, 72, 80, 0, 88]),
+  shape(0x50585045, 15, 96, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 88, 92]),
+  shape(0x50585045, 15, 97, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 96, 72, 80, 88, 92]),
 ]
 
 function writeHeartbeat(to: Writer, value: types.Heartbeat): void {
-  to.begin(HEARTBEAT[(value.refuses === 0 ? 0 : 1)] as Shape)
+  to.begin(HEARTBEAT[(value.refuses === 0 ? 0 : 1) + (value.peerBytes === 0 ? 0 : 2) + (value.sessionBytes === 0 ? 0 : 4)] as Shape)
   to.uint32(value.epoch)
   to.uint53(Math.round(value.sentMs * 1000))
   to.uint53(Math.round(value.echoMs * 1000))
@@ -510,6 +518,8 @@ function writeHeartbeat(to: Writer, value: types.Heartbeat): void {
   to.uint53s(value.sums, 'sums')
   to.uint53(value.memoryLimit)
   to.uint53(value.forwardingCost)
+  if (value.peerBytes !== 0) to.uint32(value.peerBytes)
+  if (value.sessionBytes !== 0) to.uint32(value.sessionBytes)
   if (value.refuses !== 0) to.uint32(value.refuses)
 }
 

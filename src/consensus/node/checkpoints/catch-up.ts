@@ -260,7 +260,9 @@ export class CatchUp implements TurnPart {
    */
   async #settle(installed: CheckpointReceiver): Promise<void> {
     const { core, checkpointer, clock, failed } = this.#options
+    const pause = () => new Promise<void>((resolve) => void clock.after(SETTLE_MS, resolve))
     for (;;) {
+      while (core.openBatches?.delaysCheckpoints === true && !this.#stopped) await pause()
       try {
         const reader = await checkpointer.take()
         checkpointer.cutJournal()
@@ -270,7 +272,7 @@ export class CatchUp implements TurnPart {
       } catch (error) {
         if (!(error instanceof EpaxosError)) return failed(error as Error)
         if (this.#stopped) return
-        await new Promise<void>((resolve) => void clock.after(SETTLE_MS, resolve))
+        await pause()
       }
     }
   }

@@ -42,6 +42,8 @@ export interface CheckpointerOptions extends PartOptions {
   readonly hasState: boolean
   readonly openInitialState?: OpenInitialState | undefined
   readonly barrier: ProposeBarrier
+  /** Returns the lowest journal value that a learner still needs; infinity if there is none. */
+  readonly neededByLearner: () => number
 }
 
 /** The counters of this replica at the time a checkpoint started. */
@@ -343,6 +345,7 @@ export class Checkpointer implements TurnPart {
   #isGrown(nowMs: number): boolean {
     if (nowMs < this.#retryMs) return false
     if (this.#lacksState) return true
+    if (this.#options.core.openBatches?.delaysCheckpoints === true) return false
     const grownBytes = this.#grownBytes
     if (grownBytes >= this.#dueBytes) return true
     const { executor, limits } = this.#options
@@ -441,7 +444,9 @@ export class Checkpointer implements TurnPart {
     const { core, journal, limits } = this.#options
     this.#trimMs = nowMs + TRIM_MS
     this.#owedFrom = core.oldestOwedValue
-    const upTo = Math.min(this.#number, this.#owedFrom - 1)
+    // A snapshot reads spilled batches, although they may have executed everywhere since it started.
+    const neededFrom = core.openSnapshots > 0 ? this.#trimmedTo + 1 : this.#options.neededByLearner()
+    const upTo = Math.min(this.#number, this.#owedFrom - 1, neededFrom - 1)
     if (upTo > this.#trimmedTo) journal.trim(upTo + 1)
     this.#trimmedTo = upTo
     core.leftToCheckpoints = journal.bytes > limits.longFactor * this.#dueBytes ? this.#number : 0

@@ -4,6 +4,7 @@ import type { Engine } from '../../engine/engine.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import type { MachineGate } from '../../execution/machine-gate.ts'
 import type { Membership } from '../../protocol/membership.ts'
+import type { Shares } from '../../protocol/messages.ts'
 import type { Announcement, Identity, Transport } from '../../transport/transport.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import type { MemberOptions } from '../member/member-options.ts'
@@ -21,6 +22,7 @@ type Shared = Omit<
   | 'ended'
   | 'transport'
   | 'memoryLimit'
+  | 'shares'
 >
 
 export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate> extends Shared {
@@ -38,6 +40,8 @@ export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate> 
   readonly memoryLimitBytes?: number
   /** See `MemoryBudgetOptions`. */
   readonly clientBudgetBytes?: number
+  /** The shares of this replica's memory; not limited by default. */
+  readonly ownShares?: Shares
   /** The delay of an automatic upgrade after all members support a newer version; a day by default. */
   readonly upgradeAfterMs?: number
   /** Creates the engine for a later epoch; the first one uses `engine`. */

@@ -12,6 +12,7 @@ import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoint
 import type { Claim, Identity, MemberIdentity } from '../../transport/transport.ts'
 import { MemoryBudget } from '../base/memory-budget.ts'
 import type { Backup, BroadcastListener, ChangeRequest } from '../base/requests.ts'
+import { ClusterShares } from '../base/shares.ts'
 import { type EpochStart, memberWith, peersIn } from '../checkpoints/epoch-start.ts'
 import { inSlices } from '../checkpoints/slices.ts'
 import { ClientRequests } from '../clients/client-requests.ts'
@@ -48,6 +49,7 @@ export class EpochRunner {
   /** The entry point for client requests. Operator requests are methods of the runner. */
   readonly requests: ClientRequests
   readonly memoryLimit: MemoryLimit
+  readonly shares: ClusterShares
   readonly budget: MemoryBudget
   readonly #options: EpochRunnerOptions
   readonly #context: RunnerContext
@@ -75,6 +77,7 @@ export class EpochRunner {
     this.#options = options
     this.memoryLimit = new MemoryLimit(options.machine, options.logger, options.memoryLimitBytes)
     this.budget = new MemoryBudget(options)
+    this.shares = new ClusterShares(options.ownShares)
     this.#context = this.#makeContext()
     this.requests = new ClientRequests(this, options.clock)
     const { startNonce, transport, logger, linked = () => {} } = options
@@ -289,6 +292,7 @@ export class EpochRunner {
       },
       observers: this.instances,
       memoryLimit: this.memoryLimit,
+      shares: this.shares,
       makeEngine: (members) => this.#makeEngine(members),
       epochs: this.#epochs as Epochs,
       epochStart: this.#start,

@@ -1,14 +1,21 @@
 import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import { encodeRecords } from '../../codec/core.ts'
 import { contains } from '../../protocol/executed.ts'
-import { type CheckpointAsk, type LogAsk, type LogMessage, MessageType, type NotYet } from '../../protocol/messages.ts'
+import {
+  type Batch,
+  type CheckpointAsk,
+  type LogAsk,
+  type LogMessage,
+  MessageType,
+  type NotYet,
+} from '../../protocol/messages.ts'
 import type { MemberRecord } from '../../protocol/records.ts'
 import type { CheckpointHeader, CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Clock } from '../base/clock.ts'
 import { executedBy } from '../checkpoints/checkpoint-sender.ts'
 import { type EpochStart, encodeEpochStart, memberWith } from '../checkpoints/epoch-start.ts'
 import { superseded } from '../member/epoch-end.ts'
-import type { ExecutionListener } from '../member/member-options.ts'
+import type { ExecutionListener, JournaledInstance } from '../member/member-options.ts'
 
 /** A learner that lags by at most this many batches has caught up; it receives the rest during the change. */
 const NEAR_BATCHES = 256
@@ -17,8 +24,12 @@ const NEAR_BATCHES = 256
 export const WINDOW_BATCHES = 1024
 const LINK_BYTES = 1 << 20
 
-/** The buffer limit. Beyond it, the learner is too slow for the write rate. */
+/** The limit on the batches that are retained in the journal. Beyond it, the learner is too slow. */
 const MAX_KEPT_BYTES = 256 << 20
+
+/** The memory of an entry, and that of the objects of a batch that it holds. */
+const ENTRY_BYTES = 80
+const BATCH_BYTES = 320
 
 /**
  * Batches are resent if the learner makes no progress for `RESEND_MS`, or for `GAP_MS` if it reports a gap. Resending
@@ -43,13 +54,18 @@ export interface LearnerFeedOptions {
   readonly store: CheckpointStore
   readonly send: (peer: number, message: LogMessage | NotYet) => void
   readonly unsentBytes: (peer: number) => number
+  /** See `CoreOptions.readBatch`. */
+  readonly readBatch: (number: number, index: number) => Batch | null
+  /** Returns the memory that the feed may use, here and at the learner. */
+  readonly maxBytes: () => number
   readonly clock: Clock
 }
 
-interface Entry {
-  readonly row: number
-  readonly slot: number
-  readonly commands: Uint8Array
+interface Entry extends JournaledInstance {
+  /** Null if the batch is in the journal, as nearly all are. */
+  readonly commands: Uint8Array | null
+  /** The size of all earlier batches since the feed was created. */
+  readonly offset: number
 }
 
 /** The checkpoint that the learner has loaded, and its progress. Indexes count from the first retained entry. */
@@ -72,9 +88,13 @@ interface LearnerProgress {
 export class LearnerFeed implements ExecutionListener {
   /** Resolves when the learner has nearly caught up. Rejects with an `EpaxosError` if the join is aborted. */
   readonly caughtUp: Promise<void>
+  oldestValue = Number.POSITIVE_INFINITY
+  /** The memory of the entries. */
+  bytes = 0
   readonly #options: LearnerFeedOptions
   readonly #entries: Entry[] = []
-  #keptBytes = 0
+  /** The size of all batches since the feed was created. */
+  #offset = 0
   /** The number of the first checkpoint that covers everything before the entries; 0 until there is one. */
   #checkpoint = 0
   #progress: LearnerProgress | null = null
@@ -107,8 +127,7 @@ export class LearnerFeed implements ExecutionListener {
 
   /** Admits the learner. The checkpoint must have been started after this feed was created. */
   begin(checkpoint: CheckpointReader): void {
-    this.#entries.splice(0, this.#firstLackingIn(checkpoint.header))
-    this.#keptBytes = this.#entries.reduce((sum, { commands }) => sum + commands.length, 0)
+    for (const entry of this.#entries.splice(0, this.#firstLackingIn(checkpoint.header))) this.bytes -= memoryOf(entry)
     this.#checkpoint = checkpoint.number
     this.#progressMs = this.#options.clock.now()
   }
@@ -123,12 +142,18 @@ export class LearnerFeed implements ExecutionListener {
     return this.#checkpoint > 0 && !this.#stopped && Buffer.compare(incarnation, this.#options.incarnation) === 0
   }
 
-  executes(row: number, slot: number, commands: Uint8Array): void {
+  executes({ row, slot, batchNumber, batchIndex }: JournaledInstance, commands: Uint8Array): void {
     // Batches after the end belong to the next epoch.
     if (this.#stopped || this.hasEnded) return
-    this.#entries.push({ row, slot, commands })
-    this.#keptBytes += commands.length
-    if (this.#keptBytes > MAX_KEPT_BYTES) this.stop(lost('the write rate is too high'))
+    const isInJournal = batchNumber > 0
+    const entry = { row, slot, batchNumber, batchIndex, commands: isInJournal ? null : commands, offset: this.#offset }
+    this.#entries.push(entry)
+    this.#offset += commands.length
+    this.bytes += memoryOf(entry)
+    if (isInJournal) this.oldestValue = Math.min(this.oldestValue, batchNumber)
+    if (this.#bytesBetween(0, this.#entries.length) > MAX_KEPT_BYTES || this.bytes > this.#options.maxBytes()) {
+      this.stop(lost('the write rate is too high'))
+    }
   }
 
   skipsAhead(): void {
@@ -180,6 +205,8 @@ export class LearnerFeed implements ExecutionListener {
     this.#stopped = true
     this.#stopTimer()
     this.#entries.length = 0
+    this.bytes = 0
+    this.oldestValue = Number.POSITIVE_INFINITY
     this.#refuse(error)
   }
 
@@ -253,11 +280,16 @@ export class LearnerFeed implements ExecutionListener {
   #sendEntries(): void {
     const progress = this.#progress
     if (progress === null || this.#stopped) return
-    const { epoch, send, unsentBytes } = this.#options
+    const { epoch, send, unsentBytes, maxBytes } = this.#options
     const { peer, checkpoint, first } = progress
     const end = Math.min(this.#entries.length, progress.applied + WINDOW_BATCHES)
     for (; progress.sent < end && unsentBytes(peer) <= LINK_BYTES; progress.sent++) {
-      const { row, commands } = this.#entries[progress.sent] as Entry
+      // The learner holds what it has not applied.
+      if (this.#bytesBetween(progress.applied, progress.sent) > maxBytes()) break
+      const entry = this.#entries[progress.sent] as Entry
+      const { row } = entry
+      const commands = this.#commandsOf(entry)
+      if (commands === null) return this.stop(lost('a batch cannot be read from the journal'))
       const index = progress.sent - first
       send(peer, { type: MessageType.logEntry, epoch, checkpoint, index, row, commands })
     }
@@ -265,6 +297,25 @@ export class LearnerFeed implements ExecutionListener {
     send(peer, { type: MessageType.logEnd, epoch, checkpoint, index: progress.sent - first, ...this.#end })
     progress.sent++
   }
+
+  /** The size of the batches of the entries from index `from` up to `to`, exclusive. */
+  #bytesBetween(from: number, to: number): number {
+    return (this.#entries[to]?.offset ?? this.#offset) - (this.#entries[from]?.offset ?? this.#offset)
+  }
+
+  /** Returns null if the journal is corrupt. The learner then starts again from a checkpoint. */
+  #commandsOf({ commands, batchNumber, batchIndex }: Entry): Uint8Array | null {
+    try {
+      return commands ?? this.#options.readBatch(batchNumber, batchIndex)?.commands ?? null
+    } catch (error) {
+      if (error instanceof EpaxosError) return null
+      throw error
+    }
+  }
+}
+
+function memoryOf({ commands }: Entry): number {
+  return ENTRY_BYTES + (commands === null ? 0 : BATCH_BYTES + commands.length)
 }
 
 function lost(reason: string): EpaxosError {

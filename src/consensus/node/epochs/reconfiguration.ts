@@ -11,7 +11,7 @@ import type { Backlog } from '../member/backlog.ts'
 import { isSuperseded, superseded } from '../member/epoch-end.ts'
 import type { MemberListener } from '../member/member-options.ts'
 import { type ClusterView, changeOf, checkQuorum, type PlannedChange, rolloverOf } from './changes.ts'
-import { LearnerFeed } from './learner-feed.ts'
+import { LearnerFeed, type LearnerFeedOptions } from './learner-feed.ts'
 import { EpochRollover } from './rollover.ts'
 
 export interface ReconfigurationOptions {
@@ -32,6 +32,10 @@ export interface ReconfigurationOptions {
   readonly transport: Pick<Transport, 'dial' | 'drop' | 'buffered'>
   /** Sends a cross-epoch message: to a non-member, or to a member about the epoch itself. */
   readonly send: (peer: number, message: LogMessage | NotYet) => void
+  /** Returns a reader for the batches of the current epoch. */
+  readonly batchReader: () => LearnerFeedOptions['readBatch']
+  /** See `LearnerFeedOptions.maxBytes`. */
+  readonly feedBytes: () => number
   /** See {@link EpochRollover}. */
   readonly backlogLimitBytes: number
   readonly backlog: () => Backlog | null
@@ -234,6 +238,8 @@ export class Reconfiguration {
       send,
       clock,
       unsentBytes: (peer) => transport.buffered(peer),
+      readBatch: this.#options.batchReader(),
+      maxBytes: this.#options.feedBytes,
     })
     this.#feed?.stop(new EpaxosError(ErrorCode.closed, 'another replica is joining'))
     this.#feed = this.listener.feed = feed

@@ -58,9 +58,10 @@ interface Rejoin extends Progress {
 const DOWN: Rejoin = { minInstances: Number.POSITIVE_INFINITY, sinceMs: 0, atMs: Number.NEGATIVE_INFINITY }
 
 /**
- * Bounds the backlog that a down member causes on the others (protocol.md §11). Above the limit, they start the next
- * epoch with the same members, which drops the backlog. No member is removed: the one that was down returns through a
- * checkpoint of the current epoch. Every member decides this independently, and the first proposal wins.
+ * Bounds the backlog that a down member causes on the others (protocol.md §11). Above the limit, or when it fills its
+ * memory, they start the next epoch with the same members, which drops the backlog. No member is removed: the one that
+ * was down returns through a checkpoint of the current epoch. Every member decides this independently, and the first
+ * proposal wins.
  *
  * A rollover would restart any state transfer, so it is postponed while a transfer makes progress. Each member notifies
  * the others of the transfers that it sees.
@@ -131,7 +132,7 @@ export class EpochRollover {
       this.#notifiedPeersMs = nowMs
       return notifyPeers()
     }
-    if (!this.#exceedsLimit(kept.bytes) || far.length === 0 || !isReady()) return
+    if (!(kept.needsRollover || this.#exceedsLimit(kept.bytes)) || far.length === 0 || !isReady()) return
     if (this.#isRunning || nowMs < this.#retryMs || nowMs - this.#notifiedByPeerMs <= POSTPONE_MS) return
     void this.#rollOver(kept.bytes, far)
   }

@@ -6,6 +6,7 @@ import { MessageType } from '../../protocol/messages.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import { knownTo, type MemberIdentity } from '../../transport/transport.ts'
 import { BACKLOG_LIMIT_BYTES, UPGRADE_AFTER_MS } from '../base/requests.ts'
+import type { ClusterShares } from '../base/shares.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import { ReadOfAll } from '../clients/reads/readiness.ts'
 import { BootstrapGuard } from '../identity/bootstrap-guard.ts'
@@ -26,6 +27,7 @@ export interface RunnerContext {
     /** Throws an `EpaxosError` with code `not_ready` if this replica is not a member. */
     readonly member: Member
     readonly notReady: string | null
+    readonly shares: ClusterShares
     isUp(id: number): boolean
   }
   readonly current: () => NodeView
@@ -69,6 +71,8 @@ export function makeReconfiguration(context: RunnerContext): Reconfiguration {
     catchUp: (done) => runner.member.core.read([new ReadOfAll(done)]),
     propose: (next) => runner.member.reconfigure(next),
     mayLeave: context.mayLeave,
+    batchReader: () => runner.member.core.readBatch ?? (() => null),
+    feedBytes: () => runner.shares.batchBytes,
     backlog: () => current().member?.backlog ?? null,
     hasSpace: (bytes) => current().member?.hasSpace(bytes) ?? true,
     isWritingState: () => current().member?.isWritingState ?? false,

@@ -4,6 +4,7 @@ import type { MachineGate } from '../../execution/machine-gate.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
 import type { SessionLimits } from '../../execution/sweep.ts'
 import type { CoreOptions } from '../../protocol/context.ts'
+import type { Instance } from '../../protocol/instance.ts'
 import { OPEN_PER_ROW } from '../../protocol/liveness.ts'
 import type { Epochs, Membership } from '../../protocol/membership.ts'
 import type { CheckpointAsk } from '../../protocol/messages.ts'
@@ -15,6 +16,7 @@ import type { MemberIdentity, MemberTransport } from '../../transport/transport.
 import type { Clock } from '../base/clock.ts'
 import type { Logger } from '../base/logger.ts'
 import type { BroadcastListener } from '../base/requests.ts'
+import type { ClusterShares } from '../base/shares.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import type { OpenInitialState } from '../checkpoints/initial-state.ts'
 import type { CheckpointLimits } from '../checkpoints/write-checkpoint.ts'
@@ -91,6 +93,8 @@ export interface MemberOptions {
   readonly backlogLimitBytes?: number
   /** The memory limit, which outlives the epoch; by default the highest possible limit. */
   readonly memoryLimit?: MemoryLimit
+  /** The smallest shares of memory among the members, which outlive the epoch; not limited by default. */
+  readonly shares?: ClusterShares
   readonly listener: MemberListener
   /** The observers of this member's instances, if any. */
   readonly observers?: InstanceObservers
@@ -119,9 +123,16 @@ if (4 * WIDE_WINDOWS * WINDOW > OPEN_PER_ROW)
 /** A slow network sends this much in a few ms. */
 export const BEHIND_BYTES = 64 << 10
 
+/** An instance, and the location of its batch in the journal. */
+export type JournaledInstance = Pick<Instance, 'row' | 'slot' | 'batchNumber' | 'batchIndex'>
+
 export interface ExecutionListener {
+  /** The lowest journal value that must not be trimmed, because the listener will read a batch from it. */
+  readonly oldestValue: number
+  /** The memory that the listener holds. */
+  readonly bytes: number
   /** Called when a batch starts to execute. The bytes are never modified. */
-  executes(row: number, slot: number, commands: Uint8Array): void
+  executes(instance: JournaledInstance, commands: Uint8Array): void
   /** Called when the state is replaced by a peer's, whose batches were not reported to {@link executes}. */
   skipsAhead(): void
   /** Called when the epoch ends with the batches executed so far. `members` are the records for the next epoch. */

@@ -4,12 +4,14 @@ import type { LongCommandListener } from '../../execution/batch-execution.ts'
 import { Executor } from '../../execution/executor.ts'
 import { Core } from '../../protocol/core.ts'
 import { DIVERGENCE_CAUSES } from '../../protocol/divergence.ts'
+import type { Instance } from '../../protocol/instance.ts'
 import { type MemberInfo, rowOf } from '../../protocol/membership.ts'
 import { MessageType, Refuses } from '../../protocol/messages.ts'
 import { DEFAULT_TIMING } from '../../protocol/timing.ts'
 import { type Logger, warn } from '../base/logger.ts'
 import { MaxAllowances } from '../base/max-allowances.ts'
 import { BACKLOG_LIMIT_BYTES, SESSION_TTL_MS } from '../base/requests.ts'
+import { ClusterShares } from '../base/shares.ts'
 import { CatchUp } from '../checkpoints/catch-up.ts'
 import { Checkpointer } from '../checkpoints/checkpointer.ts'
 import type { PoisonDetector } from '../checkpoints/poison.ts'
@@ -30,7 +32,7 @@ import { Steering } from '../clients/writes/steering.ts'
 import { Throttle, WriteLimits } from '../clients/writes/write-limits.ts'
 import { Handshakes } from '../identity/handshakes.ts'
 import { Incarnations } from '../identity/incarnations.ts'
-import { backlogBytes, isFar } from './backlog.ts'
+import { BacklogMemory, backlogBytes, isFar } from './backlog.ts'
 import { BEHIND_BYTES, type MemberOptions, WINDOW } from './member-options.ts'
 import { DropCounter, JournalWriter, PeerFrames } from './outgoing.ts'
 import { Recorder } from './recorder.ts'
@@ -66,6 +68,8 @@ export abstract class MemberParts implements LongCommandListener {
   readonly catchUp: CatchUp | null
   readonly expiries: Expiries
   readonly throttle: Throttle
+  readonly shares: ClusterShares
+  readonly backlogMemory: BacklogMemory
   /** Null if disk space is not monitored. */
   readonly space: SpaceWatch | null
   /**
@@ -102,6 +106,10 @@ export abstract class MemberParts implements LongCommandListener {
     this.time = options.time ?? new AgreedTime({ clock, logger, members: members.members.length })
     this.memoryLimit = options.memoryLimit ?? new MemoryLimit(machine, logger)
     this.memoryLimit.keepOnly(members)
+    const shares = options.shares ?? new ClusterShares()
+    this.shares = shares
+    shares.keepOnly(members)
+    const linkBytes = () => shares.linkBytes(members.members.length)
     const readBatch = journal === null ? null : batchReader(journal, members)
     this.recorder = new Recorder(this)
     this.core = new Core({
@@ -111,6 +119,11 @@ export abstract class MemberParts implements LongCommandListener {
         own: () => this.memoryLimit.ownBytes,
         onPeerLimit: (row, bytes) => this.memoryLimit.heard((members.members[row] as MemberInfo).id, bytes),
       },
+      shares: {
+        own: shares.own,
+        onPeerShares: (row, heard) => shares.heard((members.members[row] as MemberInfo).id, heard),
+      },
+      openBatchBytes: () => shares.batchBytes,
       id: row,
       members,
       engine,
@@ -150,7 +163,7 @@ export abstract class MemberParts implements LongCommandListener {
       batchOf: (row, slot) => {
         const batch = this.core.batchToExecute(row, slot)
         if (batch !== null) {
-          options.listener.feed?.executes(row, slot, batch.commands)
+          options.listener.feed?.executes(this.core.instance(row, slot) as Instance, batch.commands)
           this.expiries.executes(row, batch.commands)
         }
         return batch
@@ -185,7 +198,7 @@ export abstract class MemberParts implements LongCommandListener {
     }
     this.drops = new DropCounter(logger)
     const behindBytes = options.behindBytes ?? BEHIND_BYTES
-    this.frames = new PeerFrames({ transport, members, row, behindBytes, drops: this.drops })
+    this.frames = new PeerFrames({ transport, members, row, behindBytes, linkBytes, drops: this.drops })
     this.journal = new JournalWriter({ ...parts, members, journal })
     this.incarnations = new Incarnations({
       id,
@@ -205,6 +218,8 @@ export abstract class MemberParts implements LongCommandListener {
     this.proposals = new Proposals({
       ...parts,
       window: options.window ?? WINDOW,
+      // The links to a quorum are never full then, so the batches that a commit needs are not dropped.
+      flightBytes: () => (this.backlogMemory.isPaused ? 0 : linkBytes()),
       forwarding: {
         steering: this.steering,
         send: (to, batch) => {
@@ -251,6 +266,7 @@ export abstract class MemberParts implements LongCommandListener {
       sessions: this.executor.sessions,
       limits: this.limits,
       proposals: this.proposals,
+      shares,
       ttlMs: options.sessionTtlMs ?? SESSION_TTL_MS,
     })
     const { checkpoints, space } = options
@@ -271,6 +287,7 @@ export abstract class MemberParts implements LongCommandListener {
               this.proposals.submitEmpty(EVERYTHING, (response) =>
                 ended(response.outcome === 'done' ? null : response.message),
               ),
+            neededByLearner: () => options.listener.feed?.oldestValue ?? Number.POSITIVE_INFINITY,
             limits: options.checkpointLimits ?? CHECKPOINT_LIMITS,
           })
     this.catchUp =
@@ -293,6 +310,17 @@ export abstract class MemberParts implements LongCommandListener {
       members: members.members.length,
       proposals: this.proposals,
     })
+    this.backlogMemory = new BacklogMemory({
+      core: this.core,
+      engine,
+      shares,
+      isLimited: options.backlogLimitBytes !== 0,
+      queueTimeoutMs: options.requestTimeoutMs / 2,
+      hasten: () => this.checkpointer?.hasten(),
+      accept: (maxBytes) => {
+        this.limits.maxWriteBytes.memory = maxBytes
+      },
+    })
     this.throttle = new Throttle({
       // Without a disk there are no epoch rollovers.
       limitBytes: this.checkpointer === null ? 0 : (options.backlogLimitBytes ?? BACKLOG_LIMIT_BYTES),
@@ -302,7 +330,7 @@ export abstract class MemberParts implements LongCommandListener {
           ? backlogBytes(this.core, engine, this.checkpointer)
           : 0,
       accept: (maxBytes) => {
-        this.limits.maxWriteBytes = maxBytes
+        this.limits.maxWriteBytes.backlog = maxBytes
       },
     })
     this.space =

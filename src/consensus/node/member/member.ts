@@ -108,6 +108,7 @@ export class Member extends MemberParts implements ServingParts {
       expiries,
       frames,
       throttle,
+      this.backlogMemory,
       memoryLimit,
       space,
       idleWork,
@@ -361,7 +362,8 @@ export class Member extends MemberParts implements ServingParts {
     const { engine, identity } = this.options
     const idOf = (row: number) => (identity.members.members[row] as { readonly id: number }).id
     const lags = this.core.lags.map(({ peer, isUp, instances }) => ({ id: idOf(peer), isUp, instances }))
-    return { bytes: backlogBytes(this.core, engine, this.checkpointer), lags }
+    const { needsRollover } = this.backlogMemory
+    return { bytes: backlogBytes(this.core, engine, this.checkpointer), needsRollover, lags }
   }
 
   /** Whether the initial state of the epoch is being written to disk. Peers cannot fetch it until then. */

@@ -24,6 +24,9 @@ export function metricsOf(
     space,
     memoryLimit,
     maxAllowances,
+    shares,
+    backlogMemory,
+    frames,
     options,
   }: MemberParts,
   own: Pick<Metrics, 'ready' | 'replayMs'>,
@@ -53,7 +56,7 @@ export function metricsOf(
     noop,
     recoveries,
     falseSuspicions,
-    deferred,
+    deferred: deferred + frames.omitted,
     ...time.metrics,
     dropped: dropped.all(drops),
     committed: core.committed,
@@ -67,6 +70,12 @@ export function metricsOf(
     exceeded: { ...maxAllowances.exceeded },
     backlogInstances: core.backlog.instances,
     backlogBytes: backlogBytes(core, engine, checkpointer),
+    peerMemoryBytes:
+      backlogMemory.bytes + (core.openBatches?.bytes ?? 0) + frames.queuedBytes + (options.listener.feed?.bytes ?? 0),
+    peerShareBytes: finiteOrZero(shares.peerBytes),
+    spilledBytes: core.openBatches?.spilledBytes ?? 0,
+    sessionMemoryBytes: executor.sessions.memoryBytes,
+    sessionShareBytes: finiteOrZero(shares.sessionBytes),
     truncatedInstances: core.counts.truncatedInstances,
     sessions,
     sessionRequests,
@@ -88,6 +97,10 @@ export function metricsOf(
     ...memoryLimit.metrics,
     ...(space?.metrics ?? { freeBytes: null, nearlyFull: 0, full: 0 }),
   }
+}
+
+function finiteOrZero(bytes: number): number {
+  return Number.isFinite(bytes) ? bytes : 0
 }
 
 function tenths(value: number): number {

@@ -3,7 +3,7 @@ import { decodeFrame, encodeMessage, encodeRecords } from '../../codec/core.ts'
 import { sealedFrames, unsealed } from '../../codec/frame.ts'
 import type { DropReason, Effects } from '../../protocol/effects.ts'
 import { type MemberInfo, type Membership, rowOf } from '../../protocol/membership.ts'
-import { type AnyMessage, MessageType } from '../../protocol/messages.ts'
+import { type AnyMessage, hasBatch, MessageType } from '../../protocol/messages.ts'
 import { addVote, type Votes } from '../../protocol/quorums.ts'
 import type { MemberRecord } from '../../protocol/records.ts'
 import type { Journal } from '../../storage/journal.ts'
@@ -77,6 +77,8 @@ export interface PeerFramesOptions {
   readonly row: number
   /** A link with this many unsent bytes is behind. */
   readonly behindBytes: number
+  /** Returns the unsent bytes above which a link gets no more batches. Default: no limit. */
+  readonly linkBytes?: () => number
   readonly drops: Pick<DropCounter, 'add'>
 }
 
@@ -97,14 +99,19 @@ export class PeerFrames implements TurnPart {
   readonly #options: PeerFramesOptions
   /** The encoded messages of this turn, by row. */
   readonly #parts: Uint8Array[][]
+  /** The size of the messages of this turn, by row. */
+  readonly #partBytes: number[]
   #notices: Uint8Array[] = []
   #noticeBytes = 0
+  /** The messages with a batch that were not sent, because their link was full. */
+  omitted = 0
   /** True while there are notices for {@link background}. */
   hasWork = false
 
   constructor(options: PeerFramesOptions) {
     this.#options = options
     this.#parts = Array.from({ length: options.members.quorums.replicas }, () => [])
+    this.#partBytes = this.#parts.map(() => 0)
   }
 
   /** The peers whose links have a large send queue. */
@@ -117,24 +124,38 @@ export class PeerFrames implements TurnPart {
     return rows
   }
 
-  /** Adds messages to the frames of this turn. Encodes each message once, however many receivers it has. */
+  /** The bytes that are queued for all peers. A frame counts for each of its receivers. */
+  get queuedBytes(): number {
+    return this.#parts.reduce((sum, _, row) => sum + this.unsentBytes(row), 0)
+  }
+
+  get #linkBytes(): number {
+    return this.#options.linkBytes?.() ?? Number.POSITIVE_INFINITY
+  }
+
+  /**
+   * Adds messages to the frames of this turn. Encodes each message once, however many receivers it has. A peer whose
+   * link is full gets no batches, and requests them later. Its heartbeats and votes are still sent.
+   */
   add(messages: readonly { readonly to: number; readonly message: AnyMessage }[]): void {
     let last: AnyMessage | null = null
     let bytes: Uint8Array | null = null
     for (const { to, message } of messages) {
+      if (hasBatch(message) && this.unsentBytes(to) > this.#linkBytes) {
+        this.omitted++
+        continue
+      }
       if (message !== last || bytes === null) bytes = encodeMessage(message)
       last = message
       this.#parts[to]?.push(bytes)
+      this.#partBytes[to] = (this.#partBytes[to] as number) + bytes.length
     }
   }
 
   /** The bytes queued for a peer, on its link and for the next {@link send}. */
   unsentBytes(to: number): number {
     const { transport, members } = this.#options
-    const parts = this.#parts[to] ?? []
-    return (
-      transport.buffered((members.members[to] as MemberInfo).id) + parts.reduce((sum, { length }) => sum + length, 0)
-    )
+    return transport.buffered((members.members[to] as MemberInfo).id) + (this.#partBytes[to] as number)
   }
 
   /** Sends the frames. Identical frames for several peers, as is usual for a proposer, are copied and sealed once. */
@@ -150,12 +171,14 @@ export class PeerFrames implements TurnPart {
       const { id } = members.members[row] as MemberInfo
       for (const frame of frames) transport.send(id, frame)
       this.#parts[row] = []
+      this.#partBytes[row] = 0
     }
   }
 
   /** Queues a notice for all other members (`Requests.broadcast`). */
   notify(bytes: Uint8Array): void {
-    if (this.#noticeBytes + bytes.length > MAX_NOTICE_BYTES) return
+    const maxBytes = Math.min(MAX_NOTICE_BYTES, this.#linkBytes / 2)
+    if (this.#noticeBytes > 0 && this.#noticeBytes + bytes.length > maxBytes) return
     this.#notices.push(encodeMessage({ type: MessageType.notice, epoch: this.#options.members.epoch, bytes }))
     this.#noticeBytes += bytes.length
     this.hasWork = true
@@ -168,8 +191,10 @@ export class PeerFrames implements TurnPart {
     this.#notices = []
     this.#noticeBytes = 0
     this.hasWork = false
+    // Notices leave half of a link's queue to the batches.
+    const maxBytes = Math.min(NO_NOTICES_BYTES, this.#linkBytes / 2)
     for (const [row, { id }] of members.members.entries()) {
-      if (row === own || transport.buffered(id) > NO_NOTICES_BYTES) continue
+      if (row === own || transport.buffered(id) > maxBytes) continue
       for (const frame of frames) transport.send(id, frame)
     }
   }

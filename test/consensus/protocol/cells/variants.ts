@@ -176,6 +176,8 @@ export const VARIANTS: Readonly<Record<string, readonly Variant[]>> = {
       refuses: 0,
       memoryLimit: 0,
       forwardingCost: 0,
+      peerBytes: 0,
+      sessionBytes: 0,
     })),
     variant('Recover of another epoch', RECOVERER, (about) => ({ ...recover(13)(about), epoch: 1 })),
     variant('Heartbeat of another epoch', 3, () => ({
@@ -194,6 +196,8 @@ export const VARIANTS: Readonly<Record<string, readonly Variant[]>> = {
       refuses: 0,
       memoryLimit: 0,
       forwardingCost: 0,
+      peerBytes: 0,
+      sessionBytes: 0,
     })),
   ],
 }

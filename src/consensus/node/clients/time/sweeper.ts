@@ -6,7 +6,9 @@ import {
   isFull,
   isGenerationDue,
   isOverfull,
+  limitsWithin,
   SESSION_KINDS,
+  SESSION_LIMITS,
   type SessionLimits,
   type SessionUsage,
 } from '../../../execution/sweep.ts'
@@ -18,6 +20,8 @@ export interface SweeperOptions extends Pick<PartOptions, 'notReady'> {
   readonly sessions: SessionRegistry
   readonly core: Pick<PartOptions['core'], 'id'>
   readonly identity: { readonly members: Pick<PartOptions['identity']['members'], 'epoch' | 'isReadOnly'> }
+  /** The smallest share of memory for sessions among the members; not limited by default. */
+  readonly shares?: { readonly sessionBytes: number }
   /** The minimum time for which a session is retained after its last use. */
   readonly ttlMs: number
   readonly proposals: Pick<Proposals, 'submitAlone'>
@@ -32,7 +36,7 @@ const GENERATION_MS = 5000
 class SweepTrigger {
   /** The minimum usage since the last sweep. */
   #min: SessionUsage = { bytes: 0, numbers: 0, sessions: 0 }
-  /** Whether the sessions were full after the last sweep, and after the last two: then sweeps free no capacity. */
+  /** Whether the sessions were full after the last sweep, and after the last two: then sweeps free little. */
   #stayedFull = false
   #isFutile = false
 
@@ -50,6 +54,8 @@ class SweepTrigger {
       numbers: Math.min(this.#min.numbers, kept.numbers),
       sessions: Math.min(this.#min.sessions, kept.sessions),
     }
+    // Writes are refused until the next sweep, which always frees results and numbers.
+    if (isOverfull(kept, limits)) return true
     if (isLate) return isGenerationDue(kept, limits, this.#min) || isFull(kept, limits)
     return !this.#isFutile && isFull(kept, limits)
   }
@@ -72,6 +78,7 @@ export class Sweeper implements TurnPart {
 
   constructor(options: SweeperOptions) {
     this.#options = options
+    this.#limitHeldResults()
   }
 
   poll(nowMs: number): void {
@@ -83,18 +90,33 @@ export class Sweeper implements TurnPart {
     this.#claimIfElapsed(nowMs)
   }
 
+  get #shareBytes(): number {
+    return this.#options.shares?.sessionBytes ?? Number.POSITIVE_INFINITY
+  }
+
+  get #sessionLimits(): SessionLimits {
+    return limitsWithin(this.#shareBytes, this.#options.sessions.limits)
+  }
+
+  #limitHeldResults(): void {
+    this.#options.sessions.maxHeldBytes = limitsWithin(this.#shareBytes, SESSION_LIMITS).bytes
+  }
+
   #updateLimits(): void {
+    this.#limitHeldResults()
     const { sessions, limits } = this.#options
+    const sessionLimits = this.#sessionLimits
     for (const kind of SESSION_KINDS) {
       const kept = sessions.keptBy(kind)
-      limits.areFull[kind] = isOverfull(kept, sessions.limits)
-      limits.areCrowded[kind] = isCrowded(kept, sessions.limits)
+      limits.areFull[kind] = isOverfull(kept, sessionLimits)
+      limits.areCrowded[kind] = isCrowded(kept, sessionLimits)
     }
   }
 
   #sweepIfDue(nowMs: number): void {
     const { sessions, proposals } = this.#options
-    const { generation, limits } = sessions
+    const { generation } = sessions
+    const limits = this.#sessionLimits
     if (generation !== this.#generation) {
       for (const kind of SESSION_KINDS) {
         const kept = sessions.keptBy(kind)
@@ -107,7 +129,7 @@ export class Sweeper implements TurnPart {
     const due = SESSION_KINDS.filter((kind) => this.#triggers[kind].isDue(sessions.keptBy(kind), limits, isLate))
     if (this.#sweeping || due.length === 0) return
     this.#sweeping = true
-    proposals.submitAlone(encodeSweep(generation), () => {
+    proposals.submitAlone(encodeSweep(generation, Number.isFinite(this.#shareBytes) ? this.#shareBytes : 0), () => {
       this.#sweeping = false
       // The freed capacity is available immediately.
       this.#updateLimits()

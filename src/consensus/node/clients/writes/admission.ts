@@ -12,6 +12,9 @@ const FLIGHT_WEIGHT = 0.25
 /** Flights below this fraction of the target raise the limit; between it and the target the limit stays. */
 const GROWS_BELOW = 0.75
 
+/** Returns whether the peers have memory for another batch. `isIdle` says that none of its kind is in flight. */
+export type Gate = (isIdle: boolean) => boolean
+
 /**
  * Admission control: how much work a replica has in flight, and when it refuses more. Commands wait in two places: in
  * the queue before they are proposed, and in flight until they have executed. A proposed command executes even if its
@@ -24,6 +27,7 @@ export class Admission {
   /** New commands are refused while the oldest one has been queued for this long, or a new one would be. */
   readonly maxWaitMs: number
   readonly #flightMs: number
+  readonly #gate: Gate
   #limit = INITIAL_LIMIT
   #running = 0
   #averageFlightMs = 0
@@ -31,7 +35,8 @@ export class Admission {
   #loweredMs = Number.NEGATIVE_INFINITY
 
   /** @param requestTimeoutMs the time after which the outcome of a command is reported as unknown */
-  constructor(requestTimeoutMs: number) {
+  constructor(requestTimeoutMs: number, gate: Gate = () => true) {
+    this.#gate = gate
     this.queueTimeoutMs = requestTimeoutMs / 2
     this.maxWaitMs = requestTimeoutMs / 4
     this.#flightMs = requestTimeoutMs / 8
@@ -44,7 +49,7 @@ export class Admission {
 
   /** Whether one more batch may be proposed. */
   get open(): boolean {
-    return this.#running === 0 || this.#running < this.#limit
+    return (this.#running === 0 || this.#running < this.#limit) && this.#gate(this.#running === 0)
   }
 
   /**

@@ -187,6 +187,11 @@ export class BatchQueue {
     }
   }
 
+  /** Whether the first batch is that of an internal command. */
+  get isInternalFirst(): boolean {
+    return this.#closed[0]?.ofClients === false
+  }
+
   /** Removes and returns the first batch; null if there is none, because all groups are held. */
   take(): QueuedBatch | null {
     if (this.#closed.length === 0) this.close()

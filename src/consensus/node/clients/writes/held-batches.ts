@@ -3,7 +3,7 @@ import { areGroups, GroupReader } from '../../../execution/group-reader.ts'
 import { GROUP_KIND_AT, GroupKind } from '../../../execution/groups.ts'
 import { type Batch, batchBytes } from '../../../protocol/messages.ts'
 import type { PartOptions } from '../../base/turn-part.ts'
-import { Admission } from './admission.ts'
+import { Admission, type Gate } from './admission.ts'
 import { type QueuedBatch, queuedBatch } from './batch-queue.ts'
 import { type FullBatch, isFullBatch } from './batching.ts'
 import type { Forwarder } from './forwarder.ts'
@@ -19,6 +19,7 @@ const MAX_HELD_BYTES = 16 << 20
 const FORWARDED_WINDOWS = 16
 
 export interface HeldBatchesOptions extends Pick<PartOptions, 'clock' | 'arm' | 'requestTimeoutMs'> {
+  readonly gate: Gate
   /** See `ProposerOptions.window`. */
   readonly window: number
   readonly steering: Steering
@@ -63,7 +64,7 @@ export class HeldBatches {
 
   constructor(options: HeldBatchesOptions) {
     this.#options = options
-    this.admission = new Admission(options.requestTimeoutMs)
+    this.admission = new Admission(options.requestTimeoutMs, options.gate)
     this.#proposing = new Pacer(options)
     this.#forwarding = new Pacer(options)
   }

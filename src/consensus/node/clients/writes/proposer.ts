@@ -3,10 +3,10 @@ import type { GroupReports } from '../../../execution/allowance.ts'
 import type { ExceededCounts } from '../../../execution/results.ts'
 import type { Metrics } from '../../../metrics/metrics.ts'
 import type { Core } from '../../../protocol/core.ts'
-import type { Batch } from '../../../protocol/messages.ts'
+import { type Batch, batchBytes } from '../../../protocol/messages.ts'
 import type { GroupResponse } from '../../base/requests.ts'
 import type { PartOptions } from '../../base/turn-part.ts'
-import { Admission } from './admission.ts'
+import { Admission, type Gate } from './admission.ts'
 import { BatchQueue, type BatchQueueOptions, type QueuedBatch } from './batch-queue.ts'
 import type { Entry } from './entry.ts'
 import { Forwarder, type ForwardingOptions } from './forwarder.ts'
@@ -28,6 +28,8 @@ export interface ProposerOptions extends BatchQueueOptions, Pick<PartOptions, 'c
   /** The number of own unexecuted instances that are proposed without pacing: of free batches, and of held ones. */
   readonly window: number
   readonly forwarding: ForwardingOptions
+  /** Returns the bytes of batches in flight from which no more are proposed; 0 stops all. Default: no limit. */
+  readonly flightBytes?: () => number
 }
 
 export type Flights = Pick<
@@ -60,13 +62,17 @@ export class Proposer {
   readonly #pacer: Pacer
   /** The batches in flight, by own slot. */
   readonly #running = new Map<number, QueuedBatch>()
+  #runningBytes = 0
 
   constructor(options: ProposerOptions, listener: BatchListener) {
     this.#options = options
     this.#listener = listener
     const { requestTimeoutMs, forwarding, clock } = options
     const { steering } = forwarding
-    this.#admission = new Admission(requestTimeoutMs)
+    // Free and held batches may each have one in flight, so that neither kind starves the other.
+    const gate: Gate = (isIdle) =>
+      (isIdle ? 0 : this.#runningBytes) < (options.flightBytes?.() ?? Number.POSITIVE_INFINITY)
+    this.#admission = new Admission(requestTimeoutMs, gate)
     this.#pacer = new Pacer(options)
     this.forwarder = new Forwarder({
       ...forwarding,
@@ -75,6 +81,7 @@ export class Proposer {
     })
     this.held = new HeldBatches({
       ...options,
+      gate,
       steering,
       forwarder: this.forwarder,
       running: this.#running,
@@ -115,12 +122,14 @@ export class Proposer {
     // Across regions, a thrifty instance is slow if a chosen member fails. Only likely conflicts justify that risk.
     const mayBeThrifty = route !== 'free' || forwarding.steering.peers.floorMs === 0
     queued.proposedMs = nowMs
+    this.#runningBytes += batchBytes(batch)
     this.#running.set(core.propose(batch, mayBeThrifty).slot, queued)
   }
 
   /** Removes and returns the batch of an own instance; undefined if this process did not propose it. */
   #takeRunning(slot: number): QueuedBatch | undefined {
     const queued = this.#running.get(slot)
+    if (queued !== undefined) this.#runningBytes -= batchBytes(queued.batch)
     if (this.#running.delete(slot) && queued?.route !== 'free') this.held.running--
     return queued
   }
@@ -177,6 +186,7 @@ export class Proposer {
   takeAll(): QueuedBatch[] {
     const batches = [...this.#running.values()]
     this.#running.clear()
+    this.#runningBytes = 0
     for (let queued = this.queue.take(); queued !== null; queued = this.queue.take()) batches.push(queued)
     return [...batches, ...this.held.takeAll()]
   }
@@ -210,7 +220,8 @@ export class Proposer {
 
   /** Whether a free batch may be proposed. One window always remains for held batches. */
   #mayPropose(nowMs: number): boolean {
-    if (!this.#admission.open) return false
+    // A sweep or a rollover frees the memory that clients may be waiting for.
+    if (!this.#admission.open && !this.queue.isInternalFirst) return false
     const { window, forwarding } = this.#options
     const count = this.#running.size - this.held.running
     if (count < window) return true

@@ -17,10 +17,10 @@ export class WriteLimits {
   /** While the disk is nearly full, only read-only groups are accepted. */
   onlyReads = false
   /**
-   * While the backlog is far above its limit, groups larger than this many bytes are accepted only if they are
-   * read-only.
+   * While the backlog is far above its limit, or above its memory, groups larger than this many bytes are accepted only
+   * if they are read-only.
    */
-  maxWriteBytes = Number.POSITIVE_INFINITY
+  readonly maxWriteBytes = { backlog: Number.POSITIVE_INFINITY, memory: Number.POSITIVE_INFINITY }
   /** While the sessions of a kind exceed their capacity, their writes are refused. */
   readonly areFull = { opened: false, chosen: false }
   /** While there are too many session names of a kind, groups that would add one are refused. */
@@ -53,11 +53,13 @@ export class WriteLimits {
       }
       if (this.onlyReads) throw new EpaxosError(ErrorCode.diskFull, NEARLY_FULL)
     }
-    if (bytes > this.maxWriteBytes) {
-      const message = 'writes are throttled while a replica catches up; retry shortly'
+    if (bytes > this.maxWriteBytes.backlog || bytes > this.maxWriteBytes.memory) {
+      const message = 'writes are throttled while a replica catches up or is down; retry shortly'
       throw new EpaxosError(ErrorCode.busy, message)
     }
     this.#checkSessions(group)
+    // Many small groups between two checks of the memory count like a large one.
+    this.maxWriteBytes.memory -= bytes
   }
 
   #checkSessions(group: PreparedGroup): void {
@@ -86,8 +88,12 @@ function fillsSessions({ kind, session }: PreparedGroup): boolean {
 }
 
 interface ThrottleOptions {
-  /** See `MemberOptions.backlogLimitBytes`. */
+  /** The unit in which the backlog is allowed to grow; 0 for no limit. */
   readonly limitBytes: number
+  /** The multiple of the limit that is never throttled; {@link FREE_LIMITS} by default. */
+  readonly freeLimits?: number
+  /** How long an excess is not throttled; {@link GRACE_MS} by default. */
+  readonly graceMs?: number
   /** The size of the backlog that is retained for lagging members. */
   readonly backlogBytes: () => number
   /** Sets the size above which writes are refused as `busy`; infinite while writes are not throttled. */
@@ -122,7 +128,7 @@ export class Throttle implements TurnPart {
   #maxBytes = 0
   /** The time of the last check; null before the first one. */
   #checkedMs: number | null = null
-  /** When the backlog was last within {@link FREE_LIMITS} times the limit, and its size when throttling started. */
+  /** When the backlog was last within the free limits, and its size when throttling started. */
   #freeMs = 0
   #firstBytes = 0
 
@@ -131,15 +137,15 @@ export class Throttle implements TurnPart {
   }
 
   turned(nowMs: number): void {
-    const { limitBytes, backlogBytes, accept } = this.#options
+    const { limitBytes, freeLimits = FREE_LIMITS, graceMs = GRACE_MS, backlogBytes, accept } = this.#options
     const passedMs = nowMs - (this.#checkedMs ?? nowMs - CHECK_MS)
     if (limitBytes === 0 || passedMs < CHECK_MS) return
     if (this.#checkedMs === null) this.#freeMs = nowMs
     this.#checkedMs = nowMs
     const bytes = backlogBytes()
-    const freeBytes = FREE_LIMITS * limitBytes
+    const freeBytes = freeLimits * limitBytes
     if (bytes <= freeBytes) this.#freeMs = nowMs
-    if (nowMs - this.#freeMs < GRACE_MS) {
+    if (nowMs - this.#freeMs < graceMs) {
       this.#firstBytes = this.#maxBytes = Math.max(freeBytes, bytes)
       return accept(Number.POSITIVE_INFINITY)
     }

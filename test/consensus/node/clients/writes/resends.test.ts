@@ -168,7 +168,7 @@ test('a resent read has room for half of the largest response', () => {
 
 test('a group that cannot go on is refused only if none of it has executed', () => {
   const obstacles: ((proposer: Proposer) => unknown)[] = [
-    (proposer) => Object.assign(proposer.limits, { maxWriteBytes: 0 }),
+    (proposer) => Object.assign(proposer.limits.maxWriteBytes, { backlog: 0 }),
     (proposer) => Object.assign(proposer, { room: null }),
   ]
   for (const obstruct of obstacles) {

@@ -1,0 +1,60 @@
+import type { Membership } from '../../protocol/membership.ts'
+import type { Shares } from '../../protocol/messages.ts'
+
+/** The shares of a replica whose memory is not limited. */
+export const NO_SHARES: Shares = { peerBytes: 0, sessionBytes: 0 }
+
+/**
+ * The smallest shares of memory among the members, as one replica knows them, across epochs. Every member holds all
+ * sessions and indexes the whole backlog, so the smallest share binds the cluster. As with the memory limit, a member
+ * that is down counts until it is removed, or until this replica restarts.
+ */
+export class ClusterShares implements Shares {
+  readonly own: Shares
+  /** The smallest shares; infinite if no member has one. */
+  peerBytes = Number.POSITIVE_INFINITY
+  sessionBytes = Number.POSITIVE_INFINITY
+  /** The shares of the other members, by id. */
+  readonly #peers = new Map<number, Shares>()
+
+  constructor(own = NO_SHARES) {
+    this.own = own
+    this.#update()
+  }
+
+  /** The memory for the backlog: the conflict index, and the outcomes of executed instances. */
+  get backlogBytes(): number {
+    return this.peerBytes / 2
+  }
+
+  /** The memory for batches that wait: for the disk, for their execution, or for a learner. */
+  get batchBytes(): number {
+    return this.peerBytes / 4
+  }
+
+  /** The memory for the send queue of one link, in a cluster with this many members. */
+  linkBytes(members: number): number {
+    return this.peerBytes / 4 / Math.max(members - 1, 1)
+  }
+
+  /** Records the shares in a member's heartbeat. */
+  heard(id: number, { peerBytes, sessionBytes }: Shares): void {
+    const known = this.#peers.get(id)
+    if (known?.peerBytes === peerBytes && known.sessionBytes === sessionBytes) return
+    this.#peers.set(id, { peerBytes, sessionBytes })
+    this.#update()
+  }
+
+  /** Forgets the shares of replicas that are no longer members. */
+  keepOnly({ members }: Membership): void {
+    for (const id of this.#peers.keys()) if (!members.some((member) => member.id === id)) this.#peers.delete(id)
+    this.#update()
+  }
+
+  #update(): void {
+    const all = [this.own, ...this.#peers.values()]
+    const smallest = (name: keyof Shares) => Math.min(...all.map((shares) => shares[name]).filter((bytes) => bytes > 0))
+    this.peerBytes = smallest('peerBytes')
+    this.sessionBytes = smallest('sessionBytes')
+  }
+}
