@@ -86,6 +86,8 @@ export function noneExceeded(): ExceededCounts {
 export class ResultWriter {
   /** The `ResultBuffer.profile` of the commands of the current group, by index; null while there is none. */
   profiles: unknown[] | null = null
+  /** The number of results of the current group that did not fit, or whose command exceeded its allowance. */
+  missing = 0
   readonly #out = new ResultBuffer()
   #groupStart = 0
   #resultStart = 0
@@ -110,7 +112,7 @@ export class ResultWriter {
     this.#groupStart = out.end
     out.skip(GROUP_HEADER_BYTES)
     out.clear(out.end)
-    this.#count = 0
+    this.#count = this.missing = 0
   }
 
   /** Changes the limit that {@link beginGroup} has set. */
@@ -197,6 +199,7 @@ export class ResultWriter {
   /** Adds the result of a command that needs more of a resource than the allowance has. */
   exceed(resource: Resource, allowance: Allowance): void {
     this.#exceeded[resource]++
+    this.missing++
     const result = Uint8Array.of(RESOURCES.indexOf(resource), 0, 0, 0, 0)
     writeU32(result, 1, resource === 'work' ? allowance.work / 1000 : allowance[resource])
     this.#add(Status.exceeded, result)
@@ -245,6 +248,7 @@ export class ResultWriter {
 
   /** Reports that a result did not fit. */
   #addMissing(): void {
+    this.missing++
     this.#add(this.#groupBudget <= this.#instanceBudget ? Status.omitted : Status.crowded, NOTHING)
   }
 

@@ -37,9 +37,6 @@ import { MasterSwitches } from './switches.ts'
 const MAX_UNAUTHENTICATED = 256
 const EVICTION_GRACE_MS = 250
 
-/** The limit on the bytes buffered for all clients together. */
-const MAX_BUFFERED_BYTES = 256 << 20
-
 /** Connections allowed beyond the limit while their refusal is being delivered. */
 const MAX_REFUSED = 8
 
@@ -153,7 +150,7 @@ export class RedisPort implements Port, RedisServer {
     this.replica = replica
     this.runtime = runtime
     this.sinceMs = runtime.now()
-    this.channels = new Channels(runtime, () => this.#flush())
+    this.channels = new Channels(runtime, replica.budget, () => this.#flush())
     this.listeners = new Subscribers(replica, runtime)
     this.waiters = new BlockedClients(replica, runtime)
     this.putBacks = new PutBacks(replica, runtime, logger)
@@ -193,7 +190,7 @@ export class RedisPort implements Port, RedisServer {
   }
 
   #isFull(more: number): boolean {
-    return this.#connections.size + more >= this.maxConnections
+    return this.#connections.size + more >= this.maxConnections || !this.replica.budget.hasConnectionRoom
   }
 
   get sessions(): ReadonlySet<RedisSession> {
@@ -299,9 +296,8 @@ export class RedisPort implements Port, RedisServer {
       address: formatAddress({ host, port }),
       wrote: () => this.#written.push(connection),
       flush: () => this.#flush(),
-      grown: () => this.#bound(),
-      unread: () => {
-        const fields = { address: connection.session.address, bytes: connection.bufferedBytes }
+      cutOff: (bytes) => {
+        const fields = { address: connection.session.address, bytes }
         this.#warn(fields, 'disconnected Redis client: its unread replies or pending commands take too much memory')
       },
       failed: ({ message, stack }) => {
@@ -322,13 +318,6 @@ export class RedisPort implements Port, RedisServer {
       this.channels.leave(session)
       this.listeners.delete(session)
     })
-  }
-
-  /** If the buffers of all clients exceed the limit, disconnects the client with the most buffered bytes. */
-  #bound(): void {
-    const connections = [...this.#connections.values()]
-    if (connections.reduce((sum, { bufferedBytes }) => sum + bufferedBytes, 0) <= MAX_BUFFERED_BYTES) return
-    connections.reduce((max, next) => (next.bufferedBytes > max.bufferedBytes ? next : max)).cutOff()
   }
 
   #refuse(socket: ClientSocket): void {

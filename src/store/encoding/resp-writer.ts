@@ -89,6 +89,12 @@ export class RespWriter {
     this.#end += replies.length
   }
 
+  /** Like {@link append} for each part, but the buffer grows only once. */
+  appendAll(parts: readonly Uint8Array[]): void {
+    this.#reserve(parts.reduce((sum, { length }) => sum + length, 0))
+    for (const part of parts) this.append(part)
+  }
+
   ok(): void {
     this.#line('+OK')
   }

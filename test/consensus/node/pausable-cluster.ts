@@ -73,7 +73,8 @@ export async function withPausableCluster(
   {
     roundTripMs = NEAR,
     forwarding = true,
-  }: { roundTripMs?: readonly (readonly number[])[]; forwarding?: boolean } = {},
+    clientBudgetBytes = 1 << 30,
+  }: { roundTripMs?: readonly (readonly number[])[]; forwarding?: boolean; clientBudgetBytes?: number } = {},
 ): Promise<void> {
   const time = new VirtualTime()
   const replicas = roundTripMs.length
@@ -108,6 +109,7 @@ export async function withPausableCluster(
       logger: { ...SILENT, warn: (_, message) => warnings.push(`${id}: ${message}`) },
       requestTimeoutMs,
       forwarding,
+      clientBudgetBytes,
       failed: (error) => assert.is((error as EpaxosError).code, 'removed', error),
     })
   })

@@ -16,7 +16,7 @@ import type { Random } from '../../support/random.ts'
 import { ReleaseWatch } from '../checks/release-watch.ts'
 import { Violation } from '../checks/violation.ts'
 import { type Corruption, CorruptJournal } from '../faults/corrupt-journal.ts'
-import { limitsOf, sharesOf } from '../faults/limits.ts'
+import { budgetOf, limitsOf, pressBudget, sharesOf } from '../faults/limits.ts'
 import { RunWatch } from '../observers/run-watch.ts'
 import type { WatchedMember } from '../observers/watched-member.ts'
 import { stream } from '../options.ts'
@@ -180,6 +180,7 @@ export class ReplicaRun {
       behindBytes: options.network.behindBytes,
       ...limitsOf(world, id),
       ...sharesOf(world, id),
+      ...budgetOf(world),
       sessionLimits: options.sessions,
       sessionTtlMs: options.sessionTtlMs,
       ...(options.changes !== undefined && { backlogLimitBytes: options.changes.backlogLimitBytes }),
@@ -187,6 +188,7 @@ export class ReplicaRun {
       ...(newcomer !== null && { bootstrapGuard: newcomer }),
       failed: (error) => handlers.stopped(error),
     })
+    pressBudget(world, this.runner.budget, this.process, stream(options.seed, `budget ${id} ${number}`))
     const { requests } = this.runner
     const begin = requests.begin.bind(requests)
     requests.begin = (serving) => {

@@ -1,9 +1,11 @@
 import type { CommandLimits } from '../../../src/consensus/execution/allowance.ts'
 import { MaxAllowances } from '../../../src/consensus/node/base/max-allowances.ts'
+import type { MemoryBudget } from '../../../src/consensus/node/base/memory-budget.ts'
 import type { EpochRunnerOptions } from '../../../src/consensus/node/epochs/epoch-runner-options.ts'
 import type { Member } from '../../../src/consensus/node/member/member.ts'
 import type { Shares } from '../../../src/consensus/protocol/messages.ts'
 import type { Random } from '../../support/random.ts'
+import type { SimulatedProcess } from '../cluster/process.ts'
 import type { World } from '../cluster/world.ts'
 import { type Options, stream } from '../options.ts'
 import { withBetterNetwork } from '../variants.ts'
@@ -82,4 +84,33 @@ const DEFAULT_ALLOWANCES = new MaxAllowances()
 export function liftWhenHealed(world: World, { maxAllowances }: Member): void {
   const small = maxAllowances.of.bind(maxAllowances)
   maxAllowances.of = (requester) => (world.healed ? DEFAULT_ALLOWANCES.of(requester) : small(requester))
+}
+
+/** The size of the replies and commands that need no reservation in a tiny budget, in bytes. */
+const TINY_SMALL_BYTES = [16, 100, 4000]
+
+/** How long the budget stays equally full, at most. */
+const PRESSURE_MS = 300
+
+/** In half of the runs with applications, makes ordinary commands count as large for the memory budget. */
+export function budgetOf({ options: { seed, applications } }: World): { smallBytes?: number } {
+  const random = stream(seed, 'tiny budget')
+  return applications !== undefined && random.chance(0.5) ? { smallBytes: random.pick(TINY_SMALL_BYTES) } : {}
+}
+
+/** Until the faults end, takes a changing part of a tiny budget, up to all of it, as a crowd of clients would. */
+export function pressBudget(world: World, budget: MemoryBudget, process: SimulatedProcess, random: Random): void {
+  if (budgetOf(world).smallBytes === undefined) return
+  const crowd = budget.open()
+  let countedWaits = 0
+  const change = () => {
+    const { budgetWaits } = budget.metrics
+    world.counters.add('waits for the memory budget', budgetWaits - countedWaits)
+    countedWaits = budgetWaits
+    crowd.release(crowd.bytes)
+    if (world.healed) return
+    crowd.take(Math.floor(budget.limitBytes * random.pick([0, 0.5, 0.7, 0.8, 0.9, 1])))
+    process.after(PRESSURE_MS * random.next(), change)
+  }
+  change()
 }

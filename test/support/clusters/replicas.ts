@@ -22,6 +22,7 @@ export interface ReplicasOptions {
   /** The default is long enough that no request times out, however busy the machine is. */
   readonly requestTimeoutMs?: number
   readonly ordered?: boolean
+  readonly availableMemoryBytes?: number
   readonly commandLimits?: Partial<CommandLimits>
   /** The client ports, by id; free ports by default. */
   readonly clientPorts?: readonly number[]
@@ -92,7 +93,7 @@ export class Replicas {
 
   async start(id: number): Promise<void> {
     const { durability = 'memory', secret, allowedOrigins = [], requestTimeoutMs = 30_000 } = this.#options
-    const { advertise, machine = () => new KeyValueMachine() } = this.#options
+    const { advertise, availableMemoryBytes, machine = () => new KeyValueMachine() } = this.#options
     const replica = await Replica.create({
       id,
       peers: this.#peersOf(id),
@@ -101,6 +102,7 @@ export class Replicas {
       requestTimeoutMs,
       ordered: this.#options.ordered ?? false,
       ...this.#options.commandLimits,
+      ...(availableMemoryBytes === undefined ? {} : { availableMemoryBytes }),
       server: runningServer().kind,
       engine: (process.env.EPAXOS_TEST_ENGINE ?? 'wasm') as EngineKind,
       advertise: advertise?.[id] || this.url(id),

@@ -126,10 +126,15 @@ export interface Sites {
   sleep(ms: number): Promise<void>
 }
 
-/** Runs `body` with three ready sites and no faults. Virtual time advances whenever `body` waits. */
+/** Runs `body` with ready sites, by default three, and no faults. Virtual time advances whenever `body` waits. */
 export async function withSites(
   body: (sites: Sites) => Promise<void>,
-  { roundTripMs = ROUND_TRIP_MS, requestTimeoutMs = 5000, memoryLimitBytes = 1 << 30 } = {},
+  {
+    roundTripMs = ROUND_TRIP_MS,
+    requestTimeoutMs = 5000,
+    memoryLimitBytes = 1 << 30,
+    clientBudgetBytes = 1 << 30,
+  } = {},
 ): Promise<void> {
   await prepareLua()
   const machines = roundTripMs.map(() => new KeyValueStore())
@@ -138,7 +143,7 @@ export async function withSites(
     const { time, members } = cluster
     const siteOf = (id: number) =>
       new Site(cluster, id, machineOf(id), Math.min(...(roundTripMs[id] as number[]).toSpliced(id, 1)))
-    const sites = [siteOf(0), siteOf(1), siteOf(2)] as const
+    const sites = roundTripMs.map((_, id) => siteOf(id)) as [Site, Site, Site]
     const sleep = (ms: number) => new Promise<void>((resolve) => time.after(ms, resolve))
     for (const { memoryLimit } of members) memoryLimit.setOwn(memoryLimitBytes)
     let hasEnded = false
@@ -152,5 +157,5 @@ export async function withSites(
     await Promise.all([ended, ran.then((isInTime) => assert.ok(isInTime, 'the test does not end'))])
     time.unsettled--
   }
-  await withPausableCluster(machineOf, requestTimeoutMs, run, { roundTripMs })
+  await withPausableCluster(machineOf, requestTimeoutMs, run, { roundTripMs, clientBudgetBytes })
 }

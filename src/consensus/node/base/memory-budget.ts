@@ -6,11 +6,11 @@ import type { Clock } from './clock.ts'
 /** The memory of an idle connection: its socket, its streams and the objects of its port. */
 export const CONNECTION_BYTES = 8 << 10
 
+/** The default of {@link MemoryBudget.smallBytes}. */
+const SMALL_BYTES = 64 << 10
+
 /** A holder of at most this many bytes is small: it never waits behind a larger one. */
 export const SMALL_HOLDER_BYTES = 96 << 10
-
-/** The results of one group may always have this size. */
-export const SMALL_REPLY_BYTES = 64 << 10
 
 /** The interval at which holders are checked for progress, while any of them waits. */
 const CHECK_MS = 500
@@ -23,6 +23,8 @@ export type BudgetMetrics = Pick<Metrics, Extract<keyof Metrics, `budget${string
 export interface MemoryBudgetOptions {
   /** The bytes for all clients together; by default 1 GiB. The limit is at least three times the largest reply. */
   readonly clientBudgetBytes?: number
+  /** See {@link MemoryBudget.smallBytes}. The simulator lowers it, so that its small commands wait too. */
+  readonly smallBytes?: number
   /** `COMMAND_LIMITS` by default. */
   readonly commandLimits?: Pick<CommandLimits, 'maxReplyBytes'>
   /** A holder may wait this long for the replica, so it counts as stalled only after that. */
@@ -140,17 +142,19 @@ class Queue {
  * part. The rest is kept so that something can always progress:
  *
  * - One holder at a time may overdraw the shared part, to complete its request. So half-read requests cannot deadlock.
- * - One reply of the largest size may be built while little more than the shared part is in use.
+ * - One reply of the largest size may be built until one and a half times the shared part is in use.
  * - Small holders, such as health checks, may use the budget up to its limit.
  *
  * Execution never waits for the budget. If a reservation waits and nothing progresses, the largest holder is dropped.
  */
 export class MemoryBudget {
   readonly limitBytes: number
+  readonly maxReplyBytes: number
+  /** A reply of up to this size needs no reservation. */
+  readonly smallBytes: number
   readonly #clock: MemoryBudgetOptions['clock']
-  readonly #maxReplyBytes: number
   readonly #sharedBytes: number
-  /** The most by which one holder may overdraw the shared part. */
+  /** The room for the holder that overdraws the shared part. At least as much is kept for small holders. */
   readonly #overdraftBytes: number
   /** The number of checks without progress after which a holder or a queue is stalled. */
   readonly #stalledChecks: number
@@ -161,7 +165,7 @@ export class MemoryBudget {
   readonly #queues = [this.#small, this.#replies, this.#large]
   readonly #ledger: Ledger = {
     reserve: (account, bytes, onGranted) => {
-      if (bytes === null) return this.#reserve(account, this.#replies, this.#maxReplyBytes, onGranted)
+      if (bytes === null) return this.#reserve(account, this.#replies, this.maxReplyBytes, onGranted)
       const queue = account.bytes + bytes <= SMALL_HOLDER_BYTES ? this.#small : this.#large
       return this.#reserve(account, queue, bytes, onGranted)
     },
@@ -174,9 +178,10 @@ export class MemoryBudget {
   /** The holders that can be disconnected: their number, and their bytes. */
   #connections = 0
   #connectionBytes = 0
-  /** The holder that overdraws the shared part, until it releases anything, and by how much. */
+  /** The holder that overdraws the shared part, until it has released half of that, and by how much. */
   #overdrawer: Account | null = null
   #overdrawnBytes = 0
+  #repaidBytes = 0
   #waiting = 0
   #isGrantDue = false
   #isCheckDue = false
@@ -186,10 +191,11 @@ export class MemoryBudget {
   constructor(options: MemoryBudgetOptions) {
     const { clientBudgetBytes = 1 << 30, commandLimits: { maxReplyBytes } = COMMAND_LIMITS, requestTimeoutMs } = options
     this.#clock = options.clock
-    this.#maxReplyBytes = maxReplyBytes
+    this.smallBytes = options.smallBytes ?? SMALL_BYTES
+    this.maxReplyBytes = maxReplyBytes
     this.limitBytes = Math.max(clientBudgetBytes, 3 * maxReplyBytes)
     this.#overdraftBytes = Math.floor((this.limitBytes - maxReplyBytes) / 8)
-    this.#sharedBytes = 5 * this.#overdraftBytes
+    this.#sharedBytes = 4 * this.#overdraftBytes
     this.#stalledChecks = Math.ceil(requestTimeoutMs / CHECK_MS) + 1
   }
 
@@ -198,9 +204,14 @@ export class MemoryBudget {
     return this.#usedBytes > this.#sharedBytes || this.#waiting > 0
   }
 
+  /** Whether half of the shared part is free, so that a port may buffer input only to form larger groups. */
+  get hasSpareRoom(): boolean {
+    return 2 * this.#usedBytes <= this.#sharedBytes
+  }
+
   /**
    * Whether a reply of any size may be built now, if its bytes are taken before anything else runs. Otherwise one of
-   * more than {@link SMALL_REPLY_BYTES} needs {@link Holder.reserveReply}.
+   * more than {@link smallBytes} needs {@link Holder.reserveReply}.
    */
   get hasReplyRoom(): boolean {
     return this.#replies.accounts.size === 0 && this.#fitsReply
@@ -208,7 +219,7 @@ export class MemoryBudget {
 
   /** Whether another connection fits. Idle connections must leave a part of the budget for requests. */
   get hasConnectionRoom(): boolean {
-    return this.#connections * CONNECTION_BYTES < this.#sharedBytes - this.#overdraftBytes
+    return this.#connections * CONNECTION_BYTES < this.#sharedBytes - this.#overdraftBytes / 2
   }
 
   get metrics(): BudgetMetrics {
@@ -253,7 +264,10 @@ export class MemoryBudget {
     if (bytes === 0 || account.bytes === 0) return
     this.#add(account, -Math.min(bytes, account.bytes))
     account.moved += bytes
-    if (this.#overdrawer === account) this.#overdrawer = null
+    if (this.#overdrawer === account) {
+      this.#repaidBytes += bytes
+      if (2 * this.#repaidBytes >= this.#overdrawnBytes) this.#overdrawer = null
+    }
     this.#grantSoon()
   }
 
@@ -290,7 +304,9 @@ export class MemoryBudget {
   }
 
   get #fitsReply(): boolean {
-    return this.#usedBytes <= this.#sharedBytes + this.#overdraftBytes
+    // A request that has overdrawn the shared part must not keep its own reply from being built.
+    const overdrawnBytes = this.#overdrawer === null ? 0 : Math.min(this.#overdrawnBytes, this.#overdraftBytes)
+    return this.#usedBytes - overdrawnBytes <= this.#sharedBytes + 2 * this.#overdraftBytes
   }
 
   #fits(account: Account, queue: Queue, bytes: number): boolean {
@@ -299,8 +315,7 @@ export class MemoryBudget {
     if (queue === this.#small) return usedBytes <= this.limitBytes
     if (usedBytes <= this.#sharedBytes) return true
     if (usedBytes > this.limitBytes - this.#overdraftBytes) return false
-    if (this.#overdrawer === null) return true
-    return this.#overdrawer === account && this.#overdrawnBytes + bytes <= this.#overdraftBytes
+    return (this.#overdrawer ?? account) === account
   }
 
   /** Grants a reservation if it fits. */
@@ -310,7 +325,8 @@ export class MemoryBudget {
     this.#add(account, bytes)
     queue.idleChecks = account.idleChecks = 0
     if (queue !== this.#large || this.#usedBytes <= this.#sharedBytes) return true
-    this.#overdrawnBytes = bytes + (this.#overdrawer === account ? this.#overdrawnBytes : 0)
+    if (this.#overdrawer !== account) this.#overdrawnBytes = this.#repaidBytes = 0
+    this.#overdrawnBytes += bytes
     this.#overdrawer = account
     return true
   }

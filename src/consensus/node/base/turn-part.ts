@@ -6,6 +6,7 @@ import type { MemberIdentity } from '../../transport/transport.ts'
 import type { Clock } from './clock.ts'
 import type { Logger } from './logger.ts'
 import type { MaxAllowances } from './max-allowances.ts'
+import type { MemoryBudget } from './memory-budget.ts'
 
 /**
  * A component of a member, with hooks that the member calls at fixed points of a turn of the event loop. All hooks are
@@ -48,6 +49,7 @@ export interface PartOptions {
   /** The time after which a request gets a response, whether or not it has completed. */
   readonly requestTimeoutMs: number
   readonly maxAllowances: MaxAllowances
+  readonly memoryBudget: MemoryBudget
   /** The agreed time (`Timestamps.stamp`); null while it is unknown. */
   readonly time: () => number | null
   /** Null if the member is ready to serve clients; otherwise the reason. */

@@ -6,6 +6,7 @@ import type { MachineGate } from '../../execution/machine-gate.ts'
 import type { Membership } from '../../protocol/membership.ts'
 import type { Shares } from '../../protocol/messages.ts'
 import type { Announcement, Identity, Transport } from '../../transport/transport.ts'
+import type { MemoryBudgetOptions } from '../base/memory-budget.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import type { MemberOptions } from '../member/member-options.ts'
 import type { RequiredVersion } from './upgrade.ts'
@@ -23,9 +24,12 @@ type Shared = Omit<
   | 'transport'
   | 'memoryLimit'
   | 'shares'
+  | 'memoryBudget'
 >
 
-export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate> extends Shared {
+export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate>
+  extends Shared,
+    Pick<MemoryBudgetOptions, 'clientBudgetBytes' | 'smallBytes'> {
   /** The runner puts the machine behind a gate, and its parts get only that. */
   readonly machine: Machine
   /** The identity in the epoch that {@link newestEpochStart} returns, or that of a learner. */
@@ -38,8 +42,6 @@ export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate> 
   readonly needs?: RequiredVersion
   /** See `ReplicaOptions.memoryLimitBytes`; by default the highest possible limit. */
   readonly memoryLimitBytes?: number
-  /** See `MemoryBudgetOptions`. */
-  readonly clientBudgetBytes?: number
   /** The shares of this replica's memory; not limited by default. */
   readonly ownShares?: Shares
   /** The delay of an automatic upgrade after all members support a newer version; a day by default. */

@@ -293,6 +293,7 @@ export class EpochRunner {
       observers: this.instances,
       memoryLimit: this.memoryLimit,
       shares: this.shares,
+      memoryBudget: this.budget,
       makeEngine: (members) => this.#makeEngine(members),
       epochs: this.#epochs as Epochs,
       epochStart: this.#start,

@@ -15,6 +15,7 @@ import type { Journal } from '../../storage/journal.ts'
 import type { MemberIdentity, MemberTransport } from '../../transport/transport.ts'
 import type { Clock } from '../base/clock.ts'
 import type { Logger } from '../base/logger.ts'
+import type { MemoryBudget } from '../base/memory-budget.ts'
 import type { BroadcastListener } from '../base/requests.ts'
 import type { ClusterShares } from '../base/shares.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
@@ -95,6 +96,8 @@ export interface MemberOptions {
   readonly memoryLimit?: MemoryLimit
   /** The smallest shares of memory among the members, which outlive the epoch; not limited by default. */
   readonly shares?: ClusterShares
+  /** The memory budget for clients, which outlives the epoch; by default a new one. */
+  readonly memoryBudget?: MemoryBudget
   readonly listener: MemberListener
   /** The observers of this member's instances, if any. */
   readonly observers?: InstanceObservers

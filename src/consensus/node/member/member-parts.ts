@@ -10,6 +10,7 @@ import { MessageType, Refuses } from '../../protocol/messages.ts'
 import { DEFAULT_TIMING } from '../../protocol/timing.ts'
 import { type Logger, warn } from '../base/logger.ts'
 import { MaxAllowances } from '../base/max-allowances.ts'
+import { MemoryBudget } from '../base/memory-budget.ts'
 import { BACKLOG_LIMIT_BYTES, SESSION_TTL_MS } from '../base/requests.ts'
 import { ClusterShares } from '../base/shares.ts'
 import { CatchUp } from '../checkpoints/catch-up.ts'
@@ -190,6 +191,7 @@ export abstract class MemberParts implements LongCommandListener {
       logger,
       requestTimeoutMs: options.requestTimeoutMs,
       maxAllowances: this.maxAllowances,
+      memoryBudget: options.memoryBudget ?? new MemoryBudget(options),
       time: () => this.time.now(),
       notReady: () => this.notReady,
       arm: () => this.arm(),

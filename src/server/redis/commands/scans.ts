@@ -3,7 +3,7 @@ import { Arguments } from '../../../store/commands/handler/arguments.ts'
 import { CURSORS, FEW_KEYS, scanOptions } from '../../../store/commands/keys/whole-databases.ts'
 import { databasePrefix, databaseSizes, shownKey } from '../../../store/encoding/databases.ts'
 import { readScan, readSizes, ScanType, scanCommand, sizesCommand } from '../../../store/encoding/queries.ts'
-import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
+import { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import { Role } from '../../../store/encoding/roles.ts'
 import type { RedisCall } from '../planning/call.ts'
 import type { Plan } from '../planning/plan.ts'
@@ -15,10 +15,12 @@ import type { RedisSession } from '../state/session.ts'
 export const MAX_KEYS = 1000
 const MAX_STEP_EFFORT = 4096
 
-/** The memory limit for the result of `KEYS`, including a per-key overhead. It is below that for all clients. */
-const MAX_ALL_BYTES = 240 << 20
-const KEY_COST_BYTES = 100
+/** The reply of `KEYS` may take this fraction of the memory budget, which is at least `--max-reply-bytes`. */
+const KEYS_SHARE = 1 / 3
 const TOO_MANY = 'ERR too many matching keys: use SCAN'
+
+/** Encodes the keys of one step of `KEYS`. It is empty between steps. */
+const stepKeys = new RespWriter()
 
 export function query(command: Uint8Array, plan: Pick<Plan, 'reply' | 'more' | 'isFiltered'>): Plan {
   return { operations: [command], reads: true, isAlone: true, ...plan }
@@ -74,8 +76,10 @@ export function keys(call: RedisCall): Plan {
   const { database } = session
   const pattern = call.pattern(1)
   const max = keysFor(pattern)
-  const all: Uint8Array[] = []
-  let bytes = 0
+  const maxBytes = KEYS_SHARE * call.port.replica.budget.limitBytes
+  // Each step keeps its keys as one encoded buffer: an object per key would take many times their size.
+  const parts: Uint8Array[] = []
+  let [count, bytes] = [0, 0]
   const walk = (from: number): Plan =>
     query(step(database, from, max), {
       isFiltered: true,
@@ -83,13 +87,20 @@ export function keys(call: RedisCall): Plan {
         const { cursor, found } = readStep(result, session)
         for (const key of found) {
           if (!matches(pattern, key)) continue
-          all.push(key.slice())
-          bytes += key.length + KEY_COST_BYTES
+          stepKeys.bytes(key)
+          count++
         }
+        bytes += stepKeys.length
+        if (stepKeys.length > 0) parts.push(stepKeys.take())
         session.commandBytes = bytes
-        return cursor === 0 || bytes > MAX_ALL_BYTES ? null : walk(cursor)
+        return cursor === 0 || bytes > maxBytes ? null : walk(cursor)
       },
-      reply: (out) => (bytes > MAX_ALL_BYTES ? out.error(TOO_MANY) : writeKeys(out, all)),
+      reply(out) {
+        session.commandBytes = 0
+        if (bytes > maxBytes) return out.error(TOO_MANY)
+        out.array(count)
+        out.appendAll(parts)
+      },
     })
   return walk(0)
 }

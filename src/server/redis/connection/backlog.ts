@@ -1,7 +1,8 @@
 import { ResendCredit } from '../../../consensus/node/base/resend-credit.ts'
 import type { Principal } from '../../auth/accounts.ts'
-import { commandOf, type PlanGroup, setBack } from '../planning/group.ts'
+import { commandOf, PLAN_BYTES, type PlanGroup, setBack } from '../planning/group.ts'
 import type { Plan } from '../planning/plan.ts'
+import { COPIES } from '../resp/parser.ts'
 
 /** A pipeline may be resent as a whole once for the text of a script, and for each attempt to find its keys. */
 const RESENDS = 5
@@ -25,7 +26,7 @@ export function bytesOf(plan: Plan): number {
 export class Backlog {
   readonly credit = new ResendCredit(RESENDS)
   /** The size of the store commands. */
-  bytes = 0
+  #bytes = 0
   /** The oldest plan is the last. */
   readonly #stack: Waiting[] = []
 
@@ -33,12 +34,17 @@ export class Backlog {
     return this.#stack.length === 0
   }
 
+  /** The memory of the plans, in bytes. */
+  get heldBytes(): number {
+    return COPIES * this.#bytes + PLAN_BYTES * this.#stack.length
+  }
+
   /** Adds plans that are older than all others. */
   prepend(plans: readonly Plan[], principal: Principal | null, isResend = false): void {
     for (let at = plans.length - 1; at >= 0; at--) {
       const plan = plans[at] as Plan
       this.#stack.push({ plan, principal, isResend, startsGroup: false })
-      this.bytes += bytesOf(plan)
+      this.#bytes += bytesOf(plan)
     }
   }
 
@@ -61,7 +67,7 @@ export class Backlog {
       const isPaid = cost <= this.credit.bytes || (isFirst && group.isEmpty)
       if (!isPaid || !group.add(plan, principal)) return
       this.credit.spend(cost)
-      this.bytes -= bytesOf(plan)
+      this.#bytes -= bytesOf(plan)
       this.#stack.pop()
     }
   }
@@ -69,9 +75,9 @@ export class Backlog {
   /** Applies {@link setBack} to the plans behind the oldest one. */
   setBack(): void {
     for (const waiting of this.#stack.slice(0, -1)) {
-      this.bytes -= bytesOf(waiting.plan)
+      this.#bytes -= bytesOf(waiting.plan)
       waiting.plan = setBack(waiting.plan)
-      this.bytes += bytesOf(waiting.plan)
+      this.#bytes += bytesOf(waiting.plan)
     }
   }
 }

@@ -3,33 +3,42 @@ import type { Duplex } from 'node:stream'
 import { ErrorCode } from '../../../consensus/base/errors.ts'
 import type { Runtime, Timer } from '../../../consensus/base/runtime.ts'
 import { plainHost } from '../../../consensus/node/base/addresses.ts'
+import { CONNECTION_BYTES, type Holder, type MemoryBudget } from '../../../consensus/node/base/memory-budget.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { CallContext, Port } from '../planning/call.ts'
 import { CallRecorder, PendingCall } from '../planning/call-recorder.ts'
 import { planOf } from '../planning/execute.ts'
 import type { FollowUp, PlanGroup } from '../planning/group.ts'
 import { alone, type Plan, refused } from '../planning/plan.ts'
-import { type Args, Parser, RespProtocolError, SKIPPED } from '../resp/parser.ts'
+import {
+  type Args,
+  CHUNK_BYTES,
+  COPIES,
+  MAX_COMMAND_BYTES,
+  Parser,
+  RespProtocolError,
+  SKIPPED,
+} from '../resp/parser.ts'
 import { RedisSession, type Wire } from '../state/session.ts'
 import type { Flight } from './flight.ts'
+import { Output } from './output.ts'
 import { Pipeline } from './pipeline.ts'
 import type { Requesters } from './requesters.ts'
 
-/** Input is buffered while a group is in flight; beyond this many bytes, the socket is paused. */
-const MAX_WAITING_BYTES = 1 << 20
+/** While a group is in flight, up to this much input is buffered for the next one. */
+const READ_AHEAD_BYTES = 1 << 20
 
 /** While a client has this many bytes of unread replies, its next group waits. */
 const MAX_UNREAD_BYTES = 4 << 20
 
-/**
- * Many clients write a whole pipeline before they read any reply, so their input is buffered up to this limit. Beyond
- * it, the socket is paused, and a client that still reads nothing is disconnected.
- */
-const MAX_BUFFERED_BYTES = 128 << 20
-const SILENT_MS = 10_000
+/** What a connection reserves at a time for input or replies whose size it cannot know in advance. */
+const STEP_BYTES = 4 * CHUNK_BYTES
 
-/** The limit for all clients together is checked whenever one client's buffers have grown by this much. */
-const CHECK_BYTES = 1 << 20
+/** What it reserves for a large group, or for one step of a command that collects its reply. */
+const GROUP_BYTES = 1 << 20
+
+/** How long a connection that closes gracefully may take to send its output. */
+const LEAVE_MS = 10_000
 
 /** The limit on a subscriber's unread messages; beyond it, the subscriber is disconnected, as in Redis. */
 const MAX_PUSHED_BYTES = 32 << 20
@@ -64,10 +73,8 @@ export interface RedisConnectionOptions {
   readonly wrote: () => void
   /** Flushes all connections that have written. */
   readonly flush: () => void
-  /** Called when the client's buffers have grown: see {@link RedisConnection.bufferedBytes}. */
-  readonly grown: () => void
-  /** Called when the client is disconnected to free its memory. */
-  readonly unread: () => void
+  /** Called when the client is disconnected to free its memory, which has this size. */
+  readonly cutOff: (bytes: number) => void
   /** Called with an unexpected error, after which the connection closes. */
   readonly failed: (error: Error) => void
 }
@@ -75,13 +82,19 @@ export interface RedisConnectionOptions {
 /**
  * One client connection. It plans all commands received so far as one group, whenever its {@link Pipeline} accepts
  * another, and writes the replies in order.
+ *
+ * All that it holds counts towards the memory budget of the replica. It reserves a large amount before it allocates it
+ * (`#reserve`), and after each event it reports what it really holds (`#account`).
  */
 export class RedisConnection implements Wire {
   readonly session: RedisSession
   readonly #socket: ClientSocket
   readonly #options: RedisConnectionOptions
   readonly #runtime: Runtime
-  readonly #parser = new Parser()
+  readonly #budget: MemoryBudget
+  readonly #holder: Holder
+  readonly #parser: Parser
+  readonly #output: Output
   readonly #recorder: CallRecorder
   /** The contexts for the first command of a group, and for the others. */
   readonly #first: CallContext
@@ -92,17 +105,17 @@ export class RedisConnection implements Wire {
   /** Nothing is processed until the next turn of the event loop. */
   #isYielding = false
   #isWorking = false
-  #unsent: Uint8Array[] = []
   /** The replies of a partly written group. They are held back, so that no pub/sub message comes between them. */
   #begun: Uint8Array[] = []
   #begunBytes = 0
   #disconnectTimer: Timer | null = null
-  /** Disconnects the client unless it reads before the timer fires. */
-  #silence: Timer | null = null
-  /** The unsent bytes of pushed messages only. */
-  #unsentBytes = 0
-  /** The buffered bytes at the last check of the limit for all clients. */
-  #checkedBytes = 0
+  /** The rest of the replies of a group, while they wait for the budget. */
+  #unwritten: Generator<void, FollowUp | null> | null = null
+  /** Whether the next command waits for the budget. */
+  #lacksMemory = false
+  /** The size of the last reservation, including what was reserved for it before. */
+  #wantedBytes = 0
+  #isPaused = false
 
   constructor(socket: ClientSocket, options: RedisConnectionOptions) {
     this.#socket = socket
@@ -112,6 +125,10 @@ export class RedisConnection implements Wire {
     this.session.host = plainHost(socket.localAddress ?? '')
     this.session.sinceMs = this.session.lastMs = this.#runtime.now()
     const { port } = options
+    this.#budget = port.replica.budget
+    this.#holder = this.#budget.open(() => this.#cutOff())
+    this.#parser = new Parser(this.#budget.smallBytes)
+    this.#output = new Output(socket, () => this.#account())
     this.#recorder = new CallRecorder(port, this.session, options.out)
     this.#first = { session: this.session, port, isFirst: true, isQueued: false }
     this.#other = { ...this.#first, isFirst: false }
@@ -125,10 +142,15 @@ export class RedisConnection implements Wire {
       port.statistics.inputBytes += chunk.length
       if (this.session.isClosing) return
       this.session.lastMs = this.#runtime.now()
+      this.#holder.transferred(chunk.length)
       this.#parser.push(chunk)
       this.#advance()
     })
-    socket.on('drain', () => this.#advance())
+    socket.on('drain', () => {
+      this.#holder.transferred(CHUNK_BYTES)
+      this.#output.resume()
+      this.#advance()
+    })
     socket.on('end', () => {
       this.session.hasEnded = true
       this.session.endWait?.('gone')
@@ -137,76 +159,97 @@ export class RedisConnection implements Wire {
     socket.once('close', () => {
       this.session.hasEnded = true
       this.session.endWait?.('gone')
-      this.#isSilent(false)
+      this.#holder.close()
+      this.#output.clear()
       this.#guard(() => this.#pipeline.abort())
     })
   }
 
-  /** The memory held for this client, in bytes: unread output, unprocessed input, and the state of its session. */
-  get bufferedBytes(): number {
-    const output = this.#socket.writableLength + this.#begunBytes + this.#pipeline.heldBytes
-    return output + this.#parser.heldBytes + this.session.heldBytes
-  }
-
   /** Writes the pending output to the socket. */
   flush(): void {
-    const unsent = this.#unsent
-    this.#unsent = []
-    this.#unsentBytes = 0
-    if (this.#socket.destroyed || this.#socket.writableEnded) return
-    const bytes = unsent.length === 1 ? (unsent[0] as Uint8Array) : Buffer.concat(unsent)
-    this.#options.port.statistics.outputBytes += bytes.length
-    this.#socket.write(bytes)
+    if (this.#socket.destroyed || this.#socket.writableEnded) return this.#output.clear()
+    this.#options.port.statistics.outputBytes += this.#output.addedBytes
+    this.#output.flush()
     if (this.session.isClosing && !this.#isBusy) this.leave()
+    this.#account()
   }
 
   /** Sends an out-of-band message. A client that does not read its messages is disconnected. */
   push(bytes: Uint8Array): void {
+    const output = this.#output
     this.#send(bytes)
-    this.#unsentBytes += bytes.length
-    if (this.#socket.writableLength + this.#unsentBytes > MAX_PUSHED_BYTES) return this.cutOff()
-    // Output counts towards the limit for all clients once the socket has it.
-    if (this.#unsentBytes > CHECK_BYTES) this.flush()
-    this.#checkBuffered()
+    if (output.unreadBytes + output.addedBytes > MAX_PUSHED_BYTES) this.#cutOff()
+    else if (output.addedBytes > STEP_BYTES) this.flush()
+    else this.#account()
   }
 
   close(): void {
+    this.#holder.close()
     // The pending output may contain a popped element.
-    if (this.#unsent.length > 0) this.flush()
+    if (this.#output.addedBytes > 0) this.flush()
     this.session.isClosing = true
     this.#socket.destroy()
+    this.#output.clear()
   }
 
   /** Disconnects the client to free its memory. */
-  cutOff(): void {
-    this.#options.unread()
+  #cutOff(): void {
+    this.#options.cutOff(this.#heldBytes)
     this.close()
   }
 
-  #checkBuffered(): void {
-    const { bufferedBytes } = this
-    if (bufferedBytes < this.#checkedBytes) this.#checkedBytes = bufferedBytes
-    if (bufferedBytes < this.#checkedBytes + CHECK_BYTES) return
-    this.#checkedBytes = bufferedBytes
-    this.#options.grown()
+  /** The memory held for this client, in bytes: the connection, its input, commands, session and output. */
+  get #heldBytes(): number {
+    // A paused socket still reads until its own buffer is full.
+    const socketBytes = CONNECTION_BYTES + (this.#isPaused ? Math.max(this.#socket.readableLength, CHUNK_BYTES) : 0)
+    const inputBytes = this.#parser.heldBytes
+    return (
+      socketBytes +
+      inputBytes +
+      this.#pipeline.heldBytes +
+      this.session.heldBytes +
+      this.#begunBytes +
+      this.#output.heldBytes
+    )
   }
 
-  #isSilent(isSilent: boolean): void {
-    if (isSilent) this.#silence ??= this.#runtime.after(SILENT_MS, () => this.cutOff()).unref()
-    else if (this.#silence !== null) {
-      this.#silence.cancel()
-      this.#silence = null
-    }
+  /** Returns whether this much is reserved beyond what is held. If not, the connection advances when it is. */
+  #reserve(bytes: number): boolean {
+    this.#wantedBytes = bytes
+    const lackingBytes = this.#heldBytes + bytes - this.#holder.bytes
+    return lackingBytes <= 0 || this.#holder.reserve(lackingBytes, () => this.#advance())
+  }
+
+  /** Adjusts the share of the budget to what is held. It may disconnect any client, including this one. */
+  #account(): void {
+    const surplusBytes = this.#holder.bytes - this.#heldBytes
+    if (surplusBytes < 0) this.#holder.take(-surplusBytes)
+    else if (surplusBytes > 0) this.#holder.release(Math.max(surplusBytes - this.#keptBytes, 0))
+  }
+
+  /** How much of an unused reservation is kept. An unfinished request keeps it, because it could not finish without. */
+  get #keptBytes(): number {
+    const stepBytes = this.#parser.hasReservation || this.#isBuffering ? STEP_BYTES : 0
+    const bytes = this.#budget.isSpent && this.#isCollecting ? COPIES * MAX_COMMAND_BYTES : stepBytes
+    // A reservation that waits asks only for what it lacks.
+    return this.#holder.isWaiting ? Math.max(this.#wantedBytes, bytes) : bytes
+  }
+
+  /** Whether a transaction is being queued, or a command collects its reply in several steps. */
+  get #isCollecting(): boolean {
+    const { queue, commandBytes, endWait } = this.session
+    return queue !== null || (commandBytes > 0 && endWait === null)
   }
 
   #send(bytes: Uint8Array): void {
-    if (this.#unsent.length === 0) this.#options.wrote()
-    this.#unsent.push(bytes)
+    if (this.#output.addedBytes === 0) this.#options.wrote()
+    this.#output.add(bytes)
   }
 
   /** Closes the connection gracefully: pending output is sent, within the given time. */
-  leave(timeoutMs = SILENT_MS): void {
+  leave(timeoutMs = LEAVE_MS): void {
     this.session.isClosing = true
+    this.#output.resume(Number.POSITIVE_INFINITY)
     closeGracefully(this.#socket, timeoutMs, this.#runtime)
   }
 
@@ -227,7 +270,7 @@ export class RedisConnection implements Wire {
   /** Ignores further input, and closes the connection once the commands in progress have their replies. */
   #closeWhenIdle(): void {
     this.session.isClosing = true
-    if (!this.#isBusy && this.#unsent.length === 0 && this.#socket.writable) this.leave()
+    if (!this.#isBusy && this.#output.addedBytes === 0 && this.#socket.writable) this.leave()
   }
 
   #advance(): void {
@@ -243,6 +286,7 @@ export class RedisConnection implements Wire {
       const { out, failed } = this.#options
       failed(error as Error)
       this.#pipeline.abort()
+      this.#unwritten = null
       this.session.isClosing = true
       out.rewind(0)
       out.error(`ERR internal: ${(error as Error).message}`)
@@ -254,19 +298,23 @@ export class RedisConnection implements Wire {
   #processInput(): void {
     if (this.#isWorking) return
     this.#isWorking = true
+    this.#lacksMemory = false
     let endMs = Number.POSITIVE_INFINITY
     try {
       // Stop if the socket is not writable: later commands would run as if the earlier ones had succeeded.
       while (!this.#isYielding && this.#socket.writable && this.#mayAddReplies) {
         const { first } = this.#pipeline
-        if (first?.response !== undefined) this.#reply(first)
+        if (this.#unwritten !== null) {
+          if (!this.#reserve(STEP_BYTES)) break
+          this.#write(this.#unwritten)
+        } else if (first?.response !== undefined) this.#reply(first)
         else if (this.#submitNext()) continue
         else break
         if (this.#isYielding || this.session.isClosing) continue
         // The group did not wait for the replica, so nothing else bounds how many such groups this turn would process.
         const nowMs = this.#runtime.now()
         endMs = Math.min(endMs, nowMs + TURN_MS)
-        if (nowMs >= endMs) this.#inNextTurn(() => {})
+        if (nowMs >= endMs) this.#inNextTurn()
       }
     } finally {
       this.#isWorking = false
@@ -274,12 +322,11 @@ export class RedisConnection implements Wire {
     this.#read()
   }
 
-  /** Processes no input until the next turn of the event loop, and runs `act` first then. */
-  #inNextTurn(act: () => void): void {
+  /** Processes no input until the next turn of the event loop. */
+  #inNextTurn(): void {
     this.#isYielding = true
     this.#runtime.soon(() => {
       this.#isYielding = false
-      this.#guard(act)
       this.#advance()
     })
   }
@@ -288,38 +335,89 @@ export class RedisConnection implements Wire {
    * A blocking command that has started always continues: it holds a position in a queue, and others wait behind it.
    */
   get #mayAddReplies(): boolean {
-    return this.#socket.writableLength < MAX_UNREAD_BYTES || this.session.endWait !== null
+    return !this.#isUnread || this.session.endWait !== null || this.#unwritten !== null
+  }
+
+  /** Whether the client must read before it gets more replies. The socket then emits `drain` when it has. */
+  get #isUnread(): boolean {
+    const { unreadBytes } = this.#output
+    return (
+      unreadBytes > 0 && unreadBytes >= (this.#budget.isSpent ? this.#socket.writableHighWaterMark : MAX_UNREAD_BYTES)
+    )
+  }
+
+  /**
+   * Whether much input waits, and more must be read nevertheless. Many clients write a whole pipeline before they read
+   * any reply, and the disconnect of a blocked client is noticed only if its socket is being read.
+   */
+  get #isBuffering(): boolean {
+    return this.#hasMuchInput && (this.#isUnread || this.session.endWait !== null)
+  }
+
+  get #hasMuchInput(): boolean {
+    return 4 * this.#parser.waiting > this.#budget.smallBytes
   }
 
   /** Resumes or pauses the socket. */
   #read(): void {
-    const isUnread = this.#socket.writableLength >= MAX_UNREAD_BYTES
-    const isIdle = !this.#isBusy && !this.#isYielding && !isUnread
+    const isWaiting = this.#lacksMemory || this.#unwritten !== null
+    const isIdle = !this.#isBusy && !this.#isYielding && !this.#isUnread && !isWaiting
     if (isIdle && this.session.hasEnded) {
       // Pending replies are flushed first.
       this.session.isClosing = true
-      if (this.#unsent.length === 0) this.leave()
+      if (this.#output.addedBytes === 0) this.leave()
     }
-    // The disconnect of a blocked client is noticed only if its socket is still being read.
-    const isKept = isUnread || this.session.endWait !== null
-    const max = isKept ? MAX_BUFFERED_BYTES : MAX_WAITING_BYTES
-    const isTooMuch = this.#parser.waiting >= max
-    // An incomplete command may be longer than the buffer limit.
-    if (isIdle || !isTooMuch) this.#socket.resume()
-    else this.#socket.pause()
-    this.#isSilent(isUnread && isTooMuch)
-    this.#checkBuffered()
+    if (isIdle) this.#holder.cancel()
+    const isPaused = !isIdle && !this.#mayReadAhead(isWaiting)
+    if (isPaused && !this.#isPaused) this.#socket.pause()
+    if (!isPaused && this.#isPaused) this.#socket.resume()
+    this.#isPaused = isPaused
+    this.#account()
   }
 
-  /** Passes the next group to the pipeline. Returns false if there is none, or if the pipeline accepts none. */
+  /** @param isWaiting whether the connection waits for the budget */
+  #mayReadAhead(isWaiting: boolean): boolean {
+    if (!this.#hasMuchInput) return true
+    if (isWaiting) return false
+    if (this.#isBuffering) return this.#reserve(CHUNK_BYTES)
+    return this.#parser.waiting < READ_AHEAD_BYTES && this.#budget.hasSpareRoom
+  }
+
+  /** Passes the next group to the pipeline. Returns false if there is none, or if it must wait. */
   #submitNext(): boolean {
     const pipeline = this.#pipeline
+    if (!this.#mayCollect) return false
     const group = pipeline.nextGroup()
     if (group === null) return false
     if (pipeline.backlog.isEmpty) this.#addInput(group, pipeline.first === undefined)
     if (group.isEmpty) return false
-    pipeline.submit(group, this.#options.requesters.of(this.session))
+    const roomBytes = pipeline.roomFor(group)
+    if (roomBytes > 0 && !this.#reserve(group.heldBytes + roomBytes)) {
+      this.#lacksMemory = true
+      pipeline.backlog.prepend(group.plans, group.principal)
+      return false
+    }
+    pipeline.submit(group, this.#options.requesters.of(this.session), roomBytes)
     return true
+  }
+
+  /** While the budget is spent, a large session needs a reservation to grow. A blocked client never waits for one. */
+  get #mayCollect(): boolean {
+    const { session } = this
+    if (!this.#budget.isSpent || session.heldBytes <= this.#budget.smallBytes || session.endWait !== null) return true
+    const hasNext = this.#pipeline.first === undefined && (this.#parser.waiting > 0 || !this.#pipeline.backlog.isEmpty)
+    // The parser asks for the memory of a large command.
+    if (!hasNext || this.#parser.hasReservation || this.#parser.lackingBytes > 0) return true
+    this.#lacksMemory = !this.#reserve(GROUP_BYTES)
+    return !this.#lacksMemory
+  }
+
+  /** The memory that the next group may take. While the budget is spent, groups without a reservation are small. */
+  get #groupRoom(): number {
+    const { isSpent, smallBytes } = this.#budget
+    if (!isSpent) return Number.POSITIVE_INFINITY
+    const isOwnCommand = this.#parser.hasReservation || this.#parser.lackingBytes > 0
+    return !isOwnCommand && this.#hasMuchInput && this.#reserve(GROUP_BYTES) ? GROUP_BYTES : smallBytes / 2
   }
 
   /** @param isFirst the commands before the group have their replies */
@@ -327,14 +425,17 @@ export class RedisConnection implements Wire {
     const { session } = this
     if (isFirst && group.isEmpty) session.commandBytes = 0
     const { backlog } = this.#pipeline
-    const [restBytes, oldBytes] = [this.#parser.waiting - MAX_WAITING_BYTES, group.bytes]
+    const [restBytes, oldBytes] = [this.#parser.waiting - READ_AHEAD_BYTES, group.bytes]
+    const roomBytes = this.#groupRoom
     try {
       while (!group.isFull && !session.isClosing && this.#parser.waiting > restBytes) {
         const plan = this.#nextPlan(group, isFirst && group.isEmpty)
         if (plan === null) break
-        if (group.add(plan, session.principal)) continue
-        backlog.prepend([plan], session.principal)
-        break
+        if (!group.add(plan, session.principal)) {
+          backlog.prepend([plan], session.principal)
+          break
+        }
+        if (roomBytes < Number.POSITIVE_INFINITY && group.heldBytes >= roomBytes) break
       }
     } catch (error) {
       if (!(error instanceof RespProtocolError)) throw error
@@ -348,19 +449,35 @@ export class RedisConnection implements Wire {
   #nextPlan(group: PlanGroup, isFirst: boolean): Plan | null {
     const { session } = this
     this.#parser.isUnauthenticated = !session.isAdmitted
-    const args = this.#pendingArgs ?? this.#parser.next()
+    const args = this.#pendingArgs ?? this.#parser.next() ?? this.#nextLarge(group)
     if (args === null) return null
     const call = new PendingCall()
     const context = isFirst ? this.#first : this.#other
     const plan = args === SKIPPED ? NO_REPLY : planOf(args, this.#parser.isTooLong, context, call)
     if (plan !== null) this.#recorder.enqueue(call)
     if (plan?.operations.length === 0) for (const { length } of args) group.argumentBytes += length
+    group.argumentCount += args.length
     this.#pendingArgs = plan === null ? args : null
     return plan
   }
 
+  /** Continues to parse a command that needs a reservation. Returns null if it is incomplete, or has to wait. */
+  #nextLarge(group: PlanGroup): Args | null {
+    const parser = this.#parser
+    while (parser.lackingBytes > 0) {
+      // A command with many arguments would otherwise make a reservation for each.
+      const bytes = parser.lackingBytes + (parser.hasReservation ? CHUNK_BYTES : 0)
+      this.#lacksMemory = !this.#reserve(group.heldBytes + bytes)
+      if (this.#lacksMemory) break
+      parser.allow(bytes)
+      const args = parser.next()
+      if (args !== null) return args
+    }
+    return null
+  }
+
   get #mayReply(): boolean {
-    return !this.#isWorking && !this.#isYielding && this.#socket.writable
+    return !this.#isWorking && !this.#isYielding && this.#unwritten === null && this.#socket.writable
   }
 
   #onResponse(flight: Flight): void {
@@ -384,17 +501,21 @@ export class RedisConnection implements Wire {
   #write(replies: Generator<void, FollowUp | null>): void {
     if (!this.#socket.writable) return this.#pipeline.abort()
     const { out } = this.#options
+    this.#unwritten = null
     out.version = this.session.version
     this.#recorder.resume()
     let next = replies.next()
     if (next.done !== true) {
       const end = this.#runtime.now() + TURN_MS
       do next = replies.next()
-      while (next.done !== true && this.#runtime.now() < end)
+      while (next.done !== true && out.length < GROUP_BYTES && this.#runtime.now() < end)
     }
     this.#begunBytes += out.length
     if (out.length > 0) this.#begun.push(out.take())
-    if (next.done !== true) return this.#inNextTurn(() => this.#write(replies))
+    if (next.done !== true) {
+      this.#unwritten = replies
+      return this.#inNextTurn()
+    }
     this.#begunBytes = 0
     for (const bytes of this.#begun.splice(0)) this.#send(bytes)
     if (next.value !== null) this.#recorder.lap()

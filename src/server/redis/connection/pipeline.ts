@@ -51,6 +51,7 @@ export class Pipeline {
   /** The totals of the flights. */
   #plans = 0
   #commandBytes = 0
+  #groupBytes = 0
   #resultBytes = 0
   #writes = 0
   /** The moving average of the result bytes per plan. */
@@ -82,11 +83,9 @@ export class Pipeline {
     return !this.#signal.aborted && (this.#flights.length > 0 || !this.backlog.isEmpty)
   }
 
-  /** The memory of the commands and results that wait behind the first group, in bytes. */
+  /** The memory of the planned commands, and of their results or what is expected of those, in bytes. */
   get heldBytes(): number {
-    const { first } = this
-    const firstBytes = first === undefined ? 0 : first.group.heldBytes + first.resultBytes
-    return this.backlog.bytes + this.#commandBytes + this.#resultBytes - firstBytes
+    return this.backlog.heldBytes + this.#groupBytes + this.#resultBytes
   }
 
   /** Starts the next group with the plans of the backlog. Returns null if no group may be submitted now. */
@@ -100,8 +99,22 @@ export class Pipeline {
     return group
   }
 
-  /** Submits the group from {@link nextGroup}, or returns its plans to the backlog if it must wait. */
-  submit(group: PlanGroup, requester: Requester): void {
+  /**
+   * The room that a group should have in the memory budget before it is submitted, in bytes. The replica makes a large
+   * result wait for the budget, unless it is that of a read in the log, which cannot be repeated later.
+   */
+  roomFor(group: PlanGroup): number {
+    const { budget } = this.#port.replica
+    if (!group.needsLog || budget.hasReplyRoom || !group.plans.some(({ reads }) => reads)) return 0
+    const bytes = this.#estimate(group)
+    return bytes > budget.smallBytes ? bytes : 0
+  }
+
+  /**
+   * Submits the group from {@link nextGroup}, or returns its plans to the backlog if it must wait.
+   * @param roomBytes what is reserved for its results
+   */
+  submit(group: PlanGroup, requester: Requester, roomBytes = 0): void {
     const mayOverlap = this.#port.replica.isWideArea && group.mayOverlap && this.#repeats !== 'large'
     this.#repeats = null
     if (!mayOverlap || !this.#chooseRoute(group)) {
@@ -113,7 +126,9 @@ export class Pipeline {
       this.backlog.prepend(group.plans, group.principal)
       return this.#recallAll(true)
     }
-    this.#send(new Flight(group), requester)
+    const flight = new Flight(group)
+    flight.resultBytes = this.#isDraining ? roomBytes : Math.min(this.#estimate(group), MAX_RESULT_BYTES)
+    this.#send(flight, requester)
   }
 
   get #hasQuorumReads(): boolean {
@@ -132,7 +147,6 @@ export class Pipeline {
   #send(flight: Flight, { acceptsLargeReplies, credit }: Requester): void {
     const [{ group }, { replica }] = [flight, this.#port]
     flight.isQuorumRead = this.#stream === null && !group.needsLog
-    if (!this.#isDraining) flight.resultBytes = this.#estimate(group)
     this.#flights.push(flight)
     this.#count(flight, 1)
     if (group.isReady) flight.response = null
@@ -151,12 +165,12 @@ export class Pipeline {
 
   /** Predicts the size of a group's results, from the strings that it would read now and from recent results. */
   #estimate({ plans }: PlanGroup): number {
-    const { keys } = this.#port.replica
+    const { keys, budget } = this.#port.replica
     let bytes = 0
     for (const { operations } of plans) {
       for (const operation of operations) bytes += keys?.resultBytes(operation, 0, operation.length) ?? 0
     }
-    return Math.min(Math.max(bytes, Math.floor(plans.length * this.#usualBytes)), MAX_RESULT_BYTES)
+    return Math.min(Math.max(bytes, Math.floor(plans.length * this.#usualBytes)), budget.maxReplyBytes)
   }
 
   #onResponse(flight: Flight, response: GroupResponse | null): void {
@@ -249,7 +263,8 @@ export class Pipeline {
 
   #count({ group, resultBytes }: Flight, sign: 1 | -1): void {
     this.#plans += sign * group.plans.length
-    this.#commandBytes += sign * group.heldBytes
+    this.#commandBytes += sign * group.commandBytes
+    this.#groupBytes += sign * group.heldBytes
     this.#resultBytes += sign * resultBytes
     if (group.writes) this.#writes += sign
   }

@@ -15,12 +15,16 @@ import type { StoreRequests } from '../../../store/requests.ts'
 import type { Principal } from '../../auth/accounts.ts'
 import type { PutBacks } from '../blocking/put-backs.ts'
 import { discarded, failed, missing, NO_TIME, notDone, OUT_OF_MEMORY, RedisError } from '../resp/errors.ts'
+import { COPIES, COST_BYTES } from '../resp/parser.ts'
 import type { CallRecorder } from './call-recorder.ts'
 import { asOne, type Plan, replyOf } from './plan.ts'
 
 /** A group is closed at this many commands or bytes; later commands go into the next group. */
 const MAX_COMMANDS = 4096
 const MAX_BYTES = 1 << 20
+
+/** The memory of a plan, without its arguments: its closures, its statistics and its profile. */
+export const PLAN_BYTES = 512
 
 /** This retry of a script with undeclared keys may access all keys, so it is the last one. */
 const LAST_RETRY = 3
@@ -50,6 +54,8 @@ export class PlanGroup {
   principal: Principal | null = null
   /** The size of the arguments of the plans without a store command, which they may keep until their replies. */
   argumentBytes = 0
+  /** The number of arguments of all plans. */
+  argumentCount = 0
   readonly plans: Plan[] = []
   readonly commands: Uint8Array[] = []
   /** The replica fills in the profile of each store command that it executes. */
@@ -82,9 +88,14 @@ export class PlanGroup {
     return this.#bytes
   }
 
-  /** The memory of the commands, in bytes. */
-  get heldBytes(): number {
+  /** The size of the commands, in bytes. */
+  get commandBytes(): number {
     return this.#bytes + this.argumentBytes
+  }
+
+  /** The memory of the commands until they have their replies, in bytes. */
+  get heldBytes(): number {
+    return COPIES * this.#bytes + this.argumentBytes + COST_BYTES * this.argumentCount + PLAN_BYTES * this.plans.length
   }
 
   get writes(): boolean {

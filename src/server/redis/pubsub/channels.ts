@@ -1,4 +1,5 @@
 import type { Runtime } from '../../../consensus/base/runtime.ts'
+import type { Holder, MemoryBudget } from '../../../consensus/node/base/memory-budget.ts'
 import { effortOf, matches } from '../../../store/base/glob.ts'
 import { type RespVersion, RespWriter } from '../../../store/encoding/resp-writer.ts'
 import { Role } from '../../../store/encoding/roles.ts'
@@ -68,10 +69,11 @@ export class Channels {
   #spentMs: number | null = null
   /** The messages that wait for a later turn, in order. */
   readonly #waiting = new Set<Message>()
-  #waitingBytes = 0
+  readonly #waitingMemory: Holder
 
   /** @param flush sends what was delivered in a later turn */
-  constructor(runtime: Runtime, flush: () => void) {
+  constructor(runtime: Runtime, budget: MemoryBudget, flush: () => void) {
+    this.#waitingMemory = budget.open()
     this.#runtime = runtime
     this.#flush = flush
   }
@@ -149,9 +151,9 @@ export class Channels {
       payload: typeof payload === 'function' ? payload : Buffer.from(payload),
       about: about === null ? null : Buffer.from(about),
     }
-    if (this.#waitingBytes + bytesOf(message) > MAX_WAITING_BYTES) return 0
+    if (this.#waitingMemory.bytes + bytesOf(message) > MAX_WAITING_BYTES) return 0
     this.#waiting.add(message)
-    this.#waitingBytes += bytesOf(message)
+    this.#waitingMemory.take(bytesOf(message))
     return this.count(kind, channel.toString('latin1'))
   }
 
@@ -170,7 +172,7 @@ export class Channels {
     for (const message of this.#waiting) {
       if ((this.#spentMs ?? 0) >= TURN_MS) break
       this.#waiting.delete(message)
-      this.#waitingBytes -= bytesOf(message)
+      this.#waitingMemory.release(bytesOf(message))
       this.#deliverTimed(message)
     }
     this.#flush()

@@ -17,6 +17,12 @@ export const MAX_NAME_BYTES = 1024
 /** The approximate memory overhead of an argument, or of any other item stored for a client. */
 export const COST_BYTES = 100
 
+/** A command is in memory this many times: as input, as a command of the store, and in a batch of the replica. */
+export const COPIES = 3
+
+/** Node reads at most this much from a socket at a time. */
+export const CHUNK_BYTES = 64 << 10
+
 /** The maximum argument length that Redis reads. */
 const MAX_BULK_BYTES = 512 << 20
 
@@ -44,6 +50,12 @@ const ZERO = 0x30
 
 const NOTHING: Buffer = Buffer.alloc(0)
 
+/** Input that the parser has not looked at. */
+interface Chunk {
+  readonly bytes: Buffer
+  next: Chunk | null
+}
+
 /** The input is not valid RESP, so the start of the next command cannot be found. */
 export class RespProtocolError extends Error {
   constructor(message: string) {
@@ -54,12 +66,23 @@ export class RespProtocolError extends Error {
 /**
  * Parses one client's commands from arbitrarily split chunks: RESP arrays (identical in RESP2 and RESP3) and inline
  * commands. Complete commands are parsed in place; incomplete ones are copied once.
+ *
+ * A command declares the number of its arguments, and the length of each, before their bytes. So the parser stops
+ * before a large command takes any memory, until the caller has reserved that: see {@link lackingBytes}.
  */
 export class Parser {
   /** An unauthenticated client may send only short commands. */
   isUnauthenticated = false
   /** The command last returned by {@link next} exceeded the limits, and its arguments are truncated. */
   isTooLong = false
+  readonly #freeBytes: number
+  /** The memory that the current command has declared so far, and how much is reserved for it. */
+  #declaredBytes = 0
+  #reservedBytes = 0
+  #firstChunk: Chunk | null = null
+  #lastChunk: Chunk | null = null
+  #chunks = 0
+  #chunkBytes = 0
   #bytes = NOTHING
   #at = 0
   #end = 0
@@ -73,20 +96,59 @@ export class Parser {
   #length = -1
   #size = 0
   #drops = false
+  /** The empty commands that the current call of {@link next} has skipped. */
+  #skipped = 0
+
+  /** @param freeBytes the memory that a command may take without a reservation */
+  constructor(freeBytes = Number.POSITIVE_INFINITY) {
+    this.#freeBytes = freeBytes
+  }
 
   /** The number of bytes received but not yet parsed. */
   get waiting(): number {
-    return this.#end - this.#at
+    return this.#end - this.#at + this.#chunkBytes
   }
 
-  /** The memory of the input that is not yet a complete command, in bytes. */
+  /** The memory of the input that is not yet a complete command, including what is reserved for it, in bytes. */
   get heldBytes(): number {
-    return this.waiting + Math.min(this.#size, MAX_COMMAND_BYTES) + COST_BYTES * this.#args.length
+    const queuedBytes = this.#chunkBytes + 2 * COST_BYTES * this.#chunks
+    // A reservation includes the buffer of a large argument.
+    if (this.hasReservation) return this.#reservedBytes + Math.min(this.#bytes.length, 2 * CHUNK_BYTES) + queuedBytes
+    return (this.lackingBytes > 0 ? 0 : this.#declaredBytes) + this.#bytes.length + queuedBytes
+  }
+
+  /** If this is not 0, {@link next} cannot go on until the caller has reserved this much and called {@link allow}. */
+  get lackingBytes(): number {
+    return this.#declaredBytes <= this.#freeBytes ? 0 : Math.max(this.#declaredBytes - this.#reservedBytes, 0)
+  }
+
+  /** Whether a command that has a reservation is incomplete. */
+  get hasReservation(): boolean {
+    return this.#reservedBytes > 0
+  }
+
+  get #isReadingLarge(): boolean {
+    return this.#length > CHUNK_BYTES && !this.#drops && this.lackingBytes === 0
+  }
+
+  /** Lets the current command take this much more memory. */
+  allow(bytes: number): void {
+    this.#reservedBytes += bytes
   }
 
   /** Appends a chunk, and takes ownership of it. */
-  push(chunk: Buffer): void {
-    const rest = this.waiting
+  push(bytes: Buffer): void {
+    if (this.waiting === 0) return this.#append(bytes)
+    const chunk = { bytes, next: null }
+    if (this.#lastChunk === null) this.#firstChunk = chunk
+    else this.#lastChunk.next = chunk
+    this.#lastChunk = chunk
+    this.#chunks++
+    this.#chunkBytes += bytes.length
+  }
+
+  #append(chunk: Buffer): void {
+    const rest = this.#end - this.#at
     if (rest === 0) {
       this.#bytes = chunk
       this.#at = this.#searched = 0
@@ -101,7 +163,9 @@ export class Parser {
 
   /** Arguments that were read stay where they are: only the rest moves. */
   #move(rest: number, more: number): void {
-    const larger = Buffer.allocUnsafe(2 * (rest + more))
+    const larger = Buffer.allocUnsafe(
+      this.#isReadingLarge ? this.#length + Math.max(more, CHUNK_BYTES) : 2 * rest + more,
+    )
     this.#bytes.copy(larger, 0, this.#at, this.#end)
     this.#bytes = larger
     this.#searched = Math.max(0, this.#searched - this.#at)
@@ -110,11 +174,30 @@ export class Parser {
     this.#isOwn = true
   }
 
-  /** Returns the next command, {@link SKIPPED}, or null if it is incomplete. Throws a {@link RespProtocolError}. */
+  /**
+   * Returns the next command, {@link SKIPPED}, or null if it is incomplete or lacks memory. Throws a
+   * {@link RespProtocolError}.
+   */
   next(): Args | null {
-    for (let skipped = 0; this.#missing === 0; skipped++) {
+    this.#skipped = 0
+    for (;;) {
+      const args = this.#parse()
+      // An idle connection must not retain the buffer of its last command.
+      if (this.#at === this.#end) this.#append(NOTHING)
+      const chunk = this.#firstChunk
+      if (args !== null || chunk === null || this.lackingBytes > 0) return args
+      this.#firstChunk = chunk.next
+      if (chunk.next === null) this.#lastChunk = null
+      this.#chunks--
+      this.#chunkBytes -= chunk.bytes.length
+      this.#append(chunk.bytes)
+    }
+  }
+
+  #parse(): Args | null {
+    for (; this.#missing === 0; this.#skipped++) {
       if (this.#at === this.#end) return null
-      if (skipped === MAX_SKIPPED) return SKIPPED
+      if (this.#skipped >= MAX_SKIPPED) return SKIPPED
       if (this.#bytes[this.#at] !== STAR) {
         const line = this.#line()
         if (line === null) return null
@@ -127,6 +210,7 @@ export class Parser {
         throw new RespProtocolError('unauthenticated multibulk length')
       // An empty array is skipped.
       this.#missing = Math.max(0, count)
+      this.#declaredBytes = COST_BYTES * Math.min(this.#missing, MAX_KEPT_ARGUMENTS)
     }
     for (; this.#missing > 0; this.#missing--) if (!this.#argument()) return null
     return this.#complete(this.#args)
@@ -135,7 +219,7 @@ export class Parser {
   #complete(args: Buffer[]): Args {
     this.isTooLong = this.#drops
     this.#args = []
-    this.#size = 0
+    this.#size = this.#declaredBytes = this.#reservedBytes = 0
     this.#drops = false
     return args
   }
@@ -155,9 +239,11 @@ export class Parser {
       this.#drops ||= this.#size > MAX_COMMAND_BYTES || this.#args.length === MAX_KEPT_ARGUMENTS
       // The length includes the trailing CRLF.
       this.#length = length + 2
+      if (!this.#drops) this.#declaredBytes += COPIES * length
     }
+    if (this.#declaredBytes > this.#freeBytes && this.#declaredBytes > this.#reservedBytes) return false
     if (this.#drops) {
-      const dropped = Math.min(this.#length, this.waiting)
+      const dropped = Math.min(this.#length, this.#end - this.#at)
       this.#at += dropped
       this.#length -= dropped
       if (this.#length > 0) return false

@@ -7,7 +7,7 @@ const test = suite('the memory budget')
 
 const MIB = 1 << 20
 
-/** A budget of 96 MiB, of which 40 MiB are shared and 8 MiB are the overdraft. */
+/** A budget of 96 MiB, of which 32 MiB are shared. */
 function setUp() {
   const time = new VirtualTime()
   const clock = { soon: (act: () => void) => time.after(0, act), after: time.after.bind(time) }
@@ -29,7 +29,7 @@ function setUp() {
 
 test('reservations wait in order of arrival, and a later one that would fit does not overtake', async () => {
   const { budget, connect, ask, pass } = setUp()
-  const [full, overdrawer] = [connect('full', 38), connect('overdrawer')]
+  const [full, overdrawer] = [connect('full', 30), connect('overdrawer')]
   assert.ok(ask('overdrawer', overdrawer, 3))
   assert.not.ok(ask('a', connect('a'), 8))
   full.release(4 * MIB)
@@ -60,7 +60,7 @@ test('half-read requests complete one after another, and none is disconnected', 
 
 test('a small holder and one largest reply have room while large requests wait', async () => {
   const { budget, connect, ask, pass } = setUp()
-  connect('full', 40)
+  connect('full', 32)
   assert.ok(ask('overdrawer', connect('overdrawer'), 4))
   assert.not.ok(ask('large', connect('large'), 1))
   const [reply, next] = [budget.open(), budget.open()]
@@ -123,8 +123,8 @@ test('idle connections leave room for requests', () => {
   const { budget, connect, ask } = setUp()
   let count = 0
   for (; budget.hasConnectionRoom; count++) connect('idle')
-  assert.is(count, 4096)
-  assert.ok(ask('large', connect('large'), 4))
+  assert.is(count, 3584)
+  assert.ok(ask('large', connect('large'), 3))
   assert.not.ok(budget.isSpent)
 })
 

@@ -30,7 +30,7 @@ function client(id = 0, server = servers[id] as RedisServer): Client {
 }
 
 test.before(async () => {
-  replicas = await Replicas.open({ count: 3 })
+  replicas = await Replicas.open({ count: 3, availableMemoryBytes: 1 << 30 })
   servers = await Promise.all([0, 1, 2].map((id) => serve(id)))
   guarded = await serve(0, { secret: SECRET })
 })
@@ -169,24 +169,6 @@ test('replies to a pipeline that is written completely before anything is read',
   for await (const chunk of socket) length += chunk.length
   clearTimeout(limit)
   assert.is(length, count * ('$100\r\n\r\n'.length + 100))
-})
-
-test('disconnects the client with the most unread output when the total limit is exceeded', async () => {
-  const lines: object[] = []
-  const logger = { info: () => {}, error: () => {}, warn: (fields: object) => void lines.push(fields) }
-  const own = await serve(0, { logger })
-  await client(0, own).ask(`set long ${'x'.repeat(60_000)}`)
-  const silent = [0, 1, 2].map(() => client(0, own))
-  const pings = Buffer.from('ping\r\n'.repeat(200_000))
-  for (const one of silent) {
-    one.pause()
-    one.write('get long\r\n'.repeat(1000))
-    for (let i = 0; i < 85; i++) one.write(pings)
-  }
-  await until(() => lines.length > 0, 'a line in the log')
-  assert.is(await client(0, own).ask('ping'), '+PONG')
-  for (const one of silent) one.close()
-  await own.close()
 })
 
 test('refuses connections beyond its limit, with an error', async () => {

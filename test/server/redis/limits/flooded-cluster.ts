@@ -22,7 +22,7 @@ export function times(count: number, word: (at: number) => string): string[] {
 /** Runs the cluster for the duration of the suite, and closes the clients after each test. */
 export function useCluster(test: Test): void {
   test.before(async () => {
-    replicas = await Replicas.open({ count: 3, machine: () => new KeyValueStore() })
+    replicas = await Replicas.open({ count: 3, machine: () => new KeyValueStore(), availableMemoryBytes: 1 << 30 })
     servers = await Promise.all([0, 1].map((id) => serveRedis(replicas.replica(id), { host: '127.0.0.1', port: 0 })))
   })
   test.after.each(async () => {

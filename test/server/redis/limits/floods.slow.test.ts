@@ -1,6 +1,5 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { until } from '../../../support/until.ts'
 import { encodeCommand } from '../compatibility/conversation.ts'
 import { client, times, useCluster } from './flooded-cluster.ts'
 
@@ -18,20 +17,5 @@ test('limits the patterns of all clients together, because each message is compa
   assert.match(replies[0] as string, /psubscribe/)
   assert.match(replies[3] as string, /^-ERR subscription limit reached/)
 })
-
-const LARGE = 'v'.repeat(1_000_000)
-
-for (const [what, count, input] of [
-  ['queued commands', 20, `multi\r\n${encodeCommand(['set', 'k', LARGE]).repeat(15)}`],
-  ['incomplete commands', 24, `*130000\r\n${'$0\r\n\r\n'.repeat(129_999)}`],
-  ['replies to a transaction', 1, `multi\r\n${'command\r\n'.repeat(20_000)}exec\r\n`],
-] as const) {
-  test(`counts ${what} towards the memory limit for all clients`, async () => {
-    const greedy = Array.from({ length: count }, () => client())
-    for (const one of greedy) one.write(input)
-    await until(() => greedy.some(({ isClosed }) => isClosed), 'a client to be disconnected')
-    assert.is(await client().ask('ping'), '+PONG')
-  })
-}
 
 test.run()

@@ -7,6 +7,7 @@ import { OWN_CLUSTER_VERSION } from '../../../../src/consensus/protocol/cluster-
 import { Channels } from '../../../../src/server/redis/pubsub/channels.ts'
 import { Notices } from '../../../../src/server/redis/pubsub/notices.ts'
 import type { StoreRequests } from '../../../../src/store/requests.ts'
+import { FakeRequests } from '../../../support/clusters/fake-requests.ts'
 
 const test = suite('notices between Redis ports')
 
@@ -30,8 +31,10 @@ function open(up: Set<number>, hosts = '127.0.0.') {
       return () => {}
     },
   }
-  const notices = new Notices(replica as StoreRequests, new Channels(systemRuntime, () => {}), ([word]) =>
-    JSON.parse(word ?? ''),
+  const notices = new Notices(
+    replica as StoreRequests,
+    new Channels(systemRuntime, new FakeRequests(0).budget, () => {}),
+    ([word]) => JSON.parse(word ?? ''),
   )
   const deliver = (from: number, ...words: readonly string[]) => {
     const parts = words.map((word) => `$${word.length}\r\n${word}\r\n`)

@@ -1,6 +1,7 @@
 import { EpaxosError, ErrorCode } from '../../../base/errors.ts'
 import type { Vector } from '../../../engine/engine.ts'
 import type { KeyHash } from '../../../engine/footprint.ts'
+import type { Allowance } from '../../../execution/allowance.ts'
 import { GroupReader } from '../../../execution/group-reader.ts'
 import { GroupKind } from '../../../execution/groups.ts'
 import type { StateMachine } from '../../../execution/machine.ts'
@@ -8,7 +9,9 @@ import { Prefetcher } from '../../../execution/prefetcher.ts'
 import { NOTHING, ResultWriter, Status } from '../../../execution/results.ts'
 import type { Read } from '../../../protocol/open-reads.ts'
 import type { MaxAllowances } from '../../base/max-allowances.ts'
+import type { Holder, MemoryBudget } from '../../base/memory-budget.ts'
 import type { Requester, Respond } from '../../base/requests.ts'
+import type { PartOptions } from '../../base/turn-part.ts'
 
 /** The maximum number of waiting reads; more are refused. A busy replica serves this many in a fraction of a second. */
 export const MAX_OPEN_READS = 1 << 16
@@ -21,6 +24,12 @@ const MAX_OPEN_BYTES = 32 << 20
  * command may read many large values.
  */
 const MAX_GROUP_WORK = 8 << 20
+
+/** While the memory budget is short, a read is first tried with this much memory, so that a large one stops early. */
+const TRIAL_MEMORY_BYTES = 1 << 20
+
+/** The response to a group whose client has left while it waited for the memory budget. */
+export const GONE = { outcome: 'refused', code: ErrorCode.closed, message: 'the client has disconnected' } as const
 
 /** A read that was submitted to the core. */
 export interface OwnedRead extends Read {
@@ -47,6 +56,8 @@ export interface ReadGroup {
   partial: boolean
   /** The executed prefix before the probe was sent, if the reads must take effect in their order; otherwise null. */
   orderedSince: Vector | null
+  /** The reservation for its results, if they were too large for what was left of the memory budget. */
+  room: Holder | null
 }
 
 /** The reads of one key that arrived in one turn (usually just one), or all queries of a turn. */
@@ -130,6 +141,7 @@ export class ReadQueue {
       open: true,
       partial: false,
       orderedSince: null,
+      room: null,
     }
     this.groups.add(group)
     this.#count += count
@@ -139,6 +151,7 @@ export class ReadQueue {
 
   close(group: ReadGroup): void {
     group.open = false
+    group.room?.close()
     if (!this.groups.delete(group)) return
     this.#count -= group.count
     this.#bytes -= group.bytes.length
@@ -153,9 +166,17 @@ export class AppliedReads {
   readonly #reader = new GroupReader()
   readonly #prefetcher: Prefetcher
   readonly #maxAllowances: MaxAllowances
+  readonly #budget: MemoryBudget
   readonly #results: ResultWriter
+  /** It is a separate writer, because a read that exceeds the allowance of a trial is not counted as refused. */
+  readonly #trialResults = new ResultWriter()
 
-  constructor(machine: StateMachine, maxAllowances: MaxAllowances) {
+  constructor({
+    machine,
+    maxAllowances,
+    memoryBudget,
+  }: Pick<PartOptions, 'machine' | 'maxAllowances' | 'memoryBudget'>) {
+    this.#budget = memoryBudget
     this.#maxAllowances = maxAllowances
     this.#results = new ResultWriter(maxAllowances.exceeded)
     this.#machine = machine
@@ -164,21 +185,22 @@ export class AppliedReads {
 
   /**
    * Applies the first `count` commands of a validated group. The rest get the status `crowded`, as do those whose entry
-   * in `reads` is not done.
+   * in `reads` is not done. Returns null if the results are large and need a reservation: see {@link awaitRoom}.
    */
   apply(
-    bytes: Uint8Array,
-    requester: Requester,
+    { bytes, requester, room }: Pick<ReadGroup, 'bytes' | 'requester' | 'room'>,
     reads: readonly StateRead[] | null,
     count = Number.POSITIVE_INFINITY,
-  ): Uint8Array {
-    const [reader, results] = [this.#reader, this.#results]
+  ): Uint8Array | null {
+    const isTrial = room === null && !this.#budget.hasReplyRoom
+    const [reader, results] = [this.#reader, isTrial ? this.#trialResults : this.#results]
     reader.reopen(bytes, 0)
     this.#prefetcher.begin(bytes)
-    const allowance = this.#maxAllowances.of(requester)
+    const max = this.#maxAllowances.of(requester)
+    const allowance = isTrial ? this.#trialOf(max) : max
     results.beginGroup(allowance.reply, requester.profiles)
     this.work = 0
-    while (reader.next()) {
+    while (reader.next() && !(isTrial && results.missing > 0)) {
       this.#prefetcher.step()
       const { commandStart, commandEnd } = reader
       const isDone = reads === null || (reads[reader.index] as StateRead).done
@@ -187,8 +209,20 @@ export class AppliedReads {
       } else results.add(Status.crowded, NOTHING)
     }
     results.endGroup()
-    return results.take()
+    const all = results.take()
+    return isTrial && results.missing > 0 ? null : all
   }
+
+  #trialOf(max: Allowance): Allowance {
+    const reply = Math.min(max.reply, this.#budget.smallBytes)
+    return { ...max, reply, memory: Math.min(max.memory, TRIAL_MEMORY_BYTES) }
+  }
+}
+
+/** Reserves room for the results of a group until it is closed. Calls `granted` when it has that, maybe at once. */
+export function awaitRoom(group: ReadGroup, budget: MemoryBudget, granted: () => void): void {
+  group.room = budget.open()
+  if (group.room.reserveReply(granted)) granted()
 }
 
 /** Wraps the callback of a group that was held or carried over: later reads may have been probed before it. */

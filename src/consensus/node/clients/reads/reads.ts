@@ -13,6 +13,8 @@ import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
 import type { UnexecutedGroup } from '../writes/proposals.ts'
 import {
   AppliedReads,
+  awaitRoom,
+  GONE,
   isOneGroup,
   MAX_OPEN_READS,
   probedLate,
@@ -40,7 +42,10 @@ const QUERIES_MS = 5
 type Needed = 'linearizable' | Vector | 'stale'
 
 interface ReadsOptions
-  extends Pick<PartOptions, 'machine' | 'maxAllowances' | 'time' | 'clock' | 'arm' | 'requestTimeoutMs'> {
+  extends Pick<
+    PartOptions,
+    'machine' | 'maxAllowances' | 'memoryBudget' | 'time' | 'clock' | 'arm' | 'requestTimeoutMs'
+  > {
   readonly core: Pick<Core, 'read' | 'readUpTo' | 'countUnwritten'> & {
     readonly executed: Pick<ExecutedSet, 'vector'>
     readonly peers: Pick<Core['peers'], 'floorMs'>
@@ -97,7 +102,7 @@ export class Reads implements TurnPart {
 
   constructor(options: ReadsOptions) {
     this.#options = options
-    this.#applied = new AppliedReads(options.machine, options.maxAllowances)
+    this.#applied = new AppliedReads(options)
     this.#queryResults = new ResultWriter(options.maxAllowances.exceeded)
   }
 
@@ -277,14 +282,18 @@ export class Reads implements TurnPart {
   run(budget: Budget): void {
     while (this.pending && !budget.spent) {
       const group = this.#ready[this.#next++] as ReadGroup
-      if (!group.open) continue
+      if (!group.open || group.room?.isWaiting === true) continue
+      const { bytes, reads, respond } = group
+      const count = this.#countInOrder(group)
+      const results = this.#applied.apply(group, reads, count)
+      budget.spend((reads.length - 1) * COMMAND_WORK + bytes.length + this.#applied.work)
+      if (results === null) {
+        this.#awaitRoom(group, this.#ready)
+        continue
+      }
       if (group.left === 0) this.counts.complete++
       else this.counts.partial++
-      const { bytes, reads, respond, requester } = group
       this.#close(group)
-      const count = this.#countInOrder(group)
-      const results = this.#applied.apply(bytes, requester, reads, count)
-      budget.spend((reads.length - 1) * COMMAND_WORK + bytes.length + this.#applied.work)
       respond({ outcome: 'done', results, precedesLaterReads: count > reads.length })
     }
     // Under constant load the list never drains, so served groups are also removed once they make up half of it.
@@ -292,6 +301,17 @@ export class Reads implements TurnPart {
     this.#ready.splice(0, this.#next)
     this.#next = 0
     this.#updateHasWork()
+  }
+
+  /** Returns a group to its list of ready ones when the memory budget has room. It does not time out meanwhile. */
+  #awaitRoom(group: ReadGroup, ready: ReadGroup[]): void {
+    const { memoryBudget, clock, arm } = this.#options
+    awaitRoom(group, memoryBudget, () => {
+      if (group.requester.signal?.aborted === true) return this.#refuse(group, GONE.code, GONE.message)
+      group.sinceMs = clock.now()
+      ready.push(group)
+      arm()
+    })
   }
 
   /**
@@ -314,10 +334,10 @@ export class Reads implements TurnPart {
     arm()
   }
 
-  /** Continues to execute a group of queries, and returns whether it has responded. */
+  /** Continues to execute a group of queries, and returns whether it is no longer ready. */
   #continueQueries(group: ReadGroup, endMs: number): boolean {
     const { bytes, respond, requester } = group
-    const { clock, maxAllowances } = this.#options
+    const { clock, maxAllowances, memoryBudget } = this.#options
     const allowance = maxAllowances.of(requester)
     const [reader, results] = [this.#queryReader, this.#queryResults]
     if (this.#currentQueries !== group) {
@@ -341,8 +361,13 @@ export class Reads implements TurnPart {
     }
     results.endGroup()
     this.#currentQueries = null
+    const all = results.take()
+    if (all.length > memoryBudget.smallBytes && group.room === null && !memoryBudget.hasReplyRoom) {
+      this.#awaitRoom(group, this.#readyQueries)
+      return true
+    }
     this.#close(group)
-    respond({ outcome: 'done', results: results.take() })
+    respond({ outcome: 'done', results: all })
     return true
   }
 
@@ -353,6 +378,10 @@ export class Reads implements TurnPart {
   poll(nowMs: number): void {
     const { requestTimeoutMs } = this.#options
     for (const group of this.#keys.groups) {
+      if (group.room?.isWaiting === true) {
+        group.sinceMs = nowMs
+        continue
+      }
       const waitedMs = nowMs - group.sinceMs
       if (waitedMs < PARTIAL_AFTER_MS) break
       // A ready group also times out if the epoch is closed, because it must read the state of the next epoch.
@@ -368,8 +397,9 @@ export class Reads implements TurnPart {
     // While the disk is full there are no turns.
     this.background()
     for (const group of this.#queries.groups) {
+      if (group.left === 0) continue
       if (nowMs - group.sinceMs < requestTimeoutMs) break
-      if (group.left > 0) this.#refuse(group, ErrorCode.timeout, 'timed out waiting for the replica to catch up')
+      this.#refuse(group, ErrorCode.timeout, 'timed out waiting for the replica to catch up')
     }
   }
 
@@ -403,6 +433,7 @@ export class Reads implements TurnPart {
 
   #reset(): void {
     this.#clearUnprobed()
+    for (const { room } of this.#queries.groups) room?.close()
     this.#ready.length = this.#readyQueries.length = this.#next = 0
     this.#currentQueries = null
   }

@@ -7,11 +7,13 @@ import { ResultBuffer } from '../../../execution/result-buffer.ts'
 import { excessError, NO_HALT } from '../../../execution/results.ts'
 import { addFootprint, addTime, callApply, isInUserCode } from '../../../execution/user-code.ts'
 import { ProtocolError } from '../../../protocol/assert.ts'
-import { ANY_REQUESTER, type GroupResponse, type Requester, type Respond, refusalBy } from '../../base/requests.ts'
+import { ANY_REQUESTER, type GroupResponse, type Respond, refusalBy } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
-import { AppliedReads, isOneGroup, MAX_OPEN_READS, ReadQueue } from './read-groups.ts'
+import { AppliedReads, awaitRoom, GONE, isOneGroup, MAX_OPEN_READS, type ReadGroup, ReadQueue } from './read-groups.ts'
 
 const REENTERED = 'invalid stale read: must not be called by a state machine or a logger, which run inside a replica'
+
+type StaleRead = Pick<ReadGroup, 'bytes' | 'respond' | 'requester' | 'room'>
 
 interface StaleReadsOptions extends PartOptions {
   /** A separate budget per turn for stale reads, so that they neither starve other work nor are starved by it. */
@@ -29,12 +31,15 @@ export class StaleReads implements TurnPart {
   readonly #applied: AppliedReads
   /** The groups that did not fit in the budget of their turn. */
   readonly #waiting = new ReadQueue('reads', MAX_OPEN_READS)
+  /** The groups whose results did not fit in the memory budget, and those of them that have room now. */
+  readonly #large = new ReadQueue('large reads', MAX_OPEN_READS)
+  readonly #granted: ReadGroup[] = []
   /** Whether a read has arrived since the last {@link run}. */
   hasWork = false
 
   constructor(options: StaleReadsOptions) {
     this.#options = options
-    this.#applied = new AppliedReads(options.machine, options.maxAllowances)
+    this.#applied = new AppliedReads(options)
   }
 
   /**
@@ -44,7 +49,7 @@ export class StaleReads implements TurnPart {
   submit(bytes: Uint8Array, respond: Respond, requester = ANY_REQUESTER): void {
     const { budget, arm } = this.#options
     this.hasWork = true
-    if (this.#waiting.groups.size === 0 && !budget.spent) return this.#serve(bytes, respond, requester)
+    if (this.#waiting.groups.size === 0 && !budget.spent) return this.#serve({ bytes, respond, requester, room: null })
     try {
       this.#waiting.add(bytes, 0, respond, requester)
       arm()
@@ -57,37 +62,56 @@ export class StaleReads implements TurnPart {
   run(): void {
     const { budget, arm } = this.#options
     budget.renew()
+    while (this.#granted.length > 0 && !budget.spent) {
+      const group = this.#granted.shift() as ReadGroup
+      this.#large.close(group)
+      if (group.requester.signal?.aborted === true) group.respond(GONE)
+      else this.#serve(group)
+    }
     for (const group of this.#waiting.groups) {
       if (budget.spent) break
       this.#waiting.close(group)
-      this.#serve(group.bytes, group.respond, group.requester)
+      this.#serve(group)
     }
-    this.hasWork = this.#waiting.groups.size > 0
+    this.hasWork = this.#waiting.groups.size + this.#granted.length > 0
     if (this.hasWork) arm()
   }
 
-  #serve(bytes: Uint8Array, respond: Respond, requester: Requester): void {
+  #serve(read: StaleRead): void {
     const { budget } = this.#options
-    let response: GroupResponse
+    let response: GroupResponse | null = null
     budget.resume()
     this.#applied.work = 0
     try {
-      response = { outcome: 'done', results: this.#results(bytes, requester) }
+      const results = this.#results(read)
+      if (results === null) this.#awaitRoom(read)
+      else response = { outcome: 'done', results }
     } catch (error) {
       response = refusalBy(error)
     }
-    budget.spend(bytes.length + this.#applied.work)
-    respond(response)
+    budget.spend(read.bytes.length + this.#applied.work)
+    if (response !== null) read.respond(response)
   }
 
-  #results(bytes: Uint8Array, requester: Requester): Uint8Array {
+  /** Throws an `EpaxosError` with code `busy` if too many groups wait. */
+  #awaitRoom({ bytes, respond, requester }: StaleRead): void {
+    const group = this.#large.add(bytes, 0, respond, requester)
+    awaitRoom(group, this.#options.memoryBudget, () => {
+      this.#granted.push(group)
+      this.hasWork = true
+      this.#options.arm()
+    })
+  }
+
+  #results(read: StaleRead): Uint8Array | null {
+    const { bytes } = read
     const reader = this.#reader
     if (!isOneGroup(reader, bytes))
       throw new EpaxosError(ErrorCode.malformed, 'malformed request: expected a list of commands, and nothing after it')
     const notReady = reader.count === 0 ? this.#options.notReady() : null
     if (notReady !== null) throw new EpaxosError(ErrorCode.notReady, notReady)
     while (reader.next()) this.#check(bytes, reader.commandStart, reader.commandEnd)
-    return this.#applied.apply(bytes, requester, null)
+    return this.#applied.apply(read, null)
   }
 
   /** Stamps the command. Throws an `EpaxosError` if it is not valid as a stale read. */
@@ -134,8 +158,9 @@ export class StaleReads implements TurnPart {
 
   /** Refuses the waiting reads. They have no effects, so clients can retry on another replica. */
   abandon(_: ErrorCode, message: string): void {
-    for (const group of [...this.#waiting.groups]) {
-      this.#waiting.close(group)
+    this.#granted.length = 0
+    for (const group of [...this.#large.groups, ...this.#waiting.groups]) {
+      group.queue.close(group)
       group.respond({ outcome: 'refused', code: ErrorCode.notReady, message })
     }
   }

@@ -2,6 +2,7 @@ import type { GroupAllowance } from '../../../execution/allowance.ts'
 import { ReusedAllowance } from '../../../execution/group-allowance.ts'
 import type { PreparedGroup } from '../../../execution/prepare-group.ts'
 import type { MaxAllowances } from '../../base/max-allowances.ts'
+import type { MemoryBudget } from '../../base/memory-budget.ts'
 import type { Entry } from './entry.ts'
 import { type GrowthGrants, UNLIMITED_GRANT } from './memory-limit.ts'
 
@@ -16,10 +17,15 @@ function usualGrowth(bytes: number, commands: number): number {
 /** Chooses the allowance of each attempt to execute a group. A result is valid until the next call. */
 export class AttemptAllowances {
   readonly #max: MaxAllowances
+  readonly #memory: MemoryBudget
+  readonly #wake: () => void
   readonly #grants: GrowthGrants
   readonly #allowance = new ReusedAllowance()
 
-  constructor(max: MaxAllowances, grants = UNLIMITED_GROWTH) {
+  /** @param wake called when an attempt that waits for the memory budget can be made */
+  constructor(max: MaxAllowances, memory: MemoryBudget, wake: () => void, grants = UNLIMITED_GROWTH) {
+    this.#memory = memory
+    this.#wake = wake
     this.#max = max
     this.#grants = grants
   }
@@ -30,6 +36,10 @@ export class AttemptAllowances {
    */
   of(entry: Entry, { count, writeCommands }: PreparedGroup, bytes: number): GroupAllowance | null {
     const { requester, remainder, stream } = entry
+    if (remainder?.lacksReplyRoom === true && entry.room === null) {
+      entry.room = this.#memory.open()
+      if (!entry.room.reserveReply(this.#wake)) return null
+    }
     if (writeCommands > 0) {
       const wanted = usualGrowth(bytes, count) + (remainder?.extraGrowth ?? 0)
       entry.grant = this.#grants.grant(wanted, remainder?.neededGrowth ?? 0, requester, stream?.likelyGrowth)
@@ -42,16 +52,27 @@ export class AttemptAllowances {
     allowance.memory = memory
     allowance.reply = reply - resultBytes
     allowance.isReplyFinal = resultBytes === 0
+    // A write of the store halts if its reply needs more. A read or another state machine would lose its result.
+    if (writeCommands === count && requester.acceptsLargeReplies && entry.room === null) this.#limitReply()
     allowance.growth = entry.grant?.bytes ?? 0
     allowance.room = entry.grant?.room ?? Number.POSITIVE_INFINITY
     allowance.stream = entry.place
     return allowance
   }
 
+  /** Allows only a small reply while the memory budget has no room for a large one. */
+  #limitReply(): void {
+    const { hasReplyRoom, smallBytes } = this.#memory
+    if (hasReplyRoom || this.#allowance.reply <= smallBytes) return
+    this.#allowance.reply = smallBytes
+    this.#allowance.isReplyFinal = false
+  }
+
   /** Ends the current attempt of an entry, which has caused this net growth. */
   release(entry: Entry, growth: number): void {
     const { grant, requester } = entry
     entry.grant = null
+    entry.releaseRoom()
     if (grant !== null) this.#grants.release(grant, growth, requester)
   }
 }

@@ -1,4 +1,5 @@
 import type { StreamPlace } from '../../../execution/allowance.ts'
+import type { Holder } from '../../base/memory-budget.ts'
 import type { GroupResponse, Requester, Respond } from '../../base/requests.ts'
 import { ResendCredit } from '../../base/resend-credit.ts'
 import type { Grant } from './memory-limit.ts'
@@ -25,6 +26,8 @@ export class Entry {
   late: Respond[] | null = null
   /** The growth that is reserved for the current attempt. */
   grant: Grant | null = null
+  /** What it holds of the memory budget: the room for a large reply, and after its execution its large results. */
+  room: Holder | null = null
   /** What is left of the group, if it has halted or waits for one that has; otherwise null. */
   remainder: Remainder | null = null
   /** Null for a group outside a stream, until it halts. */
@@ -52,6 +55,11 @@ export class Entry {
     if (this.stream === null || this.stream.name === null) return undefined
     const place = this.requester.stream
     return typeof place === 'object' && this.completed > 0 ? { ...place, number: this.first + this.completed } : place
+  }
+
+  releaseRoom(): void {
+    this.room?.close()
+    this.room = null
   }
 
   respondAll(response: GroupResponse): void {

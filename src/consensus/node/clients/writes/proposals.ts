@@ -9,6 +9,7 @@ import type { PreparedGroup } from '../../../execution/prepare-group.ts'
 import { groupEnd, Status } from '../../../execution/results.ts'
 import type { Metrics } from '../../../metrics/metrics.ts'
 import { MaxAllowances } from '../../base/max-allowances.ts'
+import { MemoryBudget } from '../../base/memory-budget.ts'
 import { ANY_REQUESTER, type Requester, type Respond } from '../../base/requests.ts'
 import type { TurnPart } from '../../base/turn-part.ts'
 import { AttemptAllowances } from './allowances.ts'
@@ -37,6 +38,7 @@ export interface ProposalsOptions extends ProposerOptions, Pick<ResendsOptions, 
   /** By default the standard limits apply, and growth is not limited. */
   readonly maxAllowances?: MaxAllowances
   readonly grants?: GrowthGrants
+  readonly memoryBudget?: MemoryBudget
 }
 
 /**
@@ -45,7 +47,7 @@ export interface ProposalsOptions extends ProposerOptions, Pick<ResendsOptions, 
  */
 export class Proposals implements TurnPart {
   readonly proposer: Proposer
-  readonly responses = new Responses()
+  readonly responses: Responses
   readonly #options: ProposalsOptions
   readonly #group = new GroupReader()
   readonly #queue: BatchQueue
@@ -54,7 +56,8 @@ export class Proposals implements TurnPart {
 
   constructor(options: ProposalsOptions) {
     this.#options = options
-    const { maxAllowances = new MaxAllowances(), grants, arm } = options
+    const { maxAllowances = new MaxAllowances(), memoryBudget = new MemoryBudget(options), grants, arm } = options
+    this.responses = new Responses(memoryBudget)
     this.proposer = new Proposer(options, {
       exceeded: maxAllowances.exceeded,
       executed: (queued, results, reports, nowMs) => this.#executed(queued, results, reports, nowMs),
@@ -64,10 +67,11 @@ export class Proposals implements TurnPart {
       },
     })
     this.#queue = this.proposer.queue
-    this.#allowances = new AttemptAllowances(maxAllowances, grants)
+    this.#allowances = new AttemptAllowances(maxAllowances, memoryBudget, arm, grants)
     this.#resends = new Resends({
       ...options,
       maxAllowances,
+      memoryBudget,
       attempt: (entry, group) => this.#attempt(entry, group),
       settle: (entry, response) => {
         this.responses.settle(entry, response)
@@ -215,6 +219,7 @@ export class Proposals implements TurnPart {
     // No later turn will send the responses. What the clients submit in return is handed over too.
     do {
       for (const [entry, group] of this.#takeUnexecuted()) {
+        entry.releaseRoom()
         if (entry.completed > 0) this.responses.done(entry, (entry.remainder as Remainder).finish(Status.deferred))
         else if (group === null) entry.respondAll(CLOSED)
         else groups.set(entry, group)
@@ -270,7 +275,10 @@ export class Proposals implements TurnPart {
 
   /** Reports all open requests as unknown, because this replica will not learn their outcome in time. */
   abandon(code: ErrorCode, message: string): void {
-    for (const entry of this.#entries) reportUnknown(entry, code, message)
+    for (const entry of this.#entries) {
+      entry.releaseRoom()
+      reportUnknown(entry, code, message)
+    }
     this.responses.joinable.clear()
   }
 

@@ -17,6 +17,8 @@ export class Remainder {
   readonly results = new MergedResults()
   /** The growth that the next command needs at least; 0 if unknown. */
   neededGrowth = 0
+  /** Whether the last attempt had too little room for a reply. */
+  lacksReplyRoom = false
   readonly #sessionId: Uint8Array
   readonly #first: number
   readonly #acknowledged: number
@@ -47,6 +49,7 @@ export class Remainder {
     const count = this.results.append(results)
     if (count > 0) this.neededGrowth = 0
     if (halt?.reason === 'growth') this.neededGrowth = halt.needed
+    if (halt?.reason !== 'order') this.lacksReplyRoom = halt?.reason === 'reply'
     if (halt?.reason !== 'order') this.#lastGrowth = Math.max(growth, 0)
     return this.#commands.slice(from, from + count).reduce((sum, { length }) => sum + LENGTH_BYTES + length, 0)
   }

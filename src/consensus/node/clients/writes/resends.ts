@@ -5,6 +5,7 @@ import { Status } from '../../../execution/results.ts'
 import type { SessionRegistry } from '../../../execution/sessions.ts'
 import { streamName } from '../../../execution/streams.ts'
 import type { MaxAllowances } from '../../base/max-allowances.ts'
+import type { MemoryBudget } from '../../base/memory-budget.ts'
 import { type GroupResponse, refusalBy } from '../../base/requests.ts'
 import { type Entry, OpenStream } from './entry.ts'
 import { Remainder } from './remainder.ts'
@@ -14,8 +15,9 @@ const TIMED_OUT = { outcome: 'refused', code: ErrorCode.busy, message: 'timed ou
 export interface ResendsOptions {
   readonly requestTimeoutMs: number
   readonly maxAllowances: MaxAllowances
+  readonly memoryBudget: MemoryBudget
   readonly sessions: Pick<SessionRegistry, 'isUsed'>
-  /** Queues an attempt. Returns false if it must wait for growth, and throws an `EpaxosError` if it is refused. */
+  /** Queues an attempt. Returns false if it must wait for room, and throws an `EpaxosError` if it is refused. */
   attempt(entry: Entry, group: Uint8Array): boolean
   /** Gives the clients of an entry their final response. */
   settle(entry: Entry, response: GroupResponse): void
@@ -128,7 +130,10 @@ export class Resends {
   /** Ends the waiting groups that are past their deadline. No attempt of theirs is in flight, so none is unknown. */
   poll(nowMs: number): void {
     for (const entry of this.parked) {
-      entry.deadlineMs = Math.max(entry.deadlineMs, (entry.stream as OpenStream).deadlineMs)
+      const stream = entry.stream as OpenStream
+      // The memory budget ends its own waits, by disconnecting the clients that cause them.
+      if (entry.room?.isWaiting === true) stream.deadlineMs = nowMs + this.#options.requestTimeoutMs
+      entry.deadlineMs = Math.max(entry.deadlineMs, stream.deadlineMs)
       if (entry.deadlineMs <= nowMs) this.giveUp(entry, TIMED_OUT)
     }
   }
@@ -147,7 +152,7 @@ export class Resends {
     return parked
   }
 
-  /** Resends or ends the first group that is not sent. Returns false if it must wait for credit or for growth. */
+  /** Resends or ends the first group that is not sent. Returns false if it must wait for credit or for room. */
   #resend(stream: OpenStream): boolean {
     const entry = stream.entries[stream.sent] as Entry
     // Once the clients are gone, or have been told that the outcome is unknown, nothing obliges the replica to go on.
@@ -166,7 +171,7 @@ export class Resends {
   #attempt(stream: OpenStream, entry: Entry): boolean {
     const remainder = entry.remainder as Remainder
     const count = Math.max(remainder.countWithin(stream.credit.bytes), stream.sent === 0 ? 1 : 0)
-    if (count === 0) return false
+    if (count === 0 || entry.room?.isWaiting === true) return false
     const group = remainder.next(count, entry.requester.stream === 'session' ? stream.acknowledged : 0)
     if (!this.#options.attempt(entry, group)) return false
     stream.credit.spend(group.length - remainder.headerBytes)
@@ -191,6 +196,9 @@ export class Resends {
   #isResponseFull({ remainder, requester }: Entry, halt: Halt | undefined): boolean {
     const { bytes } = (remainder as Remainder).results
     const needed = halt?.reason === 'reply' ? halt.needed : 0
+    const { smallBytes, hasReplyRoom } = this.#options.memoryBudget
+    // Large results must not wait here, where no client can be made to release them.
+    if (bytes > smallBytes && !hasReplyRoom) return true
     return bytes > 0 && bytes + Math.max(needed, bytes) >= this.#options.maxAllowances.of(requester).reply
   }
 
@@ -218,6 +226,10 @@ export class Resends {
     this.parkedBytes += (entry.remainder as Remainder).bytes
     const at = stream.entries.lastIndexOf(entry, stream.sent)
     if (at >= 0) stream.sent = at
+    // A later group cannot use its room before this one has run, and this one may need that room.
+    if ((entry.remainder as Remainder).lacksReplyRoom) {
+      for (const other of stream.entries) if (other.isParked && other.first > entry.first) other.releaseRoom()
+    }
     this.#stalled.add(stream)
   }
 

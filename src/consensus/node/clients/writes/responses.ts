@@ -1,5 +1,6 @@
 import type { ErrorCode } from '../../../base/errors.ts'
 import type { Budget } from '../../../execution/batch-execution.ts'
+import type { MemoryBudget } from '../../base/memory-budget.ts'
 import type { GroupResponse, Respond } from '../../base/requests.ts'
 import type { Entry } from './entry.ts'
 
@@ -15,18 +16,28 @@ export class Responses {
   /** The unfinished entries that a retry can join, by `Entry.key`. */
   readonly joinable = new Map<string, Entry>()
   /** The executed groups, and the index of the first one without a response. */
-  readonly #executed: Executed[] = []
+  readonly #executed: (Executed | null)[] = []
   #next = 0
+  readonly #memory: MemoryBudget
+
+  constructor(memory: MemoryBudget) {
+    this.#memory = memory
+  }
 
   /** The entries that have executed, and wait for {@link run}. */
   get entries(): Entry[] {
-    return this.#executed.slice(this.#next).map(({ entry }) => entry)
+    return this.#executed.slice(this.#next).map((executed) => (executed as Executed).entry)
   }
 
   /** Ends an entry with its results, which must stay valid. */
   done(entry: Entry, results: Uint8Array): void {
     if (entry.key !== null) this.joinable.delete(entry.key)
     entry.deadlineMs = Number.POSITIVE_INFINITY
+    entry.releaseRoom()
+    if (results.length > this.#memory.smallBytes) {
+      entry.room = this.#memory.open()
+      entry.room.take(results.length)
+    }
     this.#executed.push({ entry, results })
     this.pending = true
   }
@@ -35,6 +46,7 @@ export class Responses {
   settle(entry: Entry, response: GroupResponse): void {
     if (response.outcome === 'done') return this.done(entry, response.results)
     if (entry.key !== null) this.joinable.delete(entry.key)
+    entry.releaseRoom()
     entry.settleLate(response)
     entry.respondAll(response)
   }
@@ -45,7 +57,10 @@ export class Responses {
       const { entry, results } = this.#executed[this.#next] as Executed
       if (entry.late !== null) entry.settleLate({ outcome: 'done', results })
       const respond = entry.waiters.shift()
-      if (entry.waiters.length === 0) this.#next++
+      if (entry.waiters.length === 0) {
+        entry.releaseRoom()
+        this.#executed[this.#next++] = null
+      }
       if (respond === undefined) continue
       respond({ outcome: 'done', results })
       budget.spend(results.length)

@@ -7,6 +7,7 @@ import { encodeGroup } from '../../../../../src/consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../../../../src/consensus/execution/results.ts'
 import { realClock } from '../../../../../src/consensus/node/base/clock.ts'
 import { MaxAllowances } from '../../../../../src/consensus/node/base/max-allowances.ts'
+import { MemoryBudget } from '../../../../../src/consensus/node/base/memory-budget.ts'
 import type { Respond } from '../../../../../src/consensus/node/base/requests.ts'
 import type { OwnedRead } from '../../../../../src/consensus/node/clients/reads/read-groups.ts'
 import { Reads } from '../../../../../src/consensus/node/clients/reads/reads.ts'
@@ -27,6 +28,7 @@ function openReads() {
       opened.reads.submit(encodeGroup(keys.map((key) => getCommand(key))), 0, null, respond),
     reads: new Reads({
       maxAllowances: new MaxAllowances(),
+      memoryBudget: new MemoryBudget({ clock: realClock, requestTimeoutMs: 1e9 }),
       core: {
         read(reads: readonly OwnedRead[]) {
           opened.asked = reads
