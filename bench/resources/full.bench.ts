@@ -1,133 +1,238 @@
 /**
- * `npm run bench -- full`: producers that never stop fill a cluster that has a limit of 256 MiB (`EPAXOS_LIMIT_MIB`),
- * over Redis, HTTP and the client library in turn. While they keep trying, the replicas write checkpoints, and one is
- * down until the others have replaced the whole state, so that it loads a checkpoint beside its own. Then all three
- * restart while full. Fails if a replica exceeds the RSS that docs/memory.md states, or if no write works within a
- * second after a DEL. Needs Linux, and `npm run build`.
+ * `npm run bench -- full`: the peak anonymous memory of three replicas with 500 MiB of data (`EPAXOS_DATA_MIB`), in
+ * each of the {@link SHAPES} (`EPAXOS_SHAPES`, separated by commas). It has four phases:
+ *
+ * - fill: clients write the data as fast as they can;
+ * - rewrite: they replace all of it, in scattered order, while every replica writes a checkpoint;
+ * - restart: a replica is killed, loads its checkpoint and replays its journal;
+ * - catch-up: a replica misses more than the backlog holds, and installs a checkpoint under 10 MiB/s of writes.
+ *
+ * Fails if a replica exceeds the bound that docs/memory.md states. Mapped checkpoint files do not count, because the
+ * kernel reclaims them. Needs Linux, and `npm run build`.
  */
 import { readFileSync } from 'node:fs'
+import { connect, type Socket } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
-import { ask } from '../../src/cli/base/http.ts'
-import { connect } from '../../src/client/index.ts'
 import { LiveCluster, until } from '../../test/live/cluster.ts'
-import { Client } from '../../test/server/redis/compatibility/conversation.ts'
-import { until as soon } from '../../test/support/until.ts'
+import { encodeCommand } from '../../test/server/redis/compatibility/conversation.ts'
 
 const MIB = 1 << 20
-const LIMIT_MIB = Number(process.env.EPAXOS_LIMIT_MIB ?? 256)
-const MAX_RSS_MIB = 6 * LIMIT_MIB + 384
+const DATA_BYTES = Number(process.env.EPAXOS_DATA_MIB ?? 500) * MIB
 const TIMEOUT_MS = 600_000
+const SAMPLE_MS = 10
+const MAX_ATTEMPTS = 50
+const RETRY_MS = 200
 
-/** An HTTP request carries one value, so it takes a larger one to fill the cluster in about the same time. */
-const JOB = 'x'.repeat(1000)
-const BODY = Buffer.alloc(32 << 10, 'x')
+/** The values of one round trip of a client. */
+const ROUND_BYTES = MIB / 2
+/** The clients of each replica that takes writes. */
+const CLIENTS = 2
+const CATCH_UP_BYTES_PER_MS = (10 * MIB) / 1000
 
-/** Sends some writes to a replica; resolves with whether any was refused for lack of memory. */
-type Produce = () => Promise<boolean>
+/** A prime, so that its multiples visit every key once. */
+const STRIDE = 1_000_003
 
-let keys = 0
+interface Shape {
+  readonly valueBytes: number
+  /** What the memory limit counts for each value besides its bytes. */
+  readonly overheadBytes: number
+  /** The commands that write the values with these indexes. Each has a reply of one line. */
+  commands(indexes: readonly number[], value: string, replaces: boolean): string[][]
+}
 
-const PRODUCERS: Record<string, (cluster: LiveCluster, id: number) => Promise<[Produce, () => unknown]>> = {
-  async Redis(cluster, id) {
-    let client = new Client(cluster.redisPort(id))
-    const produce = async () => {
-      // A replica that is not ready disconnects its clients.
-      if (client.isClosed) client = new Client(cluster.redisPort(id))
-      client.write(`${`lpush jobs ${JOB}\r\n`.repeat(500)}echo end\r\n`)
-      await soon(() => client.isClosed || client.received.endsWith('end'), 'the replies')
-      return client.take().includes('-OOM')
+function strings(valueBytes: number): Shape {
+  const commands = (indexes: readonly number[], value: string) => indexes.map((index) => ['set', `${index}`, value])
+  return { valueBytes, overheadBytes: 86, commands }
+}
+
+const SHAPES: Record<string, Shape> = {
+  '1kB': strings(1000),
+  '32kB': strings(32_000),
+  list: {
+    valueBytes: 1000,
+    overheadBytes: 4,
+    commands: (indexes, value, replaces) => [
+      ...indexes.map(() => ['rpush', 'jobs', value]),
+      ...(replaces ? [['ltrim', 'jobs', `${indexes.length}`, '-1']] : []),
+    ],
+  },
+}
+
+class Pipeline {
+  readonly #socket: Socket
+  readonly #replies: AsyncIterator<string>
+
+  constructor(port: number) {
+    this.#socket = connect(port, '127.0.0.1').setEncoding('latin1')
+    this.#socket.on('error', () => {})
+    this.#replies = this.#socket[Symbol.asyncIterator]()
+  }
+
+  /** Resolves with null if all commands have succeeded, and otherwise with the reason. */
+  async send(commands: readonly string[][]): Promise<string | null> {
+    this.#socket.write(commands.map(encodeCommand).join(''), 'latin1')
+    let received = ''
+    while (received.split('\n').length <= commands.length) {
+      const { done, value } = await this.#replies.next().catch(() => ({ done: true, value: '' }))
+      if (done) return 'the connection was closed'
+      received += value
     }
-    return [produce, () => client.close()]
-  },
-  async HTTP(cluster, id) {
-    const target = { url: cluster.url(id), timeoutMs: TIMEOUT_MS }
-    const put = async () => (await ask(target, 'PUT', `/kv/${keys++}`, BODY)).status
-    const produce = async () => (await Promise.all(Array.from({ length: 16 }, put))).includes(507)
-    return [produce, () => {}]
-  },
-  async library(cluster, id) {
-    const db = await connect([cluster.url(id)], { learn: false })
-    const put = () => db.put(`${keys++}`, JOB).catch(({ code }) => code)
-    return [async () => (await Promise.all(Array.from({ length: 500 }, put))).includes('memory_full'), () => db.close()]
-  },
+    return /^-.*/m.exec(received)?.[0] ?? null
+  }
+
+  close(): void {
+    this.#socket.destroy()
+  }
 }
 
-const rows: Record<string, string | number>[] = []
-for (const [name, open] of Object.entries(PRODUCERS)) {
-  if ((process.env.EPAXOS_PRODUCER ?? name) !== name) continue
-  // The backlog is small, so that a replica that was down needs a checkpoint.
-  const limits = ['--memory-limit-bytes', `${LIMIT_MIB * MIB}`, '--backlog-limit-bytes', `${(LIMIT_MIB * MIB) / 2}`]
-  await LiveCluster.use({ flags: [...limits, '--request-timeout-ms', '30000'] }, async (cluster) => {
-    /** Fills the cluster through these replicas, and keeps trying until `meanwhile` has ended. */
-    const fill = async (ids: number[], meanwhile: () => Promise<unknown>) => {
-      let [refused, isOver] = [0, false]
-      const running = ids.map(async (id) => {
-        const [produce, close] = await open(cluster, id)
-        while (!isOver) if (await produce()) refused++
-        await close()
-      })
-      await until('the cluster is full', async () => refused >= 3 * ids.length, TIMEOUT_MS)
-      await meanwhile()
-      isOver = true
-      await Promise.all(running)
+/** Writes the values of a shape through the Redis ports: first each once, and then again and again. */
+class Load {
+  readonly #cluster: LiveCluster
+  readonly #shape: Shape
+  readonly #count: number
+  #written = 0
+  /** The round trips that were repeated, because a command had failed. */
+  retries = 0
+
+  constructor(cluster: LiveCluster, shape: Shape) {
+    this.#cluster = cluster
+    this.#shape = shape
+    this.#count = Math.floor(DATA_BYTES / (shape.valueBytes + shape.overheadBytes))
+  }
+
+  /** Writes this share of the data through replicas 0 and 1. */
+  write(share: number): Promise<unknown> {
+    const end = this.#written + Math.floor(share * this.#count)
+    const ids = [0, 1].flatMap((id) => Array<number>(CLIENTS).fill(id))
+    return Promise.all(ids.map((id) => this.#client(id, () => end - this.#written, 0)))
+  }
+
+  /** Writes at the rate of the catch-up until `work` has ended. */
+  async during(work: Promise<void>): Promise<void> {
+    let left = Number.POSITIVE_INFINITY
+    const writing = this.#client(0, () => left, ROUND_BYTES / CATCH_UP_BYTES_PER_MS)
+    await Promise.race([work, writing])
+    left = 0
+    await writing
+  }
+
+  async #client(id: number, left: () => number, roundMs: number): Promise<void> {
+    const { valueBytes, commands } = this.#shape
+    let client = new Pipeline(this.#cluster.redisPort(id))
+    while (left() > 0) {
+      const first = this.#written
+      const length = Math.min(left(), Math.floor(ROUND_BYTES / valueBytes))
+      this.#written += length
+      const replaces = first >= this.#count
+      const indexes = Array.from({ length }, (_, i) => ((first + i) * (replaces ? STRIDE : 1)) % this.#count)
+      const round = commands(indexes, `${first}`.padEnd(valueBytes, 'x'), replaces)
+      const paced = pause(roundMs)
+      // A replica is briefly not ready when dropping the backlog takes a new epoch, or if the machine is overloaded.
+      for (let attempts = 1, failure = await client.send(round); failure !== null; attempts++) {
+        const { crashes } = this.#cluster
+        if (attempts === MAX_ATTEMPTS || crashes.length > 0) {
+          throw new Error([`failed to write at replica ${id}: ${failure}`, ...crashes].join('\n'))
+        }
+        this.retries++
+        client.close()
+        await pause(RETRY_MS)
+        await until(`replica ${id} is ready`, () => this.#cluster.isReady(id), TIMEOUT_MS)
+        client = new Pipeline(this.#cluster.redisPort(id))
+        failure = await client.send(round)
+      }
+      await paced
     }
-    await fill(cluster.ids, () => Promise.all(cluster.ids.map((id) => checkpoint(cluster, id))))
-    const usedMib = Math.round(((await cluster.status(0)).memory?.usedBytes as number) / MIB)
-    const filled = peakRssMib(cluster)
-
-    await cluster.stop(2)
-    await command(cluster, 'flushall')
-    await fill([0, 1], async () => {
-      cluster.start(2)
-      await until('replica 2 has caught up', () => cluster.isReady(2), TIMEOUT_MS)
-    })
-    const caughtUp = peakRssMib(cluster)
-
-    await Promise.all(cluster.ids.map((id) => cluster.stop(id)))
-    for (const id of cluster.ids) cluster.start(id)
-    await cluster.allReady()
-    await cluster.converged()
-    const restarted = peakRssMib(cluster)
-    const writeMs = await msUntilWriteAfterDelete(cluster)
-    rows.push({
-      producer: name,
-      'used MiB': usedMib,
-      'RSS MiB, full': filled,
-      'RSS MiB, catch-up': caughtUp,
-      'RSS MiB, restart': restarted,
-      'write after DEL ms': writeMs,
-    })
-    if (Math.max(filled, caughtUp, restarted) > MAX_RSS_MIB || writeMs > 1000) process.exitCode = 1
-  })
-  console.table(rows)
+    client.close()
+  }
 }
 
-/** The highest peak RSS among the replicas, since each of them started. */
-function peakRssMib(cluster: LiveCluster): number {
-  const peakOf = (id: number) => /VmHWM:\s+(\d+)/.exec(readFileSync(`/proc/${cluster.pid(id)}/status`, 'utf8'))?.[1]
-  return Math.round(Math.max(...cluster.ids.map((id) => Number(peakOf(id)))) / 1024)
+/** Resolves with the highest anonymous memory of any replica while `work` runs, in MiB. */
+async function peakMib(cluster: LiveCluster, work: () => Promise<unknown>): Promise<number> {
+  let peakKib = 0
+  const sampler = setInterval(() => {
+    for (const id of cluster.ids.filter((id) => cluster.isRunning(id))) {
+      peakKib = Math.max(peakKib, anonymousKib(cluster.pid(id)))
+    }
+  }, SAMPLE_MS)
+  await work().finally(() => clearInterval(sampler))
+  return Math.round(peakKib / 1024)
 }
 
-/** A backup makes the replica write a checkpoint. */
+function anonymousKib(pid: number): number {
+  return Number(/RssAnon:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'latin1'))?.[1] ?? 0)
+}
+
+/** A backup makes the replica write a checkpoint. The response starts when that is complete. */
 async function checkpoint(cluster: LiveCluster, id: number): Promise<void> {
   const response = await fetch(`${cluster.url(id)}/backup`)
   if (!response.ok) throw new Error(`failed to take a backup: ${await response.text()}`)
-  await response.body?.pipeTo(new WritableStream())
+  await response.body?.cancel()
 }
 
-async function command(cluster: LiveCluster, line: string): Promise<void> {
-  const client = new Client(cluster.redisPort(0))
-  await client.untilReply(line, /^[+:]/)
-  client.close()
+function start(cluster: LiveCluster, id: number): Promise<void> {
+  cluster.start(id)
+  return until(`replica ${id} is ready`, () => cluster.isReady(id), TIMEOUT_MS)
 }
 
-/** Deletes some of the data at one replica, and writes at another over HTTP, which has no credit above the limit. */
-async function msUntilWriteAfterDelete(cluster: LiveCluster): Promise<number> {
-  const put = async () => (await fetch(`${cluster.url(1)}/kv/after`, { method: 'PUT', body: BODY })).ok
-  if (await put()) throw new Error('the cluster is not full after the restart')
-  const { keys: some } = (await (await fetch(`${cluster.url(0)}/keys?limit=200`)).json()) as { keys: { key: string }[] }
+async function hasInstalledCheckpoint(cluster: LiveCluster, id: number): Promise<boolean> {
+  const metrics = await (await fetch(`${cluster.url(id)}/metrics`)).text()
+  return /^epaxos_checkpoints_installed_total\S* [1-9]/m.test(metrics)
+}
+
+interface Figures {
+  /** The counted data, and the peak of each phase, in MiB. */
+  readonly data: number
+  readonly peaks: Record<string, number>
+  readonly retries: number
+}
+
+async function measure(cluster: LiveCluster, shape: Shape): Promise<Figures> {
+  const load = new Load(cluster, shape)
+  const phase = (work: () => Promise<unknown>) =>
+    peakMib(cluster, () => work().then(() => cluster.converged(TIMEOUT_MS)))
+  const fill = await phase(() => load.write(1))
+  const data = Math.round(((await cluster.status(0)).memory?.usedBytes as number) / MIB)
+  const rewrite = await phase(() => Promise.all([load.write(1), ...cluster.ids.map((id) => checkpoint(cluster, id))]))
+  const restart = await phase(async () => {
+    await cluster.stop(1)
+    await start(cluster, 1)
+  })
+  const catchUp = await phase(async () => {
+    await cluster.stop(2)
+    await load.write(1 / 4)
+    const isInstalled = () => hasInstalledCheckpoint(cluster, 2)
+    await load.during(start(cluster, 2).then(() => until('a checkpoint is installed', isInstalled, TIMEOUT_MS)))
+  })
+  return { data, retries: load.retries, peaks: { fill, rewrite, restart, 'catch-up': catchUp } }
+}
+
+const flags = Object.entries({
+  'available-memory-bytes': Math.max(1024 * MIB, 3 * DATA_BYTES),
+  'memory-limit-bytes': 2 * DATA_BYTES,
+  // The backlog is small, so that a replica that was down needs a checkpoint.
+  'backlog-limit-bytes': DATA_BYTES / 8,
+  'request-timeout-ms': 30_000,
+  'warm-up-ms': 0,
+}).flatMap(([name, value]) => [`--${name}`, `${value}`])
+
+const rows: Record<string, Record<string, number>> = {}
+for (const name of process.env.EPAXOS_SHAPES?.split(',') ?? Object.keys(SHAPES)) {
+  const shape = SHAPES[name]
+  if (shape === undefined) throw new Error(`invalid shape: must be one of ${Object.keys(SHAPES)}, got ${name}`)
   const sinceMs = performance.now()
-  await command(cluster, `del jobs ${some.map(({ key }) => key).join(' ')}`)
-  while (!(await put())) await pause(5)
-  return Math.round(performance.now() - sinceMs)
+  await LiveCluster.use({ flags }, async (cluster) => {
+    const { data, peaks, retries } = await measure(cluster, shape)
+    const bound = Math.round(1.5 * data + 150)
+    rows[name] = {
+      data,
+      ...peaks,
+      bound,
+      retries,
+      seconds: Math.round((performance.now() - sinceMs) / 1000),
+    }
+    if (Math.max(...Object.values(peaks)) > bound) process.exitCode = 1
+  })
 }
+console.log(`Peak anonymous memory of a replica in MiB, on Node ${process.versions.node}`)
+console.table(rows)
+if (process.exitCode === 1) console.error('a replica has exceeded the bound')
