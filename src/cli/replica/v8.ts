@@ -2,9 +2,11 @@ import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 
 /**
  * Every batch is an off-heap array. V8 counts these as heap growth and runs several major GCs per second, although a
- * minor GC would free them. So a small heap may grow by this percentage before a major GC.
+ * minor GC would free them. So a small heap may grow by this much before a major GC, however large the data is. That is
+ * more than the 64 MiB of off-heap growth at which V8 starts one anyway.
  */
-const SMALL_HEAP_GROWTH = 400
+const SMALL_HEAP_GROWTH_BYTES = 80 << 20
+const MAX_GROWTH_PERCENT = 400
 const SMALL_HEAP_BYTES = 128 << 20
 
 /**
@@ -14,10 +16,11 @@ const SMALL_HEAP_BYTES = 128 << 20
 const KEPT = ['--retain-maps-for-n-gc=1000000000', '--no-flush-bytecode']
 
 /**
- * Since Node.js 24, V8 runs a major GC after every 50 MB of external allocations, even short-lived ones. With the flag
- * that is set below, it waits until heap and external memory together have grown by a fraction of their size.
+ * V8 runs a minor GC when the new arrays reach four times this size: 32 MiB, as in Node.js 20 and 22. In Node.js 24 the
+ * default is 128 MiB, so the major GC that follows every 64 MiB of external growth comes first, and is all that frees
+ * them. Once V8 is running, the flag no longer affects the size of the young generation. Node.js 26 does not have it.
  */
-const KNOWS_WHOLE_LIMIT = Number.parseInt(process.versions.node, 10) >= 24
+const EARLY_MINOR_GC = '--scavenger-max-new-space-capacity-mb=8'
 
 /** How often the heap size is checked, and how long after startup the bytecode budget is lowered. */
 const CHECK_INTERVAL_MS = 10_000
@@ -36,13 +39,12 @@ const BYTECODE_BUDGET = 30_000
  */
 export function tuneV8(checkIntervalMs = CHECK_INTERVAL_MS): void {
   for (const flag of KEPT) setFlagsFromString(flag)
-  if (KNOWS_WHOLE_LIMIT) setFlagsFromString('--external-memory-accounted-in-global-limit')
+  if (process.versions.node.startsWith('24.')) setFlagsFromString(EARLY_MINOR_GC)
   const check = () => {
     const { used_heap_size: own, external_memory: external } = getHeapStatistics()
-    const percent = growth(own + external)
-    setFlagsFromString(`--heap-growing-percent=${percent}`)
+    setFlagsFromString(`--heap-growing-percent=${growth(own)}`)
     // The memory reducer is what collects the heap of an idle process.
-    setFlagsFromString(percent === 0 ? '--memory-reducer' : '--no-memory-reducer')
+    setFlagsFromString(own + external < SMALL_HEAP_BYTES ? '--no-memory-reducer' : '--memory-reducer')
   }
   check()
   setInterval(check, checkIntervalMs).unref()
@@ -52,5 +54,5 @@ export function tuneV8(checkIntervalMs = CHECK_INTERVAL_MS): void {
 
 /** The percentage by which a heap of this size may grow; 0 leaves it to V8. */
 export function growth(bytes: number): number {
-  return bytes < SMALL_HEAP_BYTES ? SMALL_HEAP_GROWTH : 0
+  return bytes < SMALL_HEAP_BYTES ? Math.min(MAX_GROWTH_PERCENT, Math.ceil((100 * SMALL_HEAP_GROWTH_BYTES) / bytes)) : 0
 }

@@ -5,8 +5,8 @@ import { growth } from '../../../src/cli/replica/v8.ts'
 
 const test = suite('the settings of V8')
 
-test('a small heap may grow to several times its size, a large one as V8 decides', () => {
-  assert.ok(growth(20 << 20) >= 100)
+test('a small heap may grow by about 80 MiB, a large one as V8 decides', () => {
+  assert.equal([growth(10 << 20), growth(20 << 20), growth(80 << 20)], [400, 400, 100])
   assert.is(growth(1 << 30), 0)
 })
 
@@ -20,6 +20,33 @@ test('this version of Node.js knows them, and they keep no process running', () 
   // V8 itself complains about what it does not know.
   assert.is(stderr, '')
   assert.is(status, 0)
+})
+
+test('short-lived arrays are freed early by minor GCs, however much data there is', () => {
+  const file = new URL('../../../src/cli/replica/v8.ts', import.meta.url).href
+  const code = `
+    const { tuneV8 } = await import(${JSON.stringify(file)})
+    const { PerformanceObserver, constants } = await import('node:perf_hooks')
+    tuneV8(1)
+    const turn = () => new Promise((resolve) => setTimeout(resolve, 0))
+    globalThis.data = new Uint8Array(2 ** 29)
+    await turn()
+    gc()
+    await turn()
+    let minor = 0
+    new PerformanceObserver((list) => {
+      minor += list.getEntries().filter(({ detail }) => detail.kind === constants.NODE_PERFORMANCE_GC_MINOR).length
+    }).observe({ entryTypes: ['gc'] })
+    for (let i = 0; i < 2000; i++) {
+      Buffer.allocUnsafeSlow(500_000)
+      if (i % 10 === 0) await turn()
+    }
+    console.log(minor)`
+  const args = [...process.execArgv, '--expose-gc', '--input-type=module', '--eval', code]
+  const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8', timeout: 60_000 })
+  assert.is(stderr, '')
+  // Of 1 GB, a minor GC frees 32 MiB at a time. Node.js 26 cannot be told to.
+  if (Number.parseInt(process.versions.node, 10) <= 24) assert.ok(Number(stdout) >= 15, `${stdout} minor GCs`)
 })
 
 test.run()
