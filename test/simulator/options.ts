@@ -453,8 +453,11 @@ function drawDisk(random: Random): DiskOptions {
 }
 
 function drawCheckpoints(random: Random): CheckpointLimits {
+  const minBytes = random.pick([100, 500, 3000, 20_000])
   return {
-    minBytes: random.pick([100, 500, 3000, 20_000]),
+    minBytes,
+    // In a quarter of the runs, execution waits for the checkpoints.
+    retainedBytes: minBytes === 3000 ? 1 : 1 << 30,
     sliceBytes: random.pick([1, 1000, 1 << 20]),
     sliceMs: 1,
     bytesPerMs: random.pick([10, 1000]),

@@ -90,6 +90,8 @@ export class Executor {
   paused = false
   /** Like {@link paused}, for a checkpoint that must start right after the current component. */
   atPoint = false
+  /** No further component starts, because the checkpoint in progress retains too much of what commands replace. */
+  waitsForCheckpoint = false
   readonly sessions: SessionRegistry
   /** Whether the epoch is closed: instances that have not executed yet never will (protocol.md §11). */
   closed = false
@@ -146,7 +148,11 @@ export class Executor {
   /** Whether {@link run} may have work to do. */
   get pending(): boolean {
     if (this.#members > 0) return true
-    return (this.#fresh || this.#at < this.#words) && !this.paused && !this.atPoint && !this.closed
+    return (this.#fresh || this.#at < this.#words) && !this.#isHeld
+  }
+
+  get #isHeld(): boolean {
+    return this.paused || this.atPoint || this.waitsForCheckpoint || this.closed
   }
 
   /**
@@ -280,7 +286,7 @@ export class Executor {
   #begin(budget: Budget): boolean {
     if (this.#at === this.#words || budget.spent) return false
     // Nothing executes after the current component.
-    if (this.#members === 0 && (this.paused || this.atPoint || this.closed)) return false
+    if (this.#members === 0 && this.#isHeld) return false
     budget.spend(0)
     if (this.#members === 0) {
       this.#members = this.#order[this.#at++] as number

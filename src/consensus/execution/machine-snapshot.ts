@@ -61,7 +61,12 @@ export function captureMachine(machine: StateMachine): MachineSnapshot {
       { name: 'lengths', chunks: inChunks(lengths, (length, out) => out.u64(length)) },
     ],
     get waitingBytes() {
-      return snapshot.waitingBytes
+      try {
+        return isReleased ? 0 : snapshot.waitingBytes
+      } catch {
+        // The figure only paces the snapshot, so a machine that fails to report it must not stop the replica.
+        return 0
+      }
     },
     release() {
       if (isReleased) return

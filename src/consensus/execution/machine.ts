@@ -325,7 +325,10 @@ export interface IncrementalSnapshot {
    * yield an empty chunk; commands may be applied between two steps. Each chunk is copied at once.
    */
   readonly chunks: Iterable<Uint8Array>
-  /** The memory that the snapshot uses: bytes that were copied on write and have not been read yet. */
+  /**
+   * The memory that the snapshot adds to that of the state, in bytes: what was copied on write and has not been read
+   * yet. If it grows, the replica reads faster, and at last delays commands. 0 if the machine cannot tell.
+   */
   readonly waitingBytes: number
   /** Ends the snapshot, whether or not it was read completely, and with it the copying on write. Idempotent. */
   release(): void

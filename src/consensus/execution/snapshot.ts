@@ -15,7 +15,7 @@ export interface ExecutionSnapshot {
   readonly sections: readonly { readonly name: ExecutedSection; readonly chunks: Iterable<Uint8Array> }[]
   /** Whether the replica blocked for the entire snapshot, because the machine has no `capture`. */
   readonly stopped: boolean
-  /** The bytes of the machine's state that are copied and not yet read. */
+  /** See `IncrementalSnapshot.waitingBytes`. */
   readonly waitingBytes: number
   /** Ends the snapshot, whether or not it was read completely. Idempotent. */
   release(): void

@@ -1,6 +1,7 @@
 import type { Change, UndoLog } from '../base/undo-log.ts'
+import { logicalSize } from './collection-root.ts'
 import type { CollectionStorage } from './collection-storage.ts'
-import type { Records } from './records/records.ts'
+import { ENTRY_BYTES, type Records } from './records/records.ts'
 
 /** Represents an absent record. */
 export const NONE = -1
@@ -14,6 +15,14 @@ export interface RecordSpace {
 export function freeRecord({ records, collections }: RecordSpace, record: number): void {
   if (records.isCollection(record)) collections.release(records.bytes(record), records.valueStart(record))
   records.free(record)
+}
+
+/** The logical size of a key with its value, in bytes. */
+export function liveBytesOf(records: Records, record: number): number {
+  const size = records.isCollection(record)
+    ? logicalSize(records.bytes(record), records.valueStart(record))
+    : records.valueLength(record)
+  return ENTRY_BYTES + records.keyLength(record) + size
 }
 
 /** What a keyspace does for its changes when their attempt ends. */

@@ -8,6 +8,7 @@ import type { ChunkReader, ChunkWriter } from '../../consensus/execution/chunks.
 import { type Span, scratch } from '../base/spans.ts'
 import { BTree } from '../tree/btree.ts'
 import { afterEntry, areEntries } from '../tree/entries.ts'
+import { FrozenLeaves, type Retained } from '../tree/frozen-leaves.ts'
 import { type Leaf, Leaves, MAX_LEAF_BYTES } from '../tree/nodes.ts'
 import {
   extraEnd,
@@ -36,39 +37,36 @@ const PIECE_BYTES = 8 * MAX_LEAF_BYTES
 
 /** The trees of a large collection as they were when this object was created, until {@link release}. */
 export class FrozenTrees {
-  readonly #trees: Trees
-  readonly #leaves: (Leaves | undefined)[]
+  readonly #trees: ({ readonly isKeyed: boolean; readonly leaves: FrozenLeaves } | undefined)[]
 
-  constructor(trees: Trees) {
-    this.#trees = trees.slice()
-    this.#leaves = trees.map((tree) => tree?.freeze())
+  constructor(trees: Trees, retained: Retained) {
+    this.#trees = trees.map((tree) => tree && { isKeyed: tree.isKeyed, leaves: tree.freeze(retained) })
   }
 
   /** Writes one piece per step. The trees may change between two steps. */
   *write(out: ChunkWriter): Iterable<void> {
     for (const [index, tree] of this.#trees.entries()) {
-      if (tree !== undefined) yield* writeTree(tree, index, this.#leaves[index] as Leaves, out, true)
+      if (tree !== undefined) yield* writeTree(tree.isKeyed, index, tree.leaves, out)
     }
     this.release()
   }
 
   release(): void {
-    for (const tree of this.#trees) tree?.unfreeze()
+    for (const tree of this.#trees) tree?.leaves.release()
   }
 }
 
 /** Like {@link FrozenTrees.write}, for trees that do not change meanwhile. */
 export function* writeTrees(trees: Trees, out: ChunkWriter): Iterable<void> {
   for (const [index, tree] of trees.entries()) {
-    if (tree !== undefined) yield* writeTree(tree, index, new Leaves(tree.root), out, false)
+    if (tree !== undefined) yield* writeTree(tree.isKeyed, index, new Leaves(tree.root), out)
   }
 }
 
 /** The piece that is being collected. It is empty between two steps, so all writers can share it. */
 const piece = new Uint8Array(PIECE_BYTES)
 
-function* writeTree(tree: BTree, index: number, leaves: Leaves, out: ChunkWriter, thaws: boolean): Iterable<void> {
-  const { isKeyed } = tree
+function* writeTree(isKeyed: boolean, index: number, leaves: Leaves, out: ChunkWriter): Iterable<void> {
   const write = (bytes: Uint8Array, start: number, end: number) => {
     out.u32(PIECE)
     out.u8(index | (isKeyed ? IS_KEYED : 0))
@@ -87,7 +85,7 @@ function* writeTree(tree: BTree, index: number, leaves: Leaves, out: ChunkWriter
       size = 0
       yield
     }
-    if (thaws) tree.thaw(leaf)
+    if (leaves instanceof FrozenLeaves) leaves.written(leaf)
   }
   if (size > 0) write(piece, 0, size)
 }

@@ -78,7 +78,10 @@ export class CollectionStorage {
   release(value: Uint8Array, start: number): void {
     if (!isLarge(value, start)) return
     const id = idOf(value, start)
-    if (--(this.#stored.get(id) as Stored).references === 0) this.#stored.delete(id)
+    const stored = this.#stored.get(id) as Stored
+    if (--stored.references > 0) return
+    this.#stored.delete(id)
+    for (const tree of stored.trees) tree?.discard()
   }
 
   /** Reports that a key has another record now. Either may be -1, or a string. */

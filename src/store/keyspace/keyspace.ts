@@ -8,9 +8,8 @@ import type { Span } from '../base/spans.ts'
 import { UndoLog } from '../base/undo-log.ts'
 import { hasRedisName } from '../encoding/databases.ts'
 import { isReserved, RESERVED_FIRST_BYTE } from '../encoding/reserved-keys.ts'
-import { freeRecord, NONE, type RecordChange, RecordChanges } from './changes.ts'
+import { freeRecord, liveBytesOf, NONE, type RecordChange, RecordChanges } from './changes.ts'
 import { CollectionRecords } from './collection-records.ts'
-import { logicalSize } from './collection-root.ts'
 import { CollectionStorage } from './collection-storage.ts'
 import { arraysOf, type Contents, emptied, FIRST_HOMES } from './contents.ts'
 import { IncrementalKeyspaceSnapshot, type KeyspaceTotals } from './incremental-snapshot.ts'
@@ -25,6 +24,8 @@ export const MARK = 0xff
 
 /** What a clear is charged for the new structures, including the part of a first page of records that is touched. */
 const EMPTY_KEYSPACE_BYTES = 256 << 10
+
+const LAGGING_SNAPSHOT_BYTES = 4 << 20
 
 /**
  * A hash table of byte keys and values. Its records live in a slab, so a put allocates neither a string nor an object.
@@ -185,7 +186,7 @@ export class Keyspace implements KeyedHashing {
     const shareLo = (scramble(lo, hashed.lo) + ttlShare(lo, expiresAt, latestMs)) | 0
     const shareHi = (scramble(hi, hashed.hi) + ttlShare(hi, expiresAt, latestMs)) | 0
     if (present >= 0) this.#beforeChange(present)
-    const mayStay = present >= 0 && expiresAt === 0 && !isLogged
+    const mayStay = present >= 0 && expiresAt === 0 && !isLogged && !records.isPinned(present)
     if (!mayStay || !records.setString(present, value, valueStart, valueEnd, shareLo, shareHi)) {
       const record = records.make(bytes, start, end, length, this.#generation, expiresAt, latestMs, false)
       records.fill(record, value, valueStart, valueEnd, shareLo, shareHi)
@@ -212,11 +213,7 @@ export class Keyspace implements KeyedHashing {
 
   /** The logical size of a key with its value, in bytes: what it adds to {@link liveBytes}. */
   sizeOf(entry: number): number {
-    const { records } = this
-    const size = records.isCollection(entry)
-      ? logicalSize(records.bytes(entry), records.valueStart(entry))
-      : records.valueLength(entry)
-    return ENTRY_BYTES + records.keyLength(entry) + size
+    return liveBytesOf(this.records, entry)
   }
 
   /** Changes only the expiry time of an existing key. Within an attempt, renewing a string does not copy its value. */
@@ -287,7 +284,10 @@ export class Keyspace implements KeyedHashing {
     const before = this.#contents
     // A snapshot in progress continues with the records that it started with.
     this.#contents = emptied(before)
-    const commit = () => this.#notifyCleared(before)
+    const commit = () => {
+      this.#notifyCleared(before)
+      before.snapshot?.inherit(before.liveBytes)
+    }
     const rollBack = () => {
       this.#contents = before
     }
@@ -329,6 +329,11 @@ export class Keyspace implements KeyedHashing {
   /** The memory of the records and their indexes, in bytes. Unlike {@link liveBytes}, it differs between replicas. */
   get allocatedBytes(): number {
     return this.records.allocatedBytes + this.index.allocatedBytes + (this.order?.allocatedBytes ?? 0)
+  }
+
+  /** Whether {@link compact} is due. It copies records for a snapshot in progress, so it waits for one that lags. */
+  get isSparse(): boolean {
+    return this.records.isSparse && (this.#snapshot?.waitingBytes ?? 0) < LAGGING_SNAPSHOT_BYTES
   }
 
   /** Moves records out of sparse pages, which changes their entries; see `Slab.compact`. Call it between commands. */
@@ -505,7 +510,7 @@ export class Keyspace implements KeyedHashing {
   }
 
   #beforeChange(record: number): void {
-    if (this.#snapshot !== null) this.#snapshot.save(record)
+    if (this.#snapshot !== null) this.#snapshot.keep(record)
     this.#add(-this.records.shareLo(record) | 0, -this.records.shareHi(record) | 0, 0 - this.sizeOf(record))
   }
 

@@ -17,13 +17,13 @@ export class KeyspaceMaintenance implements Maintenance {
   }
 
   get isDue(): boolean {
-    for (const { records, index } of this.#keyspaces) if (records.isSparse || index.isRehashing) return true
+    for (const { isSparse, index } of this.#keyspaces) if (isSparse || index.isRehashing) return true
     return false
   }
 
   step(isIdle: boolean): void {
     for (const keyspace of this.#keyspaces) {
-      if (keyspace.records.isSparse) keyspace.compact(isIdle ? IDLE_WORK : BUSY_WORK, isIdle)
+      if (keyspace.isSparse) keyspace.compact(isIdle ? IDLE_WORK : BUSY_WORK, isIdle)
       if (isIdle) keyspace.index.rehash(IDLE_BUCKETS)
     }
   }

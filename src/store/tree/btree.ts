@@ -2,13 +2,13 @@ import { hashed, hashKey } from '../../consensus/engine/footprint.ts'
 import { copyBytes, latin1 } from '../../consensus/execution/bytes.ts'
 import { scratch } from '../base/spans.ts'
 import { afterEntry, afterLength, readLength } from './entries.ts'
+import { FrozenLeaves, type Retained } from './frozen-leaves.ts'
 import {
   Branch,
   capacityFor,
   clock,
   isAbove,
   Leaf,
-  Leaves,
   leafOf,
   MAX_LEAF_BYTES,
   MAX_LEAF_ENTRIES,
@@ -63,6 +63,8 @@ export class BTree {
   #sharedBefore = 0
   /** Nodes with an earlier stamp are frozen: they may belong to a copy or to a snapshot. */
   #frozenBefore = 0
+  /** The leaves that a snapshot is writing. */
+  #snapshot: FrozenLeaves | null = null
 
   constructor(isKeyed: boolean, isTransient: boolean) {
     this.isKeyed = isKeyed
@@ -96,9 +98,10 @@ export class BTree {
   }
 
   /** Returns the present leaves for a snapshot. They stay as they are until {@link thaw} or {@link unfreeze}. */
-  freeze(): Leaves {
+  freeze(retained: Retained): FrozenLeaves {
     this.#frozenBefore = ++clock.now
-    return new Leaves(this.root)
+    this.#snapshot = new FrozenLeaves(this, this.root, clock.now, retained)
+    return this.#snapshot
   }
 
   /** Declares that the snapshot has written a leaf. */
@@ -109,6 +112,13 @@ export class BTree {
   /** Declares that the snapshot needs no node any more. */
   unfreeze(): void {
     this.#frozenBefore = this.#sharedBefore
+    this.#snapshot = null
+  }
+
+  /** Declares that no record refers to the tree any more. */
+  discard(): void {
+    this.#snapshot?.dropTree()
+    this.#snapshot = null
   }
 
   /** Moves the cursor to a rank, which may be the count. */
@@ -217,6 +227,7 @@ export class BTree {
 
   /** Replaces all entries, by default with none. The previous nodes stay unchanged. */
   replaceRoot(root: Node = EMPTY_LEAF): void {
+    if (root === EMPTY_LEAF) this.#snapshot?.dropAll()
     this.root = root
     this.version++
   }
@@ -277,14 +288,18 @@ export class BTree {
   }
 
   #ownRoot(): Node {
-    if (this.root.stamp < this.#frozenBefore) this.root = this.root.copy(clock.now)
+    if (this.root.stamp < this.#frozenBefore) this.root = this.#copyOf(this.root)
     return this.root
   }
 
   #ownChild({ children }: Branch, index: number): Node {
-    if ((children[index] as Node).stamp < this.#frozenBefore)
-      children[index] = (children[index] as Node).copy(clock.now)
+    if ((children[index] as Node).stamp < this.#frozenBefore) children[index] = this.#copyOf(children[index] as Node)
     return children[index] as Node
+  }
+
+  #copyOf(frozen: Node): Node {
+    if (frozen instanceof Leaf) this.#snapshot?.drop(frozen)
+    return frozen.copy(clock.now)
   }
 
   /** Copies the frozen nodes on the path to the cursor, and returns its leaf. */
@@ -361,6 +376,7 @@ export class BTree {
         if (index === 0) return separators[at] as string
         return this.isKeyed ? separatorBetween(leaves[index - 1] as Leaf, leaf) : ''
       })
+      if (this.#snapshot !== null && !leaves.includes(children[at])) this.#snapshot.drop(children[at])
       children.splice(at, 1, ...leaves)
       separators.splice(at, 1, ...between)
       for (let index = Math.min(at + leaves.length, children.length - 1); index >= Math.max(at, 1); index--) {
@@ -383,6 +399,8 @@ export class BTree {
     const left = children[index - 1] as Leaf
     const right = children[index] as Leaf
     if (left.used + right.used > MAX_LEAF_BYTES / 2 || left.count + right.count > MAX_LEAF_ENTRIES / 2) return
+    this.#snapshot?.drop(left)
+    this.#snapshot?.drop(right)
     children.splice(index - 1, 2, merged(left, right, this.isKeyed))
     separators.splice(index, 1)
   }

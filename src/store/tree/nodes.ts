@@ -29,6 +29,8 @@ export class Leaf {
   hi = 0
   /** Tells a tree whether it may change the node in place; see `BTree`. */
   stamp: number
+  /** What a snapshot has noted about the leaf; see `FrozenLeaves`. */
+  mark = 0
   bytes: Uint8Array
   /** The lowest offset that an entry or a gap occupies. */
   #low: number

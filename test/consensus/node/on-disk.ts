@@ -21,6 +21,7 @@ export const LIMITS = {
   sliceBytes: 4000,
   sliceMs: 3,
   bytesPerMs: 1000,
+  retainedBytes: 1 << 20,
   longFactor: 4,
 }
 

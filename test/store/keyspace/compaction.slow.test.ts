@@ -112,6 +112,8 @@ test('records move beside a snapshot, a scan, the build of the key order, expiry
     if (position < POSITIONS) scan()
     if (random.chance(0.02)) building.next()
     if (random.chance(0.002)) chunks.push(snapshot.next().value ?? new Uint8Array(0))
+    // A deleted record is freed when the snapshot has written it.
+    while (keyspace.records.pinnedBytes > MIB) chunks.push(snapshot.next().value)
     if (!random.chance(0.05)) continue
     const key = utf8(random.pick(stable))
     keyspace.prefetched.begin(key, 1)
@@ -172,7 +174,8 @@ test('a store whose collections move during a snapshot behaves like one that nev
     both(deleteCommand(`key ${i}`))
     store.maintenance.step(false)
     if (i % 53 === 0) add(i, 5)
-    if (i % 100 === 0) chunks.push(snapshot.next().value ?? new Uint8Array(0))
+    // The snapshot barely keeps up with the deleted records, which are freed when it has written them.
+    if (i % 20 === 0) chunks.push(snapshot.next().value ?? new Uint8Array(0))
   }
   assert.ok(store.allocatedBytes < twin.allocatedBytes / 3)
   assert.equal([store.stateHash(), store.liveBytes], [twin.stateHash(), twin.liveBytes])

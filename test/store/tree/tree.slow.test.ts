@@ -113,9 +113,10 @@ for (const isKeyed of [false, true]) {
       const { nodes, items } = random.pick([first, ...all])
       change(random, new Tree(nodes, null), items, isKeyed, 0.9)
     }
+    const retained = { bytes: 0 }
     for (let round = 0; round < 3; round++) {
       for (let i = 0; i < 80; i++) changeAny()
-      const [expected, leaves] = [[...first.items], first.nodes.freeze()]
+      const [expected, leaves] = [[...first.items], first.nodes.freeze(retained)]
       const found: string[] = []
       const entry = new Entry()
       for (let leaf = leaves.next(); leaf !== null; leaf = leaves.next()) {
@@ -125,9 +126,10 @@ for (const isKeyed of [false, true]) {
           entry.read(leaf.bytes, leaf.startOf(index), isKeyed)
           found.push(shown(entry))
         }
-        first.nodes.thaw(leaf)
+        leaves.written(leaf)
       }
-      first.nodes.unfreeze()
+      assert.is(retained.bytes, 0, `EPAXOS_SEED=${seed}`)
+      leaves.release()
       assertSame(found, expected, `EPAXOS_SEED=${seed} snapshot`)
     }
     for (const { nodes, items } of all) assertHolds(nodes, items, `EPAXOS_SEED=${seed}`)
@@ -149,7 +151,7 @@ test('a leaf is copied only while a snapshot still needs it', () => {
   const nodes = treeOf(new Array(1000).fill(['', 'element']), false)
   const set = (rank: number) => new Tree(nodes, null).splice(rank, rank + 1, [entryOf(null, utf8('changed'))])
   const before = leavesOf(nodes)
-  nodes.thaw(nodes.freeze().next() as Leaf)
+  nodes.thaw(nodes.freeze({ bytes: 0 }).next() as Leaf)
   set(0)
   set(300)
   nodes.unfreeze()

@@ -22,6 +22,10 @@ const AWAITED_SPEEDUP = 4
 /** An unthrottled write rate, in bytes per ms. */
 const FULL_SPEED = Number.MAX_SAFE_INTEGER
 
+/** See {@link CheckpointLimits.retainedBytes}. */
+const RETAINED_PER_WRITTEN = 1 / 8
+const UNTHROTTLED_FROM = 1 / 8
+
 /** The retry delay after a failed checkpoint. */
 const RETRY_MS = 10_000
 
@@ -63,6 +67,8 @@ interface CheckpointInProgress {
   readonly sinceMs: number
   /** The counters of the previous checkpoint, which apply again if this one is aborted. */
   readonly before: Point
+  /** The memory that the machine's snapshot took at its start. Delaying commands would not reduce it. */
+  readonly initialBytes: number
   isAwaited: boolean
   /** The bytes that the throttle has allowed up to `pacedMs`. */
   allowedBytes: number
@@ -245,7 +251,20 @@ export class Checkpointer implements TurnPart {
   /** Writes the next slice. Called at the end of a turn, after everything has been sent. */
   background(): void {
     const writing = this.#writing
-    if (writing === null || writing.waits) return
+    if (writing === null) return
+    if (this.#pressure(writing) > UNTHROTTLED_FROM) writing.resume?.()
+    if (!writing.waits) this.#writeSlice(writing)
+    this.#options.executor.waitsForCheckpoint = this.#writing === writing && this.#pressure(writing) > 1
+  }
+
+  /** What the checkpoint retains, as a fraction of what it may retain. */
+  #pressure({ execution, initialBytes, writer }: CheckpointInProgress): number {
+    if (execution.stopped) return 0
+    const maxBytes = this.#options.limits.retainedBytes + RETAINED_PER_WRITTEN * writer.bytes
+    return (execution.waitingBytes - initialBytes) / maxBytes
+  }
+
+  #writeSlice(writing: CheckpointInProgress): void {
     let slice: Piece | undefined
     try {
       slice = writing.slices.next().value
@@ -274,7 +293,7 @@ export class Checkpointer implements TurnPart {
       this.#options.arm()
     }
     writing.resume = resume
-    if (pauseMs < 1) resume()
+    if (pauseMs < 1 || this.#pressure(writing) > UNTHROTTLED_FROM) resume()
     else clock.after(pauseMs, resume)
   }
 
@@ -307,6 +326,8 @@ export class Checkpointer implements TurnPart {
     this.#writing = null
     if (writing === null) return
     release(writing)
+    if (this.#options.executor.waitsForCheckpoint) this.#options.arm()
+    this.#options.executor.waitsForCheckpoint = false
     this.#point = writing.before
     this.#retryMs = this.#options.clock.now() + RETRY_MS
     this.#abandoning = writing.writer.abandon().then(() => {
@@ -388,6 +409,7 @@ export class Checkpointer implements TurnPart {
       slices: slicesOf(contents, limits, clock),
       sinceMs: nowMs,
       before: this.#point,
+      initialBytes: execution.waitingBytes,
       isAwaited: this.#wanted.any,
       allowedBytes: 0,
       pacedMs: nowMs,

@@ -165,6 +165,12 @@ export interface CheckpointLimits {
    */
   readonly bytesPerMs: number
   /**
+   * Execution waits while a checkpoint retains more overwritten and deleted data than this, plus an eighth of what it
+   * has written. So commands continue slowly even if what they replace is written last. From an eighth of that sum on,
+   * the checkpoint is not throttled.
+   */
+  readonly retainedBytes: number
+  /**
    * Once the journal exceeds this multiple of the checkpoint threshold, lagging peers get a checkpoint instead of its
    * batches, if a checkpoint helps them. That is cheaper for them.
    */
@@ -177,5 +183,6 @@ export const CHECKPOINT_LIMITS: CheckpointLimits = {
   sliceBytes: 64 << 10,
   sliceMs: 3,
   bytesPerMs: 4 << 10,
+  retainedBytes: 32 << 20,
   longFactor: 4,
 }

@@ -43,6 +43,12 @@ export class Records implements BlockOwner {
   /** The expiry times of the records that have a TTL. */
   readonly expiries: ExpiryHeap = new ExpiryHeap(this)
   readonly expiryTotals: ExpiryTotals = new ExpiryTotals()
+  /**
+   * The records that have left the keyspace, and whose blocks a snapshot has yet to write, with the expiry times that
+   * they had. Only this class changes the map and the sum of their sizes.
+   */
+  readonly pinned = new Map<number, number>()
+  pinnedBytes = 0
   readonly #slab: Slab = new Slab(this)
 
   /** Creates a record: copies the key, and reserves space for the value. `expiresAt` is 0 for a key without a TTL. */
@@ -72,7 +78,21 @@ export class Records implements BlockOwner {
 
   free(record: number): void {
     this.detach(record)
-    this.#slab.free(record)
+    if (!this.isPinned(record)) this.#slab.free(record)
+  }
+
+  /** Keeps a record readable after {@link free}, which must follow in the same command, until it is freed again. */
+  pin(record: number): void {
+    this.pinned.set(record, this.expiresAt(record))
+    this.pinnedBytes += this.sizeOf(record)
+  }
+
+  unpin(record: number): void {
+    if (this.pinned.delete(record)) this.pinnedBytes -= this.sizeOf(record)
+  }
+
+  isPinned(record: number): boolean {
+    return this.pinnedBytes > 0 && this.pinned.has(record)
   }
 
   /** Detaches the record from its key, and removes its expiry time. The record stays readable. */
@@ -83,6 +103,7 @@ export class Records implements BlockOwner {
 
   /** Attaches a detached record to its key again. */
   reattach(record: number): void {
+    this.unpin(record)
     this.#setWord(record, HEAD, this.#slab.word(record, HEAD) & ~FREE)
   }
 
@@ -234,9 +255,9 @@ export class Records implements BlockOwner {
     this.#setWord(record, HEAD, head | (generation << GENERATION_SHIFT))
   }
 
-  /** Yields each record, or -1 for a free block; see {@link Slab.blocks}. */
-  blocks(): Iterable<number> {
-    return this.#slab.blocks()
+  /** Yields each record, or -1 for a free or pinned block; see {@link Slab.blocks}. */
+  blocks(isLast = false): Iterable<number> {
+    return this.#slab.blocks(isLast)
   }
 
   /** The memory of the records and of their expiry times, in bytes. */
@@ -255,7 +276,7 @@ export class Records implements BlockOwner {
   }
 
   /**
-   * Moves records out of sparse pages; see {@link Slab.compact}. No record may be detached.
+   * Moves records out of sparse pages; see {@link Slab.compact}. No record may be detached, unless it is pinned.
    *
    * @param moved replaces the references to a record with those to its copy; both are readable during the call
    */
@@ -270,6 +291,10 @@ export class Records implements BlockOwner {
         slab.bytes(to),
         slab.offset(to),
       )
+      if (this.isPinned(from)) {
+        this.pinned.set(to, this.pinned.get(from) as number).delete(from)
+        return
+      }
       moved(from, to)
       const position = this.#position(from)
       if (position !== NOT_IN_HEAP) this.expiries.replace(position, to)

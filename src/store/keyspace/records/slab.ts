@@ -38,6 +38,8 @@ export interface BlockOwner {
   /** The size in bytes that the block was allocated with. It must remain derivable from the first two words. */
   sizeOf(handle: number): number
   isFree(handle: number): boolean
+  /** A pinned block counts as free for its owner, but was not freed yet, and keeps its contents. */
+  isPinned(handle: number): boolean
 }
 
 /**
@@ -164,8 +166,10 @@ export class Slab {
   /**
    * Iterates in memory order: yields the handle of a used block, or -1 for a free one. Between two steps, blocks may be
    * allocated, freed and moved. The iteration may or may not include those, and includes all others exactly once.
+   *
+   * @param isLast the slab has no other use any more, so each array is released when the iteration has passed it
    */
-  *blocks(): Iterable<number> {
+  *blocks(isLast: boolean): Iterable<number> {
     const [pages, alone] = [this.#pages.length, this.#alone.length]
     for (let page = 0; page < pages; page++) {
       // A released page may be replaced by one whose blocks have other boundaries.
@@ -175,8 +179,14 @@ export class Slab {
         unit += unitsOf(this.#owner.sizeOf(handle))
         yield this.#owner.isFree(handle) ? NONE : handle
       }
+      if (!isLast) continue
+      this.#pages[page] = RELEASED
+      this.#wordPages[page] = RELEASED_WORDS
     }
-    for (let i = 0; i < alone; i++) yield this.#alone[i] === null ? NONE : i | ALONE
+    for (let i = 0; i < alone; i++) {
+      yield this.#alone[i] === null || this.#owner.isPinned(i | ALONE) ? NONE : i | ALONE
+      if (isLast) this.#alone[i] = null
+    }
   }
 
   /**
@@ -191,7 +201,7 @@ export class Slab {
       if (this.#sparsePage === NONE) this.#sparsePage = this.#sparsestPage()
       const handle = this.#sparsePage * UNITS_PER_PAGE + this.#evacuated
       const units = unitsOf(this.#owner.sizeOf(handle))
-      if (this.#owner.isFree(handle)) this.#unlink(handle, units)
+      if (this.#owner.isFree(handle) && !this.#owner.isPinned(handle)) this.#unlink(handle, units)
       else {
         // A free block is no destination, because its page may be the next one to be evacuated.
         move(handle, this.#append(units))

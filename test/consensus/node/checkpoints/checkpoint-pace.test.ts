@@ -2,6 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ReferenceEngine } from '../../../../src/consensus/engine/index.ts'
 import { encodeGroup } from '../../../../src/consensus/execution/groups.ts'
+import type { IncrementalSnapshot } from '../../../../src/consensus/execution/machine.ts'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
 import { EpochRunner } from '../../../../src/consensus/node/epochs/epoch-runner.ts'
 import { putCommand } from '../../../../src/store/encoding/commands.ts'
@@ -18,20 +19,21 @@ const test = suite('the pace of a checkpoint')
 const BYTES_PER_MS = 1000
 
 /** Opens a single-member replica in virtual time; `rates` has the bytes per ms of each checkpoint that it took. */
-async function opened(minBytes: number, minInstances: number) {
+async function opened(minBytes: number, minInstances: number, retainedBytes = Number.POSITIVE_INFINITY, writeMs = 1) {
   const time = new VirtualTime()
   const schedule = (written: () => void) => time.after(1, written)
   const identity = identityOf(0, 1)
-  const checkpoints = new MemoryCheckpoints({ schedule })
+  const checkpoints = new MemoryCheckpoints({ schedule: (written) => time.after(writeMs, written) })
   const rates: number[] = []
   const info = ({ bytes, ms }: { bytes?: number; ms?: number }, message: string) => {
     if (message === 'checkpoint taken') rates.push((bytes as number) / (ms as number))
   }
+  const machine = new KeyValueMachine()
   const member = new EpochRunner({
     identity,
     startNonce: new Uint8Array(16),
     engine: new ReferenceEngine(1),
-    machine: new KeyValueMachine(),
+    machine,
     journal: new MemoryDisk({ schedule }).open(),
     checkpoints: checkpoints.open(),
     checkpointLimits: {
@@ -40,6 +42,7 @@ async function opened(minBytes: number, minInstances: number) {
       sliceBytes: 4000,
       sliceMs: 3,
       bytesPerMs: BYTES_PER_MS,
+      retainedBytes,
       longFactor: 4,
     },
     transport: new MemoryTransport(new MemoryNetwork({ schedule: time.after.bind(time) }), { identity }),
@@ -55,17 +58,18 @@ async function opened(minBytes: number, minInstances: number) {
       await new Promise((resolve) => setImmediate(resolve))
     }
   }
-  const put = async (keys: number, value: string) => {
+  const put = async (keys: number, value: string, first = 0, onDone = () => {}) => {
     let isDone = false
-    const puts = Array.from({ length: keys }, (_, i) => putCommand(`key ${i}`, value))
+    const puts = Array.from({ length: keys }, (_, i) => putCommand(`key ${first + i}`, value))
     member.requests.submit(encodeGroup(puts), ({ outcome }) => {
       isDone = outcome === 'done'
+      onDone()
     })
     await until(() => isDone)
   }
   void member.start()
   await until(() => member.notReady === null)
-  return { member, time, checkpoints, rates, until, put }
+  return { member, machine, time, checkpoints, rates, until, put }
 }
 
 test('a checkpoint yields the disk to the journal, and is four times as fast if it is awaited', async () => {
@@ -129,6 +133,47 @@ test('a large state waits until the journal reaches its size, however many insta
   await put(110, 'x'.repeat(10_000))
   await until(() => rates.length === 2)
   await member.close()
+})
+
+/** Rewrites 6 MB in reverse order during a checkpoint on a slow disk, and returns the most that it has retained. */
+async function peakRetained(retainedBytes: number, whenHalfDone = (_: MemoryCheckpoints) => {}): Promise<number> {
+  const { member, machine, checkpoints, until, put } = await opened(1 << 30, 1 << 30, retainedBytes, 500)
+  for (const first of [0, 300]) await put(300, 'x'.repeat(10_000), first)
+  const capture = machine.capture.bind(machine)
+  let snapshot: IncrementalSnapshot | null = null
+  machine.incremental.capture = () => {
+    snapshot = capture()
+    return snapshot
+  }
+  const backup = member.backup('').then(({ close }) => close())
+  backup.catch(() => {})
+  await until(() => snapshot !== null)
+  let peak = 0
+  for (let first = 590; first >= 0; first -= 10) {
+    if (first === 300) whenHalfDone(checkpoints)
+    await put(10, 'y'.repeat(10_000), first, () => {
+      peak = Math.max(peak, snapshot?.waitingBytes ?? 0)
+    })
+  }
+  let isClosed = false
+  void Promise.allSettled([backup, member.close()]).then(() => {
+    isClosed = true
+  })
+  await until(() => isClosed)
+  return peak
+}
+
+test('commands wait for a checkpoint that retains too much of what they replace', async () => {
+  const [bounded, unbounded] = [await peakRetained(100_000), await peakRetained(Number.POSITIVE_INFINITY)]
+  // The limit, an eighth of the state, and the one group that exceeds their sum.
+  assert.ok(bounded < 100_000 + 6_000_000 / 8 + 110_000, `${bounded} bytes`)
+  assert.ok(unbounded > 2_000_000, `${unbounded} bytes without a limit`)
+})
+
+test('commands continue if the checkpoint for which they wait fails', async () => {
+  await peakRetained(1, (checkpoints) => {
+    checkpoints.full = true
+  })
 })
 
 test('a checkpoint that failed is due again, even without further writes', async () => {

@@ -25,6 +25,7 @@ const LIMITS = {
   sliceBytes: 500,
   sliceMs: 3,
   bytesPerMs: 1000,
+  retainedBytes: 1 << 20,
   longFactor: 4,
 }
 
