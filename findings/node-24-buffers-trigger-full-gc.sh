@@ -4,7 +4,9 @@
 #   and of how many are live. Node 22 almost never does.
 # Versions: Node 22.22.3 and 24.16.0 on x64.
 # Impact: Servers with large bodies and a large heap repeatedly traverse all objects.
-# Workaround: In 24.16.0, --external-memory-accounted-in-global-limit restores the behaviour of Node 22.
+# Workaround: In 24.16.0, --external-memory-accounted-in-global-limit avoids these collections, but lets dead buffers
+#   grow with the live ones. --scavenger-max-new-space-capacity-mb=8, set with v8.setFlagsFromString, avoids both: a
+#   young-generation collection then runs after 32 MiB of buffers, as in Node 22. Node 26 no longer has that flag.
 # Needs: micromamba
 set -euo pipefail
 type micromamba >/dev/null
