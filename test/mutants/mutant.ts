@@ -1,4 +1,5 @@
 import type { ScenarioName } from '../simulator/applications/applications.ts'
+import type { LOADS } from '../simulator/scenarios/loads.ts'
 import type { STREAMS } from '../simulator/scenarios/streams.ts'
 import type { Patch } from '../support/patches.ts'
 
@@ -41,7 +42,7 @@ export type Detector =
       readonly replicas?: number
       readonly variant?: Variant
       /** A scripted scenario to run instead of drawn options. */
-      readonly scenario?: keyof typeof STREAMS
+      readonly scenario?: keyof typeof STREAMS | keyof typeof LOADS
     }
   | {
       readonly by: 'story'

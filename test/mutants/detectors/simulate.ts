@@ -8,6 +8,7 @@ import type { ScenarioName } from '../../simulator/applications/applications.ts'
 import { withSmallLimits } from '../../simulator/faults/limits.ts'
 import { acrossRegions } from '../../simulator/faults/regions.ts'
 import { drawOptions, type Options, withRelay } from '../../simulator/options.ts'
+import { LOADS } from '../../simulator/scenarios/loads.ts'
 import { DEMANDING } from '../../simulator/scenarios/storage.ts'
 import { STREAMS } from '../../simulator/scenarios/streams.ts'
 import { Simulation, type SimulationOutcome } from '../../simulator/simulation.ts'
@@ -109,8 +110,10 @@ const { values } = parseArgs({
   },
 })
 
+const SCENARIOS = { ...STREAMS, ...LOADS }
+
 function optionsOf(seed: number): Options | null {
-  if (values.scenario !== undefined) return { ...STREAMS[values.scenario as keyof typeof STREAMS].options, seed }
+  if (values.scenario !== undefined) return { ...SCENARIOS[values.scenario as keyof typeof SCENARIOS].options, seed }
   return VARIANTS[(values.variant as Variant | undefined) ?? 'drawn'](drawOptions(seed, DURATION_MS))
 }
 

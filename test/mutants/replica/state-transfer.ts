@@ -3,6 +3,7 @@ import type { Mutant } from '../mutant.ts'
 const FETCHER = 'consensus/node/checkpoints/checkpoint-fetcher.ts'
 const CATCH_UP = 'consensus/node/checkpoints/catch-up.ts'
 const GATE = 'consensus/execution/machine-gate.ts'
+const byLongLoad = { by: 'simulator', scenario: 'abandonedLoad' } as const
 
 /** Defects in fetching the state of a peer, and in replacing the own state with it (protocol.md §10, §11). */
 export const STATE_TRANSFER: readonly Mutant[] = [
@@ -50,7 +51,7 @@ export const STATE_TRANSFER: readonly Mutant[] = [
       },
       { file: GATE, from: 'capture: refuse,', to: 'capture: () => incremental.capture(),' },
     ],
-    detector: { by: 'simulator', variant: 'relay' },
+    detector: byLongLoad,
   },
   {
     name: 'a stale read runs while the state is released',
@@ -62,12 +63,17 @@ export const STATE_TRANSFER: readonly Mutant[] = [
       },
       { file: GATE, from: 'this.#current.apply(', to: 'this.#machine.apply(' },
     ],
-    detector: { by: 'simulator', variant: 'relay' },
+    detector: byLongLoad,
   },
   {
     name: 'a checkpoint is loaded although the state is not released',
     patches: [{ file: CATCH_UP, from: '      await this.#release()\n', to: '' }],
-    detector: { by: 'simulator', variant: 'relay' },
+    detector: byLongLoad,
+  },
+  {
+    name: 'execution resumes after an abandoned load',
+    patches: [{ file: CATCH_UP, from: 'if (machine.isReleased) failed(', to: 'if (machine === null) failed(' }],
+    detector: byLongLoad,
   },
   {
     name: 'the state is released before the checkpoint is verified',

@@ -10,7 +10,7 @@ import { STREAMS } from './streams.ts'
 export const SCENARIOS: readonly Scenario[] = [
   ...REPLICATION,
   ...STORAGE,
-  ...LOADS,
+  ...Object.values(LOADS),
   ...MEMBERSHIP,
   ...CLIENTS,
   ...APPLICATIONS,
