@@ -8,6 +8,7 @@ import { ListMachine, wordsOf } from './list-machine.ts'
 export const CAPABILITIES = [
   'versioning',
   'incremental',
+  'releasing',
   'checksums',
   'sizes',
   'timestamps',
@@ -48,6 +49,7 @@ const encoder = new TextEncoder()
 export class DemandingMachine implements Contract.StateMachine {
   readonly versioning: Contract.Versioning | undefined
   readonly incremental: Contract.Incremental | undefined
+  readonly releasing: Contract.Releasing | undefined
   readonly checksums: Contract.Checksums | undefined
   readonly sizes: Contract.Sizes | undefined
   readonly timestamps: Contract.Timestamps | undefined
@@ -79,6 +81,7 @@ export class DemandingMachine implements Contract.StateMachine {
       capture: () => this.#capture(),
       beginRestore: (chunks) => this.#beginRestore(chunks),
     })
+    this.releasing = unless('releasing', { releaseState: () => this.#releaseState() })
     const endBatch = (): void => {
       if (this.#isInBatch) this.host?.count('demanding machine: batches ended')
       this.#isInBatch = false
@@ -119,6 +122,12 @@ export class DemandingMachine implements Contract.StateMachine {
   /** Reports a violation if the replica has not ended the batch before `event`. */
   checkNoBatch(event: string): void {
     if (this.#isInBatch) this.host?.violated(`a batch is open at ${event}`)
+  }
+
+  #releaseState(): Iterable<unknown> {
+    this.checkNoBatch('a release')
+    if (this.#isCapturing) this.host?.violated('the state is released while a capture is open')
+    return this.#state.releaseState()
   }
 
   #capture(): Contract.IncrementalSnapshot {
