@@ -1,11 +1,12 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { MachineGate, RELEASED } from '../../../src/consensus/execution/machine-gate.ts'
+import { MachineGate } from '../../../src/consensus/execution/machine-gate.ts'
 import { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
 import { getCommand } from '../../../src/store/encoding/commands.ts'
 import { sizesCommand } from '../../../src/store/encoding/queries.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { PrintingMachine } from '../../../src/store/printing.ts'
+import { throws } from '../../support/throws.ts'
 
 const test = suite('the gate of a state machine')
 
@@ -26,12 +27,12 @@ test('nothing that needs the state passes from a release until a restore has fin
     () => gate.keyspace?.maintenance.step(true),
   ]
   const expectClosed = () => {
-    for (const read of reads) assert.throws(read, new RegExp(RELEASED), String(read))
+    for (const read of reads) throws(read, 'not_ready', String(read))
   }
   const steps = gate.release()
   expectClosed()
   for (const _ of steps);
-  assert.throws(() => gate.restore([Uint8Array.of(1)]))
+  throws(() => gate.restore([Uint8Array.of(1)]), 'corrupt')
   expectClosed()
   const restore = gate.incremental?.beginRestore(snapshot)
   for (const _ of restore?.steps ?? []);
@@ -44,7 +45,7 @@ test('a machine that cannot release its state stays readable', () => {
   const gate = new MachineGate(new PrintingMachine())
   assert.equal([...gate.release()], [])
   assert.not.ok(gate.isReleased)
-  assert.not.throws(() => gate.snapshot())
+  assert.is([...gate.snapshot()].length, 1)
 })
 
 test.run()

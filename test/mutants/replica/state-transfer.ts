@@ -61,7 +61,7 @@ export const STATE_TRANSFER: readonly Mutant[] = [
         from: '    if (this.options.machine.isReleased) return RELEASED\n',
         to: '',
       },
-      { file: GATE, from: 'this.#current.apply(', to: 'this.#machine.apply(' },
+      { file: GATE, from: 'this.#current.apply', to: 'this.#machine.apply' },
     ],
     detector: byLongLoad,
   },
@@ -72,7 +72,7 @@ export const STATE_TRANSFER: readonly Mutant[] = [
   },
   {
     name: 'execution resumes after an abandoned load',
-    patches: [{ file: CATCH_UP, from: 'if (machine.isReleased) failed(', to: 'if (machine === null) failed(' }],
+    patches: [{ file: CATCH_UP, from: 'if (machine.isReleased) failed', to: 'if (machine === null) failed' }],
     detector: byLongLoad,
   },
   {

@@ -7,6 +7,7 @@ import { setCommand } from '../../../src/store/encoding/string-commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { ITERATIONS, KEY_BYTES, SALT_BYTES } from '../../../src/store/users/credentials.ts'
 import { putUserCommand } from '../../../src/store/users/users.ts'
+import { throws } from '../../support/throws.ts'
 
 const test = suite('the store releases its state')
 
@@ -63,7 +64,7 @@ test('a restore that fails frees what it has built, and nothing of the current s
     atFailure = process.memoryUsage().arrayBuffers
     throw new Error('the disk fails')
   }
-  assert.throws(() => machine.restore(failing()), /the disk fails/)
+  throws(() => machine.restore(failing()), /the disk fails/)
   assert.ok(atFailure - process.memoryUsage().arrayBuffers >= BYTES)
   assert.is(Buffer.compare(Buffer.concat([...machine.snapshot()]), Buffer.concat(snapshot)), 0)
 })
@@ -103,7 +104,7 @@ test('a watch is notified when the new state is there, and not before', () => {
 test('a state that a capture still reads is not released', () => {
   const machine = new KeyValueMachine()
   machine.capture()
-  assert.throws(() => machine.releaseState(), /snapshot reads it/)
+  throws(() => machine.releaseState(), /snapshot reads it/)
 })
 
 test.run()

@@ -13,6 +13,7 @@ import type { ReplicaRun } from '../../../simulator/cluster/replica-run.ts'
 import { World } from '../../../simulator/cluster/world.ts'
 import { scripted } from '../../../simulator/scenarios/scenario.ts'
 import { referenceEngine } from '../../../support/clusters/engine-makers.ts'
+import { rejects, throws } from '../../../support/throws.ts'
 
 /** The simulated world fails each of these tests if the machine is read while its state is released. */
 const test = suite('a replica releases its state before it loads the checkpoint of a peer')
@@ -64,8 +65,8 @@ test('meanwhile it refuses all reads, also those that waited, and reports its la
   const watch = encodeWatch(new Uint8Array(0), FROM_PRESENT)
   const refused = [get, query, watch].flatMap((group) => [read(run, group, 'stale'), read(run, group, 'min')])
   assert.equal(new Set(await settled(world, Promise.all([...waiting, ...refused]))), new Set(['not_ready']))
-  assert.throws(() => requests.readStale(getCommand('old')), new RegExp(RELEASED))
-  assert.is(await runner.backup('').catch(({ code }) => code), 'not_ready')
+  throws(() => requests.readStale(getCommand('old')), ['not_ready', new RegExp(RELEASED)])
+  await rejects(runner.backup(''), 'not_ready')
   assert.equal(
     [run.releases.isReleased, runner.notReady, runner.stateHash, runner.metrics.liveBytes],
     [true, 'behind: loading a checkpoint', '', liveBytes],
