@@ -179,7 +179,7 @@ test('a member whose disk hangs stops accepting batches, and requests them later
     () => write(zero, 10_000),
     () => memberOf(two).journal.bytes,
   )
-  assert.ok(peak <= PEER_BYTES / 4 + 30_000, `${peak} bytes`)
+  assert.ok(peak <= PEER_BYTES / 8 + 30_000, `${peak} bytes`)
   assert.is(done, 100)
   Reflect.deleteProperty(core, 'durable')
   core.durable(durable)

@@ -190,7 +190,7 @@ export class Context {
     this.reads = new OpenReads(replicas)
     const { openBatchBytes } = options
     this.openBatches =
-      openBatchBytes !== undefined && this.isJournaled ? new OpenBatches(openBatchBytes, this.id) : null
+      openBatchBytes !== undefined && this.isJournaled ? new OpenBatches(openBatchBytes, this.id, replicas) : null
     // After a restart the row continues after the reserved slots, which must be within the reach that peers allow.
     const max = Math.min(MAX_RESERVED, Math.floor((options.slotsAhead ?? Number.POSITIVE_INFINITY) / 4))
     this.ownSlots = new OwnSlots(options.slotsReserved ?? max)

@@ -300,7 +300,7 @@ export class Core extends Context {
     if (message.type === MessageType.probe) return onProbe(this, from, message)
     if (message.type === MessageType.probeOk) return onProbeOk(this, from, message)
     // The message is resent or requested again, as if it were lost.
-    if (this.openBatches?.isFull === true && hasBatch(message)) return void this.counts.deferred++
+    if (this.openBatches?.isFull(message.row) === true && hasBatch(message)) return void this.counts.deferred++
     const outOfRange = whyOutOfRange(this, from, message)
     if (outOfRange !== null) this.counts.drops[outOfRange]++
     else (HANDLERS[message.type] as Handler<InstanceMessage>)(this, from, message)

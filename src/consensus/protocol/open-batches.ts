@@ -13,18 +13,23 @@ export class OpenBatches {
   spilledBytes = 0
   readonly #limitBytes: () => number
   readonly #ownRow: number
-  /** The instances whose batches are not durable yet, in journal order, and the size of those from other rows. */
+  /** The instances of other rows whose batches are not durable yet, in journal order, and their size by row. */
   readonly #writing: Instance[] = []
-  #writingBytes = 0
+  readonly #writingBytes: number[]
 
-  constructor(limitBytes: () => number, ownRow: number) {
+  constructor(limitBytes: () => number, ownRow: number, rows: number) {
+    this.#writingBytes = new Array(rows).fill(0)
     this.#limitBytes = limitBytes
     this.#ownRow = ownRow
   }
 
-  /** Whether the disk is so far behind that no more batches are accepted from peers. */
-  get isFull(): boolean {
-    return this.#writingBytes > 0 && this.#writingBytes > this.#limitBytes()
+  /**
+   * Whether the disk is so far behind that no more batches of the row are accepted. Each row gets as much as its
+   * proposer may have in flight, so a replica that the proposer waits for accepts them all.
+   */
+  isFull(row: number): boolean {
+    const bytes = this.#writingBytes[row] ?? 0
+    return bytes > 0 && bytes > this.#limitBytes() / (this.#writingBytes.length - 1)
   }
 
   /**
@@ -40,7 +45,7 @@ export class OpenBatches {
     // The proposer holds this replica's own batches anyway, and its window bounds them.
     if (!this.#count(instance) || instance.row === this.#ownRow) return
     this.#writing.push(instance)
-    this.#writingBytes += instance.recordedBytes
+    this.#countWriting(instance, 1)
   }
 
   /** Notes that the batch of the instance was found in the journal, or in a checkpoint, which cannot be re-read. */
@@ -53,7 +58,7 @@ export class OpenBatches {
     const writing = this.#writing
     while (writing.length > 0 && (writing[0] as Instance).batchNumber <= number) {
       const instance = writing.shift() as Instance
-      this.#writingBytes -= instance.recordedBytes
+      this.#countWriting(instance, -1)
       if (!instance.kept) this.#spillIfDue(instance)
     }
   }
@@ -70,6 +75,10 @@ export class OpenBatches {
     instance.recordedBytes = batchBytes(instance.batch as Batch)
     this.bytes += instance.recordedBytes
     return true
+  }
+
+  #countWriting({ row, recordedBytes }: Instance, sign: 1 | -1): void {
+    this.#writingBytes[row] = (this.#writingBytes[row] as number) + sign * recordedBytes
   }
 
   #spillIfDue(instance: Instance): void {

@@ -87,16 +87,21 @@ gauge epaxos_memory_limit_bytes
 gauge epaxos_memory_own_limit_bytes
 gauge epaxos_memory_used_bytes
 gauge epaxos_oldest_uncommitted_seconds
+gauge epaxos_peer_memory_bytes
 gauge epaxos_peer_round_trip_seconds peer
+gauge epaxos_peer_share_bytes
 gauge epaxos_peer_up peer
 gauge epaxos_pending_groups
 gauge epaxos_queued_bytes
 gauge epaxos_ready
 gauge epaxos_replay_seconds
+gauge epaxos_session_memory_bytes
 gauge epaxos_session_requests
 gauge epaxos_session_result_bytes
+gauge epaxos_session_share_bytes
 gauge epaxos_session_tombstones
 gauge epaxos_sessions
+gauge epaxos_spilled_batch_bytes
 histogram epaxos_response_seconds le
 `
 

@@ -91,6 +91,8 @@ const MAX_NOTICE_BYTES = 8 << 20
 /** A peer whose link has more unsent bytes gets no notices, so that they do not keep it behind. */
 const NO_NOTICES_BYTES = 4 << 20
 
+const MIN_NOTICE_SHARE_BYTES = 64 << 10
+
 /**
  * Packs the messages of one turn into one frame per peer, and unpacks received frames. The core identifies peers by
  * row, the transport by id.
@@ -131,6 +133,11 @@ export class PeerFrames implements TurnPart {
 
   get #linkBytes(): number {
     return this.#options.linkBytes?.() ?? Number.POSITIVE_INFINITY
+  }
+
+  /** Notices leave half of a link's queue to the batches. They are not resent, so they always have some room. */
+  get #noticeShareBytes(): number {
+    return Math.max(this.#linkBytes / 2, MIN_NOTICE_SHARE_BYTES)
   }
 
   /**
@@ -177,7 +184,7 @@ export class PeerFrames implements TurnPart {
 
   /** Queues a notice for all other members (`Requests.broadcast`). */
   notify(bytes: Uint8Array): void {
-    const maxBytes = Math.min(MAX_NOTICE_BYTES, this.#linkBytes / 2)
+    const maxBytes = Math.min(MAX_NOTICE_BYTES, this.#noticeShareBytes)
     if (this.#noticeBytes > 0 && this.#noticeBytes + bytes.length > maxBytes) return
     this.#notices.push(encodeMessage({ type: MessageType.notice, epoch: this.#options.members.epoch, bytes }))
     this.#noticeBytes += bytes.length
@@ -191,8 +198,7 @@ export class PeerFrames implements TurnPart {
     this.#notices = []
     this.#noticeBytes = 0
     this.hasWork = false
-    // Notices leave half of a link's queue to the batches.
-    const maxBytes = Math.min(NO_NOTICES_BYTES, this.#linkBytes / 2)
+    const maxBytes = Math.min(NO_NOTICES_BYTES, this.#noticeShareBytes)
     for (const [row, { id }] of members.members.entries()) {
       if (row === own || transport.buffered(id) > maxBytes) continue
       for (const frame of frames) transport.send(id, frame)

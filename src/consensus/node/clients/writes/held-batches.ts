@@ -20,6 +20,8 @@ const FORWARDED_WINDOWS = 16
 
 export interface HeldBatchesOptions extends Pick<PartOptions, 'clock' | 'arm' | 'requestTimeoutMs'> {
   readonly gate: Gate
+  /** See `ProposerOptions.flightBytes`. It also bounds the forwarded batches that wait here. */
+  readonly flightBytes?: () => number
   /** See `ProposerOptions.window`. */
   readonly window: number
   readonly steering: Steering
@@ -128,7 +130,8 @@ export class HeldBatches {
   receive(batch: Batch): boolean {
     const { commands } = batch
     if (commands[GROUP_KIND_AT] !== GroupKind.forwarded || !areGroups(commands, this.#group)) return false
-    const isAccepted = this.#options.steering.isTarget && this.#copiesBytes < MAX_HELD_BYTES
+    const maxBytes = Math.min(MAX_HELD_BYTES, this.#options.flightBytes?.() ?? MAX_HELD_BYTES)
+    const isAccepted = this.#options.steering.isTarget && this.#copiesBytes < maxBytes
     if (isAccepted) this.add(queuedBatch(batch, [], 'copies', 0))
     return true
   }

@@ -14,7 +14,7 @@ const SESSIONS = 176
 const READS = 3
 
 test('176 sessions with 3 MiB of results each stay within the bound, and the status is quick', async () => {
-  const replicas = await Replicas.open({ requestTimeoutMs: 10_000 })
+  const replicas = await Replicas.open({ requestTimeoutMs: 10_000, availableMemoryBytes: 32 * 2 ** 30 })
   try {
     const value = new Uint8Array(1 << 20)
     await replicas.replica(0).propose(putCommand('v', value))
