@@ -24,6 +24,7 @@ import { readToken, union } from '../consensus/codec/token.ts'
 import { MAX_GROUP_COMMANDS } from '../consensus/execution/groups.ts'
 import { ResultReader, ResultWriter, SMALL_RESULT_BYTES } from '../consensus/execution/results.ts'
 import type { Logger } from '../consensus/node/base/logger.ts'
+import { CONNECTION_BYTES, type Holder, type MemoryBudget, TLS_BYTES } from '../consensus/node/base/memory-budget.ts'
 import type { GroupResponse, Requester, Requests } from '../consensus/node/base/requests.ts'
 import type { AcceptedSocket, SocketEvents, SocketOptions } from '../consensus/transport/link-server.ts'
 import type { StoreRequests } from './requests.ts'
@@ -35,23 +36,27 @@ const HANDSHAKE_TIMEOUT_MS = 3000
 /** The handshake timeout while the client hashes its password, possibly on a slow machine. */
 const HASHING_TIMEOUT_MS = 20_000
 
-/** The maximum bytes of in-flight requests per client; beyond it, requests are refused. */
+/**
+ * A client's requests are refused while it has this many bytes in flight, and its reads while it has left as many
+ * unread. The client library then slows down.
+ */
 export const MAX_IN_FLIGHT_BYTES = 16 << 20
 
-/** The bytes charged per request in addition to its size. */
-const REQUEST_OVERHEAD_BYTES = 256
+/** Replaces {@link MAX_IN_FLIGHT_BYTES} while the memory budget is spent. A single request may be larger. */
+const SPENT_IN_FLIGHT_BYTES = 256 << 10
+
+/** The memory of a request in flight, and of an unsent response or frame, in addition to its size. */
+const REQUEST_OVERHEAD_BYTES = 1024
+const BUFFER_OVERHEAD_BYTES = 128
+
+/** The most that one read of a socket returns. */
+const CHUNK_BYTES = 64 << 10
 
 /** Longer frames are split, so that even a slow connection delivers frames often enough to be seen as alive. */
 const FRAME_BYTES = 256 << 10
 
 /** Responses are queued here while the socket has more than this many bytes buffered. */
-const SEND_BELOW_BYTES = 1 << 20
-
-/** The maximum bytes of responses that a client leaves unread; beyond it, the connection is closed. */
-export const MAX_UNSENT_BYTES = 64 << 20
-
-/** The limit on unread responses of all clients together; beyond it, the connection with the most is closed. */
-const MAX_TOTAL_UNSENT_BYTES = 4 * MAX_UNSENT_BYTES
+const SEND_BELOW_BYTES = 64 << 10
 
 /** An idle client is pinged first; its connection is closed if it stays silent for this long. */
 const SILENT_CLIENT_MS = 32_000
@@ -67,7 +72,7 @@ export const CLIENT_SOCKET_OPTIONS: SocketOptions = {
   pings: true,
 }
 
-type ClientSocket = Omit<AcceptedSocket, 'ping' | 'isSecure' | 'certificateCovers'>
+type ClientSocket = Omit<AcceptedSocket, 'ping' | 'isSecure' | 'certificateCovers'> & { readonly isSecure?: boolean }
 
 /** The identity of a client: it passes on the requests that the client may make. */
 type Principal = Pick<Requests, 'submit' | 'read'>
@@ -105,16 +110,33 @@ class ClientConnection {
   /** Frames not yet written to the socket. */
   unsent: Uint8Array[] = []
   unsentBytes = 0
+  /** The memory of an incomplete message, and the room that is reserved for its next chunks. */
+  inputBytes = 0
+  /** The bytes in the socket's own buffer, when they were last counted. */
+  bufferedBytes = 0
+  /** Lets the replica drop the waiting reads of a client that has gone. */
+  readonly reader = { acceptsLargeReplies: false, signal: { aborted: false } }
+  readonly holder: Holder
 
-  constructor(socket: ClientSocket, principal: Principal) {
+  constructor(socket: ClientSocket, principal: Principal, budget: MemoryBudget, cutOff: () => void) {
     this.socket = socket
     this.principal = principal
+    this.holder = budget.open(cutOff, socket.isSecure === true ? TLS_BYTES : 0)
+  }
+
+  /** Makes the holder count what is in memory now. It may disconnect any client, including this one. */
+  count(): void {
+    const { holder, parts, unsent } = this
+    const outputBytes = this.unsentBytes + (parts.length + unsent.length) * BUFFER_OVERHEAD_BYTES + this.bufferedBytes
+    const more = CONNECTION_BYTES + this.inputBytes + this.inFlightBytes + outputBytes - holder.bytes
+    if (more > 0) holder.take(more)
+    else holder.release(-more)
   }
 }
 
 /**
  * The WebSockets of the client library. Each request is one group of commands, and the responses of one turn are sent
- * together in one frame.
+ * together in one frame. All that a connection holds counts against the memory budget of the replica.
  */
 export class ClientWebSockets {
   readonly #replica: StoreRequests
@@ -126,7 +148,7 @@ export class ClientWebSockets {
   #connectionsToFlush: ClientConnection[] = []
   /** The client URLs last sent to all admitted clients. */
   #sentUrls: readonly string[]
-  /** The number of connections dropped for a protocol violation, a failed handshake, or unread responses. */
+  /** The number of connections dropped for a protocol violation, a failed handshake, or the memory budget. */
   dropped = 0
 
   constructor(
@@ -179,18 +201,45 @@ export class ClientWebSockets {
   }
 
   opened(socket: ClientSocket): SocketEvents {
-    const connection = new ClientConnection(socket, this.#accounts.anonymous)
+    const cutOff = () => this.#cutOff(connection, 'the memory budget for clients is spent, and this one holds the most')
+    const connection = new ClientConnection(socket, this.#accounts.anonymous, this.#replica.budget, cutOff)
     this.#connections.add(connection)
     this.#waitFor(connection, 'timed out waiting for the client hello', HANDSHAKE_TIMEOUT_MS)
     socket.send(encodeChallenge({ nonce: connection.nonce, needsSecret: !this.#accounts.isOpen }))
     return {
       message: (bytes, binary) => this.#onMessage(connection, bytes, binary),
+      received: (chunkBytes, partialBytes) => this.#onChunk(connection, chunkBytes, partialBytes),
       drained: () => this.#writeFrames(connection),
       closed: () => this.#detach(connection),
     }
   }
 
+  /** Lets the socket read on if the budget has room for another chunk. A client that holds little always may. */
+  #onChunk(connection: ClientConnection, chunkBytes: number, partialBytes: number): void {
+    const { holder } = connection
+    const { budget } = this.#replica
+    holder.transferred(chunkBytes)
+    // Releasing part of an incomplete message would cost the client its turn to overdraw the budget.
+    connection.inputBytes = partialBytes === 0 ? 0 : Math.max(connection.inputBytes, partialBytes)
+    connection.count()
+    if (!budget.isSpent || (partialBytes === 0 && holder.bytes <= SPENT_IN_FLIGHT_BYTES * 2)) return
+    const lackingBytes = partialBytes + CHUNK_BYTES - connection.inputBytes
+    if (lackingBytes <= 0 || holder.isWaiting) return
+    const onGranted = () => {
+      connection.inputBytes = partialBytes === 0 ? 0 : connection.inputBytes + lackingBytes
+      connection.count()
+      connection.socket?.resume?.()
+    }
+    if (holder.reserve(lackingBytes, onGranted)) return onGranted()
+    connection.socket?.pause?.()
+    // A paused socket still reads one chunk.
+    connection.inputBytes += CHUNK_BYTES
+    connection.count()
+  }
+
   #onMessage(connection: ClientConnection, bytes: Uint8Array, binary: boolean): void {
+    // The requests of the message count instead.
+    connection.inputBytes = 0
     try {
       if (!binary) throw new EpaxosError(ErrorCode.malformed, 'invalid WebSocket message: must be binary, got text')
       decodeFromClient(bytes, (message) => this.#onClientMessage(connection, message))
@@ -298,19 +347,22 @@ export class ClientWebSockets {
     try {
       // Validate the token before executing anything: the response merges it with the replica's token.
       if (min !== '') readToken(min, this.#replica.clusterId ?? '')
+      const maxBytes = this.#replica.budget.isSpent ? SPENT_IN_FLIGHT_BYTES : MAX_IN_FLIGHT_BYTES
       const unread = consistency === 'log' ? 0 : connection.unsentBytes
-      if (connection.inFlightBytes + cost > MAX_IN_FLIGHT_BYTES || unread > MAX_IN_FLIGHT_BYTES) throw OVER_LIMIT
+      if (connection.inFlightBytes >= maxBytes || unread > maxBytes) throw OVER_LIMIT
     } catch (error) {
       const { code, message } = error as EpaxosError
       return this.#enqueue(connection, encodeNotDone(id, 'refused', code, message))
     }
     connection.inFlightBytes += cost
+    connection.count()
+    if (connection.socket === null) return
     const respond = (response: GroupResponse): void => {
       connection.inFlightBytes -= cost
       this.#respond(connection, request, response)
     }
     if (consistency === 'log') connection.principal.submit(group, respond, ordered ? ORDERED : undefined)
-    else connection.principal.read(group, consistency, respond, min)
+    else connection.principal.read(group, consistency, respond, min, connection.reader)
   }
 
   #respond(connection: ClientConnection, { id, consistency, min, tokens }: Request, response: GroupResponse): void {
@@ -329,9 +381,11 @@ export class ClientWebSockets {
   }
 
   #enqueue(connection: ClientConnection, message: Uint8Array): void {
+    if (connection.socket === null) return
     if (connection.parts.length === 0) this.#connectionsToFlush.push(connection)
     connection.parts.push(message)
     connection.unsentBytes += message.length
+    connection.count()
   }
 
   #send(connection: ClientConnection): void {
@@ -340,26 +394,21 @@ export class ClientWebSockets {
     if (connection.socket === null) return
     for (const frame of frames(parts, FRAME_BYTES)) connection.unsent.push(frame)
     this.#writeFrames(connection)
-    if (connection.unsentBytes > MAX_UNSENT_BYTES) this.#cutOff(connection, 'client is not reading its responses')
-    else if (connection.unsentBytes > SEND_BELOW_BYTES) this.#boundUnsent()
-  }
-
-  #boundUnsent(): void {
-    const connections = [...this.#connections]
-    if (connections.reduce((sum, { unsentBytes }) => sum + unsentBytes, 0) <= MAX_TOTAL_UNSENT_BYTES) return
-    const largest = connections.reduce((max, next) => (next.unsentBytes > max.unsentBytes ? next : max))
-    this.#cutOff(largest, 'clients are not reading their responses, and this one has the most')
   }
 
   /** Writes frames while the socket accepts them. The rest stay queued and counted until the socket drains. */
   #writeFrames(connection: ClientConnection): void {
     const { socket, unsent } = connection
-    while (socket !== null && connection.socket === socket && unsent.length > 0) {
-      if (socket.bufferedBytes > SEND_BELOW_BYTES) return
+    if (socket === null) return
+    const beforeBytes = connection.unsentBytes + connection.bufferedBytes
+    while (connection.socket === socket && unsent.length > 0 && socket.bufferedBytes <= SEND_BELOW_BYTES) {
       const frame = unsent.shift() as Uint8Array
       connection.unsentBytes -= frame.length
       socket.send(frame)
     }
+    connection.bufferedBytes = socket.bufferedBytes
+    connection.holder.transferred(Math.max(beforeBytes - connection.unsentBytes - connection.bufferedBytes, 0))
+    connection.count()
   }
 
   #drop(connection: ClientConnection, why: string): void {
@@ -393,6 +442,8 @@ export class ClientWebSockets {
   #detach(connection: ClientConnection): void {
     if (connection.socket === null) return
     connection.socket = null
+    connection.holder.close()
+    connection.reader.signal.aborted = true
     connection.unsubscribe()
     this.#connections.delete(connection)
     if (connection.stage !== 'admitted') this.#endHandshake(connection)

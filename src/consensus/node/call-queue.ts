@@ -3,6 +3,7 @@ import { CommandError, ErrorCode } from '../base/errors.ts'
 import { onlyResult, onlyStatus, Status } from '../execution/results.ts'
 import { isInUserCode } from '../execution/user-code.ts'
 import type { Clock } from './base/clock.ts'
+import { type Holder, SMALL_HOLDER_BYTES } from './base/memory-budget.ts'
 import {
   type Consistency,
   type GroupResponse,
@@ -30,7 +31,7 @@ type Refusal = Pick<CommandError, 'code' | 'message'>
 const BEHIND: Refusal = { code: ErrorCode.busy, message: 'timed out waiting for an earlier call' }
 
 export interface CallQueueOptions {
-  readonly replica: Pick<Requests, 'notReady' | 'read' | 'openStream'>
+  readonly replica: Pick<Requests, 'notReady' | 'read' | 'openStream' | 'budget'>
   readonly clock: Pick<Clock, 'now' | 'after'>
   readonly requestTimeoutMs: number
   /** Whether the calls form a stream. */
@@ -62,6 +63,8 @@ interface Call extends Pick<CallOptions, 'read'> {
 /** Submits the calls of an embedding application, and retries those that certainly have not run. */
 export class CallQueue {
   readonly #options: CallQueueOptions
+  /** Counts the replica's copies of the submitted calls. The waiting ones are the application's own memory. */
+  readonly #holder: Holder
   #calls = 0
   #waiting: Call[] = []
   #stream: Stream | null = null
@@ -72,6 +75,7 @@ export class CallQueue {
 
   constructor(options: CallQueueOptions) {
     this.#options = options
+    this.#holder = options.replica.budget.open()
   }
 
   /** Resolves with the result of the only command of the group. Rejects with a `CommandError`. */
@@ -90,7 +94,8 @@ export class CallQueue {
 
   #submit(call: Call): void {
     if (this.#burstMs >= BURST_MS || isInUserCode()) return this.#wait(call)
-    const { clock } = this.#options
+    const { clock, replica } = this.#options
+    if (this.#holder.bytes > SMALL_HOLDER_BYTES && replica.budget.isSpent) return this.#wait(call)
     const startMs = clock.now()
     this.#send(call)
     const beforeMs = this.#burstMs
@@ -108,7 +113,7 @@ export class CallQueue {
     const { group, read } = call
     call.state = 'submitted'
     if (!isOrdered) {
-      const respond: Respond = (response) => this.#onResponse(call, response)
+      const respond = this.#counted(group, (response) => this.#onResponse(call, response))
       return replica.read(group, read?.consistency ?? 'log', respond, read?.token, read && READER)
     }
     this.#stream ??= replica.openStream()
@@ -120,7 +125,16 @@ export class CallQueue {
       if (response.outcome === 'done' && onlyStatus(response.results) === Status.deferred) this.#wait(call)
       else this.#onResponse(call, response)
     })
-    replica.read(group, 'log', respond, '', { acceptsLargeReplies: false, stream: place })
+    replica.read(group, 'log', this.#counted(group, respond), '', { acceptsLargeReplies: false, stream: place })
+  }
+
+  /** Counts the group against the memory budget until it has its response. */
+  #counted({ length }: Uint8Array, respond: Respond): Respond {
+    this.#holder.take(length)
+    return (response) => {
+      this.#holder.release(length)
+      respond(response)
+    }
   }
 
   #onResponse(call: Call, response: GroupResponse): void {

@@ -12,6 +12,9 @@ export interface AcceptedSocket {
    */
   send(message: string | Uint8Array): void
   ping(): void
+  /** Stops reading, for a socket that reports {@link SocketEvents.received}. One more chunk may still be buffered. */
+  pause?(): void
+  resume?(): void
   /** Whether the socket uses TLS. Between replicas, this implies that the peer has presented a certificate. */
   readonly isSecure: boolean
   /** Whether the peer's certificate is valid for the host. */
@@ -28,6 +31,8 @@ export interface AcceptedSocket {
 export interface SocketEvents {
   /** `bytes` are valid only until this returns, and begin at any offset of their buffer. */
   message(bytes: Uint8Array, binary: boolean): void
+  /** A chunk was read, and its complete messages were delivered. The incomplete one takes `partialBytes` of memory. */
+  received?(chunkBytes: number, partialBytes: number): void
   /** The kernel has accepted everything that was buffered. */
   drained?(): void
   /** @param reason what was wrong, or the reason of the other side; often empty */

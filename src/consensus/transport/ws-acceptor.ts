@@ -16,6 +16,17 @@ const CHECKS_PER_TIMEOUT = 4
 /** How long the other side has to acknowledge a close frame. */
 const END_MS = 1000
 
+/** A socket is closed if this many pongs are unsent. Each takes far more memory than its bytes. */
+const MAX_UNSENT_PONGS = 64
+
+/** The memory of a buffered chunk or fragment, without its bytes. */
+const CHUNK_OVERHEAD_BYTES = 256
+
+/** The size of the header of a client's frame. */
+function headerBytes(payloadBytes: number): number {
+  return payloadBytes < 126 ? 6 : payloadBytes < 1 << 16 ? 8 : 14
+}
+
 const MESSAGE = { binary: true, compress: false } as const
 const TEXT = { binary: false, compress: false } as const
 
@@ -29,18 +40,35 @@ class WsSocket implements AcceptedSocket {
   #bytesRead = 0
   #silentChecks = 0
   #error = ''
+  #unsentPongs = 0
+  /** The bytes of an incomplete message, at most, and the memory of the chunks that `ws` retains for it. */
+  #undeliveredBytes = 0
+  #partialBytes = 0
+  /** The bytes of the frames that have ended in the current chunk, and whether a message has. */
+  #endedBytes = 0
+  #hasMessageEnded = false
 
   constructor(socket: WebSocket, connection: Socket, acceptor: WsAcceptor) {
     this.#socket = socket
     this.#connection = connection
     this.#acceptor = acceptor
     this.remoteAddress = connection.remoteAddress ?? ''
-    socket.on('message', (data, binary) => this.events?.message(plain(data as Buffer), binary))
-    socket.on('ping', (data) => this.#pong(data))
+    socket.on('message', (data: Buffer, binary) => {
+      this.#countFrame(data)
+      this.#hasMessageEnded = true
+      this.events?.message(plain(data), binary)
+    })
+    socket.on('ping', (data) => {
+      this.#countFrame(data)
+      this.#pong(data)
+    })
+    socket.on('pong', (data) => this.#countFrame(data))
     socket.on('error', (error) => this.#onError(error))
     socket.on('close', (_, reason) => this.#onClose(reason.toString()))
     connection.on('drain', () => this.events?.drained?.())
     connection.on('data', this.#onUnauthenticatedData)
+    // This runs after the listener of `ws`, which delivers messages synchronously.
+    connection.on('data', (chunk: Buffer) => this.#onChunk(chunk.length))
   }
 
   get isSecure(): boolean {
@@ -62,6 +90,14 @@ class WsSocket implements AcceptedSocket {
     if (this.#socket?.readyState === WebSocket.OPEN) this.#socket.ping()
   }
 
+  pause(): void {
+    this.#socket?.pause()
+  }
+
+  resume(): void {
+    this.#socket?.resume()
+  }
+
   certificateCovers(host: string): boolean {
     const certificate = this.#connection instanceof TLSSocket ? this.#connection.getPeerX509Certificate() : undefined
     return certificate !== undefined && namesHost(certificate, host)
@@ -75,6 +111,9 @@ class WsSocket implements AcceptedSocket {
   end(code: number): void {
     const socket = this.#leave()
     if (socket === null) return
+    // Nothing counts what arrives from now on, so little may.
+    const maxBytesRead = this.#connection.bytesRead + MAX_UNAUTHENTICATED_BYTES
+    this.#connection.on('data', () => this.#connection.bytesRead > maxBytesRead && socket.pause())
     socket.close(code)
     const timer = setTimeout(() => socket.terminate(), END_MS)
     socket.once('close', () => clearTimeout(timer))
@@ -93,18 +132,35 @@ class WsSocket implements AcceptedSocket {
     else if (this.#acceptor.options.pings && this.#silentChecks >= CHECKS_PER_TIMEOUT / 2) this.ping()
   }
 
+  #countFrame({ length }: Buffer): void {
+    this.#endedBytes += headerBytes(length) + length
+  }
+
+  /** A chunk that ends within a message counts as a whole, because `ws` retains it through a view. */
+  #onChunk(bytes: number): void {
+    this.#undeliveredBytes += bytes - this.#endedBytes
+    // The headers of further fragments are unknown, so a fragmented message is taken to end with its chunk.
+    const isConsumed = this.#undeliveredBytes <= 0 || (this.#hasMessageEnded && this.#undeliveredBytes >= bytes)
+    if (isConsumed) this.#undeliveredBytes = 0
+    if (isConsumed || this.#hasMessageEnded) this.#partialBytes = 0
+    if (!isConsumed) this.#partialBytes += bytes + CHUNK_OVERHEAD_BYTES
+    this.#endedBytes = 0
+    this.#hasMessageEnded = false
+    this.events?.received?.(bytes, this.#partialBytes + fragmentsOf(this.#socket) * CHUNK_OVERHEAD_BYTES)
+  }
+
   readonly #onUnauthenticatedData = () => {
     if (this.#connection.bytesRead <= MAX_UNAUTHENTICATED_BYTES) return
     this.#error ||= 'too much data before authentication'
     this.#socket?.terminate()
   }
 
-  /** Pongs are subject to the same limit as other messages: too many unsent bytes close the WebSocket. */
   #pong(data: Buffer): void {
     const socket = this.#socket
     if (socket?.readyState !== WebSocket.OPEN) return
-    if (socket.bufferedAmount > this.#acceptor.options.maxUnsentBytes) this.#cutOff()
-    else socket.pong(data)
+    if (socket.bufferedAmount === 0) socket.pong(data)
+    else if (++this.#unsentPongs > MAX_UNSENT_PONGS) this.#cutOff()
+    else socket.pong(Buffer.from(data), false, () => this.#unsentPongs--)
   }
 
   #onError(error: Error & { code?: string }): void {
@@ -132,6 +188,11 @@ class WsSocket implements AcceptedSocket {
     this.#acceptor.left(this)
     return socket
   }
+}
+
+/** The fragments of the incomplete message, each of which is an object. `ws` has no public count of them. */
+function fragmentsOf(socket: WebSocket | null): number {
+  return (socket as { _receiver?: { _fragments?: unknown[] } } | null)?._receiver?._fragments?.length ?? 0
 }
 
 /** Not a Buffer: the `slice` of a Buffer does not copy. */

@@ -98,7 +98,11 @@ export class Diagnostics {
     if (this.#viewers.size === 0) this.#begin()
     this.#viewers.add(viewer)
     try {
-      await reply.pieces(ContentType.events, '\n', viewer, () => viewer.close())
+      await reply.pieces(
+        ContentType.events,
+        () => viewer.next(),
+        () => viewer.close(),
+      )
     } finally {
       this.#viewers.delete(viewer)
       if (this.#viewers.size === 0) this.#stop()
@@ -174,8 +178,9 @@ export function shownStatus(replica: StoreRequests): ReplicaStatus {
 }
 
 /** One client of the event stream, which consumes events at its own pace. */
-class Viewer implements AsyncIterable<string> {
-  #waiting: string[] = []
+class Viewer {
+  /** The first piece makes proxies and browsers see the response at once. */
+  #waiting = ['\n']
   #isOpen = true
   #wake: () => void = () => {}
 
@@ -190,17 +195,14 @@ class Viewer implements AsyncIterable<string> {
     this.#wake()
   }
 
-  async *[Symbol.asyncIterator](): AsyncIterator<string> {
-    while (this.#isOpen) {
-      if (this.#waiting.length === 0) {
-        await new Promise<void>((resolve) => {
-          this.#wake = resolve
-        })
-      }
-      const text = this.#waiting.join('')
-      this.#waiting = []
-      if (text !== '') yield text
+  /** Resolves with the events that have arrived since the last call, or with null once the viewer is closed. */
+  async next(): Promise<string | null> {
+    if (this.#isOpen && this.#waiting.length === 0) {
+      await new Promise<void>((resolve) => {
+        this.#wake = resolve
+      })
     }
+    return this.#isOpen ? this.#waiting.splice(0).join('') : null
   }
 }
 

@@ -1,9 +1,11 @@
-import { type IncomingMessage, type ServerResponse, STATUS_CODES } from 'node:http'
+import { IncomingMessage, type ServerResponse, STATUS_CODES } from 'node:http'
 import type { Socket } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
+import { TLSSocket } from 'node:tls'
 import { type CallError, EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+import { type Holder, type MemoryBudget, TLS_BYTES } from '../../consensus/node/base/memory-budget.ts'
 import { ERROR_MAPPINGS, UNKNOWN_STATUS } from '../outcomes.ts'
-import { BadRequest } from './request.ts'
+import { BadRequest, MAX_HEADER_BYTES } from './request.ts'
 
 export const ContentType = {
   json: 'application/json',
@@ -26,11 +28,32 @@ const MAX_WAITING = 32
 const LINGER_MS = 500
 const LINGER_BYTES = 8 << 20
 
+/** The memory of the objects of a request and its response, without its headers. */
+const REQUEST_BYTES = 4 << 10
+
+/** The memory of a buffer or a string, without its contents. */
+const OBJECT_BYTES = 128
+
+/** A request that reports the chunks of its body that Node has read before anything consumes them. */
+export class CountedRequest extends IncomingMessage {
+  onBuffered: ((bytes: number) => void) | null = null
+
+  override push(chunk: Buffer | null): boolean {
+    if (chunk !== null && this.readableFlowing !== true) this.onBuffered?.(chunk.length + OBJECT_BYTES)
+    return super.push(chunk)
+  }
+}
+
 /**
  * Runs the requests of one connection in order: each starts after the previous response. After a request that is
  * malformed, or refused with `Connection: close`, no later request runs.
  */
 export class HttpConnection {
+  readonly budget: MemoryBudget
+  /** The connection's part of the memory budget. Each request adds to it until its response has been sent. */
+  readonly holder: Holder
+  /** Whether the memory budget had no room for the connection, which may then only make a health check. */
+  readonly isSurplus: boolean
   readonly #socket: Socket
   readonly #serve: (reply: HttpReply) => void
   readonly #waiting: HttpReply[] = []
@@ -40,10 +63,19 @@ export class HttpConnection {
   /** True until the client has sent an authorized request. */
   isUnauthenticated = true
 
-  constructor(socket: Socket, serve: (reply: HttpReply) => void) {
+  constructor(socket: Socket, budget: MemoryBudget, serve: (reply: HttpReply) => void) {
     this.#socket = socket
     this.#serve = serve
-    socket.once('close', () => this.closeAfterResponse())
+    this.budget = budget
+    this.isSurplus = !budget.hasConnectionRoom
+    // The parser collects headers without telling anyone, so their room is always reserved.
+    this.holder = budget.open(() => this.#cutOff(), MAX_HEADER_BYTES + (socket instanceof TLSSocket ? TLS_BYTES : 0))
+    socket.once('close', () => {
+      this.closeAfterResponse()
+      this.holder.close()
+    })
+    // Node resumes the socket after each request that it has parsed.
+    socket.on('resume', () => this.#waiting.length >= MAX_WAITING && socket.pause())
   }
 
   /** Whether further requests are ignored. */
@@ -55,7 +87,14 @@ export class HttpConnection {
     return this.#running !== null
   }
 
+  /** Whether the socket is paused, or has just been resumed, so that a request is late through no fault of its client. */
+  get isBehind(): boolean {
+    return this.#waiting.length >= MAX_WAITING / 2
+  }
+
   take(reply: HttpReply): void {
+    // Node retains even an ignored request, until the connection closes.
+    reply.hold(headBytes(reply.request))
     if (this.ended) return
     reply.request.on('error', () => {})
     reply.response.on('error', () => {})
@@ -89,12 +128,20 @@ export class HttpConnection {
     if (this.#running === null) this.#end(failure)
   }
 
+  #cutOff(): void {
+    this.closeAfterResponse()
+    this.#running?.end()
+    stopParser(this.#socket)
+    this.#socket.destroy()
+  }
+
   #run(reply: HttpReply): void {
     this.#running = reply
     // The timeout for reading the previous response does not apply to this request.
     this.#socket.setTimeout(0)
     reply.response.once('close', () => {
       reply.end()
+      reply.holdOnly(0)
       this.#next()
     })
     this.#serve(reply)
@@ -130,6 +177,21 @@ export class HttpConnection {
   }
 }
 
+function headBytes({ url = '', rawHeaders }: IncomingMessage): number {
+  let bytes = REQUEST_BYTES + url.length
+  for (const text of rawHeaders) bytes += text.length + OBJECT_BYTES / 4
+  return bytes
+}
+
+/**
+ * Makes Node's parser fail at the next request. It would otherwise finish its chunk even for a destroyed socket, and
+ * retain megabytes of pipelined requests until all other sockets have been read. There is no public way to do this.
+ */
+function stopParser(socket: Socket): void {
+  const { parser } = socket as { parser?: { onIncoming: unknown } | null }
+  if (parser) parser.onIncoming = () => -1
+}
+
 function errorBody(code: ErrorCode, message: string): string {
   return JSON.stringify({ error: { code, message } })
 }
@@ -140,9 +202,13 @@ const STALLED_MS = 30_000
 /** The pause between two chunks of a long body, each up to 128 KiB. About 50 MiB/s leaves the replica time to work. */
 const PIECE_PAUSE_MS = 2
 
-/** The total of unfinished bodies of all requests; beyond it, requests are refused. */
-export const MAX_RECEIVING_BYTES = 64 << 20
-let receivingBytes = 0
+/** The room for a body of unknown length, until it turns out to be longer. */
+const SHORT_BODY_BYTES = 32 << 10
+
+/** A socket reports only whole writes as complete, so a long response is written in slices that show its progress. */
+const SLICE_BYTES = 256 << 10
+
+const NO_BYTES = Buffer.alloc(0)
 
 const OK = 200
 
@@ -156,8 +222,9 @@ export class HttpReply {
   /** Whether a body follows: if the request is refused before the body was read, the connection is closed. */
   hasBody = false
   readonly #expected: boolean
-  /** The body bytes received; they count against {@link MAX_RECEIVING_BYTES} until the response is sent. */
-  #bodyBytes = 0
+  /** What this request holds of the memory budget. */
+  #heldBytes = 0
+  #waitTimer: NodeJS.Timeout | null = null
   readonly #headers: Record<string, string> = {}
   #ended: () => void = () => {}
 
@@ -167,36 +234,89 @@ export class HttpReply {
     this.response = response
     this.connection = connection
     this.#expected = expected
+    if (request instanceof CountedRequest) request.onBuffered = (bytes) => this.hold(bytes)
+  }
+
+  /** Lets the reply serve as the `signal` of a `Requester`. */
+  get aborted(): boolean {
+    return !this.open
+  }
+
+  /** Counts bytes that are in memory for this request until it responds. It may disconnect the client. */
+  hold(bytes: number): void {
+    this.holdOnly(this.#heldBytes + bytes)
+  }
+
+  /** Like {@link hold}, and releases all that the request has held so far. */
+  holdOnly(bytes: number): void {
+    const more = bytes - this.#heldBytes
+    this.#heldBytes = bytes
+    if (more > 0) this.connection.holder.take(more)
+    else this.connection.holder.release(-more)
   }
 
   /**
    * Calls `done` with the complete body, unless the request is refused or the client disconnects. An `EpaxosError`
-   * thrown by `done` becomes the response.
+   * thrown by `done` becomes the response. The body is read only when the memory budget has room for it.
    */
   read(limit: number, done: (body: Uint8Array) => void): void {
     if (!this.hasBody) return done(new Uint8Array(0))
     const { request } = this
     const tooLarge = () => this.hangUp(ErrorCode.tooLarge, `request body too large: must be at most ${limit} bytes`)
-    if (Number(request.headers['content-length'] ?? 0) > limit) return tooLarge()
-    const chunks: Buffer[] = []
-    request.on('data', (chunk: Buffer) => {
+    const announced = Number(request.headers['content-length'] ?? Math.min(limit, SHORT_BODY_BYTES))
+    if (announced > limit) return tooLarge()
+    let [body, size] = [NO_BYTES, 0]
+    const grow = (bytes: number, then: () => void) =>
+      this.#reserve(bytes - body.length, () => {
+        const grown = Buffer.allocUnsafe(bytes)
+        body.copy(grown)
+        body = grown
+        then()
+      })
+    const onData = (chunk: Buffer) => {
       if (!this.open) return
-      this.#bodyBytes += chunk.length
-      receivingBytes += chunk.length
-      if (this.#bodyBytes > limit) return tooLarge()
-      if (receivingBytes > MAX_RECEIVING_BYTES)
-        return this.hangUp(ErrorCode.busy, 'too many request bodies are being received')
-      chunks.push(chunk)
-    })
-    request.on('end', () => {
-      if (!this.open) return
+      if (size + chunk.length > limit) return tooLarge()
+      if (size + chunk.length > body.length) {
+        request.pause().unshift(chunk)
+        return grow(limit, () => request.resume())
+      }
+      this.connection.holder.transferred(chunk.length)
+      size += chunk.copy(body, size)
+    }
+    const onEnd = () => {
+      const whole = body.subarray(0, size)
+      // The reservation now stands for the replica's copy.
+      body = NO_BYTES
       try {
-        done(chunks.length === 1 ? (chunks[0] as Buffer) : Buffer.concat(chunks))
+        if (this.open) done(whole)
       } catch (error) {
         this.fail(error)
       }
+    }
+    grow(announced, () => {
+      request.on('data', onData).on('end', onEnd)
+      if (this.#expected) this.response.writeContinue()
     })
-    if (this.#expected) this.response.writeContinue()
+  }
+
+  /** Calls `granted` when the request holds that many more bytes, unless it has ended by then. */
+  #reserve(bytes: number, granted: () => void): void {
+    const onGranted = () => {
+      this.#stopWaiting()
+      this.#heldBytes += bytes
+      granted()
+    }
+    if (!this.open) return
+    if (this.connection.holder.reserve(bytes, onGranted)) return onGranted()
+    const refuse = () => this.hangUp(ErrorCode.busy, 'timed out waiting for memory for the request body')
+    this.#waitTimer = setTimeout(refuse, this.connection.budget.maxWaitMs)
+  }
+
+  #stopWaiting(): void {
+    if (this.#waitTimer === null) return
+    clearTimeout(this.#waitTimer)
+    this.#waitTimer = null
+    this.connection.holder.cancel()
   }
 
   /** Sets a header that is sent with any response, including an error. */
@@ -210,6 +330,7 @@ export class HttpReply {
   }
 
   send(type: ContentType, body: string | Uint8Array, headers: Record<string, string> = {}, status = OK): void {
+    if (!this.open) return
     // Copy the bytes: the buffer of a result is reused after this call returns.
     const bytes = Buffer.from(body as Uint8Array)
     this.#write(status, { 'Content-Type': type, 'X-Content-Type-Options': 'nosniff', ...headers }, bytes)
@@ -265,7 +386,7 @@ export class HttpReply {
     if (!this.#begin({ 'Content-Type': type, 'Content-Length': bytes })) return undefined
     try {
       for (const piece of pieces) {
-        if (!response.write(piece)) await drained(response)
+        await this.#writeHeld(piece)
         // Always pause: a fast client drains the socket within the same turn, and the replica has other work.
         await pause(PIECE_PAUSE_MS)
         if (response.destroyed) return undefined
@@ -279,21 +400,34 @@ export class HttpReply {
   }
 
   /**
-   * Streams a body of unknown length with backpressure. Resolves when `others` ends or the client disconnects; a
-   * disconnect calls `gone` immediately.
+   * Streams a body of unknown length with backpressure. Resolves when `next` returns null; a disconnect calls `gone`
+   * immediately, which must bring that about.
    */
-  async pieces(type: ContentType, first: string, others: AsyncIterable<string>, gone: () => void): Promise<void> {
+  async pieces(type: ContentType, next: () => Promise<string | null>, gone: () => void): Promise<void> {
     const { response } = this
     // Without these headers, nginx and any compressing proxy would buffer several KiB before forwarding them.
     const asTheyCome = { 'Cache-Control': 'no-store, no-transform', 'X-Accel-Buffering': 'no' }
     if (!this.#begin({ 'Content-Type': type, ...asTheyCome })) return
     response.once('close', gone)
-    response.write(first)
+    // A variable of this function would retain each piece, uncounted, until the next one.
+    const send = (piece: string | null) => piece !== null && this.#writeHeld(Buffer.from(piece)).then(() => true)
     try {
-      for await (const piece of others) if (!response.write(piece)) await drained(response)
+      while (await next().then(send));
     } finally {
       response.end()
     }
+  }
+
+  /** Writes a part of the body, which counts against the memory budget until the socket has taken it. */
+  async #writeHeld(bytes: Uint8Array): Promise<void> {
+    const { response, connection } = this
+    this.holdOnly(REQUEST_BYTES + bytes.length)
+    for (let at = 0; at < bytes.length && !response.destroyed; at += SLICE_BYTES) {
+      const slice = bytes.subarray(at, at + SLICE_BYTES)
+      if (!response.write(slice)) await drained(response)
+      connection.holder.transferred(slice.length)
+    }
+    this.holdOnly(REQUEST_BYTES)
   }
 
   /** Starts a streamed response; returns false if the request is no longer open. */
@@ -319,7 +453,11 @@ export class HttpReply {
     const length = body === null ? {} : { 'Content-Length': body.length }
     response.writeHead(status, { ...headers, ...this.#headers, ...length, ...(closes && { Connection: 'close' }) })
     request.socket.setTimeout(STALLED_MS)
-    if (body !== null && request.method !== 'HEAD') response.write(body)
+    if (body !== null && request.method !== 'HEAD') {
+      if (body.length > SLICE_BYTES && !closes) return void this.#writeHeld(body).then(() => response.end())
+      this.holdOnly(REQUEST_BYTES + body.length)
+      response.write(body)
+    }
     if (!closes) response.end()
     else {
       response.flushHeaders()
@@ -331,7 +469,7 @@ export class HttpReply {
   end(): void {
     if (!this.open) return
     this.open = false
-    receivingBytes -= this.#bodyBytes
+    this.#stopWaiting()
     this.#ended()
   }
 }
@@ -367,5 +505,5 @@ function drain(request: IncomingMessage, done: () => void): void {
   const timer = setTimeout(finish, LINGER_MS)
   request.once('end', finish)
   request.once('close', finish)
-  request.on('data', count)
+  request.on('data', count).resume()
 }

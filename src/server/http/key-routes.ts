@@ -2,7 +2,14 @@ import { CallError, CommandError, EpaxosError, ErrorCode } from '../../consensus
 import { union } from '../../consensus/codec/token.ts'
 import { encodeGroup, type GroupOptions } from '../../consensus/execution/groups.ts'
 import { onlyResult } from '../../consensus/execution/results.ts'
-import { type ChangeBatch, Watch } from '../../consensus/execution/watch.ts'
+import {
+  Change,
+  encodeWatch,
+  FROM_NOW,
+  FROM_PRESENT,
+  readChanges,
+  type WatchPoll,
+} from '../../consensus/execution/watch.ts'
 import type { Consistency, GroupResponse, Respond } from '../../consensus/node/base/requests.ts'
 import { askReplica } from '../../consensus/node/local-calls.ts'
 import { jitteredDelayMs, type Subscribers } from '../../consensus/node/subscribers.ts'
@@ -86,6 +93,8 @@ export function responding(
     if (!reply.open) return
     try {
       if (response.outcome === 'done') {
+        // Some routes keep a copy of the result, and respond later.
+        reply.hold(response.results.length)
         reply.setHeader('Epaxos-Token', union(replica.token, token))
         onResult(onlyResult(response.results, onlyReads))
       } else if (response.outcome === 'refused') reply.refuse(response.code, response.message)
@@ -148,7 +157,8 @@ export function read(
     if (consistency === 'stale') reply.setHeader('Epaxos-Age-Ms', ageMs === null ? 'unknown' : String(Math.ceil(ageMs)))
     onResult(result)
   }
-  principal.read(encodeGroup([command]), consistency, responding(call, true, onRead, onTooLarge), token)
+  const requester = { acceptsLargeReplies: false, signal: reply }
+  principal.read(encodeGroup([command]), consistency, responding(call, true, onRead, onTooLarge), token, requester)
 }
 
 export function putValue(key: Uint8Array, call: HttpCall): void {
@@ -306,37 +316,72 @@ export async function sendChanges(
   asked: WatchRequest,
   listeners: Subscribers,
 ): Promise<void> {
-  const { prefix, present, token } = asked
-  const watch = new Watch(prefix, { present, ...(token !== '' && { token }) }, askReplica(replica))
-  const batches = watch.batches()
-  reply.onEnd(() => watch.close())
-  listeners.add(watch, () => watch.close())
-  if (!listeners.canReceive) watch.close()
+  const events = new WatchEvents(asked, askReplica(replica))
+  const close = () => events.close()
+  reply.onEnd(close)
+  listeners.add(events, close)
+  if (!listeners.canReceive) close()
   try {
     // An invalid request gets an HTTP error, not an event.
-    const first = await batches.next().catch(notBusy)
+    await events.start()
     reply.onEnd(() => {})
-    const text = first.done ? `retry: ${jitteredDelayMs()}\n\n` : eventsOf(first.value)
-    await reply.pieces(ContentType.events, text, texts(batches), () => watch.close())
+    await reply.pieces(ContentType.events, () => events.next(), close)
   } catch (error) {
     reply.fail(error)
   } finally {
-    watch.close()
-    listeners.delete(watch)
+    close()
+    listeners.delete(events)
   }
 }
 
-function notBusy(error: EpaxosError): IteratorReturnResult<void> {
-  if (error.code !== ErrorCode.busy) throw error
-  return { done: true, value: undefined }
-}
+/** The events of a watch, as text. Unlike a generator, it retains nothing of a batch while it waits for the next. */
+class WatchEvents {
+  readonly #prefix: Uint8Array
+  readonly #poll: WatchPoll
+  #token: string
+  #first: string | null = null
+  #isOpen = true
+  #wake = () => {}
 
-async function* texts(batches: AsyncIterable<ChangeBatch>): AsyncIterable<string> {
-  for await (const batch of batches) yield eventsOf(batch)
-}
+  constructor({ prefix, present, token }: WatchRequest, poll: WatchPoll) {
+    this.#prefix = prefix
+    this.#poll = poll
+    this.#token = token || (present ? FROM_PRESENT : FROM_NOW)
+  }
 
-/** Only the last event of a batch carries the id: a client that has received it has the whole batch. */
-function eventsOf({ changes, token }: ChangeBatch): string {
-  const events = changes.map((change) => `data: ${JSON.stringify(changeJson(change))}\n`)
-  return `${events.join('\n')}id: ${token}\n\n`
+  /** Waits for the first batch. Rejects with an `EpaxosError` if the request is invalid. */
+  async start(): Promise<void> {
+    const first = await this.next().catch((error: EpaxosError) => {
+      if (error.code !== ErrorCode.busy) throw error
+      this.close()
+      return null
+    })
+    this.#first = first ?? `retry: ${jitteredDelayMs()}\n\n`
+  }
+
+  /** Resolves with the next batch, or with null once the watch is closed. */
+  next(): Promise<string | null> {
+    const first = this.#first
+    this.#first = null
+    if (first !== null || !this.#isOpen) return Promise.resolve(first)
+    return new Promise((resolve, reject) => {
+      this.#wake = () => resolve(null)
+      this.#poll(encodeWatch(this.#prefix, this.#token), () => this.#isOpen)
+        .then((result) => (result === null || !this.#isOpen ? null : this.#textOf(result)))
+        .then(resolve, reject)
+    })
+  }
+
+  close(): void {
+    this.#isOpen = false
+    this.#wake()
+  }
+
+  /** Only the last event of a batch carries the id: a client that has received it has the whole batch. */
+  #textOf(result: Uint8Array): string {
+    const { changes, token } = readChanges(result)
+    this.#token = token
+    const events = changes.map((change) => `data: ${JSON.stringify(changeJson(new Change(change)))}\n`)
+    return `${events.join('\n')}id: ${token}\n\n`
+  }
 }

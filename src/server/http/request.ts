@@ -6,8 +6,11 @@ import type { KeyStat } from '../../store/encoding/command-results.ts'
 import { type Condition, TAG_BYTES } from '../../store/encoding/commands.ts'
 import { Role } from '../../store/encoding/roles.ts'
 
-/** More header lines than any client sends; the parser limits their total size. */
-const MAX_HEADER_LINES = 100
+/** The total size limit for the headers of a request; beyond it, the response is 431. */
+export const MAX_HEADER_BYTES = 16 << 10
+
+/** More header lines than any client sends. */
+export const MAX_HEADER_LINES = 100
 
 /** Headers that add options to a command. They must not be repeated either. */
 const OPTIONS: ReadonlySet<string> = new Set([
@@ -67,6 +70,8 @@ export class BadRequest extends EpaxosError {
 /** Only {@link CLIENT_PATH} accepts WebSockets; after an upgrade request on another path, nothing more runs. */
 export const NO_WEBSOCKET = bad('WebSocket upgrade is not supported on this path')
 
+export const TOO_MANY_CONNECTIONS = new BadRequest(503, ErrorCode.busy, 'too many open connections')
+
 export const CLIENT_PATH = '/client'
 
 export const WEBSOCKET_ONLY = new BadRequest(
@@ -78,9 +83,7 @@ export const WEBSOCKET_ONLY = new BadRequest(
 /** Throws a {@link BadRequest}. */
 export function readHead(request: IncomingMessage): Head {
   const { rawHeaders, headers, httpVersion } = request
-  if (rawHeaders.length > 2 * MAX_HEADER_LINES) {
-    throw new BadRequest(431, ErrorCode.tooLarge, `too many headers: must be at most ${MAX_HEADER_LINES}`)
-  }
+  checkHeaderCount(request)
   if (httpVersion !== '1.1' && httpVersion !== '1.0') {
     throw new BadRequest(505, ErrorCode.malformed, 'unsupported HTTP version: must be HTTP/1.1 or HTTP/1.0')
   }
@@ -105,6 +108,12 @@ export function readHead(request: IncomingMessage): Head {
     hasOptions,
     header,
   }
+}
+
+/** Throws a {@link BadRequest} for too many headers, of which the parser may have dropped some. */
+export function checkHeaderCount({ rawHeaders }: IncomingMessage): void {
+  if (rawHeaders.length <= 2 * MAX_HEADER_LINES) return
+  throw new BadRequest(431, ErrorCode.tooLarge, `too many headers: must be at most ${MAX_HEADER_LINES}`)
 }
 
 /** Returns {@link Head.hasOptions}. */

@@ -36,6 +36,7 @@ import {
   RULES,
   readHead,
   sessionOf,
+  TOO_MANY_CONNECTIONS,
   targetOf,
   WEBSOCKET_ONLY,
 } from './request.ts'
@@ -48,6 +49,9 @@ const MAX_IGNORED_BODY_BYTES = 64 << 10
 
 /** The limit on concurrent backups: each pins a checkpoint on disk until it has been downloaded. */
 const MAX_BACKUPS = 2
+
+/** The paths that are served even if the memory budget has no room for another connection. */
+const HEALTH_CHECKS: readonly string[] = ['livez', 'readyz', 'metrics']
 
 /** The parts of the client port that the routes use. */
 interface ClientPort {
@@ -92,6 +96,7 @@ export class Routes {
         throw WEBSOCKET_ONLY
       }
       const target = targetOf(head.method, head.path)
+      if (reply.connection.isSurplus && !HEALTH_CHECKS.includes(target.name)) throw TOO_MANY_CONNECTIONS
       const isOpen = target.name === 'page' || access.openPaths.includes(target.name)
       const principal = isOpen
         ? accounts.anonymous

@@ -17,12 +17,22 @@ import { Accounts } from '../auth/accounts.ts'
 import { ERROR_MAPPINGS } from '../outcomes.ts'
 import { Access } from './access.ts'
 import { Diagnostics } from './diagnostics.ts'
-import { HttpConnection, HttpReply } from './exchange.ts'
-import { BadRequest, bad, CLIENT_PATH, NO_WEBSOCKET, readHead } from './request.ts'
+import { CountedRequest, HttpConnection, HttpReply } from './exchange.ts'
+import {
+  BadRequest,
+  bad,
+  CLIENT_PATH,
+  checkHeaderCount,
+  MAX_HEADER_BYTES,
+  MAX_HEADER_LINES,
+  NO_WEBSOCKET,
+  readHead,
+  TOO_MANY_CONNECTIONS,
+} from './request.ts'
 import { Routes } from './routes.ts'
 
-/** The total size limit for the headers of a request; beyond it, the response is 431. */
-export const MAX_HEADER_BYTES = 16 << 10
+/** Node reads ahead of a paused socket or request until it holds this much. The default depends on its version. */
+const HIGH_WATER_MARK_BYTES = 16 << 10
 
 /** The time limit for the header lines of a request, and for the whole request with its body. */
 export const HEADERS_TIMEOUT_MS = 10_000
@@ -211,6 +221,8 @@ class ClientPort {
   #createServer(): Server | TlsServer {
     const server = this.#newServer({
       ...UPGRADES,
+      IncomingMessage: CountedRequest,
+      highWaterMark: HIGH_WATER_MARK_BYTES,
       insecureHTTPParser: false,
       maxHeaderSize: MAX_HEADER_BYTES,
       headersTimeout: HEADERS_TIMEOUT_MS,
@@ -221,8 +233,8 @@ class ClientPort {
       requireHostHeader: false,
       noDelay: true,
     })
-    // The parser would silently drop lines beyond its limit; request.ts counts them.
-    server.maxHeadersCount = 0
+    // The parser silently drops the lines beyond its limit. One more than ours lets request.ts notice that.
+    server.maxHeadersCount = MAX_HEADER_LINES + 1
     const { maxConnections } = this.#options
     if (maxConnections !== undefined) server.maxConnections = maxConnections + MAX_REFUSED
     server.on('drop', () => this.#warnOfLimit())
@@ -261,7 +273,7 @@ class ClientPort {
 
   #onConnection(socket: Socket): void {
     if (this.#connections.has(socket)) return
-    const connection = new HttpConnection(socket, (reply) => this.#routes.handle(reply))
+    const connection = new HttpConnection(socket, this.replica.budget, (reply) => this.#routes.handle(reply))
     this.#connections.set(socket, connection)
     socket.on('error', () => {})
     socket.once('close', () => {
@@ -296,7 +308,7 @@ class ClientPort {
 
   #onRequest(request: IncomingMessage, response: ServerResponse, expected: boolean): void {
     const connection = this.#connectionOf(request.socket)
-    if (isOfferWithBody(request)) response.shouldKeepAlive = false
+    if (isOfferWithBody(request) || connection.isSurplus) response.shouldKeepAlive = false
     connection.take(new HttpReply(request, response, connection, expected))
   }
 
@@ -305,12 +317,16 @@ class ClientPort {
     try {
       if (connection.ended) return
       if (connection.busy) throw bad('cannot upgrade the connection while earlier requests are pending')
+      checkHeaderCount(request)
       if (!offersWebSocket(request)) return this.#decline(request, socket, head)
+      if (connection.isSurplus) throw TOO_MANY_CONNECTIONS
       const { path, host, origin, hasBody } = readHead(request)
       if (path !== CLIENT_PATH || hasBody) throw NO_WEBSOCKET
       this.access.checkOrigin(origin, host)
       const problem = this.#acceptor.accept(request, socket, head, (accepted) => this.#webSockets.opened(accepted))
       if (problem !== null) throw bad(problem)
+      // The WebSocket has a holder of its own.
+      connection.holder.close()
     } catch (error) {
       if (!(error instanceof EpaxosError)) throw error
       const { code, message } = error
@@ -337,7 +353,8 @@ class ClientPort {
   #onClientError(error: NodeJS.ErrnoException, socket: Socket): void {
     const connection = this.#connections.get(socket)
     if (connection === undefined || error.code === 'ECONNRESET' || !socket.writable) socket.destroy()
-    else connection.fail(FAILURES[error.code ?? ''] ?? NO_HTTP)
+    else if (error.code !== 'ERR_HTTP_REQUEST_TIMEOUT' || !connection.isBehind)
+      connection.fail(FAILURES[error.code ?? ''] ?? NO_HTTP)
   }
 }
 
@@ -361,7 +378,6 @@ function isOfferWithBody(request: IncomingMessage): boolean {
 
 const NO_HTTP = bad('malformed HTTP request')
 const NO_TUNNEL = new BadRequest(405, ErrorCode.methodNotAllowed, 'CONNECT is not supported')
-const TOO_MANY_CONNECTIONS = new BadRequest(503, ErrorCode.busy, 'too many open connections')
 
 const LONG_HEAD = `request headers too large: must be at most ${MAX_HEADER_BYTES} bytes`
 const FAILURES: Readonly<Record<string, BadRequest>> = {

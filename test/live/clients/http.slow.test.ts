@@ -1,7 +1,6 @@
 import { connect } from 'node:net'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { MAX_RECEIVING_BYTES } from '../../../src/server/http/exchange.ts'
 import { LiveCluster, until } from '../cluster.ts'
 
 const test = suite('live cluster, HTTP')
@@ -109,18 +108,17 @@ test('a request without a quorum gets 504, then all requests are refused with 50
     assert.match(read.body, /^(before|maybe)$/)
   }))
 
-test('an overloaded replica responds with 429', () =>
-  LiveCluster.use({}, async (cluster) => {
+test('a body for which the memory budget has no room in time gets 429', () =>
+  LiveCluster.use({ replicas: 1, flags: ['--available-memory-bytes', `${512 << 20}`] }, async (cluster) => {
     const { port, hostname } = new URL(cluster.url(0))
     let refused = 0
-    const sockets = Array.from({ length: (MAX_RECEIVING_BYTES >>> 20) + 2 }, () => {
+    const sockets = Array.from({ length: 200 }, () => {
       const socket = connect(Number(port), hostname)
       socket.on('error', () => {})
       socket.on('data', (bytes) => {
         if (bytes.toString().startsWith('HTTP/1.1 429')) refused++
       })
       socket.write('PUT /kv/left HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1048576\r\n\r\n')
-      socket.write(Buffer.alloc((1 << 20) - 1))
       return socket
     })
     await until('a refusal', async () => refused > 0)

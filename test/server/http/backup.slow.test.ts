@@ -5,9 +5,10 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { BackupFile } from '../../../src/consensus/storage/backup-file.ts'
-import { ContentType, HttpConnection, HttpReply } from '../../../src/server/http/exchange.ts'
+import { ContentType } from '../../../src/server/http/exchange.ts'
 import { runCli, withFolder } from '../../support/cli.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
+import { replyOf } from './reply.ts'
 
 const test = suite('backups over HTTP and by the command line')
 
@@ -78,7 +79,7 @@ test('a long body yields to the event loop, however fast its client is', async (
     }
   }
   const server = createServer((request, response) => {
-    const reply = new HttpReply(request, response, new HttpConnection(request.socket, () => {}), false)
+    const reply = replyOf(request, response)
     void reply.stream(ContentType.bytes, 50 * (128 << 10), pieces())
   })
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
@@ -100,7 +101,7 @@ test('a body whose source fails is aborted, not completed, and the error is retu
     throw new Error('corrupt')
   }
   const server = createServer((request, response) => {
-    const reply = new HttpReply(request, response, new HttpConnection(request.socket, () => {}), false)
+    const reply = replyOf(request, response)
     void reply.stream(ContentType.bytes, 2000, pieces()).then((error) => {
       reason = error
     })

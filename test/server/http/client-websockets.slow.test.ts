@@ -15,7 +15,7 @@ import { encodeExpire, encodeGroup } from '../../../src/consensus/execution/grou
 import { ResultReader } from '../../../src/consensus/execution/results.ts'
 import { MAX_UNAUTHENTICATED_BYTES } from '../../../src/consensus/transport/ws-acceptor.ts'
 import { MAX_UNAUTHENTICATED } from '../../../src/server/http/server.ts'
-import { MAX_IN_FLIGHT_BYTES, MAX_UNSENT_BYTES } from '../../../src/store/client-websockets.ts'
+import { MAX_IN_FLIGHT_BYTES } from '../../../src/store/client-websockets.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../src/store/encoding/commands.ts'
 import { storeRequestsOf } from '../../../src/store/requests.ts'
 import { proofOf } from '../../../src/store/users/credentials.ts'
@@ -256,7 +256,7 @@ function silent(port: number): Promise<Socket> {
 test('requests beyond the in-flight byte limit are refused', async () => {
   const group = encodeGroup([getCommand('none')])
   // A request counts for more than its bytes; all requests arrive at once.
-  const count = Math.ceil(MAX_IN_FLIGHT_BYTES / 256)
+  const count = Math.ceil(MAX_IN_FLIGHT_BYTES / 1024)
   const requests = frame(Array.from({ length: count }, (_, i) => encodeRequest(i, group).slice()))
   let refused = 0
   // On a slow machine such a long turn counts as a process pause: all outcomes are then unknown, and nothing is in
@@ -277,42 +277,8 @@ async function dropped(): Promise<number> {
   return Number(/^epaxos_client_websockets_dropped_total (\d+)$/m.exec(text)?.[1])
 }
 
-test('a client that does not read its responses is disconnected; others are unaffected', async () => {
-  await ask(replicas.url(0), 'PUT', '/kv/large', new Uint8Array(1 << 20))
-  const lazy = await RawClient.admitted(replicas.url(0))
-  const group = encodeGroup([getCommand('large')])
-  const before = await dropped()
-  let asked = 0
-  lazy.socket.pause()
-  while ((await dropped()) === before) {
-    for (let i = 0; i < 8; i++) lazy.socket.send(encodeRequest(asked++, group))
-    assert.ok(asked < 100 * (MAX_UNSENT_BYTES >>> 20), 'it is never hung up on')
-  }
-  const busy = await RawClient.admitted(replicas.url(0))
-  busy.socket.send(encodeRequest(1, encodeGroup([getCommand('none')])))
-  await until(() => busy.responses.length === 1, 'a response to another client')
-  lazy.socket.resume()
-  await lazy.hungUp()
-  assert.ok(lazy.responses.length < asked)
-  await busy.leave()
-})
-
-test('the unread responses of all clients together are limited', async () => {
-  const lazy = await Promise.all(Array.from({ length: 8 }, () => RawClient.admitted(replicas.url(0))))
-  const group = encodeGroup([getCommand('large')])
-  const before = await dropped()
-  for (const { socket } of lazy) socket.pause()
-  // Each client stays below its own limit.
-  for (let id = 0; (await dropped()) === before; id++) {
-    assert.ok(id < 60, 'a client is dropped')
-    for (const { socket } of lazy) socket.send(encodeRequest(id, group))
-    // This read is served after theirs.
-    await ask(replicas.url(0), 'GET', '/kv/none')
-  }
-  for (const { socket } of lazy) socket.terminate()
-})
-
 test('large responses arrive complete and in order', async () => {
+  await ask(replicas.url(0), 'PUT', '/kv/large', new Uint8Array(1 << 20))
   const rawClient = await RawClient.admitted(replicas.url(0))
   const group = encodeGroup([getCommand('large')])
   rawClient.socket.send(frame(Array.from({ length: 40 }, (_, i) => encodeRequest(i, group))))
@@ -324,7 +290,7 @@ test('large responses arrive complete and in order', async () => {
 test('a client that requests stale reads faster than it reads them has some refused, and stays connected', async () => {
   const rawClient = await RawClient.admitted(replicas.url(0))
   const group = encodeGroup([getCommand('large')])
-  const count = 2 * (MAX_UNSENT_BYTES >>> 20)
+  const count = 8 * (MAX_IN_FLIGHT_BYTES >>> 20)
   const before = await dropped()
   const requests = Array.from({ length: count }, (_, i) => encodeRequest(i, group, { consistency: 'stale' }).slice())
   rawClient.socket.send(frame(requests))

@@ -1,7 +1,6 @@
 import { connect } from 'node:net'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { MAX_RECEIVING_BYTES } from '../../../src/server/http/exchange.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { until } from '../../support/until.ts'
@@ -101,42 +100,14 @@ test('clients that disconnect before the response, or in the middle of the body,
   await assertServes()
 })
 
-test('unfinished bodies are bounded together: 429 beyond', async () => {
-  const max = MAX_RECEIVING_BYTES >>> 20
-  const sockets = Array.from({ length: max + 2 }, () => connect(port(), '127.0.0.1'))
-  let refused = 0
-  for (const socket of sockets) {
-    socket.on('data', (bytes) => {
-      if (bytes.toString().startsWith('HTTP/1.1 429')) refused++
-    })
-    socket.on('error', () => {})
-    socket.write('PUT /kv/left HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1048576\r\n\r\n')
-    socket.write(Buffer.alloc((1 << 20) - 1))
-  }
-  await until(() => refused > 0, 'a refusal')
-  for (const socket of sockets) socket.destroy()
-  await until(() => sockets.every(({ closed }) => closed), 'all gone')
-  await assertServes()
-})
-
-test('an ignored body stops counting against the shared limit when its request ends', async () => {
+test('an ignored body stops counting against the memory budget when its response starts', async () => {
   const body = Buffer.alloc(64 << 10)
-  const head = `GET /watch HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${body.length}\r\n\r\n`
-  for (let left = MAX_RECEIVING_BYTES; left >= 0; left -= body.length) {
-    await new Promise<void>((resolve) => {
-      const socket = connect(port(), '127.0.0.1', () => {
-        socket.write(head)
-        socket.write(body)
-      })
-      socket.once('data', (bytes) => {
-        assert.match(bytes.toString(), /^HTTP\/1\.1 200/)
-        socket.destroy()
-      })
-      socket.on('error', () => {})
-      socket.once('close', () => resolve())
-    })
-  }
-  await assertServes()
+  const socket = connect(port(), '127.0.0.1')
+  socket.write(`GET /watch HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${body.length}\r\n\r\n`)
+  socket.write(body)
+  await until(() => socket.bytesRead > 0, 'the response')
+  await until(() => replicas.replica(0).metrics().budgetUsedBytes < body.length, 'the release of the body')
+  socket.destroy()
 })
 
 test('mutated requests never stop the replica', async () => {

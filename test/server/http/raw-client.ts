@@ -31,7 +31,8 @@ export class RawClient {
   }
 
   private constructor(url: string) {
-    this.socket = new WebSocket(url, { perMessageDeflate: false })
+    // With a mask of zeros, `ws` does not copy what it sends.
+    this.socket = new WebSocket(url, { perMessageDeflate: false, generateMask: () => {} })
     this.socket.on('message', (data) => this.#onFrame(new Uint8Array(data as Buffer)))
     this.socket.on('close', () => {
       this.closed = true

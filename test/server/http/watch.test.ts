@@ -2,11 +2,12 @@ import { createServer, get, type IncomingMessage } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
-import { ContentType, HttpConnection, HttpReply } from '../../../src/server/http/exchange.ts'
+import { ContentType } from '../../../src/server/http/exchange.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { serverSuite } from '../../support/servers.ts'
 import { HANG_MS, until } from '../../support/until.ts'
 import { ask, codeOf } from './ask.ts'
+import { replyOf } from './reply.ts'
 
 const test = serverSuite('watching over HTTP')
 let replicas: Replicas
@@ -137,14 +138,11 @@ test('a browser with a token from before a restore gets all keys', async () => {
 test('a response also ends if an event arrives just after the client has disconnected', async () => {
   let ended: Promise<void> | null = null
   const server = createServer((request, response) => {
-    const reply = new HttpReply(request, response, new HttpConnection(request.socket, () => {}), false)
+    const reply = replyOf(request, response)
     let goOn = () => {}
     const gone = new Promise<void>((resolve) => (goOn = resolve))
-    async function* late() {
-      await gone
-      yield 'too late'
-    }
-    ended = reply.pieces(ContentType.events, 'first', late(), goOn)
+    const pieces = ['first', gone.then(() => 'too late')]
+    ended = reply.pieces(ContentType.events, async () => pieces.shift() ?? null, goOn)
   })
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   const { port } = server.address() as AddressInfo

@@ -6,6 +6,9 @@ import type { Clock } from './clock.ts'
 /** The memory of an idle connection: its socket, its streams and the objects of its port. */
 export const CONNECTION_BYTES = 8 << 10
 
+/** The additional memory of a connection with TLS: the state and the buffers of OpenSSL. */
+export const TLS_BYTES = 48 << 10
+
 /** The default of {@link MemoryBudget.smallBytes}. */
 const SMALL_BYTES = 64 << 10
 
@@ -77,6 +80,8 @@ class Account implements Holder {
   bytes = 0
   /** Null for a holder that releases its bytes by itself. */
   readonly disconnect: (() => void) | null
+  /** The memory of the idle connection beyond {@link CONNECTION_BYTES}. It does not make the holder large. */
+  extraBytes = 0
   /** The queue in which its reservation waits, the size of that, and its callback. */
   queue: Queue | null = null
   wanted = 0
@@ -152,6 +157,8 @@ export class MemoryBudget {
   readonly maxReplyBytes: number
   /** A reply of up to this size needs no reservation. */
   readonly smallBytes: number
+  /** How long a port lets a request wait for room, if it can still refuse it. Stalled holders are dropped sooner. */
+  readonly maxWaitMs: number
   readonly #clock: MemoryBudgetOptions['clock']
   readonly #sharedBytes: number
   /** The room for the holder that overdraws the shared part. At least as much is kept for small holders. */
@@ -175,8 +182,8 @@ export class MemoryBudget {
     close: (account) => this.#close(account),
   }
   #usedBytes = 0
-  /** The holders that can be disconnected: their number, and their bytes. */
-  #connections = 0
+  /** The holders that can be disconnected: the bytes that they hold when they are idle, and all their bytes. */
+  #idleBytes = 0
   #connectionBytes = 0
   /** The holder that overdraws the shared part, until it has released half of that, and by how much. */
   #overdrawer: Account | null = null
@@ -196,6 +203,7 @@ export class MemoryBudget {
     this.limitBytes = Math.max(clientBudgetBytes, 3 * maxReplyBytes)
     this.#overdraftBytes = Math.floor((this.limitBytes - maxReplyBytes) / 8)
     this.#sharedBytes = 4 * this.#overdraftBytes
+    this.maxWaitMs = 5 * Math.max(requestTimeoutMs, 2 * CHECK_MS)
     this.#stalledChecks = Math.ceil(requestTimeoutMs / CHECK_MS) + 1
   }
 
@@ -219,7 +227,7 @@ export class MemoryBudget {
 
   /** Whether another connection fits. Idle connections must leave a part of the budget for requests. */
   get hasConnectionRoom(): boolean {
-    return this.#connections * CONNECTION_BYTES < this.#sharedBytes - this.#overdraftBytes / 2
+    return this.#idleBytes < this.#sharedBytes - this.#overdraftBytes / 2
   }
 
   get metrics(): BudgetMetrics {
@@ -237,14 +245,22 @@ export class MemoryBudget {
    *
    * @param disconnect drops the connection and its buffers, after the budget has closed the holder. It may be called
    * within {@link Holder.take} of any holder, and must not throw. Null if the holder is not a connection.
+   * @param extraBytes what the idle connection needs beyond that, such as {@link TLS_BYTES}
    */
-  open(disconnect: (() => void) | null = null): Holder {
+  open(disconnect: (() => void) | null = null, extraBytes = 0): Holder {
     const account = new Account(this.#ledger, disconnect)
     this.#accounts.add(account)
     if (disconnect === null) return account
-    this.#connections++
+    account.extraBytes = extraBytes
+    this.#countIdle(account, 1)
     this.#add(account, CONNECTION_BYTES)
     return account
+  }
+
+  #countIdle({ extraBytes }: Account, sign: 1 | -1): void {
+    this.#idleBytes += sign * (CONNECTION_BYTES + extraBytes)
+    this.#usedBytes += sign * extraBytes
+    this.#connectionBytes += sign * extraBytes
   }
 
   #add(account: Account, bytes: number): void {
@@ -273,7 +289,7 @@ export class MemoryBudget {
 
   #close(account: Account): void {
     this.#accounts.delete(account)
-    if (account.disconnect !== null) this.#connections--
+    if (account.disconnect !== null) this.#countIdle(account, -1)
     this.#cancel(account)
     this.#release(account, account.bytes)
   }

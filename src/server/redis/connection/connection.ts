@@ -1,9 +1,15 @@
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
+import { TLSSocket } from 'node:tls'
 import { ErrorCode } from '../../../consensus/base/errors.ts'
 import type { Runtime, Timer } from '../../../consensus/base/runtime.ts'
 import { plainHost } from '../../../consensus/node/base/addresses.ts'
-import { CONNECTION_BYTES, type Holder, type MemoryBudget } from '../../../consensus/node/base/memory-budget.ts'
+import {
+  CONNECTION_BYTES,
+  type Holder,
+  type MemoryBudget,
+  TLS_BYTES,
+} from '../../../consensus/node/base/memory-budget.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { CallContext, Port } from '../planning/call.ts'
 import { CallRecorder, PendingCall } from '../planning/call-recorder.ts'
@@ -126,7 +132,7 @@ export class RedisConnection implements Wire {
     this.session.sinceMs = this.session.lastMs = this.#runtime.now()
     const { port } = options
     this.#budget = port.replica.budget
-    this.#holder = this.#budget.open(() => this.#cutOff())
+    this.#holder = this.#budget.open(() => this.#cutOff(), socket instanceof TLSSocket ? TLS_BYTES : 0)
     this.#parser = new Parser(this.#budget.smallBytes)
     this.#output = new Output(socket, () => this.#account())
     this.#recorder = new CallRecorder(port, this.session, options.out)

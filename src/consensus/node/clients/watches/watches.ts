@@ -10,6 +10,7 @@ import { ChangeType, decodeWatch, FROM_NOW, FROM_PRESENT } from '../../../execut
 import { ProtocolError } from '../../../protocol/assert.ts'
 import type { Core } from '../../../protocol/core.ts'
 import { contains, type Executed, has, type SlotRange, united } from '../../../protocol/executed.ts'
+import type { Holder } from '../../base/memory-budget.ts'
 import type { Respond } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
 import { ChangeLog, copyChanges } from './change-log.ts'
@@ -57,9 +58,11 @@ interface WatchRequest {
   readonly sinceMs: number
   /** The cursor advances while there are no matching changes. It is null until the token was looked up in the log. */
   cursor: WatchPosition | null
+  /** Whether its response was too large for what was left of the memory budget. */
+  lacksRoom: boolean
 }
 
-export interface WatchesOptions extends Pick<PartOptions, 'machine' | 'clock' | 'arm'> {
+export interface WatchesOptions extends Pick<PartOptions, 'machine' | 'clock' | 'arm' | 'memoryBudget'> {
   readonly core: Pick<Core, 'executed'>
   readonly executor: Pick<Executor, 'unfinished'>
   readonly random: () => number
@@ -99,6 +102,8 @@ export class Watches implements TurnPart {
   #isWanted = false
   /** The previous change listener of the state machine. */
   #others: ChangeListener | null = null
+  /** The reservation for the next large response, while the memory budget is short. */
+  #room: Holder | null = null
   readonly #out = new ChunkWriter()
   readonly #results = new ResultWriter()
 
@@ -128,7 +133,7 @@ export class Watches implements TurnPart {
     this.keep()
     const nowMs = clock.now()
     this.#lastAskedMs = nowMs
-    this.#waiting.add({ prefix, token, respond, sinceMs: nowMs, cursor: null })
+    this.#waiting.add({ prefix, token, respond, sinceMs: nowMs, cursor: null, lacksRoom: false })
     this.dueMs = nowMs
     arm()
   }
@@ -188,13 +193,38 @@ export class Watches implements TurnPart {
     for (const waiting of [...this.#waiting]) {
       const { cursor, sinceMs } = waiting
       const isIdle = !isNews && cursor !== null && cursor.after === null
-      if (isIdle && nowMs - sinceMs < PROGRESS_MS) continue
+      if ((isIdle && nowMs - sinceMs < PROGRESS_MS) || this.#awaitsRoom(waiting)) continue
       // Move the request to the end, so that the others come first in the next turn.
       this.#waiting.delete(waiting)
       if (!this.#check(waiting, log, nowMs, endMs)) this.#waiting.add(waiting)
       if (clock.now() >= endMs) return this.#reschedule()
     }
-    for (const { sinceMs } of this.#waiting) this.dueMs = Math.min(this.dueMs, sinceMs + PROGRESS_MS)
+    if (this.#room?.isWaiting === false) this.#releaseRoom()
+    for (const waiting of this.#waiting)
+      if (!this.#awaitsRoom(waiting)) this.dueMs = Math.min(this.dueMs, waiting.sinceMs + PROGRESS_MS)
+  }
+
+  #awaitsRoom({ lacksRoom }: WatchRequest): boolean {
+    return lacksRoom && this.#room?.isWaiting === true
+  }
+
+  /** Whether the buffered response may be sent. If not, there will be another turn when the memory budget has room. */
+  #claimRoom(): boolean {
+    const { memoryBudget } = this.#options
+    if (this.#out.length <= memoryBudget.smallBytes) return true
+    if (this.#room === null) {
+      if (memoryBudget.hasReplyRoom) return true
+      this.#room = memoryBudget.open()
+      this.#room.reserveReply(() => this.#reschedule())
+    }
+    if (this.#room.isWaiting) return false
+    this.#releaseRoom()
+    return true
+  }
+
+  #releaseRoom(): void {
+    this.#room?.close()
+    this.#room = null
   }
 
   abandon(code: ErrorCode, message: string): void {
@@ -202,6 +232,7 @@ export class Watches implements TurnPart {
     if (code === ErrorCode.closed) this.#end()
     const waiting = [...this.#waiting]
     this.#waiting.clear()
+    this.#releaseRoom()
     this.dueMs = Number.POSITIVE_INFINITY
     for (const { respond } of waiting) respond({ outcome: 'refused', code: ErrorCode.notReady, message })
   }
@@ -266,7 +297,7 @@ export class Watches implements TurnPart {
 
   /** Checks a waiting request, and returns whether it has responded. */
   #check(waiting: WatchRequest, log: ChangeLog, nowMs: number, endMs: number): boolean {
-    const { prefix, token, sinceMs, respond } = waiting
+    const { prefix, token, sinceMs, respond, cursor } = waiting
     const refuse = ({ code, message }: EpaxosError) => {
       respond({ outcome: 'refused', code, message })
       return true
@@ -289,6 +320,12 @@ export class Watches implements TurnPart {
     }
     // A watch from now responds immediately, so that the client has a token from which it misses nothing.
     if (this.#out.length === 0 && nowMs - sinceMs < PROGRESS_MS && token !== FROM_NOW) return false
+    waiting.lacksRoom = !this.#claimRoom()
+    if (waiting.lacksRoom) {
+      this.#out.take()
+      waiting.cursor = cursor
+      return false
+    }
     this.#respond(waiting.cursor, respond)
     return true
   }
