@@ -52,6 +52,11 @@ export const PARTS: readonly Part[] = [
     ],
   },
   {
+    name: 'flood',
+    summary: 'crowds of clients against full replicas in cgroups of 1 GiB',
+    steps: [{ program: 'test/flood/main.ts', args: [] }],
+  },
+  {
     name: 'benchmarks',
     summary: 'smoke runs of the benchmarks in the report, and of `epaxos bench`',
     steps: [tests(['--tiers', 'campaign', 'test/bench/', 'test/cli/bench'])],
