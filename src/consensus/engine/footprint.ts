@@ -157,6 +157,8 @@ export class FootprintBuilder {
   #everything = 0
   /** The number of {@link writes} that modify nothing and are declared only to order a command. */
   unchanging = 0
+  /** The number of those whose command still counts as a read, which only the replica that responds applies. */
+  reading = 0
 
   /** The number of keys added so far, including duplicates. */
   get keys(): number {

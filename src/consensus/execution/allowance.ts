@@ -26,6 +26,8 @@ export const NO_LIMITS: Allowance = {
 export interface Excess {
   readonly resource: Resource
   readonly needed: number
+  /** The command takes an element from a queue, so it may grow into the workers' part of the reserve. */
+  readonly isMove?: true
 }
 
 /** The resources in the order of their codes in results and snapshots. */
@@ -73,8 +75,12 @@ export type StreamPlace = ChainStep | 'session'
 export interface GroupAllowance extends Allowance {
   /** Whether no attempt would get a larger reply. A command that exceeds it then fails, and does not halt the group. */
   readonly isReplyFinal: boolean
+  /** Whether writes get only a small part of `work`. One that needs more halts the group. Default: false. */
+  readonly isTrial?: boolean
   /** The most growth that any attempt would get. A write that needs more fails, and does not halt the group. */
   readonly room: number
+  /** Whether a write that {@link Excess.isMove} halts the group even above `room`. Default: false. */
+  readonly hasMoveRoom?: boolean
   /** The stream to which the group belongs, if any. */
   readonly stream: StreamPlace | undefined
 }
@@ -89,6 +95,8 @@ export interface Halt {
   readonly reason: Exclude<Resource, 'memory'> | 'order' | 'closed' | 'machine'
   /** How much of the resource the next command needs at least. */
   readonly needed: number
+  /** The next command needs more than `GroupAllowance.room`, and asks for it as a move. */
+  readonly isMove?: true
 }
 
 /** What the groups of an instance have used, by their index in the batch. Only its proposer learns this. */

@@ -443,15 +443,14 @@ export class BatchExecution {
   /** Returns false if the write was rolled back. It has then either halted the group or set {@link #exceeded}. */
   #applyTo(result: ResultBuffer): boolean {
     const account = this.#account
-    result.allow(account.forWrite(this.#machine.sizes?.liveBytes ?? 0))
+    result.allow(account.forWrite(this.#machine.sizes?.liveBytes ?? 0), false, account.total.work)
     callApply(this.#machine, this.#bytes, this.#group.commandStart, this.#group.commandEnd, result)
     const { work, excess } = result
     this.#work += work
     account.drawWrite(work, excess === null ? result.written : 0)
     if (excess !== null) {
-      const { resource, needed } = excess
-      this.#exceeded = account.isFinal(excess, this.#machine.sizes?.liveBytes ?? 0) ? resource : null
-      if (this.#exceeded === null) this.#halt = { reason: resource as Halt['reason'], needed }
+      this.#halt = account.haltFor(excess, this.#machine.sizes?.liveBytes ?? 0)
+      this.#exceeded = this.#halt === null ? excess.resource : null
       return false
     }
     if (!result.isHalted) return true

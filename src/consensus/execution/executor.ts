@@ -36,13 +36,15 @@ interface ExecutorOptions {
   readonly sessions?: SessionRegistry
   /** Returns the batch of a committed instance, or null for a no-op. Called once, when the instance executes. */
   batchOf(row: number, slot: number): Batch | null
+  /** Whether a local instance has clients. If not, as in a replay, its reads are skipped. Default: true. */
+  isAwaited?(slot: number): boolean
   /** Whether this process built the batch of a local instance from validated groups. Default: false. */
   isChecked?(slot: number, batch: Batch): boolean
   /**
    * Called for each executed instance, in order; it must mark the instance as executed. `results` is a copy of the
-   * results of its groups (results.ts), or null for a no-op and for instances of other rows. `change` is the difference
-   * that the instance made to `Checksums.stateSum`, as a signed 32-bit integer. The callback may commit further
-   * instances, but must not call `run`.
+   * results of its groups (results.ts), or null for a no-op and for instances without clients here. `change` is the
+   * difference that the instance made to `Checksums.stateSum`, as a signed 32-bit integer. The callback may commit
+   * further instances, but must not call `run`.
    */
   onExecuted(row: number, slot: number, results: Uint8Array | null, change: number): void
   /**
@@ -74,7 +76,7 @@ interface CurrentInstance {
   readonly slot: number
   /** Null for a no-op. */
   readonly batch: Batch | null
-  /** Null for instances of other rows: only the replica that proposed a batch responds to its clients. */
+  /** Null for instances without clients: only the process that proposed a batch responds to its clients. */
   readonly results: ResultWriter | null
   /** `Checksums.stateSum` before its first command. Between its slices only reads touch the machine. */
   readonly sumBefore: number
@@ -294,9 +296,9 @@ export class Executor {
     }
     const row = this.#order[this.#at++] as number
     const slot = this.#order[this.#at++] as number
-    const { batchOf, ownRow, isChecked } = this.#options
+    const { batchOf, ownRow, isAwaited, isChecked } = this.#options
     const batch = batchOf(row, slot)
-    const results = row === ownRow ? this.#results : null
+    const results = row === ownRow && isAwaited?.(slot) !== false ? this.#results : null
     this.#current = { row, slot, batch, results, sumBefore: this.#options.machine.checksums?.stateSum() ?? 0 }
     if (batch === null) this.#counts.noops++
     else if ((row === ownRow && isChecked?.(slot, batch) === true) || areGroups(batch.commands, this.#group)) {

@@ -9,6 +9,7 @@ import {
   type ChainStep,
   type Excess,
   type GroupAllowance,
+  type Halt,
   NO_LIMITS,
   type StreamPlace,
 } from './allowance.ts'
@@ -22,8 +23,9 @@ const STEP_BYTES = 24
 export const MAX_ALLOWANCE_BYTES: number = STEP_BYTES + ALLOWANCE_BYTES
 
 /** `session` and `step` stand for the two kinds of `StreamPlace`, and exclude each other. */
-const Flag = { allowance: 1, replyIsFinal: 2, session: 4, step: 8 } as const
-const MAX_FLAGS = Flag.allowance | Flag.replyIsFinal | Flag.step
+const Flag = { allowance: 1, replyIsFinal: 2, session: 4, step: 8, trial: 16, moveRoom: 32 } as const
+const MAX_FLAGS = 63
+const PLACES = Flag.session | Flag.step
 
 /** The size of the allowance, by the flags of its group. */
 export const ALLOWANCE_SIZES: Uint8Array = Uint8Array.from({ length: MAX_FLAGS + 1 }, (_, flags) =>
@@ -34,7 +36,7 @@ const NO_LIMIT = 0xffff_ffff
 
 /** Whether these are the flags of a group with an allowance. A group without one has none. */
 export function areAllowanceFlags(flags: number): boolean {
-  return (flags & Flag.allowance) !== 0 && flags <= MAX_FLAGS
+  return (flags & Flag.allowance) !== 0 && flags <= MAX_FLAGS && (flags & PLACES) !== PLACES
 }
 
 /**
@@ -42,11 +44,12 @@ export function areAllowanceFlags(flags: number): boolean {
  * for {@link MAX_ALLOWANCE_BYTES} after it.
  */
 export function appendAllowance(bytes: Uint8Array, start: number, end: number, allowance: GroupAllowance): number {
-  const { work, memory, reply, growth, room, isReplyFinal, stream } = allowance
+  const { work, memory, reply, growth, room, isReplyFinal, isTrial, hasMoveRoom, stream } = allowance
+  const limits = (isReplyFinal ? Flag.replyIsFinal : 0) | (isTrial ? Flag.trial : 0) | (hasMoveRoom ? Flag.moveRoom : 0)
   const order = stream === undefined ? 0 : stream === 'session' ? Flag.session : Flag.step
   const at = typeof stream === 'object' ? writeStep(bytes, end, stream) : end
   writeU32(bytes, start, at - start + ALLOWANCE_BYTES)
-  writeU16(bytes, start + GROUP_FLAGS_AT, Flag.allowance | (isReplyFinal ? Flag.replyIsFinal : 0) | order)
+  writeU16(bytes, start + GROUP_FLAGS_AT, Flag.allowance | limits | order)
   writeU32(bytes, at, Math.min(Math.ceil(work / 1000), NO_LIMIT))
   writeU32(bytes, at + 4, Math.min(memory, NO_LIMIT))
   writeU32(bytes, at + 8, Math.min(reply, NO_LIMIT))
@@ -89,6 +92,8 @@ export class ReusedAllowance implements GroupAllowance {
   growth = NO_LIMITS.growth
   room = NO_LIMITS.growth
   isReplyFinal = false
+  isTrial = false
+  hasMoveRoom = false
   stream: StreamPlace | undefined = undefined
 
   /** Decodes the allowance of the group that has these flags and ends at `end`. */
@@ -99,6 +104,8 @@ export class ReusedAllowance implements GroupAllowance {
     this.reply = readLimit(bytes, at + 8)
     this.growth = readLimit(bytes, at + 12)
     this.isReplyFinal = (flags & Flag.replyIsFinal) !== 0
+    this.isTrial = (flags & Flag.trial) !== 0
+    this.hasMoveRoom = (flags & Flag.moveRoom) !== 0
     this.room = readLimit(bytes, at + 16)
     if ((flags & Flag.step) !== 0) this.stream = readStep(bytes, at - STEP_BYTES)
     else this.stream = (flags & Flag.session) === 0 ? undefined : 'session'
@@ -106,11 +113,18 @@ export class ReusedAllowance implements GroupAllowance {
   }
 }
 
-/**
- * A group may start another write until its writes have done this fraction of the work that one of them may do. Each
- * write that starts gets the whole allowance, so no work is ever wasted on a write that is rolled back and resent.
- */
+/** A group may start another write until its writes have done this fraction of the work that one of them may do. */
 const WORK_SHARE = 1 / 8
+
+/** The fraction that a write gets in a trial. That much is wasted on a write that needs more, and is resent. */
+const TRIAL_SHARE = 1 / 32
+
+/** A write with up to this much work, in ns, delays other clients less than its second attempt would. */
+const MIN_TRIAL_WORK = 100_000
+
+function trialWork(maxWork: number): number {
+  return Math.min(Math.max(TRIAL_SHARE * maxWork, MIN_TRIAL_WORK), maxWork)
+}
 
 /** The allowance of a group that has none: expiries, which must always pass. */
 const UNLIMITED_GROUP: GroupAllowance = new ReusedAllowance()
@@ -156,7 +170,8 @@ export class GroupAccount {
   forWrite(liveBytes: number): Allowance {
     const { total } = this
     const next = this.#next
-    next.work = this.#work > WORK_SHARE * total.work ? 0 : total.work
+    const work = total.isTrial ? trialWork(total.work) : total.work
+    next.work = this.#work > WORK_SHARE * total.work ? 0 : work
     next.memory = total.memory
     next.reply = total === UNLIMITED_GROUP ? total.reply : this.replyBytes
     next.growth = Math.max(total.growth - this.growthAt(liveBytes), 0)
@@ -177,12 +192,15 @@ export class GroupAccount {
     this.replyBytes = Math.max(left, SMALL_RESULT_BYTES)
   }
 
-  /** Whether the last write would exceed its allowance in any attempt, so that it fails instead of being resent. */
-  isFinal({ resource, needed }: Excess, liveBytes: number): boolean {
+  /** Returns the halt after which the last write is resent; null if it would exceed its allowance in any attempt. */
+  haltFor({ resource, needed, isMove }: Excess, liveBytes: number): Halt | null {
     const { total } = this
-    if (resource === 'work') return this.#next.work > 0
-    if (resource === 'reply') return total.isReplyFinal && needed > total.reply
-    return resource === 'memory' || needed > total.room - this.growthAt(liveBytes)
+    if (resource === 'memory') return null
+    const halt = { reason: resource, needed }
+    if (resource === 'work') return this.#next.work < total.work ? halt : null
+    if (resource === 'reply') return total.isReplyFinal && needed > total.reply ? null : halt
+    if (needed <= total.room - this.growthAt(liveBytes)) return halt
+    return isMove && total.hasMoveRoom ? { ...halt, isMove } : null
   }
 
   /**
@@ -199,7 +217,7 @@ export class GroupAccount {
 
   /** Whether another read may start. Reads have a separate limit, so that they cannot block the replica for long. */
   get mayRead(): boolean {
-    return this.#readWork <= this.total.work
+    return this.#readWork < this.total.work
   }
 
   /** Returns the allowance of the next read, which does not depend on the writes. It is valid until the next call. */

@@ -54,7 +54,7 @@ export const MAX_SESSION_ID_BYTES = 64
 /** The header of a forwarded batch has two u64 in the place of a session id. */
 export const FORWARDED_ID_BYTES = 16
 
-/** Marks a command that writes no key. The replica that received the group sets it, whatever the client sent. */
+/** Marks a command that only reads. The replica that received the group sets it, whatever the client sent. */
 export const ONLY_READS = 0x8000_0000
 
 export interface GroupOptions {

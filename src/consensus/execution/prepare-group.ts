@@ -79,10 +79,10 @@ function prepareCommands(
   let [writeCommands, changes] = [0, 0]
   while (reader.next()) {
     const { commandStart, commandEnd } = reader
-    const { writes, unchanging } = keys
+    const { writes, unchanging, reading } = keys
     addFootprint(machine, group, commandStart, commandEnd, keys)
     if (now !== null) addTime(machine, group, commandStart, commandEnd, now)
-    const onlyReads = keys.writes === writes
+    const onlyReads = keys.writes - writes === keys.reading - reading
     if (!onlyReads) writeCommands++
     if (keys.writes - writes > keys.unchanging - unchanging) changes++
     writeU32(group, commandStart - 4, commandEnd - commandStart + (onlyReads ? ONLY_READS : 0))

@@ -108,20 +108,28 @@ export class ResultBuffer {
     this.isCostly = isCostly
   }
 
+  /** Whether the command counts as a read: no other replica applies it, and it must not {@link halt}. */
+  isRead = false
+
   /**
    * What the command may use. A machine that ignores it is not limited. One that observes `reply` must write the same
    * bytes whatever the {@link budget}, because {@link written} is drawn from the allowance of the group.
    */
   allowance: Allowance = NO_LIMITS
 
+  /** The most work that any attempt would allow the command, in ns. It is only for diagnostics. */
+  maxWork = NO_LIMITS.work
+
   /**
    * Signals that the command had no effect, because it needs at least `needed` units of a resource, which is more than
    * its {@link allowance}. The replica retries it with a larger allowance, or returns an error to its client.
+   *
+   * @param isMove the command takes an element from a queue, so a client with credit may use the whole reserve for it
    */
-  exceed(resource: Resource, needed: number): void {
+  exceed(resource: Resource, needed: number, isMove = false): void {
     if (!RESOURCES.includes(resource)) throw invalid('resource', `one of ${RESOURCES.join(', ')}`, resource)
     if (typeof needed !== 'number' || !(needed >= 0)) throw invalid('amount', 'a number of 0 or more', needed)
-    this.excess = { resource, needed }
+    this.excess = isMove ? { resource, needed, isMove } : { resource, needed }
   }
 
   /** Whether {@link profile} can reach a client of this replica. It differs between replicas. */
@@ -138,8 +146,10 @@ export class ResultBuffer {
   }
 
   /** Call this before each command. */
-  allow(allowance: Allowance): void {
+  allow(allowance: Allowance, isRead = false, maxWork = allowance.work): void {
     this.allowance = allowance
+    this.isRead = isRead
+    this.maxWork = maxWork
     this.work = 0
     this.isHalted = false
     this.excess = null

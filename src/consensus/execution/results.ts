@@ -177,7 +177,7 @@ export class ResultWriter {
   ): number {
     const out = this.begin(Math.max(this.budget, reservedBytes))
     const { budget } = out
-    out.allow(allowance)
+    out.allow(allowance, true)
     let work = 0
     try {
       callApply(machine, bytes, start, end, out)

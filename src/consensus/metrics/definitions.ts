@@ -102,7 +102,7 @@ export const METRICS = {
   ),
   undeclaredScripts: counter(
     'epaxos_undeclared_key_scripts_total',
-    'Script runs from clients of this replica that were rolled back and retried because of an undeclared key.',
+    'Runs of scripts that may write, from clients of this replica, that were retried because of an undeclared key.',
   ),
   forwardedCommands: counter(
     'epaxos_forwarded_commands_total',

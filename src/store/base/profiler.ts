@@ -75,7 +75,7 @@ export class Profiler {
     const profile = executing.profile as CommandProfile
     executing.profile = null
     profile.ms = profile.now() - this.#startMs
-    profile.workPercent = Math.floor((100 * meter.work) / Math.max(work, 1))
+    profile.workPercent = Math.floor((100 * meter.work) / Math.max(work, result.maxWork, 1))
     profile.memoryPercent = Math.floor((100 * meter.peakMemory) / Math.max(memory, 1))
     result.profile = profile
   }

@@ -10,6 +10,7 @@ import { readDataCommand } from './decoding.ts'
 import { ReplyError } from './handler/arguments.ts'
 import { CommandContext } from './handler/command-context.ts'
 import type { DataCommand } from './handler/definition.ts'
+import { moves } from './moves.ts'
 
 /** The cost of a data command that does nothing, in ns. */
 const CALL_WORK = 1000
@@ -51,6 +52,7 @@ function call(keyspace: Keyspace, command: DataCommand): boolean {
   // have no limit.
   if (command.definition.isWrite && !command.definition.onlyDeletes) runAtomically(keyspace, command, context)
   else run(command, context)
+  if (command.definition.isWrite) moves.observe(command, reply)
   meter.releaseScratch()
   return !context.lacksTime
 }

@@ -283,20 +283,23 @@ function checkDataCommand(command: DataKeys | null, footprint: FootprintBuilder 
 
 /**
  * A script counts as writing all its keys and namespaces; a script without keys writes a key derived from its seed.
- * This includes read-only scripts: they may have to be resent, and then the commands pipelined after them must wait.
+ * This includes read-only scripts, because only a write of a namespace interferes with the writers of its keys. Such a
+ * script is applied as a read, unless it also adds its text to the cache.
  */
 function checkScript(script: SentScript | null, keys: FootprintBuilder | null): void {
   if (script === null) throw bad('malformed payload')
   if (keys === null) return
   const declared = declaredKeys(script)
   const { writes } = keys
-  if (script.form === TextForm.kept) keys.write(SCRIPTS_KEY)
+  const isKept = script.form === TextForm.kept || script.form === TextForm.onlyKept
+  if (isKept) keys.write(SCRIPTS_KEY)
   else if (script.form === TextForm.name) keys.read(SCRIPTS_KEY)
   if (script.isWide) keys.everything()
   else if (declared.length === 0) keys.write(String(script.seed))
   else for (const key of declared) declareKey(keys, true, key)
   for (const namespace of script.namespaces) keys.writeNamespace(namespace)
   if (script.isReadOnly) keys.unchanging += keys.writes - writes
+  if (script.isReadOnly && !isKept) keys.reading += keys.writes - writes
 }
 
 function bad(what: string): EpaxosError {

@@ -2,7 +2,7 @@ import { latin1, readU16 } from '../../consensus/execution/bytes.ts'
 import { Code, EXPECTED_BYTES, isCall, isUserCommand, type NamedKey } from '../encoding/commands.ts'
 import { PAGE_HEADER_BYTES, Query, SCAN_HEADER_BYTES } from '../encoding/queries.ts'
 import { Role, type Roles } from '../encoding/roles.ts'
-import { readScript } from '../encoding/script-command.ts'
+import { readScript, TextForm } from '../encoding/script-command.ts'
 import type { JsonCalls } from '../json/json-calls.ts'
 import { isCheckedFor, readUser, type Users } from '../users/users.ts'
 import { readDataCommand } from './decoding.ts'
@@ -45,7 +45,10 @@ function mayQuery(roles: Roles, bytes: Uint8Array, start: number, end: number): 
 
 function mayDoItem(roles: Roles, item: CheckedItem, users: Users | null): boolean {
   const { code, bytes, keyStart, keyEnd, end } = item
-  if (code === Code.script) return mayRun(roles, readScript(bytes, keyEnd, end)?.roles ?? null)
+  if (code === Code.script) {
+    const script = readScript(bytes, keyEnd, end)
+    return script?.form === TextForm.onlyKept || mayRun(roles, script?.roles ?? null)
+  }
   if (isUserCommand(code)) {
     // If the users have changed by the time the command executes, this check is stale, and the command has no effect.
     if (!roles.has(Role.admin) && !(users !== null && isCheckedFor(users.hash, bytes, keyEnd))) return false

@@ -31,7 +31,7 @@ export const ResultOutcome = {
   invalid: 5,
   /** The value is a number, but the sum would exceed 64 bits or be infinite. Nothing was changed. */
   overflow: 6,
-  /** A script accessed an undeclared key. Nothing was changed, and the rest of its group was refused. */
+  /** A script used an undeclared key. Nothing was changed. After a write, the rest of its group was refused. */
   undeclared: 7,
   /** A string command was applied to a key that holds a collection. Nothing was changed. */
   wrongType: 9,

@@ -31,6 +31,8 @@ export const TextForm = {
   kept: 0x40,
   /** The SHA-1 of a source in the script cache. */
   name: 0x80,
+  /** Like `kept`, but the script does not run. */
+  onlyKept: 0xc0,
 } as const
 export type TextForm = (typeof TextForm)[keyof typeof TextForm]
 const DATABASE_MASK = 0x1f
@@ -180,15 +182,23 @@ export function missingScope(result: Uint8Array, isList = false): Scope {
   return readNamespaces(result.subarray(isList ? 3 : 1)) ?? 'everything'
 }
 
-/**
- * Replaces the SHA-1 in a script command with the source, to be cached; null for other commands or an unknown SHA-1.
- */
-export function withText(command: Uint8Array, textOf: (name: Uint8Array) => Uint8Array | undefined): Uint8Array | null {
+/** Returns a command that only adds the source of a script to the cache. Any user may send it. */
+export function cacheCommand(text: Uint8Array): Uint8Array {
+  const unused = { keys: [], args: [], database: 0, seed: 0, version: 2, isReadOnly: true } as const
+  return scriptCommand({ ...unused, text, form: TextForm.onlyKept })
+}
+
+/** Replaces the SHA-1 in a script command with the source; null for other commands or an unknown SHA-1. */
+export function withText(
+  command: Uint8Array,
+  textOf: (name: Uint8Array) => Uint8Array | undefined,
+  form: TextForm = TextForm.kept,
+): Uint8Array | null {
   const start = ITEM_HEADER_BYTES
   const script = command[0] === Code.script ? readScript(command, start, command.length) : null
   const text = script?.form === TextForm.name ? textOf(script.text) : undefined
   if (script === null || text === undefined) return null
-  const brought = scriptCommand({ ...script, text, form: TextForm.kept })
+  const brought = scriptCommand({ ...script, text, form })
   return script.isWide ? wideScript(brought) : brought
 }
 

@@ -6,6 +6,7 @@ import type { Profiler } from '../base/profiler.ts'
 import { definitionAt, readDataCommand } from '../commands/decoding.ts'
 import { Arguments } from '../commands/handler/arguments.ts'
 import { useHashKey } from '../commands/handler/members.ts'
+import { moves } from '../commands/moves.ts'
 import { applyOperation } from '../commands/operations.ts'
 import { Code, ITEM_HEADER_BYTES, isCall, isList, isUserCommand } from '../encoding/commands.ts'
 import type { JsonCalls } from '../json/json-calls.ts'
@@ -37,6 +38,7 @@ export class Applier {
     const isProfiled = result.acceptsProfile && this.#profiler.now !== null
     if (isProfiled) this.#profiler.begin()
     meter.begin(allowance, code === Code.data)
+    moves.begin(code === Code.data)
     try {
       if (isUserCommand(code)) users.apply(bytes, start, end, result)
       else if (onlyDeletes || needsNoUndoLog(code, end - start, allowance)) {
@@ -48,7 +50,7 @@ export class Applier {
       if (!(error instanceof AllowanceExceeded)) throw error
       result.restart()
       result.isHalted = false
-      result.exceed(error.resource, error.needed)
+      result.exceed(error.resource, error.needed, error.resource === 'growth' && moves.isMove(error.needed))
     } finally {
       meter.end()
       if (isProfiled) this.#profiler.end(result, allowance)

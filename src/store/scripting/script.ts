@@ -39,11 +39,12 @@ export function applyScript(
   if (sent === null || runner === null) return writeOutcome(ResultOutcome.invalid, result)
   const text = sent.form === TextForm.name ? texts.find(sent.text) : sent.text
   if (text === undefined) {
-    result.halt(false)
+    if (!result.isRead) result.halt(false)
     return writeOutcome(ResultOutcome.unknownScript, result)
   }
   const name = sent.form === TextForm.name ? sent.text : runner.nameOf(text)
-  if (sent.form === TextForm.kept) texts.keep(name, text)
+  if (sent.form === TextForm.kept || sent.form === TextForm.onlyKept) texts.keep(name, text)
+  if (sent.form === TextForm.onlyKept) return writeOutcome(ResultOutcome.done, result)
   const script = Object.assign(sent, { text, name })
   try {
     keyspace.attempt(() => {
@@ -57,8 +58,9 @@ export function applyScript(
     if (!(error instanceof ScriptRefused)) throw error
     writeOutcome(error.outcome, result)
     if (error.outcome === ResultOutcome.undeclared) {
-      // The client resends the script, and the commands pipelined after it must not overtake it.
-      result.halt()
+      // The client resends the script, and the commands pipelined after it must not overtake it. The other replicas
+      // do not learn what a read has missed, so there the client holds back its writes.
+      if (!result.isRead) result.halt()
       missing = encodeNamespaces(error.missing)
       writeMissingScope(result)
     }

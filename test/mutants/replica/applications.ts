@@ -34,6 +34,11 @@ export const APPLICATIONS: readonly Mutant[] = [
     from: "? 'log' : 'ordered'",
     to: "? 'log' : 'linearizable'",
   }),
+  mutant('application: a write joins the group of a read-only script', 'writes', {
+    file: 'server/redis/planning/group.ts',
+    from: 'this.isRepeat || this.holdsWrites ||',
+    to: 'this.isRepeat ||',
+  }),
   mutant('application: a script misses a namespace', 'writes', {
     file: 'store/scripting/script-calls.ts',
     from: 'this.#footprint = script.isWide ? null',

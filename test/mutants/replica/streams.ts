@@ -70,6 +70,11 @@ export const STREAM_RULES: readonly Mutant[] = [
     from: '    this.#recallAll()\n    this.backlog.prepend(plans, group.principal, true)\n',
     to: '    this.backlog.prepend(plans, group.principal, true)\n    this.#recallAll()\n',
   }),
+  simulated('stream: a write overtakes a read-only script that is sent again', 'halts', {
+    file: PORT,
+    from: ' || this.#isHeld(group)',
+    to: '',
+  }),
   simulated('stream: the port accepts a write behind an unknown one', 'timeouts', {
     file: PORT,
     from: 'group.writes && this.#unsettled > 0',

@@ -14,6 +14,9 @@ const TAG = /write-[a-z]+\d+\.\d+;/
 /** Its first run is rolled back because of the undeclared key. */
 const UNDECLARED = "return redis.call('set', ARGV[1], ARGV[2])"
 
+/** Only its own replica runs it, and learns that it has missed its key. The later writes must wait for that. */
+const UNDECLARED_READ = "return redis.call('get', ARGV[1])"
+
 const MAX_CALLS = 16
 
 /** Keys with this TTL outlast the run. */
@@ -73,7 +76,14 @@ export class CallOrder implements Scenario {
         ]
         return client.call(...(isPlain ? set : client.host.random.pick(others)))
       },
-      read: async (key) => ({ value: await client.call('GET', key) }),
+      async read(key) {
+        const { host } = client
+        if (host.random.chance(0.7)) return { value: await client.call('GET', key) }
+        // The port has learned nothing about a new text.
+        const value = await client.call('EVAL_RO', `${UNDECLARED_READ} --${host.random.below(1000)}`, 0, key)
+        if (!(value instanceof Failure)) host.world.counters.add('read-only scripts among ordered writes')
+        return { value }
+      },
     })
   }
 

@@ -13,6 +13,11 @@ const UNDECLARED = "return redis.call('incr', ARGV[1])"
 /** This script first reads in other namespaces, and finds one per run. With three of them, it uses up its retries. */
 const WANDERING = `for i = 2, #ARGV do redis.call('get', ARGV[i]) end ${UNDECLARED}`
 
+/** These are the same for read-only scripts. Only their own replica learns that they must be sent again. */
+const READ = "return redis.call('get', KEYS[1]) or 0"
+const READ_SHA = createHash('sha1').update(READ).digest('hex')
+const WANDERING_READ = "for i = 2, #ARGV do redis.call('get', ARGV[i]) end return redis.call('get', ARGV[1]) or 0"
+
 const TTL_MS = 500
 
 /** One operation in a pipeline. The last reply of its commands holds the value of the counter. */
@@ -119,6 +124,11 @@ function operationsOn(key: string): readonly Operation[] {
     { commands: [['EVAL', UNDECLARED, 0, key]] },
     { commands: [['EVAL', WANDERING, 0, key, 'a:1']] },
     { commands: [['MULTI'], ['EVAL', WANDERING, 0, key, 'a:1', 'b:1', 'c:1'], ['EXEC']] },
+    { commands: [['EVAL_RO', READ, 1, key]], isRead: true },
+    { commands: [['EVALSHA_RO', READ_SHA, 1, key]], isRead: true },
+    { commands: [['EVAL', `#!lua flags=no-writes\n${WANDERING_READ}`, 0, key]], isRead: true },
+    { commands: [['MULTI'], ['EVAL_RO', WANDERING_READ, 0, key, 'a:1', 'b:1'], ['EXEC']], isRead: true },
+    { commands: [['MULTI'], ['INCR', key], ['EVAL_RO', WANDERING_READ, 0, key, 'c:1'], ['EXEC']] },
   ]
 }
 

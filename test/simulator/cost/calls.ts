@@ -31,6 +31,8 @@ export const BY_DESIGN: ReadonlyMap<string, number> = new Map(
     randomkey: 3,
     // The transaction depends on what `WATCH` has read.
     watch: 2,
+    // Only their replica learns whether they must be sent again, so later writes wait for their replies.
+    'eval_ro evalsha_ro': 1,
     // These ask all replicas, and the farthest is up to three times as far as a majority.
     'client|list client|kill client|unblock': 4,
     'pubsub|channels pubsub|shardchannels pubsub|numsub pubsub|shardnumsub pubsub|numpat': 4,

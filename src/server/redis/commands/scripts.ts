@@ -1,7 +1,7 @@
 import type { KeyPositions } from '../../../store/commands/handler/key-specs.ts'
 import { ResultOutcome } from '../../../store/encoding/command-results.ts'
 import { Role } from '../../../store/encoding/roles.ts'
-import { scriptCommand, TextForm, wideScript } from '../../../store/encoding/script-command.ts'
+import { cacheCommand, scriptCommand, TextForm, wideScript } from '../../../store/encoding/script-command.ts'
 import type { CommandGroup, RedisCall } from '../planning/call.ts'
 import { OK, type Plan, replying } from '../planning/plan.ts'
 import { container, define } from '../planning/table.ts'
@@ -60,7 +60,7 @@ function shaOf(call: RedisCall): CachedScript {
   return scripts.add(text)
 }
 
-function evaluate(call: RedisCall, find: (call: RedisCall) => CachedScript, isReadOnly = false): Plan {
+function evaluate(call: RedisCall, find: (call: RedisCall) => CachedScript, isReadOnlyCommand = false): Plan {
   const count = call.number(2, Number.NEGATIVE_INFINITY, Number.POSITIVE_INFINITY)
   if (count < 0) throw new RedisError("ERR Number of keys can't be negative")
   if (count > call.count - 3) throw new RedisError("ERR Number of keys can't be greater than number of args")
@@ -68,6 +68,9 @@ function evaluate(call: RedisCall, find: (call: RedisCall) => CachedScript, isRe
   const { roles } = session.principal
   const script = find(call)
   const { name, scopes, isKept } = script
+  const isReadOnly = isReadOnlyCommand || script.isReadOnly
+  // Every replica applies a command that caches a text, so a read-only script leaves that to another command.
+  const isNamed = isKept || isReadOnly
   // Later commands will find the text in the store.
   script.isKept = true
   const input = {
@@ -78,21 +81,24 @@ function evaluate(call: RedisCall, find: (call: RedisCall) => CachedScript, isRe
   scopes.called()
   const scope = scopes.predict(input)
   const operation = scriptCommand({
-    text: isKept ? name : script.text,
-    form: isKept ? TextForm.name : TextForm.kept,
+    text: isNamed ? name : script.text,
+    form: isNamed ? TextForm.name : TextForm.kept,
     keys: input.keys,
     args: input.args,
     namespaces: scope === 'everything' ? [] : scope,
     database: input.database,
     seed: Math.floor(call.port.runtime.random() * 2 ** 32),
     version: session.version,
-    isReadOnly: isReadOnly || script.isReadOnly,
+    isReadOnly,
     roles: roles.has(Role.write) ? null : roles,
   })
   return {
     operations: [scope === 'everything' ? wideScript(operation) : operation],
     scripts: [{ input, scopes }],
-    reads: false,
+    reads: isReadOnly,
+    needsLog: true,
+    holdsWrites: isReadOnly,
+    caching: isNamed && !isKept ? [cacheCommand(script.text)] : undefined,
     isLong: script.mayPublish,
     // The port's cache may evict the script in the meantime.
     textOf: (other) => (name.equals(other) ? script.text : undefined),

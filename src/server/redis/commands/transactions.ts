@@ -112,6 +112,8 @@ function exec(call: RedisCall): Plan | null {
     operations: plans.flatMap((plan) => plan.operations),
     reads: plans.every((plan) => plan.reads),
     needsLog: plans.some(({ needsLog }) => needsLog),
+    holdsWrites: plans.some(({ holdsWrites }) => holdsWrites),
+    caching: plans.flatMap(({ caching }) => caching ?? []),
     textOf: (name) => plans.find((plan) => plan.textOf?.(name))?.textOf?.(name),
     // A queued SELECT affects later commands, but only if the transaction is applied.
     isAlone: selected !== database || plans.some(({ isAlone }) => isAlone),

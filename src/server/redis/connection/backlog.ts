@@ -1,7 +1,7 @@
 import { ResendCredit } from '../../../consensus/node/base/resend-credit.ts'
 import type { Principal } from '../../auth/accounts.ts'
 import { commandOf, PLAN_BYTES, type PlanGroup, setBack } from '../planning/group.ts'
-import type { Plan } from '../planning/plan.ts'
+import { cachingBytes, type Plan } from '../planning/plan.ts'
 import { COPIES } from '../resp/parser.ts'
 
 /** A pipeline may be resent as a whole once for the text of a script, and for each attempt to find its keys. */
@@ -17,9 +17,9 @@ interface Waiting {
   startsGroup: boolean
 }
 
-/** The size of a plan's store command. */
+/** The size of a plan's store commands. */
 export function bytesOf(plan: Plan): number {
-  return commandOf(plan)?.length ?? 0
+  return (commandOf(plan)?.length ?? 0) + cachingBytes(plan)
 }
 
 /** The plans of a connection that are in no group. They come before the commands that are not parsed yet. */

@@ -117,7 +117,7 @@ export class Pipeline {
   submit(group: PlanGroup, requester: Requester, roomBytes = 0): void {
     const mayOverlap = this.#port.replica.isWideArea && group.mayOverlap && this.#repeats !== 'large'
     this.#repeats = null
-    if (!mayOverlap || !this.#chooseRoute(group)) {
+    if (!mayOverlap || this.#isHeld(group) || !this.#chooseRoute(group)) {
       this.#isDraining = true
       if (this.#flights.length > 0) return this.backlog.prepend(group.plans, group.principal)
       this.#closeStream()
@@ -129,6 +129,11 @@ export class Pipeline {
     const flight = new Flight(group)
     flight.resultBytes = this.#isDraining ? roomBytes : Math.min(this.#estimate(group), MAX_RESULT_BYTES)
     this.#send(flight, requester)
+  }
+
+  /** Whether the group writes, and a script in flight may have to be sent again before it. */
+  #isHeld({ writes }: PlanGroup): boolean {
+    return writes && this.#flights.some(({ group }) => group.holdsWrites)
   }
 
   get #hasQuorumReads(): boolean {

@@ -1,5 +1,5 @@
 import { latin1 } from '../../../consensus/execution/bytes.ts'
-import { encodeGroup } from '../../../consensus/execution/groups.ts'
+import { encodeGroup, MAX_GROUP_BYTES } from '../../../consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../../consensus/execution/results.ts'
 import type { GroupResponse, Requester } from '../../../consensus/node/base/requests.ts'
 import type { CommandProfile } from '../../../store/base/profiler.ts'
@@ -10,14 +10,21 @@ import {
   readTransactionResult,
 } from '../../../store/encoding/command-results.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
-import { missingScope, type Scope, withScope, withText } from '../../../store/encoding/script-command.ts'
+import {
+  cacheCommand,
+  missingScope,
+  type Scope,
+  TextForm,
+  withScope,
+  withText,
+} from '../../../store/encoding/script-command.ts'
 import type { StoreRequests } from '../../../store/requests.ts'
 import type { Principal } from '../../auth/accounts.ts'
 import type { PutBacks } from '../blocking/put-backs.ts'
 import { discarded, failed, missing, NO_TIME, notDone, OUT_OF_MEMORY, RedisError } from '../resp/errors.ts'
 import { COPIES, COST_BYTES } from '../resp/parser.ts'
 import type { CallRecorder } from './call-recorder.ts'
-import { asOne, type Plan, replyOf } from './plan.ts'
+import { asOne, cachingBytes, type Plan, refused, replyOf } from './plan.ts'
 
 /** A group is closed at this many commands or bytes; later commands go into the next group. */
 const MAX_COMMANDS = 4096
@@ -48,6 +55,8 @@ export class PlanGroup {
   hasLaterWrite = false
   /** Whether the group writes, or has a read that no quorum read can serve. */
   needsLog = false
+  /** Whether a plan {@link Plan.holdsWrites}. */
+  holdsWrites = false
   /** Whether the group repeats reads. The first of them is not repeated again. */
   isRepeat = false
   /** The principal that submits the group; null while no command needs the replica. */
@@ -122,16 +131,19 @@ export class PlanGroup {
    */
   add(plan: Plan, principal: Principal | null): boolean {
     if ((plan.isAlone || plan.leadsReads) && !this.isEmpty) return false
-    if (!plan.reads && (this.isRepeat || this.plans[0]?.leadsReads)) return false
+    if (!plan.reads && (this.isRepeat || this.holdsWrites || this.plans[0]?.leadsReads)) return false
     const command = commandOf(plan)
     // The follow-up plan will need a principal.
     if (plan.next !== undefined) this.principal = principal
     if (command !== undefined) {
       if (this.principal !== null && this.principal !== principal) return false
-      if (this.#bytes + command.length > 2 * MAX_BYTES && this.commands.length > 0) return false
+      const bytes = command.length + cachingBytes(plan)
+      if (this.#bytes + bytes > 2 * MAX_BYTES && this.commands.length > 0) return false
       this.principal = principal
+      if (plan.caching !== undefined) this.commands.push(...plan.caching)
       this.commands.push(command)
-      this.#bytes += command.length
+      this.#bytes += bytes
+      this.holdsWrites ||= plan.holdsWrites === true
       this.#reads &&= plan.reads
       this.needsLog ||= !plan.reads || plan.needsLog === true || plan.operations.length > 1
     }
@@ -159,7 +171,7 @@ export class PlanGroup {
     for (const plan of this.plans) {
       const command = commandOf(plan)
       if (command === undefined) continue
-      results.next()
+      advance(results, plan)
       if (plan.isPop && results.status === Status.applied) putBacks.add(command, results.result)
     }
   }
@@ -185,8 +197,8 @@ export class PlanGroup {
         recorder.executed(null, false)
         fail(plan, error, out)
       } else {
-        results.next()
-        recorder.executed(this.profiles[executed++] ?? null, results.status === Status.applied)
+        executed += advance(results, plan)
+        recorder.executed(this.profiles[executed - 1] ?? null, results.status === Status.applied)
         const followUp = this.#writeResult(at, results, out)
         if (followUp !== null) return followUp
       }
@@ -214,6 +226,44 @@ export class PlanGroup {
     }
     fail(plan, missing(status, plan.reads, result), out)
     return null
+  }
+}
+
+/** Advances to the result of a plan's store command. Returns the number of results that the plan has. */
+function advance(results: ResultReader, { caching }: Plan): number {
+  const count = 1 + (caching?.length ?? 0)
+  for (let left = count; left > 0; left--) results.next()
+  return count
+}
+
+/**
+ * Returns the plan with the texts of the scripts that it names; null if the port has none of them. A write caches
+ * them itself. A read needs each text in each use, because the cache may have no room.
+ */
+function withTexts(plan: Plan): Plan | null {
+  const brought = new Map<string, Uint8Array | undefined>()
+  const textOf = (name: Uint8Array) => {
+    const key = latin1(name)
+    if (brought.has(key)) return plan.reads ? brought.get(key) : undefined
+    return brought.set(key, plan.textOf?.(name)).get(key)
+  }
+  const form = plan.reads ? TextForm.text : TextForm.kept
+  let bytes = 0
+  const operations = plan.operations.map((command) => {
+    // The plan will be refused at this size, and many uses of one text must not be built first.
+    const changed = (bytes > MAX_GROUP_BYTES ? null : withText(command, textOf, form)) ?? command
+    bytes += changed.length
+    return changed
+  })
+  if (operations.every((command, at) => command === plan.operations[at])) return null
+  const texts = plan.reads ? [...brought.values()] : []
+  const caching = texts.flatMap((text) => (text === undefined ? [] : cacheCommand(text)))
+  try {
+    return asOne({ ...plan, operations, caching })
+  } catch (error) {
+    if (!(error instanceof RedisError)) throw error
+    plan.failed?.()
+    return refused(error.message)
   }
 }
 
@@ -263,16 +313,8 @@ export function write(plan: Plan, result: Uint8Array, out: RespWriter): Plan | n
     return widened({ ...plan, retries }, retries < LAST_RETRY ? missing : 'everything')
   }
   if (result[0] === ResultOutcome.unknownScript) {
-    const brought = new Set<string>()
-    const textOf = (name: Uint8Array) => {
-      const key = latin1(name)
-      // Only the first use of a script needs to carry its text.
-      if (brought.has(key)) return undefined
-      brought.add(key)
-      return plan.textOf?.(name)
-    }
-    const operations = plan.operations.map((command) => withText(command, textOf) ?? command)
-    if (operations.some((command, at) => command !== plan.operations[at])) return { ...plan, operations }
+    const next = withTexts(plan)
+    if (next !== null) return next
     out.error('NOSCRIPT No matching script. Please use EVAL.')
     return null
   }

@@ -23,6 +23,13 @@ export interface Plan {
   readonly reads: boolean
   /** The plan reads several keys, so no quorum read can serve it. */
   readonly needsLog?: boolean
+  /**
+   * The plan has a read-only script, which may have to be sent again. Only this replica learns of that, so nothing in
+   * the log stops the commands behind it: later writes wait for the reply.
+   */
+  readonly holdsWrites?: boolean
+  /** Commands that cache the texts of its scripts, and precede it in its group. Their results are ignored. */
+  readonly caching?: readonly Uint8Array[] | undefined
   /** The plan must be the only one in its group. */
   readonly isAlone?: boolean
   /** The plan must be the first in its group, and only reads may follow it there. */
@@ -105,10 +112,19 @@ export function asOne(plan: Plan): Plan {
   const { operations, conditions } = plan
   const isOne = operations.length < 2 && conditions === undefined
   const command = isOne ? (operations[0] ?? NOTHING) : sequenceCommand(operations, conditions)
-  if (command.length <= MAX_STORE_BYTES) return isOne ? plan : { ...plan, command }
+  if (command.length <= MAX_STORE_BYTES) {
+    const one = isOne ? plan : { ...plan, command }
+    // Without its texts in the cache, the plan is sent again with them.
+    return command.length + cachingBytes(plan) > MAX_STORE_BYTES ? { ...one, caching: undefined } : one
+  }
   throw new RedisError(
     `ERR atomic operation too large: must be at most ${MAX_STORE_BYTES} bytes, including per-command overhead`,
   )
+}
+
+/** The size of {@link Plan.caching} in a group. */
+export function cachingBytes({ caching }: Plan): number {
+  return caching === undefined ? 0 : caching.reduce((sum, { length }) => sum + 4 + length, 0)
 }
 
 /** A plan that writes to the store atomically. */

@@ -42,13 +42,15 @@ export class AttemptAllowances {
     }
     if (writeCommands > 0) {
       const wanted = usualGrowth(bytes, count) + (remainder?.extraGrowth ?? 0)
-      entry.grant = this.#grants.grant(wanted, remainder?.neededGrowth ?? 0, requester, stream?.likelyGrowth)
+      const needed = remainder?.neededGrowth ?? 0
+      entry.grant = this.#grants.grant(wanted, needed, requester, stream?.likelyGrowth, remainder?.isMove)
       if (entry.grant === null && remainder !== null) return null
     }
     const { work, memory, reply } = this.#max.of(requester)
     const resultBytes = remainder?.results.bytes ?? 0
     const allowance = this.#allowance
     allowance.work = work
+    allowance.isTrial = remainder?.isExpensive !== true
     allowance.memory = memory
     allowance.reply = reply - resultBytes
     allowance.isReplyFinal = resultBytes === 0
@@ -56,6 +58,7 @@ export class AttemptAllowances {
     if (writeCommands === count && requester.acceptsLargeReplies && entry.room === null) this.#limitReply()
     allowance.growth = entry.grant?.bytes ?? 0
     allowance.room = entry.grant?.room ?? Number.POSITIVE_INFINITY
+    allowance.hasMoveRoom = entry.grant?.hasMoveRoom === true
     allowance.stream = entry.place
     return allowance
   }

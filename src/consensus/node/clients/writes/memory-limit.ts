@@ -113,6 +113,8 @@ export interface Grant {
   readonly bytes: number
   /** The most that any attempt would get now. A write that needs more fails with `memory_full`, and is not resent. */
   readonly room: number
+  /** A write that takes an element from a queue may get more than `room`, in an attempt of its own. */
+  readonly hasMoveRoom?: true
 }
 
 /** Decides how much the groups that this replica accepts may grow the state. */
@@ -124,8 +126,9 @@ export interface GrowthGrants {
    * @param wanted the bytes with which the attempt will probably not halt
    * @param needed the bytes without which it will halt at once; 0 if that is unknown
    * @param likely the extra bytes that earlier groups of the client have needed
+   * @param isMove the attempt has one write, which has halted with `Halt.isMove`
    */
-  grant(wanted: number, needed: number, requester: Requester, likely?: number): Grant | null
+  grant(wanted: number, needed: number, requester: Requester, likely?: number, isMove?: boolean): Grant | null
   /**
    * Called once for each grant, when its attempt has executed or never will here.
    *
@@ -139,6 +142,19 @@ export interface GrowthGrants {
  * is less than one over the maximum number of members, all of which lend at the same time.
  */
 const CREDIT = 1 / 16
+
+/**
+ * Other writes than moves have only these first fractions of the reserve, and the rest belongs to the workers. A client
+ * may owe a large part of what is left of the first, or a small part of what is left of the second. So hundreds of
+ * producers leave enough for a worker to register.
+ */
+const LARGE_LOANS = 1 / 2
+const LARGE_CREDIT = 1 / 8
+const SMALL_LOANS = 3 / 4
+const SMALL_CREDIT = 1 / 256
+
+/** A move gets this multiple of what it has needed, because it may find another element. */
+const MOVE_FACTOR = 2
 
 export const UNLIMITED_GRANT: Grant = { bytes: Number.POSITIVE_INFINITY, room: Number.POSITIVE_INFINITY }
 
@@ -164,6 +180,11 @@ export class Reservations implements GrowthGrants {
   /** The open grants that may draw on a credit, and their sum for each credit, so that none is lent twice. */
   readonly #loans = new Set<Grant>()
   readonly #lentBytes = new WeakMap<object, number>()
+  /**
+   * The net bytes that this replica's clients have freed lately. Any client may borrow them beyond its small credit: a
+   * worker may pop a job through one connection, and record it through another.
+   */
+  #freedBytes = 0
   /** A write waits for room. Until the earlier attempts have ended, nothing is reserved, or it could wait forever. */
   #isAwaited = false
 
@@ -172,25 +193,34 @@ export class Reservations implements GrowthGrants {
     this.#members = members
   }
 
-  grant(wanted: number, needed: number, { credit }: Requester, likely = 0): Grant | null {
+  grant(wanted: number, needed: number, { credit }: Requester, likely = 0, isMove = false): Grant | null {
     const { freeBytes } = this.#limit
     if (freeBytes === Number.POSITIVE_INFINITY || credit === 'unlimited') return UNLIMITED_GRANT
     const owedBytes = credit === undefined ? null : Math.min(credit.owedBytes, Math.max(-freeBytes, 0))
-    const room = this.#available(freeBytes, 1, owedBytes)
+    const room = this.#available(freeBytes, 1, owedBytes, false)
+    const moveRoom = freeBytes > 0 ? room : this.#available(freeBytes, 1, owedBytes, true)
+    const hasMoveRoom = moveRoom > room && needed <= moveRoom
+    const reserve = (bytes: number): Grant => {
+      this.#reservedBytes += bytes
+      return hasMoveRoom ? { bytes, room, hasMoveRoom } : { bytes, room }
+    }
     if (this.#isAwaited) {
-      if (needed === 0) return this.#reserve(0, room)
+      if (needed === 0) return reserve(0)
       if (this.#reservedBytes > 0) return null
       this.#isAwaited = false
     }
     const spare = freeBytes / this.#members / 2 - this.#reservedBytes - wanted
     if (spare > 0 && needed <= wanted) {
       const extra = Math.max(Math.min(EXTRA * spare, MAX_EXTRA_BYTES), Math.min(LIKELY_EXTRA * spare, likely))
-      return this.#reserve(wanted + Math.floor(extra), room)
+      return reserve(wanted + Math.floor(extra))
     }
+    const moves = isMove && hasMoveRoom
     const debt = credit === undefined ? null : (owedBytes ?? 0) + (this.#lentBytes.get(credit) ?? 0)
-    const share = this.#available(freeBytes, this.#members, debt, this.#members * this.#reservedBytes)
-    if (needed <= share || needed > room) return this.#lend(this.#reserve(Math.min(wanted, share), room), credit)
-    if (this.#reservedBytes === 0) return this.#lend(this.#reserve(needed, room), credit)
+    const share = this.#available(freeBytes, this.#members, debt, moves, this.#members * this.#reservedBytes)
+    if (needed <= share || needed > (moves ? moveRoom : room)) {
+      return this.#lend(reserve(Math.min(moves ? MOVE_FACTOR * needed : wanted, share)), credit)
+    }
+    if (this.#reservedBytes === 0) return this.#lend(reserve(needed), credit)
     this.#isAwaited = true
     return null
   }
@@ -198,6 +228,7 @@ export class Reservations implements GrowthGrants {
   release(grant: Grant, growth: number, { credit }: Requester): void {
     if (grant === UNLIMITED_GRANT) return
     this.#reservedBytes -= grant.bytes
+    this.#freedBytes = Math.min(Math.max(this.#freedBytes - growth, 0), CREDIT * RESERVE * this.#limit.bytes)
     if (typeof credit !== 'object') return
     if (this.#loans.delete(grant)) this.#lentBytes.set(credit, (this.#lentBytes.get(credit) ?? 0) - grant.bytes)
     // Only what is above the limit is owed.
@@ -212,10 +243,19 @@ export class Reservations implements GrowthGrants {
    * @param openBytes what all members have reserved, if each has as much as this one. It counts twice against the
    * reserve, so that open loans take at most half of it: no member sees those of the others, and all keep lending.
    */
-  #available(freeBytes: number, parts: number, owedBytes: number | null, openBytes = 0): number {
-    const reserveBytes = RESERVE * this.#limit.bytes + Math.min(freeBytes - 2 * openBytes, 0)
-    const borrowed = owedBytes === null ? 0 : Math.max(CREDIT * reserveBytes - owedBytes, 0)
-    return Math.floor(Math.max(freeBytes - openBytes, 0) / parts + borrowed)
+  #available(freeBytes: number, parts: number, owedBytes: number | null, isMove: boolean, openBytes = 0): number {
+    const ownBytes = Math.max(freeBytes - openBytes, 0) / parts
+    if (owedBytes === null) return Math.floor(ownBytes)
+    const reserveBytes = RESERVE * this.#limit.bytes
+    const usedBytes = Math.max(2 * openBytes - freeBytes, 0)
+    let borrowed = CREDIT * (reserveBytes - usedBytes) - owedBytes
+    if (!isMove) {
+      const leftBytes = SMALL_LOANS * reserveBytes - usedBytes
+      const creditBytes = Math.max(LARGE_CREDIT * (LARGE_LOANS * reserveBytes - usedBytes), SMALL_CREDIT * leftBytes)
+      const freedBytes = Math.max(this.#freedBytes - openBytes / parts, 0)
+      borrowed = Math.min(borrowed, leftBytes / this.#members, Math.max(creditBytes - owedBytes, 0) + freedBytes)
+    }
+    return Math.floor(ownBytes + Math.max(borrowed, 0))
   }
 
   #lend(grant: Grant, credit: object | undefined): Grant {
@@ -223,10 +263,5 @@ export class Reservations implements GrowthGrants {
     this.#loans.add(grant)
     this.#lentBytes.set(credit, (this.#lentBytes.get(credit) ?? 0) + grant.bytes)
     return grant
-  }
-
-  #reserve(bytes: number, room: number): Grant {
-    this.#reservedBytes += bytes
-    return { bytes, room }
   }
 }

@@ -139,6 +139,11 @@ export class Proposer {
     ;(route === 'free' ? this.#admission : this.held.admission).rejected(work)
   }
 
+  /** Whether this process has proposed an own instance, and waits for it. */
+  isRunning(slot: number): boolean {
+    return this.#running.has(slot)
+  }
+
   /** Whether the batch of an own instance was built here, and so consists of validated groups. */
   isOwn(slot: number, batch: Batch): boolean {
     return this.#running.get(slot)?.batch.commands === batch.commands

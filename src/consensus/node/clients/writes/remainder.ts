@@ -19,6 +19,10 @@ export class Remainder {
   neededGrowth = 0
   /** Whether the last attempt had too little room for a reply. */
   lacksReplyRoom = false
+  /** Whether the next command needs that growth from the workers' part of the reserve. */
+  isMove = false
+  /** Whether the group has halted for lack of work. Its writes then get the maximum. */
+  isExpensive = false
   readonly #sessionId: Uint8Array
   readonly #first: number
   readonly #acknowledged: number
@@ -50,6 +54,8 @@ export class Remainder {
     if (count > 0) this.neededGrowth = 0
     if (halt?.reason === 'growth') this.neededGrowth = halt.needed
     if (halt?.reason !== 'order') this.lacksReplyRoom = halt?.reason === 'reply'
+    if (count > 0 || halt?.reason === 'growth') this.isMove = halt?.isMove === true
+    this.isExpensive ||= halt?.reason === 'work'
     if (halt?.reason !== 'order') this.#lastGrowth = Math.max(growth, 0)
     return this.#commands.slice(from, from + count).reduce((sum, { length }) => sum + LENGTH_BYTES + length, 0)
   }

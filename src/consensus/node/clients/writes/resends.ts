@@ -39,6 +39,11 @@ export class Resends {
   readonly #streams = new Map<string, OpenStream>()
   /** The streams that may have parked groups. */
   readonly #stalled = new Set<OpenStream>()
+  /**
+   * The expensive group whose attempt is in flight. There is one at a time, so that whatever arrives meanwhile is
+   * admitted before the next. They take turns in the order of {@link #stalled}.
+   */
+  #expensive: Entry | null = null
 
   constructor(options: ResendsOptions) {
     this.#options = options
@@ -96,6 +101,7 @@ export class Resends {
     { growth, halt }: { readonly growth: number; readonly halt: Halt | undefined },
     nowMs: number,
   ): void {
+    if (entry === this.#expensive) this.#expensive = null
     const isFirst = entry.remainder === null
     entry.remainder ??= new Remainder(new Uint8Array(group))
     entry.stream ??= streamOfOne(entry, group.length)
@@ -114,6 +120,7 @@ export class Resends {
 
   /** Ends a group that will not go on here, with the response that it gets if none of it has executed. */
   giveUp(entry: Entry, response: GroupResponse): void {
+    if (entry === this.#expensive) this.#expensive = null
     if (entry.completed > 0 && response.outcome === 'refused') return this.#finish(entry, Status.deferred)
     this.#remove(entry, false)
     this.#options.settle(entry, response)
@@ -152,7 +159,7 @@ export class Resends {
     return parked
   }
 
-  /** Resends or ends the first group that is not sent. Returns false if it must wait for credit or for room. */
+  /** Resends or ends the first group that is not sent. Returns false if it must wait for credit, room or its turn. */
   #resend(stream: OpenStream): boolean {
     const entry = stream.entries[stream.sent] as Entry
     // Once the clients are gone, or have been told that the outcome is unknown, nothing obliges the replica to go on.
@@ -170,10 +177,14 @@ export class Resends {
 
   #attempt(stream: OpenStream, entry: Entry): boolean {
     const remainder = entry.remainder as Remainder
-    const count = Math.max(remainder.countWithin(stream.credit.bytes), stream.sent === 0 ? 1 : 0)
+    if (remainder.isExpensive && this.#expensive !== null) return false
+    const paid = Math.max(remainder.countWithin(stream.credit.bytes), stream.sent === 0 ? 1 : 0)
+    // The commands behind a move must not spend what it is granted.
+    const count = remainder.isMove ? Math.min(paid, 1) : paid
     if (count === 0 || entry.room?.isWaiting === true) return false
     const group = remainder.next(count, entry.requester.stream === 'session' ? stream.acknowledged : 0)
     if (!this.#options.attempt(entry, group)) return false
+    if (remainder.isExpensive) this.#expensive = entry
     stream.credit.spend(group.length - remainder.headerBytes)
     this.#unpark(entry)
     entry.deadlineMs = Math.max(entry.deadlineMs, stream.deadlineMs)
@@ -230,6 +241,8 @@ export class Resends {
     if ((entry.remainder as Remainder).lacksReplyRoom) {
       for (const other of stream.entries) if (other.isParked && other.first > entry.first) other.releaseRoom()
     }
+    // A stream that has had its expensive attempt goes behind the others.
+    if (at === 0 && (entry.remainder as Remainder).isExpensive) this.#stalled.delete(stream)
     this.#stalled.add(stream)
   }
 

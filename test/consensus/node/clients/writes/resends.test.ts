@@ -184,6 +184,8 @@ test('a group that cannot go on is refused only if none of it has executed', () 
 test('a resend that times out is unknown, and the group then goes no further', () => {
   const proposer = new Proposer()
   proposer.submit(many(4, { work: MAX_WORK }))
+  // The first attempt is a trial.
+  proposer.step()
   proposer.step()
   proposer.proposals.poll(2 * TIMEOUT_MS)
   assert.equal(proposer.drain(), ['unknown timeout'])

@@ -5,7 +5,7 @@ import * as assert from 'uvu/assert'
 import { LiveCluster } from '../../../../live/cluster.ts'
 import { Cli } from '../../../../support/cli.ts'
 import { volume } from '../../../../support/volumes.ts'
-import { converse } from '../../compatibility/conversation.ts'
+import { Client, converse } from '../../compatibility/conversation.ts'
 import { applicationsIn, languageOf } from '../programs.ts'
 import { Account } from '../queues/account.ts'
 
@@ -18,29 +18,54 @@ const BALLAST_MIB = EPAXOS_LIMIT_MIB === undefined ? 16 : 0
 /** The jobs that are left count as lost after this long without progress. */
 const STUCK_MS = 60_000
 
+const PRODUCERS = 200
+
 for (const file of applicationsIn(FOLDER, /^bullmq/)) {
   const { name } = parse(file)
+  test(`${name} starts its workers on a full cluster, and does every job once`, () => fillAndDrain(file, 0))
+  test(`${name} does so after ${PRODUCERS} other connections have written until they were refused`, () =>
+    fillAndDrain(file, PRODUCERS))
+}
+
+async function fillAndDrain(file: string, producers: number): Promise<void> {
   const program = languageOf(file).interpreter
-  test(`${name} starts its workers on a full cluster, and does every job once`, async () => {
-    // A busy machine is no reason for an error.
-    const flags = ['--memory-limit-bytes', `${LIMIT_BYTES}`, '--request-timeout-ms', '30000']
-    await LiveCluster.use({ flags }, async (cluster) => {
-      const options = { group: true, env: { JOB_BYTES: EPAXOS_JOB_BYTES } }
-      const start = (mode: string, id: number) =>
-        new Cli([join(FOLDER, file), mode, `${cluster.redisPort(id)}`], options, [program])
-      const ballast = Array.from({ length: BALLAST_MIB }, (_, i) => `setrange ballast:${i} 1047000 x`)
-      await converse(cluster.redisPort(0), ballast)
-      const producer = await start('fill', 0).exited()
-      assert.is(producer.code, 0, producer.stderr)
-      assert.ok(((await cluster.status(0)).memory?.usedBytes as number) >= LIMIT_BYTES)
-      const account = await drain(producer.stdout, start('work', 1))
-      // A graceful stop would wait for what the killed worker has left in flight.
-      await Promise.all(cluster.ids.map((id) => cluster.stop(id)))
-      console.log(`${name}: ${account.done} jobs done, ${account.open.length} lost`)
-      volume('jobs drained from a full cluster', account.done)
-      assert.equal([account.open.length, account.twice], [0, []])
-    })
+  // A busy machine is no reason for an error.
+  const flags = ['--memory-limit-bytes', `${LIMIT_BYTES}`, '--request-timeout-ms', '30000']
+  await LiveCluster.use({ flags }, async (cluster) => {
+    const options = { group: true, env: { JOB_BYTES: EPAXOS_JOB_BYTES } }
+    const start = (mode: string, id: number) =>
+      new Cli([join(FOLDER, file), mode, `${cluster.redisPort(id)}`], options, [program])
+    const ballast = Array.from({ length: BALLAST_MIB }, (_, i) => `setrange ballast:${i} 1047000 x`)
+    await converse(cluster.redisPort(0), ballast)
+    const producer = await start('fill', 0).exited()
+    assert.is(producer.code, 0, producer.stderr)
+    assert.ok(((await cluster.status(0)).memory?.usedBytes as number) >= LIMIT_BYTES)
+    if (producers > 0) await spendCredits(cluster.redisPort(0), producers)
+    const account = await drain(producer.stdout, start('work', 1))
+    // A graceful stop would wait for what the killed worker has left in flight.
+    await Promise.all(cluster.ids.map((id) => cluster.stop(id)))
+    console.log(`${parse(file).name}: ${account.done} jobs done, ${account.open.length} lost`)
+    volume('jobs drained from a full cluster', account.done)
+    assert.equal([account.open.length, account.twice], [0, []])
   })
+}
+
+/** Lets connections write in turn, each until even a small write is refused. */
+async function spendCredits(port: number, count: number): Promise<void> {
+  const clients = Array.from({ length: count }, () => new Client(port))
+  try {
+    await Promise.all(clients.map((client) => client.ask('ping')))
+    // Connections have their own credit from the age of a second.
+    await pause(1100)
+    let keys = 0
+    for (const client of clients) {
+      for (let bytes = LIMIT_BYTES / 512; bytes > 0; bytes >>= 3) {
+        while (!(await client.ask(`setrange spent:${keys++} ${bytes} x`)).startsWith('-'));
+      }
+    }
+  } finally {
+    for (const client of clients) client.close()
+  }
 }
 
 /** Waits until the worker has done the jobs that the producer has reported, or is stuck, and stops it. */
