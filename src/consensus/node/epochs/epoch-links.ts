@@ -106,14 +106,14 @@ export class EpochLinks {
   isUp(id: number): boolean {
     const { identity, member, leaving } = this.#options.current
     if (identity.members === null || member === null || leaving !== null) return this.#linked.has(id)
-    const row = rowOf(identity.members, id)
+    const row = rowIn(member, id)
     return row >= 0 && member.core.alive(row)
   }
 
   /** Which client requests a member refuses (one of `Refuses`), as far as this replica knows. */
   refusesOf(id: number): number {
     const { identity, member, leaving } = this.#options.current
-    const row = identity.members === null ? -1 : rowOf(identity.members, id)
+    const row = identity.members === null || member === null ? -1 : rowIn(member, id)
     if (row >= 0 && member !== null && leaving === null) return member.core.refuses(row)
     return this.isUp(id) ? Refuses.nothing : Refuses.everything
   }
@@ -280,4 +280,9 @@ export class EpochLinks {
     else if (type === MessageType.notYet && epoch === identity.members?.epoch) reconfiguration.postpone()
     else if (type !== MessageType.checkpointChunk) joining?.receive(from, message)
   }
+}
+
+/** The row of a replica in the core of a member. While an epoch starts, that is still the core of the previous one. */
+function rowIn(member: Member, id: number): number {
+  return rowOf(member.options.identity.members, id)
 }

@@ -1,6 +1,7 @@
 import * as assert from 'uvu/assert'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
 import { EpochLinks, type EpochLinksOptions } from '../../../../src/consensus/node/epochs/epoch-links.ts'
+import { Refuses } from '../../../../src/consensus/protocol/messages.ts'
 import type { Claim } from '../../../../src/consensus/transport/transport.ts'
 import { memberAddress, members } from '../../../support/clusters/members.ts'
 import { suite } from '../../../support/suite.ts'
@@ -46,6 +47,19 @@ test('in the next epoch each id may be used again', async () => {
   await replica.handlers.admit(2, member as unknown as Claim, false, 1)
   replica.reset()
   assert.is(await replica.handlers.admit(2, learner as unknown as Claim, false, 1), 'yes')
+})
+
+test('a new member is down, and no error, while the member of the previous epoch is still the current one', () => {
+  const peers = [
+    { alive: true, refuses: Refuses.nothing },
+    { alive: true, refuses: Refuses.nothing },
+  ]
+  const of = (row: number) => peers[row] as (typeof peers)[number]
+  const core = { alive: (row: number) => of(row).alive, refuses: (row: number) => of(row).refuses }
+  const member = { core, options: { identity: { members: members(2) } } }
+  const current = { identity: { members: members(3), id: 1 }, member, leaving: null }
+  const replica = new EpochLinks({ current } as unknown as EpochLinksOptions)
+  assert.equal([replica.isUp(0), replica.isUp(2), replica.refusesOf(2)], [true, false, Refuses.everything])
 })
 
 test.run()
