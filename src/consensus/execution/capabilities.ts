@@ -87,6 +87,25 @@ export function instantiate<Machine extends StateMachine>(given: Machine | Machi
   return machine
 }
 
+/** The machines that a replica, an offline backup or a restore uses or has used. Each holds the state of its user. */
+const usedMachines = new WeakSet<StateMachine>()
+
+/** Like {@link instantiate}, but also refuses a machine that has been claimed before. */
+export function claim(given: StateMachine | MachineFactory): StateMachine {
+  const machine = instantiate(given)
+  if (usedMachines.has(machine)) {
+    const what = 'must be a new object for each replica, start, backup and restore'
+    throw invalid(`${what}, got one that is in use or has been used; a factory, { create: … }, can be shared`)
+  }
+  usedMachines.add(machine)
+  return machine
+}
+
+/** Allows another {@link claim} of a machine whose state has not been touched. */
+export function withdrawClaim(machine: StateMachine): void {
+  usedMachines.delete(machine)
+}
+
 /** A machine may have a method `create` of its own. */
 export function isFactory<Machine extends StateMachine>(
   given: Machine | MachineFactory<Machine>,

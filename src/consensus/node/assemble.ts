@@ -1,12 +1,10 @@
 /** Opens and wires what a `Replica` runs on: the data directory, engine, TLS credentials, transport and clock. */
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import type { Runtime } from '../base/runtime.ts'
 import { INCARNATION_BYTES, START_NONCE_BYTES } from '../codec/primitives/limits.ts'
 import type { Engine } from '../engine/engine.ts'
 import { ReferenceEngine } from '../engine/index.ts'
-import { instantiate } from '../execution/capabilities.ts'
+import { claim, withdrawClaim } from '../execution/capabilities.ts'
 import { closeMachine } from '../execution/lifecycle.ts'
-import type { StateMachine } from '../execution/machine.ts'
 import type { Membership } from '../protocol/membership.ts'
 import { Credentials } from '../tls/credentials.ts'
 import { type ChosenServer, secureServer } from '../transport/server.ts'
@@ -52,23 +50,15 @@ export interface ReplicaParts {
   readonly epochStart: EpochStart | null
 }
 
-/** The machines that a replica uses or has used. Each holds the state of that replica. */
-const usedMachines = new WeakSet<StateMachine>()
-
 /** Opens what a replica needs and passes it to `construct`. Closes the directory and the machine if anything throws. */
 export async function assemble<Made>(options: ReplicaOptions, construct: (parts: ReplicaParts) => Made): Promise<Made> {
   assertOptionNames(options)
-  const machine = instantiate(options.machine)
-  if (usedMachines.has(machine)) {
-    const why = 'must be a new object for each replica and each start, got one that another replica uses or has used'
-    throw new EpaxosError(ErrorCode.configuration, `invalid machine: ${why}`)
-  }
-  usedMachines.add(machine)
+  const machine = claim(options.machine)
   try {
     return await openParts(resolveOptions({ ...options, machine }), platformOf(options), construct)
   } catch (error) {
     // No command has been applied to the machine yet, so it may be used again unless it is closed.
-    if (machine.lifecycle === undefined) usedMachines.delete(machine)
+    if (machine.lifecycle === undefined) withdrawClaim(machine)
     await closeMachine(machine, (message) => warn(SILENT, message))
     throw error
   }

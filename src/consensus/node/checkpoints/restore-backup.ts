@@ -1,7 +1,7 @@
 import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import { loadEngine } from '../../engine/index.ts'
 import { assertNames } from '../../execution/arguments.ts'
-import { instantiate } from '../../execution/capabilities.ts'
+import { claim } from '../../execution/capabilities.ts'
 import { closeMachine } from '../../execution/lifecycle.ts'
 import type { MachineFactory, StateMachine } from '../../execution/machine.ts'
 import { type ClusterVersion, clusterVersionOf, clusterVersionText, supports } from '../../protocol/cluster-version.ts'
@@ -32,7 +32,7 @@ export interface RestoreBackupOptions {
   readonly cluster?: string
   /** The journal implementation of the directory; see `ReplicaOptions`. */
   readonly journal?: JournalKind
-  /** A state machine of the kind that the old cluster ran. It is overwritten, and closed. */
+  /** A new state machine of the kind that the old cluster ran. It is overwritten, and closed. */
   readonly machine: StateMachine | MachineFactory
   readonly progress?: Progress
 }
@@ -61,7 +61,7 @@ export interface RestoredBackup {
  */
 export async function restoreBackup(options: RestoreBackupOptions): Promise<RestoredBackup> {
   assertNames('a restore', options, OPTIONS, ErrorCode.configuration)
-  const machine = instantiate(options.machine)
+  const machine = claim(options.machine)
   try {
     return await createDirectory(options, machine)
   } finally {

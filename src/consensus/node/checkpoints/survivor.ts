@@ -1,7 +1,7 @@
 import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import { loadEngine } from '../../engine/index.ts'
 import { assertNames } from '../../execution/arguments.ts'
-import { instantiate } from '../../execution/capabilities.ts'
+import { claim } from '../../execution/capabilities.ts'
 import { coalesced } from '../../execution/chunks.ts'
 import { closeMachine } from '../../execution/lifecycle.ts'
 import type { MachineFactory, StateMachine } from '../../execution/machine.ts'
@@ -49,7 +49,7 @@ export interface BackUpSurvivorOptions {
   readonly data: string
   /** The path of the backup; it must not exist. */
   readonly file: string
-  /** A state machine of the kind that the cluster runs. It is overwritten, executes the journal, and is closed. */
+  /** A new state machine of the kind that the cluster runs. It is overwritten, executes the journal, and is closed. */
   readonly machine: StateMachine | MachineFactory
   /**
    * The instances to leave out because they hold a poison command, as `epaxos inspect` names them for this directory:
@@ -67,7 +67,7 @@ export interface BackUpSurvivorOptions {
  */
 export async function backUpSurvivor(options: BackUpSurvivorOptions): Promise<Omit<Survivor, 'pieces'>> {
   assertNames('an offline backup', options, ['data', 'file', 'machine', 'skip'], ErrorCode.configuration)
-  const machine = instantiate(options.machine)
+  const machine = claim(options.machine)
   try {
     return await writeBackup(options, machine)
   } finally {

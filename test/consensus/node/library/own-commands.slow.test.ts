@@ -208,6 +208,26 @@ test('a plain store stops at a call in the journal, and the directory stays usab
     await withMember(data, app.create(), async (replica) => assert.is(await replica.call('get', 'a'), 1))
   }))
 
+test('a store that holds a state is refused for a backup, a restore and a start, which would replay on top of it', () =>
+  withFolder(async (folder) => {
+    const [data, file] = [join(folder, 'data'), join(folder, 'backup')]
+    const isUsed = ['configuration', /must be a new object/] as const
+    const [served, backedUp] = [new KeyValueStore(), new KeyValueStore()]
+    await withMember(data, served, (replica) => replica.increment('count'))
+    await rejects(backUpSurvivor({ data, file, machine: served }), isUsed)
+    await backUpSurvivor({ data, file, machine: backedUp })
+    await rejects(
+      withMember(data, backedUp, async () => {}),
+      isUsed,
+    )
+    const running = new KeyValueStore()
+    await withMember(data, running, async (replica) => {
+      await replica.increment('count')
+      await rejects(restoreBackup({ file, data: join(folder, 'new'), id: 0, replicas: 1, machine: running }), isUsed)
+      assert.is(await replica.get('count'), '2')
+    })
+  }))
+
 test('epaxos restore, which knows no commands, restores a backup for a program that has some', () =>
   withFolder((folder) =>
     withCluster({ count: 1, durability: 'fsync' }, async (replicas) => {
