@@ -1,3 +1,4 @@
+import { EpaxosError, ErrorCode } from '../../base/errors.ts'
 import type { ExecutionObserver } from '../../execution/batch-execution.ts'
 import type { Executor } from '../../execution/executor.ts'
 import { GroupReader } from '../../execution/group-reader.ts'
@@ -85,8 +86,13 @@ export class PoisonDetector implements ExecutionObserver {
     if (hasChanged) this.#write([...this.#earlier.values()])
   }
 
-  /** Stops observing. The unfinished instances stay on record, including one whose command has just thrown. */
-  stop(): void {
+  /**
+   * Stops observing. The unfinished instances stay on record, including one whose command has just thrown.
+   *
+   * @param failure what has ended the execution, if anything. `outdated` is the fault of the program, not of a command
+   */
+  stop(failure?: unknown): void {
+    if (failure instanceof EpaxosError && failure.code === ErrorCode.outdated) this.afterSlice(false)
     this.#options.executor.observe(null)
     this.#file.close(this.#isAttempting || this.#earlier.size > 0)
   }

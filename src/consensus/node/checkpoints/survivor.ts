@@ -197,9 +197,11 @@ async function readState(
     await replayJournal(journal, number, members, { ...parts, execute: () => state.execute() })
     incarnations.restored()
     state.end(journal.last)
-  } finally {
-    poison.stop()
+  } catch (error) {
+    poison.stop(error)
+    throw error
   }
+  poison.stop()
   return { state, members, clusterId: incarnations.handshakeState.clusterId, id }
 }
 

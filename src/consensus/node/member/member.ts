@@ -190,7 +190,7 @@ export class Member extends MemberParts implements ServingParts {
       this.#run()
       await incarnations.start()
     } catch (error) {
-      this.#halt()
+      this.#halt(error)
       throw error
     }
   }
@@ -218,12 +218,12 @@ export class Member extends MemberParts implements ServingParts {
     this.#halt()
   }
 
-  #halt(): void {
+  #halt(failure: unknown = this.#failure): void {
     this.isRunning = false
     this.#hasEnded = true
     const { space, checkpointer, catchUp } = this
     space?.stop()
-    this.poison?.stop()
+    this.poison?.stop(failure)
     this.poison = null
     this.#turns.pace.stop()
     const why = this.#failure === null ? 'the replica was closed' : 'the replica failed'

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../../../src/client/index.ts'
+import { readPoison } from '../../../../src/consensus/node/checkpoints/poison.ts'
 import {
   backUpSurvivor,
   CallError,
@@ -205,6 +206,8 @@ test('a plain store stops at a call in the journal, and the directory stays usab
         lacking,
       )
     await rejects(backUpSurvivor({ data, file, machine: new KeyValueStore() }), lacking)
+    await rejects(backUpSurvivor({ data, file, machine: new KeyValueStore() }), lacking)
+    assert.equal(readPoison(data, 0), [], 'the call is not blamed')
     await withMember(data, app.create(), async (replica) => assert.is(await replica.call('get', 'a'), 1))
   }))
 
