@@ -219,6 +219,26 @@ const MISTAKES: Record<string, [MachineRule, number[] | null, Change]> = {
       }
     },
   ],
+  'an apply that modifies the command': [
+    'buffer',
+    [0],
+    (right) => afterDeposit(right, (bytes, start, end) => void bytes.subarray(start, end).reverse()),
+  ],
+  'an apply that returns a promise': [
+    'apply',
+    [0],
+    (right) => ({ apply: (...args) => Promise.resolve(right.apply(...args)) }),
+  ],
+  'a restore that returns a promise': [
+    'snapshot',
+    [],
+    (right) => ({ restore: (chunks) => Promise.resolve(right.restore(chunks)) }),
+  ],
+  'an endBatch that returns a promise': [
+    'batches',
+    [],
+    () => ({ lifecycle: { endBatch: () => Promise.resolve(), close() {} } }),
+  ],
   'an effect that depends on the budget': [
     'budget',
     [0],

@@ -61,6 +61,8 @@ export function checkBuffers(reference: Reference): void {
   rerun(reference, 'buffer', 'when its array is overwritten after the call', (subject, command) => {
     const range = alone(command.bytes)
     const result = subject.apply(command, { range, rule: 'buffer' })
+    if (Buffer.compare(range[0], command.bytes) !== 0)
+      throw new MachineCheckError('buffer', [command.index], `apply has modified the bytes of ${command.label}`)
     range[0].fill(PADDING)
     return result
   })

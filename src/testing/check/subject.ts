@@ -2,6 +2,7 @@ import { NO_LIMITS } from '../../consensus/execution/allowance.ts'
 import type { StateMachine } from '../../consensus/execution/machine.ts'
 import { snapshotChunks } from '../../consensus/execution/machine-snapshot.ts'
 import { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import { callApply, callMachine } from '../../consensus/execution/user-code.ts'
 import { knownWith } from '../../consensus/node/identity/own-directory.ts'
 import { alone, type Command, type Range } from './commands.ts'
 import { blaming, contrasted, MachineCheckError, type MachineRule, shown } from './violation.ts'
@@ -44,7 +45,7 @@ export class Subject {
     result.allow(NO_LIMITS)
     result.begin(budget)
     try {
-      this.machine.apply(...range, result)
+      callApply(this.machine, ...range, result)
     } catch (cause) {
       if (command.isRead) return { bytes: new Uint8Array(0), ending: 'an exception' }
       throw new MachineCheckError(rule, [command.index], `${command.label} threw ${String(cause)}`, { cause })
@@ -53,7 +54,7 @@ export class Subject {
   }
 
   endBatch(): void {
-    blaming('batches', [], 'endBatch', () => this.machine.lifecycle?.endBatch())
+    blaming('batches', [], 'endBatch', () => callMachine('endBatch', () => this.machine.lifecycle?.endBatch()))
   }
 
   get sums(): Pick<State, 'stateSum' | 'liveBytes'> {
@@ -72,7 +73,7 @@ export class Subject {
     this.endBatch()
     const how = chunkBytes < snapshot.length ? `in chunks of ${chunkBytes}` : 'in one chunk'
     const what = `restore of ${snapshot.length} bytes ${how}`
-    blaming(rule, [], what, () => this.machine.restore(split(snapshot, chunkBytes)))
+    blaming(rule, [], what, () => callMachine('restore', () => this.machine.restore(split(snapshot, chunkBytes))))
   }
 
   close(): void {

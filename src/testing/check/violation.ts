@@ -4,7 +4,7 @@ const RULES = {
   apply: 'apply must not throw for a command that writes; return the failure as a result',
   determinism: 'results and state may depend only on the commands: no clock, no randomness, nothing shared by machines',
   range: 'a command is bytes[start, end) of a larger array, whose byteOffset need not be 0',
-  buffer: 'the array of a command is valid only during the call; copy what you keep',
+  buffer: 'the array of a command is valid only during the call; copy what you keep or modify',
   budget: 'the effects of a command must not depend on whether its result is wanted',
   batches: 'the end of a batch, a snapshot and background work must not change the state',
   footprint: 'a footprint may depend only on the command, and computing it must not change the state',
