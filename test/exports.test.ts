@@ -1,3 +1,5 @@
+import { readdirSync } from 'node:fs'
+import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { build } from 'esbuild'
 import { suite } from 'uvu'
@@ -94,6 +96,16 @@ test('epaxos/consensus loads no module of the store, the server or Lua', async (
   for (const path of ['store/key-value/machine.js', 'server/http/server.js', 'store/scripting/lua/interpreter.js']) {
     assert.ok(rest.includes(`dist/${path}`), path)
   }
+})
+
+test('the declarations do not show how the store is implemented', () => {
+  const paths = readdirSync(join(ROOT, 'dist/store'), { recursive: true, encoding: 'utf8' })
+  const declarations = paths.filter((path) => path.endsWith('.d.ts'))
+  assert.ok(declarations.includes('replica.d.ts'))
+  assert.equal(
+    declarations.filter((path) => /^(keyspace|scripting|users)\b|profiler|json-calls/.test(path)),
+    [],
+  )
 })
 
 test('the servers accept the Replica of epaxos/consensus, and refuse what is not a replica', async () => {

@@ -18,9 +18,8 @@ import { KeyValueMachine } from './key-value/machine.ts'
 import { storeRequestsOf } from './requests.ts'
 
 /** `Type` if the machine is a key-value store. */
-export type IfStore<Machine, Type> = Machine extends { readonly users: KeyValueMachine['users'] }
-  ? Type
-  : Type & Unsupported<'this method needs a KeyValueStore'>
+export type IfStore<Machine, Type> =
+  Machine extends Pick<KeyValueMachine, 'kind'> ? Type : Type & Unsupported<'this method needs a KeyValueStore'>
 
 /** `Type` if the machine has JSON commands. */
 export type IfCallable<Machine, Type> = Machine extends { readonly commands: JsonCommands }

@@ -44,7 +44,7 @@ import { resultBytes } from './result-bytes.ts'
 import { captureState, readState, writeState } from './snapshot.ts'
 import { emptyState, liveBytesOf, replaceState, type StoreState } from './state.ts'
 
-/** The keys of one Redis database. */
+/** @internal The keys of one Redis database. */
 export interface DatabaseTotals {
   readonly keys: number
   /** The number of keys with a TTL, and their mean expiry time in ms since 1970. */
@@ -62,14 +62,22 @@ export class KeyValueMachine implements StateMachine {
   readonly watches: Watchable
   /** A store without JSON commands has it too, so that it rejects the peers that have some. */
   readonly versioning: Versioning
-  readonly kind: string = 'key-value store'
+  readonly kind = 'key-value store'
+  /** @internal */
   readonly queries: KeyQueries
+  /** @internal */
   readonly expiries: MachineExpiries
+  /** @internal */
   readonly hashing: KeyedHashing
+  /** @internal */
   readonly maintenance: Maintenance
+  /** @internal */
   readonly calls: JsonCalls
+  /** @internal */
   readonly users: Users
+  /** @internal */
   readonly texts: ScriptTexts
+  /** @internal */
   readonly profiler: Profiler = new Profiler()
   readonly #makeKeyspace: () => Keyspace
   readonly #state: StoreState
@@ -81,6 +89,7 @@ export class KeyValueMachine implements StateMachine {
    * @param scripts runs Redis scripts, which are refused without it; all replicas must have it, or none
    * @param random returns a number from 0 to 1; tests pass a seeded generator
    * @param commands valid JSON commands
+   * @internal
    */
   constructor(
     makeKeyspace: () => Keyspace = () => new Keyspace(),
@@ -103,6 +112,7 @@ export class KeyValueMachine implements StateMachine {
     this.expiries = new KeyExpiries(keyspace, reserved, this.calls)
   }
 
+  /** @internal */
   describe(bytes: Uint8Array, start: number, end: number): CommandDescription {
     if (isCall(bytes, start, end)) return { name: readCall(bytes, start, end)?.name }
     const code = bytes[start]
@@ -113,20 +123,22 @@ export class KeyValueMachine implements StateMachine {
     return { name, keys: readScript(bytes, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2), end)?.keys }
   }
 
+  /** @internal */
   footprintOfKey(key: Uint8Array, keys: FootprintBuilder): void {
     declareKey(keys, false, key)
   }
 
-  /** The logical size of the state in bytes, which is the same on all replicas that have the same state. */
+  /** @internal The logical size of the state in bytes, which is the same on all replicas that have the same state. */
   get liveBytes(): number {
     return liveBytesOf(this.#state)
   }
 
+  /** @internal */
   get size(): number {
     return this.#state.keyspace.size + this.#state.reserved.size
   }
 
-  /** The totals of the Redis databases, by number. */
+  /** @internal The totals of the Redis databases, by number. */
   get databases(): DatabaseTotals[] {
     const { size, marked, records } = this.#state.keyspace
     return databaseSizes(size, marked).map((keys, database) => ({
@@ -136,46 +148,53 @@ export class KeyValueMachine implements StateMachine {
     }))
   }
 
-  /** The number of keys that no Redis client can name, other than reserved ones. */
+  /** @internal The number of keys that no Redis client can name, other than reserved ones. */
   get unnamedKeys(): number {
     return this.#state.keyspace.unnamed
   }
 
-  /** The number of keys, other than reserved ones, whose expiry this process has executed. */
+  /** @internal The number of keys, other than reserved ones, whose expiry this process has executed. */
   get expiredKeys(): number {
     return this.#state.keyspace.expiredKeys
   }
 
-  /** The number of collections that are too large to be stored in their records. */
+  /** @internal The number of collections that are too large to be stored in their records. */
   get largeCollections(): number {
     return this.#state.keyspace.collections.size
   }
 
-  /** The memory of the keys and their indexes, in bytes. It differs between replicas. */
+  /** @internal The memory of the keys and their indexes, in bytes. It differs between replicas. */
   get allocatedBytes(): number {
     return this.#state.keyspace.allocatedBytes + this.#state.reserved.allocatedBytes
   }
 
+  /** @internal */
   has(key: Uint8Array): boolean {
     return this.#state.keyspace.keyspaceFor(key).find(key, 0, key.length) >= 0
   }
 
-  /** The type of the collection at a key; null if the key holds none. */
+  /** @internal The type of the collection at a key; null if the key holds none. */
   typeOf(key: Uint8Array): TypeName | null {
     return typeAt(this.#state.keyspace, key)
   }
 
-  /** A value that changes when the stream at a key gains entries or loses a group; empty if the key holds no stream. */
+  /**
+   * A value that changes when the stream at a key gains entries or loses a group; empty if the key holds no stream.
+   * @internal
+   */
   progressOf(key: Uint8Array): string {
     return progressOf(this.#state.keyspace, key)
   }
 
-  /** How many entries of a stream are not yet delivered to a consumer group; null if either does not exist. */
+  /**
+   * How many entries of a stream are not yet delivered to a consumer group; null if either does not exist.
+   * @internal
+   */
   undeliveredOf(key: Uint8Array, group: Uint8Array): number | null {
     return undeliveredOf(this.#state.keyspace, key, group)
   }
 
-  /** The number of elements of the collection at a key; 0 if the key holds none of this type. */
+  /** @internal The number of elements of the collection at a key; 0 if the key holds none of this type. */
   sizeOf(key: Uint8Array, type: TypeName): number {
     return sizeOf(this.#state.keyspace, key, type)
   }
@@ -184,6 +203,7 @@ export class KeyValueMachine implements StateMachine {
    * Watches keys until {@link unwatch} is called. A key whose tag no longer matches counts as changed already.
    *
    * @param onChange see {@link KeyWatch.onChange}
+   * @internal
    */
   watch(keys: readonly WatchedKey[], onChange?: () => void): KeyWatch {
     const { keyspace } = this.#state
@@ -199,6 +219,7 @@ export class KeyValueMachine implements StateMachine {
     return watch
   }
 
+  /** @internal */
   unwatch(watch: KeyWatch): void {
     this.#state.keyspace.watches.remove(watch)
   }
@@ -208,6 +229,7 @@ export class KeyValueMachine implements StateMachine {
     else checkCommand(bytes, start, end, keys)
   }
 
+  /** @internal */
   stamp(bytes: Uint8Array, start: number, end: number, now: () => number | null): void {
     if (isCall(bytes, start, end)) writeTime(bytes, start, now() ?? 0)
     else stampCommand(bytes, start, end, now, this.#seeds)
@@ -218,10 +240,12 @@ export class KeyValueMachine implements StateMachine {
     this.#applier.apply(bytes, start, end, result)
   }
 
+  /** @internal */
   resultBytes(bytes: Uint8Array, start: number, end: number): number {
     return resultBytes(this.#state.keyspace, bytes, start, end)
   }
 
+  /** @internal */
   prefetch(bytes: Uint8Array, ranges: Int32Array, count: number): void {
     const { prefetched } = this.#state.keyspace
     prefetched.begin(bytes, count)
@@ -239,6 +263,7 @@ export class KeyValueMachine implements StateMachine {
     return writeState(this.#state)
   }
 
+  /** @internal */
   capture(): IncrementalSnapshot {
     return captureState(this.#state)
   }
@@ -250,17 +275,22 @@ export class KeyValueMachine implements StateMachine {
     finish()
   }
 
+  /** @internal */
   beginRestore(chunks: Iterable<Uint8Array>): IncrementalRestore {
     const restored = emptyState(this.#makeKeyspace)
     return { steps: readState(restored, chunks), finish: () => replaceState(this.#state, restored) }
   }
 
+  /** @internal */
   stateHash(): string {
     const parts = [this.#state.keyspace.totals, this.#state.reserved.totals, this.users.hash, this.texts.hash]
     return hex(parts.reduce((total, { hi }) => (total + hi) | 0, 0)) + hex(this.stateSum())
   }
 
-  /** All changes of users interfere with each other, and so do all changes of script texts: each is like one key. */
+  /**
+   * All changes of users interfere with each other, and so do all changes of script texts: each is like one key.
+   * @internal
+   */
   stateSum(): number {
     return (this.#state.keyspace.sumLo + this.#state.reserved.sumLo + this.users.hash.lo + this.texts.hash.lo) | 0
   }
