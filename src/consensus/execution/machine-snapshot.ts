@@ -123,6 +123,13 @@ export function* snapshotChunks(machine: StateMachine): Iterable<Uint8Array> {
   yield* checked(machine.snapshot(), 'snapshot()')
 }
 
+/** Throws now what the first checkpoint would. A machine with `incremental` does not need `snapshot`. */
+export function trySnapshot(machine: StateMachine): void {
+  if (machine.incremental !== undefined) return
+  endBatch(machine)
+  for (const _ of snapshotChunks(machine));
+}
+
 function* checked(chunks: Partial<Iterable<Uint8Array>> | undefined, method: string): Iterable<Uint8Array> {
   if (typeof chunks?.[Symbol.iterator] !== 'function') throw noChunk(chunks, method)
   for (const chunk of chunks as Iterable<Uint8Array>) {

@@ -5,6 +5,7 @@ import type { Engine } from '../engine/engine.ts'
 import { ReferenceEngine } from '../engine/index.ts'
 import { claim, withdrawClaim } from '../execution/capabilities.ts'
 import { closeMachine } from '../execution/lifecycle.ts'
+import { trySnapshot } from '../execution/machine-snapshot.ts'
 import type { Membership } from '../protocol/membership.ts'
 import { Credentials } from '../tls/credentials.ts'
 import { type ChosenServer, secureServer } from '../transport/server.ts'
@@ -76,12 +77,15 @@ async function openParts<Made>(
   const engine = await makeEngine(platform, resolved, asked.members)
   const common = { options: resolved, server, platform, clock: platform.clock, runtime: platform.runtime }
   if (data === null) {
+    trySnapshot(resolved.machine)
     await platform.assertOwnMachine(asked)
     const security = await securityOf(resolved, asked)
     return construct({ ...common, self: asked, engine, security, disk: null, epochStart: null })
   }
   const disk = await platform.openDisk(data, ownerOf(resolved, asked), resolved.journal)
   try {
+    // At a later start the state is about to be replaced, and a crash may have left it unreadable.
+    if (disk.isNew) trySnapshot(resolved.machine)
     // Check the id before the directory records it.
     if (disk.isNew) await platform.assertOwnMachine(asked)
     const newest = newestEpochStart(disk.checkpoints)

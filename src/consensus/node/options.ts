@@ -2,9 +2,7 @@ import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { COMMAND_LIMIT_RANGES, COMMAND_LIMITS, type CommandLimits } from '../execution/allowance.ts'
 import { assertNames } from '../execution/arguments.ts'
 import { instantiate } from '../execution/capabilities.ts'
-import { endBatch } from '../execution/lifecycle.ts'
 import type { MachineFactory, StateMachine } from '../execution/machine.ts'
-import { snapshotChunks } from '../execution/machine-snapshot.ts'
 import type { ClusterVersion } from '../protocol/cluster-version.ts'
 import { MAX_REPLICAS } from '../protocol/quorums.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS, type JournalKind } from '../storage/journal.ts'
@@ -238,11 +236,6 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   const placement =
     options.join === undefined ? initialMemberPlacement(options) : learnerPlacement(options, options.join)
   const machine = instantiate(options.machine)
-  // Fail now instead of at the first checkpoint. A state machine with `incremental` does not need `snapshot`.
-  if (machine.incremental === undefined) {
-    endBatch(machine)
-    for (const _ of snapshotChunks(machine));
-  }
   check(isClusterName(cluster), `invalid cluster name: must be 1 to 64 letters, digits or . _ -, got ${cluster}`)
   check(
     durability === 'fsync' || durability === 'memory',

@@ -31,6 +31,15 @@ test('applies each command once, and keeps its initial state, also if the file i
     assert.is(await balanceAfterRestart(site), 107)
   }))
 
+test('starts although a crash has left the file unreadable, because only a new directory takes its snapshot', () =>
+  Site.run(async (site) => {
+    await deposit(site)
+    const machine = account(site.path('balance'))
+    rmSync(site.path('balance'))
+    await (await site.single(machine)).close()
+    assert.is(machine.balance(), 107)
+  }))
+
 test('is reset before the replay of an offline backup', () =>
   Site.run(async (site) => {
     await deposit(site)

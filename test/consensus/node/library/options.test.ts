@@ -2,9 +2,10 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { StateMachine } from '../../../../src/consensus/execution/machine.ts'
 import { type ReplicaOptions, resolveOptions } from '../../../../src/consensus/node/options.ts'
+import { Replica } from '../../../../src/consensus/node/replica.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
 import { PrintingMachine } from '../../../../src/store/printing.ts'
-import { throws } from '../../../support/throws.ts'
+import { rejects, throws } from '../../../support/throws.ts'
 
 const test = suite("a replica's options")
 
@@ -35,7 +36,7 @@ test('an invalid option is refused and named', () => {
   refused({ fouding: false } as object, /a replica accepts only the properties .*; got fouding/)
 })
 
-test('a state machine that would lose its state is refused before it has one', () => {
+test('a state machine that would lose its state is refused before it has one', async () => {
   const snapshots: [snapshot: () => unknown, given: RegExp][] = [
     [() => [JSON.stringify({})], /Uint8Array chunks, got string/],
     [() => Buffer.from('{}'), /Uint8Array chunks, got number/],
@@ -43,10 +44,11 @@ test('a state machine that would lose its state is refused before it has one', (
     [() => Promise.resolve([]), /Uint8Array chunks, got object/],
   ]
   for (const [snapshot, given] of snapshots) {
-    refused(
-      { machine: Object.assign(new PrintingMachine(), { snapshot, incremental: undefined }) as StateMachine },
+    const machine = Object.assign(new PrintingMachine(), { snapshot, incremental: undefined }) as StateMachine
+    await rejects(Replica.open({ id: 0, peers: ['127.0.0.1:1'], durability: 'memory', machine }), [
+      'configuration',
       given,
-    )
+    ])
   }
   const apply = async () => {}
   refused({ machine: Object.assign(new PrintingMachine(), { apply }) }, /the method apply must not be async/)
