@@ -24,6 +24,9 @@ const FULL_SPEED = Number.MAX_SAFE_INTEGER
 /** The retry delay after a failed checkpoint. */
 const RETRY_MS = 10_000
 
+/** A timer cannot be cancelled, and keeps the process alive after the replica is closed. Longer pauses take several. */
+const MAX_TIMER_MS = 500
+
 /** The interval between checks of how much of the journal the peers still need. */
 const TRIM_MS = 1000
 
@@ -270,8 +273,12 @@ export class Checkpointer implements TurnPart {
       this.#options.arm()
     }
     writing.resume = resume
+    const wait = (ms: number) => {
+      if (ms <= MAX_TIMER_MS) clock.after(ms, resume)
+      else clock.after(MAX_TIMER_MS, () => this.#writing === writing && wait(ms - MAX_TIMER_MS))
+    }
     if (pauseMs < 1) resume()
-    else clock.after(pauseMs, resume)
+    else wait(pauseMs)
   }
 
   /** Adds the bytes that the throttle has allowed since the last call. */
