@@ -77,8 +77,10 @@ export class WatchedMember {
     core.batchToExecute = (row, slot) => {
       instance = { ...instance, row, slot }
       copies = 0
-      this.#executes(core, row, slot)
-      return batchToExecute(row, slot)
+      // A spilled batch is a new array each time, and the checks recognize the one that executes.
+      const batch = batchToExecute(row, slot)
+      this.#executes(row, slot, batch?.commands)
+      return batch
     }
   }
 
@@ -187,13 +189,11 @@ export class WatchedMember {
     })
   }
 
-  #executes(core: Core, row: number, slot: number): void {
+  #executes(row: number, slot: number, commands: Uint8Array | undefined): void {
     if (this.#of.isOvertaken()) return
     const { epoch } = this.members
     this.#world.happened('executes', this.#of.id, row, slot)
     const isFirst = (this.#watched as WatchedRun).execution.executed(row, slot)
-    const instance = core.instance(row, slot)
-    const commands = instance === undefined ? undefined : core.openBatch(instance)?.commands
     if (commands === undefined) return
     if (isFirst) this.#world.record.executed(commands, { epoch, row, slot })
     this.#world.applies.executes(commands, { epoch, row, slot })
