@@ -21,23 +21,42 @@ export class KeyWatch {
   }
 }
 
+type ByKey = Map<string, Set<KeyWatch>>
+
+/**
+ * The watches of a keyspace. Notifying them is not metered, so the cost of a change must not grow with the number of
+ * clients: a watch without a callback is visited once per key, and all blocked clients of a key share one callback.
+ */
 export class KeyWatches {
-  readonly byKey = new Map<string, Set<KeyWatch>>()
+  /** The watches without a callback. A key leaves this map with its first change, because they stay marked. */
+  readonly #unmarked: ByKey = new Map()
+  readonly #withCallback: ByKey = new Map()
+
+  /** The number of keys whose changes must be reported. A key with both kinds of watches counts twice. */
+  get size(): number {
+    return this.#unmarked.size + this.#withCallback.size
+  }
 
   /** Notifies the watch of changes until {@link remove} is called. */
   add(watch: KeyWatch): void {
+    const byKey = this.#mapOf(watch)
     for (const key of watch.keys) {
-      const watches = this.byKey.get(key)
-      if (watches === undefined) this.byKey.set(key, new Set([watch]))
+      const watches = byKey.get(key)
+      if (watches === undefined) byKey.set(key, new Set([watch]))
       else watches.add(watch)
     }
   }
 
   remove(watch: KeyWatch): void {
+    const byKey = this.#mapOf(watch)
     for (const key of watch.keys) {
-      const watches = this.byKey.get(key)
-      if (watches?.delete(watch) && watches.size === 0) this.byKey.delete(key)
+      const watches = byKey.get(key)
+      if (watches?.delete(watch) && watches.size === 0) byKey.delete(key)
     }
+  }
+
+  #mapOf({ onChange }: KeyWatch): ByKey {
+    return onChange === null ? this.#unmarked : this.#withCallback
   }
 
   /**
@@ -46,14 +65,19 @@ export class KeyWatches {
    * @param isQuiet only the consumer groups of a stream have changed, which does not count for `hasChanged`
    */
   changed(key: string, isQuiet = false): void {
-    for (const watch of this.byKey.get(key) ?? []) {
+    for (const watch of this.#withCallback.get(key) ?? []) {
       if (!isQuiet) watch.hasChanged = true
       watch.onChange?.()
     }
+    if (isQuiet) return
+    for (const watch of this.#unmarked.get(key) ?? []) watch.hasChanged = true
+    this.#unmarked.delete(key)
   }
 
   /** Reports that the keyspace is being cleared: each watched key for which `has` is true counts as changed. */
   cleared(has: (key: Uint8Array) => boolean): void {
-    for (const key of this.byKey.keys()) if (has(fromLatin1(key))) this.changed(key)
+    for (const byKey of [this.#withCallback, this.#unmarked]) {
+      for (const key of byKey.keys()) if (has(fromLatin1(key))) this.changed(key)
+    }
   }
 }

@@ -445,7 +445,7 @@ export class Keyspace implements KeyedHashing {
   }
 
   get #hasListeners(): boolean {
-    return this.changed !== null || this.watches.byKey.size > 0
+    return this.changed !== null || this.watches.size > 0
   }
 
   /** Reports the deletion of all keys of the previous contents. */

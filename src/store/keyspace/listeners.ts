@@ -24,7 +24,7 @@ interface FormerKeys {
 }
 
 function hasListeners({ changed, watches }: Listeners): boolean {
-  return changed !== null || watches.byKey.size > 0
+  return changed !== null || watches.size > 0
 }
 
 /** Reports a committed change. `RecordChange` describes the parameters. */
@@ -57,7 +57,7 @@ export function notify(
   hasExpired?: boolean,
 ): void {
   meter.unmetered(() => {
-    if (keyspace.watches.byKey.size > 0) keyspace.watches.changed(latin1(bytes, start, end))
+    if (keyspace.watches.size > 0) keyspace.watches.changed(latin1(bytes, start, end))
     keyspace.changed?.(bytes, start, end, value, valueStart, valueEnd, hasExpired)
   })
 }
@@ -76,7 +76,7 @@ export function notifyCollection(
 ): void {
   if (!hasListeners(keyspace)) return
   meter.unmetered(() => {
-    if (keyspace.watches.byKey.size > 0) keyspace.watches.changed(latin1(key, start, end), isQuiet)
+    if (keyspace.watches.size > 0) keyspace.watches.changed(latin1(key, start, end), isQuiet)
     keyspace.changed?.(key, start, end, key, end, end)
   })
 }
@@ -84,8 +84,15 @@ export function notifyCollection(
 /** Reports that all keys of `former` are deleted. If that would take too long, the listener is detached instead. */
 export function notifyCleared(keyspace: Listeners, former: FormerKeys): void {
   const { records } = former
+  const { watches } = keyspace
   meter.unmetered(() => {
-    keyspace.watches.cleared((key) => former.find(key, 0, key.length) !== NONE)
+    // Visit the smaller set of keys: one transaction may clear a nearly empty keyspace thousands of times.
+    if (watches.size <= former.size) watches.cleared((key) => former.find(key, 0, key.length) !== NONE)
+    else {
+      for (const one of former.entries()) {
+        watches.changed(latin1(records.bytes(one), records.keyStart(one), records.valueStart(one)))
+      }
+    }
     if (former.size > MAX_NOTIFIED) keyspace.changed = null
     if (keyspace.changed === null) return
     for (const one of former.entries()) {
