@@ -339,6 +339,12 @@ export class Core extends Context {
     checkOpenReads(this)
   }
 
+  /** Notes that the last `ms` were spent on work, so that the next {@link tick} does not take them for a pause. */
+  worked(ms: number, nowMs: number): void {
+    this.advance(nowMs)
+    this.tickedMs = Math.min(this.tickedMs + ms, this.nowMs)
+  }
+
   /** Whether a {@link tick} at this time would send heartbeats, or check the peers and the open instances. */
   isCheckDue(nowMs: number): boolean {
     return nowMs >= this.nextCheckMs || nowMs >= this.heartbeatMs

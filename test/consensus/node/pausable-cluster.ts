@@ -2,7 +2,7 @@ import * as assert from 'uvu/assert'
 import type { EpaxosError } from '../../../src/consensus/base/errors.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import { SILENT } from '../../../src/consensus/node/base/logger.ts'
-import { CHECKPOINT_LIMITS } from '../../../src/consensus/node/checkpoints/write-checkpoint.ts'
+import { CHECKPOINT_LIMITS, type CheckpointLimits } from '../../../src/consensus/node/checkpoints/write-checkpoint.ts'
 import { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
 import type { Transport } from '../../../src/consensus/transport/transport.ts'
 import { MemoryCheckpoints } from '../../../src/testing/memory/memory-checkpoints.ts'
@@ -16,6 +16,12 @@ import { identityOf } from '../transport/observer.ts'
 const HOP_MS = 5
 
 const NEAR = [0, 1, 2].map((from) => [0, 1, 2].map((to) => (from === to ? 0 : 2 * HOP_MS)))
+
+const ONLY_AT_NEW_EPOCHS: CheckpointLimits = {
+  ...CHECKPOINT_LIMITS,
+  minBytes: Number.POSITIVE_INFINITY,
+  minInstances: Number.POSITIVE_INFINITY,
+}
 
 /** Frames queue up for a paused process, as they do in its sockets. */
 function waiting(inner: Transport, process: SimulatedProcess, time: VirtualTime): Transport {
@@ -55,6 +61,8 @@ export interface PausableCluster {
   readonly members: readonly EpochRunner[]
   readonly processes: readonly SimulatedProcess[]
   readonly disks: readonly MemoryDisk[]
+  /** The ids of the replicas whose disks complete no writes. */
+  readonly hungDisks: Set<number>
   /** The warnings that the replicas have logged, each after the id of its replica. */
   readonly warnings: readonly string[]
   /** Advances the virtual time. */
@@ -74,7 +82,13 @@ export async function withPausableCluster(
     roundTripMs = NEAR,
     forwarding = true,
     clientBudgetBytes = 1 << 30,
-  }: { roundTripMs?: readonly (readonly number[])[]; forwarding?: boolean; clientBudgetBytes?: number } = {},
+    checkpointLimits = ONLY_AT_NEW_EPOCHS,
+  }: {
+    roundTripMs?: readonly (readonly number[])[]
+    forwarding?: boolean
+    clientBudgetBytes?: number
+    checkpointLimits?: CheckpointLimits
+  } = {},
 ): Promise<void> {
   const time = new VirtualTime()
   const replicas = roundTripMs.length
@@ -84,9 +98,12 @@ export async function withPausableCluster(
   })
   const processes = Array.from({ length: replicas }, () => new SimulatedProcess(time, { rate: 1, turnMs: 0.1 }))
   const warnings: string[] = []
-  const disks = processes.map(
-    (clock) => new MemoryDisk({ schedule: (written) => time.after(0.1, () => clock.run(written)) }),
-  )
+  const hungDisks = new Set<number>()
+  const disks = processes.map((clock, id) => {
+    const schedule = (written: () => void): void =>
+      hungDisks.has(id) ? time.after(HOP_MS, () => schedule(written)) : time.after(0.1, () => clock.run(written))
+    return new MemoryDisk({ schedule })
+  })
   const members = processes.map((clock, id) => {
     const identity = identityOf(id, replicas)
     return new EpochRunner({
@@ -96,13 +113,8 @@ export async function withPausableCluster(
       machine: machineOf(id, clock),
       journal: (disks[id] as MemoryDisk).open(),
       makeEngine: async ({ members }) => wasmEngine.make(members.length),
-      // Only a new epoch takes a checkpoint.
       checkpoints: new MemoryCheckpoints().open(),
-      checkpointLimits: {
-        ...CHECKPOINT_LIMITS,
-        minBytes: Number.POSITIVE_INFINITY,
-        minInstances: Number.POSITIVE_INFINITY,
-      },
+      checkpointLimits,
       transport: waiting(new MemoryTransport(network, { identity }), clock, time),
       clock,
       random: () => 0.5,
@@ -120,6 +132,7 @@ export async function withPausableCluster(
     }
   }
   await Promise.all([...members.map((member) => member.start()), wait(roundTripMs === NEAR ? 2000 : 5000)])
-  await body({ time, members, processes, disks, warnings, wait })
+  await body({ time, members, processes, disks, hungDisks, warnings, wait })
+  hungDisks.clear()
   await Promise.all([...members.map((member) => member.close()), wait(1000)])
 }

@@ -13,6 +13,7 @@ import { BackupBarrier, CheckpointRequests, type ProposeBarrier } from './backup
 import type { EpochStart } from './epoch-start.ts'
 import type { OpenInitialState } from './initial-state.ts'
 import { restoreCheckpoint } from './restore.ts'
+import { TURN_MS } from './slices.ts'
 import type { CheckpointLimits } from './write-checkpoint.ts'
 import { headerOf, type Piece, slicesOf } from './write-checkpoint.ts'
 
@@ -25,6 +26,16 @@ const FULL_SPEED = Number.MAX_SAFE_INTEGER
 /** See {@link CheckpointLimits.retainedBytes}. */
 const RETAINED_PER_WRITTEN = 1 / 8
 const UNTHROTTLED_FROM = 1 / 8
+
+/**
+ * A checkpoint is also due after this much execution, which a restart would repeat, but not before 1 ms per
+ * {@link BYTES_PER_EXECUTION_MS} of the journal growth at which it is due. The larger a state, the longer it waits.
+ */
+const MIN_EXECUTION_MS = 10_000
+const BYTES_PER_EXECUTION_MS = 8 << 10
+
+/** After a long command, one slice replaces those of the turns that the command has displaced, up to this many. */
+const MAX_MERGED_SLICES = 64
 
 /** The retry delay after a failed checkpoint. */
 const RETRY_MS = 10_000
@@ -55,6 +66,7 @@ interface Point {
   /** Bytes appended to the journal. */
   readonly bytes: number
   readonly instances: number
+  readonly executionMs: number
 }
 
 interface CheckpointInProgress {
@@ -90,7 +102,15 @@ export class Checkpointer implements TurnPart {
   readonly #backupBarrier: BackupBarrier
   #writing: CheckpointInProgress | null = null
   /** The counters at the last checkpoint. */
-  #point: Point = { bytes: 0, instances: 0 }
+  #point: Point = { bytes: 0, instances: 0, executionMs: 0 }
+  /** The time spent on execution since the start, including the replay of the journal. */
+  #executionMs = 0
+  /** Its value when no member last needed a batch from before the checkpoint. */
+  #unowedExecutionMs = 0
+  /** The longest uninterrupted execution since the last slice, in ms. */
+  #blockedMs = 0
+  /** The limits of the next slice. */
+  readonly #slice = { sliceBytes: 0, sliceMs: 0 }
   #lastBytes = 0
   /** A restart does not need the journal up to this value. */
   #number = 0
@@ -143,7 +163,13 @@ export class Checkpointer implements TurnPart {
 
   /** @param bytes the size of the replayed journal after the last checkpoint */
   replayed(bytes: number): void {
-    this.#point = { bytes: this.#options.journalWriter.bytes - bytes, instances: 0 }
+    this.#point = { bytes: this.#options.journalWriter.bytes - bytes, instances: 0, executionMs: 0 }
+  }
+
+  /** Called with the time that each slice of execution took. It is measured, because a machine may report no work. */
+  executed(ms: number): void {
+    this.#executionMs += ms
+    if (ms > this.#blockedMs) this.#blockedMs = ms
   }
 
   get metrics(): Pick<Metrics, 'checkpoints' | 'checkpointFailures' | 'checkpointBytes'> {
@@ -235,6 +261,8 @@ export class Checkpointer implements TurnPart {
 
   turned(nowMs: number): void {
     const isPoint = this.#flushed && this.#options.executor.betweenComponents
+    // With a queue of long commands, every turn would end inside a component.
+    if (this.#flushed) this.#options.executor.atPoint = true
     this.#flushed = false
     if (!isPoint) return
     this.#begin(nowMs)
@@ -265,6 +293,7 @@ export class Checkpointer implements TurnPart {
   }
 
   #writeSlice(writing: CheckpointInProgress): void {
+    this.#sizeSlice()
     let slice: Piece | undefined
     try {
       slice = writing.slices.next().value
@@ -279,6 +308,14 @@ export class Checkpointer implements TurnPart {
       () => this.#resumeAfterThrottle(writing),
       (error) => this.#giveUp(writing, error as Error),
     )
+  }
+
+  #sizeSlice(): void {
+    const { sliceBytes, sliceMs } = this.#options.limits
+    const slices = Math.min(Math.max(1, Math.floor(this.#blockedMs / TURN_MS)), MAX_MERGED_SLICES)
+    this.#blockedMs = 0
+    this.#slice.sliceBytes = slices * sliceBytes
+    this.#slice.sliceMs = slices * sliceMs
   }
 
   #resumeAfterThrottle(writing: CheckpointInProgress): void {
@@ -369,6 +406,7 @@ export class Checkpointer implements TurnPart {
     if (this.#options.core.openBatches?.delaysCheckpoints === true) return false
     const grownBytes = this.#grownBytes
     if (grownBytes >= this.#dueBytes) return true
+    if (this.#executionMs - this.#point.executionMs >= this.#dueExecutionMs) return true
     const { executor, limits } = this.#options
     if (this.#lastBytes > limits.minBytes || grownBytes < this.#lastBytes / 2) return false
     return executor.counts.instances - this.#point.instances >= limits.minInstances
@@ -378,9 +416,13 @@ export class Checkpointer implements TurnPart {
     return Math.max(this.#options.limits.minBytes, this.#lastBytes)
   }
 
+  get #dueExecutionMs(): number {
+    return Math.max(MIN_EXECUTION_MS, this.#dueBytes / BYTES_PER_EXECUTION_MS)
+  }
+
   #begin(nowMs: number): void {
     const { core, executor, incarnations, identity, epochStart: start, journal, journalWriter } = this.#options
-    const { store, limits, clock } = this.#options
+    const { store, clock } = this.#options
     const { clusterVersion } = identity.members
     const snapshot = core.snapshot()
     let execution: ExecutionSnapshot | undefined
@@ -406,7 +448,7 @@ export class Checkpointer implements TurnPart {
       number: journal.last,
       snapshot,
       execution,
-      slices: slicesOf(contents, limits, clock),
+      slices: slicesOf(contents, this.#slice, clock),
       sinceMs: nowMs,
       before: this.#point,
       initialBytes: execution.waitingBytes,
@@ -417,7 +459,8 @@ export class Checkpointer implements TurnPart {
       resume: null,
     }
     this.#wanted.begun()
-    this.#point = { bytes: journalWriter.bytes, instances: executor.counts.instances }
+    this.#point = { bytes: journalWriter.bytes, instances: executor.counts.instances, executionMs: this.#executionMs }
+    this.#blockedMs = 0
     this.#options.arm()
   }
 
@@ -471,7 +514,9 @@ export class Checkpointer implements TurnPart {
     const upTo = Math.min(this.#number, this.#owedFrom - 1, neededFrom - 1)
     if (upTo > this.#trimmedTo) journal.trim(upTo + 1)
     this.#trimmedTo = upTo
-    core.leftToCheckpoints = journal.bytes > limits.longFactor * this.#dueBytes ? this.#number : 0
+    if (this.#owedFrom > this.#number) this.#unowedExecutionMs = this.#executionMs
+    const isSlow = this.#executionMs - this.#unowedExecutionMs > limits.longFactor * this.#dueExecutionMs
+    core.leftToCheckpoints = isSlow || journal.bytes > limits.longFactor * this.#dueBytes ? this.#number : 0
   }
 }
 

@@ -6,7 +6,7 @@ import type { Clock } from '../base/clock.ts'
 export const WORK_PER_TURN = 8 << 20
 
 /** The time limit per turn, regardless of work units, so that waiting peers do not suspect this replica. */
-const TURN_MS = 20
+export const TURN_MS = 20
 
 interface BudgetOptions {
   readonly clock: Pick<Clock, 'now'>

@@ -43,9 +43,13 @@ function* piecesOf({ clusterVersion, start, members, core, state }: Contents): G
 
 /**
  * Yields the bytes of a checkpoint in slices, each from one section and limited to one turn's work. An empty slice
- * means that the turn has produced no bytes yet.
+ * means that the turn has produced no bytes yet. The limits may change between two slices.
  */
-export function* slicesOf(contents: Contents, limits: CheckpointLimits, clock: Clock): Generator<Piece, undefined> {
+export function* slicesOf(
+  contents: Contents,
+  limits: Pick<CheckpointLimits, 'sliceBytes' | 'sliceMs'>,
+  clock: Clock,
+): Generator<Piece, undefined> {
   let section = ''
   let chunks: Uint8Array[] = []
   let bytes = 0
@@ -171,8 +175,8 @@ export interface CheckpointLimits {
    */
   readonly retainedBytes: number
   /**
-   * Once the journal exceeds this multiple of the checkpoint threshold, lagging peers get a checkpoint instead of its
-   * batches, if a checkpoint helps them. That is cheaper for them.
+   * Once the journal exceeds this multiple of the checkpoint threshold, in bytes or in execution time, lagging peers
+   * get a checkpoint instead of its batches, if a checkpoint helps them. That is cheaper for them.
    */
   readonly longFactor: number
 }

@@ -1,3 +1,4 @@
+import type { Core } from '../../protocol/core.ts'
 import type { Clock } from '../base/clock.ts'
 
 /** Work may take this many times its metered or its CPU time. Beyond that, the process was paused during the work. */
@@ -20,6 +21,16 @@ const SILENT_MS = 150
 /** The longest wait for peers after a command. By then, the links to a silent peer have been closed. */
 const MAX_WAIT_MS = 5000
 
+/** This share of each long command counts against the timeouts, up to a limit in ms, so that they expire in the end. */
+const COUNTED_SHARE = 0.1
+const MAX_COUNTED_MS = 100
+
+/** Even an idle peer sends a heartbeat more often than this, unless it is executing a command. */
+const IDLE_SILENT_MS = 250
+
+/** An execution of this many ms may delay the peers too. */
+const LONG_EXECUTION_MS = 10
+
 /** The notice by which a replica tells its peers that a long command was the reason for its silence. */
 export const WAS_BUSY: Uint8Array = Uint8Array.of(0x42)
 
@@ -27,6 +38,7 @@ interface LongCommandsOptions {
   readonly clock: Pick<Clock, 'now' | 'cpu' | 'soon'>
   /** The number of peers that this replica needs for a quorum. */
   readonly quorumPeers: number
+  readonly core: Pick<Core, 'isDiskHung' | 'worked'>
   /** Postpones all running timeouts by this many ms. */
   readonly discount: (ms: number) => void
   /** Schedules a turn. */
@@ -39,9 +51,12 @@ interface LongCommandsOptions {
  * - the time inside a long command, in which this replica could not respond to anything;
  * - a long gap between two turns in which the process used the CPU. That covers what no meter sees: cold code, garbage
  *   collection, a server that parses a large request, and state machines that report no work;
- * - afterwards, the time in which a quorum is silent. Peers execute the same command, and may finish it later.
+ * - after a long execution, the time in which a quorum is silent. Peers execute the same command, and may finish later.
  *
  * All end at {@link MAX_SLOWDOWN} times the metered work or the CPU time, so a pause or a failure is still detected.
+ * Their sum is bounded too. A part of each command always counts. And local work, such as a stale read, counts in full
+ * once the replica has listened in vain for a quorum, or its disk hangs: that work is not why requests wait.
+ *
  * The clock itself is not stopped: the agreed time, round trips and the age of stale reads need the real time.
  */
 export class LongCommands {
@@ -62,8 +77,15 @@ export class LongCommands {
   /** When a quorum was last heard, in ms, and the peers that were heard since. */
   #quorumMs = 0
   readonly #heard = new Set<number>()
-  /** How much of the current gap has been discounted, in ms. */
-  #discountedMs = 0
+  /** When the first local work began after which no quorum has been heard, in ms; null if there is none. */
+  #unheardSinceMs: number | null = null
+  /** Whether the event loop has polled for I/O since, late enough to find heartbeats. */
+  #isCutOff = false
+  #isExecuting = false
+  /** Whether the current gap contains a long execution of committed commands, and not only local work. */
+  #hasExecuted = false
+  /** How much of the current gap is explained by work, in ms. */
+  #explainedMs = 0
   /** The time before the first long command of the gap, in ms. The CPU time of that command does not explain it. */
   #idleMs = 0
   /** When the CPU time was last sampled, and its value, in ms. */
@@ -83,18 +105,19 @@ export class LongCommands {
   /** The time since the last activity that no work explains, in ms. */
   pausedMs(nowMs: number): number {
     const gapMs = nowMs - this.awakeMs
-    const explainedMs = gapMs < LONG_GAP_MS ? 0 : Math.min(gapMs - this.#idleMs, this.#cpuCreditMs)
-    return gapMs - Math.max(this.#discountedMs, explainedMs)
+    const byCpuMs = gapMs < LONG_GAP_MS ? 0 : Math.min(gapMs - this.#idleMs, this.#cpuCreditMs)
+    return gapMs - Math.max(this.#explainedMs, byCpuMs)
   }
 
   /** Called before each activity. Discounts the gap as far as CPU time explains it, and returns {@link pausedMs}. */
   wake(nowMs: number): number {
     const gapMs = nowMs - this.awakeMs
-    const creditMs = gapMs < LONG_GAP_MS ? 0 : this.#cpuCreditMs - this.#discountedMs
-    if (creditMs > 0) this.#discount(gapMs - this.#idleMs - this.#discountedMs, creditMs, nowMs)
-    const pausedMs = gapMs - this.#discountedMs
+    const creditMs = gapMs < LONG_GAP_MS ? 0 : this.#cpuCreditMs - this.#explainedMs
+    if (creditMs > 0) this.#discount(gapMs - this.#idleMs - this.#explainedMs, creditMs, nowMs)
+    const pausedMs = gapMs - this.#explainedMs
     this.awakeMs = nowMs
-    this.#discountedMs = this.#idleMs = 0
+    this.#explainedMs = this.#idleMs = 0
+    this.#hasExecuted = false
     if (nowMs - this.#sampledMs >= SAMPLE_MS) this.#sample(nowMs)
     return pausedMs
   }
@@ -112,16 +135,70 @@ export class LongCommands {
     return MAX_SLOWDOWN * Math.min(cpuMs, MAX_CPU_MS)
   }
 
+  /** Whether {@link heard} must be called. */
+  get awaitsQuorum(): boolean {
+    return this.waitsUntilMs > 0 || this.#unheardSinceMs !== null
+  }
+
+  /** Called before each slice of execution. */
+  beforeExecution(): void {
+    this.#isExecuting = true
+  }
+
+  /** Called after each slice of execution, with its time. */
+  afterExecution(tookMs: number): void {
+    this.#isExecuting = false
+    if (tookMs < LONG_EXECUTION_MS) return
+    this.#hasExecuted = true
+    this.quietUntilMs = 0
+  }
+
   /** Discounts as much of `tookMs` as `creditMs` allows. The rest of the credit is for peers that take longer. */
   #discount(tookMs: number, creditMs: number, nowMs: number): void {
-    const { quorumPeers, discount } = this.#options
-    const discountedMs = Math.min(Math.max(0, tookMs), creditMs)
-    discount(discountedMs)
-    this.#discountedMs += discountedMs
-    this.#accountedMs = this.#quorumMs = nowMs
+    const { quorumPeers, core, discount } = this.#options
+    const explainedMs = Math.min(Math.max(0, tookMs), creditMs)
+    // Only a poll for I/O can end a wait, so only the first command after each counts.
+    const isFirst = this.#explainedMs === 0 && !this.isYielding
+    const countedMs = isFirst ? Math.min(COUNTED_SHARE * explainedMs, MAX_COUNTED_MS) : 0
+    if (isFirst) this.#yield()
+    this.#explainedMs += explainedMs
+    const isLocal = !this.#isExecuting && !this.#hasExecuted
+    // The peers may still be executing an earlier command.
+    if (isLocal && (this.#isCutOff || core.isDiskHung)) this.discountSilence(nowMs)
+    else discount(explainedMs - countedMs)
+    // The core would take the time for a pause, and restart its timers of the peers and the disk.
+    if (isLocal && tookMs <= creditMs) core.worked(explainedMs, nowMs)
+    this.#accountedMs = nowMs
+    if (quorumPeers === 0) return
+    if (isLocal) return this.#listenForQuorum(nowMs - explainedMs, nowMs)
+    this.#quorumMs = nowMs
     this.#heard.clear()
-    const waitMs = quorumPeers === 0 ? 0 : Math.min(creditMs - discountedMs, MAX_WAIT_MS)
-    this.waitsUntilMs = Math.max(this.waitsUntilMs, nowMs + waitMs)
+    this.waitsUntilMs = Math.max(this.waitsUntilMs, nowMs + Math.min(creditMs - explainedMs, MAX_WAIT_MS))
+  }
+
+  /** The frames that peers have sent during local work arrive with the next poll. If none do, the peers are silent. */
+  #listenForQuorum(startMs: number, endMs: number): void {
+    if (!this.awaitsQuorum) this.#heard.clear()
+    this.#unheardSinceMs ??= startMs
+    const sinceMs = this.#unheardSinceMs
+    if (endMs - sinceMs < IDLE_SILENT_MS) return
+    this.#afterPoll(() => {
+      if (this.#unheardSinceMs === sinceMs) this.#isCutOff = true
+    })
+  }
+
+  #yield(): void {
+    this.isYielding = true
+    this.#afterPoll(() => {
+      this.isYielding = false
+      this.#options.arm()
+    })
+  }
+
+  #afterPoll(action: () => void): void {
+    const { clock } = this.#options
+    // If the caller runs in an I/O callback, the first action runs before the next poll.
+    clock.soon(() => clock.soon(action))
   }
 
   /**
@@ -130,27 +207,21 @@ export class LongCommands {
    * @param work the metered work of the command, in ns
    */
   ended(work: number, startMs: number): void {
-    const { clock, arm } = this.#options
-    const nowMs = clock.now()
-    if (this.#discountedMs === 0) this.#idleMs = Math.max(0, startMs - this.awakeMs)
+    const nowMs = this.#options.clock.now()
+    if (this.#explainedMs === 0) this.#idleMs = Math.max(0, startMs - this.awakeMs)
     this.#discount(nowMs - Math.max(startMs, this.#accountedMs), (MAX_SLOWDOWN * work) / WORK_PER_MS, nowMs)
     this.quietUntilMs = 0
-    this.isYielding = true
-    // If the command ran in an I/O callback, the first action runs before the next poll.
-    clock.soon(() =>
-      clock.soon(() => {
-        this.isYielding = false
-        arm()
-      }),
-    )
+    if (!this.isYielding) this.#yield()
   }
 
-  /** Called for each frame from a peer while {@link waitsUntilMs} is set. */
+  /** Called for each frame from a peer while {@link awaitsQuorum} is true. */
   heard(peer: number, nowMs: number): void {
     if (this.#heard.add(peer).size < this.#options.quorumPeers) return
     this.discountSilence(nowMs)
     this.#heard.clear()
     this.#quorumMs = nowMs
+    this.#unheardSinceMs = null
+    this.#isCutOff = false
   }
 
   /** Discounts the time for which a quorum has been silent. Call it before any timeout is checked. */

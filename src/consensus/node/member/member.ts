@@ -397,7 +397,7 @@ export class Member extends MemberParts implements ServingParts {
     const nowMs = this.options.clock.now()
     if (this.#turns.noticeStall(nowMs)) return true
     const { longCommands } = this.#turns
-    if (longCommands.waitsUntilMs > 0) longCommands.heard(from, nowMs)
+    if (longCommands.awaitsQuorum) longCommands.heard(from, nowMs)
     this.core.advance(nowMs)
     try {
       if (!frames.receive(from, bytes, (row, message) => this.#handleMessage(row, message))) return false

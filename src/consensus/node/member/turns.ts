@@ -69,6 +69,7 @@ export class Turns {
     this.longCommands = new LongCommands({
       clock,
       quorumPeers: core.quorums.slow - 1,
+      core,
       discount: (ms) => {
         core.discount(ms, clock.now())
         for (const part of parts) part.discount?.(ms)
@@ -226,9 +227,21 @@ export class Turns {
     executor.recheck()
     let instances = 0
     while (executor.pending && !this.#budget.spent && !this.longCommands.isYielding) {
-      instances += executor.run(this.#budget)
+      instances += this.#runExecutor()
       if (proposals.responses.pending) proposals.responses.run(this.#budget)
     }
+    return instances
+  }
+
+  /** Executes one slice, and reports its time. Returns the number of executed instances. */
+  #runExecutor(): number {
+    const { executor, checkpointer } = this.#member
+    const startMs = this.#clock.now()
+    this.longCommands.beforeExecution()
+    const instances = executor.run(this.#budget)
+    const tookMs = this.#clock.now() - startMs
+    this.longCommands.afterExecution(tookMs)
+    checkpointer?.executed(tookMs)
     return instances
   }
 

@@ -5,6 +5,7 @@ import { onlyResult } from '../../../../src/consensus/execution/results.ts'
 import type { ReadMode } from '../../../../src/consensus/node/base/requests.ts'
 import { getCommand, putCommand } from '../../../../src/store/encoding/commands.ts'
 import { setCommand } from '../../../../src/store/encoding/string-commands.ts'
+import type { SimulatedProcess } from '../../../simulator/cluster/process.ts'
 import { SLOW_KEY, SlowStore } from '../../../support/store/slow-store.ts'
 import { type PausableCluster, withPausableCluster } from '../pausable-cluster.ts'
 
@@ -34,6 +35,20 @@ class Clients {
         else this.failures.push(`${id}: ${response.outcome}: ${response.message}`)
       }),
     )
+  }
+
+  /** Keeps a replica busy with long commands, one after the other, until the returned function is called. */
+  repeat(id: number, command: Uint8Array, mode: ReadMode): () => void {
+    const { members, processes } = this.#cluster
+    const process = processes[id] as SimulatedProcess
+    let isStopped = false
+    const send = () => {
+      if (!isStopped) members[id]?.requests.read(encodeGroup([command]), mode, () => process.soon(send))
+    }
+    process.run(send)
+    return () => {
+      isStopped = true
+    }
   }
 
   /** Writes with a TTL and reads at every replica, all on one key, and then waits for the last responses. */
@@ -177,5 +192,112 @@ test('delays the detection of failed peers only for some seconds', () =>
     assert.equal(clients.failures, ['0: unknown: request timed out'])
     for (const process of processes) process.resume()
   }))
+
+const TIMED_OUT = '0: unknown: request timed out'
+
+for (const [what, readMs, workMs] of [
+  ['metered reads of 900 ms', 900, 900],
+  ['metered reads of 20 ms', 20, 20],
+  ['reads of 900 ms that report almost no work', 900, 0.1],
+] as const) {
+  const withReads = (body: (clients: Clients, cluster: PausableCluster) => Promise<void>) =>
+    withCluster([readMs, 0, 0], body, { workMs, cpuMs: readMs })
+
+  test(`a replica that is cut off notices it in time, during ${what}`, () =>
+    withReads(async (clients, { wait, members, processes }) => {
+      for (const id of [1, 2]) processes[id]?.pause()
+      clients.send(0, putCommand('k', 'v'))
+      clients.send(0, getCommand('other'), 'linearizable')
+      const stop = clients.repeat(0, getCommand(SLOW_KEY), 'stale')
+      await wait(REQUEST_TIMEOUT_MS + 2 * readMs + 500)
+      const seen = [members[0]?.notReady, ...clients.failures]
+      stop()
+      for (const id of [1, 2]) processes[id]?.resume()
+      assert.equal(seen, ['no quorum of replicas is connected', TIMED_OUT, TIMED_OUT])
+    }))
+
+  test(`a replica whose disk hangs notices it, during ${what}`, () =>
+    withReads(async (clients, { wait, members, hungDisks }) => {
+      hungDisks.add(0)
+      clients.send(0, putCommand('k', 'v'))
+      const stop = clients.repeat(0, getCommand(SLOW_KEY), 'stale')
+      // A tenth of the time counts until the disk is 450 ms late.
+      await wait(REQUEST_TIMEOUT_MS + 5000 + 2 * readMs)
+      stop()
+      // The write has timed out, unless the peers have recovered it.
+      assert.equal([members[0]?.notReady, clients.open], ['the disk is unresponsive', 0])
+    }))
+
+  test(`a healthy replica fails no request during ${what}`, () =>
+    withReads(async (clients, cluster) => {
+      const stop = clients.repeat(0, getCommand(SLOW_KEY), 'stale')
+      for (let round = 0; round < 6; round++) {
+        clients.send(0, putCommand('k', 'v'))
+        clients.send(0, getCommand('k'), 'linearizable')
+        await cluster.wait(1000)
+      }
+      await cluster.wait(4 * readMs)
+      stop()
+      await cluster.wait(2000)
+      assertAllServed(clients, cluster)
+    }))
+}
+
+test('a request that cannot complete times out, although the long writes of other replicas never end', () =>
+  withCluster([1000, 1000, 1000], async (clients, { wait, hungDisks }) => {
+    hungDisks.add(0)
+    clients.send(0, putCommand('k', 'v'))
+    const stops = [1, 1, 2].map((id) => clients.repeat(id, putCommand(SLOW_KEY, 'v'), 'log'))
+    await wait(10 * REQUEST_TIMEOUT_MS + 2000)
+    for (const stop of stops) stop()
+    assert.equal(clients.failures, [TIMED_OUT])
+    await wait(3000)
+  }))
+
+test('may be one of 60 reads of 100 ms that an application makes without yielding', () =>
+  withCluster(
+    [100, 0, 0],
+    async (clients, cluster) => {
+      const [member] = cluster.members
+      clients.send(0, putCommand('k', 'v'))
+      cluster.processes[0]?.run(() => {
+        for (let i = 0; i < 60; i++) member?.member.staleReads.read(getCommand(SLOW_KEY))
+      })
+      await cluster.wait(7000)
+      assertAllServed(clients, cluster)
+      assert.is(member?.member.core.counts.falseSuspicions, 0)
+    },
+    { workMs: 100, cpuMs: 100 },
+  ))
+
+test('fails no request behind 150 writes of 40 ms', () =>
+  withCluster(
+    [40, 40, 40],
+    async (clients, cluster) => {
+      for (let i = 0; i < 150; i++) clients.send(i % 3, putCommand(SLOW_KEY, 'v'))
+      await cluster.wait(8000)
+      assertAllServed(clients, cluster)
+    },
+    { workMs: 40, cpuMs: 40 },
+  ))
+
+test('fails no request at a replica that serves long reads while its peers still execute a long write', () => {
+  let calls = 0
+  return withPausableCluster(
+    (id, process) => new SlowStore(WORK_MS, () => process.blocks(id > 0 ? 4500 : calls++ === 0 ? 500 : 300)),
+    REQUEST_TIMEOUT_MS,
+    async (cluster) => {
+      const clients = new Clients(cluster)
+      clients.send(0, putCommand(SLOW_KEY, 'v'))
+      await cluster.wait(600)
+      clients.send(0, putCommand('k', 'v'))
+      const stop = clients.repeat(0, getCommand(SLOW_KEY), 'stale')
+      await cluster.wait(6000)
+      stop()
+      await cluster.wait(1000)
+      assertAllServed(clients, cluster)
+    },
+  )
+})
 
 test.run()
