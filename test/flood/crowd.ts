@@ -89,10 +89,10 @@ export class Crowd {
   #tick(): void {
     const { connections, sessions, client } = this.#plan
     while (this.#members.size < connections) this.#open()
-    // Building requests with sessions is slow, and this process also runs the small clients.
+    // Sending takes time, and this process also runs the small clients.
     const endMs = performance.now() + TICK_MS / 5
     for (const member of [...this.#members]) {
-      if (!member.isDue || member.socket.writableLength > 0 || (sessions && performance.now() > endMs)) continue
+      if (!member.isDue || member.socket.writableLength > 0 || performance.now() > endMs) continue
       member.isDue = client === 'never reads'
       member.socket.write(
         sessions ? this.#build(Math.min(MAX_SEND_BYTES, MAX_BUILT_BYTES / connections)) : this.#shared,

@@ -87,7 +87,7 @@ export class HttpConnection {
     return this.#running !== null
   }
 
-  /** Whether the socket is paused, or has just been resumed, so that a request is late through no fault of its client. */
+  /** Whether the socket is paused, or was a moment ago, so that a request may be late without its client's fault. */
   get isBehind(): boolean {
     return this.#waiting.length >= MAX_WAITING / 2
   }

@@ -19,6 +19,10 @@ let batches = 0
  */
 const BATCH_SPAN = 1 / 8
 
+/** A group is negligible if its size, with a fixed cost, is below this fraction of the average in the queue. */
+const NEGLIGIBLE = 1 / 16
+const GROUP_COST_BYTES = 256
+
 export interface QueuedBatch {
   /** The sequence number of the batch. A batch that is proposed again keeps it. */
   readonly order: number
@@ -112,6 +116,15 @@ export class BatchQueue {
     const oldest = this.#closed.find(({ proposedMs, work }) => proposedMs === null && work > 0)
     const oldestMs = (oldest === undefined ? this.#sinceMs : oldest.sinceMs) ?? nowMs
     return this.#admission.refuses(this.#closedWork + this.#builder.work, oldestMs, nowMs)
+  }
+
+  /**
+   * Whether a group is so much smaller than the queued ones that it is admitted despite overload. Large writes then
+   * cannot lock small ones out. Each such group lowers the average, so together they add little to the queue.
+   */
+  isNegligible(bytes: number): boolean {
+    const groups = this.#closed.reduce((sum, { entries }) => sum + entries.length, this.#entries.length)
+    return (bytes + GROUP_COST_BYTES) * groups < NEGLIGIBLE * this.bytes
   }
 
   /**

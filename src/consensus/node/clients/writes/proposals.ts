@@ -304,7 +304,8 @@ export class Proposals implements TurnPart {
 
   #isOverloaded(group: Uint8Array, nowMs: number): boolean {
     const bytes = this.#waitingBytes
-    return (bytes > 0 && bytes + group.length > MAX_WAITING_BYTES) || this.#queue.isOverloaded(nowMs)
+    const isFull = (bytes > 0 && bytes + group.length > MAX_WAITING_BYTES) || this.#queue.isOverloaded(nowMs)
+    return isFull && !this.#queue.isNegligible(group.length)
   }
 
   /** Whether the group is a retry of one in flight. Joining that one costs nothing. */

@@ -227,6 +227,21 @@ test('while the oldest command has waited for long, new ones are refused, and re
   client.submit(['late'], undefined, TIMEOUT_MS / 4 + 1)
 })
 
+test('a queue that large groups have filled still admits small ones, up to a fraction of its bytes', () => {
+  const client = stalled()
+  const large = encodeGroup([putCommand('large', new Uint8Array(100_000))])
+  const submitLarge = (nowMs: number) => client.proposals.submit(large, nowMs, () => {})
+  for (let i = 0; i < 10; i++) submitLarge(0)
+  client.propose()
+  const lateMs = TIMEOUT_MS / 4 + 1
+  throws(() => submitLarge(lateMs), 'busy')
+  let admitted = 0
+  throws(() => {
+    for (; admitted < 1000; admitted++) client.submit(['small'], undefined, lateMs)
+  }, 'busy')
+  assert.ok(admitted > 100, `${admitted} were admitted`)
+})
+
 test('a long turn does not count as queueing time', () => {
   const client = new Client()
   client.submit(['a'], undefined, 0)
