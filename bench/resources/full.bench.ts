@@ -174,9 +174,13 @@ function start(cluster: LiveCluster, id: number): Promise<void> {
   return until(`replica ${id} is ready`, () => cluster.isReady(id), TIMEOUT_MS)
 }
 
-async function hasInstalledCheckpoint(cluster: LiveCluster, id: number): Promise<boolean> {
-  const metrics = await (await fetch(`${cluster.url(id)}/metrics`)).text()
-  return /^epaxos_checkpoints_installed_total\S* [1-9]/m.test(metrics)
+/** Keeps a replica down until the others have dropped its backlog, which starts an epoch, and lets it catch up. */
+async function catchUpAfter(epoch: number, cluster: LiveCluster, id: number): Promise<void> {
+  const hasEntered = (id: number) => async () => (await cluster.status(id)).epoch > epoch
+  await until('the backlog is dropped', hasEntered(0), TIMEOUT_MS)
+  await start(cluster, id)
+  await until(`replica ${id} has installed a checkpoint`, hasEntered(id), TIMEOUT_MS)
+  await until(`replica ${id} is ready`, () => cluster.isReady(id), TIMEOUT_MS)
 }
 
 interface Figures {
@@ -199,9 +203,9 @@ async function measure(cluster: LiveCluster, shape: Shape): Promise<Figures> {
   })
   const catchUp = await phase(async () => {
     await cluster.stop(2)
+    const { epoch } = await cluster.status(0)
     await load.write(1 / 4)
-    const isInstalled = () => hasInstalledCheckpoint(cluster, 2)
-    await load.during(start(cluster, 2).then(() => until('a checkpoint is installed', isInstalled, TIMEOUT_MS)))
+    await load.during(catchUpAfter(epoch, cluster, 2))
   })
   return { data, retries: load.retries, peaks: { fill, rewrite, restart, 'catch-up': catchUp } }
 }
