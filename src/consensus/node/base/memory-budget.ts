@@ -189,6 +189,8 @@ export class MemoryBudget {
   #overdrawer: Account | null = null
   #overdrawnBytes = 0
   #repaidBytes = 0
+  /** The large reservations that were granted in this turn of the event loop, in bytes. */
+  #turnBytes = 0
   #waiting = 0
   #isGrantDue = false
   #isCheckDue = false
@@ -329,6 +331,8 @@ export class MemoryBudget {
     if (queue === this.#replies) return this.#fitsReply
     const usedBytes = this.#usedBytes + bytes
     if (queue === this.#small) return usedBytes <= this.limitBytes
+    // A refused request releases its bytes at once. Without this bound, one turn could read from every client in full.
+    if (this.#turnBytes > this.#sharedBytes) return false
     if (usedBytes <= this.#sharedBytes) return true
     if (usedBytes > this.limitBytes - this.#overdraftBytes) return false
     return (this.#overdrawer ?? account) === account
@@ -340,11 +344,23 @@ export class MemoryBudget {
     this.#cancel(account)
     this.#add(account, bytes)
     queue.idleChecks = account.idleChecks = 0
-    if (queue !== this.#large || this.#usedBytes <= this.#sharedBytes) return true
+    if (queue !== this.#large) return true
+    this.#countInTurn(bytes)
+    if (this.#usedBytes <= this.#sharedBytes) return true
     if (this.#overdrawer !== account) this.#overdrawnBytes = this.#repaidBytes = 0
     this.#overdrawnBytes += bytes
     this.#overdrawer = account
     return true
+  }
+
+  #countInTurn(bytes: number): void {
+    if (this.#turnBytes === 0) {
+      this.#clock.soon(() => {
+        this.#turnBytes = 0
+        this.#grantSoon()
+      })
+    }
+    this.#turnBytes += bytes
   }
 
   #grantSoon(): void {

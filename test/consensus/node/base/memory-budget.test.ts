@@ -58,6 +58,21 @@ test('half-read requests complete one after another, and none is disconnected', 
   assert.is(budget.metrics.budgetUsedBytes, 0)
 })
 
+test('one turn grants little more than the shared part, even if each request is released at once', async () => {
+  const { connect, pass } = setUp()
+  let served = 0
+  for (const holder of Array.from({ length: 200 }, (_, at) => connect(`${at}`))) {
+    const serve = () => {
+      served++
+      holder.close()
+    }
+    if (holder.reserve(MIB, serve)) serve()
+  }
+  assert.is(served, 33)
+  assert.is(await pass(0), '')
+  assert.is(served, 200)
+})
+
 test('a small holder and one largest reply have room while large requests wait', async () => {
   const { budget, connect, ask, pass } = setUp()
   connect('full', 32)
