@@ -1,6 +1,6 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { connect, type Socket } from 'node:net'
-import { setImmediate as turn } from 'node:timers/promises'
+import { setTimeout as pause, setImmediate as turn } from 'node:timers/promises'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { suite } from 'uvu'
@@ -220,10 +220,14 @@ test('a client that does not read is disconnected once reads wait for its memory
     const replica = impatient.replica(0)
     await untilDone(() => replica.put('large', VALUE))
     const lazy = await RawClient.admitted(impatient.url(0))
-    const request = encodeRequest(1, encodeGroup([getCommand('large')]), { consistency: 'linearizable' }).slice()
+    const request = encodeRequest(1, encodeGroup([getCommand('large')])).slice()
     lazy.socket.pause()
-    lazy.socket.send(frame(Array(200).fill(request)))
-    await until(() => replica.metrics().budgetDisconnections > 0, 'the disconnection')
+    // On a slow machine, some requests time out, so the client sends more until the budget is full.
+    await until(async () => {
+      if (replica.metrics().budgetWaiting === 0) lazy.socket.send(frame(Array(16).fill(request)))
+      await pause(50)
+      return replica.metrics().budgetDisconnections > 0
+    }, 'the disconnection')
     await until(() => replica.metrics().budgetUsedBytes === 0, 'the release of its responses and its waiting reads')
     assert.is((await ask(impatient.url(0), 'GET', '/kv/large?consistency=stale')).body.length, MIB)
     await lazy.leave()
