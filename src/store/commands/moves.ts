@@ -13,6 +13,9 @@ const MAX_REMOVED = 64
 /** Elements are compared by their length and this many of their first bytes. A mistake only lends some memory. */
 const COMPARED_BYTES = 64
 
+/** A copy of an element may need this multiple of its size, with the collection that is created for it. */
+const COPY_FACTOR = 4
+
 type Effect = 'moves' | 'delivers' | 'pops' | 'removes' | 'adds'
 
 /** The commands with `CommandDefinition.pops` pop, too. */
@@ -46,10 +49,10 @@ class Moves {
 
   /**
    * Whether the command has moved an element to another key, or delivered stream entries to a consumer. A changed copy
-   * of an element counts too, if the command grows the state by no more than the size of what it has removed.
+   * of an element counts too, if the command grows the state by a small multiple of what it has removed.
    */
   isMove(growth: number): boolean {
-    return this.#hasMoved || growth <= this.#removedBytes
+    return this.#hasMoved || growth <= COPY_FACTOR * this.#removedBytes
   }
 
   /** Call this after each data command that may write. */
