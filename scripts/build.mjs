@@ -87,6 +87,9 @@ function buildLibrary(folder) {
   dropHiddenTypes(folder)
   const [, base64] = /engineWasm: string =\s+'(.+)'/.exec(readFileSync(engine, 'utf8'))
   writeFileSync(join(folder, 'engine.wasm'), Buffer.from(base64, 'base64'))
+  // The import is a compiled module in workerd, where it is needed.
+  const declaration = 'declare const compiled: WebAssembly.Module\nexport default compiled\n'
+  writeFileSync(join(folder, 'engine.wasm.d.ts'), declaration)
 }
 
 /** Keeps only the declarations that are reachable from the entry points: the others cannot be imported. */

@@ -10,7 +10,9 @@ const { name, exports } = JSON.parse(readFileSync(join(root, 'package.json'), 'u
 
 /** The name under which users import each declaration file, such as `epaxos/client`. */
 const specifiers = new Map(
-  Object.entries(exports).flatMap(([path, { types }]) => (types ? [[join(root, types), name + path.slice(1)]] : [])),
+  Object.entries(exports)
+    .filter(([, target]) => target.default?.endsWith('.js'))
+    .map(([path, { types }]) => [join(root, types), name + path.slice(1)]),
 )
 
 const application = await Application.bootstrapWithPlugins({

@@ -60,7 +60,7 @@ export const systemRuntime: Runtime = {
   wall: () => Date.now(),
   random: () => Math.random(),
   soon: typeof setImmediate === 'function' ? (action) => void setImmediate(action) : messageTurn(),
-  after: (ms, action) => new SystemTimer(setTimeout(action, ms), clearTimeout),
+  after: (ms, action) => new SystemTimer(setTimeout(action, Math.max(ms, 0)), clearTimeout),
   every: (ms, action) => new SystemTimer(setInterval(action, ms), clearInterval),
 }
 

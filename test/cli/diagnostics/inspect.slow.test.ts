@@ -208,12 +208,12 @@ test('a gap between the checkpoint and the journal is corruption', () =>
 test('the directory of a learner is empty', () =>
   withFolder(async (folder) => {
     const learner = join(folder, 'learner')
-    const owner = { ...OWNER, id: LEARNER_ID, replicas: 0 }
+    const machine = new KeyValueMachine()
+    const owner = { ...OWNER, id: LEARNER_ID, replicas: 0, machineKind: machine.kind }
     await (await DataDirectory.open(learner, owner)).close()
     const empty = await inspect(learner)
     assert.equal([empty.code, empty.stderr], [0, ''])
     assert.match(empty.stdout, /replica +a learner of cluster local/)
-    const machine = new KeyValueMachine()
     const refused = await readSurvivor(learner, machine, '').catch((error) => error)
     assert.equal([refused.code, /never a member/.test(refused.message)], ['foreign_directory', true])
   }))

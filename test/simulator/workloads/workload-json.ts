@@ -1,6 +1,7 @@
-import { jsonMachine } from '../../../src/server/redis/store.ts'
+import { jsonMachine, KeyValueStore } from '../../../src/server/redis/store.ts'
 import { jsonCall } from '../../../src/store/json/call.ts'
 import { agreedTime } from '../../../src/store/json/run.ts'
+import { Random } from '../../support/random.ts'
 import type { KeyOptions } from '../options.ts'
 import type { Workload } from './workload.ts'
 import { type ListInput, listWorkload } from './workload-list.ts'
@@ -53,9 +54,10 @@ const UNSTAMPED = '\0'.repeat(9)
 export function jsonWorkload(keys: KeyOptions): Workload<ListInput> {
   const callOf = ({ key, value }: Pick<ListInput, 'key' | 'value'>) =>
     value === null ? jsonCall('list', [key]) : jsonCall('append', [key, value])
+  const seeds = new Random(1)
   return {
     ...listWorkload(keys),
-    machine: () => STORE.create(),
+    machine: () => new KeyValueStore({ commands: STORE.commands }, () => seeds.next()),
     isMetered: true,
     command: (input) => callOf(input).command,
     marker: (unique) => callOf({ key: unique, value: null }).command,

@@ -28,7 +28,8 @@ export const realClock: Clock = {
   },
   soon: setImmediate,
   after: (ms, action) => {
-    setTimeout(action, ms)
+    // A deadline may have passed already, and Node.js 24 prints a warning for a negative delay.
+    setTimeout(action, Math.max(ms, 0))
   },
   every: (ms, action) => {
     const timer = setInterval(action, ms)

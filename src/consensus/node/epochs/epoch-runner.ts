@@ -172,6 +172,8 @@ export class EpochRunner {
       const isNamed = this.#current.member !== null && this.#current.member.handshakes.handshakeState.clusterId !== null
       if (!mayBootstrap && this.#current.member !== null && !isNamed) await this.#wait()
       await transport.start(this.#links.handlers)
+      // After a close, nothing would stop the timers below.
+      if (this.#closing !== null) return
       this.#bootstrapGuard?.begin(this.#current.member === null)
       this.#current.reconfiguration.start()
       this.#current.upgrade.start()

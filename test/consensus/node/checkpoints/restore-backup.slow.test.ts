@@ -265,7 +265,8 @@ function batchOf(key: string, value: string): Batch {
 test('uncommitted instances of a survivor, and those that depend on them, are reported and not applied', () =>
   withFolder(async (folder) => {
     const [path, file] = [join(folder, 'data'), join(folder, 'backup')]
-    const owner = { cluster: 'local', id: 0, replicas: 3, formatVersion: FORMAT_VERSION }
+    const machineKind = new KeyValueMachine().kind
+    const owner = { cluster: 'local', id: 0, replicas: 3, formatVersion: FORMAT_VERSION, machineKind }
     const directory = await DataDirectory.open(path, owner)
     const journal = await directory.openJournal()
     const com = { type: RecordType.com, ballot: 0, command: CommandKind.batch } as const

@@ -47,7 +47,7 @@ test('a read at which the machine halts or throws is a bad command, at every con
       }
       throws(
         () => own.replica(0).readStale(read),
-        read.toString() === 't' ? [TypeError, /no such account/] : 'bad_command',
+        read.toString() === 't' ? ['bad_command', /no such account/] : 'bad_command',
       )
     }
     for (const letter of 'plqs') {
