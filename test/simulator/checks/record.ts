@@ -91,6 +91,8 @@ export class Record {
   readonly #attempts = new Map<string, Attempt[]>()
   readonly #byPosition = new Map<string, Attempt>()
   readonly #markers = new Set<string>()
+  /** The names under which each command without a session has occurred before a marker. */
+  readonly #namesOf = new Map<string, Set<string>>()
   readonly #refused: Recorded[] = []
   /** By stream: the attempts of its commands, in order. */
   readonly #streams = new Map<string, (StreamCommand & { readonly copy: Copy })[]>()
@@ -231,13 +233,21 @@ export class Record {
   /** Groups without a marker come from the replicas and from the applications, and are not recorded. */
   #addMarkedGroup(commands: Uint8Array, instance: Slot): void {
     const reader = this.#reader
-    let starts: number[] = []
+    let unmarked: (readonly [start: number, command: string])[] = []
     while (reader.next()) {
-      starts.push(reader.commandStart)
       const command = this.#unstamped(latin1(commands, reader.commandStart, reader.commandEnd))
+      unmarked.push([reader.commandStart, command])
       if (!this.#markers.has(command)) continue
-      for (const [i, start] of starts.entries()) this.#add(markedName(command, starts.length - 1 - i), instance, start)
-      starts = []
+      for (const [i, [start, text]] of unmarked.entries()) {
+        const { name } = this.#add(markedName(command, unmarked.length - 1 - i), instance, start)
+        this.#namesOf.set(text, (this.#namesOf.get(text) ?? new Set<string>()).add(name))
+      }
+      unmarked = []
+    }
+    // A resend may end before the marker. An earlier attempt then identifies the command, unless that is ambiguous.
+    for (const [start, text] of unmarked) {
+      const open = [...(this.#namesOf.get(text) ?? [])].filter((name) => this.#appliedAttempts({ name }).length === 0)
+      if (open.length === 1) this.#add(open[0] as string, instance, start)
     }
   }
 
