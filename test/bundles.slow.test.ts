@@ -29,7 +29,7 @@ test('without lmdb, every entry point loads and a replica runs in memory; a data
     rmSync(join(project, 'node_modules/lmdb'))
     const importAll = `
       const { exports } = require('epaxos/package.json')
-      for (const path in exports) if (exports[path].types) import('epaxos' + path.slice(1))`
+      for (const path in exports) if (exports[path].default?.endsWith('.js')) import('epaxos' + path.slice(1))`
     await outputOf(project, [process.execPath, '--input-type=commonjs', '--eval', importAll])
     assert.is(await run(project, 'main.js'), 'works')
     assert.match(await run(project, 'main.js', 'data'), NO_LMDB)

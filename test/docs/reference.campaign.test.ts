@@ -17,7 +17,7 @@ requiring(test, 'packages of scripts/reference')('lists every export of every en
   rmSync(REFERENCE, { recursive: true, force: true })
   execFileSync(process.execPath, ['scripts/reference/build.mjs'], { cwd: ROOT })
   const { exports } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'))
-  const paths = Object.keys(exports).filter((path) => exports[path].types !== undefined)
+  const paths = Object.keys(exports).filter((path) => exports[path].default?.endsWith('.js'))
   assert.ok(paths.includes('./testing'))
   for (const path of paths) {
     const page = read(`modules/epaxos${path.slice(1).replace('/', '_')}.html`)

@@ -82,7 +82,11 @@ test('an unexpected error closes its own connection, and no other', async () => 
   const logged: string[] = []
   const broken = new Proxy(storeRequestsOf(replicas.replica(0)), {
     get(replica, name) {
-      if (name === 'submit') throw new TypeError('no such thing')
+      if (name === 'submit') {
+        return () => {
+          throw new TypeError('no such thing')
+        }
+      }
       const found = Reflect.get(replica, name, replica)
       return typeof found === 'function' ? found.bind(replica) : found
     },
