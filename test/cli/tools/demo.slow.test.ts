@@ -48,14 +48,15 @@ test('a non-empty directory is refused with 2 and left untouched: it may hold th
 
 test('a demo that exceeds its time limit exits, and so do its processes', () =>
   withFolder(async (folder) => {
-    const cli = new Cli(['demo', '--commands', '100000', '--limit-ms', '8000', '--data', join(folder, 'demo')])
+    // The limit includes the start of three replicas, which can take more than 8 s on a busy machine.
+    const cli = new Cli(['demo', '--commands', '100000', '--limit-ms', '20000', '--data', join(folder, 'demo')])
     const [, output = ''] = await cli.says(/pids (.+)/)
     const pids = output.split(', ').map(Number)
     // Stopped replicas cannot finish before the limit, however fast the machine is.
     for (const pid of pids) process.kill(pid, 'SIGSTOP')
     await until(() => cli.ended, 'its end')
     const { code, stderr } = await cli.exited()
-    assert.equal([code, stderr], [1, 'epaxos: demo: timed out after 8 s\n'])
+    assert.equal([code, stderr], [1, 'epaxos: demo: timed out after 20 s\n'])
     assert.not(pids.some(isRunning))
   }))
 

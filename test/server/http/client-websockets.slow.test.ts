@@ -116,9 +116,10 @@ test('no request is served before the secret is proved', async () => {
 
 test('the responses of one turn are sent as one frame', async () => {
   const rawClient = await RawClient.admitted(replicas.url(0))
-  const requests = Array.from({ length: 40 }, (_, i) => encodeRequest(i, encodeGroup([putCommand(`k${i}`, 'x')])))
+  // A turn checks its time limit after 32 commands and responses, so a slow machine could split more into two turns.
+  const requests = Array.from({ length: 12 }, (_, i) => encodeRequest(i, encodeGroup([putCommand(`k${i}`, 'x')])))
   rawClient.socket.send(frame(requests))
-  await until(() => rawClient.responses.length === 40, 'all responses')
+  await until(() => rawClient.responses.length === requests.length, 'all responses')
   assert.is(rawClient.frames.length, 3)
   assert.equal(
     rawClient.responses.map(({ id }) => id),
