@@ -103,6 +103,8 @@ export class PeerFrames implements TurnPart {
   readonly #parts: Uint8Array[][]
   /** The size of the messages of this turn, by row. */
   readonly #partBytes: number[]
+  /** The size of the messages since the last one with a batch, by row. A shorter send queue holds no batch. */
+  readonly #bytesSinceBatch: number[]
   #notices: Uint8Array[] = []
   #noticeBytes = 0
   /** The messages with a batch that were not sent, because their link was full. */
@@ -114,6 +116,7 @@ export class PeerFrames implements TurnPart {
     this.#options = options
     this.#parts = Array.from({ length: options.members.quorums.replicas }, () => [])
     this.#partBytes = this.#parts.map(() => 0)
+    this.#bytesSinceBatch = this.#parts.map(() => Number.POSITIVE_INFINITY)
   }
 
   /** The peers whose links have a large send queue. */
@@ -142,13 +145,16 @@ export class PeerFrames implements TurnPart {
 
   /**
    * Adds messages to the frames of this turn. Encodes each message once, however many receivers it has. A peer whose
-   * link is full gets no batches, and requests them later. Its heartbeats and votes are still sent.
+   * link is full gets no batches, and requests them later. Its other messages are still sent, so they could keep the
+   * link full forever: a batch always passes if no other one is queued.
    */
   add(messages: readonly { readonly to: number; readonly message: AnyMessage }[]): void {
     let last: AnyMessage | null = null
     let bytes: Uint8Array | null = null
     for (const { to, message } of messages) {
-      if (hasBatch(message) && this.unsentBytes(to) > this.#linkBytes) {
+      const isBatch = hasBatch(message)
+      const bytesSinceBatch = this.#bytesSinceBatch[to] as number
+      if (isBatch && this.unsentBytes(to) > Math.max(this.#linkBytes, bytesSinceBatch)) {
         this.omitted++
         continue
       }
@@ -156,6 +162,7 @@ export class PeerFrames implements TurnPart {
       last = message
       this.#parts[to]?.push(bytes)
       this.#partBytes[to] = (this.#partBytes[to] as number) + bytes.length
+      this.#bytesSinceBatch[to] = isBatch ? 0 : bytesSinceBatch + bytes.length
     }
   }
 

@@ -2,11 +2,17 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeMessage } from '../../../../src/consensus/codec/core.ts'
 import { sealedFrames } from '../../../../src/consensus/codec/frame.ts'
+import { FootprintBuilder } from '../../../../src/consensus/engine/footprint.ts'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
-
 import { DropCounter, PeerFrames } from '../../../../src/consensus/node/member/outgoing.ts'
 import type { Envelope } from '../../../../src/consensus/protocol/effects.ts'
-import { type AcceptOk, type AnyMessage, MessageType } from '../../../../src/consensus/protocol/messages.ts'
+import {
+  type AcceptOk,
+  type AnyMessage,
+  type Message,
+  MessageType,
+  Mode,
+} from '../../../../src/consensus/protocol/messages.ts'
 import { members } from '../../../support/clusters/members.ts'
 
 const test = suite('frames of a turn')
@@ -74,6 +80,35 @@ test('peers that get other messages, more of them, or the same in another order 
       [one, other].map((list) => list.map(({ slot }) => slot)),
     )
   }
+})
+
+test('a full link gets a batch only if no other batch is queued, however long small messages keep it full', () => {
+  let bufferedBytes = 0
+  const send = (_: number, frame: Uint8Array) => {
+    bufferedBytes += frame.length
+    return true
+  }
+  const options = { members: members(3), row: 0, behindBytes: 1000, drops: { add: () => assert.unreachable() } }
+  const frames = new PeerFrames({
+    ...options,
+    transport: { send, buffered: () => bufferedBytes },
+    linkBytes: () => 100,
+  })
+  const turn = (...messages: Message[]) => {
+    frames.add(messages.map((message) => ({ to: 1, message })))
+    frames.send()
+  }
+  const batch = { commands: new Uint8Array(1000), footprint: new FootprintBuilder().take() }
+  const about = { epoch: 1, row: 0, slot: 1, mode: Mode.all, initDeps: [0, 0, 0] }
+  const preAccept = { type: MessageType.preAccept, ...about, batch }
+  const votes = Array.from({ length: 20 }, (_, slot) => acceptOk(slot + 1))
+  turn(...votes, preAccept)
+  assert.is(frames.omitted, 0)
+  turn(...votes, preAccept)
+  assert.is(frames.omitted, 1)
+  bufferedBytes = 200
+  turn(preAccept)
+  assert.is(frames.omitted, 1)
 })
 
 test('a frame of another epoch is counted and not handled, and a corrupt one is rejected', () => {
