@@ -54,6 +54,8 @@ interface ClockSample {
   trips: number
   /** The shortest recent round trip. */
   shortestMs: number
+  /** The sample is not used before this time, in ms. */
+  usableMs: number
 }
 
 /**
@@ -303,15 +305,22 @@ export class AgreedTime {
   }
 }
 
+type Measurement = Pick<ClockSample, 'wallMs' | 'ownMs' | 'atMs' | 'tripMs'>
+
 /** Merges a new sample. Delays are assumed to be symmetric, except for the excess over the shortest round trip. */
-function mergeSample(before: ClockSample | null, sample: Omit<ClockSample, 'trips' | 'shortestMs'>): ClockSample {
-  if (before === null) return { ...sample, trips: 1, shortestMs: sample.tripMs }
+function mergeSample(before: ClockSample | null, sample: Measurement): ClockSample {
+  const atOnce = Number.NEGATIVE_INFINITY
+  if (before === null) return { ...sample, trips: 1, shortestMs: sample.tripMs, usableMs: atOnce }
   const shortestMs = Math.min(sample.tripMs, before.shortestMs + DRIFT * (sample.atMs - before.atMs))
   const errorMs = (sample.tripMs - shortestMs) / 2
   const wallMs = Math.min(Math.max(before.wallMs, sample.wallMs - errorMs), sample.wallMs + errorMs)
-  return { ...sample, wallMs, trips: before.trips + 1, shortestMs }
+  // The first heartbeats after a silence may be imprecise: they were queued, or a slew distorts their round trip. They
+  // would confirm the old offset whatever the clocks have done, so they are used only if no precise one follows in time.
+  const delayedMs = sample.atMs - before.atMs > FRESH_MS ? sample.atMs + FRESH_MS : before.usableMs
+  const usableMs = errorMs <= NOISE_MS ? atOnce : delayedMs
+  return { ...sample, wallMs, trips: before.trips + 1, shortestMs, usableMs }
 }
 
-function isUsable({ atMs, trips, shortestMs }: ClockSample, nowMs: number): boolean {
-  return nowMs - atMs <= FRESH_MS && (trips >= ENOUGH_TRIPS || shortestMs <= SHORT_TRIP_MS)
+function isUsable({ atMs, trips, shortestMs, usableMs }: ClockSample, nowMs: number): boolean {
+  return nowMs >= usableMs && nowMs - atMs <= FRESH_MS && (trips >= ENOUGH_TRIPS || shortestMs <= SHORT_TRIP_MS)
 }

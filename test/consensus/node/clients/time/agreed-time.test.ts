@@ -217,6 +217,39 @@ test('is not known at a member whose clock was slewed while its process was paus
   assert.is(paused.time.now(), null)
 })
 
+test('is not confirmed by heartbeats that were queued during a partition, in which a clock was slewed', () => {
+  const members = new Members([0, 0, 0])
+  const slewed = members.all[0] as Machine
+  const heardLate = (delayMs: number) => {
+    const sentMs = members.nowMs - delayMs / 2
+    for (const peer of [1, 2]) slewed.time.heard(peer, BEGIN_MS + sentMs, sentMs + peer * 777, 2 + delayMs)
+  }
+  members.run(500)
+  slewed.silent = true
+  slewed.slew = -0.1
+  members.run(2300)
+  for (const delayMs of [390, 290, 190]) {
+    heardLate(delayMs)
+    assert.is(members.wrongBy[0], null)
+  }
+  slewed.silent = false
+  slewed.slew = 0
+  members.run(2000)
+  assert.equal(members.wrongBy, [0, 0, 0])
+})
+
+test('is known again after a partition even if the links stay congested', () => {
+  const members = new Members([0, 0, 0])
+  const away = members.all[0] as Machine
+  members.run(500)
+  away.silent = true
+  members.run(2000)
+  away.silent = false
+  members.roundTripMs = 300
+  members.run(1200)
+  assert.equal(members.wrongBy, [0, 0, 0])
+})
+
 test('is not known for a while when a monotonic clock jumps, and no key expires more than 200 ms early', () => {
   for (const jumpMs of [HOUR_MS, 900, -700, -HOUR_MS]) {
     const members = new Members([0, 1, 2])
