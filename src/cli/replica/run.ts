@@ -6,6 +6,7 @@ import type { ReplicaOptions } from '../../consensus/node/options.ts'
 import { requestsOf } from '../../consensus/node/replica-requests.ts'
 import { MAX_REPLICAS } from '../../consensus/protocol/quorums.ts'
 import { DESCRIPTORS_TO_LOAD, descriptorLimit, descriptorsForUnauthenticated } from '../../consensus/system/limits.ts'
+import { availableMemory } from '../../consensus/system/memory.ts'
 import { type Address, parseAddress } from '../../consensus/transport/links.ts'
 import { MAX_UNAUTHENTICATED } from '../../consensus/transport/listener.ts'
 import { serveClients } from '../../server/http/server.ts'
@@ -17,12 +18,13 @@ import { configurationError, defined, type ParsedInput, readSecret, tlsOf } from
 import { endBy, Shutdown, STOP_GRACE_MS } from '../base/stop.ts'
 import type { replica as description } from '../definitions/commands.ts'
 import { openLog } from './log.ts'
-import { tuneV8 } from './v8.ts'
+import { boundGarbage, tuneV8 } from './v8.ts'
 import { WARM_UP_DESCRIPTORS, warmUp } from './warm-up.ts'
 
 /** Runs one replica with the key-value store until it is asked to stop or fails; resolves with the exit code. */
 export async function runReplica(given: ParsedInput<typeof description.flags>): Promise<number> {
   tuneV8()
+  boundGarbage(given.settings.availableMemoryBytes ?? availableMemory())
   const logger = openLog(given.settings.logLevel, given.settings.id)
   for (const warning of given.warnings) logger.warn({}, warning)
   let hangUp = () => logger.info({}, 'SIGHUP ignored: TLS is off, so there is nothing to reload')

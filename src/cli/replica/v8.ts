@@ -1,4 +1,6 @@
+import { PerformanceObserver } from 'node:perf_hooks'
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
 
 /**
  * Every batch is an off-heap array. V8 counts these as heap growth and runs several major GCs per second, although a
@@ -50,6 +52,42 @@ export function tuneV8(checkIntervalMs = CHECK_INTERVAL_MS): void {
   setInterval(check, checkIntervalMs).unref()
   if (!process.versions.node.startsWith('20.')) return
   setTimeout(() => setFlagsFromString(`--interrupt-budget=${BYTECODE_BUDGET}`), checkIntervalMs).unref()
+}
+
+/** Garbage is collected at once if the heap and the arrays take more than this share of the memory. */
+const FULL_SHARE = 1 / 2
+
+/** A forced collection pauses the replica for tens of ms, so it waits until they have grown by this share. */
+const GROWTH_SHARE = 1 / 32
+
+/**
+ * Keeps dead arrays from exhausting the memory of a container. V8 does not know that limit, and its incremental major
+ * GC falls hundreds of MiB behind while large replies are built. New arrays cause minor GCs, and each of those is a
+ * chance to check, so an idle replica does no work for it.
+ */
+export function boundGarbage(availableBytes: number): void {
+  let collect: NodeJS.GCFunction | undefined
+  let lowestBytes = 0
+  new PerformanceObserver(() => {
+    const bytes = heldBytes()
+    lowestBytes = Math.min(lowestBytes, bytes)
+    if (bytes < FULL_SHARE * availableBytes || bytes - lowestBytes < GROWTH_SHARE * availableBytes) return
+    collect ??= exposedGc()
+    collect()
+    // Dead arrays are freed in the background, and the next collection waits for that.
+    collect({ type: 'minor' })
+    lowestBytes = heldBytes()
+  }).observe({ entryTypes: ['gc'] })
+}
+
+function heldBytes(): number {
+  const { total_heap_size: heap, external_memory: external } = getHeapStatistics()
+  return heap + external
+}
+
+function exposedGc(): NodeJS.GCFunction {
+  setFlagsFromString('--expose-gc')
+  return runInNewContext('gc')
 }
 
 /** The percentage by which a heap of this size may grow; 0 leaves it to V8. */

@@ -49,4 +49,25 @@ test('short-lived arrays are freed early by minor GCs, however much data there i
   if (Number.parseInt(process.versions.node, 10) <= 24) assert.ok(Number(stdout) >= 15, `${stdout} minor GCs`)
 })
 
+test('dead arrays are collected before they fill the memory, even if minor GCs have promoted them', () => {
+  const file = new URL('../../../src/cli/replica/v8.ts', import.meta.url).href
+  const code = `
+    const { boundGarbage } = await import(${JSON.stringify(file)})
+    const turn = () => new Promise((resolve) => setTimeout(resolve, 0))
+    const mib = () => process.memoryUsage().arrayBuffers / 2 ** 20
+    globalThis.replies = Array.from({ length: 20 }, () => new Uint8Array(2 ** 24))
+    gc()
+    gc()
+    await turn()
+    boundGarbage(512 * 2 ** 20)
+    globalThis.replies = []
+    gc({ type: 'minor' })
+    const before = mib()
+    for (let i = 0; i < 5; i++) await turn()
+    console.log(JSON.stringify([before > 300, mib() < 100]))`
+  const args = [...process.execArgv, '--expose-gc', '--input-type=module', '--eval', code]
+  const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8', timeout: 60_000 })
+  assert.equal([stderr, stdout.trim()], ['', '[true,true]'])
+})
+
 test.run()
