@@ -97,6 +97,8 @@ export interface Halt {
   readonly needed: number
   /** The next command needs more than `GroupAllowance.room`, and asks for it as a move. */
   readonly isMove?: true
+  /** The next command is a read that has failed its trial. It needs room for a large reply too. */
+  readonly isLargeRead?: true
 }
 
 /** What the groups of an instance have used, by their index in the batch. Only its proposer learns this. */

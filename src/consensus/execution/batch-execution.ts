@@ -5,6 +5,7 @@ import { GroupReader } from './group-reader.ts'
 import { GroupKind } from './groups.ts'
 import type { StateMachine } from './machine.ts'
 import { Prefetcher } from './prefetcher.ts'
+import { InstanceReads } from './read-trials.ts'
 import { NOT_WANTED, NOTHING, ResultBuffer } from './result-buffer.ts'
 import { MAX_INSTANCE_RESULT_BYTES, type ResultWriter, Status } from './results.ts'
 import { EXCEEDED, NO_EFFECT, type Session } from './session.ts'
@@ -106,6 +107,7 @@ const MAX_SCRATCH_BYTES = 64 << 10
 
 const BY_MACHINE: Halt = { reason: 'machine', needed: 0 }
 const KEEPS_TOO_MUCH: Halt = { reason: 'reply', needed: 0 }
+const LARGE_READ: Halt = { reason: 'work', needed: 0, isLargeRead: true }
 
 /** Observes the calls into the state machine for the instance `Executor.unfinished`. It must not throw. */
 export interface ExecutionObserver {
@@ -131,6 +133,7 @@ export class BatchExecution {
   halted = 0
   observer: ExecutionObserver | null = null
   forwarder: ForwardListener | null = null
+  readonly reads = new InstanceReads()
   readonly #machine: StateMachine
   readonly #sessions: SessionRegistry
   readonly #majority: number
@@ -158,6 +161,10 @@ export class BatchExecution {
   readonly #account = new GroupAccount()
   /** Why the rest of the group does not execute; null while it does. */
   #halt: Halt | null = null
+  /** Whether the rest of the group only reads, and is resent. No other replica knows of that halt. */
+  #defersReads = false
+  /** The index of the last write of the group; null if it has not been looked up yet. */
+  #lastWrite: number | null = null
   /** The number of commands of the group before its halt. */
   #completed = 0
   /** The resource of which the last write needed more than it can ever get; null if it did not. */
@@ -204,6 +211,7 @@ export class BatchExecution {
     this.done = 0
     this.#groupIndex = 0
     this.#account.beginInstance()
+    this.reads.work = 0
     if (this.#reports.halts.size > 0) this.#reports.halts.clear()
     this.#reports.profiles.length = 0
     if (bytes.length === 0) return
@@ -254,6 +262,8 @@ export class BatchExecution {
     const { stream } = this.#account.total
     this.#halt = stream === undefined ? null : enterStream(this.#sessions, group, stream)
     this.#completed = 0
+    this.#defersReads = false
+    this.#lastWrite = null
     this.#results?.beginGroup(this.#account.maxResultBytes)
     if (group.kind === GroupKind.expire) this.#sessions.expire(group.session())
     else if (group.kind === GroupKind.sweep) this.#sessions.sweep(group.first, group.acknowledged)
@@ -300,7 +310,8 @@ export class BatchExecution {
     const index = this.#groupIndex++
     this.#reports.growths[index] = this.#account.growthAt(this.#machine.sizes?.liveBytes ?? 0)
     this.#reports.profiles[index] = results.profiles
-    if (this.#halt !== null) this.#reports.halts.set(index, this.#halt)
+    const halt = this.#defersReads ? LARGE_READ : this.#halt
+    if (halt !== null) this.#reports.halts.set(index, halt)
   }
 
   #openSession(): void {
@@ -357,16 +368,38 @@ export class BatchExecution {
       this.#halt = { reason: 'reply', needed }
       return this.#defer()
     }
-    const results = this.#results
-    if (results === null) return 0
+    if (this.#results === null) return 0
+    return this.#defersReads ? this.#defer() : this.#applyRead(this.#results, reservedBytes)
+  }
+
+  #applyRead(results: ResultWriter, reservedBytes: number): number {
+    const { commandStart, commandEnd } = this.#group
+    const [account, reads] = [this.#account, this.reads]
     if (!account.mayRead) {
       results.add(Status.crowded, NOTHING)
       return 0
     }
+    const mayResend = reads.isShort && this.#isRepeatable
+    const isTrial = mayResend || reads.isSpent || results.isFull
+    const allowance = isTrial ? reads.trialOf(account.forRead(), reservedBytes, mayResend) : account.forRead()
     results.limitGroup(account.maxResultBytes + account.writtenBytes)
-    const work = results.read(this.#machine, this.#bytes, commandStart, commandEnd, account.forRead(), reservedBytes)
+    const work = results.read(this.#machine, this.#bytes, commandStart, commandEnd, allowance, reservedBytes, isTrial)
     account.drawRead(work)
+    reads.work += work
+    if (results.hasFailedTrial) {
+      results.hasFailedTrial = false
+      this.#defersReads = mayResend
+      results.add(mayResend ? Status.deferred : Status.crowded, NOTHING)
+    }
     return work
+  }
+
+  /** Whether a halt before the current read would have no replicated effect, and the next attempt gets no trial. */
+  get #isRepeatable(): boolean {
+    const { isTrial, stream } = this.#account.total
+    if (isTrial !== true || stream !== undefined) return false
+    this.#lastWrite ??= this.#group.lastWrite()
+    return this.#lastWrite < this.#group.index
   }
 
   /** Applies a write without a session. Its result is produced only if a client is waiting for it. */

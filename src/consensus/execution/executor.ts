@@ -16,6 +16,7 @@ import { areGroups, GroupReader } from './group-reader.ts'
 import { endBatch } from './lifecycle.ts'
 import type { IncrementalRestore, StateMachine } from './machine.ts'
 import { snapshotChunks } from './machine-snapshot.ts'
+import type { ReplyRoom } from './read-trials.ts'
 import { type ExceededCounts, ResultWriter } from './results.ts'
 import { SessionRegistry } from './sessions.ts'
 import { beginExecutionRestore, captureExecution, type ExecutedSection, type ExecutionSnapshot } from './snapshot.ts'
@@ -32,6 +33,8 @@ interface ExecutorOptions {
   readonly sessionLimits?: SessionLimits
   /** Counts the commands from clients of this replica that exceeded a limit. */
   readonly exceeded?: ExceededCounts
+  /** Tells whether large results may be built now. By default they may. */
+  readonly replyRoom?: ReplyRoom
   /** The sessions that belong to the machine's current state. Default: none. */
   readonly sessions?: SessionRegistry
   /** Returns the batch of a committed instance, or null for a no-op. Called once, when the instance executes. */
@@ -127,6 +130,7 @@ export class Executor {
     this.#batch = new BatchExecution(options.machine, this.sessions, majority, (membership) =>
       this.#reconfigure(membership),
     )
+    if (options.replyRoom !== undefined) this.#batch.reads.room = options.replyRoom
   }
 
   get executed(): ExecutedSet {

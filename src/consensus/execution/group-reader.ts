@@ -101,6 +101,17 @@ export class GroupReader {
     return true
   }
 
+  /** Returns the index of the last command of the group that writes; -1 if there is none. */
+  lastWrite(): number {
+    let last = -1
+    for (let index = 0, at = this.sessionEnd; index < this.count; index++) {
+      const word = readU32(this.#bytes, at)
+      if (word < ONLY_READS) last = index
+      at += 4 + (word & ~ONLY_READS)
+    }
+    return last
+  }
+
   /**
    * Advances over the next commands and stores their start and end offsets in `ranges`, from entry `count` on, up to
    * `max` entries in total. Returns the new number of entries.

@@ -86,8 +86,11 @@ export function noneExceeded(): ExceededCounts {
 export class ResultWriter {
   /** The `ResultBuffer.profile` of the commands of the current group, by index; null while there is none. */
   profiles: unknown[] | null = null
-  /** The number of results of the current group that did not fit, or whose command exceeded its allowance. */
-  missing = 0
+  /** Whether a read of the current group has failed its trial. */
+  hasFailedTrial = false
+  /** Whether a result of the current group did not fit, or one of an earlier group did not fit into the instance. */
+  isFull = false
+  #isCrowded = false
   readonly #out = new ResultBuffer()
   #groupStart = 0
   #resultStart = 0
@@ -112,7 +115,9 @@ export class ResultWriter {
     this.#groupStart = out.end
     out.skip(GROUP_HEADER_BYTES)
     out.clear(out.end)
-    this.#count = this.missing = 0
+    this.#count = 0
+    this.hasFailedTrial = false
+    this.isFull = this.#isCrowded
   }
 
   /** Changes the limit that {@link beginGroup} has set. */
@@ -166,6 +171,7 @@ export class ResultWriter {
    * nor stop the replica, unless an invariant is violated.
    *
    * @param reservedBytes a result of this size fits, however large the other results are
+   * @param isTrial a read that exceeds the allowance gets no result, and sets {@link hasFailedTrial}
    */
   read(
     machine: Pick<StateMachine, 'apply'>,
@@ -174,8 +180,10 @@ export class ResultWriter {
     end: number,
     allowance: Allowance = NO_LIMITS,
     reservedBytes = 0,
+    isTrial = false,
   ): number {
-    const out = this.begin(Math.max(this.budget, reservedBytes))
+    const maxBytes = Math.max(this.budget, reservedBytes)
+    const out = this.begin(isTrial ? Math.min(maxBytes, allowance.reply) : maxBytes)
     const { budget } = out
     out.allow(allowance, true)
     let work = 0
@@ -183,7 +191,10 @@ export class ResultWriter {
       callApply(machine, bytes, start, end, out)
       // The cost is at least the bytes of the result, including dropped ones up to the budget.
       work = Math.max(Math.min(out.written, budget), out.work)
-      if (out.excess === null && !out.isHalted) this.end(Status.applied)
+      if (isTrial && (out.excess !== null || !out.fits)) {
+        this.cancel()
+        this.hasFailedTrial = true
+      } else if (out.excess === null && !out.isHalted) this.end(Status.applied)
       else {
         this.cancel()
         if (out.excess === null) this.fail(NO_HALT)
@@ -199,7 +210,6 @@ export class ResultWriter {
   /** Adds the result of a command that needs more of a resource than the allowance has. */
   exceed(resource: Resource, allowance: Allowance): void {
     this.#exceeded[resource]++
-    this.missing++
     const result = Uint8Array.of(RESOURCES.indexOf(resource), 0, 0, 0, 0)
     writeU32(result, 1, resource === 'work' ? allowance.work / 1000 : allowance[resource])
     this.#add(Status.exceeded, result)
@@ -230,6 +240,7 @@ export class ResultWriter {
     // A buffer that is too large to reuse is handed over instead of copied: copying 64 MiB would take too long.
     const results = all.length > MAX_GROUP_RESULT_BYTES ? all.subarray(0, end) : all.slice(0, end)
     this.#out.clear(0, MAX_GROUP_RESULT_BYTES)
+    this.#isCrowded = false
     return results
   }
 
@@ -248,8 +259,10 @@ export class ResultWriter {
 
   /** Reports that a result did not fit. */
   #addMissing(): void {
-    this.missing++
-    this.#add(this.#groupBudget <= this.#instanceBudget ? Status.omitted : Status.crowded, NOTHING)
+    const isCrowded = this.#groupBudget > this.#instanceBudget
+    this.#isCrowded ||= isCrowded
+    this.isFull = true
+    this.#add(isCrowded ? Status.crowded : Status.omitted, NOTHING)
   }
 
   #add(status: Status, result: Uint8Array): void {
@@ -274,14 +287,21 @@ export class MergedResults {
   count = 0
   bytes = 0
   readonly #parts: Uint8Array[] = []
+  /** The results of an attempt that has executed the whole group. They need no copy. */
+  #whole: Uint8Array | null = null
 
-  /** Copies the results of an attempt, up to the first one that is `deferred`. Returns how many they are. */
-  append(results: Uint8Array): number {
+  /**
+   * Adds the results of an attempt, up to the first one that is `deferred`. Returns how many they are.
+   *
+   * @param total the number of commands of the whole group
+   */
+  append(results: Uint8Array, total: number): number {
     let [at, count] = [GROUP_HEADER_BYTES, 0]
     for (; at < results.length && results[at] !== Status.deferred; count++) {
       at += RESULT_HEADER_BYTES + readU32(results, at + 1)
     }
-    if (count > 0) this.#parts.push(results.slice(GROUP_HEADER_BYTES, at))
+    if (count === total) this.#whole = results
+    else if (count > 0) this.#parts.push(results.slice(GROUP_HEADER_BYTES, at))
     this.count += count
     this.bytes += at - GROUP_HEADER_BYTES
     return count
@@ -289,6 +309,7 @@ export class MergedResults {
 
   /** Returns the results of a group of `count` commands. Those without a result get the status `rest`. */
   finish(count: number, rest: Status): Uint8Array {
+    if (this.#whole !== null) return this.#whole
     const all = new Uint8Array(GROUP_HEADER_BYTES + this.bytes + RESULT_HEADER_BYTES * (count - this.count))
     writeU32(all, 0, all.length)
     writeU32(all, 4, count)

@@ -3,7 +3,7 @@ import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { meter } from '../base/meter.ts'
 
 const FIRST_BYTES = 64 << 10
-/** A larger buffer is not reused. */
+/** A larger buffer is left to the garbage collector, and is reused only until that has freed it. */
 const KEPT_BYTES = 256 << 10
 /** The cost of writing one line of a reply, without its bytes, in ns. */
 const LINE_WORK = 30
@@ -35,6 +35,7 @@ export class RespWriter {
   readonly #isUtf8: boolean
   #bytes = new Uint8Array(FIRST_BYTES)
   #end = 0
+  #spare: WeakRef<Uint8Array<ArrayBuffer>> | null = null
 
   constructor({ isMetered = false, encoding = 'utf8' }: RespWriterOptions = {}) {
     this.#isMetered = isMetered
@@ -45,7 +46,9 @@ export class RespWriter {
   begin(version: RespVersion): void {
     this.version = version
     this.#end = 0
-    if (this.#bytes.length > KEPT_BYTES) this.#bytes = new Uint8Array(FIRST_BYTES)
+    if (this.#bytes.length <= KEPT_BYTES) return
+    this.#spare = new WeakRef(this.#bytes)
+    this.#bytes = new Uint8Array(FIRST_BYTES)
   }
 
   get length(): number {
@@ -66,7 +69,8 @@ export class RespWriter {
   take(): Uint8Array {
     const isReused = this.#bytes.length <= KEPT_BYTES
     const replies = isReused ? Buffer.from(this.written) : Buffer.from(this.#bytes.buffer, 0, this.#end)
-    this.begin(this.version)
+    if (!isReused) this.#bytes = new Uint8Array(FIRST_BYTES)
+    this.#end = 0
     return replies
   }
 
@@ -242,7 +246,10 @@ export class RespWriter {
   #reserve(size: number): void {
     if (this.#isMetered) meter.reserveScratch(size)
     if (this.#end + size <= this.#bytes.length) return
-    const larger = new Uint8Array(Math.max(2 * this.#bytes.length, this.#end + size))
+    const length = Math.max(2 * this.#bytes.length, this.#end + size)
+    const spare = length > KEPT_BYTES ? this.#spare?.deref() : undefined
+    const larger = spare !== undefined && spare.length >= length ? spare : new Uint8Array(length)
+    if (spare !== undefined) this.#spare = null
     larger.set(this.written)
     this.#bytes = larger
   }

@@ -77,6 +77,7 @@ export class Replica {
   readonly machine: StateMachine
   readonly executor: Executor
   readonly executed: string[] = []
+  readonly replyRoom = { hasReplyRoom: true, smallBytes: 64 << 10 }
   readonly #batches = new Map<string, Batch | null>()
   readonly #next = [1, 1]
   #results: Uint8Array | null = null
@@ -94,6 +95,7 @@ export class Replica {
       machine,
       ownRow,
       sessionLimits,
+      replyRoom: this.replyRoom,
       batchOf: (row, slot) => this.#batches.get(`${row}.${slot}`) as Batch | null,
       onExecuted: (row, slot, results) => {
         executed.add(row, slot)

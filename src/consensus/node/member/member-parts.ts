@@ -153,12 +153,14 @@ export abstract class MemberParts implements LongCommandListener {
       acceptsWrites: () => this.core.refuses(row) === Refuses.nothing && !this.core.isDiskHung,
     })
     this.maxAllowances = new MaxAllowances(options.commandLimits)
+    const memoryBudget = options.memoryBudget ?? new MemoryBudget(options)
     this.executor = new Executor({
       engine,
       machine,
       executed: this.core.executed,
       ownRow: row,
       exceeded: this.maxAllowances.exceeded,
+      replyRoom: memoryBudget,
       ...(options.sessionLimits === undefined ? {} : { sessionLimits: options.sessionLimits }),
       ...(sessions === null ? {} : { sessions }),
       batchOf: (row, slot) => {
@@ -192,7 +194,7 @@ export abstract class MemberParts implements LongCommandListener {
       logger,
       requestTimeoutMs: options.requestTimeoutMs,
       maxAllowances: this.maxAllowances,
-      memoryBudget: options.memoryBudget ?? new MemoryBudget(options),
+      memoryBudget,
       time: () => this.time.now(),
       notReady: () => this.notReady,
       arm: () => this.arm(),

@@ -101,10 +101,11 @@ export class Pipeline {
 
   /**
    * The room that a group should have in the memory budget before it is submitted, in bytes. The replica makes a large
-   * result wait for the budget, unless it is that of a read in the log, which cannot be repeated later.
+   * result wait for the budget, unless it is that of a read in the log that a write or a stream keeps in place.
    */
   roomFor(group: PlanGroup): number {
-    const { budget } = this.#port.replica
+    const { budget, isWideArea } = this.#port.replica
+    if (!group.writes && !isWideArea) return 0
     if (!group.needsLog || budget.hasReplyRoom || !group.plans.some(({ reads }) => reads)) return 0
     const bytes = this.#estimate(group)
     return bytes > budget.smallBytes ? bytes : 0
@@ -127,7 +128,9 @@ export class Pipeline {
       return this.#recallAll(true)
     }
     const flight = new Flight(group)
-    flight.resultBytes = this.#isDraining ? roomBytes : Math.min(this.#estimate(group), MAX_RESULT_BYTES)
+    // The replica reserves the room for reads that it can resend, and must not wait for this reservation.
+    if (this.#isDraining) flight.resultBytes = group.writes ? roomBytes : 0
+    else flight.resultBytes = Math.min(this.#estimate(group), MAX_RESULT_BYTES)
     this.#send(flight, requester)
   }
 

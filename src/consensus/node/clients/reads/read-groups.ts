@@ -1,11 +1,11 @@
 import { EpaxosError, ErrorCode } from '../../../base/errors.ts'
 import type { Vector } from '../../../engine/engine.ts'
 import type { KeyHash } from '../../../engine/footprint.ts'
-import type { Allowance } from '../../../execution/allowance.ts'
 import { GroupReader } from '../../../execution/group-reader.ts'
 import { GroupKind } from '../../../execution/groups.ts'
 import type { StateMachine } from '../../../execution/machine.ts'
 import { Prefetcher } from '../../../execution/prefetcher.ts'
+import { trialOf } from '../../../execution/read-trials.ts'
 import { NOTHING, ResultWriter, Status } from '../../../execution/results.ts'
 import type { Read } from '../../../protocol/open-reads.ts'
 import type { MaxAllowances } from '../../base/max-allowances.ts'
@@ -25,8 +25,8 @@ const MAX_OPEN_BYTES = 32 << 20
  */
 const MAX_GROUP_WORK = 8 << 20
 
-/** While the memory budget is short, a read is first tried with this much memory, so that a large one stops early. */
-const TRIAL_MEMORY_BYTES = 1 << 20
+/** After a read that costs more than this, the groups that wait behind it get a trial. */
+const LARGE_READ_WORK = 2 << 20
 
 /** The response to a group whose client has left while it waited for the memory budget. */
 export const GONE = { outcome: 'refused', code: ErrorCode.closed, message: 'the client has disconnected' } as const
@@ -168,8 +168,8 @@ export class AppliedReads {
   readonly #maxAllowances: MaxAllowances
   readonly #budget: MemoryBudget
   readonly #results: ResultWriter
-  /** It is a separate writer, because a read that exceeds the allowance of a trial is not counted as refused. */
-  readonly #trialResults = new ResultWriter()
+  /** Whether a large read was applied since {@link drained}. */
+  #isBusy = false
 
   constructor({
     machine,
@@ -185,37 +185,39 @@ export class AppliedReads {
 
   /**
    * Applies the first `count` commands of a validated group. The rest get the status `crowded`, as do those whose entry
-   * in `reads` is not done. Returns null if the results are large and need a reservation: see {@link awaitRoom}.
+   * in `reads` is not done. Returns null if the group fails a trial and needs a reservation: see {@link awaitRoom}.
    */
   apply(
     { bytes, requester, room }: Pick<ReadGroup, 'bytes' | 'requester' | 'room'>,
     reads: readonly StateRead[] | null,
     count = Number.POSITIVE_INFINITY,
   ): Uint8Array | null {
-    const isTrial = room === null && !this.#budget.hasReplyRoom
-    const [reader, results] = [this.#reader, isTrial ? this.#trialResults : this.#results]
+    const isTrial = room === null && (this.#isBusy || !this.#budget.hasReplyRoom)
+    const [reader, results] = [this.#reader, this.#results]
     reader.reopen(bytes, 0)
     this.#prefetcher.begin(bytes)
     const max = this.#maxAllowances.of(requester)
-    const allowance = isTrial ? this.#trialOf(max) : max
+    const allowance = isTrial ? trialOf(max, this.#budget.smallBytes) : max
     results.beginGroup(allowance.reply, requester.profiles)
     this.work = 0
-    while (reader.next() && !(isTrial && results.missing > 0)) {
+    while (reader.next() && !results.hasFailedTrial) {
       this.#prefetcher.step()
       const { commandStart, commandEnd } = reader
       const isDone = reads === null || (reads[reader.index] as StateRead).done
       if (isDone && reader.index < count && this.work < MAX_GROUP_WORK) {
-        this.work += results.read(this.#machine, bytes, commandStart, commandEnd, allowance)
+        const work = results.read(this.#machine, bytes, commandStart, commandEnd, allowance, 0, isTrial)
+        this.work += work
+        if (work > LARGE_READ_WORK) this.#isBusy = true
       } else results.add(Status.crowded, NOTHING)
     }
     results.endGroup()
     const all = results.take()
-    return isTrial && results.missing > 0 ? null : all
+    return results.hasFailedTrial ? null : all
   }
 
-  #trialOf(max: Allowance): Allowance {
-    const reply = Math.min(max.reply, this.#budget.smallBytes)
-    return { ...max, reply, memory: Math.min(max.memory, TRIAL_MEMORY_BYTES) }
+  /** Notes that no group waits for its turn, so that the next ones need no trial. */
+  drained(): void {
+    this.#isBusy = false
   }
 }
 

@@ -296,6 +296,7 @@ export class Reads implements TurnPart {
       this.#close(group)
       respond({ outcome: 'done', results, precedesLaterReads: count > reads.length })
     }
+    if (!this.pending) this.#applied.drained()
     // Under constant load the list never drains, so served groups are also removed once they make up half of it.
     if (this.pending && 2 * this.#next < this.#ready.length) return
     this.#ready.splice(0, this.#next)

@@ -75,6 +75,7 @@ export class StaleReads implements TurnPart {
     }
     this.hasWork = this.#waiting.groups.size + this.#granted.length > 0
     if (this.hasWork) arm()
+    else this.#applied.drained()
   }
 
   #serve(read: StaleRead): void {

@@ -21,7 +21,7 @@ export class Remainder {
   lacksReplyRoom = false
   /** Whether the next command needs that growth from the workers' part of the reserve. */
   isMove = false
-  /** Whether the group has halted for lack of work. Its writes then get the maximum. */
+  /** Whether the group has halted for lack of work. Its commands then get the maximum. */
   isExpensive = false
   readonly #sessionId: Uint8Array
   readonly #first: number
@@ -50,10 +50,10 @@ export class Remainder {
   /** Records an attempt that has executed. Returns the size of the commands that got their result. */
   advance(results: Uint8Array, growth: number, halt: Halt | undefined): number {
     const from = this.results.count
-    const count = this.results.append(results)
+    const count = this.results.append(results, this.#commands.length)
     if (count > 0) this.neededGrowth = 0
     if (halt?.reason === 'growth') this.neededGrowth = halt.needed
-    if (halt?.reason !== 'order') this.lacksReplyRoom = halt?.reason === 'reply'
+    if (halt?.reason !== 'order') this.lacksReplyRoom = halt?.reason === 'reply' || halt?.isLargeRead === true
     if (count > 0 || halt?.reason === 'growth') this.isMove = halt?.isMove === true
     this.isExpensive ||= halt?.reason === 'work'
     if (halt?.reason !== 'order') this.#lastGrowth = Math.max(growth, 0)

@@ -4,6 +4,7 @@ import * as assert from 'uvu/assert'
 import { ErrorCode } from '../../../../../src/consensus/base/errors.ts'
 import { Budget, UNLIMITED } from '../../../../../src/consensus/execution/batch-execution.ts'
 import { encodeGroup } from '../../../../../src/consensus/execution/groups.ts'
+import type { StateMachine } from '../../../../../src/consensus/execution/machine.ts'
 import { ResultReader, Status } from '../../../../../src/consensus/execution/results.ts'
 import { realClock } from '../../../../../src/consensus/node/base/clock.ts'
 import { MaxAllowances } from '../../../../../src/consensus/node/base/max-allowances.ts'
@@ -13,6 +14,7 @@ import type { OwnedRead } from '../../../../../src/consensus/node/clients/reads/
 import { Reads } from '../../../../../src/consensus/node/clients/reads/reads.ts'
 import { getCommand } from '../../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../../src/store/key-value/machine.ts'
+import { MeteredMachine, type Needs, needing } from '../../../../support/machines/metered-machine.ts'
 import { suite } from '../../../../support/suite.ts'
 
 const test = suite('groups of reads')
@@ -21,7 +23,7 @@ const TURNS = 500
 const READS_PER_TURN = 10
 
 /** Reads, and what they have asked the core for since the last turn. */
-function openReads() {
+function openReads(machine: StateMachine = new KeyValueMachine()) {
   const opened = {
     asked: [] as readonly OwnedRead[],
     submit: (keys: readonly string[], respond: Respond) =>
@@ -38,7 +40,7 @@ function openReads() {
         executed: { vector: [] },
         peers: { floorMs: 0 },
       },
-      machine: new KeyValueMachine(),
+      machine,
       time: () => null,
       clock: realClock,
       arm: () => {},
@@ -113,6 +115,19 @@ test('a request submitted from the callback of an abandoned read is not abandone
   reads.abandon(ErrorCode.timeout, 'the process of the replica was paused during the request')
   assert.equal(outcomes, ['a unknown'])
   assert.is(reads.waiting, 1)
+})
+
+test('a small read does not wait for all the expensive reads before it', () => {
+  const opened = openReads(new MeteredMachine())
+  const served: string[] = []
+  const submit = (name: string, needs: Needs) =>
+    opened.reads.submit(encodeGroup([needing({ ...needs, reads: true })]), 0, null, () => served.push(name))
+  for (let i = 0; i < 10; i++) submit('expensive', { work: 20e6 })
+  submit('small', {})
+  opened.reads.turn()
+  for (const read of opened.asked) read.finished()
+  opened.reads.run(UNLIMITED)
+  assert.equal([served.indexOf('small'), served.length], [1, 11])
 })
 
 test.run()

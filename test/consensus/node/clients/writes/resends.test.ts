@@ -130,6 +130,17 @@ test('a write that needs more growth is resent once, and the client gets the res
   assert.equal(proposer.proposals.load.resends, { work: 0, reply: 0, growth: 1, order: 0 })
 })
 
+test('large reads that fail their trial are resent one at a time', () => {
+  const proposer = new Proposer()
+  proposer.log.replyRoom.hasReplyRoom = false
+  const large = { reads: true, reply: MIB / 2 }
+  for (let i = 0; i < 3; i++) proposer.submit([large], undefined, { acceptsLargeReplies: false })
+  for (let i = 0; i < 3; i++) proposer.step()
+  assert.equal([proposer.responses, proposer.inFlight.length], [[], 1])
+  assert.equal(proposer.drain(), ['applied', 'applied', 'applied'])
+  assert.is(proposer.instances, 6)
+})
+
 test('a pipeline at a full cluster takes one instance', () => {
   const proposer = new Proposer()
   proposer.room = 0
