@@ -225,17 +225,20 @@ for (const gapMs of [0, 2]) {
     }))
 }
 
-test('a client that does not read is disconnected if its open reads turn out to exceed the limit of the port', () =>
-  withSites(async (cluster) => {
-    const site = cluster.sites[2]
-    const connection = site.redis()
-    connection.stopReading()
-    const parts = [[['SETRANGE', 'k', MIB - 1, 'x']], ...times(300, () => [['GET', 'k']])]
-    const replies = send(cluster, connection, parts, 0.4)
-    await cluster.sleep(2000)
-    assert.not.ok(connection.isOpen)
-    await replies
-  }))
+test('a client that does not read is disconnected if its open reads turn out to exceed the memory budget', () =>
+  withSites(
+    async (cluster) => {
+      const site = cluster.sites[2]
+      const connection = site.redis()
+      connection.stopReading()
+      const parts = [[['SETRANGE', 'k', MIB - 1, 'x']], ...times(300, () => [['GET', 'k']])]
+      const replies = send(cluster, connection, parts, 0.4)
+      await cluster.sleep(2000)
+      assert.not.ok(connection.isOpen)
+      await replies
+    },
+    { clientBudgetBytes: 128 * MIB },
+  ))
 
 const LARGE_READS = times(40, () => [['LRANGE', 'list', '0', '-1']])
 
