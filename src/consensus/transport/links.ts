@@ -2,6 +2,7 @@ import { lookup } from 'node:dns/promises'
 import { type AddressInfo, isIP, isIPv6 } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { EpaxosError } from '../base/errors.ts'
+import { accepts } from '../system/accepts.ts'
 import type { HostAddress, LookUp } from './resolver.ts'
 
 /** Constants and helpers shared by both ends of a WebSocket link. */
@@ -48,18 +49,23 @@ export function peerUrl(address: string, scheme: 'ws' | 'wss' = 'ws'): string {
 
 /** A minimal type for a Node.js server, because users of this package may not have the types of Node.js. */
 interface Listener {
+  on(event: 'connection', accepted: () => void): unknown
   once(event: 'error', failed: () => void): unknown
   removeAllListeners(event: 'error'): unknown
-  listen(where: { readonly host: string; readonly port: number; readonly exclusive: true }, done: () => void): unknown
+  listen(where: Address & { readonly exclusive: true; readonly backlog: number }, done: () => void): unknown
   address(): unknown
 }
+
+/** The connections that may wait to be accepted. Beyond that, the system drops them, and they retry after seconds. */
+const BACKLOG = 4096
 
 /** Listens, and returns the port: the one that the system chose, for port 0. Rejects with code `configuration`. */
 export async function listen(server: Listener, { host, port }: Address): Promise<number> {
   const here = await listeningHost(host)
+  server.on('connection', () => accepts.count++)
   return await new Promise((resolve, reject) => {
     server.once('error', () => reject(cannotListen({ host, port })))
-    server.listen({ host: here, port, exclusive: true }, () => {
+    server.listen({ host: here, port, exclusive: true, backlog: BACKLOG }, () => {
       server.removeAllListeners('error')
       resolve((server.address() as AddressInfo).port)
     })

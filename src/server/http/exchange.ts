@@ -22,6 +22,14 @@ export type ContentType = (typeof ContentType)[keyof typeof ContentType]
 const MAX_WAITING = 32
 
 /**
+ * Node parses all requests of a chunk at once, and each takes kilobytes. So while the memory budget is spent, a request
+ * behind this many is refused, and ends its connection.
+ */
+const MAX_WAITING_WHILE_SPENT = 8
+
+const NO_PIPELINE_ROOM = new BadRequest(503, ErrorCode.busy, 'no memory for further pipelined requests')
+
+/**
  * A refused request or connection is drained for this long, and a request up to this many bytes: closing a socket with
  * unread data could reset the connection and discard the response.
  */
@@ -99,6 +107,10 @@ export class HttpConnection {
     reply.request.on('error', () => {})
     reply.response.on('error', () => {})
     if (this.#running === null) return this.#run(reply)
+    if (this.#waiting.length >= MAX_WAITING_WHILE_SPENT && this.budget.isSpent) {
+      stopParser(this.#socket)
+      return this.fail(NO_PIPELINE_ROOM)
+    }
     this.#waiting.push(reply)
     if (this.#waiting.length === MAX_WAITING) this.#socket.pause()
   }

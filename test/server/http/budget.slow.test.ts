@@ -1,5 +1,6 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { connect, type Socket } from 'node:net'
+import { text } from 'node:stream/consumers'
 import { setTimeout as pause, setImmediate as turn } from 'node:timers/promises'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
@@ -134,11 +135,21 @@ test('pipelined requests are bounded together, even within one turn', async () =
   subscribe('http.server.request.start', count)
   const each = 1800
   for (const socket of waiters) socket.write(head('GET /').repeat(each))
-  for (const socket of waiters) socket.resume()
-  await until(() => waiters.every(({ closed }) => closed) || parsed === each * waiters.length, 'the disconnections')
+  await until(() => parsed >= 9 * waiters.length, 'the first requests')
   others.close()
+  await assertServesSmallClients()
   unsubscribe('http.server.request.start', count)
-  assert.ok(parsed < (each * waiters.length) / 2, `${parsed} requests were parsed`)
+  assert.ok(parsed < 100, `${parsed} requests were parsed`)
+})
+
+test('while the budget is spent, a long pipeline gets its first responses and a refusal, and the rest does not run', async () => {
+  const others = budget().open(null)
+  others.take(LIMIT_BYTES / 2)
+  const [socket] = crowd(1, `${head('POST /kv/piped/increment', 'Content-Length: 1\r\n')}1`.repeat(100)) as [Socket]
+  const received = await text(socket)
+  others.close()
+  assert.equal(received.match(/(?<=HTTP\/1.1 )\d+/g), [...Array(9).fill('200'), '503'])
+  assert.is(await replicas.replica(0).get('piped'), '9')
 })
 
 test('a connection is not read while many of its requests wait', async () => {

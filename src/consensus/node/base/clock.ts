@@ -1,3 +1,5 @@
+import { accepts } from '../../system/accepts.ts'
+
 /**
  * The clock and timers of a replica. Implementations: {@link realClock}, the simulator's, and that of
  * `testCluster`. A scheduled action never runs before the call returns.
@@ -9,6 +11,8 @@ export interface Clock {
   wall(): number
   /** The CPU time that this process has used, in ms. It stands still while the process is paused. */
   cpu(): number
+  /** The number of connections that the event loop has accepted. Absent without a real network. */
+  accepted?(): number
   /** Runs `action` after the event loop has processed pending I/O. */
   soon(action: () => void): void
   after(ms: number, action: () => void): void
@@ -26,6 +30,7 @@ export const realClock: Clock = {
     const { user, system } = process.cpuUsage()
     return (user + system) / 1000
   },
+  accepted: () => accepts.count,
   soon: setImmediate,
   after: (ms, action) => {
     // A deadline may have passed already, and Node.js 24 prints a warning for a negative delay.

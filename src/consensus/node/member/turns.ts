@@ -7,6 +7,7 @@ import type { Clock } from '../base/clock.ts'
 import type { TurnPart } from '../base/turn-part.ts'
 import { turnBudget } from '../checkpoints/slices.ts'
 import type { OwnedRead } from '../clients/reads/read-groups.ts'
+import { AcceptShare } from './accept-share.ts'
 import type { EpochEnd } from './epoch-end.ts'
 import { LongCommands, WAS_BUSY } from './long-commands.ts'
 import type { MemberParts } from './member-parts.ts'
@@ -41,6 +42,7 @@ export class Turns {
   readonly #readBudget: Budget
   /** Servers that flush their responses after each turn. */
   readonly #servers = new Set<() => void>()
+  readonly #accepts: AcceptShare
   #armed = false
   #turning = false
   /** A turn for the brief deadline of the core is scheduled. */
@@ -53,6 +55,7 @@ export class Turns {
     this.#clock = clock
     this.#epochEnd = epochEnd
     this.#parts = parts
+    this.#accepts = new AcceptShare(clock)
     this.pace = new Pace({
       clock,
       core,
@@ -151,6 +154,7 @@ export class Turns {
   }
 
   readonly #armedTurn = (): void => {
+    if (this.#accepts.mustWait()) return this.#clock.soon(this.#armedTurn)
     this.#armed = false
     this.turn()
   }
@@ -176,6 +180,7 @@ export class Turns {
       member.fail(error as Error)
     }
     this.#turning = false
+    if (this.#armed) this.#accepts.turned(nowMs)
   }
 
   /** The protocol part of a turn: sends and executes. A suspended or frozen member skips it. */
