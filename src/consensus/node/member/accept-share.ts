@@ -1,33 +1,41 @@
 import type { Clock } from '../base/clock.ts'
 
-/** The longest wait of a turn, however long the one before it took. */
-const MAX_WAIT_MS = 25
+/** The longest wait of a turn, however long the ones before it took. */
+const MAX_WAIT_MS = 50
 
 /**
- * Lets a saturated replica accept connections. Its turns would otherwise fill each iteration of the event loop, in which
- * a port accepts only one connection, and a health check would wait for many seconds behind a crowd. So while each
- * iteration accepts a connection, the next turn waits, for at most as long as the last one took.
+ * Lets a saturated replica accept connections. Its turns would otherwise fill each iteration of the event loop, in
+ * which a port accepts only one connection, and a health check would wait for many seconds behind a crowd. So while
+ * each iteration accepts a connection, turns wait, for at most as long as those of the last iteration took.
  */
 export class AcceptShare {
+  /** Whether no turn may run in this iteration. */
+  isWaiting = false
   readonly #clock: Pick<Clock, 'now' | 'accepted'>
   #accepted = 0
+  /** The time of the turns since the last {@link update}. */
+  #turnsMs = 0
   #untilMs = 0
 
   constructor(clock: Pick<Clock, 'now' | 'accepted'>) {
     this.#clock = clock
   }
 
-  /** Whether a turn should wait for the next iteration. Call it once per iteration. */
-  mustWait(): boolean {
+  /** Updates {@link isWaiting}. Call it once per iteration, for as long as a turn is due. */
+  update(): void {
     const accepted = this.#clock.accepted?.() ?? 0
-    if (accepted === this.#accepted) return false
+    if (accepted === this.#accepted) this.isWaiting = false
+    else {
+      const nowMs = this.#clock.now()
+      if (!this.isWaiting) this.#untilMs = nowMs + Math.min(this.#turnsMs, MAX_WAIT_MS)
+      this.isWaiting = nowMs < this.#untilMs
+    }
     this.#accepted = accepted
-    return this.#clock.now() < this.#untilMs
+    this.#turnsMs = 0
   }
 
   /** Notes the end of a turn that began at this time. */
   turned(startMs: number): void {
-    const nowMs = this.#clock.now()
-    this.#untilMs = nowMs + Math.min(nowMs - startMs, MAX_WAIT_MS)
+    this.#turnsMs += this.#clock.now() - startMs
   }
 }

@@ -60,8 +60,10 @@ export class Turns {
       clock,
       core,
       parts,
-      turn: () => this.turn(),
-      poll: () => this.poll(),
+      turn: () => this.tryTurn(),
+      poll: () => {
+        if (!this.#accepts.isWaiting) this.poll()
+      },
       isPaused: () => member.suspended || member.isFrozen,
     })
     this.#turnParts = parts.filter((part) => part.turn !== undefined) as WithMethod<'turn'>[]
@@ -150,13 +152,19 @@ export class Turns {
 
   readonly #briefTurn = (): void => {
     this.#isBrief = false
-    if (this.#member.core.briefMs > 0) this.turn()
+    if (this.#member.core.briefMs > 0) this.tryTurn()
   }
 
   readonly #armedTurn = (): void => {
-    if (this.#accepts.mustWait()) return this.#clock.soon(this.#armedTurn)
+    this.#accepts.update()
+    if (this.#accepts.isWaiting) return this.#clock.soon(this.#armedTurn)
     this.#armed = false
     this.turn()
+  }
+
+  /** Like {@link turn}, unless one is scheduled and waits for connections to be accepted. */
+  tryTurn(): void {
+    if (!this.#accepts.isWaiting) this.turn()
   }
 
   /** Runs a turn now, unless one is already running. */

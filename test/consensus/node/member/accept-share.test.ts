@@ -11,7 +11,8 @@ function iterations(turnMs: number, waiting: number): number {
   share.turned(0)
   for (let count = 0; ; count++, nowMs++) {
     if (accepted < waiting) accepted++
-    if (!share.mustWait()) return count
+    share.update()
+    if (!share.isWaiting) return count
   }
 }
 
@@ -20,7 +21,7 @@ test('a turn waits only while connections are accepted', () => {
 })
 
 test('a turn waits at most as long as the last one took, and briefly even after a long command', () => {
-  assert.equal([iterations(10, 1000), iterations(2000, 1000)], [10, 25])
+  assert.equal([iterations(10, 1000), iterations(2000, 1000)], [10, 50])
 })
 
 test.run()
