@@ -145,6 +145,7 @@ export class ReplicaRun {
     this.releases = new ReleaseWatch(world, this.process, this.machine, () => handlers.reached('loads'))
     const demanding = this.machine instanceof DemandingMachine ? this.machine : null
     if (demanding !== null) demanding.host = hostOf(world, this)
+    let hasFailed = false
     this.runner = new EpochRunner({
       identity,
       epochStart: newest?.start ?? null,
@@ -186,7 +187,10 @@ export class ReplicaRun {
       ...(options.changes !== undefined && { backlogLimitBytes: options.changes.backlogLimitBytes }),
       ...(options.upgrades !== undefined && { upgradeAfterMs: options.upgrades.afterMs }),
       ...(newcomer !== null && { bootstrapGuard: newcomer }),
-      failed: (error) => handlers.stopped(error),
+      failed: (error) => {
+        hasFailed = true
+        handlers.stopped(error)
+      },
     })
     pressBudget(world, this.runner.budget, this.process, stream(options.seed, `budget ${id} ${number}`))
     const { requests } = this.runner
@@ -198,7 +202,8 @@ export class ReplicaRun {
     if (members !== null && !this.runner.isLeaving) this.#begin(this.runner.member)
     this.process.afterwards = () => {
       this.#watch.check()
-      demanding?.checkNoBatch('the end of a turn')
+      // The contract lets a failure leave a batch open.
+      if (!hasFailed) demanding?.checkNoBatch('the end of a turn')
     }
   }
 
