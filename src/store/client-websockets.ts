@@ -61,6 +61,15 @@ const SEND_BELOW_BYTES = 64 << 10
 /** An idle client is pinged first; its connection is closed if it stays silent for this long. */
 const SILENT_CLIENT_MS = 32_000
 
+/**
+ * After handling messages for this long, the port defers the others to the next iterations of the event loop. A crowd
+ * would otherwise make one iteration last for seconds, in which no peer is heard and no connection is accepted.
+ */
+const INPUT_MS = 10
+
+/** One message of up to this size per connection and iteration is never deferred, so small clients pass the crowd. */
+const SMALL_MESSAGE_BYTES = 512
+
 const ORDERED: Requester = { acceptsLargeReplies: false, stream: 'session' }
 
 const OVER_LIMIT = new EpaxosError(ErrorCode.busy, 'too many requests or unread responses in flight for this client')
@@ -112,6 +121,9 @@ class ClientConnection {
   unsentBytes = 0
   /** The memory of an incomplete message, and the room that is reserved for its next chunks. */
   inputBytes = 0
+  /** The messages that wait for a later iteration of the event loop, and their memory. They pause the socket. */
+  deferred: Uint8Array[] = []
+  deferredBytes = 0
   /** The bytes in the socket's own buffer, when they were last counted. */
   bufferedBytes = 0
   /** Lets the replica drop the waiting reads of a client that has gone. */
@@ -128,9 +140,15 @@ class ClientConnection {
   count(): void {
     const { holder, parts, unsent } = this
     const outputBytes = this.unsentBytes + (parts.length + unsent.length) * BUFFER_OVERHEAD_BYTES + this.bufferedBytes
-    const more = CONNECTION_BYTES + this.inputBytes + this.inFlightBytes + outputBytes - holder.bytes
+    const inputBytes = this.inputBytes + this.deferredBytes
+    const more = CONNECTION_BYTES + inputBytes + this.inFlightBytes + outputBytes - holder.bytes
     if (more > 0) holder.take(more)
     else holder.release(-more)
+  }
+
+  /** Reads from the socket again, unless messages are deferred or a reservation waits. */
+  resume(): void {
+    if (this.deferred.length === 0 && !this.holder.isWaiting) this.socket?.resume?.()
   }
 }
 
@@ -146,6 +164,12 @@ export class ClientWebSockets {
   readonly #runtime: Runtime
   readonly #connections = new Set<ClientConnection>()
   #connectionsToFlush: ClientConnection[] = []
+  /** The connections with deferred messages. They take turns, with one message each. */
+  readonly #deferring = new Set<ClientConnection>()
+  /** The time spent on messages since the port last yielded, in ms. */
+  #inputMs = 0
+  /** The connections whose small message has passed since the port began to yield; null while it does not. */
+  #passed: Set<ClientConnection> | null = null
   /** The client URLs last sent to all admitted clients. */
   #sentUrls: readonly string[]
   /** The number of connections dropped for a protocol violation, a failed handshake, or the memory budget. */
@@ -228,7 +252,7 @@ export class ClientWebSockets {
     const onGranted = () => {
       connection.inputBytes = partialBytes === 0 ? 0 : connection.inputBytes + lackingBytes
       connection.count()
-      connection.socket?.resume?.()
+      connection.resume()
     }
     if (holder.reserve(lackingBytes, onGranted)) return onGranted()
     connection.socket?.pause?.()
@@ -240,8 +264,38 @@ export class ClientWebSockets {
   #onMessage(connection: ClientConnection, bytes: Uint8Array, binary: boolean): void {
     // The requests of the message count instead.
     connection.inputBytes = 0
+    if (!binary) return this.#drop(connection, 'invalid WebSocket message: must be binary, got text')
+    const passed = this.#passed
+    if (passed === null) return this.#handle(connection, bytes)
+    if (bytes.length <= SMALL_MESSAGE_BYTES && connection.deferred.length === 0 && !passed.has(connection)) {
+      passed.add(connection)
+      return this.#handle(connection, bytes)
+    }
+    connection.deferred.push(bytes.slice())
+    connection.deferredBytes += bytes.length + BUFFER_OVERHEAD_BYTES
+    this.#deferring.add(connection)
+    connection.socket?.pause?.()
+    connection.count()
+  }
+
+  readonly #handleDeferred = (): void => {
+    this.#inputMs = 0
+    this.#passed = null
+    for (const connection of this.#deferring) {
+      const bytes = connection.deferred.shift() as Uint8Array
+      connection.deferredBytes -= bytes.length + BUFFER_OVERHEAD_BYTES
+      this.#deferring.delete(connection)
+      if (connection.deferred.length > 0) this.#deferring.add(connection)
+      connection.count()
+      this.#handle(connection, bytes)
+      connection.resume()
+      if (this.#passed !== null) return
+    }
+  }
+
+  #handle(connection: ClientConnection, bytes: Uint8Array): void {
+    const startMs = this.#runtime.now()
     try {
-      if (!binary) throw new EpaxosError(ErrorCode.malformed, 'invalid WebSocket message: must be binary, got text')
       decodeFromClient(bytes, (message) => this.#onClientMessage(connection, message))
     } catch (error) {
       if (!(error instanceof EpaxosError)) throw error
@@ -249,6 +303,10 @@ export class ClientWebSockets {
     }
     // Flushes immediate responses: refusals and most stale reads. The others are sent at the end of their turn.
     this.flush()
+    this.#inputMs += this.#runtime.now() - startMs
+    if (this.#inputMs < INPUT_MS || this.#passed !== null) return
+    this.#passed = new Set()
+    this.#runtime.soon(this.#handleDeferred)
   }
 
   #onClientMessage(connection: ClientConnection, message: FromClient): void {
@@ -447,6 +505,8 @@ export class ClientWebSockets {
     connection.unsubscribe()
     this.#connections.delete(connection)
     if (connection.stage !== 'admitted') this.#endHandshake(connection)
+    this.#deferring.delete(connection)
+    connection.deferred = []
     connection.parts = []
     connection.unsent = []
   }

@@ -142,7 +142,7 @@ test('pipelined requests are bounded together, even within one turn', async () =
   assert.ok(parsed < 100, `${parsed} requests were parsed`)
 })
 
-test('while the budget is spent, a long pipeline gets its first responses and a refusal, and the rest does not run', async () => {
+test('while the budget is spent, a long pipeline gets a refusal after its first responses, and ends', async () => {
   const others = budget().open(null)
   others.take(LIMIT_BYTES / 2)
   const [socket] = crowd(1, `${head('POST /kv/piped/increment', 'Content-Length: 1\r\n')}1`.repeat(100)) as [Socket]

@@ -315,7 +315,7 @@ function mergeSample(before: ClockSample | null, sample: Measurement): ClockSamp
   const errorMs = (sample.tripMs - shortestMs) / 2
   const wallMs = Math.min(Math.max(before.wallMs, sample.wallMs - errorMs), sample.wallMs + errorMs)
   // The first heartbeats after a silence may be imprecise: they were queued, or a slew distorts their round trip. They
-  // would confirm the old offset whatever the clocks have done, so they are used only if no precise one follows in time.
+  // would confirm the old offset whatever the clocks have done, so they count only if no precise one follows in time.
   const delayedMs = sample.atMs - before.atMs > FRESH_MS ? sample.atMs + FRESH_MS : before.usableMs
   const usableMs = errorMs <= NOISE_MS ? atOnce : delayedMs
   return { ...sample, wallMs, trips: before.trips + 1, shortestMs, usableMs }
