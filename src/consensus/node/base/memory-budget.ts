@@ -380,6 +380,8 @@ export class MemoryBudget {
       const { wanted, onGranted } = account
       this.#admit(account, queue, wanted)
       onGranted()
+      // A large reply takes long to build, and small requests need several iterations of the event loop.
+      if (queue === this.#replies) return this.#grantSoon()
     }
   }
 

@@ -6,15 +6,15 @@ const MAX_WAIT_MS = 50
 /**
  * Lets a saturated replica accept connections. Its turns would otherwise fill each iteration of the event loop, in
  * which a port accepts only one connection, and a health check would wait for many seconds behind a crowd. So while
- * each iteration accepts a connection, turns wait, for at most as long as those of the last iteration took.
+ * each iteration accepts a connection, turns wait, for at most as long as the last ones took with all that followed.
  */
 export class AcceptShare {
   /** Whether no turn may run in this iteration. */
   isWaiting = false
   readonly #clock: Pick<Clock, 'now' | 'accepted'>
   #accepted = 0
-  /** The time of the turns since the last {@link update}. */
-  #turnsMs = 0
+  /** When the first turn since the last {@link update} began, in ms; null if there was none. */
+  #busySinceMs: number | null = null
   #untilMs = 0
 
   constructor(clock: Pick<Clock, 'now' | 'accepted'>) {
@@ -27,15 +27,15 @@ export class AcceptShare {
     if (accepted === this.#accepted) this.isWaiting = false
     else {
       const nowMs = this.#clock.now()
-      if (!this.isWaiting) this.#untilMs = nowMs + Math.min(this.#turnsMs, MAX_WAIT_MS)
+      if (!this.isWaiting) this.#untilMs = nowMs + Math.min(nowMs - (this.#busySinceMs ?? nowMs), MAX_WAIT_MS)
       this.isWaiting = nowMs < this.#untilMs
     }
     this.#accepted = accepted
-    this.#turnsMs = 0
+    this.#busySinceMs = null
   }
 
-  /** Notes the end of a turn that began at this time. */
+  /** Notes a turn that began at this time, and that has left work for another one. */
   turned(startMs: number): void {
-    this.#turnsMs += this.#clock.now() - startMs
+    this.#busySinceMs ??= startMs
   }
 }
