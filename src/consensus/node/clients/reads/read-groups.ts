@@ -69,7 +69,8 @@ export class StateRead implements OwnedRead {
   readonly turn: number
   readonly everything: boolean
   done = false
-  readonly #group: ReadGroup
+  /** The groups that wait for it. They are dropped when it is done: a served group refers to its client's reply. */
+  #group: ReadGroup | null
   #others: ReadGroup[] | null = null
   readonly #ready: ReadGroup[]
 
@@ -97,13 +98,14 @@ export class StateRead implements OwnedRead {
   }
 
   get wanted(): boolean {
-    return this.#group.open || (this.#others?.some(({ open }) => open) ?? false)
+    return this.#group?.open === true || (this.#others?.some(({ open }) => open) ?? false)
   }
 
   finished(): void {
     this.done = true
-    this.#finish(this.#group)
+    if (this.#group !== null) this.#finish(this.#group)
     if (this.#others !== null) for (const group of this.#others) this.#finish(group)
+    this.#group = this.#others = null
   }
 
   #finish(group: ReadGroup): void {

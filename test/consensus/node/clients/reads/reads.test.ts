@@ -117,6 +117,22 @@ test('a request submitted from the callback of an abandoned read is not abandone
   assert.is(reads.waiting, 1)
 })
 
+test('a served group is not retained through its key, which would retain the reply of its client', async () => {
+  setFlagsFromString('--expose-gc')
+  const opened = openReads()
+  const clients = [0, 1].map(() => {
+    const respond = () => {}
+    opened.submit(['a'], respond)
+    return new WeakRef(respond)
+  })
+  opened.reads.turn()
+  for (const read of opened.asked) read.finished()
+  opened.reads.run(UNLIMITED)
+  await new Promise(setImmediate)
+  runInNewContext('gc')()
+  assert.equal([opened.asked.length, ...clients.map((client) => client.deref())], [1, undefined, undefined])
+})
+
 test('a small read does not wait for all the expensive reads before it', () => {
   const opened = openReads(new MeteredMachine())
   const served: string[] = []
