@@ -115,3 +115,17 @@ export function fromLatin1(text: string): Uint8Array {
 export function isBytes(given: unknown): given is Uint8Array {
   return ArrayBuffer.isView(given) && (given as Uint8Array).BYTES_PER_ELEMENT === 1
 }
+
+/** A buffer above this size is large. */
+const LARGE_BYTES = 8 << 20
+
+/** From this size, the allocator of glibc maps each buffer separately, whatever it has adapted its threshold to. */
+const MAPPED_BYTES = 32 << 20
+
+/**
+ * Returns a zeroed buffer of at least this length, for results and replies. A large one is mapped, so it takes memory
+ * only as far as it is written, and returns that to the system when it is freed. In the allocator's heap it would not.
+ */
+export function transientBuffer(minLength: number): Uint8Array<ArrayBuffer> {
+  return new Uint8Array(minLength > LARGE_BYTES ? Math.max(minLength, MAPPED_BYTES) : minLength)
+}

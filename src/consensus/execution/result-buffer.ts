@@ -1,6 +1,6 @@
 import { isRange } from '../engine/footprint.ts'
 import { type Allowance, type Excess, NO_LIMITS, RESOURCES, type Resource } from './allowance.ts'
-import { copyBytes, writeU32 } from './bytes.ts'
+import { copyBytes, transientBuffer, writeU32 } from './bytes.ts'
 
 /** The empty result. */
 export const NOTHING: Uint8Array = new Uint8Array(0)
@@ -204,7 +204,7 @@ export class ResultBuffer {
   }
 
   #grow(minSize: number): void {
-    const larger = new Uint8Array(Math.max(2 * this.all.length, minSize))
+    const larger = transientBuffer(Math.max(2 * this.all.length, minSize))
     larger.set(this.all.subarray(0, this.end))
     this.all = larger
   }

@@ -1,4 +1,4 @@
-import { copyBytes, latin1 } from '../../consensus/execution/bytes.ts'
+import { copyBytes, latin1, transientBuffer } from '../../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { meter } from '../base/meter.ts'
 
@@ -248,7 +248,7 @@ export class RespWriter {
     if (this.#end + size <= this.#bytes.length) return
     const length = Math.max(2 * this.#bytes.length, this.#end + size)
     const spare = length > KEPT_BYTES ? this.#spare?.deref() : undefined
-    const larger = spare !== undefined && spare.length >= length ? spare : new Uint8Array(length)
+    const larger = spare !== undefined && spare.length >= length ? spare : transientBuffer(length)
     if (spare !== undefined) this.#spare = null
     larger.set(this.written)
     this.#bytes = larger

@@ -1,3 +1,4 @@
+import { transientBuffer } from '../../../consensus/execution/bytes.ts'
 import type { GroupResponse } from '../../../consensus/node/base/requests.ts'
 import type { PutBacks } from '../blocking/put-backs.ts'
 import type { PlanGroup } from '../planning/group.ts'
@@ -28,7 +29,10 @@ export class Flight {
 
 /** Returns a response that stays valid after its callback has returned. */
 export function retained(response: GroupResponse): GroupResponse {
-  return response.outcome === 'done' ? { ...response, results: response.results.slice() } : response
+  if (response.outcome !== 'done') return response
+  const results = transientBuffer(response.results.length).subarray(0, response.results.length)
+  results.set(response.results)
+  return { ...response, results }
 }
 
 /**
