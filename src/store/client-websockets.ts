@@ -45,6 +45,13 @@ export const MAX_IN_FLIGHT_BYTES = 16 << 20
 /** Replaces {@link MAX_IN_FLIGHT_BYTES} while the memory budget is spent. A single request may be larger. */
 const SPENT_IN_FLIGHT_BYTES = 256 << 10
 
+/**
+ * For this long after the replica has refused a request as `busy`, the clients share this many requests in flight
+ * equally. Those that do not slow down would otherwise fill each gap in its queue, and lock all others out.
+ */
+const OVERLOAD_MS = 2000
+const OVERLOAD_REQUESTS = 512
+
 /** The memory of a request in flight, and of an unsent response or frame, in addition to its size. */
 const REQUEST_OVERHEAD_BYTES = 1024
 const BUFFER_OVERHEAD_BYTES = 128
@@ -114,6 +121,7 @@ class ClientConnection {
   /** Unsubscribes from changes of the connection's user. */
   unsubscribe = () => {}
   inFlightBytes = 0
+  inFlightRequests = 0
   /** The encoded responses of this turn. */
   parts: Uint8Array[] = []
   /** Frames not yet written to the socket. */
@@ -170,6 +178,9 @@ export class ClientWebSockets {
   #inputMs = 0
   /** The connections whose small message has passed since the port began to yield; null while it does not. */
   #passed: Set<ClientConnection> | null = null
+  /** The connections that have requests in flight, and until when each gets only its share, in ms. */
+  #activeConnections = 0
+  #overloadedUntilMs = 0
   /** The client URLs last sent to all admitted clients. */
   #sentUrls: readonly string[]
   /** The number of connections dropped for a protocol violation, a failed handshake, or the memory budget. */
@@ -407,7 +418,7 @@ export class ClientWebSockets {
       if (min !== '') readToken(min, this.#replica.clusterId ?? '')
       const maxBytes = this.#replica.budget.isSpent ? SPENT_IN_FLIGHT_BYTES : MAX_IN_FLIGHT_BYTES
       const unread = consistency === 'log' ? 0 : connection.unsentBytes
-      if (connection.inFlightBytes >= maxBytes || unread > maxBytes) throw OVER_LIMIT
+      if (connection.inFlightBytes >= maxBytes || unread > maxBytes || this.#exceedsShare(connection)) throw OVER_LIMIT
     } catch (error) {
       const { code, message } = error as EpaxosError
       return this.#enqueue(connection, encodeNotDone(id, 'refused', code, message))
@@ -415,12 +426,21 @@ export class ClientWebSockets {
     connection.inFlightBytes += cost
     connection.count()
     if (connection.socket === null) return
+    if (connection.inFlightRequests++ === 0) this.#activeConnections++
     const respond = (response: GroupResponse): void => {
       connection.inFlightBytes -= cost
+      if (--connection.inFlightRequests === 0) this.#activeConnections--
+      if (response.outcome === 'refused' && response.code === ErrorCode.busy)
+        this.#overloadedUntilMs = this.#runtime.now() + OVERLOAD_MS
       this.#respond(connection, request, response)
     }
     if (consistency === 'log') connection.principal.submit(group, respond, ordered ? ORDERED : undefined)
     else connection.principal.read(group, consistency, respond, min, connection.reader)
+  }
+
+  #exceedsShare({ inFlightRequests }: ClientConnection): boolean {
+    const isAbove = inFlightRequests * this.#activeConnections >= OVERLOAD_REQUESTS
+    return isAbove && this.#runtime.now() < this.#overloadedUntilMs
   }
 
   #respond(connection: ClientConnection, { id, consistency, min, tokens }: Request, response: GroupResponse): void {

@@ -4,50 +4,98 @@ import { encodeHello, encodeRequest } from '../../src/consensus/codec/client.ts'
 import { CLIENT_VERSION } from '../../src/consensus/codec/primitives/limits.ts'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { SILENT } from '../../src/consensus/node/base/logger.ts'
+import type { Respond } from '../../src/consensus/node/base/requests.ts'
+import { BUSY } from '../../src/consensus/node/clients/writes/proposer.ts'
 import { type Authenticator, ClientWebSockets } from '../../src/store/client-websockets.ts'
 import { putCommand } from '../../src/store/encoding/commands.ts'
-import { storeRequestsOf } from '../../src/store/requests.ts'
+import { type StoreRequests, storeRequestsOf } from '../../src/store/requests.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
 import { suite } from '../support/suite.ts'
 
-const test = suite('the input of client WebSockets')
+const test = suite('fairness between client WebSockets')
 
-test('a crowd gets 10 ms of each iteration, in turns and in order, and a small client passes it', async () => {
-  const replicas = await Replicas.open({ count: 1 })
-  let nowMs = 0
-  const due: (() => void)[] = []
-  const submitted: string[] = []
-  const paused = new Set<string>()
-  const submit = (group: Uint8Array) => {
-    submitted.push(/[a-z]\d/.exec(Buffer.from(group).toString('latin1'))?.[0] as string)
-    nowMs += 5
+/** A port on a virtual clock, whose requests get a response only from the test. */
+class Port {
+  nowMs = 0
+  /** The time that each request takes to submit. */
+  requestMs = 0
+  /** The keys of the submitted requests, and their callbacks. */
+  readonly submitted: string[] = []
+  readonly responders: Respond[] = []
+  readonly paused = new Set<string>()
+  readonly due: (() => void)[] = []
+  readonly webSockets: ClientWebSockets
+
+  constructor(replica: StoreRequests) {
+    const submit = (group: Uint8Array, respond: Respond) => {
+      this.submitted.push(/[a-z]\d+(?=-)/.exec(Buffer.from(group).toString('latin1'))?.[0] as string)
+      this.responders.push(respond)
+      this.nowMs += this.requestMs
+    }
+    const accounts = { isOpen: true, anonymous: { submit }, onInvalidated: () => () => {} } as unknown as Authenticator
+    const runtime = {
+      ...systemRuntime,
+      now: () => this.nowMs,
+      soon: (action: () => void) => void this.due.push(action),
+    }
+    this.webSockets = new ClientWebSockets(replica, accounts, null, SILENT, runtime)
   }
-  const accounts = { isOpen: true, anonymous: { submit }, onInvalidated: () => () => {} } as unknown as Authenticator
-  const runtime = { ...systemRuntime, now: () => nowMs, soon: (action: () => void) => void due.push(action) }
-  const port = new ClientWebSockets(storeRequestsOf(replicas.replica(0)), accounts, null, SILENT, runtime)
-  const connect = (name: string) => {
+
+  /** Returns a function that sends this many writes of this size, to the keys NAME1, NAME2 and so on. */
+  connect(name: string): (count: number, bytes: number) => void {
     const ignored = { send() {}, markAuthenticated() {}, end() {}, close() {} }
-    const flow = { pause: () => void paused.add(name), resume: () => void paused.delete(name) }
-    const events = port.opened({ remoteAddress: '', bufferedBytes: 0, ...ignored, ...flow })
+    const flow = { pause: () => void this.paused.add(name), resume: () => void this.paused.delete(name) }
+    const events = this.webSockets.opened({ remoteAddress: '', bufferedBytes: 0, ...ignored, ...flow })
     events.message(encodeHello({ version: CLIENT_VERSION, proof: new Uint8Array(0) }), true)
-    return (id: number, bytes: number) =>
-      events.message(encodeRequest(id, encodeGroup([putCommand(`${name}${id}`, '-'.repeat(bytes))])), true)
+    return (count, bytes) => {
+      for (let id = 1; id <= count; id++)
+        events.message(encodeRequest(id, encodeGroup([putCommand(`${name}${id}`, '-'.repeat(bytes))])), true)
+    }
   }
-  const iteration = () => {
-    for (const action of due.splice(0)) action()
-    return submitted.splice(0).join(' ')
+
+  /** Runs the next iteration of the event loop, and returns the keys that were submitted since the last one. */
+  iteration(): string {
+    for (const action of this.due.splice(0)) action()
+    return this.submitted.splice(0).join(' ')
   }
+}
+
+async function withPort(body: (port: Port) => void): Promise<void> {
+  const replicas = await Replicas.open({ count: 1 })
+  const port = new Port(storeRequestsOf(replicas.replica(0)))
   try {
-    const [a, b, small] = [connect('a'), connect('b'), connect('s')]
-    for (const send of [a, b]) for (const id of [1, 2, 3, 4]) send(id, 1000)
-    for (const id of [1, 2]) small(id, 1)
-    assert.equal([submitted.splice(0).join(' '), [...paused]], ['a1 a2 s1', ['a', 'b', 's']])
-    assert.equal([iteration(), iteration(), iteration(), iteration()], ['a3 b1', 's2 a4', 'b2 b3', 'b4'])
-    assert.equal([due.length, paused.size], [0, 0])
+    body(port)
   } finally {
-    port.close()
+    port.webSockets.close()
     await replicas.close()
   }
-})
+}
+
+test('a crowd gets 10 ms of each iteration, in turns and in order, and a small client passes it', () =>
+  withPort((port) => {
+    port.requestMs = 5
+    const [a, b, small] = [port.connect('a'), port.connect('b'), port.connect('s')]
+    a(4, 1000)
+    b(4, 1000)
+    small(2, 1)
+    assert.equal([port.submitted.splice(0).join(' '), [...port.paused]], ['a1 a2 s1', ['a', 'b', 's']])
+    const iterations = Array.from({ length: 4 }, () => port.iteration())
+    assert.equal(iterations, ['a3 b1', 's2 a4', 'b2 b3', 'b4'])
+    assert.equal([port.due.length, port.paused.size], [0, 0])
+  }))
+
+test('for two seconds after a refusal as busy, no client has more than its share of the requests in flight', () =>
+  withPort((port) => {
+    const [a, b] = [port.connect('a'), port.connect('b')]
+    const admitted = (send: typeof a) => {
+      send(600, 1)
+      return port.submitted.splice(0).length
+    }
+    assert.is(admitted(a), 600)
+    port.responders[0]?.(BUSY)
+    assert.equal([admitted(a), admitted(b)], [0, 256])
+    port.nowMs += 2000
+    assert.is(admitted(a), 600)
+  }))
 
 test.run()
