@@ -380,16 +380,17 @@ export class BatchExecution {
       return 0
     }
     const mayResend = reads.isShort && this.#isRepeatable
-    const isTrial = mayResend || reads.isSpent || results.isFull
-    const allowance = isTrial ? reads.trialOf(account.forRead(), reservedBytes, mayResend) : account.forRead()
+    const isTrial = mayResend || reads.isSpent || results.missing !== null
+    const allowance = account.forRead()
+    const trial = isTrial ? reads.trialOf(allowance, reservedBytes, mayResend) : null
     results.limitGroup(account.maxResultBytes + account.writtenBytes)
-    const work = results.read(this.#machine, this.#bytes, commandStart, commandEnd, allowance, reservedBytes, isTrial)
+    const work = results.read(this.#machine, this.#bytes, commandStart, commandEnd, allowance, reservedBytes, trial)
     account.drawRead(work)
     reads.work += work
     if (results.hasFailedTrial) {
       results.hasFailedTrial = false
       this.#defersReads = mayResend
-      results.add(mayResend ? Status.deferred : Status.crowded, NOTHING)
+      results.add(mayResend ? Status.deferred : (results.missing ?? Status.crowded), NOTHING)
     }
     return work
   }

@@ -88,8 +88,8 @@ export class ResultWriter {
   profiles: unknown[] | null = null
   /** Whether a read of the current group has failed its trial. */
   hasFailedTrial = false
-  /** Whether a result of the current group did not fit, or one of an earlier group did not fit into the instance. */
-  isFull = false
+  /** The status of the last result that did not fit into the current group, or into the instance; null for none. */
+  missing: typeof Status.omitted | typeof Status.crowded | null = null
   #isCrowded = false
   readonly #out = new ResultBuffer()
   #groupStart = 0
@@ -117,7 +117,7 @@ export class ResultWriter {
     out.clear(out.end)
     this.#count = 0
     this.hasFailedTrial = false
-    this.isFull = this.#isCrowded
+    this.missing = this.#isCrowded ? Status.crowded : null
   }
 
   /** Changes the limit that {@link beginGroup} has set. */
@@ -171,7 +171,7 @@ export class ResultWriter {
    * nor stop the replica, unless an invariant is violated.
    *
    * @param reservedBytes a result of this size fits, however large the other results are
-   * @param isTrial a read that exceeds the allowance gets no result, and sets {@link hasFailedTrial}
+   * @param trial a smaller allowance: a read that exceeds it gets no result, and sets {@link hasFailedTrial}
    */
   read(
     machine: Pick<StateMachine, 'apply'>,
@@ -180,18 +180,19 @@ export class ResultWriter {
     end: number,
     allowance: Allowance = NO_LIMITS,
     reservedBytes = 0,
-    isTrial = false,
+    trial: Allowance | null = null,
   ): number {
     const maxBytes = Math.max(this.budget, reservedBytes)
-    const out = this.begin(isTrial ? Math.min(maxBytes, allowance.reply) : maxBytes)
+    const out = this.begin(trial === null ? maxBytes : Math.min(maxBytes, trial.reply))
     const { budget } = out
-    out.allow(allowance, true)
+    out.allow(trial ?? allowance, true, allowance.work)
     let work = 0
     try {
       callApply(machine, bytes, start, end, out)
       // The cost is at least the bytes of the result, including dropped ones up to the budget.
       work = Math.max(Math.min(out.written, budget), out.work)
-      if (isTrial && (out.excess !== null || !out.fits)) {
+      const lacking = out.excess?.resource
+      if (trial !== null && (lacking === undefined ? !out.fits : trial[lacking] < allowance[lacking])) {
         this.cancel()
         this.hasFailedTrial = true
       } else if (out.excess === null && !out.isHalted) this.end(Status.applied)
@@ -261,8 +262,8 @@ export class ResultWriter {
   #addMissing(): void {
     const isCrowded = this.#groupBudget > this.#instanceBudget
     this.#isCrowded ||= isCrowded
-    this.isFull = true
-    this.#add(isCrowded ? Status.crowded : Status.omitted, NOTHING)
+    this.missing = isCrowded ? Status.crowded : Status.omitted
+    this.#add(this.missing, NOTHING)
   }
 
   #add(status: Status, result: Uint8Array): void {

@@ -53,7 +53,7 @@ test('reads that are left to a resend count towards the results of the instance,
 test('results that cannot fit into their response are not built one after another', () => {
   const pair = new Pair()
   const statuses = pair.run(group([LARGE, LARGE, LARGE, LARGE, SMALL], { isTrial: false }))
-  assert.is(statuses, 'applied omitted crowded crowded applied')
+  assert.is(statuses, 'applied omitted omitted omitted applied')
   assert.ok(pair.machine.work < 122 * MS)
 })
 

@@ -198,16 +198,16 @@ export class AppliedReads {
     const [reader, results] = [this.#reader, this.#results]
     reader.reopen(bytes, 0)
     this.#prefetcher.begin(bytes)
-    const max = this.#maxAllowances.of(requester)
-    const allowance = isTrial ? trialOf(max, this.#budget.smallBytes) : max
-    results.beginGroup(allowance.reply, requester.profiles)
+    const allowance = this.#maxAllowances.of(requester)
+    const trial = isTrial ? trialOf(allowance, this.#budget.smallBytes) : null
+    results.beginGroup((trial ?? allowance).reply, requester.profiles)
     this.work = 0
     while (reader.next() && !results.hasFailedTrial) {
       this.#prefetcher.step()
       const { commandStart, commandEnd } = reader
       const isDone = reads === null || (reads[reader.index] as StateRead).done
       if (isDone && reader.index < count && this.work < MAX_GROUP_WORK) {
-        const work = results.read(this.#machine, bytes, commandStart, commandEnd, allowance, 0, isTrial)
+        const work = results.read(this.#machine, bytes, commandStart, commandEnd, allowance, 0, trial)
         this.work += work
         if (work > LARGE_READ_WORK) this.#isBusy = true
       } else results.add(Status.crowded, NOTHING)
