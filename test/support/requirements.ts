@@ -24,6 +24,9 @@ const PHP_IMPORTS = `
 /** The prefix of a command line that runs in a process namespace of its own. */
 export const IN_PID_NAMESPACE = ['unshare', '--pid', '--fork', '--kill-child', '--mount-proc'] as const
 
+/** The commands of `nft` that create the chain `ip nat output`, for rules that translate destination addresses. */
+export const NAT_CHAIN = 'add table ip nat; add chain ip nat output { type nat hook output priority -100; }'
+
 /** Requirements that are more than a program on `PATH`. */
 const PROBES: Readonly<Record<string, () => boolean>> = {
   '/proc': () => existsSync('/proc/self/stat'),
@@ -44,6 +47,7 @@ const PROBES: Readonly<Record<string, () => boolean>> = {
   'mount namespaces': () =>
     succeeds('unshare', '--user', '--map-root-user', '--mount', 'mount', '-t', 'tmpfs', 'none', tmpdir()),
   'network namespaces': () => succeeds('unshare', '--net', 'ip', 'link', 'set', 'lo', 'up'),
+  'address translation': () => succeeds('unshare', '--net', 'nft', NAT_CHAIN),
   'process namespaces': () => succeeds(...IN_PID_NAMESPACE, 'true'),
 }
 

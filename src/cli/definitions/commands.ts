@@ -133,7 +133,8 @@ export const replica = {
   flags: {
     id: integer('I', 'replica id: its zero-based index in --peers', [0]),
     peers: list('HOST:PORT,…', 'peer addresses of all initial members, including this one'),
-    join: text('HOST:PORT', 'join a running cluster, listening for peers at this address; replaces --id and --peers'),
+    join: text('HOST:PORT', 'join a running cluster, with this peer address; replaces --id and --peers'),
+    listen: text('HOST:PORT', 'listen address for peers, as behind NAT (default: the address in --peers or --join)'),
     bootstrap: toggle(
       'allow bootstrapping a new cluster from an empty data directory; disable after the first start',
       true,

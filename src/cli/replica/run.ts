@@ -154,6 +154,7 @@ function optionsOf(
   }
   return {
     ...defined({
+      listen: settings.listen,
       cluster,
       bootstrap,
       exitIfRefused,

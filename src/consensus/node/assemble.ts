@@ -77,9 +77,11 @@ async function openParts<Made>(
   // The engine is created before anything is written, because there may not be enough memory for it.
   const engine = await makeEngine(platform, resolved, asked.members)
   const common = { options: resolved, server, platform, clock: platform.clock, runtime: platform.runtime }
+  // With `listen`, the peer address need not be on this machine, so it says nothing about the id.
+  const isLocal = resolved.listen === null
   if (data === null) {
     trySnapshot(resolved.machine)
-    await platform.assertOwnMachine(asked)
+    if (isLocal) await platform.assertOwnMachine(asked)
     const security = await securityOf(resolved, asked)
     return construct({ ...common, self: asked, engine, security, disk: null, epochStart: null })
   }
@@ -88,14 +90,14 @@ async function openParts<Made>(
     // At a later start the state is about to be replaced, and a crash may have left it unreadable.
     if (disk.isNew) trySnapshot(resolved.machine)
     // Check the id before the directory records it.
-    if (disk.isNew) await platform.assertOwnMachine(asked)
+    if (disk.isNew && isLocal) await platform.assertOwnMachine(asked)
     const newest = newestEpochStart(disk.checkpoints)
     const { owner, initialVersion } = disk.directory
     const self = disk.isNew ? asked : selfByDirectory(resolved, owner, newest, initialVersion)
     if (self.members !== null) disk.directory.assertReads(self.members.clusterVersion)
     if (self.differs)
       logger.info(logFieldsOf(self), 'ignoring id, peers and join options that differ from the data directory')
-    assertSecretIfExposed(self.listen, secret)
+    assertSecretIfExposed(self.address, secret)
     const security = await securityOf(resolved, self)
     if (newest === null) await disk.directory.setOwner(ownerOf(resolved, self), disk.isNew)
     if (disk.isNew) await storeInitialState(disk.openInitialState, resolved.machine)
@@ -121,7 +123,8 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
   const identity = disk?.isNew ? firstOf(initialMember, rules) : initialMember
   const peers = identity.members === null ? new Map<number, string>() : self.peers
   const namedHosts = options.peers.map(({ host }) => host)
-  const links = { identity, listen: self.listen, peers, namedHosts, secret, tls: security.tls, server }
+  const listen = options.listen ?? self.address
+  const links = { identity, listen, peers, namedHosts, secret, tls: security.tls, server }
   const { budgetBytes, sessionBytes } = memoryShares(options.availableMemoryBytes)
   return new EpochRunner({
     identity,
@@ -159,12 +162,12 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
 }
 
 function identityOf({ options, self, disk, platform }: ReplicaParts): Identity {
-  const { members, id, listen } = self
+  const { members, id } = self
   const { cluster, clientUrl, known, upgradeAfterMs, machine } = options
   const autoUpgrade = upgradeAfterMs < Number.POSITIVE_INFINITY
   const incarnation = disk?.directory.incarnation ?? platform.randomBytes(INCARNATION_BYTES)
   const origin = disk?.directory.origin ?? null
-  const address = formatAddress(listen)
+  const address = formatAddress(self.address)
   const named = { cluster, members, id, incarnation, address, clientUrl, known, autoUpgrade }
   const own = { ...named, ...(machine.versioning !== undefined && { names: machine.versioning.names }) }
   if (disk === null) return { ...own, durable: false }
@@ -172,9 +175,9 @@ function identityOf({ options, self, disk, platform }: ReplicaParts): Identity {
 }
 
 /** Rejects with an `EpaxosError` with code `configuration` if the certificate is not valid for this replica. */
-async function securityOf({ tls, logger }: ResolvedOptions, { listen }: LocalNode): Promise<Security> {
-  const security = new Security(tls === null ? null : await Credentials.open(tls, listen.host), logger)
-  security.recordListener(listen.host, 'replicas')
+async function securityOf({ tls, listen, logger }: ResolvedOptions, { address }: LocalNode): Promise<Security> {
+  const security = new Security(tls === null ? null : await Credentials.open(tls, address.host), logger)
+  for (const { host } of [address, listen ?? address]) security.recordListener(host, 'replicas')
   return security
 }
 

@@ -38,6 +38,11 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
    */
   readonly join?: string
   /**
+   * The local address (`HOST:PORT`) to bind the peer port to, if the peer address is not local, as behind NAT. Peers
+   * and certificates still use the peer address. Default: that address.
+   */
+  readonly listen?: string
+  /**
    * Whether a replica with an empty data directory may bootstrap a cluster. If false, it waits to be added, as with
    * `join`. Set it to false after the first start, so that a replica that lost its disk cannot form a new cluster.
    * Default true.
@@ -70,7 +75,7 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
    * With `tls` it is always `node`.
    */
   readonly server?: ServerKind
-  /** The secret shared by all replicas, at least 8 bytes. Required for a non-loopback address. */
+  /** The secret shared by all replicas, at least 8 bytes. Required unless both addresses are loopback. */
   readonly secret?: Uint8Array | string
   /**
    * TLS for peer links and for every server of this replica. Each field is PEM text or the path of a PEM file. Either
@@ -156,7 +161,16 @@ export interface ResolvedOptions
   extends Required<
     Omit<
       ReplicaOptions,
-      'id' | 'peers' | 'join' | 'data' | 'server' | 'secret' | 'tls' | 'advertise' | 'checkpointIntervalBytes'
+      | 'id'
+      | 'peers'
+      | 'join'
+      | 'listen'
+      | 'data'
+      | 'server'
+      | 'secret'
+      | 'tls'
+      | 'advertise'
+      | 'checkpointIntervalBytes'
     >
   > {
   readonly machine: StateMachine
@@ -166,8 +180,10 @@ export interface ResolvedOptions
   readonly id: number | null
   /** The addresses of the initial members, by id; empty for a learner. */
   readonly peers: readonly Address[]
-  /** The address on which the replica listens for peers. */
-  readonly listen: Address
+  /** The address at which the peers reach this replica. */
+  readonly address: Address
+  /** The address to bind instead; null for none. */
+  readonly listen: Address | null
   readonly data: string | null
   /** Null to choose automatically. */
   readonly server: ServerKind | null
@@ -186,6 +202,7 @@ const NAMES: Record<keyof ReplicaOptions, true> = {
   id: true,
   peers: true,
   join: true,
+  listen: true,
   bootstrap: true,
   exitIfRefused: true,
   data: true,
@@ -219,6 +236,7 @@ const NAMES: Record<keyof ReplicaOptions, true> = {
 const TYPES = {
   bootstrap: 'boolean',
   exitIfRefused: 'boolean',
+  listen: 'string',
   data: 'string',
   advertise: 'string',
   requestTimeoutMs: 'number',
@@ -282,9 +300,12 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     tls === null || !/^(http|ws):/i.test(advertise),
     `invalid advertise URL: must be https://… with TLS, got ${advertise}`,
   )
-  assertSecretIfExposed(placement.listen, secret)
+  const listen = options.listen == null ? null : parseAddress(options.listen)
+  check(listen?.port !== 0, `invalid listen address: the port must not be 0, got ${options.listen}`)
+  for (const address of [placement.address, listen ?? placement.address]) assertSecretIfExposed(address, secret)
   return {
     ...placement,
+    listen,
     bootstrap,
     exitIfRefused,
     machine,
@@ -372,7 +393,7 @@ export function assertSecretIfExposed({ host }: Address, secret: Uint8Array | nu
   check(isLoopback(host) || secret !== null, `listening on a non-loopback address (${host}) needs a secret`)
 }
 
-type Placement = Pick<ResolvedOptions, 'id' | 'peers' | 'listen'>
+type Placement = Pick<ResolvedOptions, 'id' | 'peers' | 'address'>
 
 function initialMemberPlacement({ id, peers: texts }: ReplicaOptions): Placement {
   check(id !== undefined && texts !== undefined, 'a replica needs either id and peers, or join')
@@ -388,18 +409,18 @@ function initialMemberPlacement({ id, peers: texts }: ReplicaOptions): Placement
     `invalid id: must be an index into peers (0 to ${peers.length - 1}), got ${id}`,
   )
   check(new Set(peers.map(formatAddress)).size === peers.length, 'invalid peers: an address occurs twice')
-  return { id, peers, listen: peers[id] as Address }
+  return { id, peers, address: peers[id] as Address }
 }
 
 function learnerPlacement({ id, peers, durability }: ReplicaOptions, join: string): Placement {
   check(id === undefined && peers === undefined, 'join cannot be combined with id or peers')
   check(durability !== 'memory', 'a replica with durability memory cannot join: it could not restart as a member')
-  const listen = parseAddress(join)
-  check(listen.port !== 0, `invalid join address: the port must not be 0, got ${join}`)
+  const address = parseAddress(join)
+  check(address.port !== 0, `invalid join address: the port must not be 0, got ${join}`)
   const how =
     'use the address at which the members reach this replica (for a member, the one that `epaxos members` shows)'
-  check(!isAnyHost(listen.host), `invalid join address: must not be a wildcard address, got ${join}; ${how}`)
-  return { id: null, peers: [], listen }
+  check(!isAnyHost(address.host), `invalid join address: must not be a wildcard address, got ${join}; ${how}`)
+  return { id: null, peers: [], address }
 }
 
 function check(condition: boolean, what: string): asserts condition {

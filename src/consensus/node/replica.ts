@@ -91,8 +91,14 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
     this.#security = security
     this.#disk = disk
     this.#urls = new ClientUrls(() => this.id, options.clientUrl)
+    let loggedWarning: string | null = null
     this.#runner = createRunner(parts, {
-      linked: (peer, { clientUrl }) => this.#urls.learn(peer, whyNotAdvertised(clientUrl) === null ? clientUrl : ''),
+      linked: (peer, { clientUrl }) => {
+        this.#urls.learn(peer, whyNotAdvertised(clientUrl) === null ? clientUrl : '')
+        const warning = this.#runner.changeWarning
+        if (warning !== null && warning !== loggedWarning) options.logger.warn({}, warning)
+        loggedWarning = warning
+      },
       failed: (error) => {
         this.#failure = error
         void this.close().finally(() => options.onFailure(error))
@@ -335,6 +341,8 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
     const isReadOnly = this.#runner.members?.isReadOnly === true
     const refusesWrites = nearlyFull === 1 && full === 0
     const warnings = [...this.#runner.stateWarnings, ...this.#security.warnings, ...(isReadOnly ? [READ_ONLY] : [])]
+    const { changeWarning } = this.#runner
+    if (changeWarning !== null) warnings.push(changeWarning)
     if (memoryFull === 1) warnings.push(MEMORY_FULL)
     return [...warnings, ...(refusesWrites ? [NEARLY_FULL] : []), ...this.#upgradeWarnings]
   }

@@ -10,15 +10,15 @@ import { machineIn } from './identity/own-directory.ts'
 import type { ResolvedOptions } from './options.ts'
 
 /** The id and the addresses of a replica according to its options. */
-export type Placement = Pick<ResolvedOptions, 'id' | 'peers' | 'listen'>
+export type Placement = Pick<ResolvedOptions, 'id' | 'peers' | 'address'>
 
 /** The identity of this replica: its id, its address and its peers. */
 export interface LocalNode {
   /** Null for a learner, whose id is {@link LEARNER_ID}. */
   readonly members: Membership | null
   readonly id: number
-  /** The address on which the replica listens for peers. */
-  readonly listen: Address
+  /** The address at which the peers reach this replica. */
+  readonly address: Address
   /** The addresses to dial, by id. */
   readonly peers: ReadonlyMap<number, string>
   /** Whether the options disagree with the data directory, and are therefore ignored. */
@@ -26,10 +26,10 @@ export interface LocalNode {
 }
 
 /** Derives the identity from the options, for a new data directory that bootstraps with `clusterVersion`. */
-export function selfByOptions({ id, peers, listen }: Placement, clusterVersion: ClusterVersion): LocalNode {
-  if (id === null) return { members: null, id: LEARNER_ID, listen, peers: new Map(), differs: false }
+export function selfByOptions({ id, peers, address }: Placement, clusterVersion: ClusterVersion): LocalNode {
+  if (id === null) return { members: null, id: LEARNER_ID, address, peers: new Map(), differs: false }
   const members = initialMembership(peers.map(formatAddress), { clusterVersion })
-  return { members, id, listen, peers: addressesOf(members), differs: false }
+  return { members, id, address, peers: addressesOf(members), differs: false }
 }
 
 /**
@@ -50,7 +50,7 @@ export function selfByDirectory(
 ): LocalNode {
   if (newest !== null) return memberOf(options, newest)
   const { id, replicas } = owner
-  if (id === LEARNER_ID) return selfByOptions({ id: null, peers: [], listen: options.listen }, clusterVersion)
+  if (id === LEARNER_ID) return selfByOptions({ id: null, peers: [], address: options.address }, clusterVersion)
   const isSameSize = options.peers.length === replicas
   const addresses = isSameSize ? options.peers.map(formatAddress) : owner.addresses
   if (addresses === undefined) {
@@ -58,20 +58,20 @@ export function selfByDirectory(
     throw new EpaxosError(ErrorCode.foreignDirectory, `${whose}: start it with --id ${id} and all addresses in --peers`)
   }
   const members = initialMembership(addresses, { clusterVersion })
-  const listen = parseAddress(addresses[id] as string)
-  return { members, id, listen, peers: addressesOf(members), differs: !isSameSize || options.id !== id }
+  const address = parseAddress(addresses[id] as string)
+  return { members, id, address, peers: addressesOf(members), differs: !isSameSize || options.id !== id }
 }
 
 /**
  * Detects a wrong id. Throws an `EpaxosError` with code `configuration` if the address of this replica is not on this
  * machine, but that of another member is.
  */
-export async function assertOwnMachine({ id, listen, members }: LocalNode): Promise<void> {
-  if (members === null || (await isHere(listen.host))) return
-  for (const { id: other, address } of members.members) {
-    if (!(await isHere(parseAddress(address).host))) continue
-    const whose = `replica ${id} (${formatAddress(listen)}) is not on this machine, but replica ${other} is`
-    throw new EpaxosError(ErrorCode.configuration, `wrong id: ${whose} (${address})`)
+export async function assertOwnMachine({ id, address, members }: LocalNode): Promise<void> {
+  if (members === null || (await isHere(address.host))) return
+  for (const { id: other, address: theirs } of members.members) {
+    if (!(await isHere(parseAddress(theirs).host))) continue
+    const whose = `replica ${id} (${formatAddress(address)}) is not on this machine, but replica ${other} is`
+    throw new EpaxosError(ErrorCode.configuration, `wrong id: ${whose} (${theirs})`)
   }
 }
 
@@ -89,9 +89,9 @@ async function isHere(host: string): Promise<boolean> {
 }
 
 /** Returns the identity as log fields. */
-export function logFieldsOf({ members, id, listen }: LocalNode): object {
+export function logFieldsOf({ members, id, address }: LocalNode): object {
   const addresses = members === null ? [] : [...addressesOf(members).values()]
-  return { id, address: formatAddress(listen), epoch: members?.epoch, members: addresses }
+  return { id, address: formatAddress(address), epoch: members?.epoch, members: addresses }
 }
 
 /** Returns the identity that a data directory records for a member of epoch 0 or for a learner. */
@@ -103,12 +103,12 @@ export function ownerOf({ cluster, machine }: ResolvedOptions, { members, id }: 
 function memberOf(options: Placement, { start, id }: { readonly start: EpochStart; readonly id: number }): LocalNode {
   const { members, previous } = start
   const isIt = (member: MemberInfo) => member.id === id
-  // A removed replica keeps listening on its previous address.
-  const address = (members.members.find(isIt) ?? previous.members.find(isIt))?.address
-  const listen = address === undefined ? options.listen : parseAddress(address)
+  // A removed replica keeps its previous address.
+  const recorded = (members.members.find(isIt) ?? previous.members.find(isIt))?.address
+  const address = recorded === undefined ? options.address : parseAddress(recorded)
   const named = options.peers.map(formatAddress).sort().join()
-  const isSameAddress = formatAddress(options.listen) === formatAddress(listen)
+  const isSameAddress = formatAddress(options.address) === formatAddress(address)
   const isSame =
     options.id === null || (options.id === id && named === [...addressesOf(members).values()].sort().join())
-  return { members, id, listen, peers: peersIn(start, id), differs: !isSame || !isSameAddress }
+  return { members, id, address, peers: peersIn(start, id), differs: !isSame || !isSameAddress }
 }

@@ -87,17 +87,20 @@ export function rolloverOf(members: Membership, cluster: ClusterView): Membershi
   return rolledOver(members, incarnationsOf(members, cluster))
 }
 
+/** Returns why the configuration of a member rules out every change and rollover; null if none does. */
+export function whyUnchangeable(members: Membership, cluster: ClusterView): string | null {
+  const conflict = members.epoch === 0 ? addressConflict(members, cluster) : null
+  const memoryOnly = members.members.find(({ id }) => !cluster.isDurable(id))
+  if (conflict !== null || memoryOnly === undefined) return conflict
+  return `replica ${memoryOnly.id} has durability memory, so the membership of its cluster cannot change`
+}
+
 /** Looks up member incarnations, which every change records. Throws an `EpaxosError` if the cluster cannot change. */
 function incarnationsOf(members: Membership, cluster: ClusterView): IncarnationOf {
-  const { incarnationOf, isDurable } = cluster
-  if (members.epoch === 0) checkAddresses(members, cluster)
-  const memoryOnly = members.members.find(({ id }) => !isDurable(id))
-  if (memoryOnly !== undefined) {
-    const message = `replica ${memoryOnly.id} has durability memory, so the membership of its cluster cannot change`
-    throw new EpaxosError(ErrorCode.badChange, message)
-  }
+  const reason = whyUnchangeable(members, cluster)
+  if (reason !== null) throw new EpaxosError(ErrorCode.badChange, reason)
   return ({ id }) => {
-    const incarnation = incarnationOf(id)
+    const incarnation = cluster.incarnationOf(id)
     if (incarnation === null)
       throw new EpaxosError(ErrorCode.notReady, `replica ${id} has not connected to this replica yet`)
     return incarnation
@@ -117,16 +120,14 @@ export function checkQuorum(members: Membership, next: Membership, { isUp }: Pic
  * In epoch 0 each member uses the address list that it was started with. From epoch 1 on, all use the list of the
  * replica that proposed the change, so the lists must agree.
  */
-function checkAddresses({ members }: Membership, { addressOf }: ClusterView): void {
+function addressConflict({ members }: Membership, { addressOf }: ClusterView): string | null {
   for (const { id, address } of members) {
     const reported = addressOf(id) ?? address
     if (reported === address && !isAnyHost(parseAddress(reported).host)) continue
     const contradiction = `replica ${id} reports the address ${reported}, but is configured here as ${address}`
-    throw new EpaxosError(
-      ErrorCode.badChange,
-      `${contradiction}: restart it with the address that all other members use for it`,
-    )
+    return `${contradiction}: restart it with the address that all other members use for it, and --listen if needed`
   }
+  return null
 }
 
 /** A replica that is bootstrapping closes the link when it yields to an existing cluster, so it is probed twice. */

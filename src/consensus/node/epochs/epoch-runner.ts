@@ -119,6 +119,11 @@ export class EpochRunner {
     return this.#current.member === null ? [] : stateWarnings(this.#current.member)
   }
 
+  /** See `Reconfiguration.warning`; null for a learner. */
+  get changeWarning(): string | null {
+    return this.#current.member === null ? null : this.#current.reconfiguration.warning
+  }
+
   /** The metrics of the current member, or of the last one. */
   get metrics(): MemberMetrics & Pick<Metrics, 'rollovers'> {
     return { ...(this.#current.member?.metrics ?? NO_MEMBER), rollovers: this.#rollovers }

@@ -10,7 +10,7 @@ import { memberWith } from '../checkpoints/epoch-start.ts'
 import type { Backlog } from '../member/backlog.ts'
 import { isSuperseded, superseded } from '../member/epoch-end.ts'
 import type { MemberListener } from '../member/member-options.ts'
-import { type ClusterView, changeOf, checkQuorum, type PlannedChange, rolloverOf } from './changes.ts'
+import { type ClusterView, changeOf, checkQuorum, type PlannedChange, rolloverOf, whyUnchangeable } from './changes.ts'
 import { LearnerFeed, type LearnerFeedOptions } from './learner-feed.ts'
 import { EpochRollover } from './rollover.ts'
 
@@ -86,6 +86,13 @@ export class Reconfiguration {
       isTransferring: () => this.#pendingRequests > 0 || isWritingState(),
       notifyPeers: () => this.#postpone(),
     })
+  }
+
+  /** The warning for a member whose cluster could neither replace a member nor drop a backlog; null if it can. */
+  get warning(): string | null {
+    const { members, cluster, store } = this.#options
+    const reason = store === null ? null : whyUnchangeable(members(), cluster)
+    return reason && `a member that fails could not be removed or replaced: ${reason}`
   }
 
   /**

@@ -81,13 +81,27 @@ test('a capability is complete or absent, and a member outside its capability is
   refused({ machine: { create: method } } as object, /must be a state machine, .* got undefined/)
 })
 
+test('listen changes only the address to bind, and a secret is required unless both addresses are loopback', () => {
+  const { address, listen } = resolveOptions({ ...good, listen: '127.0.0.2:9' })
+  assert.equal([address.host, listen], ['127.0.0.1', { host: '127.0.0.2', port: 9 }])
+  const refusedWith = (wrong: object, why: RegExp) =>
+    throws(() => resolveOptions({ ...good, ...wrong }), ['configuration', why])
+  refusedWith({ listen: '0.0.0.0:7101' }, /\(0\.0\.0\.0\) needs a secret/)
+  refusedWith({ peers: ['203.0.113.1:7101'], listen: '127.0.0.1:7101' }, /\(203\.0\.113\.1\) needs a secret/)
+  refusedWith({ listen: '127.0.0.1:0' }, /port must not be 0/)
+  refusedWith({ listen: 7101 }, /invalid listen: must be a string/)
+})
+
 test('a replica that joins has neither id nor peers, a port, and a disk', () => {
   const learner: ReplicaOptions = { join: '[::1]:7105', data: 'data', machine: new KeyValueMachine() }
   const refusedLearner = (wrong: Partial<ReplicaOptions>, why: RegExp) =>
     throws(() => resolveOptions({ ...learner, ...wrong }), ['configuration', why])
-  const { id, peers, listen, data } = resolveOptions(learner)
-  assert.equal({ id, peers, listen, data }, { id: null, peers: [], listen: { host: '::1', port: 7105 }, data: 'data' })
-  assert.equal(resolveOptions(good).listen, { host: '127.0.0.1', port: 7101 })
+  const { id, peers, address, data } = resolveOptions(learner)
+  assert.equal(
+    { id, peers, address, data },
+    { id: null, peers: [], address: { host: '::1', port: 7105 }, data: 'data' },
+  )
+  assert.equal(resolveOptions(good).address, { host: '127.0.0.1', port: 7101 })
   refusedLearner({ id: 0 }, /join cannot be combined with id or peers/)
   refusedLearner({ peers: ['127.0.0.1:7101'] }, /join cannot be combined with id or peers/)
   refusedLearner({ durability: 'memory' }, /durability memory cannot join/)
@@ -98,7 +112,7 @@ test('a replica that joins has neither id nor peers, a port, and a disk', () => 
     refusedLearner({ join: `${host}:7105`, secret: 'of many bytes' }, /must not be a wildcard address/)
   }
   refusedLearner({ join: '10.0.0.1:7105' }, /non-loopback address \(10\.0\.0\.1\) needs a secret/)
-  assert.is(resolveOptions({ ...learner, join: '10.0.0.1:7105', secret: 'of many bytes' }).listen.port, 7105)
+  assert.is(resolveOptions({ ...learner, join: '10.0.0.1:7105', secret: 'of many bytes' }).address.port, 7105)
   const { id: _, peers: __, ...anonymous } = good
   throws(() => resolveOptions(anonymous), /either id and peers, or join/)
   throws(() => resolveOptions({ ...anonymous, id: 0 }), /either id and peers, or join/)

@@ -1,0 +1,21 @@
+import { execFileSync } from 'node:child_process'
+import { join } from 'node:path'
+import * as assert from 'uvu/assert'
+import { requiring } from '../../support/requirements.ts'
+import { suite } from '../../support/suite.ts'
+
+const test = suite('live cluster behind NAT')
+
+/** A network and processes of its own, which end with it. Needs root. */
+const NAMESPACES = ['--net', '--pid', '--fork', '--kill-child']
+const LIMIT_MS = 300_000
+
+const withNat = requiring(test, 'network namespaces', 'process namespaces', 'address translation')
+
+withNat('reports private addresses in --peers; with --listen it loses a member, removes it and adds another', () => {
+  const node = [process.execPath, ...process.execArgv, join(import.meta.dirname, 'behind-nat.ts')]
+  const output = execFileSync('unshare', [...NAMESPACES, ...node], { encoding: 'utf8', timeout: LIMIT_MS })
+  assert.is(output.trim(), '203.0.113.1:7101 203.0.113.2:7101 203.0.113.4:7101')
+})
+
+test.run()
