@@ -316,21 +316,21 @@ test('the status has the documented fields', async () => {
   assert.is((await ask(url(), 'GET', '/readyz')).status, 200)
 })
 
-test('a read that exceeds the shared reply budget is busy, not unknown', async () => {
-  const url = replicas.url(0)
-  assert.is((await ask(url, 'PUT', '/kv/crowded', 'x'.repeat(1 << 20))).status, 204)
-  const seen = new Set<number>()
-  // The operating system decides how many come in one turn.
-  for (let round = 0; round < 5 && !seen.has(429); round++) {
-    const reads = new Array<Buffer>(100).fill(
-      Buffer.from('GET /kv/crowded?consistency=log HTTP/1.1\r\nHost: localhost\r\n\r\n'),
-    )
-    const responses = await atOnce(replicas.port(0), reads)
+test('reads whose results exceed those of an instance together are resent, and all get their value', async () => {
+  const own = await Replicas.open({ count: 1, requestTimeoutMs: 60_000 })
+  try {
+    assert.is((await ask(own.url(0), 'PUT', '/kv/crowded', 'x'.repeat(1 << 20))).status, 204)
+    const read = Buffer.from('GET /kv/crowded?consistency=log HTTP/1.1\r\nHost: localhost\r\n\r\n')
+    const responses = await atOnce(own.port(0), new Array<Buffer>(100).fill(read))
     // On a slow machine such a long turn counts as a process pause, and in-flight outcomes become unknown.
-    for (const response of responses)
-      if (!/paused during the request/.test(String(response))) seen.add(statusOf(response))
+    const statuses = responses.filter((response) => !/paused during the request/.test(String(response))).map(statusOf)
+    assert.equal(
+      statuses.filter((status) => status !== 200),
+      [],
+    )
+  } finally {
+    await own.close()
   }
-  assert.equal([...seen].sort(), [200, 429])
 })
 
 test('another state machine gets no commands of the store, whatever path is asked for', async () => {
