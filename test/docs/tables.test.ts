@@ -30,6 +30,7 @@ const MEMBERS = {
     id: 0,
     peers: 0,
     join: 0,
+    listen: 0,
     data: 0,
     bootstrap: 0,
     exitIfRefused: 0,
