@@ -61,12 +61,28 @@ export interface Dialled {
 /**
  * Opens a WebSocket to the peer port at the address. With TLS, the peer's certificate must be valid for that host.
  * Throws an `EpaxosError` with code `configuration` for an invalid address.
+ *
+ * @param timedOut called if one step takes too long: TCP, TLS, the upgrade, or the rest until `cancelTimeout`. Each
+ *   takes a round trip, so a timeout for all of them together would exclude distant peers.
  */
-export function dialPeer({ address, lookup, tls }: Dialled): WebSocket {
-  const options = { ...DIAL_OPTIONS, lookup: lookup as LookupFunction }
-  if (tls === null) return new WebSocket(peerUrl(address), options)
-  const secure: ClientOptions & ConnectionOptions = { ...options, secureContext: tls.context, rejectUnauthorized: true }
-  return new WebSocket(peerUrl(address, 'wss'), secure)
+export function dialPeer(
+  { address, lookup, tls, schedule }: Dialled,
+  timedOut: () => void,
+): { socket: WebSocket; cancelTimeout: () => void } {
+  const nextStep = () => {
+    cancel()
+    cancel = schedule(HANDSHAKE_TIMEOUT_MS, timedOut)
+  }
+  const options: ClientOptions & ConnectionOptions = {
+    ...DIAL_OPTIONS,
+    ...(tls === null ? {} : { secureContext: tls.context, rejectUnauthorized: true }),
+    lookup: lookup as LookupFunction,
+    finishRequest: (request) =>
+      request.once('socket', (tcp) => tcp.once('connect', nextStep).once('secureConnect', nextStep)).end(),
+  }
+  const socket = new WebSocket(peerUrl(address, tls === null ? 'ws' : 'wss'), options).once('open', nextStep)
+  let cancel = schedule(HANDSHAKE_TIMEOUT_MS, timedOut)
+  return { socket, cancelTimeout: () => cancel() }
 }
 
 /** Callbacks for the outcome of a handshake on the dialling side. */
@@ -250,10 +266,10 @@ export class Dialler {
 
   dial(): void {
     this.#cancelRedial = null
-    const { peer, schedule } = this.#options
-    const socket = dialPeer(this.#options)
+    const { peer } = this.#options
+    const { socket, cancelTimeout } = dialPeer(this.#options, () => socket.terminate())
     const link = new OutgoingLink(socket)
-    link.cancelTimer = schedule(HANDSHAKE_TIMEOUT_MS, () => socket.terminate())
+    link.cancelTimer = cancelTimeout
     this.#link = link
     const onMessage = greet(socket, this.#options, () => this.#handlers.handshakeState(), {
       welcome: (welcome, refusal) => void this.#onWelcome(link, welcome, refusal),

@@ -29,10 +29,10 @@ export class Probe {
 
   /** Throws an `EpaxosError` with code `configuration` for an address that cannot be dialled. */
   constructor(dialled: Dialled, handshakeState: () => HandshakeState) {
-    const { address, schedule } = dialled
+    const { address } = dialled
     const unreachable = (why: string) =>
       this.end(new EpaxosError(ErrorCode.unreachable, `no replica responded at ${address}: ${why}`))
-    const socket = dialPeer(dialled)
+    const { socket, cancelTimeout } = dialPeer(dialled, () => unreachable(`timed out after ${HANDSHAKE_TIMEOUT_MS} ms`))
     this.#socket = socket
     this.claim = new Promise((resolve, reject) => {
       this.#reject = reject
@@ -57,11 +57,10 @@ export class Probe {
         }
       })
     })
-    const cancelTimer = schedule(HANDSHAKE_TIMEOUT_MS, () => unreachable(`timed out after ${HANDSHAKE_TIMEOUT_MS} ms`))
     socket.on('error', (error) => unreachable(reasonOf(error)))
     this.closed = new Promise((resolve) => {
       socket.on('close', () => {
-        cancelTimer()
+        cancelTimeout()
         unreachable('the connection closed during the handshake')
         resolve()
       })

@@ -251,6 +251,27 @@ test('a port that accepts and sends nothing is given up in time, and does not ho
     { schedule: hasty },
   ))
 
+test('a distant peer has the whole timeout for each step of the handshake', async () => {
+  const time = new SimulatedTime()
+  await withDialling(
+    async ({ impostor, seen }) => {
+      const steps: (() => void)[] = []
+      impostor(
+        responding((link, nonces) => steps.push(() => link.send(welcomeText(peer, 0, nonces, secret)))),
+        { verifyClient: (_, accept) => steps.push(() => accept(true)) },
+      )
+      while (steps.length === 0) await time.pass(1)
+      for (const step of ['the upgrade', 'the hello']) {
+        await until(() => steps.length > 0, step)
+        await time.pass(0.6 * HANDSHAKE_TIMEOUT_MS)
+        steps.shift()?.()
+      }
+      await until(() => seen.linked.has(1), 'the link')
+    },
+    { schedule: time.schedule },
+  )
+})
+
 test('closing does not wait for a peer that does not respond', () =>
   withDialling(async ({ transport, port }) => {
     const sockets: Socket[] = []
