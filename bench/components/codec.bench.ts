@@ -52,6 +52,7 @@ const messages: Readonly<Record<string, AnyMessage>> = {
     forwardingCost: 0,
     peerBytes: 0,
     sessionBytes: 0,
+    transfers: [],
     memoryLimit: 0,
   },
   Probe: {

@@ -226,6 +226,15 @@ class MaelstromTransport implements Transport {
     return 0
   }
 
+  /** The network keeps no order, so no frame waits for another. */
+  sendBulk(peer: number, frame: Uint8Array): boolean {
+    return this.send(peer, frame)
+  }
+
+  bulkInFlight(): number {
+    return 0
+  }
+
   /** A node starts only once, so there is never an older link to drop. */
   drop(): void {}
 

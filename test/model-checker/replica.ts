@@ -290,6 +290,7 @@ export class Replica {
       forwardingCost: 0,
       peerBytes: 0,
       sessionBytes: 0,
+      transfers: [],
     }
     for (let to = 0; to < this.#replicas; to++) if (to !== this.id) this.#outputs.push({ to, message })
   }
@@ -327,6 +328,7 @@ export class Replica {
       forwardingCost: 0,
       peerBytes: 0,
       sessionBytes: 0,
+      transfers: [],
     }
     for (const [peer, said] of heard.entries()) {
       if (said === null) continue

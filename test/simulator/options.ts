@@ -2,7 +2,7 @@ import { COMMAND_WORK } from '../../src/consensus/execution/batch-execution.ts'
 import { SESSION_LIMITS, type SessionLimits } from '../../src/consensus/execution/sweep.ts'
 import { SESSION_TTL_MS } from '../../src/consensus/node/base/requests.ts'
 import type { CheckpointLimits } from '../../src/consensus/node/checkpoints/write-checkpoint.ts'
-import type { Shares } from '../../src/consensus/protocol/messages.ts'
+import { LARGE_BATCH_BYTES, type Shares } from '../../src/consensus/protocol/messages.ts'
 import { quorums } from '../../src/consensus/protocol/quorums.ts'
 import { MAX_SLOTS_AHEAD } from '../../src/consensus/protocol/ranges.ts'
 import { DEFAULT_TIMING, type Timing } from '../../src/consensus/protocol/timing.ts'
@@ -84,6 +84,8 @@ export interface NetworkOptions {
   readonly lostOk: number
   /** How many bytes a link transmits in a ms; 0 for no limit. */
   readonly bytesPerMs: number
+  /** A larger batch uses the bulk connection of its link. */
+  readonly largeBytes: number
   /** A link with `behindBytes` in flight is congested; one that exceeds the next limit is closed. */
   readonly behindBytes: number
   readonly mostBufferedBytes: number
@@ -191,7 +193,9 @@ export function drawOptions(seed: number, durationMs?: number): Options {
   const lasting = durationMs ?? random.pick([2000, 5000, 5000, 10_000])
   const { fastCrashes, crashes } = quorums(replicas)
   const clients = { ...drawClients(random, lasting, duel), opens: stream(seed, 'openings').chance(0.5) }
-  const network = { ...drawNetwork(random, duel), ...drawBandwidth(stream(seed, 'bandwidth')), farMs: 0 }
+  // Simulated batches are tiny. In half of the runs, all or many of them count as large.
+  const largeBytes = stream(seed, 'transfers').pick([0, 100, LARGE_BATCH_BYTES, LARGE_BATCH_BYTES])
+  const network = { ...drawNetwork(random, duel), ...drawBandwidth(stream(seed, 'bandwidth')), largeBytes, farMs: 0 }
   const disk = drawDisk(random)
   // A round trip and a write to both disks. With shorter timeouts no instance ever commits.
   const roundMs = 2 * (network.distanceMs + network.jitterMs + disk.maxMs)
@@ -421,7 +425,7 @@ function drawKeys(random: Random, duel: boolean): KeyOptions {
   }
 }
 
-function drawNetwork(random: Random, duel: boolean): Omit<NetworkOptions, keyof Bandwidth | 'farMs'> {
+function drawNetwork(random: Random, duel: boolean): Omit<NetworkOptions, keyof Bandwidth | 'farMs' | 'largeBytes'> {
   const lossy = random.chance(0.6)
   return {
     distanceMs: random.pick([0.2, 5, 40]),

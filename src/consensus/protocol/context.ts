@@ -1,4 +1,4 @@
-import type { Engine, Vector } from '../engine/engine.ts'
+import type { Engine, InstanceId, Vector } from '../engine/engine.ts'
 import type { Footprint } from '../engine/footprint.ts'
 import { type CommitPath, type Effects, type Envelope, type Progress, ProtocolCounts } from './effects.ts'
 import { DurablyExecuted, ExecutedSet, zeros } from './executed.ts'
@@ -69,6 +69,8 @@ export interface CoreOptions {
   readonly wideAreaMs?: number | undefined
   /** Returns `Heartbeat.forwardingCost`, which the core only carries. Default: 0. */
   readonly forwardingCost?: () => number
+  /** Returns `Heartbeat.transfers` for the peer in a row. Default: none. */
+  readonly transfers?: (to: number) => readonly InstanceId[]
   readonly progress?: Progress | undefined
   /** The maximum number of own slots that one record reserves. Default: {@link MAX_RESERVED}; less in tests. */
   readonly slotsReserved?: number | undefined

@@ -390,6 +390,7 @@ export class Core extends Context {
   linkDown(peer: number): void {
     const p = this.peers.of(peer)
     p.linked = false
+    p.transfers = []
     p.suspicionTimeout.reset()
     if (!p.alive) return
     p.alive = false

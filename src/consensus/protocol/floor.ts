@@ -1,6 +1,7 @@
 import type { Vector } from '../engine/engine.ts'
 import type { Context } from './context.ts'
 import { union } from './executed.ts'
+import { LARGE_BATCH_BYTES } from './messages.ts'
 
 /** Bounds the work of one turn, however large the backlog that a member has caused. */
 const MAX_TRUNCATED_PER_TURN = 2048
@@ -17,9 +18,17 @@ export function raiseFloor(context: Context, known: Vector): void {
   context.floor = union(context.floor, union(everywhere, known))
 }
 
-/** Returns the floor for a heartbeat, capped at what this replica has durably executed. */
+/**
+ * Returns the floor for a heartbeat, capped at what this replica has durably executed. Heartbeats overtake a proposal
+ * with a large batch, which would lose the fast path if peers truncated beyond its dependencies, so those cap it too.
+ */
 export function floorToAnnounce(context: Context): Vector {
-  return context.durably.set.vector.map((own, row) => Math.min(own, context.floor[row] as number))
+  let floor = context.durably.set.vector.map((own, row) => Math.min(own, context.floor[row] as number))
+  for (const { attempt, batchBytes, initDeps } of context.row(context.id).open) {
+    if (attempt?.kind !== 'preAccepting' || batchBytes <= LARGE_BATCH_BYTES) continue
+    floor = floor.map((slot, row) => Math.min(slot, initDeps?.[row] as number))
+  }
+  return floor
 }
 
 /** The committed instances that are retained because some member has not executed them. */

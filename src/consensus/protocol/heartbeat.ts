@@ -50,6 +50,7 @@ export function sendHeartbeats(context: Context): void {
       refuses: context.options.refuses?.() ?? Refuses.nothing,
       memoryLimit: context.options.memoryLimits?.own() ?? 0,
       forwardingCost,
+      transfers: context.options.transfers?.(peer.id) ?? [],
       peerBytes: context.options.shares?.own.peerBytes ?? 0,
       sessionBytes: context.options.shares?.own.sessionBytes ?? 0,
     })
@@ -94,6 +95,7 @@ export function onHeartbeat(context: Context, from: number, message: Heartbeat):
   peer.floor = union(peer.floor, message.floor)
   raiseFloor(context, message.floor)
   peer.journal = Math.max(peer.journal, message.journal)
+  peer.transfers = message.transfers
   peer.refuses = message.refuses
   peer.forwardingCost = message.forwardingCost
   context.options.memoryLimits?.onPeerLimit(from, message.memoryLimit)

@@ -53,8 +53,15 @@ export function checkOpenInstances(context: Context): void {
   }
 }
 
-/** A recovery that has reached its next phase since the last try is left alone: it may be about to finish. */
+/**
+ * A recovery that has reached its next phase since the last try is left alone: it may be about to finish. While the
+ * batch is being transferred, no new ballot is started: the batch would arrive too late, and be sent again.
+ */
 function retry(context: Context, instance: Instance): void {
+  if (context.peers.isTransferring(instance.row, instance.slot)) {
+    postpone(context, instance)
+    return resend(context, instance, ~0)
+  }
   const { attempt, triedAttempt, seenBallot } = instance
   const hasAdvanced = attempt !== null && attempt !== triedAttempt && attempt.ballot >= Math.max(seenBallot, 1)
   if (!hasAdvanced) instance.tries++
@@ -221,7 +228,9 @@ function askForMissing(context: Context, row: Row): void {
     return
   }
   const committed = context.peers.of(peer).committed[row.row] as number
-  if (row.askDueMs === 0) row.askDueMs = context.nowMs + context.timing.askMs
+  // Another member would send a second copy of a batch that is on its way.
+  const waits = row.askDueMs === 0 || context.peers.isTransferring(row.row, row.committedPrefix + 1)
+  if (waits) row.askDueMs = context.nowMs + context.timing.askMs
   else if (progressed || due) askForNext(context, row, peer, committed)
 }
 

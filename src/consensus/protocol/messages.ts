@@ -21,6 +21,9 @@ export function batchBytes({ commands, footprint }: Batch): number {
   return commands.length + footprint.byteLength
 }
 
+/** A batch above this size is large: nothing else should wait for it (protocol.md §3, Large batches). */
+export const LARGE_BATCH_BYTES = 32 << 10
+
 /** Whether the message carries a batch. Any such message may be dropped: it is resent, or requested again. */
 export function hasBatch(message: AnyMessage): boolean {
   return 'batch' in message && message.batch !== null
@@ -67,6 +70,7 @@ export const MessageType = {
   notice: 24,
   versionRequired: 25,
   forward: 26,
+  batchMissing: 27,
 } as const
 export type MessageType = (typeof MessageType)[keyof typeof MessageType]
 
@@ -231,6 +235,11 @@ export interface Heartbeat extends Shares {
   readonly memoryLimit: number
   /** The cost of forwarding batches to the sender, as an integer in ms (protocol.md §8); 0 if it accepts none. */
   readonly forwardingCost: number
+  /**
+   * The instances that wait for a large batch which the sender is transferring: to the receiver or, while they are
+   * open, to any member (protocol.md §3, Large batches).
+   */
+  readonly transfers: readonly InstanceId[]
 }
 
 /**
@@ -379,6 +388,11 @@ export interface Forward {
   readonly batch: Batch
 }
 
+/** The sender lacks the batch of an instance, although the receiver has sent it or assumed that it is known. */
+export interface BatchMissing extends About {
+  readonly type: typeof MessageType.batchMissing
+}
+
 export type InstanceMessage =
   | PreAccept
   | PreAcceptOk
@@ -399,7 +413,11 @@ export type InstanceMessage =
 export type Message = InstanceMessage | Heartbeat | Probe | ProbeOk
 
 /** Every message between replicas. */
-export type AnyMessage = Message | CheckpointMessage | LogMessage | Notice | VersionRequired | Forward
+export type AnyMessage = Message | CheckpointMessage | LogMessage | Notice | VersionRequired | Forward | BatchMissing
+
+export function isInstanceMessage(message: AnyMessage): message is InstanceMessage {
+  return message.type < MessageType.heartbeat
+}
 
 export function isCoreMessage(message: AnyMessage): message is Message {
   return message.type < MessageType.checkpointAsk

@@ -1,3 +1,4 @@
+import type { InstanceId } from '../engine/engine.ts'
 import { zeros } from './executed.ts'
 import { Refuses } from './messages.ts'
 import { addVote, type Votes } from './quorums.ts'
@@ -94,6 +95,8 @@ export interface Peer {
   heartbeatMs: number
   /** When batches that may be duplicates were last sent to the peer, in ms. */
   repeatedMs: number
+  /** See `Heartbeat.transfers`. */
+  transfers: readonly InstanceId[]
   committed: readonly number[]
   /** The highest durably executed prefixes that the peer has announced. */
   executed: readonly number[]
@@ -154,6 +157,7 @@ export class Peers {
       sentMs: 0,
       heartbeatMs: 0,
       repeatedMs: 0,
+      transfers: [],
       committed: zeros(replicas),
       executed: zeros(replicas),
       floor: zeros(replicas),
@@ -181,6 +185,19 @@ export class Peers {
   /** Restarts the suspicion timers, so that the silence up to now does not count as a failure. */
   resetSilence(nowMs: number): void {
     for (const peer of this.others) peer.lastReceivedMs = nowMs
+  }
+
+  /** Restarts the suspicion timer of a peer. Only a whole message ends a suspicion. */
+  onSignOfLife(id: number, nowMs: number): void {
+    const peer = this.of(id)
+    if (peer.alive) peer.lastReceivedMs = nowMs
+  }
+
+  /** Whether a peer that is up has announced that it is transferring the batch of an instance. */
+  isTransferring(row: number, slot: number): boolean {
+    return this.others.some(
+      ({ alive, transfers }) => alive && transfers.some((id) => id.slot === slot && id.row === row),
+    )
   }
 
   /** Returns the peers to which a message sent at `sentMs` is probably still in flight. */

@@ -1,131 +1,13 @@
-import type { LookupFunction } from 'node:net'
-import type { ConnectionOptions } from 'node:tls'
-import WebSocket, { type ClientOptions, type RawData } from 'ws'
-import { EpaxosError, ErrorCode, reasonOf } from '../base/errors.ts'
-import type { Credentials } from '../tls/credentials.ts'
-import { AGAIN_MS, Backoff, type Schedule, STABLE_MS } from './backoff.ts'
-import {
-  helloText,
-  MAX_HANDSHAKE_BYTES,
-  type Nonces,
-  needsProof,
-  newNonce,
-  type Refused,
-  readResponse,
-  refusalIsProved,
-  type Welcome,
-  welcomeIsProved,
-} from './handshake.ts'
-import { claimOf, describeRefusal, refusalOfDialled } from './handshake-rules.ts'
+import WebSocket from 'ws'
+import { reasonOf } from '../base/errors.ts'
+import { AGAIN_MS, Backoff, STABLE_MS } from './backoff.ts'
+import { BulkConnection } from './bulk.ts'
+import { type Dialled, dialPeer, FRAME, greet } from './dial.ts'
+import type { Welcome } from './handshake.ts'
+import { describeRefusal } from './handshake-rules.ts'
 import { HANDSHAKE_TIMEOUT_MS, PING_INTERVAL_MS, peerUrl } from './links.ts'
-import { LOOK_UP_LATE, type NetLookup } from './resolver.ts'
-import {
-  type HandshakeState,
-  type Identity,
-  MAX_BACKPRESSURE_BYTES,
-  MAX_FRAME_BYTES,
-  type Refusal,
-  type TransportHandlers,
-} from './transport.ts'
-
-/** A mask of zeros: ws then sends the caller's bytes as they are, without a copy. */
-const DIAL_OPTIONS = {
-  perMessageDeflate: false,
-  skipUTF8Validation: true,
-  followRedirects: false,
-  maxPayload: MAX_HANDSHAKE_BYTES,
-  generateMask: (mask: Buffer) => {
-    mask[0] = mask[1] = mask[2] = mask[3] = 0
-  },
-  // If a name has several addresses, the next one is tried after this time; the last one has the rest of the
-  // handshake's time.
-  autoSelectFamily: true,
-  autoSelectFamilyAttemptTimeout: 500,
-} as const
-
-/** The peer to dial, and the identity to present to it. */
-export interface Dialled {
-  readonly identity: Identity
-  /** The id that this replica announces. */
-  readonly as: number
-  readonly secret: Uint8Array | null
-  readonly tls: Credentials | null
-  /** The replica that is expected at the address, `HOST:PORT`. */
-  readonly peer: number
-  readonly address: string
-  /** Provides the addresses of the peer's host, if that is a name. */
-  readonly lookup: NetLookup
-  readonly schedule: Schedule
-}
-
-/**
- * Opens a WebSocket to the peer port at the address. With TLS, the peer's certificate must be valid for that host.
- * Throws an `EpaxosError` with code `configuration` for an invalid address.
- *
- * @param timedOut called if one step takes too long: TCP, TLS, the upgrade, or the rest until `cancelTimeout`. Each
- *   takes a round trip, so a timeout for all of them together would exclude distant peers.
- */
-export function dialPeer(
-  { address, lookup, tls, schedule }: Dialled,
-  timedOut: () => void,
-): { socket: WebSocket; cancelTimeout: () => void } {
-  const nextStep = () => {
-    cancel()
-    cancel = schedule(HANDSHAKE_TIMEOUT_MS, timedOut)
-  }
-  const options: ClientOptions & ConnectionOptions = {
-    ...DIAL_OPTIONS,
-    ...(tls === null ? {} : { secureContext: tls.context, rejectUnauthorized: true }),
-    lookup: lookup as LookupFunction,
-    finishRequest: (request) =>
-      request.once('socket', (tcp) => tcp.once('connect', nextStep).once('secureConnect', nextStep)).end(),
-  }
-  const socket = new WebSocket(peerUrl(address, tls === null ? 'ws' : 'wss'), options).once('open', nextStep)
-  let cancel = schedule(HANDSHAKE_TIMEOUT_MS, timedOut)
-  return { socket, cancelTimeout: () => cancel() }
-}
-
-/** Callbacks for the outcome of a handshake on the dialling side. */
-interface HandshakeCallbacks {
-  /** @param refusal why this side refuses the responding replica; null if it does not */
-  welcome(welcome: Welcome, refusal: Refusal | null): void
-  /** @param isProved false if the refusal requires proof of the secret and lacks it */
-  refusal(refusal: Refused, isProved: boolean): void
-}
-
-/**
- * Runs the dialling side of the handshake. Returns the message handler for the socket, which throws an `EpaxosError`
- * for an unexpected message.
- */
-export function greet(
-  socket: WebSocket,
-  { identity, as, peer, secret }: Dialled,
-  handshakeState: () => HandshakeState,
-  callbacks: HandshakeCallbacks,
-): (data: RawData, binary: boolean) => void {
-  let nonces: Nonces | null = null
-  let hasResponse = false
-  return (data, binary) => {
-    if (binary) throw new EpaxosError(ErrorCode.malformed, 'unexpected frame on an outgoing link')
-    const response = readResponse(data as Buffer)
-    if (hasResponse || (response.type === 'challenge') !== (nonces === null)) {
-      throw new EpaxosError(ErrorCode.malformed, `invalid peer handshake: unexpected ${response.type}`)
-    }
-    if (response.type === 'challenge') {
-      nonces = { challenge: response.nonce, hello: newNonce() }
-      return socket.send(helloText(claimOf(identity, handshakeState(), as), peer, nonces, secret))
-    }
-    hasResponse = true
-    const bothNonces = nonces as Nonces
-    if (response.type === 'refusal') {
-      const isProved = refusalIsProved(response, bothNonces, secret)
-      // The details are logged, and an unauthenticated sender could put anything there.
-      return callbacks.refusal(isProved ? response : { ...response, details: '' }, isProved || !needsProof(response))
-    }
-    const isProved = welcomeIsProved(response, as, bothNonces, secret)
-    callbacks.welcome(response, refusalOfDialled(identity, response, peer) ?? (isProved ? null : 'secret'))
-  }
-}
+import { LOOK_UP_LATE } from './resolver.ts'
+import { MAX_BACKPRESSURE_BYTES, MAX_FRAME_BYTES, type Refusal, type TransportHandlers } from './transport.ts'
 
 /** Fewer bytes in flight are not worth a ping. */
 const MIN_TRACKED_BYTES = 64 << 10
@@ -189,8 +71,6 @@ class Arrivals {
 /** After this many pings without a sign of life the link is closed. */
 export const MAX_SILENT_PINGS = 3
 
-const FRAME = { binary: true, compress: false } as const
-
 /** The payload of the pings of {@link Arrivals}. Other pings are empty. */
 const ARRIVED = 'arrived'
 
@@ -207,7 +87,10 @@ interface DiallerOptions extends Dialled {
 
 /** An outgoing link, from the dial to its end. */
 class OutgoingLink {
+  /** The main connection. */
   readonly socket: WebSocket
+  /** Null until the link is up. */
+  bulk: BulkConnection | null = null
   stage: 'dialled' | 'up' | 'left' = 'dialled'
   /** Closed by this side; anything that still arrives is ignored. */
   ended = false
@@ -249,15 +132,30 @@ export class Dialler {
   }
 
   send(frame: Uint8Array): boolean {
+    const link = this.#linkFor(frame)
+    link?.socket.send(frame, FRAME)
+    link?.arrivals.sent(frame.byteLength)
+    return link !== null
+  }
+
+  sendBulk(frame: Uint8Array): boolean {
+    const link = this.#linkFor(frame)
+    link?.bulk?.send(frame)
+    return link !== null
+  }
+
+  /** Returns the open link, or null. Closes it if the frame exceeds a limit. */
+  #linkFor({ byteLength }: Uint8Array): OutgoingLink | null {
     const link = this.#open
-    if (link === null || link.socket.readyState !== WebSocket.OPEN) return false
-    const { socket, arrivals } = link
-    const { byteLength } = frame
-    if (byteLength > MAX_FRAME_BYTES) return this.#giveUp(`outgoing frame of ${byteLength} bytes exceeds the limit`)
-    if (socket.bufferedAmount + byteLength > MAX_BACKPRESSURE_BYTES) return this.#giveUp('send buffer is full')
-    socket.send(frame, FRAME)
-    arrivals.sent(byteLength)
-    return true
+    if (link === null || link.socket.readyState !== WebSocket.OPEN) return null
+    if (byteLength > MAX_FRAME_BYTES)
+      return this.#giveUp(link, `outgoing frame of ${byteLength} bytes exceeds the limit`)
+    const queuedBytes = link.socket.bufferedAmount + this.bulkInFlight()
+    return queuedBytes + byteLength > MAX_BACKPRESSURE_BYTES ? this.#giveUp(link, 'send buffer is full') : link
+  }
+
+  bulkInFlight(): number {
+    return this.#open?.bulk?.bytesInFlight ?? 0
   }
 
   buffered(): number {
@@ -272,7 +170,7 @@ export class Dialler {
     link.cancelTimer = cancelTimeout
     this.#link = link
     const onMessage = greet(socket, this.#options, () => this.#handlers.handshakeState(), {
-      welcome: (welcome, refusal) => void this.#onWelcome(link, welcome, refusal),
+      welcome: (welcome, refusal, challenge) => void this.#onWelcome(link, welcome, refusal, challenge),
       refusal: ({ reason, clusterId, details }, isProved) => {
         if (!isProved) return this.#drop(link, 'ignored a refusal without proof of the secret')
         this.#end(link)
@@ -331,7 +229,7 @@ export class Dialler {
     return closed
   }
 
-  async #onWelcome(link: OutgoingLink, welcome: Welcome, refusal: Refusal | null): Promise<void> {
+  async #onWelcome(link: OutgoingLink, welcome: Welcome, refusal: Refusal | null, challenge: string): Promise<void> {
     const { as, peer } = this.#options
     try {
       const verdict = refusal ?? (await this.#handlers.admit(peer, welcome, true, as))
@@ -339,19 +237,28 @@ export class Dialler {
         link.again = true
         this.#end(link)
       } else if (verdict !== 'yes') throw new Error(describeRefusal(verdict))
-      else if (!link.ended && link.socket.readyState === WebSocket.OPEN) this.#onUp(link, welcome)
+      else if (!link.ended && link.socket.readyState === WebSocket.OPEN) this.#onUp(link, welcome, challenge)
     } catch (error) {
       this.#drop(link, `rejected handshake response from the address of replica ${peer}: ${(error as Error).message}`)
     }
   }
 
-  #onUp(link: OutgoingLink, welcome: Welcome): void {
+  #onUp(link: OutgoingLink, welcome: Welcome, challenge: string): void {
     const { cluster, epoch, replicas, clusterVersion, id, incarnation, address, clientUrl, known } = welcome
     link.cancelTimer()
     this.#reported = ''
     link.stage = 'up'
     link.cancelTimer = this.#options.schedule(PING_INTERVAL_MS, () => this.#ping(link))
     link.cancelStable = this.#options.schedule(STABLE_MS, () => this.#backoff.reset())
+    link.bulk = new BulkConnection(
+      { ...this.#options, joins: challenge },
+      {
+        handshakeState: () => this.#handlers.handshakeState(),
+        failed: (error) => this.#onError(error),
+        rejected: (why) => this.#giveUp(link, `failed to open the bulk connection: ${why}`),
+        closed: () => this.#end(link),
+      },
+    )
     this.#open = link
     this.#handlers.up(id, {
       cluster,
@@ -374,13 +281,13 @@ export class Dialler {
     }
     link.silentPings++
     if (!link.arrivals.sendPing()) link.socket.ping()
+    link.bulk?.keepAlive()
     link.cancelTimer = this.#options.schedule(PING_INTERVAL_MS, () => this.#ping(link))
   }
 
-  #giveUp(why: string): false {
-    const link = this.#link as OutgoingLink
+  #giveUp(link: OutgoingLink, why: string): null {
     this.#drop(link, `link to replica ${this.#options.peer} closed: ${why}`)
-    return false
+    return null
   }
 
   #drop(link: OutgoingLink, why: string): void {
@@ -393,6 +300,7 @@ export class Dialler {
   #end(link: OutgoingLink): void {
     link.ended = true
     if (this.#open === link) this.#open = null
+    link.bulk?.close()
     link.socket.terminate()
   }
 
@@ -413,6 +321,7 @@ export class Dialler {
   #onClose(link: OutgoingLink): void {
     link.cancelTimer()
     link.cancelStable()
+    link.bulk?.close()
     this.#link = null
     this.#open = null
     if (link.stage === 'up') this.#handlers.down(this.#options.peer)

@@ -45,6 +45,8 @@ export interface Hello extends Claim, Proved {
   readonly type: 'hello'
   readonly to: number
   readonly nonce: string
+  /** Only for a bulk connection: the challenge of the main connection of its link. */
+  readonly joins?: string
 }
 
 /** A hello of an unsupported version, whose other fields are not parsed. */
@@ -82,8 +84,8 @@ export function challengeText(nonce: string): string {
   return JSON.stringify({ type: 'challenge', nonce } satisfies Challenge)
 }
 
-export function helloText(own: Claim, to: number, nonces: Nonces, secret: Uint8Array | null): string {
-  return proved({ type: 'hello', ...writtenClaim(own), to, nonce: nonces.hello }, nonces, secret)
+export function helloText(own: Claim, to: number, nonces: Nonces, secret: Uint8Array | null, joins?: string): string {
+  return proved({ type: 'hello', ...writtenClaim(own), to, nonce: nonces.hello, joins }, nonces, secret)
 }
 
 export function welcomeText(own: Claim, dialler: number, nonces: Nonces, secret: Uint8Array | null): string {
@@ -147,6 +149,7 @@ export function readHello(bytes: Uint8Array): Hello | ForeignHello {
     ...readClaim(fields),
     to: integer(fields, 'to'),
     nonce: hexadecimal(fields, 'nonce', NONCE_BYTES),
+    ...(fields.joins === undefined ? {} : { joins: hexadecimal(fields, 'joins', NONCE_BYTES) }),
     ...readProof(fields),
   }
 }

@@ -51,7 +51,7 @@ export interface ListenerOptions {
   readonly schedule: Schedule
 }
 
-/** An incoming link; without its socket once it is closed. */
+/** The main or the bulk connection of an incoming link; without its socket once it is closed. */
 class IncomingLink {
   /** Increases with every link. Of two links from one peer, the newer one is kept. */
   readonly serial: number
@@ -60,6 +60,8 @@ class IncomingLink {
   stage: 'challenged' | 'admitting' | 'admitted' = 'challenged'
   /** The admitted dialler, or −1. */
   peer = -1
+  /** The other connection of the link, once the bulk connection has joined. They close together. */
+  twin: IncomingLink | null = null
   /** The bytes received since the last ping was due. */
   receivedBytes = 0
   cancelTimeout = () => {}
@@ -157,6 +159,9 @@ export class Listener {
     socket.send(challengeText(link.challenge))
     return {
       message: (bytes, binary) => this.#onMessage(link, bytes, binary),
+      received: (_, partialBytes) => {
+        if (partialBytes > 0 && link.stage === 'admitted' && link.socket !== null) this.#handlers.receiving(link.peer)
+      },
       closed: (reason) => this.#onClose(link, reason),
     }
   }
@@ -178,6 +183,7 @@ export class Listener {
       const hello = readHello(bytes)
       const { nonces, refusal } = this.#judge(link, hello)
       if (refusal !== null) this.#refuse(link, refusal, nonces, this.#detailsOf(link, refusal, hello))
+      else if ('joins' in hello) this.#join(link, hello, nonces)
       else void this.#admit(link, hello as Hello, nonces)
     } catch (error) {
       this.#drop(link, (error as Error).message)
@@ -232,21 +238,35 @@ export class Listener {
     }
   }
 
-  #welcome(link: IncomingLink, { id: peer, to }: Hello, nonces: Nonces): void {
+  /** Adds a bulk connection to its link. Only the admitted dialler knows the challenge of that link. */
+  #join(bulk: IncomingLink, hello: Hello, nonces: Nonces): void {
+    const main = this.#admitted.get(hello.id)
+    if (main === undefined || main.challenge !== hello.joins || main.twin !== null) return this.#hangUp(bulk)
+    main.twin = bulk
+    bulk.twin = main
+    this.#open(bulk, hello, nonces)
+  }
+
+  #welcome(link: IncomingLink, hello: Hello, nonces: Nonces): void {
     if (link.socket === null) return
+    const peer = hello.id
     const other = this.#admitted.get(peer)
     if (other !== undefined && other.serial > link.serial) {
       this.#hangUp(link)
       return
     }
     if (other !== undefined) this.#hangUp(other)
-    link.stage = 'admitted'
-    link.peer = peer
-    link.socket.markAuthenticated()
     this.#admitted.set(peer, link)
     if (this.#cancelPings === null) this.#pingLater()
-    link.socket.send(welcomeText(this.#claim(to), peer, nonces, this.#options.secret))
+    this.#open(link, hello, nonces)
     this.#hurry(peer)
+  }
+
+  #open(link: IncomingLink, { id, to }: Hello, nonces: Nonces): void {
+    link.stage = 'admitted'
+    link.peer = id
+    link.socket?.markAuthenticated()
+    link.socket?.send(welcomeText(this.#claim(to), id, nonces, this.#options.secret))
   }
 
   /** @param as the id by which this replica was dialled; a learner has no other */
@@ -293,5 +313,6 @@ export class Listener {
     link.cancelTimeout()
     this.#links.delete(link)
     if (this.#admitted.get(link.peer) === link) this.#admitted.delete(link.peer)
+    if (link.twin !== null) this.#hangUp(link.twin)
   }
 }

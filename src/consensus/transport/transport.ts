@@ -114,6 +114,8 @@ export interface TransportHandlers {
    * false if the frame is corrupt; its link is then closed, so that the peer notices the gap and reconnects.
    */
   frame(from: number, bytes: Uint8Array): boolean
+  /** A piece of a frame has arrived from an admitted peer. uWebSockets.js does not report pieces. */
+  receiving(from: number): void
   /** Returns the current state that this replica announces in handshakes. */
   handshakeState(): HandshakeState
   /**
@@ -153,6 +155,13 @@ export interface Transport {
   /** Bytes accepted by {@link send} and not yet handed to the operating system. */
   buffered(peer: number): number
   /**
+   * Like {@link send}, on the bulk connection of the link, which opens and closes with the main one. Frames keep their
+   * order within a connection, and do not wait for those of the other.
+   */
+  sendBulk(peer: number, frame: Uint8Array): boolean
+  /** Bytes accepted by {@link sendBulk} on the open link that are not known to have arrived. */
+  bulkInFlight(peer: number): number
+  /**
    * Closes the open links with the peer in both directions; no further frame on them is handled. Links that are still
    * in their handshake are not affected.
    */
@@ -187,7 +196,7 @@ export interface Transport {
 }
 
 /** The subset of the transport that a member uses. The epoch runner uses the rest. */
-export type MemberTransport = Pick<Transport, 'send' | 'buffered' | 'drop'>
+export type MemberTransport = Pick<Transport, 'send' | 'buffered' | 'sendBulk' | 'bulkInFlight' | 'drop'>
 
 /** A link with this many unsent bytes is closed. The peer requests what it missed after reconnecting. */
 export const MAX_BACKPRESSURE_BYTES = 64 << 20

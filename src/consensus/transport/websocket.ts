@@ -9,7 +9,8 @@ import {
 } from '../codec/primitives/limits.ts'
 import type { Credentials } from '../tls/credentials.ts'
 import { type Schedule, systemSchedule } from './backoff.ts'
-import { type Dialled, Dialler, dialPeer, greet } from './dialler.ts'
+import { type Dialled, dialPeer, greet } from './dial.ts'
+import { Dialler } from './dialler.ts'
 import { helloText, newNonce, readHello } from './handshake.ts'
 import { announcedId, checkIdentity, claimOf, probeError } from './handshake-rules.ts'
 import { type Address, HANDSHAKE_TIMEOUT_MS, peerUrl } from './links.ts'
@@ -156,6 +157,14 @@ export class WebSocketTransport implements Transport {
     return this.#diallers.get(peer)?.buffered() ?? 0
   }
 
+  sendBulk(peer: number, frame: Uint8Array): boolean {
+    return this.#diallers.get(peer)?.sendBulk(frame) ?? false
+  }
+
+  bulkInFlight(peer: number): number {
+    return this.#diallers.get(peer)?.bulkInFlight() ?? 0
+  }
+
   drop(peer: number): void {
     this.#listener?.drop(peer)
     this.#diallers.get(peer)?.drop()
@@ -274,6 +283,7 @@ function assertAnnounceable(identity: Identity): void {
     0,
     { challenge: '', hello: newNonce() },
     new Uint8Array(1),
+    newNonce(),
   )
   try {
     readHello(new TextEncoder().encode(text))

@@ -1,6 +1,9 @@
 /** A link that goes silent without an error is closed after this time. */
 export const SILENCE_MS = 3000
 
+/** A connection transmits for at most this long before the other one has its turn. */
+const SLICE_MS = 10
+
 /** How a frame travels: the options of the network that a link needs. */
 export interface Traffic {
   readonly schedule: (delayMs: number, action: () => void) => unknown
@@ -13,6 +16,8 @@ export interface Traffic {
 export interface LinkEnds {
   /** Called on the accepting side. The sender still owns the frame. */
   arrived(link: MemoryLink, frame: Uint8Array): void
+  /** Called on the accepting side for a piece of a frame. */
+  receiving(link: MemoryLink): void
   /** Called once on the dialling side, after the link broke. */
   lost(link: MemoryLink): void
 }
@@ -25,23 +30,34 @@ interface Arrival {
 
 /** A frame that waits until the link has transmitted those before it. */
 interface Departure {
-  readonly bytes: number
+  /** The bytes that have yet to be transmitted. */
+  bytes: number
   readonly arrivals: readonly Arrival[]
 }
 
-/** One direction between two replicas, from the dial to its end, with the frames in flight. */
+/** The frames in flight on one connection of a link. */
+class Connection {
+  readonly onTheirWay = new Set<Arrival>()
+  /** The send queue. */
+  readonly departures: Departure[] = []
+  /** Bytes that have not arrived. */
+  bufferedBytes = 0
+}
+
+/** One direction between two replicas, from the dial to its end, with two connections. */
 export class MemoryLink {
   readonly from: number
   readonly to: number
   readonly #traffic: Traffic
   readonly #dialler: LinkEnds
   readonly #isSilent: () => boolean
-  readonly #onTheirWay = new Set<Arrival>()
-  /** The send queue; its first frame is being transmitted. */
-  readonly #departures: Departure[] = []
+  readonly main = new Connection()
+  readonly bulk = new Connection()
+  #isTransmitting = false
+  /** How many more bytes the main connection has transmitted than the bulk one, while both had a queue. */
+  #leadBytes = 0
   #acceptor: LinkEnds | null = null
   #broken = false
-  #bufferedBytes = 0
 
   constructor(from: number, to: number, traffic: Traffic, dialler: LinkEnds, isSilent: () => boolean) {
     this.from = from
@@ -55,63 +71,70 @@ export class MemoryLink {
     return this.#broken
   }
 
-  /** Bytes that have not arrived. */
-  get bufferedBytes(): number {
-    return this.#bufferedBytes
-  }
-
   accept(acceptor: LinkEnds): void {
     this.#acceptor = acceptor
   }
 
-  send(frame: Uint8Array): void {
-    const arrivals: Arrival[] = []
-    for (const delayMs of this.#traffic.fate(this.from, this.to, frame)) {
-      const arrival: Arrival = { frame, delayMs, due: false }
-      arrivals.push(arrival)
-      this.#onTheirWay.add(arrival)
-      this.#bufferedBytes += frame.byteLength
-    }
-    this.#departures.push({ bytes: frame.byteLength, arrivals })
-    if (this.#departures.length === 1) this.#transmit()
+  send(connection: Connection, frame: Uint8Array): void {
+    const arrivals = this.#traffic.fate(this.from, this.to, frame).map((delayMs) => ({ frame, delayMs, due: false }))
+    for (const arrival of arrivals) connection.onTheirWay.add(arrival)
+    connection.bufferedBytes += arrivals.length * frame.byteLength
+    connection.departures.push({ bytes: frame.byteLength, arrivals })
+    if (!this.#isTransmitting) this.#transmit()
   }
 
-  /** Frames occupy the link in turn, each in proportion to its size; then each copy travels for its delay. */
+  /** The connections share the bandwidth equally. After a frame is transmitted, each copy travels for its delay. */
   #transmit(): void {
-    for (let next = this.#departures[0]; next !== undefined; next = this.#departures[0]) {
-      const ms = next.bytes / this.#traffic.bytesPerMs(this.from, this.to)
-      if (ms > 0) {
-        this.#traffic.schedule(ms, () => this.#transmitted())
+    const { main, bulk } = this
+    while (main.departures.length + bulk.departures.length > 0) {
+      if (main.departures.length === 0 || bulk.departures.length === 0) this.#leadBytes = 0
+      const connection = main.departures.length > 0 && this.#leadBytes <= 0 ? main : bulk
+      const bytesPerMs = this.#traffic.bytesPerMs(this.from, this.to)
+      const bytes = Math.min((connection.departures[0] as Departure).bytes, SLICE_MS * bytesPerMs)
+      this.#leadBytes += connection === main ? bytes : -bytes
+      this.#isTransmitting = bytes / bytesPerMs > 0
+      if (this.#isTransmitting) {
+        this.#traffic.schedule(bytes / bytesPerMs, () => this.#transmitted(connection, bytes))
         return
       }
-      this.#depart()
+      this.#depart(connection, bytes)
     }
   }
 
-  #transmitted(): void {
+  #transmitted(connection: Connection, bytes: number): void {
     if (this.#broken) return
-    this.#depart()
+    this.#isTransmitting = false
+    this.#depart(connection, bytes)
     this.#transmit()
   }
 
-  #depart(): void {
-    const { arrivals } = this.#departures.shift() as Departure
-    for (const arrival of arrivals) {
+  #depart({ departures }: Connection, bytes: number): void {
+    const departure = departures[0] as Departure
+    departure.bytes -= bytes
+    const isWhole = departure.bytes <= 0
+    if (isWhole) departures.shift()
+    for (const arrival of departure.arrivals) {
       this.#traffic.schedule(arrival.delayMs, () => {
-        arrival.due = true
-        this.release()
+        arrival.due ||= isWhole
+        if (isWhole) this.release()
+        else if (!this.#broken && !this.#isSilent()) this.#acceptor?.receiving(this)
       })
     }
   }
 
-  /** Delivers what is due, unless the link is silent; in order if the network keeps the order. */
+  /** Delivers what is due, unless the link is silent; in the order of each connection if the network keeps it. */
   release(): void {
     if (this.#isSilent()) return
-    for (const arrival of this.#onTheirWay) {
+    this.#deliver(this.main)
+    this.#deliver(this.bulk)
+  }
+
+  #deliver(connection: Connection): void {
+    for (const arrival of connection.onTheirWay) {
       if (!arrival.due && this.#traffic.ordered) return
       if (!arrival.due) continue
-      this.#onTheirWay.delete(arrival)
-      this.#bufferedBytes -= arrival.frame.byteLength
+      connection.onTheirWay.delete(arrival)
+      connection.bufferedBytes -= arrival.frame.byteLength
       this.#acceptor?.arrived(this, arrival.frame)
     }
   }
@@ -120,9 +143,11 @@ export class MemoryLink {
   break(): void {
     if (this.#broken) return
     this.#broken = true
-    this.#onTheirWay.clear()
-    this.#departures.length = 0
-    this.#bufferedBytes = 0
+    for (const connection of [this.main, this.bulk]) {
+      connection.onTheirWay.clear()
+      connection.departures.length = 0
+      connection.bufferedBytes = 0
+    }
     this.#traffic.schedule(0, () => this.#dialler.lost(this))
   }
 }

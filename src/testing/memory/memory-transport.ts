@@ -84,19 +84,32 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
   }
 
   send(peer: number, frame: Uint8Array): boolean {
+    return this.#send(peer, frame, 'main')
+  }
+
+  sendBulk(peer: number, frame: Uint8Array): boolean {
+    return this.#send(peer, frame, 'bulk')
+  }
+
+  #send(peer: number, frame: Uint8Array, connection: 'main' | 'bulk'): boolean {
     const outgoing = this.#outgoing.get(peer)
     if (outgoing === undefined || !outgoing.up || this.#closed) return false
     const link = outgoing.link as MemoryLink
     if (link.broken) return false
     if (frame.byteLength > MAX_FRAME_BYTES) return this.#giveUp(link, `frame of ${frame.byteLength} bytes to send`)
     const maxBytes = this.#network.options.maxBufferedBytes()
-    if (link.bufferedBytes + frame.byteLength > maxBytes) return this.#giveUp(link, 'backlog')
-    link.send(frame)
+    const bufferedBytes = link.main.bufferedBytes + link.bulk.bufferedBytes
+    if (bufferedBytes + frame.byteLength > maxBytes) return this.#giveUp(link, 'backlog')
+    link.send(link[connection], frame)
     return true
   }
 
   buffered(peer: number): number {
-    return this.#outgoing.get(peer)?.link?.bufferedBytes ?? 0
+    return this.#outgoing.get(peer)?.link?.main.bufferedBytes ?? 0
+  }
+
+  bulkInFlight(peer: number): number {
+    return this.#outgoing.get(peer)?.link?.bulk.bufferedBytes ?? 0
   }
 
   drop(peer: number): void {
@@ -144,7 +157,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
         reject(error)
         link.break()
       }
-      const ends = { arrived: () => {}, lost: () => end(unreachable('the link broke')) }
+      const ends = { arrived: () => {}, receiving: () => {}, lost: () => end(unreachable('the link broke')) }
       const link = new MemoryLink(from, id, options, ends, () => this.#network.cutBetween(from, id) === 'silent')
       this.#probes.add(end)
       options.schedule(SILENCE_MS, () => end(unreachable(`timed response after ${SILENCE_MS} ms`)))
@@ -190,6 +203,10 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
     const whole = this.#handlers?.frame(link.from, bytes) ?? true
     structuredClone(bytes.buffer, { transfer: [bytes.buffer] })
     if (!whole) link.break()
+  }
+
+  receiving(link: MemoryLink): void {
+    if (!this.#closed) this.#handlers?.receiving(link.from)
   }
 
   lost(link: MemoryLink): void {

@@ -92,6 +92,7 @@ const messages: readonly [AnyMessage, string, object][] = [
       forwardingCost: 1,
       peerBytes: 2,
       sessionBytes: 3,
+      transfers: [],
     },
     'Heartbeat',
     {

@@ -107,6 +107,7 @@ export function message(random: Random, type: MessageType, replicas: number): An
     case MessageType.waiting:
       return { type, ...id, count: random.below(replicas + 1), deps: vector(random, replicas) }
     case MessageType.tryRecover:
+    case MessageType.batchMissing:
       return { type, ...id }
     case MessageType.ask:
       return { type, ...id, slot: Math.min(id.slot, 2 ** 52), count: 1 + random.below(256) }
@@ -125,6 +126,7 @@ export function message(random: Random, type: MessageType, replicas: number): An
         refuses: random.below(3),
         memoryLimit: random.below(3),
         forwardingCost: random.below(1000),
+        transfers: Array.from({ length: random.below(3) }, () => ({ row: random.below(replicas), slot: id.slot })),
         peerBytes: random.below(2 ** 30),
         sessionBytes: random.below(2 ** 30),
       }

@@ -26,6 +26,12 @@ const ONLY_AT_NEW_EPOCHS: CheckpointLimits = {
 /** Frames queue up for a paused process, as they do in its sockets. */
 function waiting(inner: Transport, process: SimulatedProcess, time: VirtualTime): Transport {
   const drops = new Map<number, number>()
+  const sender = (method: 'send' | 'sendBulk') => (peer: number, frame: Uint8Array) => {
+    if (process.blockedMs === 0) return inner[method](peer, frame)
+    const kept = frame.slice()
+    time.after(process.blockedMs, () => inner[method](peer, kept))
+    return true
+  }
   return {
     start: (handlers) =>
       inner.start({
@@ -38,12 +44,9 @@ function waiting(inner: Transport, process: SimulatedProcess, time: VirtualTime)
           return true
         },
       }),
-    send: (peer, frame) => {
-      if (process.blockedMs === 0) return inner.send(peer, frame)
-      const kept = frame.slice()
-      time.after(process.blockedMs, () => inner.send(peer, kept))
-      return true
-    },
+    send: sender('send'),
+    sendBulk: sender('sendBulk'),
+    bulkInFlight: (peer) => inner.bulkInFlight(peer),
     buffered: (peer) => inner.buffered(peer),
     become: (identity, peers) => inner.become(identity, peers),
     dial: (peer, address, as) => inner.dial(peer, address, as),

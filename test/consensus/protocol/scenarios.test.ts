@@ -295,6 +295,7 @@ each('25: slots around 2³²', (maker) => {
       forwardingCost: 0,
       peerBytes: 0,
       sessionBytes: 0,
+      transfers: [],
     }
     const heartbeat = { type: MessageType.heartbeat, epoch: 0, sentMs: 1, echoMs: 0, ...said }
     story.at(1).receive(peer, heartbeat)

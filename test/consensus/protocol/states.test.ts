@@ -45,6 +45,7 @@ function coreOf(
     forwardingCost: 0,
     peerBytes: 0,
     sessionBytes: 0,
+    transfers: [],
   }
   return {
     core,
@@ -162,6 +163,7 @@ function lagBehind(changeAtPeer: number): void {
       forwardingCost: 0,
       peerBytes: 0,
       sessionBytes: 0,
+      transfers: [],
     })
     if (slot <= 3) continue
     const about = { epoch: 0, row: 1, slot: slot - 3, ballot: 0, command: CommandKind.batch }

@@ -110,6 +110,7 @@ export class Story {
       forwardingCost: 0,
       peerBytes: 0,
       sessionBytes: 0,
+      transfers: [],
     })
   }
 

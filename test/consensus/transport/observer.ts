@@ -17,6 +17,8 @@ import { memberAddress, members } from '../../support/clusters/members.ts'
 export class Observer implements TransportHandlers {
   /** Copies of the frames, by sender. */
   readonly frames = new Map<number, Uint8Array[]>()
+  /** How often a piece of a frame was reported. */
+  pieces = 0
   readonly ups: number[] = []
   readonly downs: number[] = []
   readonly refusals: { peer: number; reason: Refusal; clusterId: string | null }[] = []
@@ -37,6 +39,10 @@ export class Observer implements TransportHandlers {
     if (list === undefined) this.frames.set(from, [copy])
     else list.push(copy)
     return this.onFrame(from, bytes)
+  }
+
+  receiving(): void {
+    this.pieces++
   }
 
   handshakeState(): HandshakeState {

@@ -1,6 +1,7 @@
 import { SESSION_LIMITS } from '../../../src/consensus/execution/sweep.ts'
 import { SESSION_TTL_MS, UPGRADE_AFTER_MS } from '../../../src/consensus/node/base/requests.ts'
 import { BEHIND_BYTES } from '../../../src/consensus/node/member/member-options.ts'
+import { LARGE_BATCH_BYTES } from '../../../src/consensus/protocol/messages.ts'
 import { quorums } from '../../../src/consensus/protocol/quorums.ts'
 import { MAX_SLOTS_AHEAD } from '../../../src/consensus/protocol/ranges.ts'
 import { DEFAULT_TIMING } from '../../../src/consensus/protocol/timing.ts'
@@ -71,6 +72,7 @@ export function quietOptions(replicas: number, quiet: QuietOverrides = {}): Opti
       lostOk: 0,
       bytesPerMs: 0,
       behindBytes: BEHIND_BYTES,
+      largeBytes: LARGE_BATCH_BYTES,
       mostBufferedBytes: MAX_BACKPRESSURE_BYTES,
     },
     disk: { minMs: 0.2, maxMs: 1.2, keeps: true },

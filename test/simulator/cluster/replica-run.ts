@@ -179,6 +179,7 @@ export class ReplicaRun {
       wideAreaMs: 5,
       ...(options.thrifty !== null && { isThrifty: this.#isThrifty(options.thrifty) }),
       behindBytes: options.network.behindBytes,
+      largeBytes: options.network.largeBytes,
       ...limitsOf(world, id),
       ...sharesOf(world, id),
       ...budgetOf(world),

@@ -3,6 +3,7 @@ import type { Footprint } from '../../../src/consensus/engine/footprint.ts'
 import type { Executor } from '../../../src/consensus/execution/executor.ts'
 import type { ServingParts } from '../../../src/consensus/node/clients/client-requests.ts'
 import type { Member } from '../../../src/consensus/node/member/member.ts'
+import { isElided } from '../../../src/consensus/node/member/transfers.ts'
 import type { Core } from '../../../src/consensus/protocol/core.ts'
 import type { Membership } from '../../../src/consensus/protocol/membership.ts'
 import { type AnyMessage, isCoreMessage, type Message, MessageType } from '../../../src/consensus/protocol/messages.ts'
@@ -229,7 +230,8 @@ export class WatchedMember {
   received(from: number, message: AnyMessage): void {
     if (message.type === MessageType.heartbeat || !isCoreMessage(message)) return
     this.#world.happened('receives', this.#of.id, from, message)
-    if (message.type === MessageType.preAccept) {
+    // The receiver replaces an elided batch with its own, which the watched engine has seen.
+    if (message.type === MessageType.preAccept && !isElided(message.batch)) {
       const { row, slot, batch } = message
       this.#world.judge(() => this.#watcher.decisions.learned(row, slot, batch.footprint))
     }

@@ -76,6 +76,7 @@ export class WatchedTransport implements Transport {
         })
         return true
       },
+      receiving: (from) => this.#hear(() => handlers.receiving(from)),
       handshakeState: () => {
         const standing = handlers.handshakeState()
         if (!this.#isAlone) watch.claims(standing)
@@ -101,11 +102,23 @@ export class WatchedTransport implements Transport {
   }
 
   send(peer: number, bytes: Uint8Array): boolean {
+    return this.#send('send', peer, bytes)
+  }
+
+  sendBulk(peer: number, bytes: Uint8Array): boolean {
+    return this.#send('sendBulk', peer, bytes)
+  }
+
+  bulkInFlight(peer: number): number {
+    return this.#options.inner.bulkInFlight(peer)
+  }
+
+  #send(method: 'send' | 'sendBulk', peer: number, bytes: Uint8Array): boolean {
     const { inner, split, watch } = this.#options
     if (watch.isMuted()) return false
     const messages = this.#messagesOf(bytes)
     let taken = true
-    for (const part of split ? partsOf(bytes) : [bytes]) taken = inner.send(peer, part) && taken
+    for (const part of split ? partsOf(bytes) : [bytes]) taken = inner[method](peer, part) && taken
     watch.sent(peer, messages, bytes, taken)
     return taken
   }

@@ -63,6 +63,8 @@ export function read(from: Reader, start: number, end: number): types.AnyMessage
       return readVersionRequired(from)
     case 26:
       return readForward(from)
+    case 27:
+      return readBatchMissing(from)
     default:
       throw malformed(`type ${type} is not known`)
   }
@@ -123,6 +125,8 @@ export function write(to: Writer, value: types.AnyMessage): void {
       return writeVersionRequired(to, value)
     case 26:
       return writeForward(to, value)
+    case 27:
+      return writeBatchMissing(to, value)
   }
 }
 
@@ -470,7 +474,7 @@ function writeTruncated(to: Writer, value: types.Truncated): void {
 }
 
 function readHeartbeat(from: Reader): types.Heartbeat {
-  from.enter('Heartbeat', 16)
+  from.enter('Heartbeat', 17)
   return {
     type: 15,
     epoch: from.uint32(0, 'epoch'),
@@ -487,20 +491,24 @@ function readHeartbeat(from: Reader): types.Heartbeat {
     refuses: from.within(from.byte(11, 'refuses'), 0, 2, 'refuses'),
     memoryLimit: from.uint53(12, 'memory_limit'),
     forwardingCost: from.uint53(13, 'forwarding_cost'),
-    peerBytes: from.uint32(14, 'peer_bytes'),
-    sessionBytes: from.uint32(15, 'session_bytes'),
+    transfers: from.list(14, limits.MAX_TRANSFERS, 'transfers', 12, (at) => ({
+      slot: from.within(from.uint53At(at, 'slot'), 1, Infinity, 'slot'),
+      row: from.within(from.view.getUint32(at + 8, true), 0, from.replicas - 1, 'row'),
+    })),
+    peerBytes: from.uint32(15, 'peer_bytes'),
+    sessionBytes: from.uint32(16, 'session_bytes'),
   }
 }
 
 const HEARTBEAT = [
-  shape(0x50585045, 15, 88, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80]),
-  shape(0x50585045, 15, 89, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 88, 72, 80]),
   shape(0x50585045, 15, 92, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 88]),
   shape(0x50585045, 15, 93, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 92, 72, 80, 88]),
-  shape(0x50585045, 15, 92, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 0, 88]),
-  shape(0x50585045, 15, 93, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 92, 72, 80, 0, 88]),
   shape(0x50585045, 15, 96, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 88, 92]),
   shape(0x50585045, 15, 97, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 96, 72, 80, 88, 92]),
+  shape(0x50585045, 15, 96, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 88, 0, 92]),
+  shape(0x50585045, 15, 97, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 96, 72, 80, 88, 0, 92]),
+  shape(0x50585045, 15, 100, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 88, 92, 96]),
+  shape(0x50585045, 15, 101, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 100, 72, 80, 88, 92, 96]),
 ]
 
 function writeHeartbeat(to: Writer, value: types.Heartbeat): void {
@@ -518,6 +526,10 @@ function writeHeartbeat(to: Writer, value: types.Heartbeat): void {
   to.uint53s(value.sums, 'sums')
   to.uint53(value.memoryLimit)
   to.uint53(value.forwardingCost)
+  to.list(value.transfers, limits.MAX_TRANSFERS, 'transfers', 3, (each) => {
+    to.uint53(each.slot)
+    to.uint32(each.row)
+  })
   if (value.peerBytes !== 0) to.uint32(value.peerBytes)
   if (value.sessionBytes !== 0) to.uint32(value.sessionBytes)
   if (value.refuses !== 0) to.uint32(value.refuses)
@@ -776,4 +788,22 @@ function writeForward(to: Writer, value: types.Forward): void {
   to.begin(FORWARD)
   to.uint32(value.epoch)
   to.batch(value.batch)
+}
+
+function readBatchMissing(from: Reader): types.BatchMissing {
+  from.enter('BatchMissing', 1)
+  const about = from.struct(0, 16, 'about')
+  return {
+    type: 27,
+    epoch: from.view.getUint32(about, true),
+    row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
+  }
+}
+
+const BATCH_MISSING = shape(0x50585045, 27, 20, [4])
+
+function writeBatchMissing(to: Writer, value: types.BatchMissing): void {
+  to.begin(BATCH_MISSING)
+  to.instance(value.epoch, value.row, value.slot)
 }

@@ -55,6 +55,9 @@ export const MAX_FOOTPRINT_WORDS = 1 + 2 * MAX_BATCH_KEYS
 /** Instances in one ValidateOk: many times what can be in flight, and a fifth of a frame. */
 export const MAX_CONFLICTS = 1 << 18
 
+/** The transfers in one heartbeat, and on one link: as many large batches as fit into its send buffer. */
+export const MAX_TRANSFERS = 2048
+
 /** The keys of a Probe: two lanes for each. */
 export const MAX_PROBE_WORDS = 2 * MAX_PROBE_KEYS
 

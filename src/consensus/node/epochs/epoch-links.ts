@@ -84,6 +84,7 @@ export class EpochLinks {
   /** The callbacks for the transport. */
   readonly handlers: TransportHandlers = {
     frame: (from, bytes) => this.#receive(from, bytes),
+    receiving: (from) => this.#linked.get(from) === true && this.#options.current.member?.receiving(from),
     handshakeState: () => this.#handshakeState,
     admit: (peer, claim, dialled, as) => this.#admit(peer, claim, dialled, as),
     refused: (...refusal) => this.#refused(...refusal),
@@ -99,6 +100,8 @@ export class EpochLinks {
   readonly ofMember: MemberTransport = {
     send: (peer, frame) => this.#linked.get(peer) === true && this.#options.transport.send(peer, frame),
     buffered: (peer) => this.#options.transport.buffered(peer),
+    sendBulk: (peer, frame) => this.#linked.get(peer) === true && this.#options.transport.sendBulk(peer, frame),
+    bulkInFlight: (peer) => this.#options.transport.bulkInFlight(peer),
     drop: (peer) => this.#options.transport.drop(peer),
   }
 

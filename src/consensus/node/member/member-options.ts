@@ -84,6 +84,8 @@ export interface MemberOptions {
   readonly isThrifty?: (isFrequent: boolean) => boolean
   /** A link with this many unsent bytes is behind; {@link BEHIND_BYTES} by default. */
   readonly behindBytes?: number
+  /** A larger batch uses the bulk connection of a link; `LARGE_BATCH_BYTES` by default, less in simulations. */
+  readonly largeBytes?: number
   /** How much is executed in one turn of the event loop, in the work of `Budget`; {@link WORK_PER_TURN} by default. */
   readonly workPerTurn?: number
   /** The limits of the session registry; they must be equal on all replicas. */

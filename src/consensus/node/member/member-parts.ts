@@ -6,7 +6,7 @@ import { Core } from '../../protocol/core.ts'
 import { DIVERGENCE_CAUSES } from '../../protocol/divergence.ts'
 import type { Instance } from '../../protocol/instance.ts'
 import { type MemberInfo, rowOf } from '../../protocol/membership.ts'
-import { MessageType, Refuses } from '../../protocol/messages.ts'
+import { LARGE_BATCH_BYTES, MessageType, Refuses } from '../../protocol/messages.ts'
 import { DEFAULT_TIMING } from '../../protocol/timing.ts'
 import { type Logger, warn } from '../base/logger.ts'
 import { MaxAllowances } from '../base/max-allowances.ts'
@@ -38,6 +38,7 @@ import { BEHIND_BYTES, type MemberOptions, WINDOW } from './member-options.ts'
 import { DropCounter, JournalWriter, PeerFrames } from './outgoing.ts'
 import { Recorder } from './recorder.ts'
 import { SpaceWatch } from './space.ts'
+import { Transfers } from './transfers.ts'
 
 /** Creates and wires the core, the executor and the other parts of a member, and declares what they need from it. */
 export abstract class MemberParts implements LongCommandListener {
@@ -49,6 +50,7 @@ export abstract class MemberParts implements LongCommandListener {
   readonly drops: DropCounter
   readonly journal: JournalWriter
   readonly frames: PeerFrames
+  readonly transfers: Transfers
   readonly incarnations: Incarnations
   readonly handshakes: Handshakes
   readonly limits: WriteLimits
@@ -139,6 +141,7 @@ export abstract class MemberParts implements LongCommandListener {
       },
       // Without `stateHash` this only warns: equal states can have different snapshots if their order differs.
       differs: machine.checksums === undefined ? warnOnce(logger) : undefined,
+      transfers: (to) => this.transfers.announce(to),
       slotsAhead: options.slotsAhead,
       wideAreaMs: options.wideAreaMs,
       isThrifty: options.isThrifty,
@@ -203,7 +206,18 @@ export abstract class MemberParts implements LongCommandListener {
     }
     this.drops = new DropCounter(logger)
     const behindBytes = options.behindBytes ?? BEHIND_BYTES
-    this.frames = new PeerFrames({ transport, members, row, behindBytes, linkBytes, drops: this.drops })
+    const transfers = new Transfers({
+      transport,
+      members,
+      core: this.core,
+      largeBytes: options.largeBytes ?? LARGE_BATCH_BYTES,
+      respond: (to, message) => {
+        this.frames.add([{ to, message }])
+        this.arm()
+      },
+    })
+    this.transfers = transfers
+    this.frames = new PeerFrames({ transport, transfers, members, row, behindBytes, linkBytes, drops: this.drops })
     this.journal = new JournalWriter({ ...parts, members, journal })
     this.incarnations = new Incarnations({
       id,

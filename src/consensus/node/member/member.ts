@@ -4,7 +4,14 @@ import { RELEASED } from '../../execution/machine-gate.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
 import { versionsOf } from '../../protocol/cluster-version.ts'
 import { type MemberInfo, type Membership, rowOf } from '../../protocol/membership.ts'
-import { type AnyMessage, isCoreMessage, isLogMessage, MessageType, type Notice } from '../../protocol/messages.ts'
+import {
+  type AnyMessage,
+  isCoreMessage,
+  isInstanceMessage,
+  isLogMessage,
+  MessageType,
+  type Notice,
+} from '../../protocol/messages.ts'
 import type { MemberRecord } from '../../protocol/records.ts'
 import { BackupEncoder, type BackupInfo, backupSize } from '../../storage/backup-file.ts'
 import type { CheckpointReader } from '../../storage/checkpoints.ts'
@@ -376,6 +383,7 @@ export class Member extends MemberParts implements ServingParts {
     const row = rowOf(this.options.identity.members, peer)
     this.core.advance(this.options.clock.now())
     this.core.linkUp(row)
+    this.transfers.reset(row)
     this.time.linked(row)
     this.#turns.arm()
   }
@@ -384,9 +392,16 @@ export class Member extends MemberParts implements ServingParts {
     const row = rowOf(this.options.identity.members, peer)
     this.core.advance(this.options.clock.now())
     this.core.linkDown(row)
+    this.transfers.reset(row)
     this.time.lost(row)
     this.catchUp?.down(row)
     this.#turns.arm()
+  }
+
+  /** A piece of a frame is a sign of life: the peer's heartbeats may be queued behind that frame, or be lost. */
+  receiving(from: number): void {
+    const row = rowOf(this.options.identity.members, from)
+    if (row >= 0) this.core.peers.onSignOfLife(row, this.options.clock.now())
   }
 
   /** Handles a frame from a peer of this epoch; see `TransportHandlers.frame`. */
@@ -411,7 +426,9 @@ export class Member extends MemberParts implements ServingParts {
 
   #handleMessage(row: number, message: AnyMessage): void {
     const { core, drops, catchUp } = this
+    if (isInstanceMessage(message)) return this.transfers.receive(row, message)
     if (isCoreMessage(message)) return core.receive(row, message)
+    if (message.type === MessageType.batchMissing) return this.transfers.onMissing(row, message)
     // Anything that this message produces for clients is sent at the end of a turn.
     this.#turns.arm()
     if (message.type === MessageType.notice) this.#onNotice(row, message)

@@ -3,13 +3,14 @@ import { decodeFrame, encodeMessage, encodeRecords } from '../../codec/core.ts'
 import { sealedFrames, unsealed } from '../../codec/frame.ts'
 import type { DropReason, Effects } from '../../protocol/effects.ts'
 import { type MemberInfo, type Membership, rowOf } from '../../protocol/membership.ts'
-import { type AnyMessage, hasBatch, MessageType } from '../../protocol/messages.ts'
+import { type AnyMessage, hasBatch, isInstanceMessage, MessageType } from '../../protocol/messages.ts'
 import { addVote, type Votes } from '../../protocol/quorums.ts'
 import type { MemberRecord } from '../../protocol/records.ts'
 import type { Journal } from '../../storage/journal.ts'
 import type { LinkDrop, Transport } from '../../transport/transport.ts'
 import type { Logger } from '../base/logger.ts'
 import type { PartOptions, TurnPart } from '../base/turn-part.ts'
+import type { Transfers } from './transfers.ts'
 
 interface JournalWriterOptions extends Pick<PartOptions, 'core' | 'arm'> {
   readonly members: Membership
@@ -72,6 +73,7 @@ const CLOSED = new EpaxosError(ErrorCode.closed, 'the replica is closed')
 
 export interface PeerFramesOptions {
   readonly transport: Pick<Transport, 'send' | 'buffered'>
+  readonly transfers: Pick<Transfers, 'route' | 'send' | 'bytesInFlight'>
   readonly members: Membership
   /** The row of this replica. */
   readonly row: number
@@ -81,6 +83,9 @@ export interface PeerFramesOptions {
   readonly linkBytes?: () => number
   readonly drops: Pick<DropCounter, 'add'>
 }
+
+/** The fraction of a link's memory that its main connection may always use. */
+const MIN_MAIN_SHARE = 1 / 8
 
 /** Longer frames are split, because each received frame is a sign of life, even on a slow link. */
 const FRAME_BYTES = 1 << 20
@@ -131,7 +136,10 @@ export class PeerFrames implements TurnPart {
 
   /** The bytes that are queued for all peers. A frame counts for each of its receivers. */
   get queuedBytes(): number {
-    return this.#parts.reduce((sum, _, row) => sum + this.unsentBytes(row), 0)
+    return this.#parts.reduce(
+      (sum, _, row) => sum + this.unsentBytes(row) + this.#options.transfers.bytesInFlight(row),
+      0,
+    )
   }
 
   get #linkBytes(): number {
@@ -151,10 +159,12 @@ export class PeerFrames implements TurnPart {
   add(messages: readonly { readonly to: number; readonly message: AnyMessage }[]): void {
     let last: AnyMessage | null = null
     let bytes: Uint8Array | null = null
-    for (const { to, message } of messages) {
+    for (const { to, message: given } of messages) {
+      const message = isInstanceMessage(given) ? this.#options.transfers.route(to, given, this.#bulkRoomBytes) : given
+      if (message === null) continue
       const isBatch = hasBatch(message)
       const bytesSinceBatch = this.#bytesSinceBatch[to] as number
-      if (isBatch && this.unsentBytes(to) > Math.max(this.#linkBytes, bytesSinceBatch)) {
+      if (isBatch && this.unsentBytes(to) > Math.max(this.#mainRoomBytes(to), bytesSinceBatch)) {
         this.omitted++
         continue
       }
@@ -166,7 +176,15 @@ export class PeerFrames implements TurnPart {
     }
   }
 
-  /** The bytes queued for a peer, on its link and for the next {@link send}. */
+  /** Both connections of a link share its memory, but large batches cannot lock the others out. */
+  #mainRoomBytes(to: number): number {
+    const linkBytes = this.#linkBytes
+    return Math.max(linkBytes - this.#options.transfers.bytesInFlight(to), linkBytes * MIN_MAIN_SHARE)
+  }
+
+  readonly #bulkRoomBytes = (to: number): number => this.#linkBytes - this.unsentBytes(to)
+
+  /** The bytes queued for a peer, on its main connection and for the next {@link send}. */
   unsentBytes(to: number): number {
     const { transport, members } = this.#options
     return transport.buffered((members.members[to] as MemberInfo).id) + (this.#partBytes[to] as number)
@@ -187,6 +205,7 @@ export class PeerFrames implements TurnPart {
       this.#parts[row] = []
       this.#partBytes[row] = 0
     }
+    this.#options.transfers.send()
   }
 
   /** Queues a notice for all other members (`Requests.broadcast`). */

@@ -4,7 +4,7 @@ import { encodeMessage } from '../../../../src/consensus/codec/core.ts'
 import { sealedFrames } from '../../../../src/consensus/codec/frame.ts'
 import { FootprintBuilder } from '../../../../src/consensus/engine/footprint.ts'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
-import { DropCounter, PeerFrames } from '../../../../src/consensus/node/member/outgoing.ts'
+import { DropCounter, PeerFrames, type PeerFramesOptions } from '../../../../src/consensus/node/member/outgoing.ts'
 import type { Envelope } from '../../../../src/consensus/protocol/effects.ts'
 import {
   type AcceptOk,
@@ -18,6 +18,9 @@ import { members } from '../../../support/clusters/members.ts'
 const test = suite('frames of a turn')
 
 const acceptOk = (slot: number): AcceptOk => ({ type: MessageType.acceptOk, epoch: 1, row: 0, slot, ballot: 7 })
+
+/** No batch is large. */
+const transfers: PeerFramesOptions['transfers'] = { route: (_, message) => message, send() {}, bytesInFlight: () => 0 }
 
 /** The frames that each peer of replica 0 gets in one turn, by id. */
 function sent(messages: readonly Envelope[]): Map<number, Uint8Array[]> {
@@ -38,6 +41,7 @@ function framesTo(send: (peer: number, frame: Uint8Array) => void): PeerFrames {
   }
   return new PeerFrames({
     transport,
+    transfers,
     members: members(3),
     row: 0,
     behindBytes: 1000,
@@ -91,6 +95,7 @@ test('a full link gets a batch only if no other batch is queued, however long sm
   const options = { members: members(3), row: 0, behindBytes: 1000, drops: { add: () => assert.unreachable() } }
   const frames = new PeerFrames({
     ...options,
+    transfers,
     transport: { send, buffered: () => bufferedBytes },
     linkBytes: () => 100,
   })
@@ -115,7 +120,14 @@ test('a frame of another epoch is counted and not handled, and a corrupt one is 
   const drops: string[] = []
   const transport = { send: () => true, buffered: () => 0 }
   const add = (reason: string, what: string) => void drops.push(`${reason}: ${what}`)
-  const reader = new PeerFrames({ transport, members: members(3), row: 0, behindBytes: 1000, drops: { add } })
+  const reader = new PeerFrames({
+    transport,
+    transfers,
+    members: members(3),
+    row: 0,
+    behindBytes: 1000,
+    drops: { add },
+  })
   const handled: AnyMessage[] = []
   const receive = (bytes: Uint8Array) => reader.receive(1, bytes, (_, message) => handled.push(message))
   const [own, other] = [0, 1].map((epoch) => sealedFrames([encodeMessage(acceptOk(1))], epoch)[0] as Uint8Array)

@@ -178,6 +178,7 @@ export const VARIANTS: Readonly<Record<string, readonly Variant[]>> = {
       forwardingCost: 0,
       peerBytes: 0,
       sessionBytes: 0,
+      transfers: [],
     })),
     variant('Recover of another epoch', RECOVERER, (about) => ({ ...recover(13)(about), epoch: 1 })),
     variant('Heartbeat of another epoch', 3, () => ({
@@ -198,6 +199,7 @@ export const VARIANTS: Readonly<Record<string, readonly Variant[]>> = {
       forwardingCost: 0,
       peerBytes: 0,
       sessionBytes: 0,
+      transfers: [],
     })),
   ],
 }

@@ -70,6 +70,7 @@ test('a broken member alone lifts no bound as long as the others can continue wi
       forwardingCost: 0,
       peerBytes: 0,
       sessionBytes: 0,
+      transfers: [],
     }
     replica.receive(from, {
       type: heartbeat,

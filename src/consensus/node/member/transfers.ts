@@ -1,0 +1,235 @@
+import { encodeMessage } from '../../codec/core.ts'
+import { sealedFrames } from '../../codec/frame.ts'
+import { MAX_TRANSFERS } from '../../codec/primitives/limits.ts'
+import type { InstanceId } from '../../engine/engine.ts'
+import type { Core } from '../../protocol/core.ts'
+import type { MemberInfo, Membership } from '../../protocol/membership.ts'
+import {
+  type Batch,
+  type BatchMissing,
+  batchBytes,
+  CommandKind,
+  type InstanceMessage,
+  MessageType,
+} from '../../protocol/messages.ts'
+import type { MemberTransport } from '../../transport/transport.ts'
+
+/** Peers wait this long for a transfer. Afterwards they recover its instance, or request it from another member. */
+export const MAX_TRANSFER_MS = 30_000
+
+/** Stands for the batch that the receiver already has, in a message that requires one. */
+const ELIDED: Batch = { footprint: Uint32Array.of(0), commands: Uint8Array.of(0) }
+
+/** A real batch is empty or consists of groups, whose headers are longer than one byte. */
+export function isElided({ commands }: Batch): boolean {
+  return commands.length === ELIDED.commands.length
+}
+
+type BatchMessage = Extract<InstanceMessage, { readonly batch: Batch | null }>
+
+export interface TransfersOptions {
+  readonly transport: Pick<MemberTransport, 'sendBulk' | 'bulkInFlight'>
+  readonly members: Membership
+  readonly core: Pick<Core, 'nowMs' | 'find' | 'isTruncated' | 'openBatch' | 'receive' | 'peers'>
+  /** A batch above this size is large. */
+  readonly largeBytes: number
+  /** Sends a message on the main connection. */
+  readonly respond: (row: number, message: BatchMissing) => void
+}
+
+/** What this replica knows about one large batch at one peer. */
+interface Transfer extends InstanceId {
+  /** Whether the peer has the batch, or will have it when the bulk connection has delivered it. */
+  readonly isHeld: boolean
+  readonly startMs: number
+  /** The offsets on the bulk connection at which the batch ends, and at which the last message about it ends. */
+  readonly batchEnd: number
+  end: number
+}
+
+/** The state of the link to one peer. */
+class PeerTransfers {
+  /** The transfers by `row.slot`, oldest first. */
+  readonly byInstance = new Map<string, Transfer>()
+  /** The frames of this turn, and their size. */
+  frames: Uint8Array[] = []
+  frameBytes = 0
+  /** The size of all frames so far, including those of this turn. */
+  offset = 0
+}
+
+/**
+ * Moves large batches between members (protocol.md §3, Large batches). They use the bulk connection of a link, so that
+ * no other instance and no heartbeat waits behind them. However often the core repeats a message, its batch crosses a
+ * link once, unless the receiver reports that it lacks it. To the core, all of this is delay or loss of messages.
+ */
+export class Transfers {
+  /** The messages with a large batch that were not sent, because their link was full. */
+  omitted = 0
+  readonly #options: TransfersOptions
+  readonly #peers: PeerTransfers[]
+  /** The last message of this turn and its frame, because the next peer usually gets the same. */
+  #last: { readonly message: InstanceMessage; readonly frame: Uint8Array } | null = null
+
+  constructor(options: TransfersOptions) {
+    this.#options = options
+    this.#peers = options.members.members.map(() => new PeerTransfers())
+  }
+
+  /** The bytes for a peer that are not known to have arrived. */
+  bytesInFlight(to: number): number {
+    return this.#options.transport.bulkInFlight(this.#idOf(to)) + this.#of(to).frameBytes
+  }
+
+  /**
+   * Takes an outgoing message if it belongs on the bulk connection, and returns null. Otherwise returns what to send on
+   * the main connection.
+   *
+   * @param roomBytes returns the bytes in flight above which the link to a peer takes no more large batches
+   */
+  route(to: number, message: InstanceMessage, roomBytes: (to: number) => number): InstanceMessage | null {
+    const peer = this.#of(to)
+    const isLarge = this.#isLarge(message)
+    if (!isLarge && peer.byInstance.size === 0) return message
+    const transfer = peer.byInstance.get(keyOf(message))
+    // The author of a batch has it, unless it crashed before its record was durable.
+    if (isLarge && !(transfer?.isHeld ?? to === message.row)) {
+      if (this.bytesInFlight(to) > Math.max(roomBytes(to), 0)) this.omitted++
+      else this.#remember(to, message, true, this.#queue(peer, message))
+      return null
+    }
+    const short = isLarge ? withoutBatch(message as BatchMessage) : message
+    if (transfer === undefined || this.#hasArrived(to, transfer.batchEnd)) return short
+    // The message must not overtake the batch, or the peer would request it again.
+    transfer.end = this.#queue(peer, short)
+    return null
+  }
+
+  /** Sends the frames of this turn. */
+  send(): void {
+    if (this.#last === null) return
+    this.#last = null
+    for (const [row, peer] of this.#peers.entries()) {
+      for (const frame of peer.frames) this.#options.transport.sendBulk(this.#idOf(row), frame)
+      peer.frames = []
+      peer.frameBytes = 0
+    }
+  }
+
+  /** Passes a peer's message to the core, with its batch if that was elided. Reports a batch that is missing here. */
+  receive(from: number, message: InstanceMessage): void {
+    const { core } = this.#options
+    if (!('batch' in message)) return core.receive(from, message)
+    const { epoch, row, slot, batch } = message
+    if (batch === null) {
+      // This precedes the Ask with which the core responds.
+      if ('command' in message && message.command === CommandKind.batch) this.#reportIfMissing(from, message)
+      core.receive(from, message)
+    } else if (!isElided(batch)) {
+      core.receive(from, message)
+      if (this.#isLarge(message)) this.#onLarge(from, message)
+    } else if (this.#isDecided(message)) {
+      // The batch may be gone, and every request about a decided instance gets the same response.
+      core.receive(from, { type: MessageType.tryRecover, epoch, row, slot })
+    } else {
+      const instance = core.find(row, slot)
+      const own = instance === undefined ? null : core.openBatch(instance)
+      if (own === null) this.#reportIfMissing(from, message)
+      else core.receive(from, { ...message, batch: own })
+    }
+  }
+
+  /** Handles a peer's report that it lacks a batch. A report that has crossed the batch on its way is outdated. */
+  onMissing(from: number, message: BatchMissing): void {
+    const transfer = this.#of(from).byInstance.get(keyOf(message))
+    const isCurrent = transfer === undefined ? from === message.row : this.#hasArrived(from, transfer.batchEnd)
+    if (isCurrent) this.#remember(from, message, false)
+  }
+
+  /** Called when the link to a peer has opened or closed: what was in flight is lost. */
+  reset(row: number): void {
+    this.#peers[row] = new PeerTransfers()
+  }
+
+  /** Returns `Heartbeat.transfers` for a peer, and discards the transfers of instances that peers have committed. */
+  announce(to: number): InstanceId[] {
+    const { core } = this.#options
+    const awaited = new Map<string, InstanceId>()
+    for (const [receiver, { byInstance }] of this.#peers.entries()) {
+      const { committed } = core.peers.of(receiver)
+      for (const [key, transfer] of byInstance) {
+        const { row, slot, end, startMs } = transfer
+        if (this.#hasArrived(receiver, end)) {
+          if (slot <= (committed[row] as number)) byInstance.delete(key)
+        } else if (core.nowMs < startMs + MAX_TRANSFER_MS && (receiver === to || !this.#isDecided(transfer))) {
+          awaited.set(key, { row, slot })
+        }
+      }
+    }
+    return [...awaited.values()].slice(0, MAX_TRANSFERS)
+  }
+
+  /** The sender of a large batch has it. If the core has dropped the message, the sender must send it again. */
+  #onLarge(from: number, message: BatchMessage): void {
+    const isKnown = this.#of(from).byInstance.get(keyOf(message))?.isHeld ?? from === message.row
+    if (!isKnown) this.#remember(from, message, true)
+    this.#reportIfMissing(from, message)
+  }
+
+  #reportIfMissing(to: number, { epoch, row, slot }: InstanceMessage): void {
+    const { core, respond } = this.#options
+    if (core.find(row, slot)?.known === true || this.#isDecided({ row, slot })) return
+    respond(to, { type: MessageType.batchMissing, epoch, row, slot })
+  }
+
+  #remember(peer: number, { row, slot }: InstanceId, isHeld: boolean, end = 0): void {
+    const { byInstance } = this.#of(peer)
+    const key = keyOf({ row, slot })
+    byInstance.delete(key)
+    byInstance.set(key, { row, slot, isHeld, startMs: this.#options.core.nowMs, batchEnd: end, end })
+    if (byInstance.size > MAX_TRANSFERS) byInstance.delete(byInstance.keys().next().value as string)
+  }
+
+  /** Adds a frame to those of this turn, and returns the offset of its end. */
+  #queue(peer: PeerTransfers, message: InstanceMessage): number {
+    if (this.#last?.message !== message) {
+      const [frame] = sealedFrames([encodeMessage(message)], this.#options.members.epoch) as [Uint8Array]
+      this.#last = { message, frame }
+    }
+    const { frame } = this.#last
+    peer.frames.push(frame)
+    peer.frameBytes += frame.length
+    peer.offset += frame.length
+    return peer.offset
+  }
+
+  #hasArrived(to: number, offset: number): boolean {
+    return offset === 0 || offset <= this.#of(to).offset - this.bytesInFlight(to)
+  }
+
+  #isLarge(message: InstanceMessage): boolean {
+    return 'batch' in message && message.batch !== null && batchBytes(message.batch) > this.#options.largeBytes
+  }
+
+  #isDecided({ row, slot }: InstanceId): boolean {
+    const { core } = this.#options
+    return core.isTruncated(row, slot) || core.find(row, slot)?.committed === true
+  }
+
+  #of(row: number): PeerTransfers {
+    return this.#peers[row] as PeerTransfers
+  }
+
+  #idOf(row: number): number {
+    return (this.#options.members.members[row] as MemberInfo).id
+  }
+}
+
+function keyOf({ row, slot }: InstanceId): string {
+  return `${row}.${slot}`
+}
+
+function withoutBatch(message: BatchMessage): BatchMessage {
+  if (message.type === MessageType.accept || message.type === MessageType.commit) return { ...message, batch: null }
+  return { ...message, batch: ELIDED }
+}
