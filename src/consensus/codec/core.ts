@@ -1,4 +1,5 @@
 import { EpaxosError } from '../base/errors.ts'
+import { isFootprint } from '../engine/footprint.ts'
 import type { ClusterVersion } from '../protocol/cluster-version.ts'
 import type { Membership } from '../protocol/membership.ts'
 import { type Accept, type AnyMessage, CommandKind, MessageType, Phase, type RecoverOk } from '../protocol/messages.ts'
@@ -47,6 +48,8 @@ function checkMessage(message: AnyMessage): void {
       return checkDecision(message)
     case MessageType.recoverOk:
       return checkRecoverOk(message)
+    case MessageType.batchFootprint:
+      return checkFootprint(message.footprint)
     case MessageType.ask:
       return checkRun(message.slot, message.count)
     case MessageType.probe:
@@ -68,6 +71,10 @@ function checkRecoverOk({ phase, command, initDeps, deps, batch }: RecoverOk): v
     throw malformed('a phase without a command')
   if (phase === Phase.preAccepted && (command !== CommandKind.batch || initDeps === null || batch === null))
     throw malformed('pre-accepted without its batch')
+}
+
+function checkFootprint(words: Uint32Array): void {
+  if (!isFootprint(words)) throw malformed('invalid footprint')
 }
 
 function checkRun(first: number, count: number): void {
@@ -156,6 +163,7 @@ function decode(reader: Reader, at: number, end: number, index: number): Journal
   try {
     const record = readRecord(reader, start, end)
     if (record.type === RecordType.acc || record.type === RecordType.com) checkDecision(record)
+    if (record.type === RecordType.idx) checkFootprint(record.footprint)
     return record
   } catch (error) {
     throw corrupt(index, (error as Error).message, error)

@@ -297,7 +297,7 @@ export class Context {
   /** Like {@link openBatch}, for its footprint, which the conflict index has too. */
   openFootprint(instance: Instance): Footprint | null {
     const indexed = isSpilled(instance) ? this.engine.footprint(instance.row, instance.slot) : null
-    return indexed ?? this.openBatch(instance)?.footprint ?? null
+    return indexed ?? this.openBatch(instance)?.footprint ?? instance.earlyFootprint
   }
 
   /** Returns the batch to include in a record, or null if the journal already has it. */

@@ -12,6 +12,7 @@ import { type Instance, type InstanceOutcome, outcomeBytes } from './instance.ts
 import { checkOpenInstances, onAsk, onNack, onPeerDown, onTryRecover, retryAfterReconnect } from './liveness.ts'
 import {
   type Batch,
+  type BatchFootprint,
   CommandKind,
   hasBatch,
   type InstanceMessage,
@@ -22,7 +23,7 @@ import {
 import type { Read } from './open-reads.ts'
 import { onPreAccept, onPreAcceptOk, propose } from './preaccept.ts'
 import type { Votes } from './quorums.ts'
-import { followRows, whyOutOfRange } from './ranges.ts'
+import { followRows, reachOf, whyOutOfRange } from './ranges.ts'
 import {
   beginReads,
   checkOpenReads,
@@ -33,7 +34,7 @@ import {
   settle,
   wakeReads,
 } from './reads.ts'
-import type { InstanceRecord, RowRecord } from './records.ts'
+import { type InstanceRecord, RecordType, type RowRecord } from './records.ts'
 import { onRecover, onRecoverOk } from './recover.ts'
 import {
   CoreSnapshot,
@@ -304,6 +305,19 @@ export class Core extends Context {
     const outOfRange = whyOutOfRange(this, from, message)
     if (outOfRange !== null) this.counts.drops[outOfRange]++
     else (HANDLERS[message.type] as Handler<InstanceMessage>)(this, from, message)
+  }
+
+  /**
+   * Indexes a batch ahead of its arrival (protocol.md §3, Large batches). Executions will rely on the footprint, so it
+   * is journaled: a restart must be able to repeat them.
+   */
+  learnFootprint({ epoch, row, slot, footprint }: BatchFootprint): void {
+    if (!this.bootstrapped || epoch !== this.epoch || slot > reachOf(this, row) || this.isTruncated(row, slot)) return
+    const instance = this.open(row, slot)
+    if (instance.committed || instance.isIndexed) return
+    this.record(instance, { type: RecordType.idx, epoch, row, slot, footprint })
+    this.engine.enter(row, slot, footprint)
+    wakeReads(this, row, slot)
   }
 
   /**

@@ -1,4 +1,5 @@
 import type { Vector } from '../engine/engine.ts'
+import type { Footprint } from '../engine/footprint.ts'
 import { assert } from './assert.ts'
 import type { Attempt } from './attempt.ts'
 import { ChangeSums } from './change-sums.ts'
@@ -37,6 +38,8 @@ export class Instance {
   /** Whether the batch was ever known here; it leaves memory after execution, or earlier (open-batches.ts). */
   known = false
   batch: Batch | null = null
+  /** The footprint, if it arrived ahead of the batch. */
+  earlyFootprint: Footprint | null = null
   /** The journal value that holds the batch (0 if none does), and the index of the record in it. */
   batchNumber = 0
   batchIndex = 0
@@ -79,6 +82,11 @@ export class Instance {
     return this.phase === Phase.committed
   }
 
+  /** Whether the footprint of an instance that has not executed is in the conflict index. */
+  get isIndexed(): boolean {
+    return this.known || this.earlyFootprint !== null
+  }
+
   /** The size of the batch of an instance that has not executed; 0 if it is unknown. */
   get batchBytes(): number {
     return this.batch === null ? this.recordedBytes : batchBytes(this.batch)
@@ -108,6 +116,9 @@ export function transition(instance: Instance, record: InstanceRecord): void {
       instance.initDeps = record.initDeps
       instance.deps = record.deps
       instance.phase = Phase.preAccepted
+      return
+    case RecordType.idx:
+      instance.earlyFootprint = record.footprint
       return
     case RecordType.bal:
       instance.ballot = record.ballot

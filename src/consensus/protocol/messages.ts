@@ -71,6 +71,7 @@ export const MessageType = {
   versionRequired: 25,
   forward: 26,
   batchMissing: 27,
+  batchFootprint: 28,
 } as const
 export type MessageType = (typeof MessageType)[keyof typeof MessageType]
 
@@ -393,6 +394,15 @@ export interface BatchMissing extends About {
   readonly type: typeof MessageType.batchMissing
 }
 
+/** The footprint of a large batch that is still on its way, so that instances on other keys need not wait for it. */
+export interface BatchFootprint extends About {
+  readonly type: typeof MessageType.batchFootprint
+  readonly footprint: Footprint
+}
+
+/** The messages that accompany the transfer of a large batch (protocol.md §3, Large batches). */
+export type TransferMessage = BatchMissing | BatchFootprint
+
 export type InstanceMessage =
   | PreAccept
   | PreAcceptOk
@@ -413,7 +423,7 @@ export type InstanceMessage =
 export type Message = InstanceMessage | Heartbeat | Probe | ProbeOk
 
 /** Every message between replicas. */
-export type AnyMessage = Message | CheckpointMessage | LogMessage | Notice | VersionRequired | Forward | BatchMissing
+export type AnyMessage = Message | CheckpointMessage | LogMessage | Notice | VersionRequired | Forward | TransferMessage
 
 export function isInstanceMessage(message: AnyMessage): message is InstanceMessage {
   return message.type < MessageType.heartbeat

@@ -186,7 +186,7 @@ export function settle(context: Context, read: Read, upTo: Vector): void {
   if (resumeRead(context, waiting)) return
   context.counts.readsWaited++
   const { row, slot } = waiting
-  if (context.find(row, slot)?.known !== true) context.counts.readsBlocked++
+  if (context.find(row, slot)?.isIndexed !== true) context.counts.readsBlocked++
 }
 
 /** Completes the read if nothing blocks it; otherwise makes it wait for the first blocking instance. */
@@ -238,7 +238,7 @@ function isSettled(context: Context, { read, row, slot }: WaitingRead, beyond: b
   const instance = context.find(row, slot)
   if (instance === undefined) return false
   if (instance.committed && instance.command === CommandKind.noop) return true
-  if (!instance.known || read.everything) return false
+  if (!instance.isIndexed || read.everything) return false
   return beyond || !writes(context.openFootprint(instance) as Footprint, read)
 }
 

@@ -1,11 +1,23 @@
 import type { Vector } from '../engine/engine.ts'
+import type { Footprint } from '../engine/footprint.ts'
 import type { Batch, CommandKind, Mode } from './messages.ts'
 
 /**
  * The records that a replica journals before it sends a message (protocol.md §9). A batch is journaled once, in the
  * first record that needs it; later records of the same instance have `batch: null` with `command: batch`.
  */
-export const RecordType = { pre: 1, acc: 2, bal: 3, val: 4, com: 5, peer: 6, met: 7, start: 8, row: 9 } as const
+export const RecordType = {
+  pre: 1,
+  acc: 2,
+  bal: 3,
+  val: 4,
+  com: 5,
+  peer: 6,
+  met: 7,
+  start: 8,
+  row: 9,
+  idx: 10,
+} as const
 export type RecordType = (typeof RecordType)[keyof typeof RecordType]
 
 interface About {
@@ -51,6 +63,12 @@ export interface ComRecord extends Vote {
   readonly type: typeof RecordType.com
 }
 
+/** The replica has indexed the footprint of a batch that it does not have yet. This is not a vote. */
+export interface IdxRecord extends About {
+  readonly type: typeof RecordType.idx
+  readonly footprint: Footprint
+}
+
 /** One run of a replica on a data directory. A later run has a higher start number (protocol.md §9). */
 export interface Start {
   /** The start number, from 1. */
@@ -94,7 +112,7 @@ export interface StartRecord extends Start {
   readonly type: typeof RecordType.start
 }
 
-export type InstanceRecord = PreRecord | AccRecord | BalRecord | ValRecord | ComRecord
+export type InstanceRecord = PreRecord | AccRecord | BalRecord | ValRecord | ComRecord | IdxRecord
 /** The records about members rather than instances. */
 export type MemberRecord = PeerRecord | MetRecord | StartRecord
 export type JournalRecord = InstanceRecord | RowRecord | MemberRecord

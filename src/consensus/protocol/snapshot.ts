@@ -141,6 +141,8 @@ function recordsOf(context: Context, instance: Instance): InstanceRecord[] {
     carried = null
     return batch
   }
+  const footprint = instance.known ? null : instance.earlyFootprint
+  if (footprint !== null) records.push({ type: RecordType.idx, ...about, footprint })
   if (phase === Phase.preAccepted) {
     const batch = carry() as Batch
     records.push({ type: RecordType.pre, ...about, mode, ok, initDeps: initDeps as Vector, deps, batch })
@@ -351,6 +353,7 @@ export function replay(context: Context, record: InstanceRecord | RowRecord, num
     instance.batchIndex = index
     context.openBatches?.replayed(instance)
   }
+  if (record.type === RecordType.idx) context.engine.enter(record.row, record.slot, record.footprint)
   transition(instance, record)
   if (record.type !== RecordType.com) return
   instance.comNumber = number

@@ -5,7 +5,7 @@ import { BulkConnection } from './bulk.ts'
 import { type Dialled, dialPeer, FRAME, greet } from './dial.ts'
 import type { Welcome } from './handshake.ts'
 import { describeRefusal } from './handshake-rules.ts'
-import { HANDSHAKE_TIMEOUT_MS, PING_INTERVAL_MS, peerUrl } from './links.ts'
+import { PING_INTERVAL_MS, peerUrl } from './links.ts'
 import { LOOK_UP_LATE } from './resolver.ts'
 import { MAX_BACKPRESSURE_BYTES, MAX_FRAME_BYTES, type Refusal, type TransportHandlers } from './transport.ts'
 

@@ -107,6 +107,7 @@ export function recordText(world: World, record: JournalRecord): string | null {
     [RecordType.bal]: `promise, ballot ${ballot}`,
     [RecordType.val]: 'validated',
     [RecordType.com]: 'committed',
+    [RecordType.idx]: 'indexed',
   }
   return `${name} ${texts[record.type]}`
 }

@@ -106,6 +106,8 @@ export function message(random: Random, type: MessageType, replicas: number): An
     }
     case MessageType.waiting:
       return { type, ...id, count: random.below(replicas + 1), deps: vector(random, replicas) }
+    case MessageType.batchFootprint:
+      return { type, ...id, footprint: batch(random).footprint }
     case MessageType.tryRecover:
     case MessageType.batchMissing:
       return { type, ...id }
@@ -229,6 +231,8 @@ export function record(random: Random, type: RecordType, replicas: number): Jour
     case RecordType.acc:
     case RecordType.com:
       return { type, ...decision(random, replicas) }
+    case RecordType.idx:
+      return { type, ...id, footprint: batch(random).footprint }
     case RecordType.bal:
       return { type, ...id, ballot: uint53(random) }
     case RecordType.val:

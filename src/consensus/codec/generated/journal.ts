@@ -29,6 +29,8 @@ export function read(from: Reader, start: number, end: number): types.JournalRec
       return readStart(from)
     case 9:
       return readRow(from)
+    case 10:
+      return readIdx(from)
     default:
       throw malformed(`type ${type} is not known`)
   }
@@ -55,6 +57,8 @@ export function write(to: Writer, value: types.JournalRecord): void {
       return writeStart(to, value)
     case 9:
       return writeRow(to, value)
+    case 10:
+      return writeIdx(to, value)
   }
 }
 
@@ -260,4 +264,24 @@ function writeRow(to: Writer, value: types.RowRecord): void {
   to.begin(ROW)
   to.uint32(value.epoch)
   to.uint53(value.limit)
+}
+
+function readIdx(from: Reader): types.IdxRecord {
+  from.enter('Idx', 2)
+  const about = from.struct(0, 16, 'about')
+  return {
+    type: 10,
+    epoch: from.view.getUint32(about, true),
+    row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
+    footprint: from.uint32s(1, limits.MAX_EARLY_FOOTPRINT_WORDS, 'keys'),
+  }
+}
+
+const IDX = shape(0x4a585045, 10, 24, [4, 20])
+
+function writeIdx(to: Writer, value: types.IdxRecord): void {
+  to.begin(IDX)
+  to.instance(value.epoch, value.row, value.slot)
+  to.uint32s(value.footprint, limits.MAX_EARLY_FOOTPRINT_WORDS, 'keys')
 }

@@ -65,6 +65,8 @@ export function read(from: Reader, start: number, end: number): types.AnyMessage
       return readForward(from)
     case 27:
       return readBatchMissing(from)
+    case 28:
+      return readBatchFootprint(from)
     default:
       throw malformed(`type ${type} is not known`)
   }
@@ -127,6 +129,8 @@ export function write(to: Writer, value: types.AnyMessage): void {
       return writeForward(to, value)
     case 27:
       return writeBatchMissing(to, value)
+    case 28:
+      return writeBatchFootprint(to, value)
   }
 }
 
@@ -806,4 +810,24 @@ const BATCH_MISSING = shape(0x50585045, 27, 20, [4])
 function writeBatchMissing(to: Writer, value: types.BatchMissing): void {
   to.begin(BATCH_MISSING)
   to.instance(value.epoch, value.row, value.slot)
+}
+
+function readBatchFootprint(from: Reader): types.BatchFootprint {
+  from.enter('BatchFootprint', 2)
+  const about = from.struct(0, 16, 'about')
+  return {
+    type: 28,
+    epoch: from.view.getUint32(about, true),
+    row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
+    footprint: from.uint32s(1, limits.MAX_EARLY_FOOTPRINT_WORDS, 'keys'),
+  }
+}
+
+const BATCH_FOOTPRINT = shape(0x50585045, 28, 24, [4, 20])
+
+function writeBatchFootprint(to: Writer, value: types.BatchFootprint): void {
+  to.begin(BATCH_FOOTPRINT)
+  to.instance(value.epoch, value.row, value.slot)
+  to.uint32s(value.footprint, limits.MAX_EARLY_FOOTPRINT_WORDS, 'keys')
 }

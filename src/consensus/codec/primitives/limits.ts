@@ -58,6 +58,9 @@ export const MAX_CONFLICTS = 1 << 18
 /** The transfers in one heartbeat, and on one link: as many large batches as fit into its send buffer. */
 export const MAX_TRANSFERS = 2048
 
+/** A footprint that is sent ahead of its batch: 1,024 keys, so that it does not delay other messages itself. */
+export const MAX_EARLY_FOOTPRINT_WORDS = 1 + 2 * 1024
+
 /** The keys of a Probe: two lanes for each. */
 export const MAX_PROBE_WORDS = 2 * MAX_PROBE_KEYS
 

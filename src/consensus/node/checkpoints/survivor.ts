@@ -243,7 +243,7 @@ function lostOf(parts: Iterable<SnapshotPart>, skip: ReadonlySet<string>): MayBe
     if (skip.has(`${row}.${slot}`)) continue
     // A ballot promise alone does not imply a command.
     if (type === RecordType.com) committed.add(`${row}.${slot}`)
-    else if (type !== RecordType.bal) undecided.add(`${row}.${slot}`)
+    else if (type !== RecordType.bal && type !== RecordType.idx) undecided.add(`${row}.${slot}`)
   }
   for (const name of committed) undecided.delete(name)
   return { committed: [...committed], undecided: [...undecided], skipped: [...skip] }

@@ -148,7 +148,7 @@ export class OtherEpochLinks {
     if (frame === null) return false
     decodeFrame(frame.content, PLACEHOLDER_MEMBERS, (message) => {
       if (isCoreMessage(message) || message.type === MessageType.notice || message.type === MessageType.forward) return
-      if (message.type === MessageType.batchMissing) return
+      if (message.type === MessageType.batchMissing || message.type === MessageType.batchFootprint) return
       this.#options.heard(from, message)
       if (isLogMessage(message) || message.type === MessageType.versionRequired) return
       if (message.type !== MessageType.checkpointAsk) return this.#later?.fetcher.receive(from, message)

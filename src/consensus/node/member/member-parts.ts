@@ -211,7 +211,7 @@ export abstract class MemberParts implements LongCommandListener {
       members,
       core: this.core,
       largeBytes: options.largeBytes ?? LARGE_BATCH_BYTES,
-      respond: (to, message) => {
+      sendOnMain: (to, message) => {
         this.frames.add([{ to, message }])
         this.arm()
       },

@@ -428,6 +428,7 @@ export class Member extends MemberParts implements ServingParts {
     const { core, drops, catchUp } = this
     if (isInstanceMessage(message)) return this.transfers.receive(row, message)
     if (isCoreMessage(message)) return core.receive(row, message)
+    if (message.type === MessageType.batchFootprint) return core.learnFootprint(message)
     if (message.type === MessageType.batchMissing) return this.transfers.onMissing(row, message)
     // Anything that this message produces for clients is sent at the end of a turn.
     this.#turns.arm()

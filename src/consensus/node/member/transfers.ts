@@ -1,7 +1,8 @@
 import { encodeMessage } from '../../codec/core.ts'
 import { sealedFrames } from '../../codec/frame.ts'
-import { MAX_TRANSFERS } from '../../codec/primitives/limits.ts'
+import { MAX_EARLY_FOOTPRINT_WORDS, MAX_TRANSFERS } from '../../codec/primitives/limits.ts'
 import type { InstanceId } from '../../engine/engine.ts'
+import type { Footprint } from '../../engine/footprint.ts'
 import type { Core } from '../../protocol/core.ts'
 import type { MemberInfo, Membership } from '../../protocol/membership.ts'
 import {
@@ -11,6 +12,7 @@ import {
   CommandKind,
   type InstanceMessage,
   MessageType,
+  type TransferMessage,
 } from '../../protocol/messages.ts'
 import type { MemberTransport } from '../../transport/transport.ts'
 
@@ -33,8 +35,7 @@ export interface TransfersOptions {
   readonly core: Pick<Core, 'nowMs' | 'find' | 'isTruncated' | 'openBatch' | 'receive' | 'peers'>
   /** A batch above this size is large. */
   readonly largeBytes: number
-  /** Sends a message on the main connection. */
-  readonly respond: (row: number, message: BatchMissing) => void
+  readonly sendOnMain: (row: number, message: TransferMessage) => void
 }
 
 /** What this replica knows about one large batch at one peer. */
@@ -45,6 +46,8 @@ interface Transfer extends InstanceId {
   /** The offsets on the bulk connection at which the batch ends, and at which the last message about it ends. */
   readonly batchEnd: number
   end: number
+  /** The footprint, until it has been sent ahead; null if it is too large for that. */
+  footprint: Footprint | null
 }
 
 /** The state of the link to one peer. */
@@ -95,7 +98,7 @@ export class Transfers {
     // The author of a batch has it, unless it crashed before its record was durable.
     if (isLarge && !(transfer?.isHeld ?? to === message.row)) {
       if (this.bytesInFlight(to) > Math.max(roomBytes(to), 0)) this.omitted++
-      else this.#remember(to, message, true, this.#queue(peer, message))
+      else this.#start(to, message as BatchMessage)
       return null
     }
     const short = isLarge ? withoutBatch(message as BatchMessage) : message
@@ -151,7 +154,10 @@ export class Transfers {
     this.#peers[row] = new PeerTransfers()
   }
 
-  /** Returns `Heartbeat.transfers` for a peer, and discards the transfers of instances that peers have committed. */
+  /**
+   * Returns `Heartbeat.transfers` for a peer, and sends it the footprints of the batches that have not arrived. On a
+   * fast link there are hardly any. Discards the transfers of instances that their receivers have committed.
+   */
   announce(to: number): InstanceId[] {
     const { core } = this.#options
     const awaited = new Map<string, InstanceId>()
@@ -160,13 +166,32 @@ export class Transfers {
       for (const [key, transfer] of byInstance) {
         const { row, slot, end, startMs } = transfer
         if (this.#hasArrived(receiver, end)) {
+          transfer.footprint = null
           if (slot <= (committed[row] as number)) byInstance.delete(key)
-        } else if (core.nowMs < startMs + MAX_TRANSFER_MS && (receiver === to || !this.#isDecided(transfer))) {
+          continue
+        }
+        if (receiver === to) this.#sendFootprint(to, transfer)
+        if (core.nowMs < startMs + MAX_TRANSFER_MS && (receiver === to || !this.#isDecided(transfer))) {
           awaited.set(key, { row, slot })
         }
       }
     }
     return [...awaited.values()].slice(0, MAX_TRANSFERS)
+  }
+
+  #start(to: number, message: BatchMessage): void {
+    const transfer = this.#remember(to, message, true, this.#queue(this.#of(to), message))
+    const { footprint } = message.batch as Batch
+    // A view would retain the whole batch.
+    if (footprint.length <= MAX_EARLY_FOOTPRINT_WORDS) transfer.footprint = footprint.slice()
+  }
+
+  #sendFootprint(to: number, transfer: Transfer): void {
+    const { row, slot, footprint } = transfer
+    const { members, sendOnMain } = this.#options
+    if (footprint !== null)
+      sendOnMain(to, { type: MessageType.batchFootprint, epoch: members.epoch, row, slot, footprint })
+    transfer.footprint = null
   }
 
   /** The sender of a large batch has it. If the core has dropped the message, the sender must send it again. */
@@ -177,17 +202,19 @@ export class Transfers {
   }
 
   #reportIfMissing(to: number, { epoch, row, slot }: InstanceMessage): void {
-    const { core, respond } = this.#options
+    const { core, sendOnMain } = this.#options
     if (core.find(row, slot)?.known === true || this.#isDecided({ row, slot })) return
-    respond(to, { type: MessageType.batchMissing, epoch, row, slot })
+    sendOnMain(to, { type: MessageType.batchMissing, epoch, row, slot })
   }
 
-  #remember(peer: number, { row, slot }: InstanceId, isHeld: boolean, end = 0): void {
+  #remember(peer: number, { row, slot }: InstanceId, isHeld: boolean, end = 0): Transfer {
     const { byInstance } = this.#of(peer)
     const key = keyOf({ row, slot })
     byInstance.delete(key)
-    byInstance.set(key, { row, slot, isHeld, startMs: this.#options.core.nowMs, batchEnd: end, end })
+    const transfer = { row, slot, isHeld, startMs: this.#options.core.nowMs, batchEnd: end, end, footprint: null }
+    byInstance.set(key, transfer)
     if (byInstance.size > MAX_TRANSFERS) byInstance.delete(byInstance.keys().next().value as string)
+    return transfer
   }
 
   /** Adds a frame to those of this turn, and returns the offset of its end. */
