@@ -36,3 +36,6 @@ export const DEFAULT_TIMING: Timing = {
   quorumTimeoutMs: 250,
   askMs: 100,
 }
+
+/** Peers wait this long for a large batch. Then they recover its instance, or request it from another member. */
+export const MAX_TRANSFER_MS = 30_000

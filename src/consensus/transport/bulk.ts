@@ -14,7 +14,7 @@ const MAX_OPEN_PINGS = 32
 export const WARM_INTERVAL_MS = 200
 
 /** How long a connection is kept warm after its last frame. */
-export const WARM_MS = 600_000
+const WARM_MS = 600_000
 
 interface BulkEvents {
   handshakeState(): HandshakeState

@@ -112,6 +112,7 @@ const messages: readonly [AnyMessage, string, object][] = [
       forwarding_cost: { lo: 1, hi: 0 },
       peer_bytes: 2,
       session_bytes: 3,
+      transfers: [],
     },
   ],
   [

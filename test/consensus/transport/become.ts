@@ -46,7 +46,7 @@ export function becomeTests(test: Test, newFabric: NewFabric): void {
       assert.equal([b.seen.identities.get(0)?.epoch, a.seen.identities.get(1)?.epoch], [1, 0])
       assert.ok(a.transport.send(1, numbered(2, 0)) && b.transport.send(0, numbered(3, 0)))
       await fabric.until(() => a.seen.from(1).length + b.seen.from(0).length === 2, 'a frame each way')
-      assert.equal([a.seen.ups, a.seen.downs, a.seen.drops], [[1, 1], [1], []])
+      assert.equal([a.seen.ups, a.seen.downs, a.seen.faults], [[1, 1], [1], []])
     }))
 
   for (const [title, size] of [
@@ -90,7 +90,7 @@ export function becomeTests(test: Test, newFabric: NewFabric): void {
         await fabric.until(() => b.seen.refusals.length > 1, 'the new verdict')
         assert.equal(b.seen.refusals[0], { peer: 0, reason: 'row', clusterId: null })
         assert.equal([a.seen.ups, b.seen.ups, a.seen.refusals], [[], [], []])
-        for (const what of a.seen.drops) assert.is(what, 'link refused: row')
+        for (const what of a.seen.faults) assert.is(what, 'link refused: row')
       }))
   }
 
@@ -129,7 +129,7 @@ export function becomeTests(test: Test, newFabric: NewFabric): void {
       }
       await fabric.until(() => a.seen.linked.has(3), 'the link to the given peer')
       await fabric.pass(500)
-      assert.equal([asked, [...a.seen.linked], a.seen.ups, given.seen.drops], [[], [3], [2, 3], []])
+      assert.equal([asked, [...a.seen.linked], a.seen.ups, given.seen.faults], [[], [3], [2, 3], []])
     }))
 
   test('whenever the identity changes, no frame that was meant for an earlier one is handled', () =>
@@ -243,7 +243,7 @@ export function becomeTests(test: Test, newFabric: NewFabric): void {
       const late = await open({ identity: identityOf(3, 4), peers: at(fabric, 0) })
       await fabric.until(() => a.seen.linked.size === 2 && late.seen.linked.has(0), 'the links')
       assert.is(late.seen.identities.get(0)?.epoch, 4)
-      assert.equal(b.seen.drops, [])
+      assert.equal(b.seen.faults, [])
     }))
 
   test('an invalid identity changes nothing', () =>

@@ -114,6 +114,29 @@ function frameTests(test: Test, newFabric: () => Promise<Fabric>): void {
       await fabric.until(() => a.transport.buffered(1) === 0, 'nothing to be left')
     }))
 
+  test('bulk frames arrive in order from the moment that the link is up, and are in flight until then', () =>
+    withPair(newFabric, async (fabric, [a, b]) => {
+      const frames = Array.from({ length: 200 }, (_, i) => numbered(i, i % 50 === 0 ? 1 << 20 : i))
+      for (const frame of frames) assert.ok(a.transport.sendBulk(1, frame))
+      assert.equal([a.transport.buffered(1), a.transport.bulkInFlight(1)], [0, Buffer.concat(frames).length])
+      await fabric.until(() => a.transport.bulkInFlight(1) === 0, 'the first frames')
+      for (const frame of frames) assert.ok(a.transport.sendBulk(1, frame))
+      await fabric.until(() => a.transport.bulkInFlight(1) === 0, 'all frames')
+      assert.ok(Buffer.concat(b.seen.from(0)).equals(Buffer.concat([...frames, ...frames])))
+      assert.equal([a.seen.downs, a.seen.drops, b.seen.drops], [[], [], []])
+    }))
+
+  test('a corrupt bulk frame closes the whole link, and the frames behind it are lost', () =>
+    withPair(newFabric, async (fabric, [a, b]) => {
+      b.seen.onFrame = (_, bytes) => bytes[0] !== 7
+      for (const byte of [7, 8]) a.transport.sendBulk(1, Uint8Array.of(byte))
+      await fabric.until(() => a.seen.downs.length === 1 && a.seen.linked.has(1), 'the link again')
+      assert.is(a.transport.bulkInFlight(1), 0)
+      a.transport.sendBulk(1, Uint8Array.of(2))
+      await fabric.until(() => b.seen.from(0).length > 1, 'a frame on the new link')
+      assert.equal(b.seen.from(0), [Uint8Array.of(7), Uint8Array.of(2)])
+    }))
+
   test('a frame above the limit is not sent: the link is closed, and comes back', () =>
     withPair(newFabric, async (fabric, [a, b]) => {
       assert.not(a.transport.send(1, new Uint8Array(MAX_FRAME_BYTES + 1)))

@@ -1,8 +1,10 @@
+import { once } from 'node:events'
 import { createServer as createHttpServer } from 'node:http'
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import * as assert from 'uvu/assert'
 import { type ServerOptions, type WebSocket, WebSocketServer } from 'ws'
 import { FIRST_PAUSE_MS, LONGEST_PAUSE_MS, type Schedule } from '../../../src/consensus/transport/backoff.ts'
+import { WARM_INTERVAL_MS } from '../../../src/consensus/transport/bulk.ts'
 import { MAX_SILENT_PINGS } from '../../../src/consensus/transport/dialler.ts'
 import {
   challengeText,
@@ -60,7 +62,7 @@ async function withDialling(
   await transport.start(seen)
   const impostors: Impostor[] = []
   const impostor: Dialling['impostor'] = (onLink, options) => {
-    const one = new Impostor(ports[1] as number, onLink, options)
+    const one = new Impostor(ports[1] as number, () => seen.linked.has(1), onLink, options)
     impostors.push(one)
     return one
   }
@@ -75,20 +77,23 @@ async function withDialling(
 
 /** A hand-driven replica 1. */
 class Impostor {
+  /** The main connections, and the bulk connections, which are dialled while a link is up. */
   readonly links: WebSocket[] = []
+  readonly bulk: WebSocket[] = []
   readonly #server: WebSocketServer
 
-  constructor(port: number, onLink: (link: WebSocket) => void, options: ServerOptions = {}) {
+  constructor(port: number, isUp: () => boolean, onLink: (link: WebSocket) => void, options: ServerOptions = {}) {
     this.#server = new WebSocketServer({ host: '127.0.0.1', port, perMessageDeflate: false, ...options })
     this.#server.on('connection', (link) => {
       link.on('error', () => {})
-      this.links.push(link)
+      const connections = isUp() ? this.bulk : this.links
+      connections.push(link)
       onLink(link)
     })
   }
 
   async close(): Promise<void> {
-    for (const link of this.links) link.terminate()
+    for (const link of this.#server.clients) link.terminate()
     await new Promise((resolve) => this.#server.close(resolve))
   }
 }
@@ -140,6 +145,12 @@ async function linked(time: SimulatedTime, seen: Observer): Promise<void> {
     await until(() => seen.linked.has(1) || pausing(), 'the link, or a pause')
     if (!seen.linked.has(1)) await time.pass(Math.min(...time.waiting))
   }
+}
+
+/** Waits until a frame has crossed the bulk connection. */
+async function bulkOpened(transport: WebSocketTransport): Promise<void> {
+  transport.sendBulk(1, Uint8Array.of(1))
+  await until(() => transport.bulkInFlight(1) === 0, 'the bulk connection')
 }
 
 function nonces(): Nonces {
@@ -258,7 +269,7 @@ test('a distant peer has the whole timeout for each step of the handshake', asyn
       const steps: (() => void)[] = []
       impostor(
         responding((link, nonces) => steps.push(() => link.send(welcomeText(peer, 0, nonces, secret)))),
-        { verifyClient: (_, accept) => steps.push(() => accept(true)) },
+        { verifyClient: (_, accept) => (seen.linked.has(1) ? accept(true) : steps.push(() => accept(true))) },
       )
       while (steps.length === 0) await time.pass(1)
       for (const step of ['the upgrade', 'the hello']) {
@@ -380,7 +391,7 @@ test('a peer that links to this replica is dialled at once', async () => {
 })
 
 test('a dial whose request arrives in two packets comes up, at the second try at the latest', () =>
-  withDialling(async ({ seen, port, ports }) => {
+  withDialling(async ({ seen, port, ports, transport }) => {
     const [target] = (await freePorts(1)) as [number]
     const peers = peersAt(ports)
     const listen = { host: '127.0.0.1', port: target }
@@ -403,7 +414,8 @@ test('a dial whose request arrives in two packets comes up, at the second try at
     }).listen(port, '127.0.0.1')
     try {
       await until(() => seen.linked.has(1), 'the link')
-      assert.is(dials, test.server().kind === 'uws' ? 2 : 1)
+      await bulkOpened(transport)
+      assert.is(dials, test.server().kind === 'uws' ? 3 : 2, 'including the bulk connection')
     } finally {
       await other.close()
       await new Promise((resolve) => splitter.close(resolve))
@@ -492,5 +504,61 @@ test('a link behind by more than the limit is closed and dialled again, without 
     assert.equal([seen.downs, seen.drops], [[1], ['link to replica 1 closed: send buffer is full']])
     assert.ok(transport.send(1, frame))
   }))
+
+test('frames on the main connection do not wait for a bulk connection that is stuck', () =>
+  withDialling(async ({ impostor, seen, transport }) => {
+    const one = impostor(welcoming)
+    await until(() => seen.linked.has(1), 'the link')
+    await bulkOpened(transport)
+    one.bulk[0]?.pause()
+    assert.ok(transport.sendBulk(1, new Uint8Array(8 << 20)))
+    assert.ok(transport.send(1, Uint8Array.of(1)))
+    await once(one.links[0] as WebSocket, 'message')
+    assert.equal([transport.buffered(1), transport.bulkInFlight(1)], [0, 8 << 20])
+    one.bulk[0]?.resume()
+    await until(() => transport.bulkInFlight(1) === 0, 'its arrival')
+  }))
+
+for (const [first, second] of [
+  ['links', 'bulk'],
+  ['bulk', 'links'],
+] as const) {
+  test(`both connections of a link close when the ${first === 'bulk' ? 'bulk' : 'main'} one does`, () =>
+    withDialling(async ({ impostor, seen, transport }) => {
+      const one = impostor(welcoming)
+      await until(() => seen.linked.has(1), 'the link')
+      await bulkOpened(transport)
+      one[first][0]?.terminate()
+      await once(one[second][0] as WebSocket, 'close')
+      await until(() => seen.ups.length === 2, 'the link again')
+    }))
+}
+
+test('a bulk connection whose listener lacks the secret gets no frame, and ends the link', () =>
+  withDialling(async ({ impostor, seen, transport }) => {
+    let frames = 0
+    const unproved = responding((link, n) => {
+      transport.sendBulk(1, Uint8Array.of(1))
+      link.on('message', () => frames++).send(welcomeText(peer, 0, n, null))
+    })
+    impostor((link) => (seen.linked.has(1) ? unproved : welcoming)(link))
+    await until(() => seen.downs.length > 1, 'two links to end')
+    assert.match(seen.drops[0] as string, /failed to open the bulk connection: .*secret mismatch/)
+    assert.is(frames, 0)
+  }))
+
+test('a bulk connection that has carried a frame is kept warm', async () => {
+  const time = new SimulatedTime()
+  await withDialling(
+    async ({ impostor, seen, transport }) => {
+      const one = impostor(welcoming)
+      await linked(time, seen)
+      await bulkOpened(transport)
+      for (let i = 0; i < 3; i++)
+        await Promise.all([once(one.bulk[0] as WebSocket, 'pong'), time.pass(WARM_INTERVAL_MS)])
+    },
+    { schedule: time.schedule },
+  )
+})
 
 test.run()

@@ -428,4 +428,27 @@ test('a second process on the port is refused with a clear error', () =>
     )
   }))
 
+test('one bulk connection joins a link, if it knows the secret and the challenge of that link', () =>
+  withVictim(async ({ port, seen }) => {
+    const main = await new RawPeer(port).greet(claimOf(1, 3), 0, secret)
+    const { challenge } = await main.challenged()
+    const join = async (id: number, joins: string, proof: Uint8Array | null) => {
+      const bulk = new RawPeer(port)
+      const nonces = await bulk.challenged()
+      bulk.socket.send(helloText(claimOf(id, 3), 0, nonces, proof, joins))
+      await until(() => bulk.closed || bulk.received[1]?.type === 'welcome', 'a verdict')
+      return bulk
+    }
+    assert.ok((await join(1, newNonce(), secret)).closed, 'another link')
+    assert.ok((await join(2, challenge, secret)).closed, 'another replica')
+    assert.ok((await join(1, challenge, null)).closed, 'no secret')
+    const bulk = await join(1, challenge, secret)
+    assert.ok((await join(1, challenge, secret)).closed, 'a second one')
+    bulk.socket.send(new Uint8Array(1 << 20))
+    await until(() => seen.from(1).length === 1, 'its frame')
+    assert.is(seen.pieces > 0, test.server().kind === 'node')
+    bulk.socket.terminate()
+    await main.hungUp()
+  }))
+
 test.run()

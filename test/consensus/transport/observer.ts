@@ -23,6 +23,8 @@ export class Observer implements TransportHandlers {
   readonly downs: number[] = []
   readonly refusals: { peer: number; reason: Refusal; clusterId: string | null }[] = []
   readonly drops: string[] = []
+  /** The drops, except dials that were abandoned, as that of a bulk connection is if its link closes at once. */
+  readonly faults: string[] = []
   readonly identities = new Map<number, Announcement>()
   /** Incarnations at first contact. */
   readonly known = new Map<number, string>()
@@ -73,7 +75,8 @@ export class Observer implements TransportHandlers {
     this.refusals.push({ peer, reason, clusterId })
   }
 
-  dropped(_reason: LinkDrop, what: string): void {
+  dropped(reason: LinkDrop, what: string): void {
+    if (reason !== 'connection' && !what.startsWith('link closed before hello')) this.faults.push(what)
     this.drops.push(what)
   }
 

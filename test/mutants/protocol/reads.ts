@@ -58,8 +58,8 @@ export const READ_MUTANTS: readonly Mutant[] = [
       },
       {
         file: READS,
-        from: '  if (!instance.known || read.everything) return false\n',
-        to: '  if (!instance.known) return true\n  if (read.everything) return false\n',
+        from: '  if (!instance.isIndexed || read.everything) return false\n',
+        to: '  if (!instance.isIndexed) return true\n  if (read.everything) return false\n',
       },
     ],
     detector: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 0 --reads 1' },
@@ -80,8 +80,8 @@ export const READ_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: READS,
-        from: '  if (instance.committed && instance.command === CommandKind.noop) return true\n  if (!instance.known',
-        to: '  if (instance.committed) return true\n  if (!instance.known',
+        from: '  if (instance.committed && instance.command === CommandKind.noop) return true\n  if (!instance.isIndexed',
+        to: '  if (instance.committed) return true\n  if (!instance.isIndexed',
       },
     ],
     detector: { by: 'simulator' },
@@ -92,7 +92,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
       {
         file: READS,
         from: '  return beyond || !writes(',
-        to: '  return instance.known || !writes(',
+        to: '  return instance.isIndexed || !writes(',
       },
     ],
     detector: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 0 --reads 1' },
@@ -208,8 +208,8 @@ export const READ_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: READS,
-        from: '  if (!instance.known || read.everything) return false\n',
-        to: '  if (!instance.known) return false\n',
+        from: '  if (!instance.isIndexed || read.everything) return false\n',
+        to: '  if (!instance.isIndexed) return false\n',
       },
     ],
     detector: { by: 'simulator' },

@@ -77,7 +77,7 @@ export class ClientRequests {
   readonly responses = new ResponseMetrics()
   readonly #replica: Availability
   readonly #clock: Clock
-  readonly #streams = new StreamPool(() => (this.#serving as ServingParts).newChain())
+  readonly #streams = new StreamPool(() => (this.#serving as ServingParts).newChain(), () => this.#clock.now())
   #serving: ServingParts | null = null
 
   constructor(replica: Availability, clock: Clock) {

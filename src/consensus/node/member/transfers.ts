@@ -14,10 +14,8 @@ import {
   MessageType,
   type TransferMessage,
 } from '../../protocol/messages.ts'
+import { MAX_TRANSFER_MS } from '../../protocol/timing.ts'
 import type { MemberTransport } from '../../transport/transport.ts'
-
-/** Peers wait this long for a transfer. Afterwards they recover its instance, or request it from another member. */
-export const MAX_TRANSFER_MS = 30_000
 
 /** Stands for the batch that the receiver already has, in a message that requires one. */
 const ELIDED: Batch = { footprint: Uint32Array.of(0), commands: Uint8Array.of(0) }

@@ -49,7 +49,13 @@ export class Admission {
 
   /** Whether one more batch may be proposed. */
   get open(): boolean {
-    return (this.#running === 0 || this.#running < this.#limit) && this.#gate(this.#running === 0)
+    return this.isOpenBeside(0)
+  }
+
+  /** Like {@link open}, if this much of the work in flight does not count. */
+  isOpenBeside(work: number): boolean {
+    const running = this.#running - work
+    return running < this.#limit && this.#gate(running === 0)
   }
 
   /**

@@ -200,6 +200,11 @@ export class BatchQueue {
     }
   }
 
+  /** The size of the first batch, closed or not. */
+  get firstBytes(): number {
+    return this.#closed[0]?.batch.commands.length ?? this.#builder.length
+  }
+
   /** Whether the first batch is that of an internal command. */
   get isInternalFirst(): boolean {
     return this.#closed[0]?.ofClients === false

@@ -15,6 +15,7 @@ import type { TurnPart } from '../../base/turn-part.ts'
 import { AttemptAllowances } from './allowances.ts'
 import type { BatchQueue, QueuedBatch } from './batch-queue.ts'
 import { Entry } from './entry.ts'
+import { OWN_BATCH_BYTES } from './large-writes.ts'
 import type { GrowthGrants } from './memory-limit.ts'
 import { BUSY, type Flights, Proposer, type ProposerOptions } from './proposer.ts'
 import type { Remainder } from './remainder.ts'
@@ -99,7 +100,8 @@ export class Proposals implements TurnPart {
     const isDue = origin === 'due'
     if (this.#isOverloaded(group, nowMs) && !this.#isRetry(group)) throw new EpaxosError(BUSY.code, BUSY.message)
     // A round of expiries may be large, so it gets its own batch and does not delay clients.
-    if (isDue) this.#queue.close()
+    const hasOwnBatch = isDue || (group.length > OWN_BATCH_BYTES && this.#options.forwarding.steering.peers.floorMs > 0)
+    if (hasOwnBatch) this.#queue.close()
     const prepared = this.#queue.prepare(group, nowMs, origin === 'carried')
     const key = keyOf(prepared)
     const running = key === null ? undefined : this.responses.joinable.get(key)
@@ -117,7 +119,7 @@ export class Proposals implements TurnPart {
     else if (place === undefined || this.#resends.admit(entry, place, prepared, group.length)) {
       this.#queue.add(entry, prepared, group.length, this.#allowances.of(entry, prepared, group.length))
     } else this.#resends.hold(entry, this.#queue.withdraw(group.length))
-    if (isDue) this.#queue.close()
+    if (hasOwnBatch) this.#queue.close()
   }
 
   /** See `ResendsOptions.attempt`. The group was admitted before, so it is not refused for overload. */
@@ -303,6 +305,7 @@ export class Proposals implements TurnPart {
   }
 
   #isOverloaded(group: Uint8Array, nowMs: number): boolean {
+    if (this.proposer.large.refuses(group.length, nowMs)) return true
     const bytes = this.#waitingBytes
     const isFull = (bytes > 0 && bytes + group.length > MAX_WAITING_BYTES) || this.#queue.isOverloaded(nowMs)
     return isFull && !this.#queue.isNegligible(group.length)

@@ -3,7 +3,7 @@ import type { GroupReports } from '../../../execution/allowance.ts'
 import type { ExceededCounts } from '../../../execution/results.ts'
 import type { Metrics } from '../../../metrics/metrics.ts'
 import type { Core } from '../../../protocol/core.ts'
-import { type Batch, batchBytes } from '../../../protocol/messages.ts'
+import { type Batch, batchBytes, LARGE_BATCH_BYTES } from '../../../protocol/messages.ts'
 import type { GroupResponse } from '../../base/requests.ts'
 import type { PartOptions } from '../../base/turn-part.ts'
 import { Admission, type Gate } from './admission.ts'
@@ -11,6 +11,7 @@ import { BatchQueue, type BatchQueueOptions, type QueuedBatch } from './batch-qu
 import type { Entry } from './entry.ts'
 import { Forwarder, type ForwardingOptions } from './forwarder.ts'
 import { HeldBatches } from './held-batches.ts'
+import { LargeWrites } from './large-writes.ts'
 import { Pacer, WIDE_WINDOWS } from './pacer.ts'
 
 const NO_REPORTS: GroupReports = { growths: [], halts: new Map(), profiles: [] }
@@ -56,6 +57,7 @@ export class Proposer {
   readonly queue: BatchQueue
   readonly forwarder: Forwarder
   readonly held: HeldBatches
+  readonly large: LargeWrites
   readonly #options: ProposerOptions
   readonly #listener: BatchListener
   readonly #admission: Admission
@@ -73,6 +75,7 @@ export class Proposer {
     const gate: Gate = (isIdle) =>
       (isIdle ? 0 : this.#runningBytes) < (options.flightBytes?.() ?? Number.POSITIVE_INFINITY)
     this.#admission = new Admission(requestTimeoutMs, gate)
+    this.large = new LargeWrites(this.#admission, options)
     this.#pacer = new Pacer(options)
     this.forwarder = new Forwarder({
       ...forwarding,
@@ -122,6 +125,7 @@ export class Proposer {
     // Across regions, a thrifty instance is slow if a chosen member fails. Only likely conflicts justify that risk.
     const mayBeThrifty = route !== 'free' || forwarding.steering.peers.floorMs === 0
     queued.proposedMs = nowMs
+    if (forwarding.steering.peers.floorMs > 0) this.large.proposed(queued)
     this.#runningBytes += batchBytes(batch)
     this.#running.set(core.propose(batch, mayBeThrifty).slot, queued)
   }
@@ -129,8 +133,11 @@ export class Proposer {
   /** Removes and returns the batch of an own instance; undefined if this process did not propose it. */
   #takeRunning(slot: number): QueuedBatch | undefined {
     const queued = this.#running.get(slot)
-    if (queued !== undefined) this.#runningBytes -= batchBytes(queued.batch)
-    if (this.#running.delete(slot) && queued?.route !== 'free') this.held.running--
+    if (queued === undefined) return undefined
+    this.#running.delete(slot)
+    this.#runningBytes -= batchBytes(queued.batch)
+    if (queued.route !== 'free') this.held.running--
+    if (this.large.work > 0) this.large.ended(queued, this.#options.clock.now())
     return queued
   }
 
@@ -225,8 +232,9 @@ export class Proposer {
 
   /** Whether a free batch may be proposed. One window always remains for held batches. */
   #mayPropose(nowMs: number): boolean {
+    const ignoredWork = this.queue.firstBytes > LARGE_BATCH_BYTES ? 0 : this.large.work
     // A sweep or a rollover frees the memory that clients may be waiting for.
-    if (!this.#admission.open && !this.queue.isInternalFirst) return false
+    if (!this.#admission.isOpenBeside(ignoredWork) && !this.queue.isInternalFirst) return false
     const { window, forwarding } = this.#options
     const count = this.#running.size - this.held.running
     if (count < window) return true

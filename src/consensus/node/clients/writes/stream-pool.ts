@@ -1,30 +1,58 @@
 import { onlyStatus, Status } from '../../../execution/results.ts'
+import { LARGE_BATCH_BYTES } from '../../../protocol/messages.ts'
+import { MAX_TRANSFER_MS } from '../../../protocol/timing.ts'
 import { type GroupResponse, type Respond, type Stream, whenSettled } from '../../base/requests.ts'
 
 /** Each stream occupies a session on every replica, so few are in use at a time. */
 const MAX_BORROWED = 4096
 
-/** Lends streams (protocol.md §8) to clients while they have groups in flight, and then reuses them. */
+/** Beyond this many resting streams, the oldest one is lent again. */
+export const MAX_RESTING = 256
+
+/**
+ * Lends streams (protocol.md §8) to clients while they have groups in flight, and then reuses them. All groups of a
+ * stream interfere, so its next client would wait at every member that has yet to receive a large group of the previous
+ * one. A stream therefore rests after a large group.
+ */
 export class StreamPool {
   readonly #newChain: () => number
+  readonly #now: () => number
   readonly #idle: Stream[] = []
+  /** The streams that have carried a large group, oldest first. */
+  readonly #resting: { readonly stream: Stream; readonly untilMs: number }[] = []
+  /** The chains of the borrowed streams that carry a large group. */
+  readonly #largeChains = new Set<number>()
   #size = 0
 
-  constructor(newChain: () => number) {
+  constructor(newChain: () => number, now: () => number) {
     this.#newChain = newChain
+    this.#now = now
   }
 
   /** Returns null if too many streams are in use. */
   open(): Stream | null {
-    if (this.#idle.length > 0 || this.#size === MAX_BORROWED) return this.#idle.pop() ?? null
+    if (this.#idle.length > 0) return this.#idle.pop() as Stream
+    const [oldest] = this.#resting
+    const mayGrow = this.#size < MAX_BORROWED && this.#resting.length < MAX_RESTING
+    if (!mayGrow || (oldest !== undefined && oldest.untilMs <= this.#now())) return this.#resting.shift()?.stream ?? null
     this.#size++
-    return new PooledStream(this.#newChain, this.#idle)
+    return new PooledStream(this.#newChain, this.#release)
+  }
+
+  /** Notes the size of a group that is submitted in a stream. */
+  carries(chain: number, bytes: number): void {
+    if (bytes > LARGE_BATCH_BYTES) this.#largeChains.add(chain)
+  }
+
+  readonly #release = (stream: Stream, chain: number): void => {
+    if (this.#largeChains.delete(chain)) this.#resting.push({ stream, untilMs: this.#now() + MAX_TRANSFER_MS })
+    else this.#idle.push(stream)
   }
 }
 
 class PooledStream implements Stream {
   readonly #newChain: () => number
-  readonly #idle: Stream[]
+  readonly #release: (stream: Stream, chain: number) => void
   #chain: number
   /** The last number that was assigned, and the last that was abandoned. */
   #last = 0
@@ -34,9 +62,9 @@ class PooledStream implements Stream {
   /** A sweep has closed the chain, so none of its groups will run. */
   #hasExpired = false
 
-  constructor(newChain: () => number, idle: Stream[]) {
+  constructor(newChain: () => number, release: (stream: Stream, chain: number) => void) {
     this.#newChain = newChain
-    this.#idle = idle
+    this.#release = release
     this.#chain = newChain()
   }
 
@@ -68,7 +96,7 @@ class PooledStream implements Stream {
   close(): void {
     this.#isClosing = this.#unsettled > 0
     if (this.#isClosing) return
+    this.#release(this, this.#chain)
     this.abandon()
-    this.#idle.push(this)
   }
 }
