@@ -7,6 +7,7 @@ import { ONE_SYNC } from './protocol/one-sync.ts'
 import { READ_MUTANTS } from './protocol/reads.ts'
 import { RECOVERY } from './protocol/recovery.ts'
 import { THRIFTY } from './protocol/thrifty.ts'
+import { TRANSFERS } from './protocol/transfers.ts'
 import { TRUNCATION } from './protocol/truncation.ts'
 import { ALLOWANCES } from './replica/allowances.ts'
 import { APPLICATIONS } from './replica/applications.ts'
@@ -31,6 +32,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...DURABILITY,
   ...ONE_SYNC,
   ...THRIFTY,
+  ...TRANSFERS,
   ...TRUNCATION,
   ...CHECKPOINTS,
   ...STATE_TRANSFER,

@@ -14,15 +14,23 @@ import { type ComRecord, RecordType } from './records.ts'
 /**
  * Returns the instance that a peer's request refers to, and creates it if it is unknown. Returns null if the instance
  * is decided: whatever the request was, the peer then gets the Commit, or Truncated if the instance is truncated.
+ *
+ * @param hasBatch the request shows that the peer has the batch
  */
-export function requested(context: Context, from: number, row: number, slot: number): Instance | null {
+export function requested(
+  context: Context,
+  from: number,
+  row: number,
+  slot: number,
+  hasBatch = false,
+): Instance | null {
   if (context.isTruncated(row, slot)) {
     if (mayRespond(context, from)) respondTruncated(context, from, row, slot)
     return null
   }
   const instance = context.open(row, slot)
   if (!instance.committed) return instance
-  respondWithCommit(context, instance, from)
+  respondWithCommit(context, instance, from, hasBatch ? 0 : SHORT_BYTES)
   return null
 }
 
@@ -89,11 +97,11 @@ function batchOf(context: Context, instance: Instance): Batch | null {
 /** A batch above this size is not sent to peers that may already have it or be receiving it: they request it. */
 export const SHORT_BYTES = 16 << 10
 
-/** Responds to any request about a committed instance with its Commit, including the batch unless that is large. */
-function respondWithCommit(context: Context, instance: Instance, to: number): void {
+/** Responds to any request about a committed instance with its Commit, including a batch of up to `maxBytes`. */
+function respondWithCommit(context: Context, instance: Instance, to: number, maxBytes: number): void {
   if (!mayRespond(context, to)) return
   const gone = () => respondTruncated(context, to, instance.row, instance.slot)
-  sendCommit(context, instance, to, gone, SHORT_BYTES)
+  sendCommit(context, instance, to, gone, maxBytes)
 }
 
 /**

@@ -112,7 +112,7 @@ export function resendPreAccept(context: Context, instance: Instance, attempt: P
 
 export function onPreAccept(context: Context, from: number, message: PreAccept): void {
   const { row, slot, initDeps } = message
-  const instance = requested(context, from, row, slot)
+  const instance = requested(context, from, row, slot, true)
   if (instance === null) return
   if (instance.ballot > 0) return context.refuse(from, instance)
   if (instance.phase === Phase.none) {

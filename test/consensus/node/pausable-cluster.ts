@@ -7,7 +7,7 @@ import { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
 import type { Transport } from '../../../src/consensus/transport/transport.ts'
 import { MemoryCheckpoints } from '../../../src/testing/memory/memory-checkpoints.ts'
 import { MemoryDisk } from '../../../src/testing/memory/memory-disk.ts'
-import { MemoryNetwork, MemoryTransport } from '../../../src/testing/memory/memory-links.ts'
+import { MemoryNetwork, type MemoryNetworkOptions, MemoryTransport } from '../../../src/testing/memory/memory-links.ts'
 import { VirtualTime } from '../../../src/testing/memory/virtual-time.ts'
 import { SimulatedProcess } from '../../simulator/cluster/process.ts'
 import { wasmEngine } from '../../support/clusters/engine-makers.ts'
@@ -61,6 +61,7 @@ function waiting(inner: Transport, process: SimulatedProcess, time: VirtualTime)
 
 export interface PausableCluster {
   readonly time: VirtualTime
+  readonly network: MemoryNetwork
   readonly members: readonly EpochRunner[]
   readonly processes: readonly SimulatedProcess[]
   readonly disks: readonly MemoryDisk[]
@@ -83,11 +84,13 @@ export async function withPausableCluster(
   body: (cluster: PausableCluster) => Promise<void>,
   {
     roundTripMs = NEAR,
+    links = {},
     forwarding = true,
     clientBudgetBytes = 1 << 30,
     checkpointLimits = ONLY_AT_NEW_EPOCHS,
   }: {
     roundTripMs?: readonly (readonly number[])[]
+    links?: Pick<MemoryNetworkOptions, 'bytesPerMs' | 'fate'>
     forwarding?: boolean
     clientBudgetBytes?: number
     checkpointLimits?: CheckpointLimits
@@ -96,6 +99,7 @@ export async function withPausableCluster(
   const time = new VirtualTime()
   const replicas = roundTripMs.length
   const network = new MemoryNetwork({
+    ...links,
     schedule: (ms, action) => time.after(ms, action),
     delayMs: (from, to) => (roundTripMs[from]?.[to] as number) / 2,
   })
@@ -135,7 +139,7 @@ export async function withPausableCluster(
     }
   }
   await Promise.all([...members.map((member) => member.start()), wait(roundTripMs === NEAR ? 2000 : 5000)])
-  await body({ time, members, processes, disks, hungDisks, warnings, wait })
+  await body({ time, network, members, processes, disks, hungDisks, warnings, wait })
   hungDisks.clear()
   await Promise.all([...members.map((member) => member.close()), wait(1000)])
 }

@@ -42,7 +42,8 @@ export function checkLargeValues(load: LargeValues): Promise<void> {
   const roundTripMs = FIVE_SITES_MS.slice(0, members)
   const copies = roundTripMs.map(() => roundTripMs.map(() => 0))
   const links = {
-    bytesPerMs: (from: number, to: number) => valueBytes / transferMs / (from === author && to === (author + 1) % members ? 1 : 2),
+    bytesPerMs: (from: number, to: number) =>
+      valueBytes / transferMs / (from === author && to === (author + 1) % members ? 1 : 2),
     fate: (from: number, to: number, { length }: Uint8Array) => {
       if (length > LARGE_BATCH_BYTES) ((copies[from] as number[])[to] as number)++
       return [(roundTripMs[from]?.[to] as number) / 2]

@@ -24,6 +24,15 @@ export const ROUND_TRIP_MS = [
   [152, 200, 0],
 ]
 
+/** The same, then Oregon and Frankfurt. */
+export const FIVE_SITES_MS = [
+  [0, 70, 152, 64, 92],
+  [70, 0, 200, 118, 26],
+  [152, 200, 0, 98, 226],
+  [64, 118, 98, 0, 142],
+  [92, 26, 226, 142, 0],
+]
+
 /** A test fails if it takes this much virtual time. */
 const MAX_MS = 600_000
 
@@ -120,7 +129,7 @@ export class Site {
   }
 }
 
-export interface Sites {
+export interface Sites extends Pick<PausableCluster, 'network'> {
   readonly sites: readonly [Site, Site, Site]
   /** Resolves after this much virtual time. */
   sleep(ms: number): Promise<void>
@@ -131,6 +140,7 @@ export async function withSites(
   body: (sites: Sites) => Promise<void>,
   {
     roundTripMs = ROUND_TRIP_MS,
+    links = {},
     requestTimeoutMs = 5000,
     memoryLimitBytes = 1 << 30,
     clientBudgetBytes = 1 << 30,
@@ -140,7 +150,7 @@ export async function withSites(
   const machines = roundTripMs.map(() => new KeyValueStore())
   const machineOf = (id: number) => machines[id] as KeyValueStore
   const run = async (cluster: PausableCluster) => {
-    const { time, members } = cluster
+    const { time, members, network } = cluster
     const siteOf = (id: number) =>
       new Site(cluster, id, machineOf(id), Math.min(...(roundTripMs[id] as number[]).toSpliced(id, 1)))
     const sites = roundTripMs.map((_, id) => siteOf(id)) as [Site, Site, Site]
@@ -148,7 +158,7 @@ export async function withSites(
     for (const { memoryLimit } of members) memoryLimit.setOwn(memoryLimitBytes)
     let hasEnded = false
     const ended = sleep(500)
-      .then(() => body({ sites, sleep }))
+      .then(() => body({ sites, sleep, network }))
       .finally(() => {
         hasEnded = true
       })
@@ -157,5 +167,5 @@ export async function withSites(
     await Promise.all([ended, ran.then((isInTime) => assert.ok(isInTime, 'the test does not end'))])
     time.unsettled--
   }
-  await withPausableCluster(machineOf, requestTimeoutMs, run, { roundTripMs, clientBudgetBytes })
+  await withPausableCluster(machineOf, requestTimeoutMs, run, { roundTripMs, links, clientBudgetBytes })
 }

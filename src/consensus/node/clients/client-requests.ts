@@ -77,7 +77,10 @@ export class ClientRequests {
   readonly responses = new ResponseMetrics()
   readonly #replica: Availability
   readonly #clock: Clock
-  readonly #streams = new StreamPool(() => (this.#serving as ServingParts).newChain(), () => this.#clock.now())
+  readonly #streams = new StreamPool(
+    () => (this.#serving as ServingParts).newChain(),
+    () => this.#clock.now(),
+  )
   #serving: ServingParts | null = null
 
   constructor(replica: Availability, clock: Clock) {
@@ -114,6 +117,7 @@ export class ClientRequests {
     if (consistency === 'stale' && !isWatching && !isQuery) return serving.staleReads.submit(group, counted, requester)
     const nowMs = this.#clock.now()
     const isSteady = nowMs <= serving.time.knownUntilMs
+    if (typeof requester.stream === 'object') this.#streams.carries(requester.stream.chain, group.length)
     try {
       if (isWatching) serving.watches.submit(group, counted)
       else if (isQuery) dispatchQuery(serving, group, consistency, counted, min, requester)

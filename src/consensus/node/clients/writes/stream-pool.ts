@@ -34,7 +34,8 @@ export class StreamPool {
     if (this.#idle.length > 0) return this.#idle.pop() as Stream
     const [oldest] = this.#resting
     const mayGrow = this.#size < MAX_BORROWED && this.#resting.length < MAX_RESTING
-    if (!mayGrow || (oldest !== undefined && oldest.untilMs <= this.#now())) return this.#resting.shift()?.stream ?? null
+    if (!mayGrow || (oldest !== undefined && oldest.untilMs <= this.#now()))
+      return this.#resting.shift()?.stream ?? null
     this.#size++
     return new PooledStream(this.#newChain, this.#release)
   }

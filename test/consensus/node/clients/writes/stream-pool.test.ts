@@ -9,7 +9,10 @@ const test = suite('the pool of streams')
 
 test('a stream is lent again only when its unknown group can no longer execute', () => {
   let chains = 0
-  const pool = new StreamPool(() => ++chains, () => 0)
+  const pool = new StreamPool(
+    () => ++chains,
+    () => 0,
+  )
   const stream = pool.open() as Stream
   const late: Respond[] = []
   const { respond } = stream.add(1, () => {})
@@ -22,7 +25,10 @@ test('a stream is lent again only when its unknown group can no longer execute',
 
 test('a stream rests after a large group, for a limited time, and only a limited number do', () => {
   let [chains, nowMs] = [0, 0]
-  const pool = new StreamPool(() => ++chains, () => nowMs)
+  const pool = new StreamPool(
+    () => ++chains,
+    () => nowMs,
+  )
   const borrow = (bytes: number) => {
     const stream = pool.open() as Stream
     const { place, respond } = stream.add(1, () => {})
