@@ -269,7 +269,7 @@ test('a distant peer has the whole timeout for each step of the handshake', asyn
       const steps: (() => void)[] = []
       impostor(
         responding((link, nonces) => steps.push(() => link.send(welcomeText(peer, 0, nonces, secret)))),
-        { verifyClient: (_, accept) => (seen.linked.has(1) ? accept(true) : steps.push(() => accept(true))) },
+        { verifyClient: (_, accept) => (seen.ups.length > 0 ? accept(true) : steps.push(() => accept(true))) },
       )
       while (steps.length === 0) await time.pass(1)
       for (const step of ['the upgrade', 'the hello']) {

@@ -80,8 +80,8 @@ export const READ_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: READS,
-        from: '  if (instance.committed && instance.command === CommandKind.noop) return true\n  if (!instance.isIndexed',
-        to: '  if (instance.committed) return true\n  if (!instance.isIndexed',
+        from: '  if (instance.committed && instance.command === CommandKind.noop) return true\n  if (!instance',
+        to: '  if (instance.committed) return true\n  if (!instance',
       },
     ],
     detector: { by: 'simulator' },
