@@ -112,7 +112,7 @@ ${lines.join('')}  return ${literal(tree, '  ')}
       list: () => {
         const { size, fields: parts } = objects[field.index]
         const tree = {}
-        for (const part of parts) put(tree, [part.name], elementRead(part, 'at'))
+        for (const part of parts) put(tree, [camel(part.name)], elementRead(part, 'at'))
         return `from.list(${limited}, ${size}, (at) => (${literal(tree, '    ')}))`
       },
     }[kind]()
@@ -189,10 +189,10 @@ ${words.join('')}${lastWords(fields.filter(({ bytes }) => bytes === 1))}}
         const { size, fields: parts } = objects[field.index]
         const lines = parts
           .filter((part) => inlineShape(part, objects)[0] >= 4)
-          .map((part) => `    to.${part.base === Base.object ? 'uint53' : 'uint32'}(each.${part.name})\n`)
+          .map((part) => `    to.${part.base === Base.object ? 'uint53' : 'uint32'}(each.${camel(part.name)})\n`)
         const small = parts.filter((part) => inlineShape(part, objects)[0] < 4)
         const first = small[0]?.offset
-        const shifted = small.map((part) => [{ ...part, path: [part.name] }, part.offset - first])
+        const shifted = small.map((part) => [{ ...part, path: [camel(part.name)] }, part.offset - first])
         if (small.length > 0) lines.push(`    to.uint32(${packed(shifted, (path) => `each.${path[0]}`)})\n`)
         return `to.list(${limited}, ${size / 4}, (each) => {\n${lines.join('')}  })`
       },

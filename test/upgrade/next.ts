@@ -67,11 +67,6 @@ export const NEXT: readonly Patch[] = [
   },
   {
     file: 'consensus/node/member/outgoing.ts',
-    from: 'const frames = sealedFrames(this.#notices, members.epoch, FRAME_BYTES)',
-    to: 'const frames = sealedFrames(this.#notices.map((part) => turned(part, members)), members.epoch, FRAME_BYTES)',
-  },
-  {
-    file: 'consensus/node/member/outgoing.ts',
     from: 'decodeFrame(frame.content, members',
     to: 'decodeFrame(turned(frame.content, members), members',
   },

@@ -75,7 +75,7 @@ export function registerRequests(replica: PublicPart, { runner, clientUrls, ...r
     read: (group, mode, respond, min, requester) => requests.read(group, mode, respond, min, requester),
     openStream: () => requests.openStream(),
     broadcast: (notice) => runner.broadcast(notice),
-    onBroadcast: (listener) => runner.onBroadcast(listener),
+    onBroadcast: (listener, onLoss) => runner.onBroadcast(listener, onLoss),
     onTurn: (listener) => runner.onTurn(listener),
     backup: () => replica.backup(),
     members: () => replica.members(),

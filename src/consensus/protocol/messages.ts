@@ -67,6 +67,7 @@ export const MessageType = {
   notice: 24,
   versionRequired: 25,
   forward: 26,
+  noticeStatus: 27,
 } as const
 export type MessageType = (typeof MessageType)[keyof typeof MessageType]
 
@@ -353,12 +354,44 @@ export interface LogEnd {
 /** The messages between a learner and the member that it follows. */
 export type LogMessage = LogAsk | LogEntry | LogEnd
 
-/** A best-effort broadcast between the client-facing servers, such as a pub/sub message. It may be lost. */
+/** A broadcast between the client-facing servers, such as a pub/sub message. Any member may relay it. */
 export interface Notice {
   readonly type: typeof MessageType.notice
   readonly epoch: number
+  /** The id of the member that has broadcast it. */
+  readonly origin: number
+  /** Identifies the origin's process: the number of its first start. A later process has a higher one. */
+  readonly start: number
+  /** Counts the notices of that process, from 1. */
+  readonly number: number
+  /** How long members have held it, in ms. */
+  readonly ageMs: number
   /** Opaque to the replicas. */
   readonly bytes: Uint8Array
+}
+
+/** What a member has of the notices of one process. */
+export interface NoticePosition extends Pick<Notice, 'origin' | 'start'> {
+  /** If the process has shut down after the notice `last`, the `start` of its direct successor; otherwise 0. */
+  readonly nextStart: number
+  /** The member needs no notice up to this number. */
+  readonly last: number
+  /** It retains the notices after this number. */
+  readonly dropped: number
+  /** The minimum age of the notice `dropped`, in ms. */
+  readonly droppedAgeMs: number
+  /** The id of the member from which it wants the notices: the origin, or a relay. */
+  readonly source: number
+}
+
+/** Acknowledges notices, and offers them. */
+export interface NoticeStatus {
+  readonly type: typeof MessageType.noticeStatus
+  readonly epoch: number
+  /** Unless this is 0, the receiver responds with its own status, which has this number as `respondsTo`. */
+  readonly request: number
+  readonly respondsTo: number
+  readonly positions: readonly NoticePosition[]
 }
 
 /**
@@ -399,10 +432,14 @@ export type InstanceMessage =
 export type Message = InstanceMessage | Heartbeat | Probe | ProbeOk
 
 /** Every message between replicas. */
-export type AnyMessage = Message | CheckpointMessage | LogMessage | Notice | VersionRequired | Forward
+export type AnyMessage = Message | CheckpointMessage | LogMessage | Notice | NoticeStatus | VersionRequired | Forward
 
 export function isCoreMessage(message: AnyMessage): message is Message {
   return message.type < MessageType.checkpointAsk
+}
+
+export function isNoticeMessage(message: AnyMessage): message is Notice | NoticeStatus {
+  return message.type === MessageType.notice || message.type === MessageType.noticeStatus
 }
 
 export function isLogMessage(message: AnyMessage): message is LogMessage {

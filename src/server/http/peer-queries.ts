@@ -27,7 +27,7 @@ type Notice =
   | { readonly respondsTo: number; readonly to: number; readonly value: unknown }
 
 export interface PeerResponses {
-  /** The responses by member id. The sender is identified by the link on which a response arrived. */
+  /** The responses by member id. */
   readonly responses: ReadonlyMap<number, unknown>
   readonly silent: readonly number[]
 }
@@ -51,8 +51,8 @@ export class PeerQueries {
   }
 
   start(): void {
-    this.#end = this.#replica.onBroadcast((from, bytes) => {
-      if (bytes[0] === BRACE) this.#onBroadcast(from, bytes)
+    this.#end = this.#replica.onBroadcast((from, bytes, ageMs) => {
+      if (bytes[0] === BRACE && ageMs < QUERY_TIMEOUT_MS) this.#onBroadcast(from, bytes)
     })
   }
 

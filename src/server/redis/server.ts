@@ -239,7 +239,10 @@ export class RedisPort implements Port, RedisServer {
       this.#flush()
       this.statistics.sample(replica)
     })
-    this.#notices.start(this.#address)
+    this.#notices.start(this.#address, (peer) => {
+      const clients = this.channels.disconnect('published')
+      if (clients > 0) this.#warn({ peer, clients }, 'disconnected subscribers: messages from a peer may be lost')
+    })
   }
 
   async close(): Promise<void> {
@@ -267,8 +270,8 @@ export class RedisPort implements Port, RedisServer {
     } else if (!this.#unauthenticated.has(session)) this.#unauthenticated.add(session, partsOf(session.address)[0])
   }
 
-  publish(kind: 'channels' | 'shardChannels', channel: Buffer, message: Buffer): number {
-    this.#notices.publish(kind, channel, message)
+  publish(kind: 'channels' | 'shardChannels', channel: Buffer, message: Buffer): number | null {
+    if (!this.#notices.publish(kind, channel, message)) return null
     return this.channels.publish(kind, channel, message)
   }
 

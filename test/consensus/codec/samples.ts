@@ -167,8 +167,26 @@ export function message(random: Random, type: MessageType, replicas: number): An
       return { type, epoch: id.epoch, format: random.below(2 ** 16), machine: random.below(2 ** 32) }
     case MessageType.forward:
       return { type, epoch: id.epoch, batch: batch(random) }
-    case MessageType.notice:
-      return { type, epoch: id.epoch, bytes: bytes(random, random.below(300)) }
+    case MessageType.notice: {
+      const { origin, start, last: number, droppedAgeMs: ageMs } = noticePosition(random)
+      return { type, epoch: id.epoch, origin, start, number, ageMs, bytes: bytes(random, random.below(300)) }
+    }
+    case MessageType.noticeStatus: {
+      const positions = Array.from({ length: random.below(4) }, () => noticePosition(random))
+      return { type, epoch: id.epoch, request: uint53(random), respondsTo: uint53(random), positions }
+    }
+  }
+}
+
+function noticePosition(random: Random) {
+  return {
+    start: uint53(random),
+    nextStart: uint53(random),
+    last: uint53(random),
+    dropped: uint53(random),
+    droppedAgeMs: random.below(2 ** 32),
+    origin: random.below(2 ** 16),
+    source: random.below(2 ** 16),
   }
 }
 

@@ -61,13 +61,13 @@ export const APPLICATIONS: readonly Mutant[] = [
   }),
   mutant('application: a published message stays at its replica', 'queues', {
     file: 'server/redis/server.ts',
-    from: '    this.#notices.publish(kind, channel, message)\n',
+    from: '    if (!this.#notices.publish(kind, channel, message)) return null\n',
     to: '',
   }),
   mutant('application: a notice is sent before the bootstrap is complete', 'writes', {
     file: 'consensus/node/member/member.ts',
-    from: '    if (!this.incarnations.bootstrapped) return\n    this.frames.notify',
-    to: '    this.frames.notify',
+    from: '(incarnations.bootstrapped ? incarnations.handshakeState.start.number : null)',
+    to: 'incarnations.handshakeState.start.number',
   }),
   mutant('application: the library sends a write again without a session', 'writes', {
     file: 'client/pipeline.ts',

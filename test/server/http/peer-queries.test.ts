@@ -13,9 +13,10 @@ class Linked extends FakeRequests {
   readonly others: Linked[] = []
   readonly #listeners = new Set<BroadcastListener>()
 
-  override broadcast(notice?: Uint8Array): void {
+  override broadcast(notice?: Uint8Array): boolean {
     for (const other of this.others)
-      for (const received of other.#listeners) received(this.id as number, notice as Uint8Array)
+      for (const received of other.#listeners) received(this.id as number, notice as Uint8Array, 0)
+    return true
   }
 
   override onBroadcast(listener?: BroadcastListener): () => void {

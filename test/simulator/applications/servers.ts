@@ -180,8 +180,14 @@ function requestsOf({ runner, process, machine, boot }: ServedRun, { counters }:
       const listed = members.map(({ id, address }) => ({ id, address, client: urls.of(id), up: isUp(id) }))
       return { epoch, nextId, leaving: runner.isLeaving, readOnly: isReadOnly, clusterVersion: level, members: listed }
     },
-    broadcast: (notice) => process.run(() => runner.broadcast(notice)),
-    onBroadcast: (listener) => runner.onBroadcast(listener),
+    broadcast: (notice) => {
+      let isSent = false
+      process.run(() => {
+        isSent = runner.broadcast(notice)
+      })
+      return isSent
+    },
+    onBroadcast: (listener, onLoss) => runner.onBroadcast(listener, onLoss),
     onTurn: (listener) => runner.onTurn(listener),
   }
   return requests as StoreRequests

@@ -10,9 +10,6 @@ const ARRIVED_MS = 200
 const SERVED_MS = 20_000
 const POLL_MS = 100
 
-/** Notices may be lost, for example while a link is opened again; at rest, not so many in a row. */
-const MAX_PUBLISHES = 50
-
 const CHANNEL = `${APP}channel`
 
 /** How a client blocks on a key, and how one element for it is added. */
@@ -76,11 +73,11 @@ export class WakeUps implements Scenario {
     const [publisher] = inspector.connectAll() as [RedisClient]
     const subscribers = inspector.connectAll()
     await Promise.all(subscribers.map((client) => client.call('SUBSCRIBE', CHANNEL)))
-    for (let count = 0; subscribers.some(({ messages }) => messages.length === 0); count++) {
+    if ((await publisher.call('PUBLISH', CHANNEL, 'message')) instanceof Failure) return false
+    for (let ms = 0; subscribers.some(({ messages }) => messages.length === 0); ms += POLL_MS) {
       if (![publisher, ...subscribers].every(({ isOpen }) => isOpen)) return false
-      if (count === MAX_PUBLISHES) throw new Violation('Liveness', `a subscriber gets none of ${count} messages`)
-      await publisher.call('PUBLISH', CHANNEL, count)
-      await inspector.sleep(ARRIVED_MS)
+      if (ms > SERVED_MS) throw new Violation('Liveness', 'a subscriber stays connected, but misses a message')
+      await inspector.sleep(POLL_MS)
     }
     for (const client of subscribers) client.close()
     return true

@@ -85,7 +85,7 @@ export const APPLICATIONS: readonly Scenario[] = [
       { scenarios: ['queues'], redis: 8, library: 0, breakMs: 200 },
       { durationMs: 3000, network: { jitterMs: 20 } },
     ),
-    reaches: ['jobs delivered', 'jobs put back', 'blocked clients woken', ...sent('notice')],
+    reaches: ['jobs delivered', 'jobs put back', 'blocked clients woken', ...sent('notice', 'noticeStatus')],
   },
   {
     name: 'the holders of a lock are paused',

@@ -177,7 +177,9 @@ export class FakeRequests implements StoreRequests {
 
   setMemoryLimit(): void {}
 
-  broadcast(): void {}
+  broadcast(): boolean {
+    return true
+  }
 
   onBroadcast(): () => void {
     return () => {}

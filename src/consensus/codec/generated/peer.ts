@@ -63,6 +63,8 @@ export function read(from: Reader, start: number, end: number): types.AnyMessage
       return readVersionRequired(from)
     case 26:
       return readForward(from)
+    case 27:
+      return readNoticeStatus(from)
     default:
       throw malformed(`type ${type} is not known`)
   }
@@ -123,6 +125,8 @@ export function write(to: Writer, value: types.AnyMessage): void {
       return writeVersionRequired(to, value)
     case 26:
       return writeForward(to, value)
+    case 27:
+      return writeNoticeStatus(to, value)
   }
 }
 
@@ -726,19 +730,27 @@ function writeLogEnd(to: Writer, value: types.LogEnd): void {
 }
 
 function readNotice(from: Reader): types.Notice {
-  from.enter('Notice', 2)
+  from.enter('Notice', 6)
   return {
     type: 24,
     epoch: from.uint32(0, 'epoch'),
-    bytes: from.ubytes(1, limits.MAX_NOTICE_BYTES, 'bytes'),
+    origin: from.uint32(1, 'origin'),
+    start: from.uint53(2, 'start'),
+    number: from.uint53(3, 'number'),
+    ageMs: from.uint32(4, 'age_ms'),
+    bytes: from.ubytes(5, limits.MAX_NOTICE_BYTES, 'bytes'),
   }
 }
 
-const NOTICE = shape(0x50585045, 24, 12, [4, 8])
+const NOTICE = shape(0x50585045, 24, 36, [4, 8, 12, 20, 28, 32])
 
 function writeNotice(to: Writer, value: types.Notice): void {
   to.begin(NOTICE)
   to.uint32(value.epoch)
+  to.uint32(value.origin)
+  to.uint53(value.start)
+  to.uint53(value.number)
+  to.uint32(value.ageMs)
   to.ubytes(value.bytes, limits.MAX_NOTICE_BYTES, 'bytes')
 }
 
@@ -776,4 +788,41 @@ function writeForward(to: Writer, value: types.Forward): void {
   to.begin(FORWARD)
   to.uint32(value.epoch)
   to.batch(value.batch)
+}
+
+function readNoticeStatus(from: Reader): types.NoticeStatus {
+  from.enter('NoticeStatus', 4)
+  return {
+    type: 27,
+    epoch: from.uint32(0, 'epoch'),
+    request: from.uint53(1, 'request'),
+    respondsTo: from.uint53(2, 'responds_to'),
+    positions: from.list(3, limits.MAX_REPLICAS, 'positions', 44, (at) => ({
+      start: from.uint53At(at, 'start'),
+      nextStart: from.uint53At(at + 8, 'next_start'),
+      last: from.uint53At(at + 16, 'last'),
+      dropped: from.uint53At(at + 24, 'dropped'),
+      droppedAgeMs: from.view.getUint32(at + 32, true),
+      origin: from.view.getUint32(at + 36, true),
+      source: from.view.getUint32(at + 40, true),
+    })),
+  }
+}
+
+const NOTICE_STATUS = shape(0x50585045, 27, 28, [4, 8, 16, 24])
+
+function writeNoticeStatus(to: Writer, value: types.NoticeStatus): void {
+  to.begin(NOTICE_STATUS)
+  to.uint32(value.epoch)
+  to.uint53(value.request)
+  to.uint53(value.respondsTo)
+  to.list(value.positions, limits.MAX_REPLICAS, 'positions', 11, (each) => {
+    to.uint53(each.start)
+    to.uint53(each.nextStart)
+    to.uint53(each.last)
+    to.uint53(each.dropped)
+    to.uint32(each.droppedAgeMs)
+    to.uint32(each.origin)
+    to.uint32(each.source)
+  })
 }

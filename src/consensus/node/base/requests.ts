@@ -52,7 +52,11 @@ export type GroupResponse =
       readonly isSettled?: boolean
     }
 
-export type BroadcastListener = (from: number, notice: Uint8Array) => void
+/** `from` is a member id. `ageMs` is how long the notice has waited at its sender and at relays, without the transit. */
+export type BroadcastListener = (from: number, notice: Uint8Array, ageMs: number) => void
+
+/** `from` is the id of the member whose notices may have been lost. */
+export type LossListener = (from: number) => void
 
 export type Respond = (response: GroupResponse) => void
 
@@ -323,17 +327,19 @@ export interface Requests {
   metrics(): Metrics
 
   /**
-   * Sends a notice to the same front end on all other connected members, after the protocol messages of this turn.
-   * Delivery is best effort: a member whose link is congested gets nothing. The limit is {@link MAX_NOTICE_BYTES}; the
-   * first byte identifies the front end.
+   * Sends a notice to the same front end on all other members, after the protocol messages of this turn. Each member
+   * gets it once and in order, through a third member if necessary, or learns of the loss. The limit is
+   * {@link MAX_NOTICE_BYTES}; the first byte identifies the front end. Returns false, and sends nothing, once a closing
+   * replica has announced its last notice.
    */
-  broadcast(notice: Uint8Array): void
+  broadcast(notice: Uint8Array): boolean
 
   /**
-   * Calls `listener` with the sender's id and each notice that other members {@link broadcast}. The bytes are only
-   * valid until it returns. It must not throw. Returns a function that unsubscribes.
+   * Calls `listener` with each notice that other members {@link broadcast}. It must not change the bytes. Calls `onLoss`
+   * if notices may have been lost, before any later one of their sender. Neither may throw. Returns a function that
+   * unsubscribes.
    */
-  onBroadcast(listener: BroadcastListener): () => void
+  onBroadcast(listener: BroadcastListener, onLoss?: LossListener): () => void
 
   /** Calls `listener` when a server should flush its buffered responses. Returns a function that unsubscribes. */
   onTurn(listener: () => void): () => void

@@ -4,6 +4,8 @@ import type { Shares } from '../../protocol/messages.ts'
 /** The shares of a replica whose memory is not limited. */
 export const NO_SHARES: Shares = { peerBytes: 0, sessionBytes: 0 }
 
+const MAX_RETAINED_NOTICE_BYTES = 32 << 20
+
 /**
  * The smallest shares of memory among the members, as one replica knows them, across epochs. Every member holds all
  * sessions and indexes the whole backlog, so the smallest share binds the cluster. As with the memory limit, a member
@@ -30,6 +32,11 @@ export class ClusterShares implements Shares {
   /** The memory for batches that wait: for the disk, for their execution, or for a learner. */
   get batchBytes(): number {
     return this.peerBytes / 4
+  }
+
+  /** The memory for notices that a peer may lack. What they take is deducted from {@link batchBytes}. */
+  get noticeBytes(): number {
+    return Math.min(this.batchBytes / 2, MAX_RETAINED_NOTICE_BYTES)
   }
 
   /** The memory for the send queue of one link, in a cluster with this many members. */

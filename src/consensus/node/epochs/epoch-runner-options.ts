@@ -24,6 +24,7 @@ type Shared = Omit<
   | 'transport'
   | 'memoryLimit'
   | 'shares'
+  | 'notices'
   | 'memoryBudget'
 >
 

@@ -11,7 +11,7 @@ import { Refuses } from '../../protocol/messages.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Claim, Identity, MemberIdentity } from '../../transport/transport.ts'
 import { MemoryBudget } from '../base/memory-budget.ts'
-import type { Backup, BroadcastListener, ChangeRequest } from '../base/requests.ts'
+import type { Backup, BroadcastListener, ChangeRequest, LossListener } from '../base/requests.ts'
 import { ClusterShares } from '../base/shares.ts'
 import { type EpochStart, memberWith, peersIn } from '../checkpoints/epoch-start.ts'
 import { inSlices } from '../checkpoints/slices.ts'
@@ -22,6 +22,7 @@ import { assertOwnDirectory } from '../identity/own-directory.ts'
 import { type InFlight, refuse } from '../member/epoch-end.ts'
 import { Member } from '../member/member.ts'
 import { type MemberMetrics, NO_MEMBER } from '../member/metrics.ts'
+import { NoticeExchange } from '../member/notice-exchange.ts'
 import { stateWarnings } from '../member/state-warnings.ts'
 import { CurrentInstances } from './current-instances.ts'
 import { EpochLinks, type NodeView } from './epoch-links.ts'
@@ -63,7 +64,9 @@ export class EpochRunner {
   /** See `Requests.instances`. */
   readonly instances = new CurrentInstances(() => this.#current.member?.recorder ?? null)
   readonly #servers = new Set<() => void>()
-  readonly #broadcastListeners = new Set<BroadcastListener>()
+  readonly #notices: NoticeExchange
+  /** The listeners for notices, each with its listener for losses. */
+  readonly #broadcastListeners = new Map<BroadcastListener, LossListener | undefined>()
   #closing: Promise<void> | null = null
   #failed = false
   /** How often this replica has entered the bootstrap after waiting. */
@@ -78,6 +81,13 @@ export class EpochRunner {
     this.memoryLimit = new MemoryLimit(options.machine, options.logger, options.memoryLimitBytes)
     this.budget = new MemoryBudget(options)
     this.shares = new ClusterShares(options.ownShares)
+    this.#notices = new NoticeExchange({
+      clock: options.clock,
+      shares: this.shares,
+      lost: (from) => {
+        for (const onLoss of this.#broadcastListeners.values()) onLoss?.(from)
+      },
+    })
     this.#context = this.#makeContext()
     this.requests = new ClientRequests(this, options.clock)
     const { startNonce, transport, logger, linked = () => {} } = options
@@ -216,13 +226,13 @@ export class EpochRunner {
   }
 
   /** See `Requests.broadcast`. */
-  broadcast(notice: Uint8Array): void {
-    this.#current.member?.broadcast(notice)
+  broadcast(notice: Uint8Array): boolean {
+    return this.#notices.broadcast(notice)
   }
 
   /** See `Requests.onBroadcast`. */
-  onBroadcast(listener: BroadcastListener): () => void {
-    this.#broadcastListeners.add(listener)
+  onBroadcast(listener: BroadcastListener, onLoss?: LossListener): () => void {
+    this.#broadcastListeners.set(listener, onLoss)
     return () => this.#broadcastListeners.delete(listener)
   }
 
@@ -294,8 +304,9 @@ export class EpochRunner {
       startNonce,
       sessions,
       identity: this.#current.identity as MemberIdentity,
-      onBroadcast: (from, notice) => {
-        for (const listener of this.#broadcastListeners) listener(from, notice)
+      notices: this.#notices,
+      onBroadcast: (from, notice, ageMs) => {
+        for (const listener of this.#broadcastListeners.keys()) listener(from, notice, ageMs)
       },
       observers: this.instances,
       memoryLimit: this.memoryLimit,

@@ -7,6 +7,7 @@ import {
   type CheckpointMessage,
   isCoreMessage,
   isLogMessage,
+  isNoticeMessage,
   type LogMessage,
   MessageType,
   type VersionRequired,
@@ -147,7 +148,7 @@ export class OtherEpochLinks {
     const frame = unsealed(bytes)
     if (frame === null) return false
     decodeFrame(frame.content, PLACEHOLDER_MEMBERS, (message) => {
-      if (isCoreMessage(message) || message.type === MessageType.notice || message.type === MessageType.forward) return
+      if (isCoreMessage(message) || isNoticeMessage(message) || message.type === MessageType.forward) return
       this.#options.heard(from, message)
       if (isLogMessage(message) || message.type === MessageType.versionRequired) return
       if (message.type !== MessageType.checkpointAsk) return this.#later?.fetcher.receive(from, message)

@@ -26,6 +26,7 @@ import type { MemoryLimit } from '../clients/writes/memory-limit.ts'
 import { WIDE_WINDOWS } from '../clients/writes/pacer.ts'
 import type { BootstrapRules } from '../identity/bootstrap-guard.ts'
 import type { InstanceObservers } from './instance-observers.ts'
+import type { NoticeExchange } from './notice-exchange.ts'
 import type { Space } from './space.ts'
 
 export interface MemberOptions {
@@ -101,6 +102,8 @@ export interface MemberOptions {
   readonly listener: MemberListener
   /** The observers of this member's instances, if any. */
   readonly observers?: InstanceObservers
+  /** Shared by the members of all epochs. */
+  readonly notices: NoticeExchange
   /** See `Requests.onBroadcast`. */
   readonly onBroadcast?: BroadcastListener
   /**

@@ -124,7 +124,7 @@ export abstract class MemberParts implements LongCommandListener {
         own: shares.own,
         onPeerShares: (row, heard) => shares.heard((members.members[row] as MemberInfo).id, heard),
       },
-      openBatchBytes: () => shares.batchBytes,
+      openBatchBytes: () => Math.max(shares.batchBytes - options.notices.bytes, shares.batchBytes / 2),
       id: row,
       members,
       engine,
@@ -203,7 +203,7 @@ export abstract class MemberParts implements LongCommandListener {
     }
     this.drops = new DropCounter(logger)
     const behindBytes = options.behindBytes ?? BEHIND_BYTES
-    this.frames = new PeerFrames({ transport, members, row, behindBytes, linkBytes, drops: this.drops })
+    this.frames = new PeerFrames({ transport, members, behindBytes, linkBytes, drops: this.drops })
     this.journal = new JournalWriter({ ...parts, members, journal })
     this.incarnations = new Incarnations({
       id,
@@ -252,7 +252,7 @@ export abstract class MemberParts implements LongCommandListener {
       random,
       epoch: members.epoch,
       clusterId: () => this.incarnations.handshakeState.clusterId ?? '',
-      broadcast: () => this.frames.notify(WATCHED),
+      broadcast: () => options.notices.broadcast(WATCHED),
     })
     this.timeHold = new TimeHold({ ...parts, time: this.time })
     this.freshness = new Freshness(this.core)

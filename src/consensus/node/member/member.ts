@@ -3,8 +3,8 @@ import { equalBytes } from '../../execution/bytes.ts'
 import { RELEASED } from '../../execution/machine-gate.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
 import { versionsOf } from '../../protocol/cluster-version.ts'
-import { type MemberInfo, type Membership, rowOf } from '../../protocol/membership.ts'
-import { type AnyMessage, isCoreMessage, isLogMessage, MessageType, type Notice } from '../../protocol/messages.ts'
+import { type Membership, rowOf } from '../../protocol/membership.ts'
+import { type AnyMessage, isCoreMessage, isLogMessage, isNoticeMessage, MessageType } from '../../protocol/messages.ts'
 import type { MemberRecord } from '../../protocol/records.ts'
 import { BackupEncoder, type BackupInfo, backupSize } from '../../storage/backup-file.ts'
 import type { CheckpointReader } from '../../storage/checkpoints.ts'
@@ -106,7 +106,7 @@ export class Member extends MemberParts implements ServingParts {
       handshakes,
       sweeper,
       expiries,
-      frames,
+      options.notices,
       throttle,
       this.backlogMemory,
       memoryLimit,
@@ -117,6 +117,16 @@ export class Member extends MemberParts implements ServingParts {
     ]
     this.#parts = [...requests, ...others].filter((part) => part !== null)
     this.#turns = new Turns(this, this.#epochEnd, this.#parts)
+    const { incarnations } = this
+    options.notices.attach({
+      id: options.identity.id,
+      members: options.identity.members,
+      frames,
+      // A peer takes any frame as proof that its sender has completed the bootstrap (`Incarnations.onFrame`).
+      start: () => (incarnations.bootstrapped ? incarnations.handshakeState.start.number : null),
+      arm: () => this.arm(),
+      deliver: (from, bytes, ageMs) => this.#onNotice(from, bytes, ageMs),
+    })
   }
 
   arm(): void {
@@ -219,6 +229,7 @@ export class Member extends MemberParts implements ServingParts {
     // A final turn writes all pending records.
     this.core.flushLazyRecords()
     this.#turns.turn()
+    if (this.isRunning && !this.suspended && !this.isFrozen) this.options.notices.end()
     this.#halt()
   }
 
@@ -344,13 +355,6 @@ export class Member extends MemberParts implements ServingParts {
     this.#turns.arm()
   }
 
-  broadcast(notice: Uint8Array): void {
-    // A peer takes any frame as proof that its sender has completed the bootstrap (`Incarnations.onFrame`).
-    if (!this.incarnations.bootstrapped) return
-    this.frames.notify(notice)
-    this.#turns.arm()
-  }
-
   /** The incarnation of a member, if it is durably recorded here; otherwise null. */
   incarnationOf(id: number): Uint8Array | null {
     return this.incarnations.incarnationOf(id)
@@ -377,6 +381,7 @@ export class Member extends MemberParts implements ServingParts {
     this.core.advance(this.options.clock.now())
     this.core.linkUp(row)
     this.time.linked(row)
+    this.options.notices.linked(row, true)
     this.#turns.arm()
   }
 
@@ -385,6 +390,7 @@ export class Member extends MemberParts implements ServingParts {
     this.core.advance(this.options.clock.now())
     this.core.linkDown(row)
     this.time.lost(row)
+    this.options.notices.linked(row, false)
     this.catchUp?.down(row)
     this.#turns.arm()
   }
@@ -414,7 +420,7 @@ export class Member extends MemberParts implements ServingParts {
     if (isCoreMessage(message)) return core.receive(row, message)
     // Anything that this message produces for clients is sent at the end of a turn.
     this.#turns.arm()
-    if (message.type === MessageType.notice) this.#onNotice(row, message)
+    if (isNoticeMessage(message)) this.options.notices.receive(row, message)
     else if (message.type === MessageType.forward) {
       if (!this.proposals.proposer.held.receive(message.batch)) drops.add('malformed', 'invalid forwarded batch')
     } else if (isLogMessage(message) || message.type === MessageType.versionRequired) {
@@ -423,12 +429,12 @@ export class Member extends MemberParts implements ServingParts {
     else catchUp.receive(row, message)
   }
 
-  #onNotice(row: number, { bytes }: Notice): void {
+  #onNotice(from: number, bytes: Uint8Array, ageMs: number): void {
     const { identity, onBroadcast } = this.options
     if (equalBytes(bytes, 0, bytes.length, WATCHED, 0, WATCHED.length)) return this.watches.keep()
     // The silence says nothing about the peer's usual turns, so it must not slow down the detection of its next one.
     const wasBusy = equalBytes(bytes, 0, bytes.length, WAS_BUSY, 0, WAS_BUSY.length)
-    if (wasBusy) return this.core.peers.of(row).suspicionTimeout.reset()
-    onBroadcast?.((identity.members.members[row] as MemberInfo).id, bytes)
+    if (wasBusy) return this.core.peers.of(rowOf(identity.members, from)).suspicionTimeout.reset()
+    onBroadcast?.(from, bytes, ageMs)
   }
 }

@@ -71,7 +71,11 @@ export function metricsOf(
     backlogInstances: core.backlog.instances,
     backlogBytes: backlogBytes(core, engine, checkpointer),
     peerMemoryBytes:
-      backlogMemory.bytes + (core.openBatches?.bytes ?? 0) + frames.queuedBytes + (options.listener.feed?.bytes ?? 0),
+      backlogMemory.bytes +
+      (core.openBatches?.bytes ?? 0) +
+      frames.queuedBytes +
+      options.notices.bytes +
+      (options.listener.feed?.bytes ?? 0),
     peerShareBytes: finiteOrZero(shares.peerBytes),
     spilledBytes: core.openBatches?.spilledBytes ?? 0,
     sessionMemoryBytes: executor.sessions.memoryBytes,

@@ -3,13 +3,13 @@ import { decodeFrame, encodeMessage, encodeRecords } from '../../codec/core.ts'
 import { sealedFrames, unsealed } from '../../codec/frame.ts'
 import type { DropReason, Effects } from '../../protocol/effects.ts'
 import { type MemberInfo, type Membership, rowOf } from '../../protocol/membership.ts'
-import { type AnyMessage, hasBatch, MessageType } from '../../protocol/messages.ts'
+import { type AnyMessage, hasBatch } from '../../protocol/messages.ts'
 import { addVote, type Votes } from '../../protocol/quorums.ts'
 import type { MemberRecord } from '../../protocol/records.ts'
 import type { Journal } from '../../storage/journal.ts'
 import type { LinkDrop, Transport } from '../../transport/transport.ts'
 import type { Logger } from '../base/logger.ts'
-import type { PartOptions, TurnPart } from '../base/turn-part.ts'
+import type { PartOptions } from '../base/turn-part.ts'
 
 interface JournalWriterOptions extends Pick<PartOptions, 'core' | 'arm'> {
   readonly members: Membership
@@ -73,8 +73,6 @@ const CLOSED = new EpaxosError(ErrorCode.closed, 'the replica is closed')
 export interface PeerFramesOptions {
   readonly transport: Pick<Transport, 'send' | 'buffered'>
   readonly members: Membership
-  /** The row of this replica. */
-  readonly row: number
   /** A link with this many unsent bytes is behind. */
   readonly behindBytes: number
   /** Returns the unsent bytes above which a link gets no more batches. Default: no limit. */
@@ -85,19 +83,11 @@ export interface PeerFramesOptions {
 /** Longer frames are split, because each received frame is a sign of life, even on a slow link. */
 const FRAME_BYTES = 1 << 20
 
-/** The limit for the notices of one turn; any more are dropped. */
-const MAX_NOTICE_BYTES = 8 << 20
-
-/** A peer whose link has more unsent bytes gets no notices, so that they do not keep it behind. */
-const NO_NOTICES_BYTES = 4 << 20
-
-const MIN_NOTICE_SHARE_BYTES = 64 << 10
-
 /**
  * Packs the messages of one turn into one frame per peer, and unpacks received frames. The core identifies peers by
  * row, the transport by id.
  */
-export class PeerFrames implements TurnPart {
+export class PeerFrames {
   readonly #options: PeerFramesOptions
   /** The encoded messages of this turn, by row. */
   readonly #parts: Uint8Array[][]
@@ -105,12 +95,8 @@ export class PeerFrames implements TurnPart {
   readonly #partBytes: number[]
   /** The size of the messages since the last one with a batch, by row. A shorter send queue holds no batch. */
   readonly #bytesSinceBatch: number[]
-  #notices: Uint8Array[] = []
-  #noticeBytes = 0
   /** The messages with a batch that were not sent, because their link was full. */
   omitted = 0
-  /** True while there are notices for {@link background}. */
-  hasWork = false
 
   constructor(options: PeerFramesOptions) {
     this.#options = options
@@ -136,11 +122,6 @@ export class PeerFrames implements TurnPart {
 
   get #linkBytes(): number {
     return this.#options.linkBytes?.() ?? Number.POSITIVE_INFINITY
-  }
-
-  /** Notices leave half of a link's queue to the batches. They are not resent, so they always have some room. */
-  get #noticeShareBytes(): number {
-    return Math.max(this.#linkBytes / 2, MIN_NOTICE_SHARE_BYTES)
   }
 
   /**
@@ -186,29 +167,6 @@ export class PeerFrames implements TurnPart {
       for (const frame of frames) transport.send(id, frame)
       this.#parts[row] = []
       this.#partBytes[row] = 0
-    }
-  }
-
-  /** Queues a notice for all other members (`Requests.broadcast`). */
-  notify(bytes: Uint8Array): void {
-    const maxBytes = Math.min(MAX_NOTICE_BYTES, this.#noticeShareBytes)
-    if (this.#noticeBytes > 0 && this.#noticeBytes + bytes.length > maxBytes) return
-    this.#notices.push(encodeMessage({ type: MessageType.notice, epoch: this.#options.members.epoch, bytes }))
-    this.#noticeBytes += bytes.length
-    this.hasWork = true
-  }
-
-  /** Sends the notices in frames of their own, when everything else of the turn has been sent. */
-  background(): void {
-    const { transport, members, row: own } = this.#options
-    const frames = sealedFrames(this.#notices, members.epoch, FRAME_BYTES)
-    this.#notices = []
-    this.#noticeBytes = 0
-    this.hasWork = false
-    const maxBytes = Math.min(NO_NOTICES_BYTES, this.#noticeShareBytes)
-    for (const [row, { id }] of members.members.entries()) {
-      if (row === own || transport.buffered(id) > maxBytes) continue
-      for (const frame of frames) transport.send(id, frame)
     }
   }
 

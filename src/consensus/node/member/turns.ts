@@ -85,10 +85,10 @@ export class Turns {
 
   /** See `LongCommandListener`. During journal replay, nothing has a timeout yet. */
   afterLongCommand(work: number, startMs: number): void {
-    const { isRunning, incarnations, frames } = this.#member
+    const { isRunning, options } = this.#member
     if (!isRunning) return
     this.longCommands.ended(work, startMs)
-    if (incarnations.bootstrapped) frames.notify(WAS_BUSY)
+    options.notices.broadcast(WAS_BUSY)
   }
 
   /** See `Requests.onTurn`. */

@@ -128,7 +128,11 @@ function confirm(out: RespWriter, word: string, name: string | null, count: numb
 function publish(call: RedisCall, kind: 'channels' | 'shardChannels'): Plan {
   const [channel, message] = [call.bytes(1), call.bytes(2)]
   checkMessage(channel, message, call.session.principal.roles)
-  return replying((out) => out.integer(call.port.publish(kind, channel, message)))
+  return replying((out) => {
+    const count = call.port.publish(kind, channel, message)
+    if (count === null) out.error('LOADING the replica is shutting down')
+    else out.integer(count)
+  })
 }
 
 /** Throws a `ReplyError` if a user with these roles cannot publish the message. */

@@ -111,8 +111,8 @@ export interface Port {
   readonly settings: Map<string, string>
   /** Sets the identity of a client; the anonymous principal logs it out. */
   admitted(session: RedisSession, principal: Principal): void
-  /** Sends a message to the subscribers on all replicas; returns the number of local receivers. */
-  publish(kind: 'channels' | 'shardChannels', channel: Buffer, message: Buffer): number
+  /** Sends a message to the subscribers on all replicas; returns the number of local receivers, or null if closed. */
+  publish(kind: 'channels' | 'shardChannels', channel: Buffer, message: Buffer): number | null
   /** Queries the Redis ports of some of the {@link others}: see `Notices.query`. */
   query(members: readonly number[], words: readonly string[], done: (responses: string[][]) => void): void
 }

@@ -32,7 +32,7 @@ function isOfSwitches(kind: SubscriptionKind, name: string): boolean {
 /** Messages are delivered for this long per turn of the event loop. Further ones wait for the next turns. */
 const TURN_MS = 50
 
-/** The memory limit for waiting messages. Further ones are dropped, like those on a congested link. */
+/** The memory limit for waiting messages. Further ones are dropped, and their subscribers disconnected. */
 const MAX_WAITING_BYTES = 32 << 20
 
 interface Message {
@@ -127,6 +127,29 @@ export class Channels {
     }
   }
 
+  /**
+   * Disconnects the subscribers that may have missed messages of this source, which is how Redis clients learn of a
+   * loss. Returns their number.
+   */
+  disconnect(source: 'published' | 'keyspace'): number {
+    let count = 0
+    for (const kind of KINDS) {
+      for (const [name, sessions] of this.#listeners[kind]) {
+        const isKeyspace = name.startsWith(KEYSPACE_PREFIX)
+        if (source === 'keyspace' ? isKeyspace : !isKeyspace && name !== SWITCHED) count += this.#disconnect(sessions)
+      }
+    }
+    return count
+  }
+
+  #disconnect([...sessions]: Iterable<RedisSession>): number {
+    for (const session of sessions) {
+      this.leave(session)
+      session.wire.close()
+    }
+    return sessions.length
+  }
+
   /** The names that have subscribers. */
   names(kind: SubscriptionKind): Iterable<string> {
     return this.#listeners[kind].keys()
@@ -151,7 +174,12 @@ export class Channels {
       payload: typeof payload === 'function' ? payload : Buffer.from(payload),
       about: about === null ? null : Buffer.from(about),
     }
-    if (this.#waitingMemory.bytes + bytesOf(message) > MAX_WAITING_BYTES) return 0
+    if (this.#waitingMemory.bytes + bytesOf(message) > MAX_WAITING_BYTES) {
+      this.#disconnect(this.#listeners[kind].get(channel.toString('latin1')) ?? [])
+      // There is no time to find out which patterns match.
+      if (kind === 'channels') for (const sessions of this.#listeners.patterns.values()) this.#disconnect(sessions)
+      return 0
+    }
     this.#waiting.add(message)
     this.#waitingMemory.take(bytesOf(message))
     return this.count(kind, channel.toString('latin1'))

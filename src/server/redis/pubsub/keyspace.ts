@@ -40,6 +40,7 @@ export class KeyspaceEvents {
     this.#watch = watch
     this.#publish(watch).catch((error) => {
       this.#logger.warn({ error: error.message }, 'failed to watch keys for keyspace notifications; retrying')
+      if (this.#watch === watch) this.#onLoss()
       const retry = () => {
         if (this.#watch !== watch) return
         this.#watch = null
@@ -65,12 +66,19 @@ export class KeyspaceEvents {
     let isEvent = true
     for await (const { changes } of watch.batches()) {
       for (const change of changes) {
-        if (change.type === 'compacted') isEvent = false
-        else if (change.type === 'current') isEvent = true
+        if (change.type === 'compacted') {
+          isEvent = false
+          this.#onLoss()
+        } else if (change.type === 'current') isEvent = true
         else if (isEvent) this.#publishChange(change)
       }
       this.#flush()
     }
+  }
+
+  #onLoss(): void {
+    const clients = this.#channels.disconnect('keyspace')
+    if (clients > 0) this.#logger.warn({ clients }, 'disconnected subscribers: keyspace notifications may be lost')
   }
 
   #publishChange({ type, expired, keyBytes }: Change): void {

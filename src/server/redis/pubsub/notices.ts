@@ -1,6 +1,6 @@
 import { type Runtime, systemRuntime, type Timer } from '../../../consensus/base/runtime.ts'
 import { formatAddress, isAnyHost, isLoopback } from '../../../consensus/node/base/addresses.ts'
-import { MAX_NOTICE_BYTES, type Members } from '../../../consensus/node/base/requests.ts'
+import { type LossListener, MAX_NOTICE_BYTES, type Members } from '../../../consensus/node/base/requests.ts'
 import { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { StoreRequests } from '../../../store/requests.ts'
 import { partsOf } from '../resp/address.ts'
@@ -74,10 +74,13 @@ export class Notices {
     this.#runtime = runtime
   }
 
-  /** @param address at which clients reach this port */
-  start(address: string): void {
+  /**
+   * @param address at which clients reach this port
+   * @param onLoss called if messages that were published at a member may have been lost
+   */
+  start(address: string, onLoss?: LossListener): void {
     this.#address = address
-    this.#end = this.#replica.onBroadcast((from, bytes) => this.#onBroadcast(from, bytes))
+    this.#end = this.#replica.onBroadcast((from, bytes, ageMs) => this.#onBroadcast(from, bytes, ageMs), onLoss)
     this.#announce()
   }
 
@@ -87,8 +90,9 @@ export class Notices {
     for (const { done } of [...this.#open.values()]) done()
   }
 
-  publish(kind: 'channels' | 'shardChannels', channel: Buffer, message: Buffer): void {
-    this.#broadcast(['publish', kind, channel, message])
+  /** Returns false if the replica has closed. */
+  publish(kind: 'channels' | 'shardChannels', channel: Buffer, message: Buffer): boolean {
+    return this.#broadcast(['publish', kind, channel, message])
   }
 
   /**
@@ -140,22 +144,22 @@ export class Notices {
     this.#timer = this.#runtime.after(CHECK_MS, () => this.#announce()).unref()
   }
 
-  #broadcast(words: readonly (string | Buffer)[]): void {
+  #broadcast(words: readonly (string | Buffer)[]): boolean {
     this.#out.array(words.length)
     for (const word of words) this.#out.bytes(typeof word === 'string' ? Buffer.from(word) : word)
     const notice = this.#out.take()
-    this.#replica.broadcast(notice)
+    return this.#replica.broadcast(notice)
   }
 
   /** Ignores malformed and unknown notices: nothing may throw within the turn of a replica. */
-  #onBroadcast(from: number, bytes: Uint8Array): void {
+  #onBroadcast(from: number, bytes: Uint8Array, ageMs: number): void {
     if (bytes[0] !== STAR) return
     try {
-      this.#take(from, read(bytes))
+      this.#take(from, read(bytes), ageMs)
     } catch {}
   }
 
-  #take(from: number, args: Args): void {
+  #take(from: number, args: Args, ageMs: number): void {
     const [what, first] = args
     if (what === undefined || first === undefined) return
     const word = what.toString()
@@ -164,8 +168,10 @@ export class Notices {
       const member = this.#replica.members().members.find(({ id }) => id === from)
       this.addresses.set(from, atHostOf(first.toString(), member))
       if (args.length > 2) this.#broadcast(['here', this.#address])
-    } else if (word === 'query') this.#onQuery(args.map(textOf))
-    else if (word === 'response') this.#onResponse(from, args)
+    } else if (word === 'query') {
+      // The sender no longer waits for an old query, and a late `CLIENT KILL` would hit newer clients.
+      if (ageMs < QUERY_TIMEOUT_MS) this.#onQuery(args.map(textOf))
+    } else if (word === 'response') this.#onResponse(from, args)
   }
 
   #published([, kindName, channel, message]: Args): void {

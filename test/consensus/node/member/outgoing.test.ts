@@ -39,7 +39,6 @@ function framesTo(send: (peer: number, frame: Uint8Array) => void): PeerFrames {
   return new PeerFrames({
     transport,
     members: members(3),
-    row: 0,
     behindBytes: 1000,
     drops: { add: () => assert.unreachable() },
   })
@@ -88,7 +87,7 @@ test('a full link gets a batch only if no other batch is queued, however long sm
     bufferedBytes += frame.length
     return true
   }
-  const options = { members: members(3), row: 0, behindBytes: 1000, drops: { add: () => assert.unreachable() } }
+  const options = { members: members(3), behindBytes: 1000, drops: { add: () => assert.unreachable() } }
   const frames = new PeerFrames({
     ...options,
     transport: { send, buffered: () => bufferedBytes },
@@ -115,7 +114,7 @@ test('a frame of another epoch is counted and not handled, and a corrupt one is 
   const drops: string[] = []
   const transport = { send: () => true, buffered: () => 0 }
   const add = (reason: string, what: string) => void drops.push(`${reason}: ${what}`)
-  const reader = new PeerFrames({ transport, members: members(3), row: 0, behindBytes: 1000, drops: { add } })
+  const reader = new PeerFrames({ transport, members: members(3), behindBytes: 1000, drops: { add } })
   const handled: AnyMessage[] = []
   const receive = (bytes: Uint8Array) => reader.receive(1, bytes, (_, message) => handled.push(message))
   const [own, other] = [0, 1].map((epoch) => sealedFrames([encodeMessage(acceptOk(1))], epoch)[0] as Uint8Array)

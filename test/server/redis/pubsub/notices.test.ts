@@ -25,7 +25,7 @@ function open(up: Set<number>, hosts = '127.0.0.') {
       clusterVersion: OWN_CLUSTER_VERSION,
       members: [0, 1, 2].map((id) => ({ id, address: `${hosts}${id}:7100`, client: '', up: up.has(id) })),
     }),
-    broadcast: (notice) => broadcasts.push(Buffer.from(notice).toString('latin1').replaceAll('\r\n', ' ')),
+    broadcast: (notice) => broadcasts.push(Buffer.from(notice).toString('latin1').replaceAll('\r\n', ' ')) > 0,
     onBroadcast(listener) {
       onBroadcast = listener
       return () => {}
@@ -38,7 +38,7 @@ function open(up: Set<number>, hosts = '127.0.0.') {
   )
   const deliver = (from: number, ...words: readonly string[]) => {
     const parts = words.map((word) => `$${word.length}\r\n${word}\r\n`)
-    onBroadcast(from, Buffer.from(`*${words.length}\r\n${parts.join('')}`, 'latin1'))
+    onBroadcast(from, Buffer.from(`*${words.length}\r\n${parts.join('')}`, 'latin1'), 0)
   }
   return { notices, told: broadcasts, say: deliver }
 }

@@ -1,0 +1,325 @@
+import { type Membership, rowOf } from '../../protocol/membership.ts'
+import { MessageType, type Notice, type NoticePosition, type NoticeStatus } from '../../protocol/messages.ts'
+import type { Clock } from '../base/clock.ts'
+import type { BroadcastListener } from '../base/requests.ts'
+import type { ClusterShares } from '../base/shares.ts'
+import type { TurnPart } from '../base/turn-part.ts'
+import { NoticeLog } from './notice-log.ts'
+import type { PeerFrames } from './outgoing.ts'
+
+/** A peer that may lack something is asked for its status at this interval. */
+const ASK_MS = 100
+
+/** A notice that a third member has reported, and that is still missing after this time, is requested from it. */
+const RELAY_AFTER_MS = 150
+
+/** A relay that does not help is replaced after this time, and a notice that no peer offers is lost. */
+const GIVE_UP_MS = 1000
+
+/** Notices are retained for at most this long. */
+export const RETAIN_MS = 30_000
+
+/** A link with more unsent bytes is full for notices, so that they do not keep its peer behind. */
+const MAX_UNSENT_BYTES = 4 << 20
+
+/** This much may be sent on a full link whenever all earlier notices are acknowledged, so that none starves. */
+const MIN_WINDOW_BYTES = 64 << 10
+
+export interface NoticeExchangeOptions {
+  readonly clock: Pick<Clock, 'now'>
+  readonly shares: Pick<ClusterShares, 'noticeBytes' | 'linkBytes'>
+  /** Called when notices of this member may have been lost, before any later one of it is delivered. */
+  readonly lost: (origin: number) => void
+}
+
+/** What the exchange needs from the member of the current epoch. */
+export interface NoticeHost {
+  readonly id: number
+  readonly members: Membership
+  readonly frames: Pick<PeerFrames, 'add' | 'send' | 'unsentBytes'>
+  /** The number of the latest start of the data directory; null while nothing may be sent. */
+  readonly start: () => number | null
+  readonly arm: () => void
+  readonly deliver: BroadcastListener
+}
+
+/** The state of the exchange with one peer. */
+class Peer {
+  readonly id: number
+  readonly row: number
+  isLinked = false
+  /** The positions in its latest status, by origin. */
+  positions = new Map<number, NoticePosition>()
+  /** The number of the last notice that was sent to it, by origin. */
+  readonly sent = new Map<number, number>()
+  /** The request for its status that has no response yet, and what had been sent before it. */
+  request: { readonly number: number; readonly sent: ReadonlyMap<number, number> } | null = null
+  nextRequestMs = 0
+  /** The number of its request that needs a response; 0 for none. */
+  respondsTo = 0
+
+  constructor(id: number, row: number) {
+    this.id = id
+    this.row = row
+  }
+
+  /** The number of the last notice of the log that the peer has acknowledged. */
+  acknowledged(origin: number, log: NoticeLog): number {
+    const position = this.positions.get(origin)
+    return position?.start === log.start ? position.last : 0
+  }
+}
+
+/**
+ * FIFO broadcast between the members, across epochs: each notice is delivered once and in the order of its origin, or
+ * its loss is reported (docs/internals/consensus/node.md, Notices).
+ *
+ * Every member retains the notices of all origins until its peers have acknowledged them, and exchanges statuses with
+ * any peer that may lack one. That single rule retransmits after a broken link, finds a relay around a cut one, and
+ * reveals a gap that no later notice follows. While all members have everything, nothing is sent.
+ */
+export class NoticeExchange implements TurnPart {
+  hasWork = false
+  dueMs = Number.POSITIVE_INFINITY
+  readonly #options: NoticeExchangeOptions
+  /** Its start is 0 until this replica may send. */
+  readonly #own = new NoticeLog(0)
+  /** The logs by origin, including {@link #own} once it has its start. */
+  readonly #logs = new Map<number, NoticeLog>()
+  /** Null for a learner. */
+  #host: NoticeHost | null = null
+  /** The other members, by row. */
+  readonly #peers = new Map<number, Peer>()
+  /** When this process became a member. Earlier notices are not delivered: a previous process may have done that. */
+  #sinceMs = 0
+  #requests = 0
+
+  constructor(options: NoticeExchangeOptions) {
+    this.#options = options
+  }
+
+  /** The memory of the retained notices. */
+  get bytes(): number {
+    let { bytes } = this.#own
+    for (const log of this.#logs.values()) if (log !== this.#own) bytes += log.bytes
+    return bytes
+  }
+
+  /** Continues in a new epoch, in which no peer is connected yet. */
+  attach(host: NoticeHost): void {
+    const { clock, lost } = this.#options
+    const { members } = host
+    this.#host = host
+    this.hasWork = true
+    this.#peers.clear()
+    for (const [row, { id }] of members.members.entries()) if (id !== host.id) this.#peers.set(row, new Peer(id, row))
+    if (this.#own.start === 0) {
+      this.#sinceMs = clock.now()
+      // A learner has received no notices.
+      if (members.epoch > 0) for (const { id } of this.#peers.values()) lost(id)
+    }
+    for (const [origin, log] of this.#logs) {
+      if (rowOf(members, origin) >= 0) continue
+      this.#logs.delete(origin)
+      if (log.nextStart === 0) lost(origin)
+    }
+  }
+
+  /** See `Requests.broadcast`. */
+  broadcast(bytes: Uint8Array): boolean {
+    if (this.#own.nextStart > 0) return false
+    this.#own.append(new Uint8Array(bytes), this.#options.clock.now())
+    this.#evict()
+    this.#arm()
+    return true
+  }
+
+  /** Announces that this process broadcasts nothing more, so that its restart is not reported as a loss. */
+  end(): void {
+    const start = this.#host?.start() ?? null
+    if (start === null) return
+    this.#own.nextStart = start + 1
+    for (const peer of this.#peers.values()) peer.nextRequestMs = 0
+    this.background()
+  }
+
+  /** Called when the link to a peer has opened or closed. The next link may lead to another process. */
+  linked(row: number, isLinked: boolean): void {
+    const peer = this.#peers.get(row)
+    if (peer === undefined) return
+    peer.isLinked = isLinked
+    if (!isLinked) return
+    peer.positions.clear()
+    peer.request = null
+    peer.nextRequestMs = 0
+    this.#arm()
+  }
+
+  receive(row: number, message: Notice | NoticeStatus): void {
+    const peer = this.#peers.get(row)
+    if (peer === undefined) return
+    const nowMs = this.#options.clock.now()
+    if (message.type === MessageType.notice) this.#onNotice(peer, message, nowMs)
+    else this.#onStatus(peer, message, nowMs)
+    this.#arm()
+  }
+
+  poll(nowMs: number): void {
+    if (nowMs >= this.dueMs) this.#arm()
+  }
+
+  /** Sends notices and statuses, when everything else of the turn has been sent. */
+  background(): void {
+    const host = this.#host
+    const start = host?.start() ?? null
+    if (host === null || start === null) return
+    if (this.#own.start === 0) {
+      this.#own.start = start
+      this.#logs.set(host.id, this.#own)
+    }
+    const nowMs = this.#options.clock.now()
+    this.hasWork = false
+    this.dueMs = Number.POSITIVE_INFINITY
+    for (const [origin, log] of this.#logs) {
+      this.#release(origin, log, nowMs)
+      this.#sendNotices(host, origin, log, nowMs)
+    }
+    // Without the statuses, the frames of all peers are usually identical, and are sealed once.
+    host.frames.send()
+    for (const peer of this.#peers.values()) if (peer.isLinked) this.#sendStatus(host, peer, nowMs)
+    host.frames.send()
+  }
+
+  #arm(): void {
+    this.hasWork = true
+    this.#host?.arm()
+  }
+
+  /** Returns the log of another member's process, which replaces that of an earlier one; null if it is outdated. */
+  #logOf(origin: number, start: number): NoticeLog | null {
+    const { id, members } = this.#host as NoticeHost
+    if (origin === id || rowOf(members, origin) < 0) return null
+    const known = this.#logs.get(origin)
+    if (known !== undefined && start <= known.start) return start === known.start ? known : null
+    const log = new NoticeLog(start)
+    this.#logs.set(origin, log)
+    for (const peer of this.#peers.values()) peer.sent.delete(origin)
+    // After a crash, no member knows whether the last notices of the process were ever sent.
+    if (known !== undefined && known.nextStart !== start) this.#options.lost(origin)
+    return log
+  }
+
+  #onNotice(peer: Peer, { origin, start, number, ageMs, bytes }: Notice, nowMs: number): void {
+    const log = this.#logOf(origin, start)
+    if (log === null) return
+    if (peer.id === origin && log.missing === null) log.relay = null
+    if (number !== log.last + 1) return
+    log.append(bytes, nowMs - ageMs)
+    log.availableMs = nowMs
+    if (nowMs - ageMs >= this.#sinceMs) this.#host?.deliver(origin, bytes, ageMs)
+    this.#evict()
+  }
+
+  #onStatus(peer: Peer, { request, respondsTo, positions }: NoticeStatus, nowMs: number): void {
+    peer.positions = new Map(positions.map((position) => [position.origin, position]))
+    if (request > 0) peer.respondsTo = request
+    for (const position of positions) {
+      const log = this.#logOf(position.origin, position.start)
+      if (log === null) continue
+      const droppedAtMs = nowMs - position.droppedAgeMs
+      if (position.dropped > log.last && droppedAtMs < this.#sinceMs) log.skipTo(position.dropped, droppedAtMs)
+      if (position.last > log.last) this.#onGap(peer, position, log, nowMs)
+      if (position.last === log.last && position.nextStart > 0) log.nextStart = position.nextStart
+    }
+    if (peer.request?.number !== respondsTo) return
+    // Links are FIFO, so what was sent before the request and is not acknowledged in the response must be resent.
+    for (const [origin, log] of this.#logs) {
+      if (peer.acknowledged(origin, log) < (peer.request.sent.get(origin) ?? 0)) peer.sent.delete(origin)
+    }
+    peer.request = null
+  }
+
+  /** Handles the position of a peer that has more of a log. The peer repeats it for as long as that is so. */
+  #onGap({ id }: Peer, { origin, last, dropped }: NoticePosition, log: NoticeLog, nowMs: number): void {
+    log.missing ??= { number: last, sinceMs: nowMs }
+    const { sinceMs } = log.missing
+    if (dropped <= log.last) {
+      log.availableMs = nowMs
+      const { relay } = log
+      const dueMs = relay === null ? sinceMs + RELAY_AFTER_MS : Math.max(sinceMs, relay.sinceMs) + GIVE_UP_MS
+      if (id !== origin && id !== relay?.id && nowMs >= dueMs) log.relay = { id, sinceMs: nowMs }
+    } else if (nowMs >= Math.max(sinceMs, log.availableMs) + GIVE_UP_MS) {
+      // The peer's oldest notices are skipped too: under overload it would drop them before it could send them.
+      log.skipTo(last, nowMs)
+      log.relay = id === origin ? null : { id, sinceMs: nowMs }
+      this.#options.lost(origin)
+    }
+  }
+
+  /** Sends a log to the peers that get it from this replica, as far as their links have room. */
+  #sendNotices({ id, members, frames }: NoticeHost, origin: number, log: NoticeLog, nowMs: number): void {
+    if (log.dropped === log.last) return
+    // Notices leave half of a link's queue to the batches.
+    const maxBytes = Math.min(this.#options.shares.linkBytes(members.members.length) / 2, MAX_UNSENT_BYTES)
+    const receivers = []
+    for (const peer of this.#peers.values()) {
+      if (!peer.isLinked || (origin !== id && peer.positions.get(origin)?.source !== id)) continue
+      const acknowledged = peer.acknowledged(origin, log)
+      const sent = Math.max(peer.sent.get(origin) ?? 0, acknowledged)
+      const windowEnd = sent === acknowledged ? frames.unsentBytes(peer.row) + MIN_WINDOW_BYTES : 0
+      receivers.push({ peer, next: Math.max(sent, log.dropped) + 1, maxBytes: Math.max(maxBytes, windowEnd) })
+    }
+    for (;;) {
+      const open = receivers.filter(({ peer, maxBytes }) => frames.unsentBytes(peer.row) < maxBytes)
+      const number = open.reduce((min, { next }) => Math.min(min, next), Number.POSITIVE_INFINITY)
+      if (number > log.last) return
+      const { bytes, ageMs } = log.at(number, nowMs)
+      const message = { type: MessageType.notice, epoch: members.epoch, origin, start: log.start, number, ageMs, bytes }
+      const due = open.filter(({ next }) => next === number)
+      frames.add(due.map(({ peer }) => ({ to: peer.row, message })))
+      for (const receiver of due) receiver.peer.sent.set(origin, receiver.next++)
+    }
+  }
+
+  /** Responds to the peer's request, and requests its status if it may lack something. */
+  #sendStatus({ members, frames }: NoticeHost, peer: Peer, nowMs: number): void {
+    const logs = [...this.#logs]
+    let request = 0
+    if (logs.some(([origin, log]) => origin !== peer.id && log.isAheadOf(peer.positions.get(origin)))) {
+      if (nowMs >= peer.nextRequestMs) {
+        peer.request ??= { number: ++this.#requests, sent: new Map(peer.sent) }
+        peer.nextRequestMs = nowMs + ASK_MS
+        request = peer.request.number
+      }
+      this.dueMs = Math.min(this.dueMs, peer.nextRequestMs)
+    }
+    const { respondsTo, row } = peer
+    if (request === 0 && respondsTo === 0) return
+    peer.respondsTo = 0
+    const positions = logs.map(([origin, log]) => log.position(origin, nowMs))
+    const message = { type: MessageType.noticeStatus, epoch: members.epoch, request, respondsTo, positions }
+    frames.add([{ to: row, message }])
+  }
+
+  /** Drops the notices that all peers have acknowledged, and those that are too old. */
+  #release(origin: number, log: NoticeLog, nowMs: number): void {
+    let acknowledged = log.last
+    for (const peer of this.#peers.values()) {
+      if (peer.id !== origin) acknowledged = Math.min(acknowledged, peer.acknowledged(origin, log))
+    }
+    while (log.dropped < acknowledged || log.oldestMs + RETAIN_MS <= nowMs) log.dropOldest()
+    this.dueMs = Math.min(this.dueMs, log.oldestMs + RETAIN_MS)
+  }
+
+  /** Drops the oldest notices of the largest log while the memory is exceeded. Each log keeps its latest notice. */
+  #evict(): void {
+    while (this.bytes > this.#options.shares.noticeBytes) {
+      let largest: NoticeLog | null = null
+      for (const log of [this.#own, ...this.#logs.values()]) {
+        if (log.last - log.dropped > 1 && log.bytes > (largest?.bytes ?? 0)) largest = log
+      }
+      if (largest === null) return
+      largest.dropOldest()
+    }
+  }
+}
