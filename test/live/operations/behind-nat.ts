@@ -1,6 +1,7 @@
 /**
  * Runs in its own namespaces (see nat.campaign.test.ts). The kernel translates the public address 203.0.113.N, which no
- * process can bind, to the private address 10.0.0.N. Prints the addresses of the final members.
+ * process can bind, to the private address 10.0.0.N. Prints the addresses of the final members. With a directory of
+ * certificates for the public addresses as its argument, it uses TLS.
  */
 import { execFileSync } from 'node:child_process'
 import { rmSync } from 'node:fs'
@@ -12,12 +13,19 @@ import { until } from '../../support/until.ts'
 import { allReadyAt } from '../cluster.ts'
 
 const SECRET = 'known to replicas only'
-const env = { EPAXOS_SECRET: SECRET }
+const [, , certs] = process.argv
+const env = { EPAXOS_SECRET: SECRET, ...(certs && { EPAXOS_TLS_CA: join(certs, 'ca.crt') }) }
 const IDS = [0, 1, 2]
 
 const publicOf = (id: number) => `203.0.113.${id + 1}:7101`
 const privateOf = (id: number) => `10.0.0.${id + 1}:7101`
-const urlOf = (id: number) => `http://127.0.0.1:${7001 + id}`
+const urlOf = (id: number) => `${certs ? 'https' : 'http'}://203.0.113.${id + 1}:7001`
+
+function portFlags(id: number): string[] {
+  const files = `${certs}/203.0.113.${id + 1}`
+  const tls = certs ? ['--tls-cert', `${files}.crt`, '--tls-key', `${files}.key`] : []
+  return ['--client', `10.0.0.${id + 1}:7001`, '--advertise', urlOf(id), ...tls]
+}
 
 function ip(line: string): void {
   execFileSync('ip', line.split(' '))
@@ -41,23 +49,26 @@ function logs(replica: Cli, pattern: RegExp): Promise<void> {
 
 await withFolder(async (folder) => {
   const start = (id: number, ...flags: string[]) =>
-    new Cli(['replica', ...flags, '--client', `127.0.0.1:${7001 + id}`, '--data', join(folder, `${id}`)], { env })
+    new Cli(['replica', ...flags, ...portFlags(id), '--data', join(folder, `${id}`)], { env })
   const member = (id: number, peers: string[], ...flags: string[]) =>
     start(id, '--id', `${id}`, '--peers', peers.join(), ...flags)
 
-  const withOwnLists = IDS.map((id) =>
-    member(
-      id,
-      IDS.map((other) => (other === id ? privateOf(id) : publicOf(other))),
-    ),
-  )
-  for (const replica of withOwnLists) await logs(replica, /could not be removed or replaced: .* --listen/)
-  await allReadyAt(IDS.map(urlOf))
-  assert.match(await epaxos(0, 'status'), /could not be removed or replaced/)
-  await Promise.all(withOwnLists.map((replica) => replica.kill('SIGTERM')))
+  // With TLS, these replicas would not start: their certificates do not name their private addresses.
+  if (!certs) {
+    const withOwnLists = IDS.map((id) =>
+      member(
+        id,
+        IDS.map((other) => (other === id ? privateOf(id) : publicOf(other))),
+      ),
+    )
+    for (const replica of withOwnLists) await logs(replica, /could not be removed or replaced: .* --listen/)
+    await allReadyAt(IDS.map(urlOf))
+    assert.match(await epaxos(0, 'status'), /could not be removed or replaced/)
+    await Promise.all(withOwnLists.map((replica) => replica.kill('SIGTERM')))
+    // The next replicas get new data directories, so that the bootstrap runs behind NAT too.
+    for (const id of IDS) rmSync(join(folder, `${id}`), { recursive: true })
+  }
 
-  // These have new data directories, so that the bootstrap runs behind NAT too.
-  for (const id of IDS) rmSync(join(folder, `${id}`), { recursive: true })
   const replicas = IDS.map((id) => member(id, IDS.map(publicOf), '--listen', privateOf(id)))
   await allReadyAt(IDS.map(urlOf))
   await epaxos(2, 'put', 'key', 'value')

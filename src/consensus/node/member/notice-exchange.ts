@@ -204,8 +204,8 @@ export class NoticeExchange implements TurnPart {
     const log = new NoticeLog(start)
     this.#logs.set(origin, log)
     for (const peer of this.#peers.values()) peer.sent.delete(origin)
-    // After a crash, no member knows whether the last notices of the process were ever sent.
-    if (known !== undefined && known.nextStart !== start) this.#options.lost(origin)
+    // Unless the previous process is known to have shut down, its last notices may never have been sent.
+    if (start !== (known?.nextStart ?? 1)) this.#options.lost(origin)
     return log
   }
 

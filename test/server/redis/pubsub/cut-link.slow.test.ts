@@ -41,7 +41,8 @@ test('a gap that cannot be filled disconnects only the subscribers of published 
   await subscriber.ask('psubscribe n*')
   await others.ask('subscribe +switch-master __keyevent@0__:expired')
   // The messages of one script exceed the memory for notices before any of them is sent.
-  await ports.client(0).ask(`eval "for i = 1, 6 do redis.call('publish', 'news', string.rep('x', 1e6)) end" 0`)
+  const script = `eval "for i = 1, 6 do redis.call('publish', 'news', string.rep('x', 1e6)) end" 0`
+  assert.is(await ports.client(0).ask(script), '$-1')
   await until(() => subscriber.isClosed, 'the subscriber is disconnected')
   const again = ports.client(1)
   await again.ask('subscribe news')
@@ -51,7 +52,8 @@ test('a gap that cannot be filled disconnects only the subscribers of published 
 
   const late = ports.client(0)
   await ports.replicas.replica(0).close()
-  assert.match(await late.ask('publish news y'), /^-LOADING/)
+  late.write('publish news y\r\n')
+  assert.match((await late.replies(1)).join(), /^-LOADING/)
   await ports.close()
 })
 
