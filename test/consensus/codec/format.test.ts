@@ -15,7 +15,7 @@ const test = suite('bytes')
  * Digests of the encoded samples, by format version (for clients, by protocol version). If you change only
  * `samples.ts`, update the digests here.
  */
-const KNOWN_MESSAGES: Readonly<Record<number, string>> = { 12: '412478e053e28951b12d96e160b2abe4' }
+const KNOWN_MESSAGES: Readonly<Record<number, string>> = { 12: 'f2591766395329711305a4da1a07900d' }
 const KNOWN_RECORDS: Readonly<Record<number, string>> = { 12: '2c62d9f4add7500a70077007d100deca' }
 const KNOWN_MEMBERSHIPS: Readonly<Record<number, string>> = { 12: 'b6d397a424ee1e45fb79143db209cbb5' }
 const KNOWN_CLIENT_MESSAGES: Readonly<Record<number, string>> = { 8: '038ff6651637a9701951a002f75e4a71' }

@@ -53,7 +53,7 @@ await withFolder(async (folder) => {
   const member = (id: number, peers: string[], ...flags: string[]) =>
     start(id, '--id', `${id}`, '--peers', peers.join(), ...flags)
 
-  // With TLS, these replicas would not start: their certificates do not name their private addresses.
+  // The certificates do not name the private addresses, so this part runs only without TLS.
   if (!certs) {
     const withOwnLists = IDS.map((id) =>
       member(
@@ -79,5 +79,5 @@ await withFolder(async (folder) => {
   await allReadyAt([0, 1, 3].map(urlOf))
   assert.is((await epaxos(3, 'get', 'key')).trim(), 'value')
   for (const { stderr } of replicas) assert.not.match(stderr, /could not be removed/)
-  console.log((await epaxos(3, 'members')).match(/203\.0\.113\.\d+:\d+/g)?.join(' '))
+  console.log((await epaxos(3, 'members')).match(/203\.0\.113\.\d+:7101/g)?.join(' '))
 })
