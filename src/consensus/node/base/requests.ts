@@ -52,7 +52,7 @@ export type GroupResponse =
       readonly isSettled?: boolean
     }
 
-/** `from` is a member id. `ageMs` is how long the notice has waited at its sender and at relays, without the transit. */
+/** `from` is a member id. `ageMs` is how long the notice has waited at its sender and at relays, without transit. */
 export type BroadcastListener = (from: number, notice: Uint8Array, ageMs: number) => void
 
 /** `from` is the id of the member whose notices may have been lost. */
@@ -335,7 +335,7 @@ export interface Requests {
   broadcast(notice: Uint8Array): boolean
 
   /**
-   * Calls `listener` with each notice that other members {@link broadcast}. It must not change the bytes. Calls `onLoss`
+   * Calls `listener` with each notice that other members {@link broadcast}. The bytes are read-only. Calls `onLoss`
    * if notices may have been lost, before any later one of their sender. Neither may throw. Returns a function that
    * unsubscribes.
    */

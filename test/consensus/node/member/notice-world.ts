@@ -23,7 +23,7 @@ interface Expected {
   /** The index after that of the last delivered notice. */
   next: number
   /** The notices below this index were broadcast before a loss was reported. */
-  excused: number
+  reported: number
 }
 
 interface Process {
@@ -87,10 +87,10 @@ export class NoticeWorld {
 
   /** Replaces the process of a member, as after a crash. */
   restart(id: number): void {
-    const expected = this.#counts.map((first) => ({ first, next: 0, excused: 0 }))
+    const expected = this.#counts.map((first) => ({ first, next: 0, reported: 0 }))
     const lost = (origin: number) => {
       this.losses++
-      if (!this.hidesLosses) (expected[origin] as Expected).excused = this.#counts[origin] as number
+      if (!this.hidesLosses) (expected[origin] as Expected).reported = this.#counts[origin] as number
     }
     const exchange = new NoticeExchange({ clock: { now: () => this.#nowMs }, shares: this.shares, lost })
     this.#processes[id] = { exchange, expected, frames: null, start: this.#processes[id]?.start ?? 0 }
@@ -170,9 +170,10 @@ export class NoticeWorld {
 
   #arrive(id: number, origin: number, index: number): void {
     const expected = this.#process(id).expected[origin] as Expected
-    const { first, next, excused } = expected
+    const { first, next, reported } = expected
     if (index < next) throw new Error(`duplicate or reordering at ${id}: notice ${index} of ${origin}`)
-    if (index > Math.max(first, next, excused)) throw new Error(`unreported gap at ${id}: before ${index} of ${origin}`)
+    if (index > Math.max(first, next, reported))
+      throw new Error(`unreported gap at ${id}: before ${index} of ${origin}`)
     expected.next = index + 1
   }
 
