@@ -10,6 +10,8 @@ import { fileURLToPath } from 'node:url'
 const MAX = 120
 /** Generated; each row of its tables is one line. */
 const TABLES = 'docs/errors.md'
+/** Generated benchmark results; the length of their rows depends on the figures. */
+const RESULTS = /^<!-- results -->$.*?^<!-- end of results -->$/gms
 const root = join(dirname(fileURLToPath(import.meta.url)), '..')
 
 const given = process.argv.slice(2)
@@ -18,7 +20,8 @@ if (files.length === 0) throw new Error('there is no file to check')
 
 let found = 0
 for (const file of files) {
-  for (const [i, line] of readFileSync(file, 'utf8').split('\n').entries()) {
+  const text = readFileSync(file, 'utf8').replaceAll(RESULTS, (block) => block.replaceAll(/^\|.*/gm, ''))
+  for (const [i, line] of text.split('\n').entries()) {
     // Characters, not UTF-16 units or bytes.
     const length = [...line].length
     if (length <= MAX) continue

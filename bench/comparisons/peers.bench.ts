@@ -7,11 +7,11 @@
 import type { Durability } from '../../src/consensus/node/base/requests.ts'
 import { type Run, runPart, type Step, WARM_SECONDS } from '../harness/part.ts'
 import { PROGRAM, THIS_BUILD } from '../harness/replicas.ts'
-import { MedianRows, type Row, type Tables } from '../harness/result.ts'
+import { MedianRows, type Tables } from '../harness/result.ts'
 import { epaxos } from './drivers/epaxos.ts'
 import { etcd } from './drivers/etcd.ts'
 import { redis } from './drivers/redis.ts'
-import { isInstalled, missingRow, type PeerSystem, type Workload, withServers } from './drivers/server.ts'
+import { installedOf, type PeerSystem, type Workload, withServers } from './drivers/server.ts'
 
 const SYSTEMS: Readonly<Record<string, PeerSystem>> = {
   epaxos: epaxos(THIS_BUILD),
@@ -37,13 +37,9 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
   // One command at a time exercises code that larger batches do not, and at a low rate.
   const warmupOf = ({ inFlight }: Case) => (inFlight === 1 ? WARM_SECONDS : span.warmup)
   const results = new MedianRows()
-  const missing: Row[] = []
+  const { installed, missing } = installedOf('peers', SYSTEMS)
   const turns: Step[] = []
-  for (const [system, { needs, durabilities, work: kinds, start }] of Object.entries(SYSTEMS)) {
-    if (needs !== null && !isInstalled(needs.program)) {
-      missing.push(missingRow('peers', system, needs))
-      continue
-    }
+  for (const [system, { durabilities, work: kinds, start }] of installed) {
     for (const durability of smoke ? durabilities.slice(0, 1) : durabilities) {
       const cases = kinds.flatMap((work) =>
         (smoke ? [100] : IN_FLIGHT).map((inFlight): Case => ({ system, durability, work, inFlight })),

@@ -1,8 +1,7 @@
 /**
  * Measures single durable writes across request rates: `npm run bench -- rates`. Each write is a separate message, sent
  * at a random time in an open loop. The highest rate is the closed-loop throughput of the same connections; the others
- * are fractions of it, plus some rates typical of coordination services. This produces the chart in the top-level
- * README. `ROUNDS` (3) shortens it.
+ * are fractions of it, plus some rates typical of coordination services. `ROUNDS` (3) shortens it.
  */
 
 import { type Run, runPart, type Step } from '../harness/part.ts'

@@ -7,19 +7,10 @@
 import { execFileSync } from 'node:child_process'
 import { type Run, runPart, WARM_SECONDS } from '../harness/part.ts'
 import { MedianRows, type Row, type Tables } from '../harness/result.ts'
-import { REDIS_SYSTEMS, RedisClient, redis, type Write } from './drivers/redis.ts'
-import {
-  type Figures,
-  isInstalled,
-  measureClients,
-  missingRow,
-  randomKey,
-  type Span,
-  withServers,
-} from './drivers/server.ts'
+import { CLIENTS, REDIS_SYSTEMS, redis, type Write, writeTo } from './drivers/redis.ts'
+import { isInstalled, missingRow, randomKey, withServers } from './drivers/server.ts'
 
 const RUNS = 3
-const CLIENTS = 50
 const COMMANDS = 'set,get,incr'
 const BENCHMARK = { program: 'redis-benchmark', package: 'redis-tools' }
 
@@ -73,21 +64,6 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
   }))
   await steps(Array.from({ length: smoke ? 1 : RUNS }, () => runs).flat())
   return { writes: writes.rows, collections: collections.rows, commands: commands.rows, missing }
-}
-
-/** @param waits whether each write is followed by `WAIT 1` */
-async function writeTo(
-  ports: readonly number[],
-  pids: readonly number[],
-  load: Span & { readonly groups: readonly number[] },
-  waits: boolean,
-  write?: Write,
-): Promise<Omit<Figures, 'fastPathRatio'>> {
-  const open = (_: unknown, i: number) => RedisClient.open(ports[i % ports.length] as number, waits, write)
-  const clients = await Promise.all(Array.from({ length: CLIENTS }, open))
-  const { fastPathRatio: _, ...figures } = await measureClients(clients, pids, { work: 'writes', ...load })
-  for (const client of clients) client.close()
-  return figures
 }
 
 /** Adds a row for each command. */

@@ -36,7 +36,6 @@ export async function runPart(
   notes: readonly string[] = [],
 ): Promise<void> {
   const { json, smoke, save } = parseArgs({ options: partFlags }).values
-  if (smoke && save) throw new Error('cannot save the results of a smoke run')
   const startedAt = new Date()
   const tables = await measure({ smoke, steps: (steps) => runSteps(part, steps) })
   const result: PartResult = {

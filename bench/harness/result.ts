@@ -1,5 +1,5 @@
 import { execFileSync, type StdioOptions } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { availableParallelism, cpus, release, totalmem, type } from 'node:os'
 import { join } from 'node:path'
 
@@ -7,6 +7,9 @@ export const ROOT = join(import.meta.dirname, '../..')
 
 /** Where the results of the last full run are kept: one file per part. */
 export const RESULTS = join(ROOT, 'bench', 'results')
+
+/** The parts from which the documents take their figures. */
+export const HEADLINE = ['regions', 'loopback', 'density', 'traffic'] as const
 
 /** A measurement: the parameters, then the results. Column names include the units. */
 export type Row = Readonly<Record<string, string | number | null>>
@@ -28,6 +31,12 @@ export interface PartResult {
   readonly notes: readonly string[]
 }
 
+/** Reads the results in a directory; there are none if it does not exist. */
+export function savedResults(folder = RESULTS): PartResult[] {
+  const files = existsSync(folder) ? readdirSync(folder).filter((file) => file.endsWith('.json')) : []
+  return files.map((file) => JSON.parse(readFileSync(join(folder, file), 'utf8')) as PartResult)
+}
+
 export function machine(): PartResult['machine'] {
   return {
     cpu: cpus()[0]?.model.trim() || process.arch,
@@ -39,7 +48,7 @@ export function machine(): PartResult['machine'] {
 
 export function versions(): PartResult['versions'] {
   const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { version: string }
-  return { epaxos: version, commit: commit(), node: process.versions.node }
+  return { epaxos: version, commit: process.env.BENCH_COMMIT ?? commit(), node: process.versions.node }
 }
 
 /** Returns the current commit, or an empty string outside a git clone. */
@@ -59,6 +68,13 @@ export function round(value: number, digits = 3): number {
 /** Returns the median, or null if there are no values. */
 export function median(values: readonly number[]): number | null {
   return [...values].sort((a, b) => a - b)[values.length >> 1] ?? null
+}
+
+/** Returns the median and the 99th percentile of latencies in ms; both are null if there are none. */
+export function percentiles(latencies: readonly number[]): Row {
+  const sorted = Float64Array.from(latencies).sort()
+  const at = (part: number) => (sorted.length === 0 ? null : round(sorted[Math.floor(part * sorted.length)] as number))
+  return { p50Ms: at(0.5), p99Ms: at(0.99) }
 }
 
 /** Collects the rows of several runs, and reports the median of each result by parameters. */

@@ -1,13 +1,15 @@
 import { randomUUID } from 'node:crypto'
 import { setTimeout as pause } from 'node:timers/promises'
 import type { Span } from '../comparisons/drivers/server.ts'
-import type { Cluster, Writer } from './systems.ts'
+import type { Cluster, Connection } from './systems.ts'
 
-/** Each writer has its own connection, and one write in flight. */
-export const WRITERS_PER_SITE = 5
+export const VALUE = 'v'.repeat(100)
 
-/** A writer waits for up to this long between two writes, so that the writers do not run in lockstep. */
+/** A client waits for up to this long between two requests, so that the clients do not run in lockstep. */
 const PAUSE_MS = 50
+
+/** A slow member runs and is stopped in turn, for this long. */
+export const SLOW = { runsMs: 20, stoppedMs: 300 }
 
 /** The interval between writes at each site around a failure. It is the resolution of the measured pause. */
 export const INTERVAL_MS = 20
@@ -15,29 +17,62 @@ export const INTERVAL_MS = 20
 /** The time for which the writes run before a member is frozen. */
 const LEAD_MS = 1000
 
-/** Returns the latencies at the site, in ms. The writers use `key`, or each its own key if that is null. */
-export async function latenciesAt(cluster: Cluster, site: number, key: string | null, { warmup, seconds }: Span) {
-  const writers = await Promise.all(Array.from({ length: WRITERS_PER_SITE }, () => cluster.connect(site)))
+/** The clients of one site, each with one request in flight. */
+export interface Load {
+  readonly clients: number
+  /** The clients are spread over this many connections. */
+  readonly connections: number
+  /** Sends one request; no other client uses `ownKey`. */
+  request(connection: Connection, ownKey: string): Promise<unknown>
+}
+
+/** Returns the latencies of all requests at the site, in ms, and how many of those requests failed. */
+export async function latenciesAt(cluster: Cluster, site: number, load: Load, { warmup, seconds }: Span) {
+  const connections = await Promise.all(Array.from({ length: load.connections }, () => cluster.connect(site)))
   const beginMs = performance.now() + 1000 * warmup
   const endMs = beginMs + 1000 * seconds
   const latencies: number[] = []
-  const loop = async (writer: Writer) => {
-    const written = key ?? randomUUID()
+  let failed = 0
+  const loop = async (_: unknown, client: number) => {
+    const connection = connections[client % connections.length] as Connection
+    const ownKey = randomUUID()
     // The first write also opens a session.
-    await writer.put(written)
+    await connection.put(ownKey, VALUE)
     for (let sentMs = 0; sentMs < endMs; ) {
       await pause(PAUSE_MS * Math.random())
       sentMs = performance.now()
-      await writer.put(written)
-      if (sentMs >= beginMs) latencies.push(performance.now() - sentMs)
+      const [{ status }] = await Promise.allSettled([load.request(connection, ownKey)])
+      if (sentMs < beginMs) continue
+      latencies.push(performance.now() - sentMs)
+      if (status === 'rejected') failed++
     }
   }
   try {
-    await Promise.all(writers.map(loop))
+    await Promise.all(Array.from({ length: load.clients }, loop))
   } finally {
-    await Promise.all(writers.map((writer) => writer.close()))
+    await Promise.all(connections.map((connection) => connection.close()))
   }
-  return latencies
+  return { latencies, failed }
+}
+
+/** Starves the member at the site of CPU time until `work` has settled. */
+export async function whileSlow(cluster: Cluster, site: number, work: () => Promise<void>): Promise<void> {
+  let isOver = false
+  const starve = async () => {
+    while (!isOver) {
+      cluster.signal(site, 'SIGSTOP')
+      await pause(SLOW.stoppedMs)
+      cluster.signal(site, 'SIGCONT')
+      await pause(SLOW.runsMs)
+    }
+  }
+  const starving = starve()
+  try {
+    await work()
+  } finally {
+    isOver = true
+    await starving
+  }
 }
 
 /**
@@ -52,7 +87,7 @@ export async function pauseWhileFrozen(cluster: Cluster, frozen: number, others:
   let failed = 0
   const timer = setInterval(() => {
     for (const [i, writer] of writers.entries()) {
-      const write = writer.put(randomUUID()).then(() => acknowledged[i]?.push(performance.now()))
+      const write = writer.put(randomUUID(), VALUE).then(() => acknowledged[i]?.push(performance.now()))
       writes.push(write.catch(() => failed++))
     }
   }, INTERVAL_MS)

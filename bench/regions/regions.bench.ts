@@ -1,40 +1,47 @@
 /**
  * Measures real processes of epaxos and etcd behind TCP links with the round trips of three AWS regions: `npm run bench
- * -- regions`. It reports the write latency at each site, with and without contention, and the pause when a site fails.
- * It needs Linux, and takes about two minutes. If etcd is not installed, that is reported.
+ * -- regions`. It reports the latency at each site under several workloads, and the effect of a member that is slow or
+ * frozen. It needs Linux, and takes about four minutes. If etcd is not installed, that is reported.
  */
-import { cloudTable } from '../../src/cli/tools/plan.ts'
-import { positionsOf } from '../../src/tools/planner/regions.ts'
-import { isInstalled, missingRow, withServers } from '../comparisons/drivers/server.ts'
-import { type Run, runPart, WARM_SECONDS } from '../harness/part.ts'
-import { MedianRows, type Row, round, type Tables } from '../harness/result.ts'
-import { INTERVAL_MS, latenciesAt, pauseWhileFrozen, WRITERS_PER_SITE } from './loads.ts'
-import { type Cluster, SYSTEMS, startCluster } from './systems.ts'
+import { zipfian } from '../../src/cli/bench/load.ts'
+import { installedOf, withServers } from '../comparisons/drivers/server.ts'
+import { type Run, runPart } from '../harness/part.ts'
+import { MedianRows, percentiles, type Row, type Tables } from '../harness/result.ts'
+import { INTERVAL_MS, type Load, latenciesAt, pauseWhileFrozen, SLOW, VALUE, whileSlow } from './loads.ts'
+import { BEST, type Cluster, NAMES, roundTripsOf, SYSTEMS, startCluster } from './systems.ts'
 
-const REGIONS = { Virginia: 'us-east-1', Ireland: 'eu-west-1', Tokyo: 'ap-northeast-1' }
-const NAMES = Object.keys(REGIONS)
-const SITES = [...NAMES.keys()]
+const SITES = [0, 1, 2]
+const OTHERS = SITES.filter((site) => site !== BEST)
 
-/** Virginia is the best site for the leader of etcd, as the nearest peer of both others. It is also frozen. */
-const BEST = 0
+/** The round trip from each site to its nearest peer, which completes a majority of three. */
+const FLOOR_MS = roundTripsOf(SITES.length).map((trips, site) => Math.min(...trips.toSpliced(site, 1)))
 
-const AWS = cloudTable('aws')
-const POSITIONS = positionsOf(AWS, Object.values(REGIONS))
-const ROUND_TRIP_MS = POSITIONS.map((from) => POSITIONS.map((to) => AWS.roundTripMs[from]?.[to] as number))
+const WRITERS = 5
+const WRITES: Readonly<Record<string, Load>> = {
+  own: { clients: WRITERS, connections: WRITERS, request: (connection, ownKey) => connection.put(ownKey, VALUE) },
+  contended: { clients: WRITERS, connections: WRITERS, request: (connection) => connection.put('contended', VALUE) },
+}
 
-/** The key that all writers share, by workload. */
-const KEYS = { own: null, contended: 'contended' }
+const YCSB = { clients: 20, keys: 100_000, skew: 0.99, writeShares: { A: 0.5, B: 0.05 } }
 
-const FULL = { warmup: WARM_SECONDS, seconds: 12, freezes: 3, frozenSeconds: 5 }
-const SMOKE = { warmup: 0, seconds: 0.5, freezes: 1, frozenSeconds: 0.5 }
-const SECONDS_PER_SYSTEM = 65
+const FULL = { warmup: 4, seconds: 6, freezes: 3, frozenSeconds: 4 }
+const SMOKE = { warmup: 0, seconds: 0.2, freezes: 1, frozenSeconds: 0.5 }
+const SECONDS_PER_CLUSTER = 60
 
 const NOTES = [
-  'All members run on one machine. Relays delay their links by the round trips in regions/aws.json, without loss.',
-  `Each site has ${WRITERS_PER_SITE} writers with one write in flight each. They write own keys, or one shared key.`,
-  `The leader of etcd is in ${NAMES[BEST]}, the best site for it. The floor is the round trip to the nearest majority.`,
-  `The member in ${NAMES[BEST]} is frozen with SIGSTOP, while each other site writes a new key every ${INTERVAL_MS} ` +
-    'ms. The pause is the longest time in which one of them acknowledges no write: the median of several failures.',
+  'All members run on one machine, with default settings. Relays delay their links by the round trips of AWS, ' +
+    `without loss. The nearest majority is ${FLOOR_MS.map(Math.round).join(' / ')} ms away. The leader of etcd is in ` +
+    `${NAMES[BEST]}, the best site for it.`,
+  `Clients use the client library or gRPC, with one request in flight each and values of ${VALUE.length} bytes. ` +
+    `Reads are linearizable. Each workload is measured for ${FULL.seconds} s, after ${FULL.warmup} s of warm-up.`,
+  `Writes: ${WRITERS} clients per site write their own keys, or one contended key.`,
+  `YCSB: ${YCSB.clients} clients per site, with a connection each or one for all. Half of the requests of A are ` +
+    `writes, and 5 % of B. The ${YCSB.keys.toLocaleString('en')} keys have a Zipf skew of ${YCSB.skew}, and are not ` +
+    'preloaded.',
+  `A slow member is stopped for ${SLOW.stoppedMs} ms after every ${SLOW.runsMs} ms.`,
+  `A frozen member is stopped for ${FULL.frozenSeconds} s, while each other site writes a new key every ` +
+    `${INTERVAL_MS} ms. The pause is the longest time in which one of them acknowledges no write: the median of ` +
+    `${FULL.freezes} failures.`,
 ]
 
 if (process.platform === 'linux') await runPart('regions', measure, NOTES)
@@ -42,42 +49,65 @@ else console.error('regions: skipped, because the relays need /proc of Linux')
 
 async function measure({ smoke, steps }: Run): Promise<Tables> {
   const size = smoke ? SMOKE : FULL
-  const [latencies, missing]: [Row[], Row[]] = [[], []]
+  const [latencies, ycsb, slow]: [Row[], Row[], Row[]] = [[], [], []]
   const pauses = new MedianRows()
-  const measureOn = async (system: string, cluster: Cluster) => {
-    await cluster.settle(BEST)
-    for (const [keys, key] of Object.entries(KEYS)) {
-      const bySite = await Promise.all(SITES.map((site) => latenciesAt(cluster, site, key, size)))
-      latencies.push(...bySite.map((all, site) => ({ system, keys, ...summaryOf(site, all) })))
+  const rowsOf = (cluster: Cluster, sites: readonly number[], load: Load, about: Row) =>
+    Promise.all(
+      sites.map(async (site): Promise<Row> => {
+        const { latencies, failed } = await latenciesAt(cluster, site, load, size)
+        return { ...about, site: NAMES[site] as string, requests: latencies.length, failed, ...percentiles(latencies) }
+      }),
+    )
+  const healthy = async (system: string, cluster: Cluster) => {
+    await cluster.settle()
+    for (const [keys, load] of Object.entries(WRITES)) {
+      latencies.push(...(await rowsOf(cluster, SITES, load, { system, keys })))
     }
+    for (const [workload, writeShare] of Object.entries(YCSB.writeShares)) {
+      for (const [connections, count] of Object.entries({ separate: YCSB.clients, shared: 1 })) {
+        ycsb.push(...(await rowsOf(cluster, SITES, ycsbLoad(writeShare, count), { system, workload, connections })))
+      }
+    }
+  }
+  const faulty = async (system: string, cluster: Cluster) => {
+    await cluster.settle()
+    await whileSlow(cluster, BEST, async () => {
+      for (const [keys, load] of Object.entries(WRITES)) {
+        slow.push(...(await rowsOf(cluster, OTHERS, load, { system, slow: NAMES[BEST] as string, keys })))
+      }
+    })
     for (let i = 0; i < size.freezes; i++) {
-      await cluster.settle(BEST)
-      const others = SITES.filter((site) => site !== BEST)
-      const figures = await pauseWhileFrozen(cluster, BEST, others, size.frozenSeconds)
+      await cluster.settle()
+      const figures = await pauseWhileFrozen(cluster, BEST, OTHERS, size.frozenSeconds)
       pauses.add({ system, frozen: NAMES[BEST] as string, times: size.freezes }, figures)
     }
   }
+  const { installed, missing } = installedOf('regions', SYSTEMS)
+  // The faults get a new cluster, because replicas remember skewed keys and slow peers for a while.
   await steps(
-    Object.entries(SYSTEMS).flatMap(([name, system]) => {
-      if (system.needs !== null && !isInstalled(system.needs.program)) {
-        missing.push(missingRow('regions', name, system.needs))
-        return []
-      }
-      const run = () =>
-        withServers(
-          (folder) => startCluster(system, ROUND_TRIP_MS, folder),
-          (cluster) => measureOn(name, cluster),
-        )
-      return [{ name, seconds: SECONDS_PER_SYSTEM, run }]
-    }),
+    installed.flatMap(([name, system]) =>
+      Object.entries({ healthy, faulty }).map(([state, use]) => ({
+        name: `${name}, ${state}`,
+        seconds: SECONDS_PER_CLUSTER,
+        run: () =>
+          withServers(
+            (folder) => startCluster(system, SITES.length, folder),
+            (cluster) => use(name, cluster),
+          ),
+      })),
+    ),
   )
-  return { latencies, pauses: pauses.rows, missing }
+  return { latencies, ycsb, slow, pauses: pauses.rows, missing }
 }
 
-function summaryOf(site: number, latencies: number[]): Row {
-  latencies.sort((a, b) => a - b)
-  const at = (part: number) => round(latencies[Math.floor(part * latencies.length)] as number)
-  // With three members, the nearest peer completes a majority.
-  const floorMs = Math.min(...(ROUND_TRIP_MS[site] as number[]).filter((_, to) => to !== site))
-  return { site: NAMES[site] as string, floorMs, writes: latencies.length, p50Ms: at(0.5), p99Ms: at(0.99) }
+function ycsbLoad(writeShare: number, connections: number): Load {
+  const rank = zipfian(YCSB.keys, YCSB.skew)
+  return {
+    clients: YCSB.clients,
+    connections,
+    request(connection) {
+      const key = `user${rank()}`
+      return Math.random() < writeShare ? connection.put(key, VALUE) : connection.get(key)
+    },
+  }
 }

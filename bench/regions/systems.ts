@@ -2,18 +2,42 @@ import type { ChildProcess } from 'node:child_process'
 import { join } from 'node:path'
 import { freePortRange } from '../../src/cli/base/ports.ts'
 import { allReady } from '../../src/cli/cluster/cluster.ts'
+import { cloudTable } from '../../src/cli/tools/plan.ts'
 import { connect } from '../../src/client/index.ts'
+import { positionsOf } from '../../src/tools/planner/regions.ts'
 import { EtcdClient, etcd, etcdArgs, moveLeader } from '../comparisons/drivers/etcd.ts'
 import { endServers, type PeerSystem, pidsOf, startServers } from '../comparisons/drivers/server.ts'
 import { PROGRAM } from '../harness/replicas.ts'
-import { delayLinks, HOST, type Network } from './links.ts'
+import { delayLinks, HOST } from './links.ts'
 
 const READY_LIMIT_MS = 60_000
 
+/** The AWS region of each site. A cluster of n members uses the first n. */
+const REGIONS = {
+  Virginia: 'us-east-1',
+  Ireland: 'eu-west-1',
+  Tokyo: 'ap-northeast-1',
+  Oregon: 'us-west-2',
+  California: 'us-west-1',
+}
+export const NAMES = Object.keys(REGIONS)
+
+/** Of three sites, Virginia is the best for the leader of etcd, as the nearest peer of both others. */
+export const BEST = 0
+
+/** Returns the round trips between the first `count` sites, in ms. */
+export function roundTripsOf(count: number): number[][] {
+  const table = cloudTable('aws')
+  const positions = positionsOf(table, Object.values(REGIONS).slice(0, count))
+  return positions.map((from) => positions.map((to) => table.roundTripMs[from]?.[to] as number))
+}
+
 /** A connection to the member at one site. */
-export interface Writer {
+export interface Connection {
   /** Resolves when the write is acknowledged. */
-  put(key: string): Promise<unknown>
+  put(key: string, value: string): Promise<unknown>
+  /** Reads linearizably. */
+  get(key: string): Promise<unknown>
   close(): Promise<void> | void
 }
 
@@ -30,28 +54,25 @@ export interface System {
   args(site: number, addresses: Addresses, data: string): string[]
   /** Resolves when all members serve clients, and the leader, if the system has one, is at the site `leader`. */
   settle(urls: readonly string[], leader: number): Promise<void>
-  connect(url: string): Promise<Writer>
+  connect(url: string): Promise<Connection>
 }
 
 /** Both systems run with their default settings, so every acknowledged write is durable on a majority. */
-export const SYSTEMS: Readonly<Record<string, System>> = {
+export const SYSTEMS: Readonly<Record<'epaxos' | 'etcd', System>> = {
   epaxos: {
     needs: null,
     program: process.execPath,
     args: (site, { clients, peers, relays }, data) => [
       ...[PROGRAM, 'replica', '--id', String(site), '--data', data, '--log-level', 'error'],
-      ...['--peers', relays.with(site, peers[site] as string).join(','), '--client', clients[site] as string],
+      ...['--peers', relays.join(','), '--listen', peers[site] as string, '--client', clients[site] as string],
     ],
     settle: (urls) =>
       allReady(
         urls.map((url) => ({ url })),
         AbortSignal.timeout(READY_LIMIT_MS),
       ),
-    async connect(url) {
-      // The connections of clients are not delayed, so a client must not fail over to another site.
-      const db = await connect(url, { learn: false })
-      return { put: (key) => db.put(key, 'vvvvvvvv'), close: () => db.close() }
-    },
+    // The connections of clients are not delayed, so a client must not fail over to another site.
+    connect: (url) => connect(url, { learn: false }),
   },
   etcd: {
     needs: etcd.needs,
@@ -62,16 +83,20 @@ export const SYSTEMS: Readonly<Record<string, System>> = {
     async connect(url) {
       const client = new EtcdClient(url)
       await client.ready()
-      return { put: (key) => client.request('writes', key), close: () => client.close() }
+      return {
+        put: (key, value) => client.request('writes', key, value),
+        get: (key) => client.request('reads', key),
+        close: () => client.close(),
+      }
     },
   },
 }
 
 export type Cluster = Awaited<ReturnType<typeof startCluster>>
 
-/** Starts one member per site, behind delayed links. Call `settle` before the first `connect`. */
-export async function startCluster(system: System, roundTripMs: Network['roundTripMs'], folder: string) {
-  const count = roundTripMs.length
+/** Starts a member at each of `count` sites, behind delayed links. Call `settle` before the first `connect`. */
+export async function startCluster(system: System, count: number, folder: string) {
+  const roundTripMs = roundTripsOf(count)
   const first = await freePortRange(3 * count)
   const ports = (range: number) => roundTripMs.map((_, site) => first + range * count + site)
   const at = (range: number) => ports(range).map((port) => `${HOST}:${port}`)
@@ -79,11 +104,13 @@ export async function startCluster(system: System, roundTripMs: Network['roundTr
   const urls = addresses.clients.map((address) => `http://${address}`)
   const servers: ChildProcess[] = []
   const pids = () => pidsOf(servers)
-  const stopRelays = await delayLinks({ roundTripMs, peerPorts: ports(1), relayPorts: ports(2), pids })
+  const network = { roundTripMs, peerPorts: ports(1), relayPorts: ports(2), pids }
+  const stopRelays = await delayLinks(network)
   const commands = urls.map((_, site) => system.args(site, addresses, join(folder, String(site))))
   servers.push(...startServers(system.program, commands))
   return {
-    settle: (leader: number) => system.settle(urls, leader),
+    network,
+    settle: () => system.settle(urls, BEST),
     connect: (site: number) => system.connect(urls[site] as string),
     signal: (site: number, signal: NodeJS.Signals) => void servers[site]?.kill(signal),
     async end() {

@@ -1,5 +1,6 @@
 import type { PartResult, Row } from '../harness/result.ts'
 import { CHART_STYLE, drawChart, escaped, shown } from './chart.ts'
+import { comparisonsOf, rowOf } from './comparisons.ts'
 import { inOrder, sectionOf } from './sections.ts'
 
 const STYLE = `${CHART_STYLE}
@@ -29,10 +30,24 @@ export function reportPage(results: readonly PartResult[]): string {
 <title>epaxos: benchmarks</title>
 <style>${STYLE}</style>
 <h1>epaxos: benchmarks</h1>
+${summaryHtml(results)}
 ${inOrder(results).map(sectionHtml).join('\n')}
 <script type="application/json" id="data">${data}</script>
 </html>
 `
+}
+
+function summaryHtml(results: readonly PartResult[]): string {
+  const rows = inOrder(results)
+    .flatMap(comparisonsOf)
+    .filter(({ isInSummary }) => isInSummary)
+    .map(rowOf)
+  if (rows.length === 0) return ''
+  return `<section id="summary">
+<h2>Summary</h2>
+<p>Clusters of three members, beside etcd. The sections below describe each workload and the build.</p>
+${tableHtml('headlineFigures', rows)}
+</section>`
 }
 
 function sectionHtml(result: PartResult): string {
@@ -53,7 +68,7 @@ ${Object.entries(result.tables)
 }
 
 /** Describes when, where and with which versions a result was measured. */
-export function aboutText({ startedAt, seconds, size, machine, versions }: PartResult): string {
+function aboutText({ startedAt, seconds, size, machine, versions }: PartResult): string {
   const { cpu, cores, memoryGiB, system } = machine
   const { epaxos, commit, node } = versions
   const build = commit === '' ? epaxos : `${epaxos} (${commit})`
@@ -76,7 +91,7 @@ function tableHtml(name: string, rows: readonly Row[]): string {
   return `<details${open}><summary>${escaped(`${words(name)}, ${rows.length} rows`)}</summary>${table}</details>`
 }
 
-export function cellText(value: Row[string] | undefined): string {
+function cellText(value: Row[string] | undefined): string {
   if (value === null || value === undefined) return '–'
   return typeof value === 'number' ? shown(value) : value
 }

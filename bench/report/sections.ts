@@ -19,6 +19,9 @@ const SECTIONS: Readonly<Record<string, (tables: PartResult['tables']) => Sectio
     charts: [],
     figure: drawRegions(tables),
   }),
+  loopback: () => ({ title: 'One machine', text: 'Latency and throughput without a network.', charts: [] }),
+  density: () => ({ title: 'Memory per byte of data', text: 'The memory of one member of three.', charts: [] }),
+  traffic: () => ({ title: 'Traffic between regions', text: 'What all members send to each other.', charts: [] }),
   cluster: ({ cases = [], rates = [], conflicts = [] }) => ({
     title: 'Latency and throughput of a cluster',
     text:

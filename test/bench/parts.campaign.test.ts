@@ -18,6 +18,9 @@ const FIGURES = [
   ...['cpuMicrosPerCommand', 'fastPathRatio', 'failed'],
 ]
 
+const AT_SITE = ['site', 'requests', 'failed', 'p50Ms', 'p99Ms']
+const RATE = ['commandsPerSecond', 'p50Ms', 'p99Ms']
+
 const expected: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
   engine: {
     dependencies: ['engine', 'keysPerInstance', 'keys', 'inFlight', 'nsPerKey'],
@@ -57,11 +60,19 @@ const expected: Readonly<Record<string, Readonly<Record<string, readonly string[
     conflicts: ['seconds', 'donePerSecond', 'p50Ms', 'p99Ms'],
   },
   ...(canRun('rates', 'go', 'etcd') && {
+    loopback: {
+      loads: ['system', 'load', 'work', ...RATE],
+      sets: ['system', 'clients', 'pipeline', ...RATE, 'cpuMicrosPerCommand'],
+    },
     rates: { rates: ['system', 'replicas', 'load', 'writesPerSecond', 'p50Ms', 'p99Ms'] },
   }),
   ...(process.platform === 'linux' && {
+    density: { memory: ['system', 'dataMb', 'emptyMb', 'anonymousPerByte', 'residentPerByte'] },
+    traffic: { traffic: ['system', 'sites', 'idleMbPerHour', 'bytesPerWrite'] },
     regions: {
-      latencies: ['system', 'keys', 'site', 'floorMs', 'writes', 'p50Ms', 'p99Ms'],
+      latencies: ['system', 'keys', ...AT_SITE],
+      ycsb: ['system', 'workload', 'connections', ...AT_SITE],
+      slow: ['system', 'slow', 'keys', ...AT_SITE],
       pauses: ['system', 'frozen', 'times', 'pauseMs', 'failed'],
     },
   }),
@@ -92,8 +103,8 @@ const results: PartResult[] = []
 
 for (const [part, tables] of Object.entries(expected)) {
   test(`${part} measures, and prints one line of JSON`, async () => {
-    // This part saturates cold replicas and stops at the first error, so a busy machine must not cause timeouts.
-    const env = part === 'redis' ? { EPAXOS_REQUEST_TIMEOUT_MS: '30000' } : {}
+    // These parts saturate cold replicas and stop at the first error, so a busy machine must not cause timeouts.
+    const env = ['redis', 'loopback'].includes(part) ? { EPAXOS_REQUEST_TIMEOUT_MS: '30000' } : {}
     const { code, stdout, stderr } = await new Cli([part, '--smoke', '--json'], { env }, RUN).exited()
     assert.is(code, 0, stderr)
     const [line = '', ...more] = stdout.trimEnd().split('\n')

@@ -11,6 +11,7 @@ export function epaxos(program: string, members = 3): PeerSystem {
       const replicas = await startReplicas({ durability, requestTimeoutMs: 10_000 }, { program, replicas: members })
       return {
         at: replicas.urls.map((url) => new URL(url).host),
+        pids: replicas.pids(),
         async measure(work, inFlight, span) {
           const load = { outstanding: inFlight, reads: work === 'reads' ? 100 : 0, ...span }
           const { commandsPerSecond, latencyMs, cpuMicrosPerCommand, fastPathRatio } = await loadOn(replicas, load)

@@ -47,6 +47,7 @@ export const etcd: PeerSystem = {
     }
     return {
       at,
+      pids: pidsOf(servers),
       measure: (work, inFlight, span) => {
         const groups = new Array<number>(inFlight).fill(1)
         return measureClients(clients, pidsOf(servers), { work, groups, ...span })
@@ -131,7 +132,7 @@ export class EtcdClient implements Client {
   }
 
   /** Puts or reads the key. Rejects unless the request succeeds. */
-  request(work: Workload, key: string): Promise<true> {
+  request(work: Workload, key: string, value = VALUE): Promise<true> {
     return new Promise((resolve, reject) => {
       const stream = this.#session.request({ ...HEADERS, ':path': work === 'writes' ? PUT : RANGE })
       let status: unknown
@@ -143,14 +144,15 @@ export class EtcdClient implements Client {
         status === '0' ? resolve(true) : reject(new Error(`etcd responded with status ${status}`)),
       )
       stream.resume()
-      stream.end(work === 'writes' ? frameOf(key, VALUE) : frameOf(key))
+      stream.end(work === 'writes' ? frameOf(key, value) : frameOf(key))
     })
   }
 }
 
-/** A frame of gRPC with fields 1, 2, …, each below 128 bytes: a key, or a key and a value. */
+/** A frame of gRPC with fields 1, 2, …, each below 16 KiB: a key, or a key and a value. */
 function frameOf(...fields: string[]): Buffer {
-  const parts = fields.map((text, i) => String.fromCharCode(((i + 1) << 3) | 2, text.length) + text)
+  const varint = (n: number) => (n < 128 ? [n] : [(n & 127) | 128, n >> 7])
+  const parts = fields.map((text, i) => String.fromCharCode(((i + 1) << 3) | 2, ...varint(text.length)) + text)
   const message = Buffer.from(parts.join(''), 'latin1')
   const head = Buffer.alloc(5)
   head.writeUInt32BE(message.length, 1)

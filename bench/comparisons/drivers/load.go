@@ -80,12 +80,22 @@ func main() {
 	rate := flag.Float64("rate", 0, "writes a second over all connections")
 	seconds := flag.Float64("seconds", 10, "for how long writes are sent")
 	flag.Parse()
-	end := time.Now().Add(time.Duration(*seconds * float64(time.Second)))
+	duration := time.Duration(*seconds * float64(time.Second))
 	if flag.NArg() > 0 {
+		end := time.Now().Add(duration)
 		check(json.NewEncoder(os.Stdout).Encode(paired(flag.Args(), time.Duration(*gap*float64(time.Millisecond)), end)))
 		return
 	}
 	dial, servers := dials[*system], strings.Split(*at, ",")
+	// Connecting must not count towards the duration. etcd's client completes it only with the first write.
+	connections := make([]connection, *count)
+	for i := range connections {
+		write, err := dial(servers[i%len(servers)])
+		check(err)
+		check(write("00000000"))
+		connections[i] = write
+	}
+	end := time.Now().Add(duration)
 
 	var due chan time.Time
 	if *rate > 0 {
@@ -95,11 +105,9 @@ func main() {
 	latencies := []float64{}
 	var all sync.Mutex
 	var running sync.WaitGroup
-	for i := 0; i < *count; i++ {
-		write, err := dial(servers[i%len(servers)])
-		check(err)
+	for i, write := range connections {
 		running.Add(1)
-		go func(i int) {
+		go func(i int, write connection) {
 			defer running.Done()
 			own := []float64{}
 			rest := time.Duration(*gap * float64(time.Millisecond))
@@ -123,7 +131,7 @@ func main() {
 			all.Lock()
 			latencies = append(latencies, own...)
 			all.Unlock()
-		}(i)
+		}(i, write)
 	}
 	running.Wait()
 	check(json.NewEncoder(os.Stdout).Encode(latencies))

@@ -7,11 +7,13 @@ import {
   type Client,
   endServers,
   eventually,
+  type Figures,
   IDS,
   measureClients,
   type PeerSystem,
   pidsOf,
   randomKey,
+  type Span,
   startServers,
   type Workload,
 } from './server.ts'
@@ -29,6 +31,7 @@ export const redis: PeerSystem = {
     const clients = await Promise.all(IDS.map(() => RedisClient.open(port, true)))
     return {
       at: IDS.map((id) => `127.0.0.1:${port + id}`),
+      pids,
       measure: (work, inFlight, span) => measureClients(clients, pids, { work, groups: [inFlight], ...span }),
       async end() {
         for (const client of clients) client.close()
@@ -80,6 +83,23 @@ export async function startRedis(folder: string, durability: 'fsync' | 'memory')
 export type Write = (i: number) => { readonly words: readonly string[]; readonly lines?: 2 }
 
 const put: Write = () => ({ words: ['SET', randomKey(), 'vvvvvvvv'] })
+
+export const CLIENTS = 50
+
+/** Measures the writes of {@link CLIENTS} clients. With `waits`, each group of writes is followed by `WAIT 1`. */
+export async function writeTo(
+  ports: readonly number[],
+  pids: readonly number[],
+  load: Span & { readonly groups: readonly number[] },
+  waits: boolean,
+  write?: Write,
+): Promise<Omit<Figures, 'fastPathRatio'>> {
+  const open = (_: unknown, i: number) => RedisClient.open(ports[i % ports.length] as number, waits, write)
+  const clients = await Promise.all(Array.from({ length: CLIENTS }, open))
+  const { fastPathRatio: _, ...figures } = await measureClients(clients, pids, { work: 'writes', ...load })
+  for (const client of clients) client.close()
+  return figures
+}
 
 /** Sends writes over RESP. */
 export class RedisClient implements Client {

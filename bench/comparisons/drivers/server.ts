@@ -29,6 +29,7 @@ export type Workload = 'writes' | 'reads'
 export interface Peer {
   /** `HOST:PORT` of each, for clients. */
   readonly at: readonly string[]
+  readonly pids: readonly number[]
   /** Measures with one client per server, each with `inFlight` commands in flight. */
   measure(work: Workload, inFlight: number, span: Span): Promise<Figures>
   end(): Promise<void>
@@ -69,6 +70,15 @@ export function missingRow(part: string, system: string, needs: { program: strin
 
 export function isInstalled(program: string): boolean {
   return spawnSync(program, ['--version'], { stdio: 'ignore' }).status === 0
+}
+
+/** Divides the systems of a part into those that can run, with their names, and a row for each of the others. */
+export function installedOf<T extends Pick<PeerSystem, 'needs'>>(part: string, systems: Readonly<Record<string, T>>) {
+  const missing = Object.entries(systems).flatMap(([name, { needs }]) =>
+    needs === null || isInstalled(needs.program) ? [] : [missingRow(part, name, needs)],
+  )
+  const installed = Object.entries(systems).filter(([name]) => !missing.some(({ system }) => system === name))
+  return { installed, missing }
 }
 
 const AGAIN_MS = 100

@@ -1,0 +1,87 @@
+/**
+ * Measures the latency and throughput that the documents publish for three members on one machine, beside etcd and
+ * Redis: `npm run bench -- loopback`. It takes two minutes; `rates`, `peers` and `redis` vary the same loads at length.
+ */
+import { type Run, runPart } from '../harness/part.ts'
+import { PROGRAM } from '../harness/replicas.ts'
+import { MedianRows, percentiles, type Row, type Tables } from '../harness/result.ts'
+import { epaxos } from './drivers/epaxos.ts'
+import { etcd } from './drivers/etcd.ts'
+import { buildLoad, COMPILER, canBuildLoad, runLoad } from './drivers/load.ts'
+import { CLIENTS, REDIS_SYSTEMS, type RedisServers, redis, writeTo } from './drivers/redis.ts'
+import { installedOf, missingRow, type Peer, withServers } from './drivers/server.ts'
+
+const CONNECTIONS = 192
+const LOW_RATE = 100
+const IN_FLIGHT = 1000
+const PIPELINES = [16, 1]
+
+const FULL = { runs: 3, seconds: 2 }
+const SMOKE = { runs: 1, seconds: 0.3 }
+
+const NOTES = [
+  'Three members and the load generator share the machine. Keys and values have 8 bytes, writes are durable on a ' +
+    `majority, and conflicts are rare. Each figure is the median of ${FULL.runs} runs of ${FULL.seconds} s, after ` +
+    'one for warm-up.',
+  `Unbatched: each write is a request of its own, over HTTP or etcd's Go client, on ${CONNECTIONS} connections with ` +
+    `one write in flight each. At low load, ${LOW_RATE} such writes per second arrive at random times.`,
+  `Batched: the client of each replica keeps ${IN_FLIGHT.toLocaleString('en')} commands in flight, and sends many in ` +
+    "one message. etcd's client does not batch independent requests, so it has no such figure.",
+]
+
+await runPart('loopback', measure, NOTES)
+
+async function measure({ smoke, steps }: Run): Promise<Tables> {
+  if (!canBuildLoad()) return { missing: [missingRow('loopback', 'all', COMPILER)] }
+  buildLoad()
+  const { runs, seconds } = smoke ? SMOKE : FULL
+  const [loads, sets] = [new MedianRows(), new MedianRows()]
+  const repeat = async (table: MedianRows, about: Row, run: () => Promise<Row>) => {
+    await run()
+    for (let i = 0; i < runs; i++) table.add(about, await run())
+  }
+  const unbatched = async (system: 'epaxos' | 'etcd', { at }: Peer) => {
+    const cases = { unbatched: { connections: CONNECTIONS }, low: { connections: 12, rate: LOW_RATE } }
+    for (const [load, flags] of Object.entries(cases)) {
+      await repeat(loads, { system, load, work: 'writes' }, async () => {
+        const latencies = await runLoad(system, at, { seconds, ...flags })
+        return { commandsPerSecond: latencies.length / seconds, ...percentiles(latencies) }
+      })
+    }
+  }
+  const batched = async (servers: Peer) => {
+    for (const work of ['writes', 'reads'] as const) {
+      await repeat(loads, { system: 'epaxos', load: 'batched', work }, async () => {
+        // Each run starts a new load generator, which is cold.
+        const { commandsPerSecond, p50Ms, p99Ms } = await servers.measure(work, IN_FLIGHT, { warmup: 0.5, seconds })
+        return { commandsPerSecond, p50Ms, p99Ms }
+      })
+    }
+  }
+  const overResp = (system: 'epaxos' | 'redis') =>
+    withServers(REDIS_SYSTEMS[system], async ({ ports, pids }: RedisServers) => {
+      for (const pipeline of PIPELINES) {
+        await repeat(sets, { system, clients: CLIENTS, pipeline }, () =>
+          writeTo(ports, pids, { groups: [pipeline], warmup: 0, seconds }, system === 'redis'),
+        )
+      }
+    })
+  const onEpaxos = () =>
+    withServers(
+      (folder) => epaxos(PROGRAM).start(folder, 'fsync'),
+      (servers) => unbatched('epaxos', servers).then(() => batched(servers)),
+    )
+  const onEtcd = () =>
+    withServers(
+      (folder) => etcd.start(folder, 'fsync'),
+      (servers) => unbatched('etcd', servers),
+    )
+  const { installed, missing } = installedOf('loopback', {
+    etcd: { needs: etcd.needs, seconds: 20, run: onEtcd },
+    epaxos: { needs: null, seconds: 50, run: onEpaxos },
+    'epaxos over RESP': { needs: null, seconds: 25, run: () => overResp('epaxos') },
+    redis: { needs: redis.needs, seconds: 25, run: () => overResp('redis') },
+  })
+  await steps(installed.map(([name, step]) => ({ name, ...step })))
+  return { loads: loads.rows, sets: sets.rows, missing }
+}
