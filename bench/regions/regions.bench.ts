@@ -26,7 +26,7 @@ const YCSB = { clients: 20, keys: 100_000, skew: 0.99, writeShares: { A: 0.5, B:
 
 const FULL = { warmup: 4, seconds: 6, freezes: 3, frozenSeconds: 4 }
 const SMOKE = { warmup: 0, seconds: 0.2, freezes: 1, frozenSeconds: 0.5 }
-const SECONDS_PER_CLUSTER = 60
+const SECONDS_PER_CLUSTER = 40
 
 const NOTES = [
   'All members run on one machine, with default settings. Relays delay their links by the round trips of AWS, ' +
@@ -69,13 +69,15 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
       }
     }
   }
-  const faulty = async (system: string, cluster: Cluster) => {
+  const starved = async (system: string, cluster: Cluster) => {
     await cluster.settle()
     await whileSlow(cluster, BEST, async () => {
       for (const [keys, load] of Object.entries(WRITES)) {
         slow.push(...(await rowsOf(cluster, OTHERS, load, { system, slow: NAMES[BEST] as string, keys })))
       }
     })
+  }
+  const frozen = async (system: string, cluster: Cluster) => {
     for (let i = 0; i < size.freezes; i++) {
       await cluster.settle()
       const figures = await pauseWhileFrozen(cluster, BEST, OTHERS, size.frozenSeconds)
@@ -83,10 +85,10 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
     }
   }
   const { installed, missing } = installedOf('regions', SYSTEMS)
-  // The faults get a new cluster, because replicas remember skewed keys and slow peers for a while.
+  // Each fault gets a new cluster, because replicas remember skewed keys and slow peers for a while.
   await steps(
     installed.flatMap(([name, system]) =>
-      Object.entries({ healthy, faulty }).map(([state, use]) => ({
+      Object.entries({ healthy, starved, frozen }).map(([state, use]) => ({
         name: `${name}, ${state}`,
         seconds: SECONDS_PER_CLUSTER,
         run: () =>

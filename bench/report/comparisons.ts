@@ -55,7 +55,7 @@ const BY_PART: Readonly<Record<string, (tables: Tables) => Comparison[]>> = {
   density({ memory = [] }) {
     const perByte = `memory per byte, with ${memory[0]?.dataMb} MB of data`
     return [
-      compare('Anonymous memory of an empty member', memory, 'emptyMb', 'MB', false),
+      compare('Anonymous memory of an empty member', memory, 'emptyMb', 'MB', true),
       compare(`Anonymous ${perByte}`, memory, 'anonymousPerByte', 'bytes', true),
       compare(`Resident ${perByte}`, memory, 'residentPerByte', 'bytes', false),
     ]

@@ -13,11 +13,11 @@ import { median, type Row, round, type Tables } from '../harness/result.ts'
 import { SYSTEMS, type System } from '../regions/systems.ts'
 
 const KEY_BYTES = 8
-const VALUE = 'v'.repeat(4000)
+const VALUE = 'v'.repeat(10_000)
 const IN_FLIGHT = 100
 
-const FULL = { keys: 50_000, restSeconds: 3 }
-const SMOKE = { keys: 5000, restSeconds: 0 }
+const FULL = { keys: 20_000, restSeconds: 3 }
+const SMOKE = { keys: 500, restSeconds: 0 }
 
 const NOTES = [
   `A client writes ${FULL.keys.toLocaleString('en')} keys with ${VALUE.length / 1000} kB each. The figures are those ` +
