@@ -41,7 +41,8 @@ export function documentsOf(results: readonly PartResult[]): Map<string, string>
     ],
     'docs/redis.md': [redisTable(resultOf('loopback')), wrapped(origin)],
   }
-  const chart = drawRegions(resultOf('regions').tables).replace('>', ` width="750"><style>${CHART_STYLE}</style>`)
+  const drawing = drawRegions(resultOf('regions').tables, `Emulated links, commit ${commits[0]}`)
+  const chart = drawing.replace('>', ` width="750"><style>${CHART_STYLE}</style>`)
   return new Map([
     ...Object.entries(blocks).map(([path, parts]) => [path, withResults(path, parts.join('\n\n'))] as const),
     ['bench/results/latency.svg', `${chart}\n`],

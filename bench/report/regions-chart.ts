@@ -1,5 +1,6 @@
 import type { PartResult, Row } from '../harness/result.ts'
-import { escaped, shown } from './chart.ts'
+import { escaped } from './chart.ts'
+import { numberText } from './comparisons.ts'
 
 /** A pair of bars: the rows of the systems at one site. */
 interface Group {
@@ -31,8 +32,10 @@ const TOP = 72
 /**
  * Draws the result of the `regions` part as three panels of bars: the median latency per site without and with
  * contention, on one scale, and the pause. Colours come from `CHART_STYLE` (chart.ts).
+ *
+ * @param caption a short text for the lower right corner
  */
-export function drawRegions({ latencies = [], pauses = [] }: PartResult['tables']): string {
+export function drawRegions({ latencies = [], pauses = [] }: PartResult['tables'], caption = ''): string {
   const sites = [...new Set(latencies.map(({ site }) => String(site)))]
   const highestOf = (rows: readonly Row[], column: string) => Math.max(...rows.map((row) => Number(row[column])))
   const latency = (keys: string, title: string): Panel => ({
@@ -59,8 +62,10 @@ export function drawRegions({ latencies = [], pauses = [] }: PartResult['tables'
       `<rect class="s${i}" x="${80 * i}" y="4" width="10" height="10"/><text x="${80 * i + 16}" y="13">` +
       `${escaped(name === 'etcd' ? `etcd, with its leader in ${frozen}` : name)}</text>`,
   )
-  const box = `viewBox="0 0 ${panels.length * PANEL_WIDTH} ${TOP + sites.length * GROUP_STEP}"`
-  const parts = [...legend, ...panels.map((panel, i) => drawPanel(panel, i * PANEL_WIDTH))]
+  const height = TOP + sites.length * GROUP_STEP
+  const box = `viewBox="0 0 ${panels.length * PANEL_WIDTH} ${height}"`
+  const corner = `<text class="faint" x="${2 * PANEL_WIDTH}" y="${height - BAR_STEP}">${escaped(caption)}</text>`
+  const parts = [...legend, ...panels.map((panel, i) => drawPanel(panel, i * PANEL_WIDTH)), corner]
   return `<svg xmlns="http://www.w3.org/2000/svg" ${box} role="img" aria-label="${TITLE}">${parts.join('')}</svg>`
 }
 
@@ -72,7 +77,7 @@ function drawPanel({ title, subtitle, groups, column, highest }: Panel, left: nu
     const [y, width] = [top + series * BAR_STEP, Math.round((MAX_BAR * value) / highest)]
     return (
       `<rect class="s${series}" x="${x}" y="${y}" width="${width}" height="${BAR_HEIGHT}" stroke-width="0"/>` +
-      `<text x="${x + width + 5}" y="${y + 10}">${shown(value)} ms</text>`
+      `<text x="${x + width + 5}" y="${y + 10}">${numberText(value)} ms</text>`
     )
   }
   return [

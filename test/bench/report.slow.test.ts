@@ -74,10 +74,10 @@ test('the latency bars of the regions share one scale, and the pauses have their
       { system: 'etcd', frozen: 'A', pauseMs: 2000 },
     ],
   })
-  const bars = [...svg.matchAll(/class="(s\d)"[^>]* width="(\d+)"[^>]*\/><text[^>]*>(\d+) ms/g)]
+  const bars = [...svg.matchAll(/class="(s\d)"[^>]* width="(\d+)"[^>]*\/><text[^>]*>([\d,]+) ms/g)]
   assert.equal(
     bars.map((bar) => bar.slice(1).join(' ')),
-    ['s0 13 20', 's1 65 100', 's0 130 200', 's0 13 200', 's1 130 2000'],
+    ['s0 13 20', 's1 65 100', 's0 130 200', 's0 13 200', 's1 130 2,000'],
   )
 })
 
