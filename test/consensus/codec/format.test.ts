@@ -15,7 +15,7 @@ const test = suite('bytes')
  * Digests of the encoded samples, by format version (for clients, by protocol version). If you change only
  * `samples.ts`, update the digests here.
  */
-const KNOWN_MESSAGES: Readonly<Record<number, string>> = { 12: '92983dc4ed2da023dc3e13c1fb088202' }
+const KNOWN_MESSAGES: Readonly<Record<number, string>> = { 12: '515ffba0bddcadbb951f0f91eb7eddc1' }
 const KNOWN_RECORDS: Readonly<Record<number, string>> = { 12: '0ed6b60dcd7c9c76ac25dcbcbdb36571' }
 const KNOWN_MEMBERSHIPS: Readonly<Record<number, string>> = { 12: 'b6d397a424ee1e45fb79143db209cbb5' }
 const KNOWN_CLIENT_MESSAGES: Readonly<Record<number, string>> = { 8: '038ff6651637a9701951a002f75e4a71' }

@@ -64,8 +64,10 @@ export function read(from: Reader, start: number, end: number): types.AnyMessage
     case 26:
       return readForward(from)
     case 27:
-      return readBatchMissing(from)
+      return readNoticeStatus(from)
     case 28:
+      return readBatchMissing(from)
+    case 29:
       return readBatchFootprint(from)
     default:
       throw malformed(`type ${type} is not known`)
@@ -128,8 +130,10 @@ export function write(to: Writer, value: types.AnyMessage): void {
     case 26:
       return writeForward(to, value)
     case 27:
-      return writeBatchMissing(to, value)
+      return writeNoticeStatus(to, value)
     case 28:
+      return writeBatchMissing(to, value)
+    case 29:
       return writeBatchFootprint(to, value)
   }
 }
@@ -742,19 +746,27 @@ function writeLogEnd(to: Writer, value: types.LogEnd): void {
 }
 
 function readNotice(from: Reader): types.Notice {
-  from.enter('Notice', 2)
+  from.enter('Notice', 6)
   return {
     type: 24,
     epoch: from.uint32(0, 'epoch'),
-    bytes: from.ubytes(1, limits.MAX_NOTICE_BYTES, 'bytes'),
+    origin: from.uint32(1, 'origin'),
+    start: from.uint53(2, 'start'),
+    number: from.uint53(3, 'number'),
+    ageMs: from.uint32(4, 'age_ms'),
+    bytes: from.ubytes(5, limits.MAX_NOTICE_BYTES, 'bytes'),
   }
 }
 
-const NOTICE = shape(0x50585045, 24, 12, [4, 8])
+const NOTICE = shape(0x50585045, 24, 36, [4, 8, 12, 20, 28, 32])
 
 function writeNotice(to: Writer, value: types.Notice): void {
   to.begin(NOTICE)
   to.uint32(value.epoch)
+  to.uint32(value.origin)
+  to.uint53(value.start)
+  to.uint53(value.number)
+  to.uint32(value.ageMs)
   to.ubytes(value.bytes, limits.MAX_NOTICE_BYTES, 'bytes')
 }
 
@@ -794,18 +806,55 @@ function writeForward(to: Writer, value: types.Forward): void {
   to.batch(value.batch)
 }
 
+function readNoticeStatus(from: Reader): types.NoticeStatus {
+  from.enter('NoticeStatus', 4)
+  return {
+    type: 27,
+    epoch: from.uint32(0, 'epoch'),
+    request: from.uint53(1, 'request'),
+    respondsTo: from.uint53(2, 'responds_to'),
+    positions: from.list(3, limits.MAX_REPLICAS, 'positions', 44, (at) => ({
+      start: from.uint53At(at, 'start'),
+      nextStart: from.uint53At(at + 8, 'next_start'),
+      last: from.uint53At(at + 16, 'last'),
+      dropped: from.uint53At(at + 24, 'dropped'),
+      droppedAgeMs: from.view.getUint32(at + 32, true),
+      origin: from.view.getUint32(at + 36, true),
+      source: from.view.getUint32(at + 40, true),
+    })),
+  }
+}
+
+const NOTICE_STATUS = shape(0x50585045, 27, 28, [4, 8, 16, 24])
+
+function writeNoticeStatus(to: Writer, value: types.NoticeStatus): void {
+  to.begin(NOTICE_STATUS)
+  to.uint32(value.epoch)
+  to.uint53(value.request)
+  to.uint53(value.respondsTo)
+  to.list(value.positions, limits.MAX_REPLICAS, 'positions', 11, (each) => {
+    to.uint53(each.start)
+    to.uint53(each.nextStart)
+    to.uint53(each.last)
+    to.uint53(each.dropped)
+    to.uint32(each.droppedAgeMs)
+    to.uint32(each.origin)
+    to.uint32(each.source)
+  })
+}
+
 function readBatchMissing(from: Reader): types.BatchMissing {
   from.enter('BatchMissing', 1)
   const about = from.struct(0, 16, 'about')
   return {
-    type: 27,
+    type: 28,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
     slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
   }
 }
 
-const BATCH_MISSING = shape(0x50585045, 27, 20, [4])
+const BATCH_MISSING = shape(0x50585045, 28, 20, [4])
 
 function writeBatchMissing(to: Writer, value: types.BatchMissing): void {
   to.begin(BATCH_MISSING)
@@ -816,7 +865,7 @@ function readBatchFootprint(from: Reader): types.BatchFootprint {
   from.enter('BatchFootprint', 2)
   const about = from.struct(0, 16, 'about')
   return {
-    type: 28,
+    type: 29,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
     slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
@@ -824,7 +873,7 @@ function readBatchFootprint(from: Reader): types.BatchFootprint {
   }
 }
 
-const BATCH_FOOTPRINT = shape(0x50585045, 28, 24, [4, 20])
+const BATCH_FOOTPRINT = shape(0x50585045, 29, 24, [4, 20])
 
 function writeBatchFootprint(to: Writer, value: types.BatchFootprint): void {
   to.begin(BATCH_FOOTPRINT)

@@ -22,7 +22,7 @@ const ELIDED: Batch = { footprint: Uint32Array.of(0), commands: Uint8Array.of(0)
 
 /** A real batch is empty or consists of groups, whose headers are longer than one byte. */
 export function isElided({ commands }: Batch): boolean {
-  return commands.length === ELIDED.commands.length
+  return commands.length === 1 && commands[0] === ELIDED.commands[0]
 }
 
 type BatchMessage = Extract<InstanceMessage, { readonly batch: Batch | null }>
