@@ -27,8 +27,8 @@ import {
 const MAX_OPEN_QUERIES = 1 << 12
 
 /**
- * A group that has waited this long gets a partial response: finished reads have results, and the others the status
- * `crowded`. So one key with a write in flight does not delay the other keys.
+ * A group that has waited this much longer than its probe takes gets a partial response: finished reads have results,
+ * and the others the status `crowded`. So one key with a write in flight does not delay the other keys.
  */
 export const PARTIAL_AFTER_MS = 100
 
@@ -377,7 +377,8 @@ export class Reads implements TurnPart {
   }
 
   poll(nowMs: number): void {
-    const { requestTimeoutMs } = this.#options
+    const { requestTimeoutMs, core } = this.#options
+    const partialMs = core.peers.floorMs + PARTIAL_AFTER_MS
     for (const group of this.#keys.groups) {
       if (group.room?.isWaiting === true) {
         group.sinceMs = nowMs
@@ -390,7 +391,7 @@ export class Reads implements TurnPart {
         this.counts.timedOut++
         this.#close(group)
         group.respond({ outcome: 'unknown', code: ErrorCode.timeout, message: 'request timed out' })
-      } else if (group.left > 0 && group.left < group.reads.length && !group.partial) {
+      } else if (waitedMs >= partialMs && group.left > 0 && group.left < group.reads.length && !group.partial) {
         group.partial = true
         this.#ready.push(group)
       }
