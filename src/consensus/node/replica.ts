@@ -341,7 +341,8 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
     const isReadOnly = this.#runner.members?.isReadOnly === true
     const refusesWrites = nearlyFull === 1 && full === 0
     const warnings = [...this.#runner.stateWarnings, ...this.#security.warnings, ...(isReadOnly ? [READ_ONLY] : [])]
-    const { changeWarning } = this.#runner
+    const { changeWarning, timeWarnings } = this.#runner
+    warnings.push(...timeWarnings)
     if (changeWarning !== null) warnings.push(changeWarning)
     if (memoryFull === 1) warnings.push(MEMORY_FULL)
     return [...warnings, ...(refusesWrites ? [NEARLY_FULL] : []), ...this.#upgradeWarnings]

@@ -129,6 +129,11 @@ export class EpochRunner {
     return this.#current.member === null ? [] : stateWarnings(this.#current.member)
   }
 
+  /** See `AgreedTime.warnings`; none for a learner. */
+  get timeWarnings(): string[] {
+    return this.#current.member?.time.warnings ?? []
+  }
+
   /** See `Reconfiguration.warning`; null for a learner. */
   get changeWarning(): string | null {
     return this.#current.member === null ? null : this.#current.reconfiguration.warning

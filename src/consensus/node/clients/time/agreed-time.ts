@@ -41,7 +41,18 @@ const MEASURE_MS = 50
 /** An unknown time is logged only after this delay, because it is normal at startup. */
 const LOG_AFTER_MS = 1000
 
+/**
+ * A timestamp is wrong by half the difference between the two one-way delays, which cannot be measured. With a longer
+ * round trip, that could exceed the tolerance on which locks rely.
+ */
+const MAX_TRIP_MS = 2 * TOLERANCE_MS
+
+/** A peer is distant if all its round trips were too long for this time. A few are normal after a silence. */
+const DISTANT_AFTER_MS = 2000
+
+const NO_TIME = 'no agreed time (median of member clocks); cannot set TTLs or expire keys'
 const TOO_FEW = 'too few members are reachable'
+const TOO_FAR = `the round trip to a majority of the members exceeds ${MAX_TRIP_MS} ms`
 
 /** The clocks of a peer, as offsets in ms from the local monotonic clock. */
 interface ClockSample {
@@ -107,6 +118,8 @@ export class AgreedTime {
   readonly #heard: (ClockSample | null)[]
   /** The baseline of each peer, by row. Baselines outlast {@link abandon}, because an unreachable clock also moves. */
   readonly #baselines: readonly Baseline[]
+  /** When the first and the last of a peer's consecutive round trips above {@link MAX_TRIP_MS} ended, by row. */
+  readonly #longTrips = new Map<number, { readonly firstMs: number; readonly lastMs: number }>()
   readonly #ownBaseline = new Baseline()
   /** The offset of the agreed time from the monotonic clock; null if it was never known, or was contradicted. */
   #aheadMs: number | null = null
@@ -159,6 +172,11 @@ export class AgreedTime {
     return Math.min(timeMs, this.#confirmedMs + (this.#aheadMs as number) + TOLERANCE_MS)
   }
 
+  /** The status warning while the time is unknown although a majority is reachable; otherwise none. */
+  get warnings(): string[] {
+    return this.now() === null && this.#isLogged && this.#reason !== TOO_FEW ? [`${NO_TIME}: ${this.#reason}`] : []
+  }
+
   get metrics(): { readonly timeKnown: number; readonly clockOffsetMs: number } {
     const timeMs = this.now()
     const clockOffsetMs = timeMs === null ? 0 : Math.round(this.#options.clock.wall() - timeMs)
@@ -167,9 +185,9 @@ export class AgreedTime {
 
   /** See `WallClocks.heard`. */
   heard(row: number, wallMs: number, ownMs: number, roundTripMs: number): void {
-    // With a long round trip, the one-way delay of the heartbeat is too uncertain.
-    if (roundTripMs > 2 * TOLERANCE_MS) return
     const nowMs = this.#options.clock.now()
+    if (roundTripMs > MAX_TRIP_MS) return this.#heardLate(row, nowMs)
+    this.#longTrips.delete(row)
     this.#compareOwn(nowMs)
     const before = this.#heard[row] ?? null
     const sample = { wallMs: wallMs - nowMs, ownMs: ownMs - nowMs, atMs: nowMs, tripMs: roundTripMs }
@@ -183,6 +201,20 @@ export class AgreedTime {
     this.#heard[row] = heard
     if (isUsable(heard, nowMs)) this.#account(this.#baselines[row] as Baseline, heard.wallMs, nowMs)
     this.#measure(nowMs)
+  }
+
+  #heardLate(row: number, nowMs: number): void {
+    const before = this.#longTrips.get(row)
+    const firstMs = before !== undefined && nowMs - before.lastMs <= FRESH_MS ? before.firstMs : nowMs
+    this.#longTrips.set(row, { firstMs, lastMs: nowMs })
+    // The measurement logs the warning, even if no request asks for the time.
+    if (nowMs - firstMs >= DISTANT_AFTER_MS) this.now()
+  }
+
+  #countDistant(nowMs: number): number {
+    return [...this.#longTrips.values()].filter(
+      ({ firstMs, lastMs }) => lastMs - firstMs >= DISTANT_AFTER_MS && nowMs - lastMs <= FRESH_MS,
+    ).length
   }
 
   /** Called when the link to a peer goes down. */
@@ -242,7 +274,7 @@ export class AgreedTime {
     // Without a majority the replica is not ready, which is logged already.
     if (this.#isLogged || why === TOO_FEW || nowMs - this.#unknownMs < LOG_AFTER_MS) return
     this.#isLogged = true
-    logger.warn({ reason: why }, 'no agreed time (median of member clocks); cannot set TTLs or expire keys')
+    logger.warn({ reason: why }, NO_TIME)
   }
 
   #whyUnknown(nowMs: number): string | null {
@@ -254,7 +286,9 @@ export class AgreedTime {
     const silent = members - wallsMs.length
     // The median of all members lies between these bounds, whatever the clocks of the unreachable members show.
     const [minMs, maxMs] = [wallsMs[lower - silent], wallsMs[upper]]
-    if (minMs === undefined || maxMs === undefined) return TOO_FEW
+    if (minMs === undefined || maxMs === undefined) {
+      return wallsMs.length + this.#countDistant(nowMs) > upper ? TOO_FAR : TOO_FEW
+    }
     const heardMs = heard.map(({ atMs }) => atMs).sort((a, b) => b - a)
     this.#confirmedMs = heardMs[Math.floor(members / 2) - 1] ?? nowMs
     const oldestMs = heardMs.at(-1) ?? nowMs
