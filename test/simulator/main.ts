@@ -22,6 +22,7 @@ import { ENDS } from '../consensus/protocol/explore/steps.ts'
 import { type EngineMaker, engineMakers, referenceEngine, wasmEngine } from '../support/clusters/engine-makers.ts'
 import { freshSeed } from '../support/random.ts'
 import { checkCost } from './cost/cost.ts'
+import { checkDrawnDegradation } from './cost/degraded.ts'
 import { withLimits, withShares } from './faults/limits.ts'
 import { withRegions } from './faults/regions.ts'
 import { drawOptions, type Options } from './options.ts'
@@ -80,7 +81,7 @@ const VARIANTS = [
 const COMMON_PATHS = ['operations completed', 'fast', 'slow', 'recovered', 'restarts', 'checkpoints taken']
 const MANY_SEEDS = 50
 
-/** A seed that is a multiple of this also checks the cost of pipelines, on a cluster without faults. */
+/** A seed that is a multiple of this also checks the cost of pipelines, and that of a slow member or a bad link. */
 const COST_EVERY = 10
 
 const engines = ENGINES[values.engine]
@@ -150,6 +151,7 @@ async function series(engines: readonly EngineMaker[], isWanted: (options: Optio
 async function isCostBounded(seed: number): Promise<boolean> {
   try {
     await checkCost(seed)
+    await checkDrawnDegradation(seed)
     return true
   } catch (error) {
     console.log(`seed ${seed}: ${(error as Error).message}`)

@@ -67,8 +67,8 @@ export interface CoreOptions {
   readonly wallClocks?: WallClocks
   /** See `WIDE_AREA_MS`, which is the default; less in simulations. */
   readonly wideAreaMs?: number | undefined
-  /** Returns `Heartbeat.forwardingCost`, which the core only carries. Default: 0. */
-  readonly forwardingCost?: () => number
+  /** Returns `Heartbeat.forwardingCost` for a heartbeat that is sent `lateMs` after it was due. Default: 0. */
+  readonly forwardingCost?: (lateMs: number) => number
   /** Returns `Heartbeat.transfers` for the peer in a row. Default: none. */
   readonly transfers?: (to: number) => readonly InstanceId[]
   readonly progress?: Progress | undefined

@@ -15,6 +15,7 @@ const SMOOTHING = 1 / 8
 export function sendHeartbeats(context: Context): void {
   if (context.nowMs < context.heartbeatMs) return
   const { heartbeatMs, idleHeartbeatMs } = context.timing
+  const lateMs = context.nowMs - context.heartbeatMs
   context.heartbeatMs = context.nowMs + (isIdle(context) ? idleHeartbeatMs : heartbeatMs)
   raiseFloor(context, context.floor)
   const committed = context.rows.map((row) => row.committedPrefix)
@@ -30,7 +31,7 @@ export function sendHeartbeats(context: Context): void {
     context.announcedFloor = next
   })
   context.peers.updateFloor(context.quorums.slow, context.options.wideAreaMs)
-  const forwardingCost = context.options.forwardingCost?.() ?? 0
+  const forwardingCost = context.options.forwardingCost?.(lateMs) ?? 0
   for (const peer of context.peers.others) {
     const echoMs = peer.sentMs === 0 ? 0 : peer.sentMs + (context.nowMs - peer.heartbeatMs)
     const { epoch, nowMs } = context
@@ -106,6 +107,8 @@ export function onHeartbeat(context: Context, from: number, message: Heartbeat):
     const measured = Math.max(0, context.nowMs - message.echoMs)
     peer.roundTripMs = peer.roundTripMs === 0 ? measured : peer.roundTripMs + (measured - peer.roundTripMs) * SMOOTHING
     peer.distanceMs = peer.roundTrips++ === 0 ? measured : Math.min(peer.distanceMs, measured)
+    // A peer that was slow is left out of thrifty quorums, so no response would show that it is the nearest again.
+    if (context.peers.floorMs > 0 && peer.responseMs > 0) peer.responseMs += (measured - peer.responseMs) * SMOOTHING
     const { sentMs, wallMs } = message
     context.options.wallClocks?.onPeerClocks(from, wallMs + measured / 2, sentMs + measured / 2, measured)
   }
@@ -121,7 +124,7 @@ export function onHeartbeat(context: Context, from: number, message: Heartbeat):
 function alignHeartbeat(context: Context): void {
   const { heartbeatMs, idleHeartbeatMs } = context.timing
   const dueMs = context.heartbeatMs - context.nowMs
-  if (isIdle(context) && dueMs < idleHeartbeatMs - heartbeatMs) context.heartbeatMs = context.nowMs
+  if (dueMs > 0 && isIdle(context) && dueMs < idleHeartbeatMs - heartbeatMs) context.heartbeatMs = context.nowMs
 }
 
 /** Marks the peers that have been silent for too long as down, and returns them. */

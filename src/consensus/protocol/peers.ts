@@ -90,6 +90,8 @@ export interface Peer {
   responseMs: number
   /** Whether the peer responds more slowly than a local write takes, so that fast commits do not wait for it. */
   isLate: boolean
+  /** Whether a thrifty instance has timed out on the peer, and no PreAcceptOk of it has been in time since. */
+  isOverdue: boolean
   /** The timestamp in the peer's latest heartbeat; 0 until the first heartbeat on the current link. */
   sentMs: number
   heartbeatMs: number
@@ -154,6 +156,7 @@ export class Peers {
       forwardingCost: 0,
       responseMs: 0,
       isLate: false,
+      isOverdue: false,
       sentMs: 0,
       heartbeatMs: 0,
       repeatedMs: 0,

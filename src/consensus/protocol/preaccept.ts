@@ -164,6 +164,7 @@ function countPreAccept(
   attempt.responded = addVote(attempt.responded, from)
   attempt.holders = addVote(attempt.holders, from)
   const peer = context.peers.of(from)
+  peer.isOverdue = false
   const tookMs = context.nowMs - attempt.sentMs
   peer.responseMs = peer.responseMs === 0 ? tookMs : peer.responseMs + (tookMs - peer.responseMs) / 8
   if (agrees(context, instance, attempt, from, response)) attempt.equal = addVote(attempt.equal, from)
@@ -263,6 +264,7 @@ function decideThrifty(context: Context, instance: Instance, attempt: PreAccepti
   if (countVotes(responded) >= context.quorums.slow) return goSlow(context, instance, attempt)
   if (attempt.isOpen) return
   attempt.isOpen = true
+  for (const peer of silent) peer.isOverdue = true
   context.thriftyFromMs = context.nowMs + PAUSE_MS
   resendPreAccept(context, instance, attempt, ~quorum)
 }
@@ -320,7 +322,10 @@ function chooseQuorum(context: Context, mayBeThrifty: boolean): Votes {
   // Ties go to the next rows in cyclic order, which spreads the load evenly.
   const next = (peer: Peer): number => (peer.id - id + replicas) % replicas
   up.sort((a, b) => distance(a) - distance(b) || next(a) - next(b))
-  return up.slice(0, fast - 1).reduce((chosen, peer) => addVote(chosen, peer.id), addVote(0, id))
+  const nearest = up.slice(0, fast - 1)
+  // Across regions a timeout is expensive, so proposals to all replicas must first show that the peer is fast again.
+  if (peers.floorMs > 0 && nearest.some(({ isOverdue }) => isOverdue)) return 0
+  return nearest.reduce((chosen, peer) => addVote(chosen, peer.id), addVote(0, id))
 }
 
 /**

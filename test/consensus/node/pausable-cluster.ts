@@ -67,6 +67,8 @@ export interface PausableCluster {
   readonly disks: readonly MemoryDisk[]
   /** The ids of the replicas whose disks complete no writes. */
   readonly hungDisks: Set<number>
+  /** How much longer each sync takes, in ms, by replica. */
+  readonly addedSyncMs: number[]
   /** The warnings that the replicas have logged, each after the id of its replica. */
   readonly warnings: readonly string[]
   /** Advances the virtual time. */
@@ -106,9 +108,12 @@ export async function withPausableCluster(
   const processes = Array.from({ length: replicas }, () => new SimulatedProcess(time, { rate: 1, turnMs: 0.1 }))
   const warnings: string[] = []
   const hungDisks = new Set<number>()
+  const addedSyncMs = processes.map(() => 0)
   const disks = processes.map((clock, id) => {
     const schedule = (written: () => void): void =>
-      hungDisks.has(id) ? time.after(HOP_MS, () => schedule(written)) : time.after(0.1, () => clock.run(written))
+      hungDisks.has(id)
+        ? time.after(HOP_MS, () => schedule(written))
+        : time.after(0.1 + (addedSyncMs[id] as number), () => clock.run(written))
     return new MemoryDisk({ schedule })
   })
   const members = processes.map((clock, id) => {
@@ -139,7 +144,7 @@ export async function withPausableCluster(
     }
   }
   await Promise.all([...members.map((member) => member.start()), wait(roundTripMs === NEAR ? 2000 : 5000)])
-  await body({ time, network, members, processes, disks, hungDisks, warnings, wait })
+  await body({ time, network, members, processes, disks, hungDisks, addedSyncMs, warnings, wait })
   hungDisks.clear()
   await Promise.all([...members.map((member) => member.close()), wait(1000)])
 }

@@ -5,6 +5,14 @@ function costly(name: string, patch: Patch): Mutant {
   return { name: `cost: ${name}`, patches: [patch], detector: { by: 'test', file: 'simulator/cost/cost.slow.test.ts' } }
 }
 
+function missteered(name: string, from: string, to: string): Mutant {
+  return {
+    name: `cost: the choice of the target ignores ${name}`,
+    patches: [{ file: 'consensus/node/clients/writes/forwarding-cost.ts', from, to }],
+    detector: { by: 'test', file: 'simulator/cost/degraded.slow.test.ts' },
+  }
+}
+
 /** Defects that change no result, but cost round trips or journal bytes. */
 export const COST: readonly Mutant[] = [
   costly('pops do not overlap with other commands', {
@@ -32,4 +40,8 @@ export const COST: readonly Mutant[] = [
     from: 'this.#stream === null ||',
     to: 'this.#stream === null || this.#unsettled > 1 ||',
   }),
+  missteered('a slow disk', '2 * writeMs + lateMs', 'lateMs'),
+  missteered('a slow process', '2 * writeMs + lateMs', '2 * writeMs'),
+  missteered('lost links', 'const UNLINKED_MS = 1000', 'const UNLINKED_MS = 0'),
+  missteered('flapping links', 'const FIRST_BACKOFF_MS = 4000', 'const FIRST_BACKOFF_MS = 0'),
 ]

@@ -146,7 +146,10 @@ export abstract class MemberParts implements LongCommandListener {
       wideAreaMs: options.wideAreaMs,
       isThrifty: options.isThrifty,
       expectsConflicts: () => this.steering.contention.shared.areMany,
-      forwardingCost: () => this.steering.announceCost(),
+      forwardingCost: (lateMs) => {
+        const { writeMs, isDiskHung, nowMs } = this.core
+        return this.steering.announceCost({ writeMs, lateMs, isDiskHung }, nowMs)
+      },
     })
     this.steering = new Steering({
       row,

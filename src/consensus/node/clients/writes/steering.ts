@@ -5,10 +5,14 @@ import type { Instance } from '../../../protocol/instance.ts'
 import type { Peers } from '../../../protocol/peers.ts'
 import type { TurnPart } from '../../base/turn-part.ts'
 import { Contention } from './contention.ts'
+import { ForwardingCost, type Health, isHeard } from './forwarding-cost.ts'
 import { allKeysOf, type Range } from './key-counts.ts'
 
-/** The announced cost changes only by more than this fraction, so that jitter does not move the best member. */
-const HYSTERESIS = 0.05
+/**
+ * A new ranking takes effect after this time plus the longest round trip. A failure changes the costs of all members,
+ * and they cannot be compared until each has noticed it and sent a heartbeat.
+ */
+const SETTLE_MS = 500
 
 /** How long nothing is forwarded to a member that has failed to propose a batch in time. */
 const AVOID_MS = 5000
@@ -40,27 +44,45 @@ export class Steering implements TurnPart {
   readonly contention = new Contention()
   readonly peers: Peers
   readonly #options: SteeringOptions
+  readonly #ownCost: ForwardingCost
+  /** The cost that was last announced. */
   #cost = 0
+  /** The rows of the members that accept forwarded batches, best first, and when their costs last confirmed that. */
+  #ranking: readonly number[] = []
+  #rankedMs = 0
   #avoided = { row: -1, untilMs: 0 }
   #polledMs = 0
 
   constructor(options: SteeringOptions) {
     this.#options = options
     this.peers = options.peers
+    this.#ownCost = new ForwardingCost(options.peers)
   }
 
-  /**
-   * Updates and returns the cost of this member: the sum, over all sites that are up, of the latency in ms of a write
-   * that they forward here. Returns 0 if nothing should be forwarded here.
-   */
-  announceCost(): number {
+  /** Returns the cost for a heartbeat (see {@link ForwardingCost.update}), or 0 if nothing should be forwarded here. */
+  announceCost(health: Health, nowMs: number): number {
     const { peers, isEnabled, acceptsWrites } = this.#options
-    const isTarget = isEnabled && peers.floorMs > 0 && acceptsWrites()
-    let cost = peers.floorMs
-    for (const { alive, distanceMs } of peers.others) if (alive) cost += distanceMs + peers.floorMs
-    if (!isTarget) this.#cost = 0
-    else if (Math.abs(cost - this.#cost) > HYSTERESIS * cost) this.#cost = Math.ceil(cost)
+    this.#cost = 0
+    if (!isEnabled || peers.floorMs === 0) return 0
+    const cost = this.#ownCost.update(health, nowMs)
+    if (acceptsWrites()) this.#cost = cost
+    this.#rank(nowMs)
     return this.#cost
+  }
+
+  #rank(nowMs: number): void {
+    const { row, peers } = this.#options
+    const ranking = [row, ...peers.others.filter((peer) => isHeard(peer, nowMs)).map(({ id }) => id)]
+      .filter((id) => this.accepts(id))
+      .sort((a, b) => this.#costOf(a) - this.#costOf(b) || a - b)
+    const isSame = ranking.join() === this.#ranking.join()
+    if (!isSame && nowMs - this.#rankedMs < SETTLE_MS + peers.farthestMs) return
+    this.#ranking = ranking
+    this.#rankedMs = nowMs
+  }
+
+  #costOf(row: number): number {
+    return row === this.#options.row ? this.#cost : this.peers.of(row).forwardingCost
   }
 
   /** Whether this replica proposes the batches that others forward. */
@@ -72,18 +94,14 @@ export class Steering implements TurnPart {
   target(nowMs: number): number | null {
     const { row, peers, isEnabled } = this.#options
     if (!isEnabled || peers.floorMs === 0) return null
-    let best = { row, cost: this.#cost || Number.POSITIVE_INFINITY }
-    for (const { id, forwardingCost: cost } of peers.others) {
-      if (this.accepts(id) && (cost < best.cost || (cost === best.cost && id < best.row))) best = { row: id, cost }
-    }
-    const isAvoided = best.row === this.#avoided.row && nowMs < this.#avoided.untilMs
-    return best.row === row || isAvoided ? null : best.row
+    const best = this.#ranking.find((id) => this.accepts(id)) ?? row
+    const isAvoided = best === this.#avoided.row && nowMs < this.#avoided.untilMs
+    return best === row || isAvoided ? null : best
   }
 
-  /** Whether a peer is up, and proposes forwarded batches. */
+  /** Whether a member is up, and proposes forwarded batches. */
   accepts(row: number): boolean {
-    const { alive, forwardingCost } = this.peers.of(row)
-    return alive && forwardingCost > 0
+    return this.peers.alive(row) && this.#costOf(row) > 0
   }
 
   avoid(row: number, nowMs: number): void {

@@ -1,0 +1,120 @@
+import type { Peer, Peers } from '../../../protocol/peers.ts'
+
+/** The sum of the latencies changes only by more than this fraction, so that jitter does not move the best member. */
+const HYSTERESIS = 0.05
+
+/** The latency that counts for a site without a stable link. It cannot forward, so its writes conflict with all. */
+const UNLINKED_MS = 1000
+
+/** A longer silence is a failure of the link. The failure timeout would miss it, because it adapts to silences. */
+const SILENCE_MS = 700
+
+/** A heartbeat that is this late may be such a silence for the peers. */
+const STALL_MS = 400
+
+/** A link that has failed twice must stay up for this long to be stable. The time doubles with each further failure. */
+const FIRST_BACKOFF_MS = 4000
+const MAX_BACKOFF_MS = 32_000
+
+/** The failures of a link are forgotten when it has been up for this long. */
+const FAILURE_MEMORY_MS = 60_000
+
+/** The delay of a member is sampled in periods. It rises if the last few were all higher, and falls more slowly. */
+const PERIOD_MS = 300
+const RISING_PERIODS = 3
+const FALLING_PERIODS = 12
+
+/** Any busy member has delays up to this. If they counted, the load of a target would move the target. */
+const ORDINARY_DELAY_MS = 50
+
+/** How much the disk and the event loop of this member delay a write. A single stall does not change it. */
+class Delay {
+  ms = 0
+  /** The longest delay in each of the last periods, and in the current one. */
+  readonly #periods = new Array<number>(FALLING_PERIODS).fill(0)
+  #longestMs = 0
+  #periodEndMs = 0
+
+  sample(delayMs: number, nowMs: number): void {
+    if (delayMs > ORDINARY_DELAY_MS) this.#longestMs = Math.max(this.#longestMs, delayMs)
+    if (nowMs < this.#periodEndMs) return
+    const periods = this.#periods
+    periods.shift()
+    periods.push(this.#longestMs)
+    this.#longestMs = 0
+    this.#periodEndMs = nowMs + PERIOD_MS
+    const lastingMs = Math.min(...periods.slice(-RISING_PERIODS))
+    this.ms = Math.min(Math.max(this.ms, lastingMs), Math.max(...periods))
+  }
+}
+
+/** Whether the peer is up, and has been heard from so recently that its cost is current. */
+export function isHeard({ alive, lastReceivedMs }: Peer, nowMs: number): boolean {
+  return alive && nowMs - lastReceivedMs <= SILENCE_MS
+}
+
+/** The recent failures of the link to one peer. */
+class LinkHistory {
+  readonly peer: Peer
+  /** Since when the peer has been up, in ms; null while it is down. */
+  #upMs: number | null = null
+  #failures = 0
+
+  constructor(peer: Peer) {
+    this.peer = peer
+  }
+
+  /**
+   * Samples the link, and returns whether it is up and its backoff has ended. Both ends must count a failure, or the
+   * member that has caused it would have the lowest cost.
+   *
+   * @param hasFailedHere whether this member has just been unavailable to its peers
+   */
+  isStable(hasFailedHere: boolean, nowMs: number): boolean {
+    const { linkedMs, forwardingCost } = this.peer
+    const isUp = !hasFailedHere && isHeard(this.peer, nowMs)
+    if (this.#upMs !== null && (!isUp || linkedMs > this.#upMs)) {
+      this.#failures = nowMs - this.#upMs > FAILURE_MEMORY_MS ? 1 : this.#failures + 1
+      this.#upMs = null
+    }
+    if (!isUp) return false
+    // A peer that has restarted has no cost at first, and has forgotten the failures.
+    if (forwardingCost === 0) this.#failures = 0
+    this.#upMs ??= nowMs
+    const backoffMs = this.#failures < 2 ? 0 : Math.min(FIRST_BACKOFF_MS * 2 ** (this.#failures - 2), MAX_BACKOFF_MS)
+    return nowMs - this.#upMs >= backoffMs
+  }
+}
+
+/** The condition of this member when it sends a heartbeat. */
+export interface Health {
+  /** The time that a journal write takes, in ms. A commit waits for two. */
+  readonly writeMs: number
+  /** How long after its due time the heartbeat is sent, in ms. */
+  readonly lateMs: number
+  readonly isDiskHung: boolean
+}
+
+/** The cost of this member as a target: the sum, over all sites, of the latency of a write that they forward here. */
+export class ForwardingCost {
+  readonly #peers: Peers
+  readonly #links: readonly LinkHistory[]
+  readonly #delay = new Delay()
+  /** The part of the cost for this site and those with stable links. */
+  #linkedMs = 0
+
+  constructor(peers: Peers) {
+    this.#peers = peers
+    this.#links = peers.others.map((peer) => new LinkHistory(peer))
+  }
+
+  /** Returns the cost as an integer in ms. Call it for each heartbeat. */
+  update({ writeMs, lateMs, isDiskHung }: Health, nowMs: number): number {
+    this.#delay.sample(2 * writeMs + lateMs, nowMs)
+    const commitMs = this.#peers.floorMs + this.#delay.ms
+    const stable = this.#links.filter((link) => link.isStable(isDiskHung || lateMs > STALL_MS, nowMs))
+    const linkedMs = stable.reduce((sum, { peer }) => sum + peer.distanceMs + commitMs, commitMs)
+    if (Math.abs(linkedMs - this.#linkedMs) > HYSTERESIS * linkedMs) this.#linkedMs = Math.ceil(linkedMs)
+    return this.#linkedMs + (this.#links.length - stable.length) * UNLINKED_MS
+  }
+}
