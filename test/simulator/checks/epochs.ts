@@ -1,3 +1,4 @@
+import type { Lanes } from '../../../src/consensus/execution/chunks.ts'
 import type { ChangeRequest } from '../../../src/consensus/node/base/requests.ts'
 import { memberWith } from '../../../src/consensus/node/checkpoints/epoch-start.ts'
 import { isSameClusterVersion } from '../../../src/consensus/protocol/cluster-version.ts'
@@ -44,6 +45,8 @@ export class Epochs {
   readonly counters: Counters
   /** The latest epoch that has started anywhere. */
   latest = 0
+  /** The hash of the data at the end of each epoch. */
+  readonly #closingData = new Map<number, string>()
   /** Some keys may expire. */
   hasTtls = false
   /** Called with the members of an epoch when the next one has a higher cluster version. */
@@ -132,19 +135,23 @@ export class Epochs {
     directory.epoch = Math.max(directory.epoch, epoch)
   }
 
-  /** Called when the closing checkpoint that this replica made of its own state is complete. */
-  closed(who: string, epoch: number, state: string): void {
+  /**
+   * Called when the closing checkpoint that this replica made of its own state is complete.
+   * @param scripts the part of the hash that covers the script cache, to which read-only scripts add
+   */
+  closed(who: string, epoch: number, state: string, scripts?: Lanes): void {
+    const data = dataOf(state, scripts)
+    this.#closingData.set(epoch, data)
     const known = this.#closings.get(epoch)
     if (known === undefined) this.#closings.set(epoch, state)
     else if (known !== state) this.#fail(`closing: ${who} ends epoch ${epoch} with ${state}, another one with ${known}`)
     // Keys expire even in a read-only epoch.
-    const before = this.#closings.get(epoch - 1)
+    const before = this.#closingData.get(epoch - 1)
     const [members, earlier] = [this.#memberships.get(epoch), this.#memberships.get(epoch - 1)]
     if (before === undefined || this.hasTtls || members?.isReadOnly !== true) return
     // Another cluster version may have different hashes.
     if (earlier !== undefined && !isSameClusterVersion(earlier.clusterVersion, members.clusterVersion)) return
-    if (dataOf(state) !== dataOf(before))
-      this.#fail(`read-only: epoch ${epoch} ends with ${state}, and began with ${before}`)
+    if (data !== before) this.#fail(`read-only: epoch ${epoch} ends with ${data}, and began with ${before}`)
   }
 
   /** Checks a change that was requested in epoch `asked` and reported as done: a later epoch must reflect it. */
@@ -224,9 +231,11 @@ export class Epochs {
   }
 }
 
-/** Returns the state machine's part of a state hash; the rest covers the sessions. */
-function dataOf(state: string): string {
-  return state.slice(0, state.indexOf('-'))
+/** Returns the state machine's part of a state hash, less the script cache; the rest covers the sessions. */
+function dataOf(state: string, scripts?: Lanes): string {
+  if (scripts === undefined) return state.slice(0, state.indexOf('-'))
+  const lane = (at: number, less: number) => ((Number.parseInt(state.slice(at, at + 8), 16) - less) >>> 0).toString(16)
+  return `${lane(0, scripts.hi)}:${lane(8, scripts.lo)}`
 }
 
 function hex(bytes: Uint8Array): string {

@@ -6,6 +6,7 @@ import { type Membership, rowOf } from '../../../src/consensus/protocol/membersh
 import { MessageType } from '../../../src/consensus/protocol/messages.ts'
 import type { CheckpointHeader, CheckpointStore } from '../../../src/consensus/storage/checkpoints.ts'
 import type { Claim, HandshakeState, Transport } from '../../../src/consensus/transport/transport.ts'
+import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { Violation } from '../checks/violation.ts'
 import { isSame } from '../cluster/directory.ts'
 import type { ReplicaRun, RunHandlers } from '../cluster/replica-run.ts'
@@ -213,7 +214,9 @@ export class RunWatch {
     if (isOwn) {
       this.#closing = 'whole'
       counters.add('epochs closed by the own checkpoint')
-      epochs.closed(this.#name, header.epoch - 1, this.#run.runner.stateHash)
+      const { machine, runner } = this.#run
+      const scripts = machine instanceof KeyValueMachine ? machine.texts.hash : undefined
+      epochs.closed(this.#name, header.epoch - 1, runner.stateHash, scripts)
       this.#handlers.reached('has closed')
     } else if (this.#run.epoch >= 0) {
       counters.add("epochs entered by a peer's checkpoint")
