@@ -239,7 +239,7 @@ export interface Heartbeat extends Shares {
   readonly forwardingCost: number
   /**
    * The instances that wait for a large batch which the sender is transferring: to the receiver or, while they are
-   * open, to any member (protocol.md §3, Large batches).
+   * open, to any member that is up (protocol.md §3, Large batches).
    */
   readonly transfers: readonly InstanceId[]
 }

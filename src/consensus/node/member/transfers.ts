@@ -160,7 +160,7 @@ export class Transfers {
     const { core } = this.#options
     const awaited = new Map<string, InstanceId>()
     for (const [receiver, { byInstance }] of this.#peers.entries()) {
-      const { committed } = core.peers.of(receiver)
+      const { committed, alive } = core.peers.of(receiver)
       for (const [key, transfer] of byInstance) {
         const { row, slot, end, startMs } = transfer
         if (this.#hasArrived(receiver, end)) {
@@ -169,9 +169,9 @@ export class Transfers {
           continue
         }
         if (receiver === to) this.#sendFootprint(to, transfer)
-        if (core.nowMs < startMs + MAX_TRANSFER_MS && (receiver === to || !this.#isDecided(transfer))) {
-          awaited.set(key, { row, slot })
-        }
+        // Members that all send a batch to a silent recoverer would otherwise wait for each other.
+        const isAwaited = receiver === to || (alive && !this.#isDecided(transfer))
+        if (isAwaited && core.nowMs < startMs + MAX_TRANSFER_MS) awaited.set(key, { row, slot })
       }
     }
     return [...awaited.values()].slice(0, MAX_TRANSFERS)

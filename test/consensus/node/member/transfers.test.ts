@@ -115,4 +115,11 @@ test('a transfer is announced to all while its instance is open, for a limited t
   assert.equal(main, [{ type: MessageType.batchFootprint, ...about, footprint: large.footprint }])
 })
 
+test('a transfer to a silent member does not keep the others from recovering its instance', () => {
+  const { send, transfers, core } = memberAt(0)
+  send(1, preAccept)
+  core.peers.of(1).alive = false
+  assert.equal(transfers.announce(2), [])
+})
+
 test.run()
