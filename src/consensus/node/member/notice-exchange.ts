@@ -16,7 +16,7 @@ const RELAY_AFTER_MS = 150
 /** A relay that does not help is replaced after this time, and a notice that no peer offers is lost. */
 const GIVE_UP_MS = 1000
 
-/** Notices are retained for at most this long. */
+/** Notices are retained for at most this long, not counting the time before this process could send. */
 export const RETAIN_MS = 30_000
 
 /** A link with more unsent bytes is full for notices, so that they do not keep its peer behind. */
@@ -92,6 +92,8 @@ export class NoticeExchange implements TurnPart {
   readonly #peers = new Map<number, Peer>()
   /** When this process became a member. Earlier notices are not delivered: a previous process may have done that. */
   #sinceMs = 0
+  /** When this process could first send. A learner may have waited for minutes. */
+  #sendsSinceMs = 0
   #requests = 0
 
   constructor(options: NoticeExchangeOptions) {
@@ -173,11 +175,12 @@ export class NoticeExchange implements TurnPart {
     const host = this.#host
     const start = host?.start() ?? null
     if (host === null || start === null) return
+    const nowMs = this.#options.clock.now()
     if (this.#own.start === 0) {
       this.#own.start = start
       this.#logs.set(host.id, this.#own)
+      this.#sendsSinceMs = nowMs
     }
-    const nowMs = this.#options.clock.now()
     this.hasWork = false
     this.dueMs = Number.POSITIVE_INFINITY
     for (const [origin, log] of this.#logs) {
@@ -307,8 +310,9 @@ export class NoticeExchange implements TurnPart {
     for (const peer of this.#peers.values()) {
       if (peer.id !== origin) acknowledged = Math.min(acknowledged, peer.acknowledged(origin, log))
     }
-    while (log.dropped < acknowledged || log.oldestMs + RETAIN_MS <= nowMs) log.dropOldest()
-    this.dueMs = Math.min(this.dueMs, log.oldestMs + RETAIN_MS)
+    const expiryMs = () => Math.max(log.oldestMs, this.#sendsSinceMs) + RETAIN_MS
+    while (log.dropped < acknowledged || expiryMs() <= nowMs) log.dropOldest()
+    this.dueMs = Math.min(this.dueMs, expiryMs())
   }
 
   /** Drops the oldest notices of the largest log while the memory is exceeded. Each log keeps its latest notice. */

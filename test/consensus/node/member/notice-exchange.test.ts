@@ -102,6 +102,17 @@ function runRandom(seed: number, isHarsh: boolean, hidesLosses = false): NoticeW
   return world
 }
 
+test('a notice from the beginning of a long startup arrives, and no loss is reported', () => {
+  const world = new NoticeWorld(new Random(1), 3)
+  world.exchange(0).end()
+  world.run(1000)
+  world.restart(0, RETAIN_MS + 1000)
+  world.broadcast(0)
+  world.run(RETAIN_MS + 1000)
+  world.finish()
+  assert.equal([world.delivered, world.losses], [2, 0])
+})
+
 test('random faults of links and new epochs lose no notice', () => {
   const first = freshSeed()
   for (let seed = first; seed < first + RUNS; seed++) assert.is(runRandom(seed, false).losses, 0, `seed ${seed}`)

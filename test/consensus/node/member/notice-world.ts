@@ -85,8 +85,8 @@ export class NoticeWorld {
     }
   }
 
-  /** Replaces the process of a member, as after a crash. */
-  restart(id: number): void {
+  /** Replaces the process of a member, as after a crash. The new one may send after `startupMs`. */
+  restart(id: number, startupMs = 0): void {
     const expected = this.#counts.map((first) => ({ first, next: 0, reported: 0 }))
     const lost = (origin: number) => {
       this.losses++
@@ -94,13 +94,15 @@ export class NoticeWorld {
     }
     const exchange = new NoticeExchange({ clock: { now: () => this.#nowMs }, shares: this.shares, lost })
     this.#processes[id] = { exchange, expected, frames: null, start: this.#processes[id]?.start ?? 0 }
-    this.attach(id)
+    this.attach(id, startupMs)
   }
 
   /** Gives a process a new member and new links, as a new epoch does. */
-  attach(id: number): void {
+  attach(id: number, startupMs = 0): void {
     const process = this.#process(id)
-    const start = ++process.start
+    const number = ++process.start
+    const readyMs = this.#nowMs + startupMs
+    const start = () => (this.#nowMs < readyMs ? null : number)
     const membership = members(this.ids.length)
     const transport = {
       send: (to: number, frame: Uint8Array) => {
@@ -126,7 +128,7 @@ export class NoticeWorld {
       this.delivered++
       this.#arrive(id, origin, Buffer.from(bytes).readUInt32LE())
     }
-    process.exchange.attach({ id, members: membership, frames, start: () => start, arm: () => {}, deliver })
+    process.exchange.attach({ id, members: membership, frames, start, arm: () => {}, deliver })
     for (const other of this.ids) {
       this.#reopen(id, other)
       this.#reopen(other, id)
