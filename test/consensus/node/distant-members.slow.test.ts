@@ -61,13 +61,13 @@ test('a member that stalls now and then does not become the target of a contende
 test('thrifty proposals do not time out on the same slow member again and again', () =>
   withDistant(async (cluster) => {
     const load = new Load(cluster)
-    const settledMs = load.nowMs + 5000
-    for (const site of [0, 2]) load.stream(100, 9000, () => load.increment(site, 'hot'))
+    const settledMs = load.nowMs + 7000
+    for (const site of [0, 1, 2]) load.stream(125, 11_000, () => load.increment(site, 'hot'))
     await cluster.wait(2000)
-    cluster.addedSyncMs[1] = 400
-    await cluster.wait(8000)
-    const slowestMs = Math.max(...load.latencies(({ site, sentMs }) => site === 0 && sentMs > settledMs))
-    assert.ok(slowestMs < 160, `${slowestMs} ms`)
+    cluster.addedSyncMs[0] = 500
+    await cluster.wait(10_000)
+    const slowestMs = Math.max(...load.latencies(({ site, sentMs }) => site === 1 && sentMs > settledMs))
+    assert.ok(slowestMs < 220, `${slowestMs} ms`)
   }))
 
 test.run()

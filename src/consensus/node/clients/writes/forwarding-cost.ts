@@ -25,7 +25,7 @@ const RISING_PERIODS = 3
 const FALLING_PERIODS = 12
 
 /** Any busy member has delays up to this. If they counted, the load of a target would move the target. */
-const ORDINARY_DELAY_MS = 50
+const ORDINARY_DELAY_MS = 100
 
 /** How much the disk and the event loop of this member delay a write. A single stall does not change it. */
 class Delay {
