@@ -23,6 +23,7 @@ import { type EngineMaker, engineMakers, referenceEngine, wasmEngine } from '../
 import { freshSeed } from '../support/random.ts'
 import { checkCost } from './cost/cost.ts'
 import { checkDrawnDegradation } from './cost/degraded.ts'
+import { checkLargeValues, drawLargeValues } from './cost/large-values.ts'
 import { withLimits, withShares } from './faults/limits.ts'
 import { withRegions } from './faults/regions.ts'
 import { drawOptions, type Options } from './options.ts'
@@ -81,7 +82,7 @@ const VARIANTS = [
 const COMMON_PATHS = ['operations completed', 'fast', 'slow', 'recovered', 'restarts', 'checkpoints taken']
 const MANY_SEEDS = 50
 
-/** A seed that is a multiple of this also checks the cost of pipelines, and that of a slow member or a bad link. */
+/** A seed that is a multiple of this also checks the cost of pipelines, and in turn that of large values or a fault. */
 const COST_EVERY = 10
 
 const engines = ENGINES[values.engine]
@@ -151,7 +152,7 @@ async function series(engines: readonly EngineMaker[], isWanted: (options: Optio
 async function isCostBounded(seed: number): Promise<boolean> {
   try {
     await checkCost(seed)
-    await checkDrawnDegradation(seed)
+    await (seed % (2 * COST_EVERY) === 0 ? checkLargeValues(drawLargeValues(seed)) : checkDrawnDegradation(seed))
     return true
   } catch (error) {
     console.log(`seed ${seed}: ${(error as Error).message}`)

@@ -6,44 +6,44 @@ const LIVENESS_FILE = 'consensus/protocol/liveness.ts'
 
 const SLOW_LINKS: Detector = { by: 'test', file: 'simulator/cost/large-values.slow.test.ts' }
 
-function transfer(name: string, patch: Patch, detector = SLOW_LINKS): Mutant {
-  return { name: `transfer: ${name}`, patches: [patch], detector }
+function mutant(name: string, patch: Patch, detector = SLOW_LINKS): Mutant {
+  return { name, patches: [patch], detector }
 }
 
 /** The rules for large batches (protocol.md §3). */
 export const TRANSFERS: readonly Mutant[] = [
-  transfer('large batches use the main connection', {
+  mutant('transfer: large batches use the main connection', {
     file: TRANSFERS_FILE,
     from: 'batchBytes(message.batch) > this.#options.largeBytes',
     to: 'false',
   }),
-  transfer('each retry carries the batch', {
+  mutant('transfer: each retry carries the batch', {
     file: TRANSFERS_FILE,
     from: 'isLarge ? withoutBatch(message as BatchMessage) : message',
     to: 'message',
   }),
-  transfer(
-    'a missing batch is never sent again',
+  mutant(
+    'transfer: a missing batch is never sent again',
     { file: TRANSFERS_FILE, from: 'if (isCurrent) this.#remember(from, message, false)', to: '' },
     { by: 'test', file: 'consensus/node/member/transfers.test.ts' },
   ),
-  transfer('a batch on its way is requested from a third member', {
+  mutant('transfer: a batch on its way is requested from a third member', {
     file: LIVENESS_FILE,
     from: 'context.peers.isTransferring(row.row, row.committedPrefix + 1)',
     to: 'false',
   }),
-  transfer('an instance is recovered while its batch is on its way', {
+  mutant('transfer: an instance is recovered while its batch is on its way', {
     file: LIVENESS_FILE,
     from: 'context.peers.isTransferring(instance.row, instance.slot)',
     to: 'false',
   }),
-  transfer('no footprint is sent ahead', {
+  mutant('transfer: no footprint is sent ahead', {
     file: TRANSFERS_FILE,
     from: 'if (receiver === to) this.#sendFootprint(to, transfer)',
     to: '',
   }),
-  transfer(
-    'a restart loses an early footprint',
+  mutant(
+    'transfer: a restart loses an early footprint',
     {
       file: 'consensus/protocol/snapshot.ts',
       from: 'context.engine.enter(record.row, record.slot, record.footprint)',
@@ -51,12 +51,12 @@ export const TRANSFERS: readonly Mutant[] = [
     },
     { by: 'test', file: 'consensus/protocol/large-batches.test.ts' },
   ),
-  transfer('a stream is reused at once after a large group', {
+  mutant('transfer: a stream is reused at once after a large group', {
     file: 'consensus/node/clients/writes/stream-pool.ts',
     from: 'if (bytes > LARGE_BATCH_BYTES) this.#largeChains.add(chain)',
     to: '',
   }),
-  transfer('large writes fill the queue of their replica', {
+  mutant('transfer: large writes fill the queue of their replica', {
     file: 'consensus/node/clients/writes/proposer.ts',
     from: 'this.large.proposed(queued)',
     to: 'void 0',

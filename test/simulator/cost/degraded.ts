@@ -2,17 +2,9 @@
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { type PausableCluster, withPausableCluster } from '../../consensus/node/pausable-cluster.ts'
 import { assertCounted, Load } from '../../support/sites/load.ts'
+import { FIVE_SITES_MS } from '../../support/sites/sites.ts'
 import { Violation } from '../checks/violation.ts'
 import { stream } from '../options.ts'
-
-/** Virginia, Ireland, Tokyo, Oregon and Frankfurt. A smaller cluster has the first ones. */
-const ROUND_TRIP_MS = [
-  [0, 70, 152, 64, 92],
-  [70, 0, 200, 118, 26],
-  [152, 200, 0, 98, 226],
-  [64, 118, 98, 0, 142],
-  [92, 26, 226, 142, 0],
-]
 
 /** The median at the worst site may be this multiple of the latency on the best healthy route. */
 const MAX_FACTOR = 1.25
@@ -53,7 +45,7 @@ export function checkDrawnDegradation(seed: number): Promise<void> {
 
 /** Writes one key at all sites. Throws if a write at a healthy site fails, or if the worst median is too high. */
 export function checkDegraded(members: number, fault: Degradation): Promise<void> {
-  const roundTripMs = ROUND_TRIP_MS.slice(0, members)
+  const roundTripMs = FIVE_SITES_MS.slice(0, members)
   const all = [...roundTripMs.keys()]
   const others = all.filter((site) => site !== fault.member)
   const run = async (cluster: PausableCluster) => {
@@ -92,7 +84,7 @@ export function checkDegraded(members: number, fault: Degradation): Promise<void
 
 /** Returns the latency at the farthest of the sites if they forward to the target, and only they vote. */
 function routeMs(target: number, sites: readonly number[], members: number): number {
-  const distances = sites.map((site) => ROUND_TRIP_MS[target]?.[site] as number).sort((a, b) => a - b)
+  const distances = sites.map((site) => FIVE_SITES_MS[target]?.[site] as number).sort((a, b) => a - b)
   return Math.max(...distances) + (distances[members >> 1] as number)
 }
 
