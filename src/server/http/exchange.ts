@@ -5,6 +5,7 @@ import { TLSSocket } from 'node:tls'
 import { type CallError, EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { type Holder, type MemoryBudget, TLS_BYTES } from '../../consensus/node/base/memory-budget.ts'
 import { ERROR_MAPPINGS, UNKNOWN_STATUS } from '../outcomes.ts'
+import type { PipelineTurns } from './pipeline-turns.ts'
 import { BadRequest, MAX_HEADER_BYTES } from './request.ts'
 
 export const ContentType = {
@@ -63,6 +64,7 @@ export class HttpConnection {
   /** Whether the memory budget had no room for the connection, which may then only make a health check. */
   readonly isSurplus: boolean
   readonly #socket: Socket
+  readonly #turns: PipelineTurns
   readonly #serve: (reply: HttpReply) => void
   readonly #waiting: HttpReply[] = []
   #running: HttpReply | null = null
@@ -71,8 +73,9 @@ export class HttpConnection {
   /** True until the client has sent an authorized request. */
   isUnauthenticated = true
 
-  constructor(socket: Socket, budget: MemoryBudget, serve: (reply: HttpReply) => void) {
+  constructor(socket: Socket, budget: MemoryBudget, turns: PipelineTurns, serve: (reply: HttpReply) => void) {
     this.#socket = socket
+    this.#turns = turns
     this.#serve = serve
     this.budget = budget
     this.isSurplus = !budget.hasConnectionRoom
@@ -154,7 +157,8 @@ export class HttpConnection {
     reply.response.once('close', () => {
       reply.end()
       reply.holdOnly(0)
-      this.#next()
+      if (this.#waiting.length === 0) this.#next()
+      else this.#turns.add(() => this.#next())
     })
     this.#serve(reply)
   }

@@ -18,6 +18,7 @@ import { ERROR_MAPPINGS } from '../outcomes.ts'
 import { Access } from './access.ts'
 import { Diagnostics } from './diagnostics.ts'
 import { CountedRequest, HttpConnection, HttpReply } from './exchange.ts'
+import { PipelineTurns } from './pipeline-turns.ts'
 import {
   BadRequest,
   bad,
@@ -146,6 +147,7 @@ class ClientPort {
   readonly #webSockets: ClientWebSockets
   readonly #acceptor = new WsAcceptor(CLIENT_SOCKET_OPTIONS, (connection) => this.#unauthenticated.delete(connection))
   readonly #routes: Routes
+  readonly #turns = new PipelineTurns()
   readonly #server: Server | TlsServer
   #endHandshakes = () => {}
   readonly #connections = new Map<Socket, HttpConnection>()
@@ -273,7 +275,9 @@ class ClientPort {
 
   #onConnection(socket: Socket): void {
     if (this.#connections.has(socket)) return
-    const connection = new HttpConnection(socket, this.replica.budget, (reply) => this.#routes.handle(reply))
+    const connection = new HttpConnection(socket, this.replica.budget, this.#turns, (reply) =>
+      this.#routes.handle(reply),
+    )
     this.#connections.set(socket, connection)
     socket.on('error', () => {})
     socket.once('close', () => {
