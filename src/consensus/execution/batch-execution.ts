@@ -67,11 +67,11 @@ export class Budget {
     this.renew()
   }
 
-  /** Resets the budget for a new turn. */
-  renew(nowMs = this.#limits.now()): void {
-    this.#left = this.#limits.work
+  /** Resets the budget for a new turn, which may do as much as `turns` ordinary ones. */
+  renew(nowMs = this.#limits.now(), turns = 1): void {
+    this.#left = turns * this.#limits.work
     this.spent = this.#left <= 0
-    this.#endMs = nowMs + this.#limits.ms
+    this.#endMs = nowMs + turns * this.#limits.ms
     this.#unseen = 0
     this.#seenMs = nowMs
   }

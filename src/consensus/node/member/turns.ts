@@ -5,7 +5,7 @@ import type { Effects } from '../../protocol/effects.ts'
 import { CommandKind } from '../../protocol/messages.ts'
 import type { Clock } from '../base/clock.ts'
 import type { TurnPart } from '../base/turn-part.ts'
-import { turnBudget } from '../checkpoints/slices.ts'
+import { TURN_MS as BUDGET_MS, turnBudget } from '../checkpoints/slices.ts'
 import type { OwnedRead } from '../clients/reads/read-groups.ts'
 import { AcceptShare } from './accept-share.ts'
 import type { EpochEnd } from './epoch-end.ts'
@@ -14,6 +14,9 @@ import type { MemberParts } from './member-parts.ts'
 
 /** A longer gap between two turns, apart from long work, means that the process was paused, as by SIGSTOP. */
 export const STALL_MS = 1000
+
+/** The most budgets that one turn gets. It then still ends well before peers suspect this replica. */
+const MAX_MERGED_BUDGETS = 8
 
 type WithMethod<Name extends keyof TurnPart> = TurnPart & Required<Pick<TurnPart, Name>>
 
@@ -45,6 +48,8 @@ export class Turns {
   readonly #accepts: AcceptShare
   #armed = false
   #turning = false
+  /** When the last turn ended, in ms, if it spent its budget; otherwise null. */
+  #spentMs: number | null = null
   /** A turn for the brief deadline of the core is scheduled. */
   #isBrief = false
 
@@ -176,7 +181,7 @@ export class Turns {
     if (this.longCommands.waitsUntilMs > 0) this.longCommands.discountSilence(nowMs)
     const { proposals, staleReads } = member
     this.#turning = true
-    this.#budget.renew(nowMs)
+    this.#budget.renew(nowMs, this.#budgetsAt(nowMs))
     this.#readBudget.renew(nowMs)
     try {
       // Deliver results even on a full disk, and before executing more: they occupy memory until they are delivered.
@@ -188,7 +193,17 @@ export class Turns {
       member.fail(error as Error)
     }
     this.#turning = false
+    this.#spentMs = this.#budget.spent ? this.#clock.now() : null
     if (this.#armed) this.#accepts.turned(nowMs)
+  }
+
+  /**
+   * Execution that is behind gets as much time as the rest of the event loop has taken since the last turn. A crowd of
+   * clients would otherwise leave it almost none, and the commands that were admitted would all time out.
+   */
+  #budgetsAt(nowMs: number): number {
+    if (this.#spentMs === null) return 1
+    return Math.min(Math.max(Math.floor((nowMs - this.#spentMs) / BUDGET_MS), 1), MAX_MERGED_BUDGETS)
   }
 
   /** The protocol part of a turn: sends and executes. A suspended or frozen member skips it. */
