@@ -10,6 +10,7 @@ import { BatchBuilder, type BatchBuilderOptions, type FullBatch } from './batchi
 import { blockedKeys } from './blocked-keys.ts'
 import type { Contention } from './contention.ts'
 import { Entry } from './entry.ts'
+import { isNegligible, type Overtaking } from './overtaking.ts'
 import type { Part, Route } from './splitting.ts'
 
 let batches = 0
@@ -19,9 +20,8 @@ let batches = 0
  */
 const BATCH_SPAN = 1 / 8
 
-/** A group is negligible if its size, with a fixed cost, is below this fraction of the average in the queue. */
-const NEGLIGIBLE = 1 / 16
-const GROUP_COST_BYTES = 256
+/** The `order` of an internal command that goes first. That of overtaking batches counts from here. */
+const FIRST_ORDER = Number.MIN_SAFE_INTEGER
 
 export interface QueuedBatch {
   /** The sequence number of the batch. A batch that is proposed again keeps it. */
@@ -33,6 +33,8 @@ export interface QueuedBatch {
   readonly route: Route
   /** The batch has copies of batches that this replica forwarded in vain. */
   readonly hasOwnCopies: boolean
+  /** The batch has small groups that go ahead of the waiting batches (overtaking.ts). */
+  readonly overtakes?: true
   /** The execution cost of the batch, as `Budget` counts it. */
   readonly work: number
   /**
@@ -68,6 +70,7 @@ interface QueueParts {
   /** See `HeldBatches`. */
   readonly held: {
     readonly isEmpty: boolean
+    readonly batches: readonly QueuedBatch[]
     split(fullBatch: FullBatch, blocked: ReadonlySet<number>): Part[]
     add(queued: QueuedBatch): void
   }
@@ -83,6 +86,8 @@ interface QueueParts {
 export class BatchQueue {
   /** Whether no batch is waiting, closed or not. Only the queue changes it. */
   isEmpty = true
+  /** Null unless admission control holds batches back. */
+  overtaking: Overtaking | null = null
   readonly #options: BatchQueueOptions
   readonly #admission: Admission
   readonly #parts: QueueParts
@@ -90,7 +95,9 @@ export class BatchQueue {
   /** The entries of the batch that is being filled, and its {@link QueuedBatch.sinceMs}. */
   #entries: Entry[] = []
   #sinceMs: number | null = null
-  /** The closed batches in order: first those that were proposed before, then the others. */
+  /** What has admitted the groups of the batch that is being filled; null if they do not overtake. */
+  #admittedBy: Overtaking | null = null
+  /** The closed batches, by `order`. */
   readonly #closed: QueuedBatch[] = []
   #closedBytes = 0
   #closedWork = 0
@@ -106,6 +113,10 @@ export class BatchQueue {
     return this.#closedBytes + this.#builder.length
   }
 
+  get closed(): readonly QueuedBatch[] {
+    return this.#closed
+  }
+
   /** The `order` of the first closed batch; infinity if there is none. */
   get firstOrder(): number {
     return this.#closed[0]?.order ?? Number.POSITIVE_INFINITY
@@ -113,7 +124,7 @@ export class BatchQueue {
 
   /** Whether a new group would wait here for too long. */
   isOverloaded(nowMs: number): boolean {
-    const oldest = this.#closed.find(({ proposedMs, work }) => proposedMs === null && work > 0)
+    const oldest = this.#closed.find(({ proposedMs, work, overtakes }) => proposedMs === null && work > 0 && !overtakes)
     const oldestMs = (oldest === undefined ? this.#sinceMs : oldest.sinceMs) ?? nowMs
     return this.#admission.refuses(this.#closedWork + this.#builder.work, oldestMs, nowMs)
   }
@@ -124,7 +135,7 @@ export class BatchQueue {
    */
   isNegligible(bytes: number): boolean {
     const groups = this.#closed.reduce((sum, { entries }) => sum + entries.length, this.#entries.length)
-    return (bytes + GROUP_COST_BYTES) * groups < NEGLIGIBLE * this.bytes
+    return isNegligible(bytes, groups, this.bytes)
   }
 
   /**
@@ -132,7 +143,9 @@ export class BatchQueue {
    * or {@link drop} it. Throws like `BatchBuilder.prepare`.
    */
   prepare(group: Uint8Array, nowMs: number, isStamped: boolean): PreparedGroup {
-    if (this.#builder.length > 0 && this.#isFull(group, nowMs)) this.close()
+    const admittedBy = this.overtaking?.admit(group.length) === true ? this.overtaking : null
+    if (this.#builder.length > 0 && (admittedBy !== this.#admittedBy || this.#isFull(group, nowMs))) this.close()
+    this.#admittedBy = admittedBy
     const first = this.#options.before?.(group) ?? null
     if (first !== null) {
       this.#builder.add(this.#prepareSomewhere(first), first.length, null, true)
@@ -164,15 +177,19 @@ export class BatchQueue {
   addAlone(batch: Batch, entry: Entry, isFirst: boolean): void {
     if (!isFirst) this.close()
     const last = { ...queuedBatch(batch, [entry], 'free', 0), ofClients: false }
-    const queued = isFirst ? { ...last, order: -1 } : last
+    const queued = isFirst ? { ...last, order: FIRST_ORDER } : last
     this.#insert(queued, isFirst ? 0 : this.#closed.length)
   }
 
   /** Adds a batch that became a no-op, before all newer ones. */
   addAgain(queued: QueuedBatch): void {
-    if (queued.route !== 'free') return this.#parts.held.add(queued)
-    const younger = this.#closed.findIndex(({ order }) => order > queued.order)
-    this.#insert(queued, younger < 0 ? this.#closed.length : younger)
+    if (queued.route === 'free') this.#insertByOrder(queued)
+    else this.#parts.held.add(queued)
+  }
+
+  /** Closes the current batch if its groups may overtake. */
+  closeOvertaking(): void {
+    if (this.#admittedBy !== null) this.close()
   }
 
   /**
@@ -186,18 +203,14 @@ export class BatchQueue {
     const fullBatch = this.#builder.take()
     this.#entries = []
     this.#sinceMs = null
+    const small = this.#admittedBy?.split(fullBatch, [...this.#closed, ...held.batches])
+    if (small?.[0]?.route === 'free') return this.#addParts(small, entries, sinceMs, true)
     const blocked = blockedKeys(fullBatch, this.#options.core, isHeld)
     const isBarrier = (fullBatch.batch.footprint[0] as number) >= EVERYTHING
     if (held.isEmpty && blocked.size === 0 && (isBarrier || !contention.isTracking)) {
       return this.#insert(queuedBatch(fullBatch.batch, entries, 'free', work, sinceMs), this.#closed.length)
     }
-    this.isEmpty = this.#closed.length === 0
-    for (const part of held.split(fullBatch, blocked)) {
-      const own = part.groups.map((i) => entries[i] as Entry)
-      const queued = queuedBatch(part.batch, own, part.route, part.work, sinceMs)
-      if (part.route === 'free') this.#insert(queued, this.#closed.length)
-      else held.add(queued)
-    }
+    this.#addParts(held.split(fullBatch, blocked), entries, sinceMs, false)
   }
 
   /** The size of the first batch, closed or not. */
@@ -205,9 +218,16 @@ export class BatchQueue {
     return this.#closed[0]?.batch.commands.length ?? this.#builder.length
   }
 
-  /** Whether the first batch is that of an internal command. */
-  get isInternalFirst(): boolean {
-    return this.#closed[0]?.ofClients === false
+  /** @param overtakes whether the free part goes ahead of the waiting batches */
+  #addParts(parts: readonly Part[], entries: readonly Entry[], sinceMs: number | null, overtakes: boolean): void {
+    this.isEmpty = this.#closed.length === 0
+    for (const part of parts) {
+      const own = part.groups.map((i) => entries[i] as Entry)
+      const queued = queuedBatch(part.batch, own, part.route, part.work, sinceMs)
+      if (part.route !== 'free') this.#parts.held.add(queued)
+      else if (overtakes) this.#insertByOrder({ ...queued, order: FIRST_ORDER + queued.order, overtakes })
+      else this.#insert(queued, this.#closed.length)
+    }
   }
 
   /** Removes and returns the first batch; null if there is none, because all groups are held. */
@@ -241,6 +261,11 @@ export class BatchQueue {
   *entries(): Generator<Entry> {
     for (const { entries } of this.#closed) yield* entries
     yield* this.#entries
+  }
+
+  #insertByOrder(queued: QueuedBatch): void {
+    const younger = this.#closed.findIndex(({ order }) => order > queued.order)
+    this.#insert(queued, younger < 0 ? this.#closed.length : younger)
   }
 
   #insert(queued: QueuedBatch, at: number): void {

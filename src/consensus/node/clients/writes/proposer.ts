@@ -12,6 +12,7 @@ import type { Entry } from './entry.ts'
 import { Forwarder, type ForwardingOptions } from './forwarder.ts'
 import { HeldBatches } from './held-batches.ts'
 import { LargeWrites } from './large-writes.ts'
+import { Overtaking } from './overtaking.ts'
 import { Pacer, WIDE_WINDOWS } from './pacer.ts'
 
 const NO_REPORTS: GroupReports = { growths: [], halts: new Map(), profiles: [] }
@@ -109,6 +110,7 @@ export class Proposer {
   }
 
   turn(nowMs: number): void {
+    this.queue.closeOvertaking()
     this.shed(nowMs)
     for (; !this.queue.isEmpty && this.#mayPropose(nowMs); this.shed(nowMs)) {
       const queued = this.queue.take()
@@ -117,6 +119,15 @@ export class Proposer {
       this.#propose(queued, nowMs)
     }
     if (!this.held.isEmpty) this.held.turn(nowMs, this.queue.firstOrder)
+    this.#updateOvertaking()
+  }
+
+  #updateOvertaking(): void {
+    const { queue, held } = this
+    queue.overtaking =
+      this.#isFirstAdmitted && held.admission.open
+        ? null
+        : new Overtaking([...this.#running.values(), ...queue.closed, ...held.batches], this.#options.window)
   }
 
   #propose(queued: QueuedBatch, nowMs: number): void {
@@ -167,6 +178,7 @@ export class Proposer {
     const { contention } = this.#options.forwarding.steering
     const admission = route === 'free' ? this.#admission : this.held.admission
     admission.executed(work, queued.proposedMs as number, nowMs)
+    if (this.queue.overtaking !== null && !this.hasWork) this.#updateOvertaking()
     if (contention.isTracking) contention.executedOwn(batch.footprint, queued.proposedMs as number, nowMs)
     this.#listener.executed(queued, results, reports, nowMs)
   }
@@ -232,14 +244,24 @@ export class Proposer {
 
   /** Whether a free batch may be proposed. One window always remains for held batches. */
   #mayPropose(nowMs: number): boolean {
-    const ignoredWork = this.queue.firstBytes > LARGE_BATCH_BYTES ? 0 : this.large.work
-    // A sweep or a rollover frees the memory that clients may be waiting for.
-    if (!this.#admission.isOpenBeside(ignoredWork) && !this.queue.isInternalFirst) return false
+    if (!this.#isFirstAdmitted && !this.#isFirstExempt) return false
     const { window, forwarding } = this.#options
     const count = this.#running.size - this.held.running
     if (count < window) return true
     const size = WIDE_WINDOWS * window - Math.max(this.held.running, window)
     return this.#pacer.allows(count, size, forwarding.steering.peers.floorMs, nowMs)
+  }
+
+  /** Whether admission control has room for the first free batch. */
+  get #isFirstAdmitted(): boolean {
+    return this.#admission.isOpenBeside(this.queue.firstBytes > LARGE_BATCH_BYTES ? 0 : this.large.work)
+  }
+
+  /** Whether admission control does not apply to the first free batch. */
+  get #isFirstExempt(): boolean {
+    const [first] = this.queue.closed
+    // A sweep or a rollover frees the memory that clients may be waiting for.
+    return first?.ofClients === false || (first?.overtakes === true && this.#options.flightBytes?.() !== 0)
   }
 
   /** Refuses the batches that have been queued for too long. */

@@ -242,6 +242,40 @@ test('a queue that large groups have filled still admits small ones, up to a fra
   assert.ok(admitted > 100, `${admitted} were admitted`)
 })
 
+/** A client with as many large writes of the key `large` in flight as are admitted, and more that wait. */
+function saturated(route: 'free' | 'blocked'): Client {
+  const client = new Client()
+  if (route === 'blocked') client.unexecuted.set('large', [0, 7])
+  const put = putCommand('{large}', new Uint8Array(1_000_000))
+  for (let i = 0; i < 7; i++) client.proposals.submit(encodeGroup([put, put]), 0, () => {})
+  assert.is(client.propose().length, 5)
+  return client
+}
+
+for (const route of ['free', 'blocked'] as const) {
+  test(`small groups overtake ${route} large ones, unless they interfere with a group that waits`, () => {
+    const client = saturated(route)
+    client.unexecuted.set('hot', [0, 8])
+    for (const keys of [['a'], ['large', 'b'], ['b'], ['hot']]) client.submit(keys)
+    assert.equal(client.propose(), [1 + 2 * 2])
+    client.executed(client.slot, resultsOf(2), 0)
+    assert.equal(client.responses, ['done', 'done'])
+    client.submit(['b'])
+    assert.equal(client.propose(), [])
+  })
+}
+
+test('overtaking batches keep their order after no-ops, and leave half of the window to the others', () => {
+  const client = saturated('free')
+  const proposed = Array.from({ length: WINDOW }, (_, i) => {
+    client.submit(i === 0 ? ['a'] : ['a', 'b'])
+    return client.propose()
+  })
+  assert.is(proposed.flat().length, WINDOW / 2)
+  for (const slot of [7, 6]) client.proposals.proposer.rejected(slot)
+  assert.equal(client.propose(), [1 + 2 * 1, 1 + 2 * 2])
+})
+
 test('a long turn does not count as queueing time', () => {
   const client = new Client()
   client.submit(['a'], undefined, 0)
