@@ -1,3 +1,5 @@
+import { accepts } from '../../consensus/system/accepts.ts'
+
 /** After running pipelined requests for this long, a port leaves the others to the next iteration of the event loop. */
 const SLICE_MS = 5
 
@@ -8,6 +10,7 @@ const SLICE_MS = 5
 export class PipelineTurns {
   readonly #waiting = new Set<() => void>()
   #isScheduled = false
+  #accepted = accepts.count
 
   /** Calls `run` later, after those that were added before it. */
   add(run: () => void): void {
@@ -17,7 +20,9 @@ export class PipelineTurns {
   }
 
   readonly #runSlice = (): void => {
-    const endMs = performance.now() + SLICE_MS
+    // A port accepts one connection per iteration, so iterations must be short while connections wait.
+    const endMs = accepts.count === this.#accepted ? performance.now() + SLICE_MS : 0
+    this.#accepted = accepts.count
     for (const run of this.#waiting) {
       this.#waiting.delete(run)
       run()

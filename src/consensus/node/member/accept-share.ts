@@ -34,7 +34,7 @@ export class AcceptShare {
     this.#busySinceMs = null
   }
 
-  /** Notes a turn that began at this time, and that has left work for another one. */
+  /** Notes a turn that began at this time. */
   turned(startMs: number): void {
     this.#busySinceMs ??= startMs
   }

@@ -194,7 +194,7 @@ export class Turns {
     }
     this.#turning = false
     this.#spentMs = this.#budget.spent ? this.#clock.now() : null
-    if (this.#armed) this.#accepts.turned(nowMs)
+    this.#accepts.turned(nowMs)
   }
 
   /**
