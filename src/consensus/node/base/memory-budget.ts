@@ -21,6 +21,10 @@ const CHECK_MS = 500
 /** A holder makes progress each time it has transferred or released this many bytes. */
 const PROGRESS_BYTES = 64 << 10
 
+/** After a large reply that took at least the minimum, the next one waits for as long, up to the maximum. */
+const MIN_REST_MS = 10
+const MAX_REST_MS = 500
+
 export type BudgetMetrics = Pick<Metrics, Extract<keyof Metrics, `budget${string}`>>
 
 export interface MemoryBudgetOptions {
@@ -32,7 +36,7 @@ export interface MemoryBudgetOptions {
   readonly commandLimits?: Pick<CommandLimits, 'maxReplyBytes'>
   /** A holder may wait this long for the replica, so it counts as stalled only after that. */
   readonly requestTimeoutMs: number
-  readonly clock: Pick<Clock, 'soon' | 'after'>
+  readonly clock: Pick<Clock, 'now' | 'soon' | 'after'>
 }
 
 /** What one connection, or one part of the replica, holds of the budget. After {@link close}, calls have no effect. */
@@ -193,6 +197,8 @@ export class MemoryBudget {
   #turnBytes = 0
   #waiting = 0
   #isGrantDue = false
+  /** Whether the waiting replies leave the event loop to other work. */
+  #isResting = false
   #isCheckDue = false
   #waits = 0
   #disconnections = 0
@@ -368,21 +374,46 @@ export class MemoryBudget {
     this.#isGrantDue = true
     this.#clock.soon(() => {
       this.#isGrantDue = false
-      for (const queue of this.#queues) this.#grant(queue)
+      this.#grant(this.#small)
+      this.#grantReply()
+      this.#grant(this.#large)
     })
   }
 
   /** Grants the reservations that wait in a queue now, in order, as far as they fit. */
   #grant(queue: Queue): void {
-    for (let left = queue.accounts.size; left > 0; left--) {
-      const account = this.#nextOf(queue)
-      if (account === undefined) return
-      const { wanted, onGranted } = account
-      this.#admit(account, queue, wanted)
-      onGranted()
-      // A large reply takes long to build, and small requests need several iterations of the event loop.
-      if (queue === this.#replies) return this.#grantSoon()
+    for (let left = queue.accounts.size; left > 0; left--) if (!this.#grantNext(queue)) return
+  }
+
+  /** Returns false if no reservation of the queue can be granted. */
+  #grantNext(queue: Queue): boolean {
+    const account = this.#nextOf(queue)
+    if (account === undefined) return false
+    const { wanted, onGranted } = account
+    this.#admit(account, queue, wanted)
+    onGranted()
+    return true
+  }
+
+  /**
+   * Waiting replies get at most half of the time. One may take hundreds of ms to build, and a write needs a dozen
+   * iterations of the event loop. With a reply in each, writes would time out, and the replica would fall behind.
+   */
+  #grantReply(): void {
+    const clock = this.#clock
+    const startMs = clock.now()
+    if (this.#isResting || !this.#grantNext(this.#replies)) return
+    this.#isResting = true
+    const resume = () => {
+      this.#isResting = false
+      this.#grantReply()
     }
+    // This follows the turn in which the reply is built.
+    clock.soon(() => {
+      const tookMs = clock.now() - startMs
+      if (tookMs < MIN_REST_MS) resume()
+      else clock.after(Math.min(tookMs, MAX_REST_MS), resume)
+    })
   }
 
   /** The holder whose reservation can be granted next. One that overdraws goes first: the others wait for it. */
