@@ -113,10 +113,11 @@ const LAYERS = {
   client: [[...consensus('execution', 'codec', 'transport'), 'store'], ['ws']],
 
   server: [[]],
+  'server/pipeline-turns.ts': [['consensus/system']],
   'server/auth': [SERVER, NODE],
-  'server/redis': [[...SERVER, 'consensus/system', 'store/scripting/lua'], NODE],
+  'server/redis': [[...SERVER, 'consensus/system', 'store/scripting/lua', 'server/pipeline-turns.ts'], NODE],
   'server/redis/commands': [[...SERVER, 'store/scripting/lua', 'server/redis']],
-  'server/http': [[...HTTP, 'server/json.ts', 'server/outcomes.ts'], NODE],
+  'server/http': [[...HTTP, 'server/json.ts', 'server/outcomes.ts', 'server/pipeline-turns.ts'], NODE],
 
   [TESTING]: [['consensus', 'store', 'store/replica.ts', 'tools/planner'], NODE],
 }

@@ -5,7 +5,7 @@ import { TLSSocket } from 'node:tls'
 import { type CallError, EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { type Holder, type MemoryBudget, TLS_BYTES } from '../../consensus/node/base/memory-budget.ts'
 import { ERROR_MAPPINGS, UNKNOWN_STATUS } from '../outcomes.ts'
-import type { PipelineTurns } from './pipeline-turns.ts'
+import type { PipelineTurns } from '../pipeline-turns.ts'
 import { BadRequest, MAX_HEADER_BYTES } from './request.ts'
 
 export const ContentType = {

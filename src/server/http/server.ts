@@ -2,6 +2,7 @@ import { createServer, type IncomingMessage, type Server, type ServerOptions, ty
 import { createServer as createTlsServer, type Server as TlsServer } from 'node:https'
 import type { Socket } from 'node:net'
 import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+import { systemRuntime } from '../../consensus/base/runtime.ts'
 import { assertNames } from '../../consensus/execution/arguments.ts'
 import type { PortMetrics } from '../../consensus/metrics/metrics.ts'
 import { isLoopback } from '../../consensus/node/base/addresses.ts'
@@ -15,10 +16,10 @@ import { CLIENT_SOCKET_OPTIONS, ClientWebSockets } from '../../store/client-webs
 import { type StoreRequests, storeRequestsOf } from '../../store/requests.ts'
 import { Accounts } from '../auth/accounts.ts'
 import { ERROR_MAPPINGS } from '../outcomes.ts'
+import { PipelineTurns } from '../pipeline-turns.ts'
 import { Access } from './access.ts'
 import { Diagnostics } from './diagnostics.ts'
 import { CountedRequest, HttpConnection, HttpReply } from './exchange.ts'
-import { PipelineTurns } from './pipeline-turns.ts'
 import {
   BadRequest,
   bad,
@@ -147,7 +148,7 @@ class ClientPort {
   readonly #webSockets: ClientWebSockets
   readonly #acceptor = new WsAcceptor(CLIENT_SOCKET_OPTIONS, (connection) => this.#unauthenticated.delete(connection))
   readonly #routes: Routes
-  readonly #turns = new PipelineTurns()
+  readonly #turns = new PipelineTurns(systemRuntime)
   readonly #server: Server | TlsServer
   #endHandshakes = () => {}
   readonly #connections = new Map<Socket, HttpConnection>()

@@ -3,8 +3,9 @@ import { createServer } from 'node:http'
 import { type AddressInfo, connect } from 'node:net'
 import * as assert from 'uvu/assert'
 import { ErrorCode } from '../../../src/consensus/base/errors.ts'
+import { systemRuntime } from '../../../src/consensus/base/runtime.ts'
 import { HttpConnection, HttpReply } from '../../../src/server/http/exchange.ts'
-import { PipelineTurns } from '../../../src/server/http/pipeline-turns.ts'
+import { PipelineTurns } from '../../../src/server/pipeline-turns.ts'
 import { FakeRequests } from '../../support/clusters/fake-requests.ts'
 import { suite } from '../../support/suite.ts'
 import { until } from '../../support/until.ts'
@@ -21,7 +22,12 @@ test('a pipeline that is refused at once does not run in one iteration of the ev
   }
   let connection: HttpConnection | undefined
   const server = createServer((request, response) => {
-    connection ??= new HttpConnection(request.socket, new FakeRequests(0).budget, new PipelineTurns(), refuse)
+    connection ??= new HttpConnection(
+      request.socket,
+      new FakeRequests(0).budget,
+      new PipelineTurns(systemRuntime),
+      refuse,
+    )
     connection.take(new HttpReply(request, response, connection, false))
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')

@@ -11,6 +11,7 @@ import {
   TLS_BYTES,
 } from '../../../consensus/node/base/memory-budget.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
+import type { PipelineTurns } from '../../pipeline-turns.ts'
 import type { CallContext, Port } from '../planning/call.ts'
 import { CallRecorder, PendingCall } from '../planning/call-recorder.ts'
 import { planOf } from '../planning/execute.ts'
@@ -52,6 +53,9 @@ const MAX_PUSHED_BYTES = 32 << 20
 /** Processing input and writing replies each yield to the next turn after this long. */
 const TURN_MS = 5
 
+/** A connection with more unparsed input than this takes turns with the others of its kind. */
+const LONG_PIPELINE_BYTES = 4 << 10
+
 /** A replica that refuses for this long what other replicas may accept disconnects its clients. */
 const REFUSING_MS = 1000
 
@@ -69,6 +73,7 @@ export type ClientSocket = Duplex & Pick<Socket, 'localAddress' | 'remoteAddress
 export interface RedisConnectionOptions {
   readonly port: Port
   readonly requesters: Requesters
+  readonly turns: PipelineTurns
   /** See {@link RedisSession.number}. */
   readonly number: number
   /** The client's address, `HOST:PORT`. */
@@ -108,7 +113,7 @@ export class RedisConnection implements Wire {
   readonly #pipeline: Pipeline
   /** The next command, if it cannot be planned until the earlier ones have their replies. */
   #pendingArgs: Args | null = null
-  /** Nothing is processed until the next turn of the event loop. */
+  /** Nothing is processed until a later turn of the event loop. */
   #isYielding = false
   #isWorking = false
   /** The replies of a partly written group. They are held back, so that no pub/sub message comes between them. */
@@ -305,6 +310,8 @@ export class RedisConnection implements Wire {
     if (this.#isWorking) return
     this.#isWorking = true
     this.#lacksMemory = false
+    const { turns } = this.#options
+    const startMs = this.#hasLongPipeline ? this.#runtime.now() : null
     let endMs = Number.POSITIVE_INFINITY
     try {
       // Stop if the socket is not writable: later commands would run as if the earlier ones had succeeded.
@@ -314,27 +321,34 @@ export class RedisConnection implements Wire {
           if (!this.#reserve(STEP_BYTES)) break
           this.#write(this.#unwritten)
         } else if (first?.response !== undefined) this.#reply(first)
+        else if (startMs !== null && !turns.isOpen) turns.add(this.#yield())
         else if (this.#submitNext()) continue
         else break
         if (this.#isYielding || this.session.isClosing) continue
         // The group did not wait for the replica, so nothing else bounds how many such groups this turn would process.
         const nowMs = this.#runtime.now()
         endMs = Math.min(endMs, nowMs + TURN_MS)
-        if (nowMs >= endMs) this.#inNextTurn()
+        if (nowMs >= endMs) this.#runtime.soon(this.#yield())
       }
     } finally {
       this.#isWorking = false
     }
+    if (startMs !== null) turns.spend(this.#runtime.now() - startMs)
     this.#read()
   }
 
-  /** Processes no input until the next turn of the event loop. */
-  #inNextTurn(): void {
+  /** A large command that has its memory does not count, nor does the input behind a blocking command. */
+  get #hasLongPipeline(): boolean {
+    return this.#parser.waiting > LONG_PIPELINE_BYTES && !this.#parser.hasReservation && this.session.endWait === null
+  }
+
+  /** Processes no input until the returned function is called. */
+  #yield(): () => void {
     this.#isYielding = true
-    this.#runtime.soon(() => {
+    return () => {
       this.#isYielding = false
       this.#advance()
-    })
+    }
   }
 
   /**
@@ -520,7 +534,7 @@ export class RedisConnection implements Wire {
     if (out.length > 0) this.#begun.push(out.take())
     if (next.done !== true) {
       this.#unwritten = replies
-      return this.#inNextTurn()
+      return this.#runtime.soon(this.#yield())
     }
     this.#begunBytes = 0
     for (const bytes of this.#begun.splice(0)) this.#send(bytes)

@@ -10,7 +10,7 @@ const MIB = 1 << 20
 /** A budget of 96 MiB, of which 32 MiB are shared. */
 function setUp() {
   const time = new VirtualTime()
-  const clock = { soon: (act: () => void) => time.after(0, act), after: time.after.bind(time) }
+  const clock = { now: () => time.now, soon: (act: () => void) => time.after(0, act), after: time.after.bind(time) }
   const budget = new MemoryBudget({ clientBudgetBytes: 96 * MIB, requestTimeoutMs: 2000, clock })
   const events: string[] = []
   const connect = (name: string, mib = 0) => {
@@ -39,6 +39,29 @@ test('reservations wait in order of arrival, and a later one that would fit does
   assert.is(await pass(0), '+a +b')
   assert.is(budget.metrics.budgetUsedBytes, 12 * MIB + 3 * CONNECTION_BYTES)
   assert.equal([budget.metrics.budgetWaits, budget.metrics.budgetWaiting], [2, 0])
+})
+
+test('waiting replies that take long to build leave half of the time to other work', async () => {
+  const time = new VirtualTime()
+  let busyUntilMs = 0
+  const now = () => Math.max(time.now, busyUntilMs)
+  const after = (ms: number, act: () => void) => time.after(now() - time.now + ms, act)
+  const clock = { now, after, soon: (act: () => void) => after(0, act) }
+  const budget = new MemoryBudget({ clientBudgetBytes: 96 * MIB, requestTimeoutMs: 2000, clock })
+  const full = budget.open()
+  full.take(90 * MIB)
+  const startsMs: number[] = []
+  for (const buildMs of [200, 1, 1, 2000, 1]) {
+    const holder = budget.open()
+    holder.reserveReply(() => {
+      startsMs.push(now())
+      busyUntilMs = now() + buildMs
+      holder.close()
+    })
+  }
+  full.close()
+  await time.run(10_000)
+  assert.equal(startsMs, [0, 400, 401, 402, 2902])
 })
 
 test('half-read requests complete one after another, and none is disconnected', async () => {

@@ -155,6 +155,29 @@ for (const [what, count, words] of [
   })
 }
 
+test('100 connections with long pipelines take turns, and a small client passes them', async () => {
+  const replicas = await Replicas.open({ count: 1 })
+  let nowMs = 0
+  // Each reading of the clock takes a ms.
+  const runtime = { ...systemRuntime, now: () => nowMs++ }
+  const options = { host: '127.0.0.1', port: 0, secret: null }
+  const port = new RedisPort(storeRequestsOf(replicas.replica(0)), options, runtime)
+  port.start()
+  try {
+    const pinging = (count: number) => new CountingClient(port, Buffer.from('ping\r\n'.repeat(count)), setImmediate)
+    const clients = Array.from({ length: 100 }, () => pinging(1000))
+    let servedBefore = Number.POSITIVE_INFINITY
+    pinging(1).onReceive = () => {
+      servedBefore = clients.filter(({ head }) => head !== '').length
+    }
+    await until(() => sum(clients, 'receivedBytes') === 100 * 1000 * '+PONG\r\n'.length, 'all replies')
+    assertAtMost(servedBefore, 20)
+  } finally {
+    await replicas.close()
+    await port.close()
+  }
+})
+
 test('26 connections that do not read an LRANGE of 30 MB stay within the budget, and delay no small client', () =>
   withReplica(BUDGET_BYTES, async ({ site, sleep, crowd }) => {
     await fillList(site, 30)
