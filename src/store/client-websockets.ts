@@ -46,8 +46,9 @@ export const MAX_IN_FLIGHT_BYTES = 16 << 20
 const SPENT_IN_FLIGHT_BYTES = 256 << 10
 
 /**
- * For this long after the replica has refused a request as `busy`, the clients share this many requests in flight
- * equally. Those that do not slow down would otherwise fill each gap in its queue, and lock all others out.
+ * While the memory budget is spent, and for this long after the replica has refused a request as `busy`, the clients
+ * share this many requests in flight equally. Those that do not slow down would otherwise fill its queues, and lock all
+ * others out.
  */
 const OVERLOAD_MS = 2000
 const OVERLOAD_REQUESTS = 512
@@ -440,7 +441,7 @@ export class ClientWebSockets {
 
   #exceedsShare({ inFlightRequests }: ClientConnection): boolean {
     const isAbove = inFlightRequests * this.#activeConnections >= OVERLOAD_REQUESTS
-    return isAbove && this.#runtime.now() < this.#overloadedUntilMs
+    return isAbove && (this.#replica.budget.isSpent || this.#runtime.now() < this.#overloadedUntilMs)
   }
 
   #respond(connection: ClientConnection, { id, consistency, min, tokens }: Request, response: GroupResponse): void {

@@ -60,11 +60,12 @@ class Port {
   }
 }
 
-async function withPort(body: (port: Port) => void): Promise<void> {
+async function withPort(body: (port: Port, replica: StoreRequests) => void): Promise<void> {
   const replicas = await Replicas.open({ count: 1 })
-  const port = new Port(storeRequestsOf(replicas.replica(0)))
+  const replica = storeRequestsOf(replicas.replica(0))
+  const port = new Port(replica)
   try {
-    body(port)
+    body(port, replica)
   } finally {
     port.webSockets.close()
     await replicas.close()
@@ -96,6 +97,15 @@ test('for two seconds after a refusal as busy, no client has more than its share
     assert.equal([admitted(a), admitted(b)], [0, 256])
     port.nowMs += 2000
     assert.is(admitted(a), 600)
+  }))
+
+test('while the memory budget is spent, no client has more than its share either', () =>
+  withPort((port, { budget }) => {
+    for (let i = 0; i < 63; i++) port.connect('a')(1, 1)
+    port.submitted.length = 0
+    budget.open().take(budget.limitBytes / 2)
+    port.connect('b')(100, 1)
+    assert.is(port.submitted.length, 8)
   }))
 
 test.run()
