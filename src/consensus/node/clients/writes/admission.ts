@@ -6,7 +6,13 @@ const INITIAL_LIMIT = 8 << 20
 const MIN_LIMIT = 1 << 20
 const MAX_LIMIT = 64 << 20
 
-/** The weight of a new flight time in the average. */
+/**
+ * Work is estimated from the size of commands. If their results are larger, the limit falls that many times faster and
+ * further, up to this factor.
+ */
+const MAX_UNDERESTIMATE = 32
+
+/** The weight of a new flight in the averages. */
 const FLIGHT_WEIGHT = 0.25
 
 /** Flights below this fraction of the target raise the limit; between it and the target the limit stays. */
@@ -31,6 +37,8 @@ export class Admission {
   #limit = INITIAL_LIMIT
   #running = 0
   #averageFlightMs = 0
+  #averageWork = 0
+  #averageResultBytes = 0
   #minFlightMs = Number.POSITIVE_INFINITY
   #loweredMs = Number.NEGATIVE_INFINITY
 
@@ -45,6 +53,11 @@ export class Admission {
   /** The work in flight, its limit, and the average flight time, for metrics. */
   get load(): { readonly work: number; readonly limit: number; readonly flightMs: number } {
     return { work: this.#running, limit: this.#limit, flightMs: this.#averageFlightMs }
+  }
+
+  /** The work at which a batch must be closed, because one of the usual size would far exceed the limit. */
+  get maxBatchWork(): number {
+    return this.#limit < MIN_LIMIT ? this.#limit : Number.POSITIVE_INFINITY
   }
 
   /** Whether one more batch may be proposed. */
@@ -77,14 +90,21 @@ export class Admission {
     this.#running -= work
   }
 
-  executed(work: number, proposedMs: number, nowMs: number): void {
+  executed(work: number, proposedMs: number, nowMs: number, resultBytes = 0): void {
     const flightMs = nowMs - proposedMs
     const wasBusy = this.#running >= this.#limit / 2
     this.#running -= work
     this.#averageFlightMs += FLIGHT_WEIGHT * (flightMs - this.#averageFlightMs)
+    this.#averageWork += FLIGHT_WEIGHT * (work - this.#averageWork)
+    this.#averageResultBytes += FLIGHT_WEIGHT * (resultBytes - this.#averageResultBytes)
     this.#minFlightMs = Math.min(this.#minFlightMs, flightMs)
     if (flightMs > this.#targetMs) this.#lower(flightMs, proposedMs, nowMs)
     else if (wasBusy && flightMs < GROWS_BELOW * this.#targetMs) this.#limit = Math.min(MAX_LIMIT, this.#limit + work)
+    this.#limit = Math.max(this.#limit, MIN_LIMIT / this.#underestimate)
+  }
+
+  get #underestimate(): number {
+    return Math.min(Math.max(this.#averageResultBytes / (this.#averageWork + 1), 1), MAX_UNDERESTIMATE)
   }
 
   /** The target flight time. It is higher for replicas that are far apart, where even the shortest flight is long. */
@@ -96,6 +116,6 @@ export class Admission {
   #lower(flightMs: number, proposedMs: number, nowMs: number): void {
     if (proposedMs < this.#loweredMs) return
     this.#loweredMs = nowMs
-    this.#limit = Math.max(MIN_LIMIT, this.#limit * Math.max(0.5, this.#targetMs / flightMs))
+    this.#limit *= Math.max(0.5 / this.#underestimate, this.#targetMs / flightMs)
   }
 }

@@ -70,6 +70,7 @@ interface QueueParts {
   /** See `HeldBatches`. */
   readonly held: {
     readonly isEmpty: boolean
+    readonly admission: Admission
     readonly batches: readonly QueuedBatch[]
     split(fullBatch: FullBatch, blocked: ReadonlySet<number>): Part[]
     add(queued: QueuedBatch): void
@@ -299,6 +300,9 @@ export class BatchQueue {
   /** Whether the current batch must be closed before the group is added. */
   #isFull(group: Uint8Array, nowMs: number): boolean {
     if (this.#builder.isFull(group.length)) return true
+    const { held } = this.#parts
+    const { work } = this.#builder
+    if (work > this.#admission.maxBatchWork || (!held.isEmpty && work > held.admission.maxBatchWork)) return true
     return nowMs - (this.#sinceMs ?? nowMs) > this.#admission.queueTimeoutMs * BATCH_SPAN
   }
 }

@@ -175,7 +175,11 @@ export class HeldBatches {
     const isReady = (queued: QueuedBatch) => isForwarded(queued) && !interferesWithAny(queued.batch, predecessors)
     const goesAlong = row === null ? isLocal : isReady
     if (!goesAlong(first) || !(row === null ? this.#mayPropose(nowMs) : this.#mayForward(row, nowMs))) return false
-    const count = countMergeable(this.#waiting, (queued) => queued.order < freeOrder && goesAlong(queued))
+    const { maxBatchWork } = this.admission
+    const count = countMergeable(
+      this.#waiting,
+      (queued, work) => work <= maxBatchWork && queued.order < freeOrder && goesAlong(queued),
+    )
     const queued = merged(this.#remove(0, count))
     this.admission.proposed(queued.work)
     queued.proposedMs = nowMs
@@ -283,13 +287,13 @@ function insertByOrder(batches: QueuedBatch[], queued: QueuedBatch): void {
 }
 
 /** Returns how many of the first batches fit into one instance; at least one. */
-function countMergeable(batches: readonly QueuedBatch[], isWanted = (_: QueuedBatch) => true): number {
+function countMergeable(batches: readonly QueuedBatch[], isWanted = (_: QueuedBatch, _work: number) => true): number {
   let [count, bytes, keys, work] = [0, 0, 0, 0]
   for (const queued of batches) {
     bytes += queued.batch.commands.length
     keys += queued.batch.footprint.length >>> 1
     work += queued.work
-    if (count > 0 && (isFullBatch(bytes, keys, work) || !isWanted(queued))) break
+    if (count > 0 && (isFullBatch(bytes, keys, work) || !isWanted(queued, work))) break
     count++
   }
   return count

@@ -177,7 +177,7 @@ export class Proposer {
     const { batch, route, work } = queued
     const { contention } = this.#options.forwarding.steering
     const admission = route === 'free' ? this.#admission : this.held.admission
-    admission.executed(work, queued.proposedMs as number, nowMs)
+    admission.executed(work, queued.proposedMs as number, nowMs, results.length)
     if (this.queue.overtaking !== null && !this.hasWork) this.#updateOvertaking()
     if (contention.isTracking) contention.executedOwn(batch.footprint, queued.proposedMs as number, nowMs)
     this.#listener.executed(queued, results, reports, nowMs)

@@ -276,6 +276,27 @@ test('overtaking batches keep their order after no-ops, and leave half of the wi
   assert.equal(client.propose(), [1 + 2 * 1, 1 + 2 * 2])
 })
 
+for (const route of ['free', 'blocked'] as const) {
+  test(`after slow flights with large results, few ${route} commands are in flight`, () => {
+    const client = new Client()
+    if (route === 'blocked') client.unexecuted.set('k', [0, 7])
+    const results = new ResultWriter()
+    for (const nowMs of [0, 5000]) {
+      client.submit(['k'], undefined, nowMs)
+      client.propose(nowMs)
+      results.beginGroup()
+      results.add(Status.applied, new Uint8Array(200_000))
+      results.endGroup()
+      client.executed(client.slot, results.take(), nowMs + 5000)
+    }
+    client.submit(['k'], undefined, 10_000)
+    client.proposals.proposer.queue.close()
+    for (let i = 0; i < 500; i++) client.submit(['k'], undefined, 10_000)
+    const commands = client.propose(10_000).reduce((sum, words) => sum + (words - 1) / 2, 0)
+    assert.ok(commands > 0 && commands < 64, `${commands} commands`)
+  })
+}
+
 test('a long turn does not count as queueing time', () => {
   const client = new Client()
   client.submit(['a'], undefined, 0)
