@@ -21,9 +21,12 @@ const CHECK_MS = 500
 /** A holder makes progress each time it has transferred or released this many bytes. */
 const PROGRESS_BYTES = 64 << 10
 
-/** After a large reply that took at least the minimum, the next one waits for as long, up to the maximum. */
+/** After a large reply that took at least the minimum, the next one waits twice as long, up to the maximum. */
 const MIN_REST_MS = 10
-const MAX_REST_MS = 500
+const MAX_REST_MS = 1000
+
+/** A granted reply is built within this many iterations of the event loop, unless it goes through the log. */
+const BUILD_ITERATIONS = 8
 
 export type BudgetMetrics = Pick<Metrics, Extract<keyof Metrics, `budget${string}`>>
 
@@ -382,38 +385,41 @@ export class MemoryBudget {
 
   /** Grants the reservations that wait in a queue now, in order, as far as they fit. */
   #grant(queue: Queue): void {
-    for (let left = queue.accounts.size; left > 0; left--) if (!this.#grantNext(queue)) return
+    for (let left = queue.accounts.size; left > 0; left--) if (this.#grantNext(queue) === null) return
   }
 
-  /** Returns false if no reservation of the queue can be granted. */
-  #grantNext(queue: Queue): boolean {
+  /** Returns the holder whose reservation was granted; null if none fits. */
+  #grantNext(queue: Queue): Account | null {
     const account = this.#nextOf(queue)
-    if (account === undefined) return false
+    if (account === undefined) return null
     const { wanted, onGranted } = account
     this.#admit(account, queue, wanted)
     onGranted()
-    return true
+    return account
   }
 
   /**
-   * Waiting replies get at most half of the time. One may take hundreds of ms to build, and a write needs a dozen
+   * Waiting replies get about a third of the time. One may take hundreds of ms to build, and a write needs a dozen
    * iterations of the event loop. With a reply in each, writes would time out, and the replica would fall behind.
    */
   #grantReply(): void {
     const clock = this.#clock
     const startMs = clock.now()
-    if (this.#isResting || !this.#grantNext(this.#replies)) return
+    const account = this.#isResting ? null : this.#grantNext(this.#replies)
+    if (account === null) return
     this.#isResting = true
     const resume = () => {
       this.#isResting = false
       this.#grantReply()
     }
-    // This follows the turn in which the reply is built.
-    clock.soon(() => {
+    let iterations = 0
+    const restWhenBuilt = () => {
+      if (account.bytes >= this.maxReplyBytes && ++iterations < BUILD_ITERATIONS) return clock.soon(restWhenBuilt)
       const tookMs = clock.now() - startMs
       if (tookMs < MIN_REST_MS) resume()
-      else clock.after(Math.min(tookMs, MAX_REST_MS), resume)
-    })
+      else clock.after(Math.min(2 * tookMs, MAX_REST_MS), resume)
+    }
+    clock.soon(restWhenBuilt)
   }
 
   /** The holder whose reservation can be granted next. One that overdraws goes first: the others wait for it. */

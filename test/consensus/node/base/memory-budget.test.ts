@@ -41,7 +41,7 @@ test('reservations wait in order of arrival, and a later one that would fit does
   assert.equal([budget.metrics.budgetWaits, budget.metrics.budgetWaiting], [2, 0])
 })
 
-test('waiting replies that take long to build leave half of the time to other work', async () => {
+test('waiting replies that take long to build leave two thirds of the time to other work', async () => {
   const time = new VirtualTime()
   let busyUntilMs = 0
   const now = () => Math.max(time.now, busyUntilMs)
@@ -53,15 +53,17 @@ test('waiting replies that take long to build leave half of the time to other wo
   const startsMs: number[] = []
   for (const buildMs of [200, 1, 1, 2000, 1]) {
     const holder = budget.open()
-    holder.reserveReply(() => {
+    const build = () => {
       startsMs.push(now())
       busyUntilMs = now() + buildMs
       holder.close()
-    })
+    }
+    // After a long command, a replica starts no other for two iterations.
+    holder.reserveReply(() => clock.soon(() => clock.soon(() => clock.soon(build))))
   }
   full.close()
   await time.run(10_000)
-  assert.equal(startsMs, [0, 400, 401, 402, 2902])
+  assert.equal(startsMs, [0, 600, 601, 602, 3602])
 })
 
 test('half-read requests complete one after another, and none is disconnected', async () => {
