@@ -12,16 +12,22 @@ const { dependencies } = require('../package.json')
 /** When loaded with `require`, lmdb does not find its binary under a path that contains `#` or `%`. */
 const IMPORTED = ['lmdb']
 
+/** Since Node.js 22, an `import` of this module runs its getters, which load undici: a sixth of the startup time. */
+const HTTP = 'node:http'
+const HTTP_GETTERS = ['WebSocket', 'CloseEvent', 'MessageEvent']
+
 export const requiredPackages = {
   name: 'required packages',
   setup({ onResolve, onLoad }) {
     onResolve({ filter: /^[^./]/ }, ({ path, kind }) => {
       if (kind === 'entry-point') return null
-      const isRequired = kind === 'import-statement' && path in dependencies && !IMPORTED.includes(path)
+      const isCommonJs = path === HTTP || (path in dependencies && !IMPORTED.includes(path))
+      const isRequired = kind === 'import-statement' && isCommonJs
       return isRequired ? { path, namespace: 'required' } : { path, external: true }
     })
     onLoad({ filter: /./, namespace: 'required' }, ({ path }) => {
-      const names = Object.keys(require(path)).filter((name) => name !== 'default')
+      const omitted = path === HTTP ? HTTP_GETTERS : ['default']
+      const names = Object.keys(require(path)).filter((name) => !omitted.includes(name))
       const load = `import { createRequire } from 'node:module'; const all = createRequire(import.meta.url)('${path}')`
       return { contents: `${load}; export default all; export const { ${names} } = all` }
     })

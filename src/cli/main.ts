@@ -19,12 +19,6 @@ const EXIT_BEFORE_START = new Map([
 /** Error codes for exhausted resources: file descriptors (per process or system-wide) and memory. */
 const SCARCE = new Set(['EMFILE', 'ENFILE', 'ENOMEM'])
 
-// Node.js 22 and newer load a WebAssembly module together with `node:http`. Without enough memory for it, they reject a
-// promise that cannot be handled. This program does not need that module, and reports failures of its own modules.
-process.on('unhandledRejection', (error) => {
-  if (!(error instanceof RangeError && error.message.startsWith('WebAssembly.'))) throw error
-})
-
 const [, , name = ''] = process.argv
 const exitBeforeStart = EXIT_BEFORE_START.get(name)
 if (exitBeforeStart !== undefined) catchSignals(exitBeforeStart, name === 'replica')
