@@ -2,10 +2,13 @@ import { suite } from 'uvu'
 import { type ChosenServer, chooseServer } from '../../src/consensus/transport/server.ts'
 import { canRun, isAvailable } from './requirements.ts'
 
+/** Set by the stage of the gate that repeats tests only to cover uWebSockets.js. */
+const isOnlyUws = process.env.EPAXOS_ONLY_UWS === '1' && isAvailable('uWebSockets.js')
+
 /** The servers that run here: node everywhere, and uws if its binary loads. */
 const available: readonly ChosenServer[] = [
   ...(isAvailable('uWebSockets.js') ? [await chooseServer('uws')] : []),
-  await chooseServer('node'),
+  ...(isOnlyUws ? [] : [await chooseServer('node')]),
 ]
 
 /** Returns the servers on which a test or suite is to run. If uWebSockets.js does not load, it reports a skip. */

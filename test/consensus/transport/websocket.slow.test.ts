@@ -1,5 +1,5 @@
 import { Credentials } from '../../../src/consensus/tls/credentials.ts'
-import { type ChosenServer, secureServer } from '../../../src/consensus/transport/server.ts'
+import type { ChosenServer } from '../../../src/consensus/transport/server.ts'
 import { WebSocketTransport } from '../../../src/consensus/transport/websocket.ts'
 import { TestCa } from '../../support/clusters/certificates.ts'
 import { memberAddress } from '../../support/clusters/members.ts'
@@ -9,12 +9,13 @@ import { until } from '../../support/until.ts'
 import { complianceSuite } from './compliance.ts'
 import { ADDRESS_COUNT, type Fabric } from './fabric.ts'
 
-for (const server of serversFor('WebSocket')) complianceSuite(`WebSocket (${server.kind})`, () => fabric(server))
-
-const server = await secureServer()
 const hosts = Array.from({ length: ADDRESS_COUNT }, (_, id) => memberAddress(id).replace(/:.*/, ''))
 const tls = await Credentials.open(await (await TestCa.make()).sign(['127.0.0.1', ...hosts]), '127.0.0.1')
-complianceSuite('WebSocket with TLS', () => fabric(server, tls))
+
+for (const server of serversFor('WebSocket')) {
+  complianceSuite(`WebSocket (${server.kind})`, () => fabric(server))
+  if (server.kind === 'node') complianceSuite('WebSocket with TLS', () => fabric(server, tls))
+}
 
 async function fabric(server: ChosenServer, tls: Credentials | null = null): Promise<Fabric> {
   const ports = await freePorts(ADDRESS_COUNT)
