@@ -203,6 +203,24 @@ test('a slow link gets no more batches than its part of the share, stays open, a
   await converged(world)
 })
 
+test('a member behind a full link fetches large batches from a third one, in order, and keeps up', async () => {
+  const bytesPerMs = (from: number, to: number) => (from === 0 && to === 2 ? 400 : Number.POSITIVE_INFINITY)
+  const options = { shares: SHARES, backlogLimitBytes: NO_ROLLOVER, longFactor: Number.POSITIVE_INFINITY }
+  const world = await bootstrapped(3, { ...options, network: { bytesPerMs } })
+  const [zero, , two] = world.replicas as [Replica, Replica, Replica]
+  const committed = (replica: Replica) => memberOf(replica).core.committed[0] as number
+  const { peak, done } = await peakOf(
+    world,
+    200,
+    25,
+    () => write(zero, 40_000),
+    () => committed(zero) - committed(two),
+  )
+  assert.ok(peak <= 30, `it lags by ${peak} instances`)
+  assert.is(done, 200)
+  await converged(world)
+})
+
 test('a learner receives more batches than the share holds', async () => {
   const bytesPerMs = (from: number, to: number) => (from === 3 || to === 3 ? 300 : Number.POSITIVE_INFINITY)
   const world = await bootstrapped(3, { shares: SHARES, backlogLimitBytes: NO_ROLLOVER, network: { bytesPerMs } })

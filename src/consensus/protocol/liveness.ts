@@ -7,7 +7,7 @@ import {
   renewAllowances,
   respondTruncated,
 } from './allowance.ts'
-import { requested, sendCommit } from './commit.ts'
+import { askFor, requested, sendCommit } from './commit.ts'
 import type { Context } from './context.ts'
 import type { Instance, Row } from './instance.ts'
 import { type Ask, MessageType, type Nack, type TryRecover } from './messages.ts'
@@ -27,6 +27,9 @@ const ASK_COUNT = 256
 /** The maximum bytes of batches in the response to one Ask. The next Ask continues where it ended. */
 const ASK_RESPONSE_BYTES = 1 << 20
 
+/** Missing large batches are requested for this many of the first open slots of a row, one in each check. */
+const FETCH_WINDOW = 8
+
 /**
  * The number of tries before escalating: from TryRecover to recovering locally, or from resending to a higher ballot.
  */
@@ -41,16 +44,40 @@ export function checkOpenInstances(context: Context): void {
   for (const row of context.rows) {
     askForMissing(context, row)
     let seen = 0
+    let mayFetch = context.openBatches?.isFull(row.row) !== true
     for (let slot = row.committedPrefix + 1; slot <= row.highest && seen < OPEN_PER_ROW; slot++) {
       if (row.isCommitted(slot)) continue
       // An own slot that an instance depends on counts as used, even if this replica never proposed it.
       const instance = context.open(row.row, slot)
       seen++
       if (instance.noticedMs === 0) instance.noticedMs = context.nowMs
-      if (instance.dueMs === 0) postpone(context, instance)
+      const source = sourceOfLarge(context, instance)
+      if (source !== null && mayFetch && seen <= FETCH_WINDOW) mayFetch = !fetchLarge(context, instance, source)
+      // Only the first of these is also retried, in case its source fails. Retries of all would starve it.
+      if (source !== null && seen > 1) instance.dueMs = 0
+      else if (instance.dueMs === 0) postpone(context, instance)
       else if (context.nowMs >= instance.dueMs) retry(context, instance)
     }
   }
+}
+
+/**
+ * Returns a peer that has committed an instance whose large batch is missing here; otherwise null. The link of its
+ * author is the last choice, because new proposals compete for it.
+ */
+function sourceOfLarge({ peers }: Context, { row, slot, known, earlyFootprint }: Instance): Peer | null {
+  if (known || earlyFootprint === null) return null
+  const sources = peers.others.filter(({ alive, committed }) => alive && (committed[row] as number) >= slot)
+  return sources.find(({ id }) => id !== row) ?? sources[0] ?? null
+}
+
+/** Requests a large batch, unless it may be on its way. Returns whether it did. */
+function fetchLarge(context: Context, instance: Instance, source: Peer): boolean {
+  const { nowMs, peers, timing } = context
+  if (peers.isTransferring(instance.row, instance.slot)) instance.askedMs = nowMs
+  if (nowMs < Math.max(instance.askedMs, instance.noticedMs) + timing.retryMs + source.roundTripMs) return false
+  askFor(context, instance, source.id)
+  return true
 }
 
 /**
@@ -228,8 +255,10 @@ function askForMissing(context: Context, row: Row): void {
     return
   }
   const committed = context.peers.of(peer).committed[row.row] as number
-  // Another member would send a second copy of a batch that is on its way.
-  const waits = row.askDueMs === 0 || context.peers.isTransferring(row.row, row.committedPrefix + 1)
+  // A large batch that is on its way, or that `fetchLarge` requests, would be sent twice.
+  const first = row.find(row.committedPrefix + 1)
+  const isFetched = first !== undefined && first.tries === 0 && sourceOfLarge(context, first) !== null
+  const waits = row.askDueMs === 0 || isFetched || context.peers.isTransferring(row.row, row.committedPrefix + 1)
   if (waits) row.askDueMs = context.nowMs + context.timing.askMs
   else if (progressed || due) askForNext(context, row, peer, committed)
 }

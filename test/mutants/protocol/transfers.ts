@@ -29,7 +29,7 @@ export const TRANSFERS: readonly Mutant[] = [
   ),
   mutant('transfer: a batch on its way is requested from a third member', {
     file: LIVENESS_FILE,
-    from: 'context.peers.isTransferring(row.row, row.committedPrefix + 1)',
+    from: 'isFetched || context.peers.isTransferring(row.row, row.committedPrefix + 1)',
     to: 'false',
   }),
   mutant('transfer: an instance is recovered while its batch is on its way', {

@@ -20,6 +20,8 @@ export interface QuietOverrides extends Partial<ChangeOptions> {
   /** The rate of background checkpoints. A low rate simulates a large state. */
   readonly bytesPerMs?: number
   readonly shares?: Options['shares']
+  /** See `CheckpointLimits.longFactor`. */
+  readonly longFactor?: number
 }
 
 /**
@@ -27,7 +29,7 @@ export interface QuietOverrides extends Partial<ChangeOptions> {
  */
 export function quietOptions(replicas: number, quiet: QuietOverrides = {}): Options {
   const { requestTimeoutMs = 2000, sessionTtlMs = SESSION_TTL_MS, bytesPerMs = 250 } = quiet
-  const { upgradeAfterMs = UPGRADE_AFTER_MS, never = -1, shares, ...changes } = quiet
+  const { upgradeAfterMs = UPGRADE_AFTER_MS, never = -1, shares, longFactor = 4, ...changes } = quiet
   const ids = Array.from({ length: replicas }, (_, id) => id)
   return {
     seed: 1,
@@ -82,7 +84,7 @@ export function quietOptions(replicas: number, quiet: QuietOverrides = {}): Opti
       sliceBytes: 1000,
       sliceMs: 3,
       retainedBytes: 1 << 20,
-      longFactor: 4,
+      longFactor,
       bytesPerMs,
     },
     space: { nearlyFullBytes: 50_000, fullBytes: 20_000 },

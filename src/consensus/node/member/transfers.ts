@@ -2,11 +2,11 @@ import { encodeMessage } from '../../codec/core.ts'
 import { sealedFrames } from '../../codec/frame.ts'
 import { MAX_EARLY_FOOTPRINT_WORDS, MAX_TRANSFERS } from '../../codec/primitives/limits.ts'
 import type { InstanceId } from '../../engine/engine.ts'
-import type { Footprint } from '../../engine/footprint.ts'
 import type { Core } from '../../protocol/core.ts'
 import type { MemberInfo, Membership } from '../../protocol/membership.ts'
 import {
   type Batch,
+  type BatchFootprint,
   type BatchMissing,
   batchBytes,
   CommandKind,
@@ -30,7 +30,7 @@ type BatchMessage = Extract<InstanceMessage, { readonly batch: Batch | null }>
 export interface TransfersOptions {
   readonly transport: Pick<MemberTransport, 'sendBulk' | 'bulkInFlight'>
   readonly members: Membership
-  readonly core: Pick<Core, 'nowMs' | 'find' | 'isTruncated' | 'openBatch' | 'receive' | 'peers'>
+  readonly core: Pick<Core, 'nowMs' | 'find' | 'isTruncated' | 'openBatch' | 'receive' | 'learnFootprint' | 'peers'>
   /** A batch above this size is large. */
   readonly largeBytes: number
   readonly sendOnMain: (row: number, message: TransferMessage) => void
@@ -45,7 +45,7 @@ interface Transfer extends InstanceId {
   readonly batchEnd: number
   end: number
   /** The footprint, until it has been sent ahead; null if it is too large for that. */
-  footprint: Footprint | null
+  footprint: BatchFootprint | null
 }
 
 /** The state of the link to one peer. */
@@ -95,7 +95,7 @@ export class Transfers {
     const transfer = peer.byInstance.get(keyOf(message))
     // The author of a batch has it, unless it crashed before its record was durable.
     if (isLarge && !(transfer?.isHeld ?? to === message.row)) {
-      if (this.bytesInFlight(to) > Math.max(roomBytes(to), 0)) this.omitted++
+      if (this.bytesInFlight(to) > Math.max(roomBytes(to), 0)) this.#omit(to, message as BatchMessage)
       else this.#start(to, message as BatchMessage)
       return null
     }
@@ -177,18 +177,19 @@ export class Transfers {
     return [...awaited.values()].slice(0, MAX_TRANSFERS)
   }
 
+  #omit(to: number, message: BatchMessage): void {
+    this.omitted++
+    const early = earlyFootprintOf(message)
+    if (early !== null) this.#options.sendOnMain(to, early)
+  }
+
   #start(to: number, message: BatchMessage): void {
     const transfer = this.#remember(to, message, true, this.#queue(this.#of(to), message))
-    const { footprint } = message.batch as Batch
-    // A view would retain the whole batch.
-    if (footprint.length <= MAX_EARLY_FOOTPRINT_WORDS) transfer.footprint = footprint.slice()
+    transfer.footprint = earlyFootprintOf(message)
   }
 
   #sendFootprint(to: number, transfer: Transfer): void {
-    const { row, slot, footprint } = transfer
-    const { members, sendOnMain } = this.#options
-    if (footprint !== null)
-      sendOnMain(to, { type: MessageType.batchFootprint, epoch: members.epoch, row, slot, footprint })
+    if (transfer.footprint !== null) this.#options.sendOnMain(to, transfer.footprint)
     transfer.footprint = null
   }
 
@@ -196,13 +197,16 @@ export class Transfers {
   #onLarge(from: number, message: BatchMessage): void {
     const isKnown = this.#of(from).byInstance.get(keyOf(message))?.isHeld ?? from === message.row
     if (!isKnown) this.#remember(from, message, true)
-    this.#reportIfMissing(from, message)
+    const early = this.#reportIfMissing(from, message) ? earlyFootprintOf(message) : null
+    if (early !== null) this.#options.core.learnFootprint(early)
   }
 
-  #reportIfMissing(to: number, { epoch, row, slot }: InstanceMessage): void {
+  /** Returns whether the batch is missing. */
+  #reportIfMissing(to: number, { epoch, row, slot }: InstanceMessage): boolean {
     const { core, sendOnMain } = this.#options
-    if (core.find(row, slot)?.known === true || this.#isDecided({ row, slot })) return
+    if (core.find(row, slot)?.known === true || this.#isDecided({ row, slot })) return false
     sendOnMain(to, { type: MessageType.batchMissing, epoch, row, slot })
+    return true
   }
 
   #remember(peer: number, { row, slot }: InstanceId, isHeld: boolean, end = 0): Transfer {
@@ -252,6 +256,12 @@ export class Transfers {
 
 function keyOf({ row, slot }: InstanceId): string {
   return `${row}.${slot}`
+}
+
+/** Returns null if the batch has too many keys. The footprint is copied, because a view would retain the batch. */
+function earlyFootprintOf({ epoch, row, slot, batch }: BatchMessage): BatchFootprint | null {
+  if (batch === null || batch.footprint.length > MAX_EARLY_FOOTPRINT_WORDS) return null
+  return { type: MessageType.batchFootprint, epoch, row, slot, footprint: batch.footprint.slice() }
 }
 
 function withoutBatch(message: BatchMessage): BatchMessage {
