@@ -189,11 +189,11 @@ export class Reads implements TurnPart {
       keys.clear()
       addFootprint(machine, bytes, reader.commandStart, reader.commandEnd, keys)
       if (!keys.isOneRead()) return false
-      // Stamping leaves `hashed` unchanged.
-      if (time !== null) addTime(machine, bytes, reader.commandStart, reader.commandEnd, time)
       this.#lanes[2 * reader.index] = hashed.lo
       this.#lanes[2 * reader.index + 1] = hashed.hi
       this.#namespaces[reader.index] = keys.namespace
+      // This comes last, because the state machine may overwrite `hashed`.
+      if (time !== null) addTime(machine, bytes, reader.commandStart, reader.commandEnd, time)
     }
     return true
   }

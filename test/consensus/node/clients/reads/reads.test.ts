@@ -2,6 +2,7 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import * as assert from 'uvu/assert'
 import { ErrorCode } from '../../../../../src/consensus/base/errors.ts'
+import { FootprintBuilder } from '../../../../../src/consensus/engine/footprint.ts'
 import { Budget, UNLIMITED } from '../../../../../src/consensus/execution/batch-execution.ts'
 import { encodeGroup } from '../../../../../src/consensus/execution/groups.ts'
 import type { StateMachine } from '../../../../../src/consensus/execution/machine.ts'
@@ -67,6 +68,19 @@ test('a group is served when all of its keys may be read, in whichever order', (
     }
     assert.equal(responses, [[Status.applied, Status.applied]])
   }
+})
+
+test('a read waits for its own key, although the machine hashes another one while it stamps', () => {
+  const hashOfRead = (stamp: () => void) => {
+    const opened = openReads(Object.defineProperty(new KeyValueMachine(), 'timestamps', { value: { stamp } }))
+    opened.submit(['a'], () => {})
+    opened.reads.turn()
+    return opened.asked.map(({ lo, hi }) => [lo, hi])
+  }
+  assert.equal(
+    hashOfRead(() => new FootprintBuilder().read('b')),
+    hashOfRead(() => {}),
+  )
 })
 
 test('served groups are released, although there are always more to serve', async () => {
