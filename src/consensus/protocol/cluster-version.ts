@@ -8,11 +8,8 @@ export const FORMAT_VERSION = 12
 /** The oldest format version in which this binary can be a member. */
 export const OLDEST_MEMBER_FORMAT = 12
 
-/**
- * The published release that introduced each format. From that release on, the format's bytes and its commands'
- * behavior are frozen. Nothing has been published yet.
- */
-export const RELEASES: Readonly<Record<number, string>> = {}
+/** The release that introduced each format. These formats are frozen: their bytes, and what their commands do. */
+export const RELEASES: Readonly<Record<number, string>> = { 12: '0.2.0' }
 
 /**
  * The formats that the members of an epoch write and the commands that they execute. It is the same for all of them,

@@ -32,7 +32,7 @@ export function assertSameForClients(found: string, known: Readonly<Record<numbe
 function assertSame(found: string, known: string | undefined, changed: string, version: string): void {
   const todo = `${changed}.
 Programs with this change and those without it cannot work together: they would misread each other, or get other states.
-docs/internals/formats.md says whether the change may keep ${version}, or needs the next version.
+Once ${version} is part of a release, the change needs the next version: see docs/internals/formats.md.
 The new digest is ${found}.`
   assert.is(found, known, todo)
 }
