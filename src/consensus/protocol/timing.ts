@@ -37,5 +37,8 @@ export const DEFAULT_TIMING: Timing = {
   askMs: 100,
 }
 
-/** Peers wait this long for a large batch. Then they recover its instance, or request it from another member. */
+/**
+ * Peers wait this long for a large batch that is next on its link, unless that link has needed longer before. Then they
+ * recover its instance, or request it from another member.
+ */
 export const MAX_TRANSFER_MS = 30_000

@@ -57,6 +57,11 @@ class PeerTransfers {
   frameBytes = 0
   /** The size of all frames so far, including those of this turn. */
   offset = 0
+  /** The offset up to which frames have arrived, and since when the next one has been on its way, in ms. */
+  arrived = 0
+  headSinceMs = 0
+  /** How long a frame is announced at the head of the queue. It grows until the frames of a slow link fit into it. */
+  maxWaitMs = MAX_TRANSFER_MS
 }
 
 /**
@@ -159,7 +164,9 @@ export class Transfers {
   announce(to: number): InstanceId[] {
     const { core } = this.#options
     const awaited = new Map<string, InstanceId>()
-    for (const [receiver, { byInstance }] of this.#peers.entries()) {
+    for (const [receiver, peer] of this.#peers.entries()) {
+      const { byInstance } = peer
+      if (peer.arrived < peer.offset) this.#noteArrivals(receiver)
       const { committed, alive } = core.peers.of(receiver)
       for (const [key, transfer] of byInstance) {
         const { row, slot, end, startMs } = transfer
@@ -171,10 +178,21 @@ export class Transfers {
         if (receiver === to) this.#sendFootprint(to, transfer)
         // Members that all send a batch to a silent recoverer would otherwise wait for each other.
         const isAwaited = receiver === to || (alive && !this.#isDecided(transfer))
-        if (isAwaited && core.nowMs < startMs + MAX_TRANSFER_MS) awaited.set(key, { row, slot })
+        const isOverdue = core.nowMs >= Math.max(startMs, peer.headSinceMs) + peer.maxWaitMs
+        if (isAwaited && !isOverdue) awaited.set(key, { row, slot })
       }
     }
     return [...awaited.values()].slice(0, MAX_TRANSFERS)
+  }
+
+  #noteArrivals(to: number): void {
+    const peer = this.#of(to)
+    const { nowMs } = this.#options.core
+    const arrived = peer.offset - this.bytesInFlight(to)
+    if (arrived <= peer.arrived) return
+    if (nowMs >= peer.headSinceMs + peer.maxWaitMs) peer.maxWaitMs *= 2
+    peer.arrived = arrived
+    peer.headSinceMs = nowMs
   }
 
   #omit(to: number, message: BatchMessage): void {
@@ -226,6 +244,7 @@ export class Transfers {
       this.#last = { message, frame }
     }
     const { frame } = this.#last
+    if (peer.arrived === peer.offset) peer.headSinceMs = this.#options.core.nowMs
     peer.frames.push(frame)
     peer.frameBytes += frame.length
     peer.offset += frame.length

@@ -115,6 +115,32 @@ test('a transfer is announced to all while its instance is open, for a limited t
   assert.equal(main, [{ type: MessageType.batchFootprint, ...about, footprint: large.footprint }])
 })
 
+test('the limit of a transfer starts when it is next on its link', () => {
+  const { send, transfers, core, inFlight } = memberAt(0)
+  send(1, preAccept)
+  const frameBytes = inFlight[1] as number
+  send(1, { ...preAccept, slot: 2 })
+  const announcedAfter = (ms: number) => {
+    core.advance(core.nowMs + ms)
+    return transfers.announce(1).map(({ slot }) => slot)
+  }
+  inFlight[1] = frameBytes
+  assert.equal([MAX_TRANSFER_MS - 1, MAX_TRANSFER_MS - 1, 1].map(announcedAfter), [[2], [2], []])
+})
+
+test('the limit doubles on a link that has exceeded it, so that a batch gets through any link in the end', () => {
+  const { send, transfers, core, inFlight } = memberAt(0)
+  const isAnnouncedUntilArrival = (slot: number) => {
+    send(1, { ...preAccept, slot })
+    core.advance(core.nowMs + 3 * MAX_TRANSFER_MS)
+    const isAnnounced = transfers.announce(1).length > 0
+    inFlight.fill(0)
+    transfers.announce(1)
+    return isAnnounced
+  }
+  assert.equal([1, 2, 3].map(isAnnouncedUntilArrival), [false, false, true])
+})
+
 test('a transfer to a silent member does not keep the others from recovering its instance', () => {
   const { send, transfers, core } = memberAt(0)
   send(1, preAccept)
