@@ -3,7 +3,7 @@ import { decodeFrame, encodeMessage, encodeRecords } from '../../codec/core.ts'
 import { sealedFrames, unsealed } from '../../codec/frame.ts'
 import type { DropReason, Effects } from '../../protocol/effects.ts'
 import { type MemberInfo, type Membership, rowOf } from '../../protocol/membership.ts'
-import { type AnyMessage, hasBatch, isInstanceMessage } from '../../protocol/messages.ts'
+import { type AnyMessage, hasBatch, isInstanceMessage, MessageType } from '../../protocol/messages.ts'
 import { addVote, type Votes } from '../../protocol/quorums.ts'
 import type { MemberRecord } from '../../protocol/records.ts'
 import type { Journal } from '../../storage/journal.ts'
@@ -134,8 +134,8 @@ export class PeerFrames {
 
   /**
    * Adds messages to the frames of this turn. Encodes each message once, however many receivers it has. A peer whose
-   * link is full gets no batches, and requests them later. Its other messages are still sent, so they could keep the
-   * link full forever: a batch always passes if no other one is queued.
+   * link is full gets no batches or footprints, and requests them later. Its other messages are still sent, so they
+   * could keep the link full forever: a batch always passes if no other one is queued.
    */
   add(messages: readonly { readonly to: number; readonly message: AnyMessage }[]): void {
     let last: AnyMessage | null = null
@@ -143,6 +143,7 @@ export class PeerFrames {
     for (const { to, message: given } of messages) {
       const message = isInstanceMessage(given) ? this.#options.transfers.route(to, given, this.#bulkRoomBytes) : given
       if (message === null) continue
+      if (message.type === MessageType.batchFootprint && this.unsentBytes(to) > this.#mainRoomBytes(to)) continue
       const isBatch = hasBatch(message)
       const bytesSinceBatch = this.#bytesSinceBatch[to] as number
       if (isBatch && this.unsentBytes(to) > Math.max(this.#mainRoomBytes(to), bytesSinceBatch)) {

@@ -115,6 +115,22 @@ test('a full link gets a batch only if no other batch is queued, however long sm
   assert.is(frames.omitted, 1)
 })
 
+test('the footprints of batches that a full link omits do not fill it further', () => {
+  const frames = new PeerFrames({
+    members: members(3),
+    behindBytes: 1000,
+    drops: { add: () => assert.unreachable() },
+    transfers,
+    transport: { send: () => true, buffered: () => 0 },
+    linkBytes: () => 10_000,
+  })
+  const footprint = new Uint32Array(250)
+  for (let slot = 1; slot <= 100; slot++) {
+    frames.add([{ to: 1, message: { type: MessageType.batchFootprint, epoch: 1, row: 0, slot, footprint } }])
+  }
+  assert.is(Math.floor(frames.unsentBytes(1) / 1000), 10)
+})
+
 test('a frame of another epoch is counted and not handled, and a corrupt one is rejected', () => {
   const drops: string[] = []
   const transport = { send: () => true, buffered: () => 0 }
