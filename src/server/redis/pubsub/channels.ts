@@ -15,6 +15,8 @@ export type SubscriptionKind = (typeof KINDS)[number]
  * to clients that may read its key.
  */
 export const KEYSPACE_PREFIX = '__key'
+/** The channels and patterns with that prefix that are meant only for notifications, and not for `PUBLISH`. */
+const ONLY_KEYSPACE = /^__key(space|event|\*)(@|__:)/
 /** The channel on which Sentinels announce a new master. */
 export const SWITCHED = '+switch-master'
 
@@ -135,8 +137,8 @@ export class Channels {
     let count = 0
     for (const kind of KINDS) {
       for (const [name, sessions] of this.#listeners[kind]) {
-        const isKeyspace = name.startsWith(KEYSPACE_PREFIX)
-        if (source === 'keyspace' ? isKeyspace : !isKeyspace && name !== SWITCHED) count += this.#disconnect(sessions)
+        const isPublished = kind === 'shardChannels' || (name !== SWITCHED && !ONLY_KEYSPACE.test(name))
+        if (source === 'published' ? isPublished : name.startsWith(KEYSPACE_PREFIX)) count += this.#disconnect(sessions)
       }
     }
     return count
