@@ -1,4 +1,5 @@
 import type { Runtime } from '../consensus/base/runtime.ts'
+import type { SpareTime } from '../consensus/node/base/spare-time.ts'
 import { accepts } from '../consensus/system/accepts.ts'
 
 /** After running pipelined requests for this long, a port leaves the others to the next iteration of the event loop. */
@@ -10,6 +11,7 @@ const SLICE_MS = 10
  */
 export class PipelineTurns {
   readonly #runtime: Pick<Runtime, 'now' | 'soon'>
+  readonly #spareTime: Pick<SpareTime, 'run'>
   readonly #waiting = new Set<() => void>()
   /** The time that connections have taken without waiting, since the last slice. */
   #spentMs = 0
@@ -18,8 +20,9 @@ export class PipelineTurns {
   /** The number of accepted connections when the slice was scheduled. */
   #accepted = 0
 
-  constructor(runtime: Pick<Runtime, 'now' | 'soon'>) {
+  constructor(runtime: Pick<Runtime, 'now' | 'soon'>, spareTime: Pick<SpareTime, 'run'>) {
     this.#runtime = runtime
+    this.#spareTime = spareTime
   }
 
   /** Whether a connection may run its pipeline now. It must then {@link spend} the time. */
@@ -42,7 +45,7 @@ export class PipelineTurns {
     if (this.#isScheduled) return
     this.#isScheduled = true
     this.#accepted = accepts.count
-    this.#runtime.soon(() => this.#runSlice())
+    this.#runtime.soon(() => this.#spareTime.run(() => this.#runSlice()))
   }
 
   #runSlice(): void {

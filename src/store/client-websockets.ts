@@ -280,6 +280,8 @@ export class ClientWebSockets {
     const passed = this.#passed
     if (passed === null) return this.#handle(connection, bytes)
     if (bytes.length <= SMALL_MESSAGE_BYTES && connection.deferred.length === 0 && !passed.has(connection)) {
+      // The deferred messages may wait for many iterations, and a small client passes once in each.
+      if (passed.size === 0) this.#runtime.soon(() => passed.clear())
       passed.add(connection)
       return this.#handle(connection, bytes)
     }
@@ -318,7 +320,7 @@ export class ClientWebSockets {
     this.#inputMs += this.#runtime.now() - startMs
     if (this.#inputMs < INPUT_MS || this.#passed !== null) return
     this.#passed = new Set()
-    this.#runtime.soon(this.#handleDeferred)
+    this.#runtime.soon(() => this.#replica.budget.spareTime.run(this.#handleDeferred))
   }
 
   #onClientMessage(connection: ClientConnection, message: FromClient): void {

@@ -85,6 +85,21 @@ test('a crowd gets 10 ms of each iteration, in turns and in order, and a small c
     assert.equal([port.due.length, port.paused.size], [0, 0])
   }))
 
+test('while a crowd waits for spare time, a small client passes in each iteration', () =>
+  withPort((port, { budget }) => {
+    const waiting: (() => void)[] = []
+    budget.spareTime.run = (action) => void waiting.push(action)
+    port.requestMs = 5
+    const [crowd, small] = [port.connect('a'), port.connect('s')]
+    crowd(4, 1000)
+    const iterations = Array.from({ length: 3 }, () => {
+      small(1, 1)
+      return port.iteration()
+    })
+    for (const action of waiting.splice(0)) action()
+    assert.equal([...iterations, port.iteration()], ['a1 a2 s1', 's1', 's1', 'a3 a4'])
+  }))
+
 test('for two seconds after a refusal as busy, no client has more than its share of the requests in flight', () =>
   withPort((port) => {
     const [a, b] = [port.connect('a'), port.connect('b')]

@@ -148,7 +148,7 @@ class ClientPort {
   readonly #webSockets: ClientWebSockets
   readonly #acceptor = new WsAcceptor(CLIENT_SOCKET_OPTIONS, (connection) => this.#unauthenticated.delete(connection))
   readonly #routes: Routes
-  readonly #turns = new PipelineTurns(systemRuntime)
+  readonly #turns: PipelineTurns
   readonly #server: Server | TlsServer
   #endHandshakes = () => {}
   readonly #connections = new Map<Socket, HttpConnection>()
@@ -167,6 +167,7 @@ class ClientPort {
     const logger = guardedLogger(options.logger)
     this.#options = options
     this.replica = replica
+    this.#turns = new PipelineTurns(systemRuntime, replica.budget.spareTime)
     this.logger = logger
     this.isPrepared = isPrepared
     this.accounts = new Accounts(replica, secret, logger)

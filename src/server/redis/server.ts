@@ -151,7 +151,7 @@ export class RedisPort implements Port, RedisServer {
     const logger = guardedLogger(options.logger)
     this.replica = replica
     this.runtime = runtime
-    this.#turns = new PipelineTurns(runtime)
+    this.#turns = new PipelineTurns(runtime, replica.budget.spareTime)
     this.sinceMs = runtime.now()
     this.channels = new Channels(runtime, replica.budget, () => this.#flush())
     this.listeners = new Subscribers(replica, runtime)

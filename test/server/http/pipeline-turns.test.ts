@@ -20,12 +20,13 @@ test('a pipeline that is refused at once does not run in one iteration of the ev
     if (served++ === 0) setImmediate(() => (servedInFirstIteration = served))
     reply.refuse(ErrorCode.busy, 'refused')
   }
+  const { budget } = new FakeRequests(0)
   let connection: HttpConnection | undefined
   const server = createServer((request, response) => {
     connection ??= new HttpConnection(
       request.socket,
-      new FakeRequests(0).budget,
-      new PipelineTurns(systemRuntime),
+      budget,
+      new PipelineTurns(systemRuntime, budget.spareTime),
       refuse,
     )
     connection.take(new HttpReply(request, response, connection, false))

@@ -6,11 +6,8 @@ import { FakeRequests } from '../../support/clusters/fake-requests.ts'
 
 /** Wraps a request to a plain server of Node, for tests of how responses are sent. */
 export function replyOf(request: IncomingMessage, response: ServerResponse): HttpReply {
-  const connection = new HttpConnection(
-    request.socket,
-    new FakeRequests(0).budget,
-    new PipelineTurns(systemRuntime),
-    () => {},
-  )
+  const { budget } = new FakeRequests(0)
+  const turns = new PipelineTurns(systemRuntime, budget.spareTime)
+  const connection = new HttpConnection(request.socket, budget, turns, () => {})
   return new HttpReply(request, response, connection, false)
 }

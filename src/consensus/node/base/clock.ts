@@ -13,6 +13,8 @@ export interface Clock {
   cpu(): number
   /** The number of connections that the event loop has accepted. Absent without a real network. */
   accepted?(): number
+  /** The time that the event loop has spent waiting for I/O and timers, in ms. Absent on virtual time. */
+  idle?(): number
   /** Runs `action` after the event loop has processed pending I/O. */
   soon(action: () => void): void
   after(ms: number, action: () => void): void
@@ -31,6 +33,8 @@ export const realClock: Clock = {
     return (user + system) / 1000
   },
   accepted: () => accepts.count,
+  // A runtime that does not measure this counts as never idle.
+  idle: () => (performance as { nodeTiming?: { idleTime: number } }).nodeTiming?.idleTime ?? 0,
   soon: setImmediate,
   after: (ms, action) => {
     // A deadline may have passed already, and Node.js 24 prints a warning for a negative delay.

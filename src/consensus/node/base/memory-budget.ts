@@ -2,6 +2,7 @@
 import { COMMAND_LIMITS, type CommandLimits } from '../../execution/allowance.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { Clock } from './clock.ts'
+import { SpareTime } from './spare-time.ts'
 
 /** The memory of an idle connection: its socket, its streams and the objects of its port. */
 export const CONNECTION_BYTES = 8 << 10
@@ -39,7 +40,7 @@ export interface MemoryBudgetOptions {
   readonly commandLimits?: Pick<CommandLimits, 'maxReplyBytes'>
   /** A holder may wait this long for the replica, so it counts as stalled only after that. */
   readonly requestTimeoutMs: number
-  readonly clock: Pick<Clock, 'now' | 'soon' | 'after'>
+  readonly clock: Pick<Clock, 'now' | 'idle' | 'soon' | 'after'>
 }
 
 /** What one connection, or one part of the replica, holds of the budget. After {@link close}, calls have no effect. */
@@ -160,6 +161,8 @@ class Queue {
  * Execution never waits for the budget. If a reservation waits and nothing progresses, the largest holder is dropped.
  */
 export class MemoryBudget {
+  /** The time for the bulk work of all clients. While it is scarce, large replies take turns as if memory were. */
+  readonly spareTime: SpareTime
   readonly limitBytes: number
   readonly maxReplyBytes: number
   /** A reply of up to this size needs no reservation. */
@@ -209,6 +212,7 @@ export class MemoryBudget {
   constructor(options: MemoryBudgetOptions) {
     const { clientBudgetBytes = 1 << 30, commandLimits: { maxReplyBytes } = COMMAND_LIMITS, requestTimeoutMs } = options
     this.#clock = options.clock
+    this.spareTime = new SpareTime(options.clock)
     this.smallBytes = options.smallBytes ?? SMALL_BYTES
     this.maxReplyBytes = maxReplyBytes
     this.limitBytes = Math.max(clientBudgetBytes, 3 * maxReplyBytes)
@@ -233,7 +237,7 @@ export class MemoryBudget {
    * more than {@link smallBytes} needs {@link Holder.reserveReply}.
    */
   get hasReplyRoom(): boolean {
-    return this.#replies.accounts.size === 0 && this.#fitsReply
+    return this.#replies.accounts.size === 0 && this.#fitsReply && !this.spareTime.isScarce
   }
 
   /** Whether another connection fits. Idle connections must leave a part of the budget for requests. */
@@ -308,7 +312,8 @@ export class MemoryBudget {
   #reserve(account: Account, queue: Queue, bytes: number, onGranted: () => void): boolean {
     if (account.queue !== queue) this.#cancel(account)
     const isNext = (queue.first ?? account) === account || (queue === this.#large && this.#overdrawer === account)
-    if (isNext && this.#admit(account, queue, bytes)) return true
+    const takesTurns = queue === this.#replies && this.spareTime.isScarce
+    if (isNext && !takesTurns && this.#admit(account, queue, bytes)) return true
     account.wanted = bytes
     account.onGranted = onGranted
     if (account.queue !== null) return false
@@ -317,6 +322,7 @@ export class MemoryBudget {
     queue.accounts.add(account)
     this.#waiting++
     this.#waits++
+    if (takesTurns) this.#grantSoon()
     this.#checkLater()
     return false
   }
@@ -408,10 +414,11 @@ export class MemoryBudget {
     const account = this.#isResting ? null : this.#grantNext(this.#replies)
     if (account === null) return
     this.#isResting = true
-    const resume = () => {
-      this.#isResting = false
-      this.#grantReply()
-    }
+    const resume = () =>
+      this.spareTime.run(() => {
+        this.#isResting = false
+        this.#grantReply()
+      })
     let iterations = 0
     const restWhenBuilt = () => {
       if (account.bytes >= this.maxReplyBytes && ++iterations < BUILD_ITERATIONS) return clock.soon(restWhenBuilt)

@@ -73,6 +73,7 @@ export abstract class MemberParts implements LongCommandListener {
   readonly throttle: Throttle
   readonly shares: ClusterShares
   readonly backlogMemory: BacklogMemory
+  readonly memoryBudget: MemoryBudget
   /** Null if disk space is not monitored. */
   readonly space: SpaceWatch | null
   /**
@@ -160,6 +161,7 @@ export abstract class MemberParts implements LongCommandListener {
     })
     this.maxAllowances = new MaxAllowances(options.commandLimits)
     const memoryBudget = options.memoryBudget ?? new MemoryBudget(options)
+    this.memoryBudget = memoryBudget
     this.executor = new Executor({
       engine,
       machine,

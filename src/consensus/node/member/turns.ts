@@ -8,6 +8,7 @@ import type { TurnPart } from '../base/turn-part.ts'
 import { TURN_MS as BUDGET_MS, turnBudget } from '../checkpoints/slices.ts'
 import type { OwnedRead } from '../clients/reads/read-groups.ts'
 import { AcceptShare } from './accept-share.ts'
+import { CommitLag } from './commit-lag.ts'
 import type { EpochEnd } from './epoch-end.ts'
 import { LongCommands, WAS_BUSY } from './long-commands.ts'
 import type { MemberParts } from './member-parts.ts'
@@ -46,6 +47,7 @@ export class Turns {
   /** Servers that flush their responses after each turn. */
   readonly #servers = new Set<() => void>()
   readonly #accepts: AcceptShare
+  readonly #lag: CommitLag
   #armed = false
   #turning = false
   /** When the last turn ended, in ms, if it spent its budget; otherwise null. */
@@ -61,6 +63,7 @@ export class Turns {
     this.#epochEnd = epochEnd
     this.#parts = parts
     this.#accepts = new AcceptShare(clock)
+    this.#lag = new CommitLag(core)
     this.pace = new Pace({
       clock,
       core,
@@ -208,8 +211,11 @@ export class Turns {
 
   /** The protocol part of a turn: sends and executes. A suspended or frozen member skips it. */
   #takePart(nowMs: number): void {
-    const { core, executor, frames, reads } = this.#member
-    if (core.isCheckDue(nowMs)) core.linksBehind(frames.behind)
+    const { core, executor, frames, reads, memoryBudget } = this.#member
+    if (core.isCheckDue(nowMs)) {
+      core.linksBehind(frames.behind)
+      memoryBudget.spareTime.update(this.#lag.check(nowMs))
+    }
     core.tick(nowMs)
     // Without a disk to wait for, journaling releases effects at once: then there is more to take.
     do

@@ -70,4 +70,20 @@ test('two pipelines of expensive writes take turns', () =>
     { roundTripMs: LAN },
   ))
 
+test('the next expensive write waits for spare time, and a small one does not', () =>
+  withSites(
+    async (cluster) => {
+      const [site] = cluster.sites
+      chargeExpensiveWrites(cluster)
+      const waiting: (() => void)[] = []
+      site.runner.budget.spareTime.run = (action) => void waiting.push(action)
+      const replies = site.redis().pipeline(times(2, () => EXPENSIVE))
+      await cluster.sleep(500)
+      assert.is(await site.redis().call('INCRBY', 'n', 0), 1)
+      for (const action of waiting.splice(0)) action()
+      assert.equal(await replies, [1, 2])
+    },
+    { roundTripMs: LAN },
+  ))
+
 test.run()

@@ -44,6 +44,8 @@ export class Resends {
    * admitted before the next. They take turns in the order of {@link #stalled}.
    */
   #expensive: Entry | null = null
+  /** Whether the next expensive attempt waits for spare time. */
+  #isResting = false
 
   constructor(options: ResendsOptions) {
     this.#options = options
@@ -101,7 +103,7 @@ export class Resends {
     { growth, halt }: { readonly growth: number; readonly halt: Halt | undefined },
     nowMs: number,
   ): void {
-    if (entry === this.#expensive) this.#expensive = null
+    if (entry === this.#expensive) this.#endExpensive()
     const isFirst = entry.remainder === null
     entry.remainder ??= new Remainder(new Uint8Array(group))
     entry.stream ??= streamOfOne(entry, group.length)
@@ -177,7 +179,7 @@ export class Resends {
 
   #attempt(stream: OpenStream, entry: Entry): boolean {
     const remainder = entry.remainder as Remainder
-    if (remainder.isExpensive && this.#expensive !== null) return false
+    if (remainder.isExpensive && (this.#expensive !== null || this.#isResting)) return false
     const paid = Math.max(remainder.countWithin(stream.credit.bytes), stream.sent === 0 ? 1 : 0)
     // The commands behind a move must not spend what it is granted.
     const count = remainder.isMove ? Math.min(paid, 1) : paid
@@ -190,6 +192,14 @@ export class Resends {
     entry.deadlineMs = Math.max(entry.deadlineMs, stream.deadlineMs)
     if (count === remainder.count) stream.sent++
     return true
+  }
+
+  #endExpensive(): void {
+    this.#expensive = null
+    this.#isResting = true
+    this.#options.memoryBudget.spareTime.run(() => {
+      this.#isResting = false
+    })
   }
 
   /** Whether the command before the next one of a group has run, is abandoned, or is in the group before it. */
