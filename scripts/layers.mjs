@@ -113,7 +113,7 @@ const LAYERS = {
   client: [[...consensus('execution', 'codec', 'transport'), 'store'], ['ws']],
 
   server: [[]],
-  'server/pipeline-turns.ts': [['consensus/system']],
+  'server/pipeline-turns.ts': [['consensus/system', 'consensus/node/base']],
   'server/auth': [SERVER, NODE],
   'server/redis': [[...SERVER, 'consensus/system', 'store/scripting/lua', 'server/pipeline-turns.ts'], NODE],
   'server/redis/commands': [[...SERVER, 'store/scripting/lua', 'server/redis']],

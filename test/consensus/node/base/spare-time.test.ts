@@ -37,7 +37,7 @@ test('time is scarce only while the replica lags and is saturated', async () => 
   assert.not.ok(spareTime.isScarce, 'a member that has ended leaves no shortage behind')
 })
 
-test('pipelines get a slice each second while time is scarce, and continue when the replica has caught up', async () => {
+test('pipelines get a slice each second while time is scarce, and go on when the replica has caught up', async () => {
   const { time, clock, spareTime, pass } = setUp()
   const turns = new PipelineTurns(clock, spareTime)
   const slicesMs: number[] = []
