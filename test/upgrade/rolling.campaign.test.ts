@@ -13,6 +13,7 @@ import {
 } from '../../src/consensus/protocol/cluster-version.ts'
 import { RecordType } from '../../src/consensus/protocol/records.ts'
 import { DataDirectory } from '../../src/consensus/storage/directory.ts'
+import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 import { Clients } from '../chaos/clients.ts'
 import { RedisClient } from '../chaos/redis-client.ts'
 import { CONVERGE_MS, judge } from '../chaos/round.ts'
@@ -221,7 +222,8 @@ test('a rolling upgrade of a jsonMachine fails no call of a function that uses a
 
 test('a binary that is two formats ahead names the version to run first', () =>
   withFolder(async (data) => {
-    const owner = { cluster: 'local', id: 0, replicas: 1, formatVersion: FORMAT_VERSION }
+    const { kind: machineKind } = new KeyValueMachine()
+    const owner = { cluster: 'local', id: 0, replicas: 1, formatVersion: FORMAT_VERSION, machineKind }
     await (await DataDirectory.open(join(data, 'old'), owner)).close()
     // The members have persisted the next format, but the cluster has not been upgraded to it.
     const between = await DataDirectory.open(join(data, 'between'), owner)
@@ -238,7 +240,7 @@ test('a binary that is two formats ahead names the version to run first', () =>
       {
         file: CONSTANTS,
         from: 'Record<number, string>> = {',
-        to: `Record<number, string>> = { ${FORMAT_VERSION}: 'THIS', ${NEXT_FORMAT}: 'NEXT',`,
+        to: `Record<number, string>> = { ${NEXT_FORMAT}: 'NEXT',`,
       },
     ])
     try {
