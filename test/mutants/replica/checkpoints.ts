@@ -28,7 +28,7 @@ export const CHECKPOINTS: readonly Mutant[] = [
       {
         file: CHECKPOINTER,
         from: '    this.#wanted.begun()\n',
-        to: '    this.#wanted.begun()\n    this.#number = journal.last\n    this.#trim(nowMs)\n',
+        to: '    this.#wanted.begun()\n    journal.trim(Math.min(journal.last + 1, core.oldestOwedValue))\n',
       },
     ],
     detector: bySimulator,
