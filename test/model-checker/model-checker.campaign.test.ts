@@ -12,7 +12,8 @@ import { walk } from './walk.ts'
 
 const test = suite('model checker')
 
-const LIMITS = { states: 1e6, minutes: 1 }
+/** The largest search, with a restart and no reduction, has 1.2 million states. */
+const LIMITS = { states: 2e6, minutes: 5 }
 
 const ONE: Bounds = { replicas: 3, instances: 1, proposers: [0], recoveries: 1, crashes: 0, restarts: 0 }
 
