@@ -36,7 +36,7 @@ export const INSTALLS: readonly Mutant[] = [
           '  }\n',
       },
     ],
-    detector: bySimulator,
+    detector: byRelay,
   },
   {
     name: 'an install deletes the journal although peers may need it',
