@@ -10,9 +10,12 @@ function followsBinary(name: string, from: string): Mutant {
     {
       file: 'consensus/node/member/member-parts.ts',
       from: 'machine.versioning?.useVersion(members.clusterVersion)',
-      to:
-        'machine.versioning?.useVersion(members.clusterVersion)\n' +
-        '    machine.isLaterProgram = identity.known?.machine > 0',
+      to: 'machine.versioning?.useVersion({ ...members.clusterVersion, binary: identity.known })',
+    },
+    {
+      file: LIST_MACHINE,
+      from: 'useVersion({ machine }: ClusterVersion): void {\n',
+      to: 'useVersion({ machine, binary }): void {\n    this.isLaterProgram = binary?.machine > 0\n',
     },
     { file: LIST_MACHINE, from, to: from.replace('#isLater', 'isLaterProgram') },
   ]

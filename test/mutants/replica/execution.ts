@@ -102,7 +102,7 @@ export const EXECUTION: readonly Mutant[] = [
       {
         file: 'consensus/execution/prepare-group.ts',
         from: '  keys.write(sessionKey, 0,',
-        to: '  if (group.length < 0) keys.write(sessionKey, 0,',
+        to: '  if (session.length < 0) keys.write(sessionKey, 0,',
       },
     ],
     detector: { by: 'simulator' },
@@ -113,7 +113,7 @@ export const EXECUTION: readonly Mutant[] = [
       {
         file: 'consensus/execution/prepare-group.ts',
         from: '  keys.write(sessionKey, 0,',
-        to: '  if (group.length < 0) keys.write(sessionKey, 0,',
+        to: '  if (session.length < 0) keys.write(sessionKey, 0,',
       },
     ],
     detector: { by: 'test', file: 'consensus/execution/groups.test.ts' },
