@@ -11,6 +11,7 @@ import { Violation } from '../checks/violation.ts'
 import { WeakReads } from '../checks/weak-reads.ts'
 import type { SimulatedReplica } from '../cluster/simulated-replica.ts'
 import type { World } from '../cluster/world.ts'
+import { budgetOf } from '../faults/limits.ts'
 import { stream } from '../options.ts'
 import type { ClientInput } from './workload.ts'
 
@@ -379,7 +380,7 @@ export class SimulatedClient {
       if (reader.status === Status.expired) this.#world.counters.add('refused by a closed session')
       if (request.isOpening) this.#opened(request.session, reader)
       else if (request.repeats !== null) this.#repeated(request.repeats[index] as Recorded, request.session, reader)
-      else if (reader.status === Status.deferred && this.#world.options.limits !== undefined) deferredFrom = index
+      else if (reader.status === Status.deferred && this.#mayBeDeferred) deferredFrom = index
       else if (operation != null) this.#result(operation, request.session, reader)
     }
     if (request.repeats === null && request.first > 0) this.#last = request
@@ -388,6 +389,11 @@ export class SimulatedClient {
     request.whenDone()
     const { session } = request
     if (session === this.#session && this.#world.sweeps.has('expired', session.name)) this.#newSession()
+  }
+
+  /** A response ends early at small limits, and if its results are large while the memory budget has no room. */
+  get #mayBeDeferred(): boolean {
+    return this.#world.options.limits !== undefined || budgetOf(this.#world).smallBytes !== undefined
   }
 
   /** Handles the commands that the replica has not executed. A session sends them again, with the same numbers. */
