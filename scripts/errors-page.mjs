@@ -84,6 +84,8 @@ ${ReplicaExit.internal}, and a port that is already in use causes exit code ${Re
       storage: 'Repair the disk, then restart the replica. If its data is lost, replace the member.',
       corrupt: 'Replace the member: see [members.md](members.md#a-lost-disk).',
       refused_by_peers: 'Never start this copy again. Replace the member: see [members.md](members.md#a-lost-disk).',
+      replay_mismatch:
+        'Start the release and the Node version that last ran on this directory: see [Releases](releases.md).',
       outdated: 'Start the replica with the new binary: the cluster has been upgraded (`epaxos upgrade`).',
       removed: 'Nothing. To reuse the host, empty the data directory and join as a new member.',
       contradiction:

@@ -35,7 +35,7 @@ export const ReplicaExit = {
   internal: 1,
   /** The configuration is invalid, a port is in use, or system resources are insufficient. */
   configuration: 2,
-  /** The data directory is locked, belongs to another replica, or has a newer format. */
+  /** The data directory is locked, belongs to another replica, or needs another release. */
   directory: 3,
   /** The disk is failing or full, or its data is corrupt. */
   storage: 4,
@@ -67,6 +67,7 @@ export const ERROR_MAPPINGS: { readonly [code in ErrorCode]: ErrorMapping } = {
   malformed: { status: 400, command: usage, replica: internal },
   refused_by_peers: { status: 500, command: refused, replica: refusedByPeers },
   contradiction: { status: 500, command: refused, replica: contradiction },
+  replay_mismatch: { status: 500, command: refused, replica: directory },
   bad_command: { status: 400, command: usage, replica: internal },
   command_failed: { status: 409, command: unmet, replica: internal },
   not_counter: { status: 409, command: unmet, replica: internal },

@@ -21,6 +21,12 @@ export class ChangeSums {
     return slot < this.#firstSlot || slot > this.#lastSlot ? null : (this.#sums[slot - this.#firstSlot] as number)
   }
 
+  /** Returns {@link upTo} as heartbeats and the journal carry it: from 1 to 2³², or 0 for null. */
+  report(slot: number): number {
+    const sum = this.upTo(slot)
+    return sum === null ? 0 : (sum >>> 0) + 1
+  }
+
   /** Returns the change of a slot that has executed after a gap. */
   earlyChange(slot: number): number {
     return this.#early.get(slot) ?? 0

@@ -3,13 +3,14 @@ import type { Footprint } from '../engine/footprint.ts'
 import { type CommitPath, type Effects, type Envelope, type Progress, ProtocolCounts } from './effects.ts'
 import { DurablyExecuted, ExecutedSet, zeros } from './executed.ts'
 import { type Instance, MAX_RESERVED, OwnSlots, Row, transition } from './instance.ts'
+import { JournaledSums } from './journaled-sums.ts'
 import type { Membership } from './membership.ts'
 import { type Batch, type InstanceMessage, type Message, MessageType, type Shares } from './messages.ts'
 import { isSpilled, OpenBatches, readSpilled } from './open-batches.ts'
 import { OpenReads, type Read } from './open-reads.ts'
 import { Peers } from './peers.ts'
 import { hasVote, type Quorums, type Votes } from './quorums.ts'
-import { type InstanceRecord, type JournalRecord, type MemberRecord, RecordType } from './records.ts'
+import { type InstanceRecord, type JournalRecord, type MemberRecord, RecordType, type SumRecord } from './records.ts'
 import type { Timing } from './timing.ts'
 
 /** The wall clocks of the members' hosts, which may be wrong and may jump. */
@@ -52,8 +53,13 @@ export interface CoreOptions {
   readonly shares?: { readonly own: Shares; onPeerShares(row: number, shares: Shares): void }
   /** Returns the memory for batches that have not executed, in bytes. It needs a journal. Default: no limit. */
   readonly openBatchBytes?: () => number
-  /** Called when the state has diverged from that of the peers. Without this callback, the replica stops. */
+  /**
+   * For a machine without checksums: called when the state seems to have diverged from that of the peers. Without this
+   * callback, the replica is outvoted and stops.
+   */
   readonly differs?: ((why: string) => void) | undefined
+  /** Called when {@link Context.isOutvoted} becomes true. */
+  readonly onOutvoted?: () => void
   /** How far a message may reach beyond the known slots of a row. Default: {@link MAX_SLOTS_AHEAD}; less in tests. */
   readonly slotsAhead?: number | undefined
   /**
@@ -105,6 +111,7 @@ export class Context {
   readonly rows: readonly Row[]
   readonly executed: ExecutedSet
   readonly durably: DurablyExecuted
+  readonly sums: JournaledSums = new JournaledSums(this)
   readonly peers: Peers
   /**
    * When the journal is long, batches in journal values up to this number are not sent to peers: a peer that is far
@@ -140,6 +147,12 @@ export class Context {
   lastExecuted: readonly number[] = []
   /** The last time at which a peer's state started to differ from this replica's after the same instances, in ms. */
   differentSinceMs = 0
+  /** Whether the members that agree with this replica's state do not outnumber those that differ (divergence.ts). */
+  isOutvoted = false
+  /** The journal value that last voided the sums; 0 if none has. */
+  voidNumber = 0
+  /** Until this time, in ms, the sums are not added to a journal value that something waits for. */
+  #sumsMs = 0
   /** When the open instances are next checked. */
   nextCheckMs = 0
   /** When the reach of each row is next updated from its highest slot. */
@@ -283,7 +296,22 @@ export class Context {
     this.#records.push(record)
   }
 
-  journalMemberRecords(records: readonly MemberRecord[]): number {
+  /** Journals the sums of the executed prefixes lazily, if those have advanced. */
+  recordSums(): void {
+    const record = this.isJournaled ? this.sums.next() : null
+    if (record === null) return
+    this.#records.push(record)
+    this.#sumsMs = this.nowMs + this.timing.heartbeatMs
+  }
+
+  /** Voids the journaled sums, so that a release whose replay gives another state may start. */
+  voidSums(): void {
+    const record = this.sums.void()
+    if (this.isJournaled) this.voidNumber = this.journalNow([record])
+  }
+
+  /** Journals records that concern no instance, and returns the number of their journal value. */
+  journalNow(records: readonly (MemberRecord | SumRecord)[]): number {
     this.#records.push(...records)
     this.#urgent = true
     return this.nextNumber
@@ -442,6 +470,8 @@ export class Context {
   take(): Effects {
     const due = this.#areRecordsDue
     if (due && this.durableNumber === this.nextNumber - 1) this.#writingMs = this.nowMs
+    // The sums share a value that is written anyway. A lazy one may be the last before the replica becomes idle.
+    if (due && (!this.#urgent || this.nowMs >= this.#sumsMs)) this.recordSums()
     const effects = {
       records: due ? this.#records : NO_RECORDS,
       number: due ? this.nextNumber++ : this.nextNumber - 1,

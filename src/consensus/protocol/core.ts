@@ -5,6 +5,7 @@ import { lackingFrom, onTruncated } from './allowance.ts'
 import { assert } from './assert.ts'
 import { onCommit } from './commit.ts'
 import { Context, type CoreOptions } from './context.ts'
+import { countVotes } from './divergence.ts'
 import { union } from './executed.ts'
 import { type Backlog, type Lag, truncate } from './floor.ts'
 import { isIdle, onHeartbeat, sendHeartbeats, suspect } from './heartbeat.ts'
@@ -34,7 +35,7 @@ import {
   settle,
   wakeReads,
 } from './reads.ts'
-import { type InstanceRecord, RecordType, type RowRecord } from './records.ts'
+import { type CoreRecord, RecordType } from './records.ts'
 import { onRecover, onRecoverOk } from './recover.ts'
 import {
   CoreSnapshot,
@@ -170,7 +171,7 @@ export class Core extends Context {
   }
 
   /** Replays a record, in journal order, before {@link start}. {@link take} returns the resulting commits. */
-  replay(record: InstanceRecord | RowRecord, number: number, index: number): void {
+  replay(record: CoreRecord, number: number, index: number): void {
     assert(!this.#started, 'records are replayed before the start')
     replay(this, record, number, index)
   }
@@ -236,6 +237,18 @@ export class Core extends Context {
    */
   markBootstrapped(): void {
     this.bootstrapped = true
+  }
+
+  /**
+   * Call this when the replica has caught up, before it serves clients. Compares its state with what the peers have
+   * reported meanwhile, and returns false if it is outvoted. Otherwise its sums are journaled from now on.
+   */
+  confirmState(): boolean {
+    countVotes(this)
+    if (this.isOutvoted) return false
+    if (this.options.differs === undefined) this.sums.trust()
+    this.recordSums()
+    return true
   }
 
   /** Returns, per key and row, the last writer of the key if it has not executed here; see `Engine.writersBeyond`. */

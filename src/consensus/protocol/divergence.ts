@@ -13,12 +13,15 @@ const LASTING_MS = 1000
 
 /** What makes the states of replicas differ although they have executed the same instances. */
 export const DIVERGENCE_CAUSES =
-  'a footprint omits a key that its command reads or writes, or apply() or snapshot() of the state machine is not ' +
-  'deterministic'
+  'a command was changed without a new version, a footprint omits a key that its command reads or writes, or apply() ' +
+  'or snapshot() of the state machine is not deterministic'
+
+/** Why an outvoted replica serves no clients. */
+export const OUTVOTED = 'outvoted: the state differs from that of the peers'
 
 const RECOVERY =
-  'If a majority is still up, replace this member. Otherwise restore a new cluster from the directory of one ' +
-  'replica: see docs/backup.md#replicas-have-diverged'
+  'The majority may be the side that is wrong: compare the releases and the Node versions of all members, and keep ' +
+  'this data directory. See docs/backup.md#replicas-have-diverged'
 
 /**
  * Returns the state hash for a heartbeat, or 0. The hash is reported only if the state has not changed since the last
@@ -34,21 +37,15 @@ export function stateHashToReport(context: Context): number {
 
 /** Returns `Heartbeat.sums` for a heartbeat that reports `executed`. */
 export function sumsToReport(context: Context, executed: Vector): Vector {
-  return executed.map((slot, row) => reportedSum(context, row, slot))
+  return executed.map((slot, row) => context.row(row).sums.report(slot))
 }
 
-function reportedSum(context: Context, row: number, slot: number): number {
-  const sum = context.row(row).sums.upTo(slot)
-  return sum === null ? 0 : (sum >>> 0) + 1
-}
-
-/** Drops the sums that no peer will report any more, after the pending reports have been compared with them. */
+/** Drops the sums that no peer will report any more. {@link stopIfOutvoted} must first compare the pending reports. */
 export function truncateSums(context: Context): void {
-  for (const peer of context.peers.others) comparePending(context, peer)
   for (const { sums, truncated } of context.rows) sums.truncate(truncated)
 }
 
-/** Compares a heartbeat with the state of this replica. Throws `contradiction` if this replica is outvoted. */
+/** Compares a heartbeat with the state of this replica. Throws like {@link stopIfOutvoted}. */
 export function compareStates(context: Context, peer: Peer, heartbeat: Heartbeat): void {
   compareHashes(context, peer, heartbeat)
   comparePending(context, peer)
@@ -77,7 +74,7 @@ function comparePending(context: Context, peer: Peer): void {
 }
 
 function compareSums(context: Context, peer: Peer, row: number, slot: number, sum: number): void {
-  const own = reportedSum(context, row, slot)
+  const own = context.row(row).sums.report(slot)
   if (own !== 0) noteResult(context, peer, row, own === sum)
 }
 
@@ -88,17 +85,32 @@ function noteResult(context: Context, { differences }: Peer, compared: number | 
 }
 
 /**
- * Stops the replica unless more members agree with it than differ from it: one faulty member must not stop the others.
- * A peer that has been down since before the difference appeared counts for neither side.
+ * Updates `Context.isOutvoted`. Returns the number of peers that differ, or 0 if more members agree with this replica:
+ * one faulty member must not stop the others. A peer counts for neither side if it has sent no heartbeat yet, or has
+ * been down since before the difference appeared.
  */
-function stopIfOutvoted(context: Context): void {
-  const { peers, differentSinceMs, nowMs, options } = context
+export function countVotes(context: Context): number {
+  const { peers, options } = context
+  for (const peer of peers.others) if (peer.pendingSums.size > 0) comparePending(context, peer)
   let [agreeing, against] = [1, 0]
-  for (const { differences, alive, heartbeatMs } of peers.others) {
+  for (const { differences, alive, sentMs, heartbeatMs } of peers.others) {
     if (differences.size > 0) against++
-    else if (alive || heartbeatMs >= differentSinceMs) agreeing++
+    else if ((alive && sentMs > 0) || heartbeatMs >= context.differentSinceMs) agreeing++
   }
-  if (against < agreeing || nowMs < differentSinceMs + LASTING_MS) return
+  const wasOutvoted = context.isOutvoted
+  context.isOutvoted = against >= agreeing && options.differs === undefined
+  if (context.isOutvoted && !wasOutvoted) {
+    context.voidSums()
+    options.onOutvoted?.()
+  }
+  return against < agreeing ? 0 : against
+}
+
+/** Counts the votes. Throws `contradiction` if this replica stays outvoted, once its sums are durably void. */
+export function stopIfOutvoted(context: Context): void {
+  const against = countVotes(context)
+  const { differentSinceMs, nowMs, durableNumber, voidNumber, options } = context
+  if (against === 0 || nowMs < differentSinceMs + LASTING_MS || durableNumber < voidNumber) return
   const { vector } = context.executed
   const why = `state divergence: ${against} peer(s) differ after executing the same instances [${vector}]`
   if (options.differs === undefined) throw contradiction(`${why}: ${DIVERGENCE_CAUSES}. ${RECOVERY}`)

@@ -1,5 +1,5 @@
 import type { Context } from './context.ts'
-import { compareStates, stateHashToReport, sumsToReport, truncateSums } from './divergence.ts'
+import { compareStates, stateHashToReport, stopIfOutvoted, sumsToReport, truncateSums } from './divergence.ts'
 import { union } from './executed.ts'
 import { floorToAnnounce, raiseFloor } from './floor.ts'
 import type { Row } from './instance.ts'
@@ -22,6 +22,7 @@ export function sendHeartbeats(context: Context): void {
   const executed = context.durably.set.vector
   const journal = context.durableNumber
   const state = stateHashToReport(context)
+  stopIfOutvoted(context)
   truncateSums(context)
   const sums = sumsToReport(context, executed)
   const floor = context.announcedFloor

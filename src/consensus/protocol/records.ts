@@ -17,6 +17,7 @@ export const RecordType = {
   start: 8,
   row: 9,
   idx: 10,
+  sum: 11,
 } as const
 export type RecordType = (typeof RecordType)[keyof typeof RecordType]
 
@@ -107,6 +108,16 @@ export interface RowRecord {
   readonly limit: number
 }
 
+/** What the executed instances have done to the state, so that a replay can be checked (protocol.md §9, Replay). */
+export interface SumRecord {
+  readonly type: typeof RecordType.sum
+  readonly epoch: number
+  /** For each row, the slot up to which all instances have executed. */
+  readonly executed: Vector
+  /** For each row, `ChangeSums.report` of that slot. If all are 0, the record voids the earlier ones. */
+  readonly sums: Vector
+}
+
 /** A replica was started on this data directory. */
 export interface StartRecord extends Start {
   readonly type: typeof RecordType.start
@@ -115,4 +126,6 @@ export interface StartRecord extends Start {
 export type InstanceRecord = PreRecord | AccRecord | BalRecord | ValRecord | ComRecord | IdxRecord
 /** The records about members rather than instances. */
 export type MemberRecord = PeerRecord | MetRecord | StartRecord
-export type JournalRecord = InstanceRecord | RowRecord | MemberRecord
+/** The records that the core of an epoch replays. */
+export type CoreRecord = InstanceRecord | RowRecord | SumRecord
+export type JournalRecord = CoreRecord | MemberRecord

@@ -7,7 +7,7 @@ import { contains, equal, executedOf, union } from './executed.ts'
 import { Instance, transition } from './instance.ts'
 import { type Batch, CommandKind, Mode, Phase } from './messages.ts'
 import { wakeReads } from './reads.ts'
-import { type InstanceRecord, RecordType, type RowRecord } from './records.ts'
+import { type CoreRecord, type InstanceRecord, RecordType } from './records.ts'
 
 /** Which instances have executed, and which are truncated. */
 export interface SnapshotHead {
@@ -341,9 +341,10 @@ function rebuild(context: Context, indexed: readonly Indexed[]): void {
  * Rebuilds an instance from its records. No attempt is restored: the replica resumes no ballot that it was
  * coordinating, not even ballot 0 (protocol.md §9).
  */
-export function replay(context: Context, record: InstanceRecord | RowRecord, number: number, index: number): void {
+export function replay(context: Context, record: CoreRecord, number: number, index: number): void {
   context.resumeAt(number)
   if (record.type === RecordType.row) return context.ownSlots.restore(record.limit)
+  if (record.type === RecordType.sum) return context.sums.replay(record)
   // The checkpoint that precedes the journal may already contain the execution.
   if (context.executed.has(record.row, record.slot)) return replayExecuted(context, record, number, index)
   const instance = context.open(record.row, record.slot)

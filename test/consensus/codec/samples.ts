@@ -261,6 +261,8 @@ export function record(random: Random, type: RecordType, replicas: number): Jour
       return { type, id: id.epoch }
     case RecordType.start:
       return { type, ...start(random) }
+    case RecordType.sum:
+      return { type, epoch: id.epoch, executed: vector(random, replicas), sums: vector(random, replicas) }
     case RecordType.row:
       return { type, epoch: id.epoch, limit: uint53(random) }
   }

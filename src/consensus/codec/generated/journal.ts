@@ -31,6 +31,8 @@ export function read(from: Reader, start: number, end: number): types.JournalRec
       return readRow(from)
     case 10:
       return readIdx(from)
+    case 11:
+      return readSum(from)
     default:
       throw malformed(`type ${type} is not known`)
   }
@@ -59,6 +61,8 @@ export function write(to: Writer, value: types.JournalRecord): void {
       return writeRow(to, value)
     case 10:
       return writeIdx(to, value)
+    case 11:
+      return writeSum(to, value)
   }
 }
 
@@ -284,4 +288,23 @@ function writeIdx(to: Writer, value: types.IdxRecord): void {
   to.begin(IDX)
   to.instance(value.epoch, value.row, value.slot)
   to.uint32s(value.footprint, limits.MAX_EARLY_FOOTPRINT_WORDS, 'keys')
+}
+
+function readSum(from: Reader): types.SumRecord {
+  from.enter('Sum', 3)
+  return {
+    type: 11,
+    epoch: from.uint32(0, 'epoch'),
+    executed: from.uint53s(1, 'executed'),
+    sums: from.uint53s(2, 'sums'),
+  }
+}
+
+const SUM = shape(0x4a585045, 11, 16, [4, 8, 12])
+
+function writeSum(to: Writer, value: types.SumRecord): void {
+  to.begin(SUM)
+  to.uint32(value.epoch)
+  to.uint53s(value.executed, 'executed')
+  to.uint53s(value.sums, 'sums')
 }

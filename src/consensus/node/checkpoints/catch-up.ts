@@ -134,7 +134,9 @@ export class CatchUp implements TurnPart {
   }
 
   #onRequest(row: number, ask: CheckpointAsk): void {
-    const { identity, listener } = this.#options
+    const { core, identity, listener } = this.#options
+    // A copy of a wrong state would give it a second vote.
+    if (core.isOutvoted) return
     listener.asked((identity.members.members[row] as MemberInfo).id, ask)
     this.#sender.receive(row, ask, plus(ask.executed, ask.lacking), this.#options.clock.now())
     this.hasWork = this.#sender.busy

@@ -358,10 +358,10 @@ export class Checkpointer implements TurnPart {
     return this.#lacksState ? FULL_SPEED : AWAITED_SPEEDUP * bytesPerMs
   }
 
-  /** Aborts the checkpoint in progress, because the disk needs the space or the replica is stopping. */
-  stop(): void {
+  /** Aborts the checkpoint in progress, because the disk needs the space, or the replica is outvoted or stopping. */
+  stop(code: ErrorCode = ErrorCode.closed): void {
     this.#backupBarrier.giveUp()
-    this.#wanted.failed(ErrorCode.closed, 'the checkpoint was aborted')
+    this.#wanted.failed(code, 'the checkpoint was aborted')
     this.#abandon()
   }
 
@@ -388,6 +388,7 @@ export class Checkpointer implements TurnPart {
 
   get #mayBegin(): boolean {
     if (this.#options.machine.isReleased) return false
+    if (this.#options.core.isOutvoted) return false
     return !this.#ended && this.#writing === null && this.#abandoning === null && !this.#backupBarrier.inFlight
   }
 
@@ -408,7 +409,8 @@ export class Checkpointer implements TurnPart {
 
   /** Whether the journal has grown enough to make a restart slow, or there is no state on disk. */
   #isGrown(nowMs: number): boolean {
-    if (nowMs < this.#retryMs) return false
+    // A checkpoint would keep a wrong state, which a replay by the right release can still correct.
+    if (nowMs < this.#retryMs || this.#options.core.sums.areVoid) return false
     if (this.#lacksState) return true
     if (this.#options.core.openBatches?.delaysCheckpoints === true) return false
     const grownBytes = this.#grownBytes

@@ -33,6 +33,8 @@ export interface RestoreOptions
   readonly hasState: boolean
   /** Without it, the machine must be in its initial state. */
   readonly openInitialState?: OpenInitialState | undefined
+  /** Called instead of throwing, if a replay gives another state than before. */
+  readonly onMismatch?: (() => void) | undefined
 }
 
 /** The checkpoint that a replica was restored from. */
@@ -124,7 +126,7 @@ async function restoreStateBefore(options: RestoreOptions, reader: CheckpointRea
     read: store.read.bind(store),
     settle: () => {},
   }
-  const parts = { core: state.core, executor: state.executor, incarnations }
+  const parts = { core: state.core, executor: state.executor, incarnations, onMismatch: options.onMismatch }
   const { number: after } = await restoreCheckpoint({
     ...options,
     ...parts,
@@ -205,7 +207,7 @@ function takeOver({ identity, core, incarnations }: RestoreOptions, reader: Chec
   for (const part of decodeCoreSnapshot(reader.chunks('core'), members)) core.restore(part)
 }
 
-interface ReplayTarget {
+interface ReplayTarget extends Pick<RestoreOptions, 'onMismatch'> {
   readonly core: Core
   readonly incarnations: Pick<Incarnations, 'restore'>
   readonly clock: Clock
@@ -218,13 +220,14 @@ const SLICE_MS = 20
 
 /**
  * Replays the journal values in `(after, upTo]` into the core, executing what each value commits before reading the
- * next. Resolves with the total size of the values. Throws an `EpaxosError` with code `corrupt` at a corrupt record.
+ * next. Resolves with the total size of the values. Throws an `EpaxosError` with code `corrupt` at a corrupt record,
+ * and with code `replay_mismatch` if the commands have changed the state in another way than they did before.
  */
 export async function replayJournal(
   journal: Journal,
   after: number,
   members: Membership,
-  { core, incarnations, clock, execute }: ReplayTarget,
+  { core, incarnations, clock, execute, onMismatch }: ReplayTarget,
   upTo = journal.last,
 ): Promise<number> {
   const pause = () => new Promise<void>((resolve) => clock.soon(resolve))
@@ -247,6 +250,10 @@ export async function replayJournal(
     await pause()
     sliceEnd = clock.now() + SLICE_MS
   }
+  const mismatch = core.sums.mismatch()
+  if (mismatch === null) return bytes
+  if (onMismatch === undefined) throw mismatch
+  onMismatch()
   return bytes
 }
 

@@ -61,6 +61,7 @@ export interface BackUpSurvivorOptions {
 /**
  * Writes a backup from the data directory of a stopped replica, for a cluster that has lost its quorum, has diverged,
  * or cannot get past a poison command (docs/backup.md). The backup lacks the writes that this replica had not executed.
+ * If the machine replays the journal to another state than the replica had, that is reported as a process warning.
  *
  * @throws EpaxosError `exists`, `foreign_directory`, `locked` while the replica runs, `corrupt`, `disk_full`,
  *   `storage`, or `configuration`, also for an instance in `skip` that is unknown or already in the checkpoint
@@ -88,6 +89,10 @@ async function writeBackup(options: BackUpSurvivorOptions, machine: StateMachine
     throw error
   }
 }
+
+const MISMATCH =
+  'the journal replays to another state than the replica had: values in the backup may differ from the results that ' +
+  'clients received'
 
 /** Chunks of a machine may be of any size. */
 const MAX_CHUNK_BYTES = 64 << 10
@@ -183,7 +188,8 @@ async function readState(
   const makeEngine = ({ quorums }: Membership) => loadEngine({ replicas: quorums.replicas })
   const parts = { core, executor, machine, makeEngine, incarnations, hasState: false, clock: realClock, logger: SILENT }
   const openInitialState = () => openCheckpoints(directory.initialStatePath)
-  const { number } = await restoreCheckpoint({ ...parts, store: kept, journal, identity, openInitialState })
+  const onMismatch = () => warn(SILENT, MISMATCH)
+  const { number } = await restoreCheckpoint({ ...parts, store: kept, journal, identity, openInitialState, onMismatch })
   assertSkippable(skip, { directory: directory.path, members, core, journal, after: number })
   // No replica gets past the first poison command, so only this replay can find the next one.
   const poison = new PoisonDetector({
@@ -194,7 +200,7 @@ async function readState(
     logger: SILENT,
   })
   try {
-    await replayJournal(journal, number, members, { ...parts, execute: () => state.execute() })
+    await replayJournal(journal, number, members, { ...parts, onMismatch, execute: () => state.execute() })
     incarnations.restored()
     state.end(journal.last)
   } catch (error) {

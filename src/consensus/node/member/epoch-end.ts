@@ -82,8 +82,10 @@ export class EpochEnd {
 
   /** Called at the end of each turn. Starts the closing checkpoint once the epoch has reached its final state. */
   beginIfDue(): void {
-    const { options, executor } = this.#member
+    const { options, core, executor } = this.#member
     const { next } = options.epochs
+    // The next epoch would start with a checkpoint of the disputed state, and with sums that no longer differ.
+    if (core.isOutvoted) return
     if (next !== null && !this.#begun && executor.betweenComponents) this.#begin(next)
   }
 

@@ -98,6 +98,8 @@ export abstract class MemberParts implements LongCommandListener {
   abstract readonly notReady: string | null
   /** Sets {@link isFrozen}. Before freezing, all pending records are passed to the journal. */
   abstract freeze(isFrozen: boolean): void
+  /** Ends everything that relies on the state, because it may be wrong. */
+  protected abstract onOutvoted(): void
   /** Executes a membership change and returns whether it closes the epoch. */
   protected abstract closesEpoch(membership: Uint8Array): boolean
 
@@ -142,6 +144,7 @@ export abstract class MemberParts implements LongCommandListener {
       },
       // Without `stateHash` this only warns: equal states can have different snapshots if their order differs.
       differs: machine.checksums === undefined ? warnOnce(logger) : undefined,
+      onOutvoted: () => this.onOutvoted(),
       transfers: (to) => this.transfers.announce(to),
       slotsAhead: options.slotsAhead,
       wideAreaMs: options.wideAreaMs,
@@ -279,7 +282,7 @@ export abstract class MemberParts implements LongCommandListener {
       ...parts,
       proposals: this.proposals,
       drawHashKey: () => createHmac('sha256', options.startNonce).update('hash key').digest(),
-      suspended: () => this.suspended || this.executor.paused,
+      suspended: () => this.suspended || this.executor.paused || this.core.isOutvoted,
       caughtUp: () => {
         this.poison?.clear()
         this.poison = null

@@ -3,6 +3,7 @@ import { equalBytes } from '../../execution/bytes.ts'
 import { RELEASED } from '../../execution/machine-gate.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
 import { versionsOf } from '../../protocol/cluster-version.ts'
+import { OUTVOTED } from '../../protocol/divergence.ts'
 import { type Membership, rowOf } from '../../protocol/membership.ts'
 import {
   type AnyMessage,
@@ -155,6 +156,7 @@ export class Member extends MemberParts implements ServingParts {
 
   get notReady(): string | null {
     if (this.#notRunning !== null) return this.#notRunning
+    if (this.core.isOutvoted) return OUTVOTED
     if (this.suspended) return 'the disk is full'
     // No turn has handled the pause yet, and that turn would abandon any request accepted now.
     const { longCommands } = this.#turns
@@ -178,6 +180,7 @@ export class Member extends MemberParts implements ServingParts {
   get notReadable(): string | null {
     if (this.#notRunning !== null) return this.#notRunning
     if (this.options.machine.isReleased) return RELEASED
+    if (this.core.sums.areVoid) return this.notReady
     return this.clusterId === null ? 'the cluster is not bootstrapped yet' : null
   }
 
@@ -234,6 +237,7 @@ export class Member extends MemberParts implements ServingParts {
       await new Promise<void>((resolve) => clock.after(CLOSE_POLL_MS, resolve))
     }
     // A final turn writes all pending records.
+    this.core.recordSums()
     this.core.flushLazyRecords()
     this.#turns.turn()
     if (this.isRunning && !this.suspended && !this.isFrozen) this.options.notices.end()
@@ -295,11 +299,19 @@ export class Member extends MemberParts implements ServingParts {
     return this.#epochEnd.executed(membership)
   }
 
+  onOutvoted(): void {
+    this.readiness.restart()
+    this.checkpointer?.stop(ErrorCode.notReady)
+    for (const part of this.#parts) part.abandon?.(ErrorCode.contradiction, OUTVOTED)
+    this.arm()
+  }
+
   freeze(frozen: boolean): void {
     if (frozen) {
       // Everything executed must reach the journal, even if the disk is full: the reserve has space for it.
       const suspended = this.suspended
       this.suspended = false
+      this.core.recordSums()
       this.core.flushLazyRecords()
       this.#turns.turn()
       this.suspended = suspended

@@ -51,7 +51,7 @@ export class JournalWriter {
   write(records: readonly MemberRecord[]): Promise<number> {
     if (this.#closed) return Promise.reject(CLOSED)
     const { core, arm } = this.#options
-    const number = core.journalMemberRecords(records)
+    const number = core.journalNow(records)
     arm()
     return new Promise((resolve, reject) => {
       this.#waiting.add(reject)

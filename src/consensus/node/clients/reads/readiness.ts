@@ -125,7 +125,7 @@ export class Readiness implements TurnPart {
     this.#slot = this.#options.core.slot
   }
 
-  /** Called when the replica has fallen behind, and must catch up again. */
+  /** Called when the replica has fallen behind or is outvoted, and must catch up again. */
   restart(): void {
     this.abandon()
     this.#stage = 'begins'
@@ -170,12 +170,12 @@ export class Readiness implements TurnPart {
   }
 
   #write(): void {
-    const { machine, clock, proposals, drawHashKey } = this.#options
+    const { core, machine, clock, proposals, drawHashKey } = this.#options
     const needsKey = machine.keyspace?.hashing.hasKey === false
     if (needsKey && clock.now() < this.#drawMs) return
     this.#stage = 'writes'
     const respond: Respond = ({ outcome }) => {
-      if (this.#stage === 'writes') this.#stage = outcome === 'done' ? 'done' : 'begins'
+      if (this.#stage === 'writes') this.#stage = outcome === 'done' && core.confirmState() ? 'done' : 'begins'
       if (this.#stage === 'done') this.#options.caughtUp()
     }
     if (!needsKey) return proposals.submitEmpty(0, respond)

@@ -142,7 +142,8 @@ export class Reads implements TurnPart {
 
   /** Like {@link submit}, for a group of the previous epoch. It keeps its stamp: the time may not be known yet. */
   takeOver({ group, deadlineMs, isOrdered, requester }: CarriedReads, respond: Respond): void {
-    this.#readsSingleKeys(group, null)
+    if (!this.#readsSingleKeys(group, null))
+      throw new EpaxosError(ErrorCode.notReady, 'the keys of the read have changed with the cluster version')
     this.#add(group, deadlineMs - this.#options.requestTimeoutMs, null, probedLate(respond), isOrdered, requester)
   }
 
