@@ -41,6 +41,6 @@ export {
   transactionCommand,
 } from './store/encoding/commands.ts'
 export { type SetOptions, setCommand, type Ttl } from './store/encoding/string-commands.ts'
-export { agreedTime } from './store/json/run.ts'
+export { agreedTime, machineVersion } from './store/json/context.ts'
 export type { JsonCommands, JsonRead, JsonWrite } from './store/json/types.ts'
 export { Replica } from './store/replica.ts'

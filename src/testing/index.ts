@@ -5,3 +5,4 @@ export { type CheckedMachine, type CheckOptions, checkMachine } from './check/ch
 export type { TestCommand } from './check/commands.ts'
 export { MachineCheckError, type MachineRule } from './check/violation.ts'
 export { type TestCluster, type TestClusterOptions, testCluster } from './cluster/test-cluster.ts'
+export { type CallContext, withContext } from './with-context.ts'

@@ -9,7 +9,7 @@ import { MIN_CLUSTER_VERSION } from '../../src/consensus/protocol/cluster-versio
 import { jsonMachine, KeyValueStore } from '../../src/server/redis/store.ts'
 import { MAX_VALUE_BYTES } from '../../src/store/encoding/commands.ts'
 import { jsonCall } from '../../src/store/json/call.ts'
-import { agreedTime } from '../../src/store/json/run.ts'
+import { agreedTime } from '../../src/store/json/context.ts'
 import type { JsonCommands } from '../../src/store/json/types.ts'
 import { throws } from '../support/throws.ts'
 

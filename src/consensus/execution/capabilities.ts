@@ -152,7 +152,7 @@ function isRule(rule: Rule | AnyShape): rule is Rule {
   return Array.isArray(rule)
 }
 
-function isVersion(value: unknown): boolean {
+export function isVersion(value: unknown): boolean {
   return Number.isInteger(value) && (value as number) >= 0 && (value as number) < 2 ** 32 - 1
 }
 

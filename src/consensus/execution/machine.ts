@@ -17,7 +17,7 @@ import type { ResultBuffer } from './result-buffer.ts'
  * for more than a second for a pause of its process: the outcome of the requests in flight is then unknown.
  *
  * An object serves one replica, once: `Replica.open` refuses one that another replica uses or has used. If a method
- * calls `propose` or `close` of a replica, that takes effect after the method has returned; `readStale` is refused.
+ * calls `close` of a replica, that takes effect after the method has returned; writes and reads are refused.
  */
 export interface StateMachine {
   /**
@@ -52,7 +52,7 @@ export interface StateMachine {
    */
   restore(chunks: Iterable<Uint8Array>): void
 
-  /** For rolling upgrades that add commands. Without it, the version is 0. */
+  /** For rolling upgrades that add or change commands. Without it, the version is 0. */
   readonly versioning?: Versioning | undefined
   /** For large states. Without it, the replica blocks for an entire {@link snapshot} or {@link restore}. */
   readonly incremental?: Incremental | undefined
@@ -83,9 +83,9 @@ export interface MachineFactory<Machine extends StateMachine = StateMachine> {
 
 export interface Versioning {
   /**
-   * The version of the machine, from 0. Increment it when you add commands that older binaries do not know. Clients may
-   * send such a command once all replicas run the new binary and the cluster has been upgraded to this version
-   * (`Replica.machineVersion`). Never change the behavior of an existing command: add a new one instead.
+   * The version of the machine, from 0. Increment it when you add or change a command. Until {@link useVersion}
+   * announces it, the machine must behave as the previous version did, and `footprint` must refuse the new commands:
+   * older binaries would have to apply them (docs/releases.md).
    */
   readonly version: number
   /**
@@ -126,7 +126,10 @@ export interface Releasing {
   releaseState(): Iterable<unknown>
 }
 
-/** A replica whose checksums differ from those of the majority stops with the code `contradiction`. */
+/**
+ * A replica whose checksums differ from those of the majority is not ready, and stops with the code `contradiction`.
+ * One whose replay gives another `stateSum` than before does not start, with the code `replay_mismatch`.
+ */
 export interface Checksums {
   /** Returns a hash of the state; equal states must have equal hashes. Idle replicas compare it. */
   stateHash(): string

@@ -11,10 +11,14 @@ export interface KeyValueStoreOptions<Commands extends JsonCommands = JsonComman
    * Your own commands: functions over keys with JSON values, which `Replica.call` and `Client.call` call by name.
    *
    * The functions run on every replica, so they must be deterministic: they may use only their values and arguments
-   * (both are copies) and `agreedTime`, and no clock, randomness or file. Never change the behaviour of a function,
-   * because journals replay old calls: add a new command and keep the old one.
+   * (both are copies), `agreedTime` and `machineVersion`, and no clock, randomness or file.
    */
   readonly commands?: (Commands & JsonCommands) | undefined
+  /**
+   * The version of the commands; by default their highest `since`. To change what a function does, increment it, and
+   * keep the old behaviour while `machineVersion()` is lower, because a restart replays old calls (docs/releases.md).
+   */
+  readonly version?: number | undefined
 }
 
 /** The key-value store with Redis scripting. All replicas need it, even those that serve no Redis clients. */
@@ -28,10 +32,10 @@ export class KeyValueStore<Commands extends JsonCommands = Record<never, never>>
    * @param random returns a number from 0 to 1; tests pass a seeded generator
    */
   constructor(options: KeyValueStoreOptions<Commands> = {}, random?: () => number) {
-    assertNames('a KeyValueStore', options, ['commands'], ErrorCode.configuration)
-    const { commands } = options
-    if (commands !== undefined) checkCommands(commands)
-    super(undefined, new RedisScripts(), random, commands)
+    assertNames('a KeyValueStore', options, ['commands', 'version'], ErrorCode.configuration)
+    const { commands, version } = options
+    if (commands !== undefined || version !== undefined) checkCommands(commands, version)
+    super(undefined, new RedisScripts(), random, commands, version)
     this.commands = commands ?? ({} as Commands)
   }
 }
@@ -44,10 +48,15 @@ export interface JsonMachine<Commands extends JsonCommands = JsonCommands>
 }
 
 /**
- * Returns a factory for `new KeyValueStore({ commands })`; see {@link KeyValueStoreOptions.commands}. Throws an
- * `EpaxosError` with code `configuration` if a command is invalid.
+ * Returns a factory for `new KeyValueStore({ commands, version })`; see {@link KeyValueStoreOptions}. Throws an
+ * `EpaxosError` with code `configuration` if a command or an option is invalid.
  */
-export function jsonMachine<Commands extends JsonCommands>(commands: Commands): JsonMachine<Commands> {
-  checkCommands(commands)
-  return { commands, create: () => new KeyValueStore<Commands>({ commands }) }
+export function jsonMachine<Commands extends JsonCommands>(
+  commands: Commands,
+  options: Pick<KeyValueStoreOptions, 'version'> = {},
+): JsonMachine<Commands> {
+  assertNames('a jsonMachine', options, ['version'], ErrorCode.configuration)
+  const { version } = options
+  checkCommands(commands, version)
+  return { commands, create: () => new KeyValueStore<Commands>({ commands, version }) }
 }

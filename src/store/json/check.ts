@@ -1,9 +1,12 @@
 import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { assertNames } from '../../consensus/execution/arguments.ts'
+import { isVersion } from '../../consensus/execution/capabilities.ts'
 import type { JsonCommands } from './types.ts'
 
-/** Validates the commands, for callers in plain JavaScript. Throws an `EpaxosError` with code `configuration`. */
-export function checkCommands(commands: JsonCommands): void {
+/** Validates the commands and the version of a machine. Throws an `EpaxosError` with code `configuration`. */
+export function checkCommands(commands: JsonCommands | undefined, version: number | undefined): void {
+  const isValid = version === undefined || isVersion(version)
+  check(isValid, `invalid version: must be an integer from 0 to 2^32 - 2, got ${version}`)
   const all = typeof commands === 'object' && commands !== null ? Object.entries(commands) : []
   check(all.length > 0, 'invalid commands: expected an object of commands, such as { add: { keys, run } }')
   for (const [name, command] of all) {
@@ -19,6 +22,7 @@ export function checkCommands(commands: JsonCommands): void {
       check(!waits, `invalid ${name}.${part}: must not be async or a generator`)
     }
     check(Number.isInteger(since) && since >= 0, `invalid ${name}.since: must be a non-negative integer, got ${since}`)
+    check(since <= (version ?? since), `invalid version: must be at least ${name}.since, ${since}, got ${version}`)
   }
 }
 

@@ -11,6 +11,7 @@ import { declareKey } from '../encoding/namespaces.ts'
 import { isReserved } from '../encoding/reserved-keys.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { readCall, type SentCall, timeOf, writeFailure, writeSuccess } from './call.ts'
+import { inContext } from './context.ts'
 import { imitatesOutOfMemory } from './imitation.ts'
 import { type CallEffects, keysOf, runCommand } from './run.ts'
 import { assertJson, quoted } from './text.ts'
@@ -30,13 +31,13 @@ export class JsonCalls implements Versioning {
   readonly names: Readonly<Record<string, number>>
   readonly #byName: ReadonlyMap<string, JsonWrite | JsonRead>
   /** The state machine version that the cluster uses. */
-  #clusterVersion = Number.POSITIVE_INFINITY
+  #clusterVersion: number
 
-  constructor(commands: JsonCommands) {
+  constructor(commands: JsonCommands, version = 0) {
     // A lookup in the object would also find inherited properties such as `toString`.
     this.#byName = new Map(Object.entries(commands))
     this.names = Object.fromEntries(Object.entries(commands).map(([name, { since = 0 }]) => [name, since]))
-    this.version = Math.max(0, ...Object.values(this.names))
+    this.version = this.#clusterVersion = Math.max(version, ...Object.values(this.names))
   }
 
   useVersion({ machine }: ClusterVersion): void {
@@ -62,7 +63,8 @@ export class JsonCalls implements Versioning {
     // A function that recurses over deeply nested arguments would overflow the stack and stop every replica.
     assertJson(args, `${name}: arguments`)
     try {
-      return keysOf(command, args).map((key) => ({ key, isWritten: 'run' in command && !isReserved(key) }))
+      const keys = inContext(null, this.#clusterVersion, () => keysOf(command, args))
+      return keys.map((key) => ({ key, isWritten: 'run' in command && !isReserved(key) }))
     } catch (error) {
       // Clients act on the code of a refusal, so the `keys` function must not choose one such as `busy`.
       const refusal = refusalOf(error)
@@ -104,9 +106,9 @@ export class JsonCalls implements Versioning {
     // Each function gets its own copy of the arguments, because it may change them.
     const copies = () => (readCall(bytes, start, end) as SentCall).args
     const run = (args: unknown[]): CallEffects => {
-      const keys = keysOf(command, args)
+      const keys = inContext(null, this.#clusterVersion, () => keysOf(command, args))
       const values = keys.map((key) => storedValue(keyspace, key))
-      return runCommand(command, keys, values, copies(), timeOf(bytes, start))
+      return inContext(timeOf(bytes, start), this.#clusterVersion, () => runCommand(command, keys, values, copies()))
     }
     let effects: CallEffects
     try {

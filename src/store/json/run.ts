@@ -19,23 +19,6 @@ export interface CallEffects {
   readonly changes: readonly Change[]
 }
 
-/** The time of the running function: 0 if the replica did not know the agreed time, null if no function is running. */
-let timeMs: number | null = null
-
-/**
- * Returns the time on which the replicas agree, in ms since 1970, for use in the functions of JSON commands. Unlike
- * `Date.now()`, it is the same on every replica. It is not monotonic: a later call may see a time that is a few ms
- * earlier. Throws an `EpaxosError` with code `clock` while the replica does not know the agreed time, and with code
- * `configuration` outside such a function.
- */
-export function agreedTime(): number {
-  if (timeMs === null) {
-    throw new EpaxosError(ErrorCode.configuration, 'agreedTime() can be called only in run or read of a command')
-  }
-  if (timeMs === 0) throw new EpaxosError(ErrorCode.clock, 'agreed time is unknown on this replica')
-  return timeMs
-}
-
 /**
  * Returns the keys of a call. Throws an `EpaxosError` with code `bad_command` or `too_large` if they are invalid, and
  * propagates errors of the `keys` function.
@@ -63,24 +46,16 @@ export function keysOf({ keys }: JsonWrite | JsonRead, args: readonly unknown[])
  *
  * @param values the stored values of the keys; undefined for absent keys
  * @param args copies, because the function may modify them
- * @param atMs the agreed time, or 0 if it is unknown
  */
 export function runCommand(
   command: JsonWrite | JsonRead,
   keys: readonly Uint8Array[],
   values: readonly (Uint8Array | undefined)[],
   args: readonly unknown[],
-  atMs: number,
 ): CallEffects {
   const parsed = values.map((bytes, i) => bytes && parseValue(keys[i] as Uint8Array, bytes))
   const [texts, copies] = [parsed.map((one) => one?.text), parsed.map((one) => one?.value)]
-  let returned: unknown
-  timeMs = atMs
-  try {
-    returned = 'run' in command ? command.run(copies, ...args) : command.read(copies, ...args)
-  } finally {
-    timeMs = null
-  }
+  const returned: unknown = 'run' in command ? command.run(copies, ...args) : command.read(copies, ...args)
   if (isPromise(returned)) throw bad('the function returned a Promise, but must be synchronous')
   if (!('run' in command)) return { result: bytesOf(returned, 'result'), changes: [] }
   assertNames('the object that run returns', returned, ['values', 'result'])

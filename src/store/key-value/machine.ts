@@ -91,6 +91,7 @@ export class KeyValueMachine implements StateMachine {
    * @param scripts runs Redis scripts, which are refused without it; all replicas must have it, or none
    * @param random returns a number from 0 to 1; tests pass a seeded generator
    * @param commands valid JSON commands
+   * @param version the version of those commands; by default their highest `since`
    * @internal
    */
   constructor(
@@ -98,13 +99,14 @@ export class KeyValueMachine implements StateMachine {
     scripts: ScriptRunner | null = null,
     random = Math.random,
     commands: JsonCommands = {},
+    version?: number,
   ) {
     this.#makeKeyspace = makeKeyspace
     this.#state = emptyState(makeKeyspace)
     const { keyspace, reserved, users, texts } = this.#state
     this.users = users
     this.texts = texts
-    this.versioning = this.calls = new JsonCalls(commands)
+    this.versioning = this.calls = new JsonCalls(commands, version)
     this.#applier = new Applier(this.#state, scripts, this.calls, this.profiler)
     this.#seeds = new Seeds(random() * 2 ** 32, random() * 2 ** 32)
     this.hashing = keyspace

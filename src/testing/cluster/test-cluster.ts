@@ -64,6 +64,14 @@ export interface TestCluster<Machine extends StateMachine = StateMachine> {
    */
   restart(id: number): Promise<void>
   /**
+   * A rolling restart to another release: closes one replica after the other, and starts it with this machine, as its
+   * later restarts do too. Settles like {@link restart}. A replica that refuses to start stays down, and ends the
+   * rollout: with `replay_mismatch`, if the machine replays earlier calls differently.
+   *
+   * @param ids the replicas, in order. Default: all
+   */
+  deploy(machine: MachineSource, ids?: readonly number[]): Promise<void>
+  /**
    * Splits the network into groups of ids, and one more for the replicas that are not listed: `partition([0])` isolates
    * replica 0. Replaces an earlier partition. Resolves like {@link restart}.
    */
@@ -97,10 +105,13 @@ export async function testCluster<Machine extends StateMachine>(
   const nextMachine = machinesOf(machine)
   // The first engine of a process takes real time to compile, during which virtual time must not pass.
   await loadEngine({ replicas })
-  const cluster = new Cluster(replicas, new Random(seed), () => ({ ...shared, machine: nextMachine() }))
+  const cluster = new Cluster(replicas, new Random(seed), shared, nextMachine)
   await cluster.start()
   return cluster
 }
+
+type SharedOptions = Pick<ReplicaOptions, (typeof SHARED)[number]>
+type Release<Machine extends StateMachine> = ReturnType<typeof machinesOf<Machine>>
 
 const POLL_MS = 10
 const READY_WITHIN_MS = 60_000
@@ -109,13 +120,15 @@ class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
   readonly #time = new DemandTime()
   readonly #network: MemoryNetwork
   readonly #hosts: readonly Host<Machine>[]
-  readonly #nextOptions: () => ReplicaOptions<Machine>
+  readonly #options: SharedOptions
+  /** The release that is deployed on each host. */
+  readonly #releases: Release<Machine>[]
   /** The last operation; it never rejects. */
   #last: Promise<unknown> = Promise.resolve()
   #closing: Promise<void> | null = null
   readonly #failures: Error[] = []
 
-  constructor(replicas: number, random: Random, nextOptions: () => ReplicaOptions<Machine>) {
+  constructor(replicas: number, random: Random, options: SharedOptions, release: Release<Machine>) {
     const time = this.#time
     const network = new MemoryNetwork({
       schedule: (ms, action) => time.after(ms, action),
@@ -124,7 +137,8 @@ class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
     })
     this.#network = network
     this.#hosts = Array.from({ length: replicas }, () => new Host<Machine>({ time, network, random }))
-    this.#nextOptions = nextOptions
+    this.#options = options
+    this.#releases = this.#hosts.map(() => release)
   }
 
   async start(): Promise<void> {
@@ -160,6 +174,22 @@ class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
       await this.#host(id).crash()
       await this.#start(id)
       await this.#untilReady()
+    })
+  }
+
+  deploy(machine: MachineSource, ids: readonly number[] = [...this.#hosts.keys()]): Promise<void> {
+    return this.#inTurn(async () => {
+      const release = machinesOf(machine as MachineSource<Machine>)
+      if (!Array.isArray(ids)) throw invalid(`ids: must be an array, such as [0], got ${shown(ids)}`)
+      for (const id of ids) this.#host(id)
+      for (const id of ids) {
+        const host = this.#host(id)
+        await host.replica.close()
+        await host.crash()
+        this.#releases[id] = release
+        await this.#start(id)
+        await this.#untilReady()
+      }
     })
   }
 
@@ -216,7 +246,7 @@ class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
   }
 
   async #start(id: number): Promise<void> {
-    const options = this.#nextOptions()
+    const options = { ...this.#options, machine: (this.#releases[id] as Release<Machine>)() }
     const { onFailure = (error: Error) => void this.#failures.push(error) } = options
     const peers = this.#hosts.map((_, at) => `127.0.0.1:${7101 + at}`)
     await this.#host(id).start({ ...options, id, peers, data: `memory-${id}`, onFailure })

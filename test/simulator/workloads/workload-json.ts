@@ -1,6 +1,6 @@
 import { jsonMachine, KeyValueStore } from '../../../src/server/redis/store.ts'
 import { jsonCall } from '../../../src/store/json/call.ts'
-import { agreedTime } from '../../../src/store/json/run.ts'
+import { agreedTime } from '../../../src/store/json/context.ts'
 import { Random } from '../../support/random.ts'
 import type { KeyOptions } from '../options.ts'
 import type { Workload } from './workload.ts'

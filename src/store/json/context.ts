@@ -1,0 +1,47 @@
+/** What the functions of a JSON command may know besides their values and arguments. */
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+
+/** The time of the running function: 0 if the replica did not know the agreed time, null if it may not ask. */
+let timeMs: number | null = null
+/** The version for the running function; null if it may not ask. */
+let version: number | null = null
+
+/** Calls `run`, in which {@link agreedTime} and {@link machineVersion} return these values, or throw for null. */
+export function inContext<Result>(atMs: number | null, atVersion: number | null, run: () => Result): Result {
+  const [outerMs, outerVersion] = [timeMs, version]
+  timeMs = atMs
+  version = atVersion
+  try {
+    return run()
+  } finally {
+    timeMs = outerMs
+    version = outerVersion
+  }
+}
+
+/**
+ * Returns the time on which the replicas agree, in ms since 1970, for use in the functions of JSON commands. Unlike
+ * `Date.now()`, it is the same on every replica. It is not monotonic: a later call may see a time that is a few ms
+ * earlier. Throws an `EpaxosError` with code `clock` while the replica does not know the agreed time, and with code
+ * `configuration` outside `run` and `read`.
+ */
+export function agreedTime(): number {
+  if (timeMs === null) throw outside('agreedTime', 'run or read')
+  if (timeMs === 0) throw new EpaxosError(ErrorCode.clock, 'agreed time is unknown on this replica')
+  return timeMs
+}
+
+/**
+ * Returns the state machine version of the cluster at the position of this call in the log, for use in the functions of
+ * JSON commands. It is the same on every replica and in every replay, so a command may change its behaviour from a
+ * version on (docs/releases.md). Throws an `EpaxosError` with code `configuration` outside such a function.
+ */
+export function machineVersion(): number {
+  if (version === null) throw outside('machineVersion', 'keys, run or read')
+  return version
+}
+
+function outside(name: string, functions: string): EpaxosError {
+  const inTests = `in a unit test, use withContext({ ${name} }, …) of epaxos/testing`
+  return new EpaxosError(ErrorCode.configuration, `${name}() can be called only in ${functions} of a command; ${inTests}`)
+}
