@@ -3,7 +3,7 @@ import { CommandError, ErrorCode } from '../consensus/base/errors.ts'
 import { built } from '../consensus/execution/arguments.ts'
 import type { StateMachine } from '../consensus/execution/machine.ts'
 import type { ReplicaParts } from '../consensus/node/assemble.ts'
-import type { QueryOptions } from '../consensus/node/local-calls.ts'
+import { type QueryOptions, unlessInMachine } from '../consensus/node/local-calls.ts'
 import type { ReplicaOptions } from '../consensus/node/options.ts'
 import { Replica as ConsensusReplica } from '../consensus/node/replica.ts'
 import type { AnyMachine, Unsupported } from '../consensus/node/support.ts'
@@ -71,51 +71,59 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends Consensu
    * Calls a JSON command of the store, and resolves with its result. Rejects with a `CommandError` like {@link
    * propose}. If the function throws, that is a `CallError` with the thrown code and message, and nothing has changed.
    */
-  async call<Name extends JsonName<Machine>>(
+  call<Name extends JsonName<Machine>>(
     name: IfCallable<Machine, Name>,
     ...args: JsonArguments<Machine, Name>
   ): Promise<JsonResult<Machine, Name>> {
-    const { machine } = this
-    const { command, parse } = storeCall(machine, () => jsonCall<JsonResult<Machine, Name>>(name, args))
-    const reads = machine instanceof KeyValueMachine && machine.calls.reads(name)
-    return parse(await (reads ? this.query(command) : this.propose(command)))
+    return storeCall(this.machine, async (machine) => {
+      const { command, parse } = built(() => jsonCall<JsonResult<Machine, Name>>(name, args))
+      return parse(await (machine.calls.reads(name) ? this.query(command) : this.propose(command)))
+    })
   }
 
   /** Sets a key. This call and the following ones require a `KeyValueStore`, and behave like those of `Client`. */
-  async put(key: IfStore<Machine, Bytes>, value: Bytes, options: PutOptions & Abortable = {}): Promise<void> {
-    const [rest, [signal]] = takeSignal(options, NO_SIGNALS)
-    const { command, parse } = storeCall(this.machine, () => calls.put(key, value, rest))
-    return parse(await this.propose(command, { signal }))
+  put(key: IfStore<Machine, Bytes>, value: Bytes, options: PutOptions & Abortable = {}): Promise<void> {
+    return storeCall(this.machine, async () => {
+      const [rest, [signal]] = takeSignal(options, NO_SIGNALS)
+      const { command, parse } = built(() => calls.put(key, value, rest))
+      return parse(await this.propose(command, { signal }))
+    })
   }
 
   /** Resolves with the value as text, or null if the key does not exist. The read bypasses the log. */
-  async get(key: IfStore<Machine, Bytes>, options?: QueryOptions): Promise<string | null> {
-    const { command, parse } = storeCall(this.machine, () => calls.get(key))
-    return parse(await this.query(command, options))
+  get(key: IfStore<Machine, Bytes>, options?: QueryOptions): Promise<string | null> {
+    return storeCall(this.machine, async () => {
+      const { command, parse } = built(() => calls.get(key))
+      return parse(await this.query(command, options))
+    })
   }
 
   /** Resolves with whether the key existed. */
-  async delete(key: IfStore<Machine, Bytes>): Promise<boolean> {
-    const { command, parse } = storeCall(this.machine, () => calls.remove(key))
-    return parse(await this.propose(command))
+  delete(key: IfStore<Machine, Bytes>): Promise<boolean> {
+    return storeCall(this.machine, () => write(this, () => calls.remove(key)))
   }
 
   /** Adds `by`, 1 by default, to the integer at a key, and resolves with the sum. */
-  async increment(key: IfStore<Machine, Bytes>, by?: number): Promise<number> {
-    const { command, parse } = storeCall(this.machine, () => calls.increment(key, by))
-    return parse(await this.propose(command))
+  increment(key: IfStore<Machine, Bytes>, by?: number): Promise<number> {
+    return storeCall(this.machine, () => write(this, () => calls.increment(key, by)))
   }
 
   /** Atomically checks the conditions of a transaction, and runs one of its two lists of operations. */
-  async transaction(transaction: IfStore<Machine, Transaction>): Promise<TransactionResponse> {
-    const { command, parse } = storeCall(this.machine, () => calls.transaction(transaction))
-    return parse(await this.propose(command))
+  transaction(transaction: IfStore<Machine, Transaction>): Promise<TransactionResponse> {
+    return storeCall(this.machine, () => write(this, () => calls.transaction(transaction)))
   }
 }
 
-/** Builds a call of the store. Another state machine would misinterpret its bytes as one of its own commands. */
-function storeCall<Result>(machine: StateMachine, build: () => calls.Call<Result>): calls.Call<Result> {
-  if (machine instanceof KeyValueMachine) return built(build)
-  const why = 'this method requires a KeyValueStore; use propose() with other state machines'
-  throw new CommandError(ErrorCode.badCommand, 'refused', why)
+/** Makes a call of the store. Another state machine would misinterpret its bytes as one of its own commands. */
+function storeCall<Result>(machine: StateMachine, call: (store: KeyValueMachine) => Promise<Result>): Promise<Result> {
+  return unlessInMachine(() => {
+    if (machine instanceof KeyValueMachine) return call(machine)
+    const why = 'this method requires a KeyValueStore; use propose() with other state machines'
+    return Promise.reject(new CommandError(ErrorCode.badCommand, 'refused', why))
+  })
+}
+
+async function write<Result>(replica: Pick<Replica, 'propose'>, build: () => calls.Call<Result>): Promise<Result> {
+  const { command, parse } = built(build)
+  return parse(await replica.propose(command))
 }

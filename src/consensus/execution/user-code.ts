@@ -7,32 +7,42 @@ import type { FootprintBuilder } from '../engine/footprint.ts'
 import type { StateMachine } from './machine.ts'
 import type { ResultBuffer } from './result-buffer.ts'
 
-/** The number of calls on the stack. All replicas of a thread share it, as they share some of their buffers. */
+/** The calls of machines on the stack. All replicas of a thread share the count, as they share some buffers. */
 let depth = 0
+/** The calls of other code of the application on the stack. */
+let callbacks = 0
 
 /** Whether a replica is waiting for the caller to return. A method of a replica must then wait, or refuse. */
 export function isInUserCode(): boolean {
+  return depth + callbacks > 0
+}
+
+/** Whether the caller is a method of a state machine. */
+export function isInMachine(): boolean {
   return depth > 0
 }
 
 /** Runs a callback of the application, during which {@link isInUserCode} is true. */
 export function callUserCode<Result>(callback: () => Result): Result {
-  depth++
+  callbacks++
   try {
     return callback()
   } finally {
-    depth--
+    callbacks--
   }
 }
 
 /** Runs `call`, which calls the named method of a machine. Throws like {@link callApply}. */
 export function callMachine<Result>(method: string, call: () => Result): Result {
+  depth++
   try {
-    const returned = callUserCode(call)
+    const returned = call()
     assertNoPromise(method, returned)
     return returned
   } catch (thrown) {
     throw asError(thrown)
+  } finally {
+    depth--
   }
 }
 

@@ -5,8 +5,10 @@ import { assertBytes, assertNames, built } from '../execution/arguments.ts'
 import { encodeGroup, type GroupOptions } from '../execution/groups.ts'
 import type { StateMachine } from '../execution/machine.ts'
 import { onlyResult } from '../execution/results.ts'
+import { isInMachine } from '../execution/user-code.ts'
 import type { WatchPoll } from '../execution/watch.ts'
 import { type Clock, pause, realClock } from './base/clock.ts'
+import { SILENT, warn } from './base/logger.ts'
 import type { Consistency, GroupResponse, Requests } from './base/requests.ts'
 import { CallQueue } from './call-queue.ts'
 import { type ReplicaRequests, requestsOf } from './replica-requests.ts'
@@ -79,34 +81,38 @@ export abstract class LocalCalls {
    *
    * Rejects with a `CommandError` whose outcome is `refused` (this attempt was not applied) or `unknown` (the command
    * may have been applied, or may still be). `session_expired` and `busy` from the session are `unknown`, because
-   * another copy of the request may have been applied.
+   * another copy of the request may have been applied. A call from within a state machine is refused: `bad_command`.
    */
-  async propose(command: Uint8Array, options: ProposeOptions = NO_OPTIONS): Promise<Uint8Array> {
-    const [session, signals] = takeSignal(options, this[SIGNALS])
-    const group = built(() => {
-      assertBytes(command)
-      assertNames('propose', session, ['session', 'first', 'acknowledged', 'signal'])
-      const hasSession = Object.values(session).some((value) => value !== undefined)
-      // Encoding copies the command, so the caller may reuse its buffer.
-      return encodeGroup([command], hasSession ? (session as GroupOptions) : undefined)
+  propose(command: Uint8Array, options: ProposeOptions = NO_OPTIONS): Promise<Uint8Array> {
+    return unlessInMachine(async () => {
+      const [session, signals] = takeSignal(options, this[SIGNALS])
+      const group = built(() => {
+        assertBytes(command)
+        assertNames('propose', session, ['session', 'first', 'acknowledged', 'signal'])
+        const hasSession = Object.values(session).some((value) => value !== undefined)
+        // Encoding copies the command, so the caller may reuse its buffer.
+        return encodeGroup([command], hasSession ? (session as GroupOptions) : undefined)
+      })
+      return await this[QUEUES]().writes.call(group, { signals })
     })
-    return await this[QUEUES]().writes.call(group, { signals })
   }
 
   /**
    * Runs a read-only command and resolves with its result. Waits like {@link propose}. Rejects with a `CommandError`,
    * with code `bad_command` if the footprint of the command has a written key; nothing is applied then.
    */
-  async query(command: Uint8Array, options: QueryOptions = NO_OPTIONS): Promise<Uint8Array> {
-    const [rest, signals] = takeSignal(options, this[SIGNALS])
-    const group = built(() => {
-      assertBytes(command)
-      assertQuery(rest)
-      return encodeGroup([command])
+  query(command: Uint8Array, options: QueryOptions = NO_OPTIONS): Promise<Uint8Array> {
+    return unlessInMachine(async () => {
+      const [rest, signals] = takeSignal(options, this[SIGNALS])
+      const group = built(() => {
+        assertBytes(command)
+        assertQuery(rest)
+        return encodeGroup([command])
+      })
+      const { replica, reads } = this[QUEUES]()
+      const { consistency = 'linearizable', token = consistency === 'min' ? replica.token : '' } = rest
+      return await reads.call(group, { signals, read: { consistency, token } })
     })
-    const { replica, reads } = this[QUEUES]()
-    const { consistency = 'linearizable', token = consistency === 'min' ? replica.token : '' } = rest
-    return await reads.call(group, { signals, read: { consistency, token } })
   }
 
   /**
@@ -117,6 +123,25 @@ export abstract class LocalCalls {
   withSignal(signal: AbortSignal): Calls<this> {
     return Object.create(this, { [SIGNALS]: { value: including(this[SIGNALS], signal) } })
   }
+}
+
+const NESTED =
+  'invalid call: a command or a state machine must not call a replica, because it runs on every replica and again ' +
+  'after a restart'
+
+let hasWarned = false
+
+/**
+ * Makes a call of a replica, or refuses it if the caller is a state machine. A machine cannot await the refusal, and an
+ * unhandled one would end the process of every replica, so the first is reported as a process warning instead.
+ */
+export function unlessInMachine<Result>(call: () => Promise<Result>): Promise<Result> {
+  if (!isInMachine()) return call()
+  if (!hasWarned) warn(SILENT, NESTED)
+  hasWarned = true
+  const refusal = Promise.reject(new CommandError(ErrorCode.badCommand, 'refused', NESTED))
+  refusal.catch(() => {})
+  return refusal
 }
 
 function assertQuery(options: QueryOptions): void {

@@ -44,7 +44,8 @@ export class JournaledSums {
     const { epoch, executed, sums } = this.#last
     const row = this.#sumsAt(executed).findIndex((own, at) => own !== 0 && sums[at] !== 0 && own !== sums[at])
     if (row < 0) return null
-    const what = `the journal replays to another state than before, by instance ${row}.${executed[row]} of epoch ${epoch}`
+    const instance = `instance ${row}.${executed[row]} of epoch ${epoch}`
+    const what = `replaying the journal up to ${instance} gives a different state than before`
     const cause = 'a command was changed without a new version, or is not deterministic'
     return new EpaxosError(ErrorCode.replayMismatch, `${what}: ${cause}. ${REMEDY}`)
   }

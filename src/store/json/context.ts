@@ -43,5 +43,8 @@ export function machineVersion(): number {
 
 function outside(name: string, functions: string): EpaxosError {
   const inTests = `in a unit test, use withContext({ ${name} }, …) of epaxos/testing`
-  return new EpaxosError(ErrorCode.configuration, `${name}() can be called only in ${functions} of a command; ${inTests}`)
+  return new EpaxosError(
+    ErrorCode.configuration,
+    `${name}() can be called only in ${functions} of a command; ${inTests}`,
+  )
 }

@@ -1,5 +1,6 @@
 import { loadEngine } from '../../consensus/engine/index.ts'
 import type { StateMachine } from '../../consensus/execution/machine.ts'
+import { isInMachine } from '../../consensus/execution/user-code.ts'
 import type { ReplicaOptions } from '../../consensus/node/options.ts'
 import { PLATFORM, type ReplicaPlatform } from '../../consensus/node/platform.ts'
 import type { ChosenServer } from '../../consensus/transport/server.ts'
@@ -103,7 +104,8 @@ function passingTime<Target extends object>(target: Target, time: DemandTime): T
       if (typeof method !== 'function' || name === 'constructor' || Object.hasOwn(target, name)) continue
       const value = function (this: unknown, ...args: unknown[]) {
         const returned: unknown = method.apply(this, args)
-        if (returned instanceof Promise) return time.during(returned)
+        // The call of a machine is refused at once, and a derived promise would be an unhandled rejection.
+        if (returned instanceof Promise) return isInMachine() ? returned : time.during(returned)
         const isIterable = returned !== this && Symbol.asyncIterator in Object(returned)
         return isIterable ? passingTime(returned as object, time) : returned
       }

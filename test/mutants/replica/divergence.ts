@@ -2,6 +2,7 @@ import type { Mutant } from '../mutant.ts'
 
 const SUMS = 'consensus/protocol/change-sums.ts'
 const SNAPSHOT = 'consensus/protocol/snapshot.ts'
+const OUTVOTED = { by: 'test', file: 'releases/outvoted.slow.test.ts' } as const
 
 /** Defects in the detection of divergence (protocol.md §9). Those that the simulator finds raise false alarms. */
 export const DIVERGENCE: readonly Mutant[] = [
@@ -60,5 +61,28 @@ export const DIVERGENCE: readonly Mutant[] = [
       },
     ],
     detector: { by: 'simulator', variant: 'absences' },
+  },
+  {
+    name: 'a replica becomes ready before it compares the reports of its peers',
+    patches: [{ file: 'consensus/protocol/core.ts', from: '    countVotes(this)\n', to: '' }],
+    detector: OUTVOTED,
+  },
+  {
+    name: 'an outvoted replica stays ready',
+    patches: [
+      { file: 'consensus/node/member/member.ts', from: '    if (this.core.isOutvoted) return OUTVOTED\n', to: '' },
+      { file: 'consensus/protocol/divergence.ts', from: '    options.onOutvoted?.()\n', to: '' },
+    ],
+    detector: OUTVOTED,
+  },
+  {
+    name: 'a replay is not compared with the journal',
+    patches: [{ file: 'consensus/node/checkpoints/restore.ts', from: 'core.sums.mismatch()', to: 'null' }],
+    detector: { by: 'test', file: 'releases/random.slow.test.ts' },
+  },
+  {
+    name: 'an outvoted replica keeps its journaled sums',
+    patches: [{ file: 'consensus/protocol/divergence.ts', from: '    context.voidSums()\n', to: '' }],
+    detector: OUTVOTED,
   },
 ]

@@ -1,9 +1,11 @@
+import { once } from 'node:events'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { backUpSurvivor, jsonMachine, Replica, restoreBackup } from '../../../../src/index.ts'
 import { withFolder } from '../../../support/cli.ts'
 import { freePorts } from '../../../support/ports.ts'
+import { rejects } from '../../../support/throws.ts'
 import { until } from '../../../support/until.ts'
 
 const test = suite('recovery from divergence')
@@ -60,6 +62,20 @@ test('after Math.random() has stopped the cluster, a new one starts from the sta
       await until(() => new Set(replicas.map((replica) => replica.status().stateHash)).size === 1, 'equal states')
       assert.equal(failures, [])
     })
+  }))
+
+test('a data directory refuses an edited command, but its offline backup only warns', () =>
+  withFolder(async (folder) => {
+    const [data, file] = [join(folder, '0'), join(folder, 'last.backup')]
+    const [original, edited] = [tickets(() => 1), tickets(() => 2)]
+    await withCluster(folder, original, async ([first]) => void (await first?.call('draw', 'ticket')))
+    const peers = (await freePorts(IDS.length)).map((port) => `127.0.0.1:${port}`)
+    await rejects(Replica.open({ id: 0, peers, data, machine: edited }), 'replay_mismatch')
+
+    const warned = once(process, 'warning')
+    await backUpSurvivor({ data, file, machine: edited })
+    assert.match((await warned)[0].message, 'values in the backup may differ')
+    await withCluster(folder, original, async ([first]) => assert.is(await first?.call('get', 'ticket'), 1))
   }))
 
 test.run()

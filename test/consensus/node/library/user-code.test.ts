@@ -154,7 +154,7 @@ test('an exception in expiries.before refuses the command', async () => {
 
 const echo: StateMachine['apply'] = (bytes, start, end, result) => result.bytes(bytes, start, end)
 
-test('a proposal from within footprint does not overwrite the command that is being prepared', async () => {
+test('a proposal from within footprint is refused, and leaves the command that is being prepared intact', async () => {
   let inner: () => void = () => {}
   const footprint: StateMachine['footprint'] = (bytes, start, end, keys) => {
     if (bytes[start] === 1) inner()
@@ -164,7 +164,7 @@ test('a proposal from within footprint does not overwrite the command that is be
     const calls: Promise<Uint8Array>[] = []
     inner = () => calls.push(replica.propose(Uint8Array.of(2)))
     assert.equal([...(await replica.propose(WRITE))], [1])
-    assert.equal([...(await (calls[0] as Promise<Uint8Array>))], [2])
+    assert.match(await outcomeOf(calls[0] as Promise<Uint8Array>), /^bad_command: invalid call/)
   })
 })
 
