@@ -46,7 +46,8 @@ export interface CallOptions {
   readonly read?: { readonly consistency: Consistency; readonly token: string } | undefined
 }
 
-const READER: Requester = { acceptsLargeReplies: false, onlyReads: true }
+const CALLER: Requester = { acceptsLargeReplies: false, origin: 'application' }
+const READER: Requester = { ...CALLER, onlyReads: true }
 
 interface Call extends Pick<CallOptions, 'read'> {
   readonly group: Uint8Array
@@ -114,7 +115,7 @@ export class CallQueue {
     call.state = 'submitted'
     if (!isOrdered) {
       const respond = this.#counted(group, (response) => this.#onResponse(call, response))
-      return replica.read(group, read?.consistency ?? 'log', respond, read?.token, read && READER)
+      return replica.read(group, read?.consistency ?? 'log', respond, read?.token, read === undefined ? CALLER : READER)
     }
     this.#stream ??= replica.openStream()
     if (this.#stream === null || this.#waiting.length > 0) return this.#wait(call)
@@ -125,7 +126,8 @@ export class CallQueue {
       if (response.outcome === 'done' && onlyStatus(response.results) === Status.deferred) this.#wait(call)
       else this.#onResponse(call, response)
     })
-    replica.read(group, 'log', this.#counted(group, respond), '', { acceptsLargeReplies: false, stream: place })
+    const requester: Requester = { acceptsLargeReplies: false, origin: 'application', stream: place }
+    replica.read(group, 'log', this.#counted(group, respond), '', requester)
   }
 
   /** Counts the group against the memory budget until it has its response. */

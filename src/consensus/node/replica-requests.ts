@@ -77,6 +77,7 @@ export function registerRequests(replica: PublicPart, { runner, clientUrls, ...r
     broadcast: (notice) => runner.broadcast(notice),
     onBroadcast: (listener, onLoss) => runner.onBroadcast(listener, onLoss),
     onTurn: (listener) => runner.onTurn(listener),
+    onOutage: (listener) => runner.onOutage(listener),
     backup: () => replica.backup(),
     members: () => replica.members(),
     change: (change, force) => replica.change(change, force),

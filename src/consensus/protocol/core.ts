@@ -36,7 +36,7 @@ import {
   wakeReads,
 } from './reads.ts'
 import { type CoreRecord, RecordType } from './records.ts'
-import { onRecover, onRecoverOk } from './recover.ts'
+import { onRecover, onRecoverOk, recover } from './recover.ts'
 import {
   CoreSnapshot,
   closeOwnSlots,
@@ -270,6 +270,15 @@ export class Core extends Context {
   }
 
   /**
+   * Recovers an own instance, if its PreAccept is still open. Otherwise peers could respond much later, and order it
+   * after the writes that its clients have made elsewhere meanwhile (protocol.md §8, Outages).
+   */
+  withdraw(slot: number): void {
+    const instance = this.find(this.id, slot)
+    if (instance?.attempt?.kind === 'preAccepting') recover(this, instance)
+  }
+
+  /**
    * Starts linearizable reads of one key each, or of everything (protocol.md §7). The requests must already have
    * arrived. {@link take} returns each read once the local state is recent enough for it, which never happens without a
    * quorum.
@@ -314,6 +323,7 @@ export class Core extends Context {
     if (message.type === MessageType.probe) return onProbe(this, from, message)
     if (message.type === MessageType.probeOk) return onProbeOk(this, from, message)
     // The message is resent or requested again, as if it were lost.
+    if (peer.outageMs > 0 && message.type === MessageType.preAccept) return
     if (this.openBatches?.isFull(message.row) === true && hasBatch(message)) return void this.counts.deferred++
     const outOfRange = whyOutOfRange(this, from, message)
     if (outOfRange !== null) this.counts.drops[outOfRange]++
@@ -407,6 +417,7 @@ export class Core extends Context {
     p.alive = true
     p.lastReceivedMs = this.nowMs
     p.sentMs = 0
+    p.outageMs = 0
     p.checkpointRefusals = 0
     if (isBack) retryAfterReconnect(this)
     // A heartbeat goes first, because it tells the peer which slots to accept in later messages (ranges.ts).

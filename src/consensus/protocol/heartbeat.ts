@@ -8,6 +8,7 @@ import { type Heartbeat, MessageType, Refuses } from './messages.ts'
 import type { Peer } from './peers.ts'
 import { applyClaims, isHeartbeatInRange, reachOf } from './ranges.ts'
 import { probePeer } from './reads.ts'
+import { OUTAGE_MS, OUTAGE_SILENCE_MS } from './timing.ts'
 
 /** Weight of a new round-trip measurement in the smoothed one. */
 const SMOOTHING = 1 / 8
@@ -104,6 +105,7 @@ export function onHeartbeat(context: Context, from: number, message: Heartbeat):
   context.options.shares?.onPeerShares(from, message)
   peer.rowFloor = Math.max(peer.rowFloor, Math.min(message.rowFloor, reachOf(context, from)))
   compareStates(context, peer, message)
+  if (message.echoMs >= peer.outageMs) peer.outageMs = 0
   if (message.echoMs > 0) {
     const measured = Math.max(0, context.nowMs - message.echoMs)
     peer.roundTripMs = peer.roundTripMs === 0 ? measured : peer.roundTripMs + (measured - peer.roundTripMs) * SMOOTHING
@@ -129,10 +131,15 @@ function alignHeartbeat(context: Context): void {
 }
 
 /** Marks the peers that have been silent for too long as down, and returns them. */
-export function suspect(context: Context): Peer[] {
-  const silent = context.peers.others.filter(
-    ({ alive, lastReceivedMs, suspicionTimeout }) => alive && context.nowMs - lastReceivedMs > suspicionTimeout.ms,
-  )
-  for (const peer of silent) peer.alive = false
+export function suspect({ peers, nowMs }: Context): Peer[] {
+  const silent: Peer[] = []
+  for (const peer of peers.others) {
+    const silentMs = nowMs - peer.lastReceivedMs
+    // A peer sends no heartbeat before its bootstrap, however long that takes.
+    if (peer.sentMs > 0 && silentMs > (peer.alive ? OUTAGE_SILENCE_MS : OUTAGE_MS)) peer.outageMs = nowMs
+    if (!peer.alive || silentMs <= peer.suspicionTimeout.ms) continue
+    peer.alive = false
+    silent.push(peer)
+  }
   return silent
 }

@@ -79,6 +79,11 @@ export interface Peer {
   lastReceivedMs: number
   /** Whether the link is up and a message arrived recently. The core waits only for such peers. */
   alive: boolean
+  /**
+   * When the peer was last found in an outage, in ms; 0 once a message has arrived that it sent later. Until then its
+   * proposals may have waited in the buffers of the link, and are dropped (protocol.md §8, Outages).
+   */
+  outageMs: number
   /** The smoothed round-trip time, in ms; 0 until it is measured. */
   roundTripMs: number
   /** The shortest round trip on the current link, in ms, which load does not lengthen; and how many were measured. */
@@ -150,6 +155,7 @@ export class Peers {
       linkedMs: 0,
       lastReceivedMs: 0,
       alive: id === self,
+      outageMs: 0,
       roundTripMs: 0,
       distanceMs: 0,
       roundTrips: 0,
@@ -227,6 +233,13 @@ export class Peers {
   /** The number of members that this replica considers up, including itself. */
   get live(): number {
     return this.#peers.reduce((count, { alive }) => count + Number(alive), 0)
+  }
+
+  /** Returns the number of members that this replica has heard since a time, in ms, including itself. */
+  countHeard(sinceMs: number): number {
+    let count = 1
+    for (const { lastReceivedMs } of this.others) if (lastReceivedMs >= sinceMs) count++
+    return count
   }
 
   /**

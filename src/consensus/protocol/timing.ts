@@ -42,3 +42,12 @@ export const DEFAULT_TIMING: Timing = {
  * recover its instance, or request it from another member.
  */
 export const MAX_TRANSFER_MS = 30_000
+
+/**
+ * A member is in an outage once it has been down or without a quorum for this long, and its clients may have failed
+ * over (protocol.md §8, Outages).
+ */
+export const OUTAGE_MS = 1000
+
+/** A silence of this length is an outage too, even if the failure timeout has grown beyond it. */
+export const OUTAGE_SILENCE_MS = 2500

@@ -189,6 +189,7 @@ function requestsOf({ runner, process, machine, boot }: ServedRun, { counters }:
     },
     onBroadcast: (listener, onLoss) => runner.onBroadcast(listener, onLoss),
     onTurn: (listener) => runner.onTurn(listener),
+    onOutage: (listener) => runner.onOutage(listener),
   }
   return requests as StoreRequests
 }

@@ -185,6 +185,10 @@ export class FakeRequests implements StoreRequests {
     return () => {}
   }
 
+  onOutage(): () => void {
+    return () => {}
+  }
+
   onTurn(listener: () => void): () => void {
     this.#listeners.add(listener)
     return () => this.#listeners.delete(listener)

@@ -58,6 +58,8 @@ export type BroadcastListener = (from: number, notice: Uint8Array, ageMs: number
 /** `from` is the id of the member whose notices may have been lost. */
 export type LossListener = (from: number) => void
 
+export type OutageListener = (cause: 'paused' | 'cut off') => void
+
 export type Respond = (response: GroupResponse) => void
 
 /** Calls `listener` with the final response to a group: this one, unless the group may still execute here. */
@@ -70,6 +72,11 @@ export function whenSettled(response: GroupResponse, listener: Respond): void {
 export interface Requester {
   /** Whether replies may be as large as `maxReplyBytes`. Otherwise they are also limited to 8 MiB. */
   readonly acceptsLargeReplies: boolean
+  /**
+   * Who waits for the group, if not a remote client (protocol.md §8, Outages). The embedding `application` cannot fail
+   * over, so it keeps waiting while the replica is cut off. What the `replica` itself sends is never withdrawn.
+   */
+  readonly origin?: 'application' | 'replica'
   /** Whether a group that may write is refused with `bad_command`. By default it goes through the log. */
   readonly onlyReads?: boolean
   /**
@@ -102,6 +109,9 @@ export interface Stream {
 }
 
 export const ANY_REQUESTER: Requester = { acceptsLargeReplies: false }
+
+/** The requester of internal commands. */
+export const REPLICA_ITSELF: Requester = { acceptsLargeReplies: false, origin: 'replica' }
 
 /** Converts an `EpaxosError` to a refusal for the client. Rethrows any other error. */
 export function refusalBy(error: unknown): Exclude<GroupResponse, { outcome: 'done' }> {
@@ -343,4 +353,11 @@ export interface Requests {
 
   /** Calls `listener` when a server should flush its buffered responses. Returns a function that unsubscribes. */
   onTurn(listener: () => void): () => void
+
+  /**
+   * Calls `listener` when clients may have failed over (protocol.md §8, Outages): the process was `paused`, or the
+   * replica has been `cut off` from every quorum, or from its disk, for a second. Directly afterwards, the open writes
+   * of remote clients end as unknown. The listener must not throw. Returns a function that unsubscribes.
+   */
+  onOutage(listener: OutageListener): () => void
 }

@@ -11,7 +11,7 @@ import { Refuses } from '../../protocol/messages.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Claim, Identity, MemberIdentity } from '../../transport/transport.ts'
 import { MemoryBudget } from '../base/memory-budget.ts'
-import type { Backup, BroadcastListener, ChangeRequest, LossListener } from '../base/requests.ts'
+import type { Backup, BroadcastListener, ChangeRequest, LossListener, OutageListener } from '../base/requests.ts'
 import { ClusterShares } from '../base/shares.ts'
 import { type EpochStart, memberWith, peersIn } from '../checkpoints/epoch-start.ts'
 import { inSlices } from '../checkpoints/slices.ts'
@@ -64,6 +64,7 @@ export class EpochRunner {
   /** See `Requests.instances`. */
   readonly instances = new CurrentInstances(() => this.#current.member?.recorder ?? null)
   readonly #servers = new Set<() => void>()
+  readonly #outageListeners = new Set<OutageListener>()
   readonly #notices: NoticeExchange
   /** The listeners for notices, each with its listener for losses. */
   readonly #broadcastListeners = new Map<BroadcastListener, LossListener | undefined>()
@@ -230,6 +231,12 @@ export class EpochRunner {
     return () => this.#servers.delete(listener)
   }
 
+  /** See `Requests.onOutage`. */
+  onOutage(listener: OutageListener): () => void {
+    this.#outageListeners.add(listener)
+    return () => this.#outageListeners.delete(listener)
+  }
+
   /** See `Requests.broadcast`. */
   broadcast(notice: Uint8Array): boolean {
     return this.#notices.broadcast(notice)
@@ -312,6 +319,9 @@ export class EpochRunner {
       notices: this.#notices,
       onBroadcast: (from, notice, ageMs) => {
         for (const listener of this.#broadcastListeners.keys()) listener(from, notice, ageMs)
+      },
+      onOutage: (cause) => {
+        for (const listener of this.#outageListeners) listener(cause)
       },
       observers: this.instances,
       memoryLimit: this.memoryLimit,

@@ -25,6 +25,7 @@ import { STATE_SECTIONS } from '../checkpoints/write-checkpoint.ts'
 import type { ServingParts } from '../clients/client-requests.ts'
 import { WATCHED } from '../clients/watches/watches.ts'
 import { type Backlog, backlogBytes } from './backlog.ts'
+import { CutOff } from './cut-off.ts'
 import { EpochEnd, type InFlight, superseded } from './epoch-end.ts'
 import { IdleWork } from './idle-work.ts'
 import { WAS_BUSY } from './long-commands.ts'
@@ -106,7 +107,9 @@ export class Member extends MemberParts implements ServingParts {
     super(options)
     const { proposals, reads, watches, staleReads, timeHold, freshness, readiness } = this
     const { handshakes, sweeper, expiries, frames, throttle, memoryLimit, space, checkpointer, catchUp } = this
-    const requests = [proposals, reads, watches, staleReads, timeHold, freshness, readiness]
+    const isEnding = () => this.isFrozen || !options.epochs.isOpen
+    const cutOff = new CutOff({ core: this.core, proposals, isEnding, onOutage: () => options.onOutage?.('cut off') })
+    const requests = [cutOff, proposals, reads, watches, staleReads, timeHold, freshness, readiness]
     const idleWork = new IdleWork(options.machine)
     // The checkpointer must run after the other work of a turn.
     const others = [
@@ -452,6 +455,7 @@ export class Member extends MemberParts implements ServingParts {
     this.#turns.arm()
     if (isNoticeMessage(message)) this.options.notices.receive(row, message)
     else if (message.type === MessageType.forward) {
+      if (core.peers.of(row).outageMs > 0) return
       if (!this.proposals.proposer.held.receive(message.batch)) drops.add('malformed', 'invalid forwarded batch')
     } else if (isLogMessage(message) || message.type === MessageType.versionRequired) {
       drops.add('malformed', 'cross-epoch message on a link within one epoch')

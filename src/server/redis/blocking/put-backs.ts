@@ -16,7 +16,7 @@ const MAX_BATCH_COMMANDS = 1024
 const MAX_BATCH_BYTES = 1 << 20
 
 /** The memory limit does not apply: a producer may have taken the room that the pop has freed. */
-const RESTORER: Requester = { acceptsLargeReplies: false, credit: 'unlimited' }
+const RESTORER: Requester = { acceptsLargeReplies: false, origin: 'replica', credit: 'unlimited' }
 
 /** Commands that keep their request numbers until their outcome is known. */
 interface Batch {

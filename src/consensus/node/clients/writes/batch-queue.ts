@@ -4,7 +4,7 @@ import type { GroupAllowance } from '../../../execution/allowance.ts'
 import type { PreparedGroup } from '../../../execution/prepare-group.ts'
 import type { Core } from '../../../protocol/core.ts'
 import type { Batch } from '../../../protocol/messages.ts'
-import { ANY_REQUESTER } from '../../base/requests.ts'
+import { REPLICA_ITSELF } from '../../base/requests.ts'
 import type { Admission } from './admission.ts'
 import { BatchBuilder, type BatchBuilderOptions, type FullBatch } from './batching.ts'
 import { blockedKeys } from './blocked-keys.ts'
@@ -150,7 +150,7 @@ export class BatchQueue {
     const first = this.#options.before?.(group) ?? null
     if (first !== null) {
       this.#builder.add(this.#prepareSomewhere(first), first.length, null, true)
-      this.#entries.push(new Entry([], null, Number.POSITIVE_INFINITY, ANY_REQUESTER))
+      this.#entries.push(new Entry([], null, Number.POSITIVE_INFINITY, REPLICA_ITSELF))
       this.isEmpty = false
     }
     return this.#prepareSomewhere(group, isStamped)

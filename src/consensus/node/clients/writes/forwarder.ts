@@ -3,12 +3,13 @@ import type { ChainStep, GroupReports } from '../../../execution/allowance.ts'
 import type { ForwardListener } from '../../../execution/batch-execution.ts'
 import type { StepPosition } from '../../../execution/chains.ts'
 import { chainKey, encodeForwarded } from '../../../execution/chains.ts'
-import { type ExceededCounts, ResultWriter } from '../../../execution/results.ts'
+import { type ExceededCounts, groupEnd, ResultWriter } from '../../../execution/results.ts'
 import type { Batch } from '../../../protocol/messages.ts'
 import type { QueuedBatch } from './batch-queue.ts'
 import { KeyCounts } from './key-counts.ts'
 import { joinBatches } from './splitting.ts'
 import type { Steering } from './steering.ts'
+import { awaitedPart } from './withdrawal.ts'
 
 /** A target must have a batch executed within this time plus {@link TIMEOUT_ROUND_TRIPS} of the longest round trip. */
 const TIMEOUT_MS = 500
@@ -27,6 +28,8 @@ export interface ForwardingOptions {
 
 interface ForwarderOptions extends ForwardingOptions {
   readonly exceeded: ExceededCounts
+  /** Called before {@link executed}, if the first copy of a batch had only a part of its groups. */
+  readonly leftOut: (whole: QueuedBatch, part: QueuedBatch) => void
   /** Called when the first copy of a batch has executed. */
   readonly executed: (queued: QueuedBatch, results: Uint8Array, reports: GroupReports) => void
 }
@@ -34,8 +37,10 @@ interface ForwarderOptions extends ForwardingOptions {
 interface Forwarded {
   readonly queued: QueuedBatch
   step: ChainStep
-  /** The batch with its header. */
-  copy: Batch
+  /** The header of each copy. */
+  header: Batch
+  /** The contents of the copies so far, from the whole batch on. Each has fewer groups than the one before. */
+  readonly parts: QueuedBatch[]
 }
 
 /**
@@ -79,16 +84,16 @@ export class Forwarder implements ForwardListener {
 
   /** @param queued a batch whose `proposedMs` is now */
   send(row: number, queued: QueuedBatch, commands: number): void {
-    const forwarded = { queued, ...this.#nextStep(queued, this.#inFlight[0]?.step) }
+    const forwarded = { queued, parts: [queued], ...this.#nextStep(this.#inFlight[0]?.step) }
     this.#inFlight.push(forwarded)
     this.#target = row
     this.keys.count(queued.batch.footprint, 1)
     this.counts.commands += commands
-    this.#options.send(row, forwarded.copy)
+    this.#options.send(row, joinBatches([forwarded.header, queued.batch]))
   }
 
   /** @param oldest the first step that has not executed; undefined if all have */
-  #nextStep({ batch }: QueuedBatch, oldest: ChainStep | undefined): Omit<Forwarded, 'queued'> {
+  #nextStep(oldest: ChainStep | undefined): Pick<Forwarded, 'step' | 'header'> {
     const { newChain, ticks } = this.#options
     if (this.#last === null) this.#openTicks = ticks()
     const number = (this.#last?.number ?? 0) + 1
@@ -97,7 +102,7 @@ export class Forwarder implements ForwardListener {
     const keys = new FootprintBuilder()
     keys.write(chainKey(step.chain))
     const header = { commands: encodeForwarded(step, this.#openTicks), footprint: keys.take() }
-    return { step, copy: joinBatches([header, batch]) }
+    return { step, header }
   }
 
   /** Whether this replica must propose the batches in flight itself, because their target has failed. */
@@ -112,11 +117,18 @@ export class Forwarder implements ForwardListener {
     return isLate || !steering.accepts(target) || steering.peers.of(target).linkedMs > sentMs
   }
 
-  /** Returns copies of all batches in flight, which this replica must propose in this order. */
+  /**
+   * Returns copies of all batches in flight, which this replica must propose in this order. They lack the groups that
+   * no client awaits, and may be empty: they still complete their steps, so that no later copy has any effect.
+   */
   ownCopies(): Batch[] {
     this.#target = null
     this.counts.fallbacks++
-    return this.#inFlight.map(({ copy }) => copy)
+    return this.#inFlight.map(({ header, parts }) => {
+      const part = awaitedPart(parts.at(-1) as QueuedBatch)
+      if (part !== parts.at(-1)) parts.push(part)
+      return joinBatches([header, part.batch])
+    })
   }
 
   /** Removes and returns the batches in flight, whose execution this replica will not see. Copies may still execute. */
@@ -142,15 +154,25 @@ export class Forwarder implements ForwardListener {
     this.#last = null
     let oldest: ChainStep | undefined
     for (const forwarded of this.#inFlight) {
-      Object.assign(forwarded, this.#nextStep(forwarded.queued, oldest))
+      Object.assign(forwarded, this.#nextStep(oldest))
       oldest ??= forwarded.step
     }
   }
 
   afterCopy(reports: GroupReports): void {
-    const { queued } = this.#inFlight.shift() as Forwarded
+    const { queued, parts } = this.#inFlight.shift() as Forwarded
     this.#openTicks = this.#options.ticks()
     this.keys.count(queued.batch.footprint, -1)
-    this.#options.executed(queued, this.#results.take(), reports)
+    const results = this.#results.take()
+    const part = parts.length === 1 ? queued : partWith(results, parts)
+    if (part !== queued) this.#options.leftOut(queued, part)
+    this.#options.executed(part, results, reports)
   }
+}
+
+/** Returns the contents of the copy that gave these results: one per group. */
+function partWith(results: Uint8Array, parts: readonly QueuedBatch[]): QueuedBatch {
+  let groups = 0
+  for (let at = 0; at < results.length; at = groupEnd(results, at)) groups++
+  return parts.find(({ entries }) => entries.length === groups) as QueuedBatch
 }

@@ -28,6 +28,8 @@ export interface HeldBatchesOptions extends Pick<PartOptions, 'clock' | 'arm' | 
   readonly forwarder: Forwarder
   /** The own instances that have not executed, free or held. */
   readonly running: ReadonlyMap<number, QueuedBatch>
+  /** Ends the groups of a batch that no client awaits. Returns the rest; null if there is none. */
+  readonly awaited: (queued: QueuedBatch) => QueuedBatch | null
   /** Proposes a batch, and adds it to {@link running}. */
   readonly propose: (queued: QueuedBatch, nowMs: number) => void
 }
@@ -136,6 +138,11 @@ export class HeldBatches {
     return true
   }
 
+  /** Discards the copies that have not been proposed. Their forwarder proposes new ones. */
+  dropCopies(): void {
+    this.#copies.length = this.#copiesBytes = 0
+  }
+
   /**
    * Proposes and forwards what may leave.
    *
@@ -180,7 +187,8 @@ export class HeldBatches {
       this.#waiting,
       (queued, work) => work <= maxBatchWork && queued.order < freeOrder && goesAlong(queued),
     )
-    const queued = merged(this.#remove(0, count))
+    const queued = this.#options.awaited(merged(this.#remove(0, count)))
+    if (queued === null) return true
     this.admission.proposed(queued.work)
     queued.proposedMs = nowMs
     if (row === null) this.#propose(queued, nowMs)

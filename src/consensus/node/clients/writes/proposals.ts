@@ -10,7 +10,7 @@ import { groupEnd, Status } from '../../../execution/results.ts'
 import type { Metrics } from '../../../metrics/metrics.ts'
 import { MaxAllowances } from '../../base/max-allowances.ts'
 import { MemoryBudget } from '../../base/memory-budget.ts'
-import { ANY_REQUESTER, type Requester, type Respond } from '../../base/requests.ts'
+import { ANY_REQUESTER, REPLICA_ITSELF, type Requester, type Respond } from '../../base/requests.ts'
 import type { TurnPart } from '../../base/turn-part.ts'
 import { AttemptAllowances } from './allowances.ts'
 import type { BatchQueue, QueuedBatch } from './batch-queue.ts'
@@ -113,7 +113,7 @@ export class Proposals implements TurnPart {
     }
     const place = placeOf(prepared, requester)
     this.#check(prepared, group.length, isDue, place)
-    const entry = new Entry([respond], key, deadlineMs, requester)
+    const entry = new Entry([respond], key, deadlineMs, isDue ? REPLICA_ITSELF : requester)
     if (key !== null) this.responses.joinable.set(key, entry)
     if (isDue || prepared.kind !== GroupKind.commands) this.#queue.add(entry, prepared, group.length, null)
     else if (place === undefined || this.#resends.admit(entry, place, prepared, group.length)) {
@@ -162,7 +162,7 @@ export class Proposals implements TurnPart {
   #alone(footprint: number, commands: Uint8Array, respond: Respond, isFirst: boolean): void {
     const { clock, requestTimeoutMs, arm } = this.#options
     arm()
-    const entry = new Entry([respond], null, clock.now() + requestTimeoutMs, ANY_REQUESTER)
+    const entry = new Entry([respond], null, clock.now() + requestTimeoutMs, REPLICA_ITSELF)
     this.#queue.addAlone({ footprint: Uint32Array.of(footprint), commands }, entry, isFirst)
   }
 
@@ -284,6 +284,13 @@ export class Proposals implements TurnPart {
     this.responses.joinable.clear()
   }
 
+  /** Reports the open requests of remote clients as unknown, because those may have failed over. */
+  abandonRemote(): void {
+    for (const entry of [...this.proposer.entries(), ...this.#resends.parked]) {
+      if (entry.requester.origin === undefined) reportUnknown(entry, ErrorCode.timeout, CUT_OFF)
+    }
+  }
+
   /** The work in flight and in the queue, for metrics. */
   get load(): Flights & Pick<Metrics, 'waiting' | 'waitingBytes' | 'resends'> {
     const resends = { ...this.#resends.counts }
@@ -319,6 +326,8 @@ export class Proposals implements TurnPart {
     return this.responses.joinable.has(`${group.session()}:${group.first}:${group.count}`)
   }
 }
+
+const CUT_OFF = 'the replica was cut off from its peers or its disk during the request'
 
 const CLOSED = { outcome: 'refused', code: ErrorCode.notReady, message: 'the cluster membership has changed' } as const
 

@@ -14,6 +14,7 @@ import { HeldBatches } from './held-batches.ts'
 import { LargeWrites } from './large-writes.ts'
 import { Overtaking } from './overtaking.ts'
 import { Pacer, WIDE_WINDOWS } from './pacer.ts'
+import { awaitedPart, WITHDRAWN } from './withdrawal.ts'
 
 const NO_REPORTS: GroupReports = { growths: [], halts: new Map(), profiles: [] }
 
@@ -26,7 +27,7 @@ const LAGGED = {
 } as const
 
 export interface ProposerOptions extends BatchQueueOptions, Pick<PartOptions, 'clock' | 'arm' | 'requestTimeoutMs'> {
-  readonly core: Pick<Core, 'id' | 'bootstrapped' | 'propose' | 'unexecutedWriters'>
+  readonly core: Pick<Core, 'id' | 'bootstrapped' | 'propose' | 'withdraw' | 'unexecutedWriters'>
   /** The number of own unexecuted instances that are proposed without pacing: of free batches, and of held ones. */
   readonly window: number
   readonly forwarding: ForwardingOptions
@@ -81,6 +82,7 @@ export class Proposer {
     this.forwarder = new Forwarder({
       ...forwarding,
       exceeded: listener.exceeded,
+      leftOut: (whole, part) => this.#leftOut(whole, part),
       executed: (queued, results, reports) => this.#finish(queued, results, clock.now(), reports),
     })
     this.held = new HeldBatches({
@@ -89,6 +91,7 @@ export class Proposer {
       steering,
       forwarder: this.forwarder,
       running: this.#running,
+      awaited: (queued) => this.#awaited(queued),
       propose: (queued, nowMs) => this.#propose(queued, nowMs),
     })
     this.queue = new BatchQueue(options, {
@@ -113,13 +116,34 @@ export class Proposer {
     this.queue.closeOvertaking()
     this.shed(nowMs)
     for (; !this.queue.isEmpty && this.#mayPropose(nowMs); this.shed(nowMs)) {
-      const queued = this.queue.take()
-      if (queued === null) break
+      const taken = this.queue.take()
+      if (taken === null) break
+      const queued = this.#awaited(taken)
+      if (queued === null) continue
       this.#admission.proposed(queued.work)
       this.#propose(queued, nowMs)
     }
     if (!this.held.isEmpty) this.held.turn(nowMs, this.queue.firstOrder)
     this.#updateOvertaking()
+  }
+
+  /** Ends the groups of a batch that no client awaits, before it leaves. Returns the rest; null if there is none. */
+  #awaited(queued: QueuedBatch): QueuedBatch | null {
+    const part = awaitedPart(queued)
+    if (part === queued) return queued
+    this.#leftOut(queued, part)
+    return part.entries.length > 0 ? part : null
+  }
+
+  #leftOut(whole: QueuedBatch, part: QueuedBatch): void {
+    const kept = new Set(part.entries)
+    for (const entry of whole.entries) if (!kept.has(entry)) this.#listener.lost(entry, WITHDRAWN)
+  }
+
+  /** Called in an outage. Whatever has not reached a quorum becomes a no-op, and leaves again only if it is awaited. */
+  withdraw(): void {
+    for (const slot of this.#running.keys()) this.#options.core.withdraw(slot)
+    this.held.dropCopies()
   }
 
   #updateOvertaking(): void {
@@ -188,7 +212,8 @@ export class Proposer {
     const queued = this.#takeRunning(slot)
     if (queued === undefined) return
     this.#release(queued)
-    this.queue.addAgain(queued)
+    // Only their forwarder knows whether copies are still awaited. It proposes new ones.
+    if (queued.route !== 'copies') this.queue.addAgain(queued)
   }
 
   /**

@@ -1,0 +1,33 @@
+/** Keeps a write that its client has given up from taking effect later (protocol.md §8, Outages). */
+import { ErrorCode } from '../../../base/errors.ts'
+import { groupSize } from '../../../execution/groups.ts'
+import type { QueuedBatch } from './batch-queue.ts'
+import type { Entry } from './entry.ts'
+
+/** The final response to a group that was left out. A retry that has joined it since then is sent again. */
+export const WITHDRAWN = {
+  outcome: 'refused',
+  code: ErrorCode.busy,
+  message: 'the request was withdrawn, because no client was waiting for it',
+} as const
+
+/** Returns the batch without the groups that no client awaits any more; the same object if there are none. */
+export function awaitedPart(queued: QueuedBatch): QueuedBatch {
+  if (!queued.entries.some(isAbandoned)) return queued
+  const { commands, footprint } = queued.batch
+  const groups: Uint8Array[] = []
+  let end = 0
+  const entries = queued.entries.filter((entry) => {
+    const start = end
+    end += groupSize(commands, start)
+    if (isAbandoned(entry)) return false
+    groups.push(commands.subarray(start, end))
+    return true
+  })
+  // A footprint with more keys than necessary only adds dependencies.
+  return { ...queued, entries, batch: { footprint, commands: new Uint8Array(Buffer.concat(groups)) } }
+}
+
+function isAbandoned({ waiters, requester }: Entry): boolean {
+  return waiters.length === 0 && requester.origin !== 'replica'
+}
