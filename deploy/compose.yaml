@@ -12,6 +12,7 @@ services:
     volumes:
       - a:/data
     restart: unless-stopped
+    stop_grace_period: 30s
   b:
     image: epaxos
     command: replica --id 1 --peers a:7100,b:7100,c:7100 --advertise http://b:7000
@@ -22,6 +23,7 @@ services:
     volumes:
       - b:/data
     restart: unless-stopped
+    stop_grace_period: 30s
   c:
     image: epaxos
     command: replica --id 2 --peers a:7100,b:7100,c:7100 --advertise http://c:7000
@@ -32,6 +34,7 @@ services:
     volumes:
       - c:/data
     restart: unless-stopped
+    stop_grace_period: 30s
 volumes:
   a:
   b:

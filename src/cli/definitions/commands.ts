@@ -1,4 +1,5 @@
 import { COMMAND_LIMIT_RANGES, COMMAND_LIMITS } from '../../consensus/execution/allowance.ts'
+import { DRAIN_TIMEOUT_MS } from '../../consensus/node/base/drain.ts'
 import { BACKLOG_LIMIT_BYTES, MIN_SESSION_TTL_MS, SESSION_TTL_MS } from '../../consensus/node/base/requests.ts'
 import { MAX_REPLICAS } from '../../consensus/protocol/quorums.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS } from '../../consensus/storage/journal.ts'
@@ -88,6 +89,13 @@ export const commonFlags = {
     [0, 60_000],
     10_000,
   ),
+  drainTimeoutMs: integer(
+    'MS',
+    'time limit for moving clients to other replicas at shutdown; keep it above the duration of your jobs',
+    [0, 3_600_000],
+    DRAIN_TIMEOUT_MS,
+  ),
+  redisMasterName: text('NAME', 'master name for Redis clients that use Sentinel', 'mymaster'),
   allowedOrigins: list('ORIGIN,…', 'additional origins allowed to make browser requests (CORS)'),
 } as const
 

@@ -80,7 +80,7 @@ async function serve(
   options: ReplicaOptions & Shares & { readonly logger: Logger },
   shutdown: Shutdown,
 ): Promise<void> {
-  const { client, redis, allowedOrigins, openPaths } = given.settings
+  const { client, redis, redisMasterName: masterName, allowedOrigins, openPaths, drainTimeoutMs } = given.settings
   const { logger, secret = null, warmUpMs } = options
   const servers: { close(): Promise<void> }[] = []
   const warmUpControl = new AbortController()
@@ -99,7 +99,8 @@ async function serve(
     )
     if (redis !== undefined) {
       const advertise = advertisedRedis(parseAddress(redis), given.settings)
-      servers.push(await serveRedis(replica, { ...parseAddress(redis), ...common, ...(advertise && { advertise }) }))
+      const address = { ...parseAddress(redis), ...(advertise && { advertise }) }
+      servers.push(await serveRedis(replica, { ...address, ...common, masterName }))
     }
     if (await shutdown.after(replica.start())) {
       const at = { client: requestsOf(replica).clientUrl, ...(redis !== undefined && { redis }) }
@@ -112,6 +113,7 @@ async function serve(
       await shutdown.requested
     }
     logger.info({}, 'stopping')
+    await replica.drain(drainTimeoutMs)
   } finally {
     const limitMs = given.settings.requestTimeoutMs + STOP_GRACE_MS
     const limit = setTimeout(() => giveUp(limitMs, shutdown, logger), limitMs)

@@ -11,6 +11,7 @@ import type { ChosenServer } from '../transport/server.ts'
 import { assemble, createRunner, type ReplicaParts } from './assemble.ts'
 import { whyNotAdvertised } from './base/addresses.ts'
 import { type Clock, pause } from './base/clock.ts'
+import { DRAIN_TIMEOUT_MS } from './base/drain.ts'
 import { warn } from './base/logger.ts'
 import type { Backup, ChangeRequest, Members, QuickStatus, Status } from './base/requests.ts'
 import type { Security } from './base/security.ts'
@@ -376,6 +377,22 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
    */
   async reloadCertificate(): Promise<void> {
     await this.#security.tls?.reload()
+  }
+
+  /**
+   * Moves the clients of `serveClients` and `serveRedis` to other replicas, and cannot be undone: call {@link close}
+   * next. Resolves when they have left, or after `timeoutMs` (default 15,000). It does not wait if no other member can
+   * take them. Rejects with an `EpaxosError` with code `configuration` unless `timeoutMs` is 0 or more.
+   */
+  async drain(timeoutMs: number = DRAIN_TIMEOUT_MS): Promise<void> {
+    if (typeof timeoutMs !== 'number' || !(timeoutMs >= 0))
+      throw new EpaxosError(ErrorCode.configuration, `invalid drain timeout: must be 0 ms or more, got ${timeoutMs}`)
+    const runner = this.#runner
+    await runner.drain.run(
+      timeoutMs,
+      this.#clock,
+      () => this.notReady === null && !runner.forWrites.includes(runner.id),
+    )
   }
 
   /** Stops accepting commands, waits up to the request timeout for those in flight, syncs the journal and closes. */

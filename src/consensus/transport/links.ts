@@ -57,7 +57,7 @@ interface Listener {
 }
 
 /** The connections that may wait to be accepted. Beyond that, the system drops them, and they retry after seconds. */
-const BACKLOG = 4096
+export const BACKLOG = 4096
 
 /** Listens, and returns the port: the one that the system chose, for port 0. Rejects with code `configuration`. */
 export async function listen(server: Listener, { host, port }: Address): Promise<number> {

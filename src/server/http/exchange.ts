@@ -28,6 +28,8 @@ const MAX_WAITING = 32
  */
 const MAX_WAITING_WHILE_SPENT = 8
 
+const OUTAGE = 'the replica was paused, or cut off from its peers, during the request'
+
 const NO_PIPELINE_ROOM = new BadRequest(503, ErrorCode.busy, 'no memory for further pipelined requests')
 
 /**
@@ -141,6 +143,17 @@ export class HttpConnection {
     }
     this.#resume()
     if (this.#running === null) this.#end(failure)
+  }
+
+  /** Discards all input after an outage, and closes the connection. A running request still gets a response. */
+  hangUp(): void {
+    const running = this.#running
+    if (running === null) return this.#cutOff()
+    this.closeAfterResponse()
+    running.response.shouldKeepAlive = false
+    running.response.once('close', () => this.#socket.destroySoon())
+    // A write that still waits for its body or its authentication must not be submitted later.
+    if (running.request.method !== 'GET') running.unknown(ErrorCode.timeout, OUTAGE)
   }
 
   #cutOff(): void {
@@ -276,6 +289,7 @@ export class HttpReply {
    * thrown by `done` becomes the response. The body is read only when the memory budget has room for it.
    */
   read(limit: number, done: (body: Uint8Array) => void): void {
+    if (!this.open) return
     if (!this.hasBody) return done(new Uint8Array(0))
     const { request } = this
     const tooLarge = () => this.hangUp(ErrorCode.tooLarge, `request body too large: must be at most ${limit} bytes`)

@@ -74,6 +74,8 @@ export class Routes {
   readonly #listeners: Subscribers
   /** The number of backups being created or downloaded. */
   #backups = 0
+  /** When the last request for the store arrived, in ms of `performance.now`. */
+  usedMs: number = Number.NEGATIVE_INFINITY
 
   constructor(port: ClientPort) {
     this.#port = port
@@ -131,6 +133,7 @@ export class Routes {
         'path not found: the state machine of this cluster is not a key-value store',
       )
     }
+    if (isOfStore) this.usedMs = performance.now()
     const session = hasOptions ? sessionOf(header) : undefined
     const token = hasOptions ? header('epaxos-token') : ''
     // Validate the token before executing anything: the response merges it with the replica's token.
@@ -180,6 +183,8 @@ export class Routes {
 
   /** With `for=writes`, only replicas that accept writes are ready: for proxies that cannot tell reads from writes. */
   #ready(reply: HttpReply, isForWrites: boolean): void {
+    // On 404, HAProxy sends no new connections, but keeps the open ones (`http-check disable-on-404`).
+    if (this.#replica.drain.hasBegun) return reply.refuse(ErrorCode.notFound, 'the replica is draining')
     if (!this.#port.isPrepared())
       return reply.refuse(ErrorCode.notReady, 'warming up; client requests are already served')
     const { id, forWrites } = this.#replica

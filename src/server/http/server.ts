@@ -6,6 +6,7 @@ import { systemRuntime } from '../../consensus/base/runtime.ts'
 import { assertNames } from '../../consensus/execution/arguments.ts'
 import type { PortMetrics } from '../../consensus/metrics/metrics.ts'
 import { isLoopback } from '../../consensus/node/base/addresses.ts'
+import { ANNOUNCE_MS, type DrainStage } from '../../consensus/node/base/drain.ts'
 import { guardedLogger, type Logger } from '../../consensus/node/base/logger.ts'
 import { secretBytes } from '../../consensus/node/options.ts'
 import type { Replica } from '../../consensus/node/replica.ts'
@@ -15,6 +16,7 @@ import { WsAcceptor } from '../../consensus/transport/ws-acceptor.ts'
 import { CLIENT_SOCKET_OPTIONS, ClientWebSockets } from '../../store/client-websockets.ts'
 import { type StoreRequests, storeRequestsOf } from '../../store/requests.ts'
 import { Accounts } from '../auth/accounts.ts'
+import { hangUpOnOutage } from '../outages.ts'
 import { ERROR_MAPPINGS } from '../outcomes.ts'
 import { PipelineTurns } from '../pipeline-turns.ts'
 import { Access } from './access.ts'
@@ -96,7 +98,7 @@ const OPTIONS: readonly string[] = [
 
 export interface ClientServer {
   readonly port: number
-  /** Closes the port and every connection. Close the replica first, so that in-flight requests get responses. */
+  /** Closes the port and every connection. Drain and close the replica first, so that no request fails. */
   close(): Promise<void>
   /** For `await using`. */
   [Symbol.asyncDispose](): Promise<void>
@@ -158,6 +160,7 @@ class ClientPort {
     evict: (connection) => connection.destroy(),
   })
   #endFlush: () => void = () => {}
+  #endOutages: () => void = () => {}
   /** Connections beyond the limit that no log line has reported yet, and the time of the last log line. */
   #beyondLimit = 0
   #warnedAtMs = Number.NEGATIVE_INFINITY
@@ -191,10 +194,24 @@ class ClientPort {
       this.accounts.refresh()
       this.#webSockets.flush()
     })
+    this.#endOutages = hangUpOnOutage(this.replica, this.#server, systemRuntime, () => {
+      this.#endHandshakes()
+      this.#webSockets.flush()
+      this.#webSockets.close()
+      for (const connection of this.#connections.values()) connection.hangUp()
+    })
+    this.replica.drain.ports.add(this)
     return port
   }
 
+  /** Each response closes its connection during a drain, and the client library fails over by itself. */
+  beginDrain(stage: DrainStage): () => boolean {
+    return () => stage !== 'announce' || performance.now() > this.#routes.usedMs + ANNOUNCE_MS
+  }
+
   async close(): Promise<void> {
+    this.replica.drain.ports.delete(this)
+    this.#endOutages()
     this.#endFlush()
     this.#webSockets.close()
     this.diagnostics.close()
@@ -314,8 +331,10 @@ class ClientPort {
 
   #onRequest(request: IncomingMessage, response: ServerResponse, expected: boolean): void {
     const connection = this.#connectionOf(request.socket)
-    if (isOfferWithBody(request) || connection.isSurplus) response.shouldKeepAlive = false
+    const isLast = this.replica.drain.hasBegun && !connection.busy
+    if (isLast || isOfferWithBody(request) || connection.isSurplus) response.shouldKeepAlive = false
     connection.take(new HttpReply(request, response, connection, expected))
+    if (isLast) connection.closeAfterResponse()
   }
 
   #onUpgrade(request: IncomingMessage, socket: Socket, head: Buffer): void {

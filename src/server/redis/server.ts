@@ -3,6 +3,7 @@ import { createServer as createTlsServer } from 'node:tls'
 import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { type Runtime, systemRuntime } from '../../consensus/base/runtime.ts'
 import { formatAddress, isLoopback } from '../../consensus/node/base/addresses.ts'
+import { ANNOUNCE_MS, type DrainStage } from '../../consensus/node/base/drain.ts'
 import { guardedLogger, type Logger, SILENT } from '../../consensus/node/base/logger.ts'
 import { secretBytes } from '../../consensus/node/options.ts'
 import type { Replica } from '../../consensus/node/replica.ts'
@@ -13,6 +14,7 @@ import { RespWriter } from '../../store/encoding/resp-writer.ts'
 import { assertKeyValueStore, type StoreRequests, storeRequestsOf } from '../../store/requests.ts'
 import type { Principal } from '../auth/accounts.ts'
 import { Accounts } from '../auth/accounts.ts'
+import { hangUpOnOutage } from '../outages.ts'
 import { PipelineTurns } from '../pipeline-turns.ts'
 import { applyToClients } from './admin/clients.ts'
 import { PutBacks } from './blocking/put-backs.ts'
@@ -59,6 +61,8 @@ export interface RedisOptions {
    * advertises the local address of each connection, and other replicas advertise this replica's peer host.
    */
   readonly advertise?: string
+  /** The name in `SENTINEL MASTERS` and `+switch-master`, without whitespace; `mymaster` by default. */
+  readonly masterName?: string
   /** The password of the `default` user: at least 8 bytes; a string is encoded as UTF-8. Absent or null for none. */
   readonly secret?: Uint8Array | string | null
   /** The maximum number of open connections; no limit if absent. */
@@ -68,7 +72,7 @@ export interface RedisOptions {
 
 export interface RedisServer {
   readonly port: number
-  /** Closes the port and every connection. Close the replica first, so that in-flight commands get replies. */
+  /** Closes the port and every connection. Drain and close the replica first, so that no command fails. */
   close(): Promise<void>
 }
 
@@ -86,6 +90,10 @@ export async function serveRedis(given: Replica | StoreRequests, options: RedisO
   const secret = secretBytes(options.secret)
   if (secret === null && !isLoopback(options.host)) {
     const what = `a secret is required to serve Redis clients on a non-loopback address (${options.host})`
+    throw new EpaxosError(ErrorCode.configuration, what)
+  }
+  if (options.masterName !== undefined && !/^\S+$/.test(options.masterName)) {
+    const what = `invalid master name: must be one word, got ${JSON.stringify(options.masterName)}`
     throw new EpaxosError(ErrorCode.configuration, what)
   }
   await prepareLua()
@@ -115,7 +123,7 @@ export class RedisPort implements Port, RedisServer {
   statistics = new Statistics()
   readonly slowLog = new SlowLog()
   readonly settings = new Map<string, string>()
-  readonly masterNames = new Set(['mymaster'])
+  readonly masterName: string
   readonly listeners: Subscribers
   port: number
   readonly #advertise: string | undefined
@@ -141,6 +149,9 @@ export class RedisPort implements Port, RedisServer {
   #accepted = 0
   #warnedAtMs = Number.NEGATIVE_INFINITY
   #endFlush: () => void = () => {}
+  #endOutages: () => void = () => {}
+  /** When the last connection closed, in ms. */
+  #leftMs = Number.NEGATIVE_INFINITY
 
   constructor(
     replica: StoreRequests,
@@ -159,6 +170,7 @@ export class RedisPort implements Port, RedisServer {
     this.putBacks = new PutBacks(replica, runtime, logger)
     this.#advertise = advertise
     this.#notices = new Notices(replica, this.channels, (words) => this.#respond(words), runtime)
+    this.masterName = options.masterName ?? 'mymaster'
     this.host = host
     this.port = port
     // Log only errors: the HTTP port already logs user changes.
@@ -242,13 +254,29 @@ export class RedisPort implements Port, RedisServer {
       this.#flush()
       this.statistics.sample(replica)
     })
+    this.#endOutages = hangUpOnOutage(replica, this.#server, this.runtime, () => {
+      this.#endHandshakes()
+      for (const connection of this.#connections.values()) connection.hangUp()
+    })
+    replica.drain.ports.add(this)
     this.#notices.start(this.#address, (peer) => {
       const clients = this.channels.disconnect('published')
       if (clients > 0) this.#warn({ peer, clients }, 'disconnected subscribers: messages from a peer may be lost')
     })
   }
 
+  beginDrain(stage: DrainStage): () => boolean {
+    if (stage === 'announce')
+      return () => this.#connections.size === 0 && this.runtime.now() > this.#leftMs + ANNOUNCE_MS
+    if (stage === 'idle') this.#server.close()
+    // A worker that returns during its stage has no other replica to go to, and is served until the next stage.
+    const connections = [...this.#connections.values()]
+    return () => connections.filter((connection) => !connection.drain(stage)).length === 0 && this.putBacks.isIdle
+  }
+
   async close(): Promise<void> {
+    this.replica.drain.ports.delete(this)
+    this.#endOutages()
     this.#notices.close()
     this.#keyspace.close()
     this.putBacks.close()
@@ -320,6 +348,7 @@ export class RedisPort implements Port, RedisServer {
     socket.once('close', () => {
       session.unsubscribe()
       endWatch(session, this)
+      this.#leftMs = this.runtime.now()
       this.#connections.delete(session)
       this.#unauthenticated.delete(session)
       this.channels.leave(session)

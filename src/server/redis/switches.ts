@@ -4,8 +4,8 @@ import { partsOf } from './resp/address.ts'
 import type { RedisSession } from './state/session.ts'
 
 /**
- * Publishes Sentinel's `+switch-master` when a replica is down, or stops accepting writes while others accept them, so
- * that its clients fail over.
+ * Publishes Sentinel's `+switch-master` when a replica is down, drains, or stops accepting writes while others accept
+ * them, so that its clients fail over.
  */
 export class MasterSwitches {
   readonly #port: Port
@@ -33,13 +33,11 @@ export class MasterSwitches {
 
   /** @param from the id of the replica that clients should leave; `to` is that of another one */
   #publishSwitch(from: number, to: number): void {
-    const { masterNames, channels } = this.#port
-    for (const name of masterNames) {
-      const message = (session: RedisSession) => {
-        const words = [from, to].flatMap((id) => partsOf(this.#port.addressOf(id, session)))
-        return Buffer.from([name, ...words].join(' '))
-      }
-      channels.publish('channels', Buffer.from(SWITCHED), message, null)
+    const { masterName, channels } = this.#port
+    const message = (session: RedisSession) => {
+      const words = [from, to].flatMap((id) => partsOf(this.#port.addressOf(id, session)))
+      return Buffer.from([masterName, ...words].join(' '))
     }
+    channels.publish('channels', Buffer.from(SWITCHED), message, null)
   }
 }

@@ -156,6 +156,7 @@ function requestsOf({ runner, process, machine, boot }: ServedRun, { counters }:
       return runner.forWrites
     },
     budget: runner.budget,
+    drain: runner.drain,
     // Microtasks call these, too. They run outside of any event of the process, which may have ended just before.
     submit(group, respond, requester) {
       const step = requester?.stream

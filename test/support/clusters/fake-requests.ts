@@ -4,6 +4,7 @@ import { METRICS } from '../../../src/consensus/metrics/definitions.ts'
 import { DurationHistogram } from '../../../src/consensus/metrics/durations.ts'
 import { type Metrics, statusOf } from '../../../src/consensus/metrics/metrics.ts'
 import { realClock } from '../../../src/consensus/node/base/clock.ts'
+import { Drain } from '../../../src/consensus/node/base/drain.ts'
 import { SILENT } from '../../../src/consensus/node/base/logger.ts'
 import { MemoryBudget } from '../../../src/consensus/node/base/memory-budget.ts'
 import type {
@@ -32,6 +33,7 @@ export function fakeMember(id: number, client = ''): FakeMember {
 
 /** A fake replica for front ends that need no cluster: it reports what a test sets, and executes every command. */
 export class FakeRequests implements StoreRequests {
+  readonly drain = new Drain()
   id: number | null
   clusterId: string | null = 'c1'
   clientUrl = ''

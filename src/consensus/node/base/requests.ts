@@ -6,6 +6,7 @@ import type { Metrics, StatusMetrics } from '../../metrics/metrics.ts'
 import type { ClusterVersion } from '../../protocol/cluster-version.ts'
 import type { InstanceEvent, InstanceReport, KeyCoverage } from '../../trace/events.ts'
 import type { ServerKind } from '../../transport/server.ts'
+import type { Drain } from './drain.ts'
 import type { MemoryBudget } from './memory-budget.ts'
 import type { Security } from './security.ts'
 
@@ -243,6 +244,8 @@ export interface Requests {
   readonly security: Security
   /** Every port reserves from it what it holds for its clients. */
   readonly budget: MemoryBudget
+  /** Every port registers here while it is open. */
+  readonly drain: Drain
   /** The member id; null until the replica has joined a cluster. */
   readonly id: number | null
   /** Equal on all members and unique to the cluster; null until the bootstrap is complete. */
@@ -304,7 +307,7 @@ export interface Requests {
 
   /**
    * The ids of the members that accept client writes, as far as this replica knows: a member whose disk is nearly full
-   * only serves reads. If none accepts writes, the ids of all ready members.
+   * only serves reads, and one that drains wants no clients. If there are none, the ids of all ready members.
    */
   readonly forWrites: readonly number[]
 

@@ -10,6 +10,7 @@ import { addressesOf, Epochs, haveSameMembers, type Membership, rowOf } from '..
 import { Refuses } from '../../protocol/messages.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Claim, Identity, MemberIdentity } from '../../transport/transport.ts'
+import { Drain } from '../base/drain.ts'
 import { MemoryBudget } from '../base/memory-budget.ts'
 import type { Backup, BroadcastListener, ChangeRequest, LossListener, OutageListener } from '../base/requests.ts'
 import { ClusterShares } from '../base/shares.ts'
@@ -52,6 +53,7 @@ export class EpochRunner {
   readonly memoryLimit: MemoryLimit
   readonly shares: ClusterShares
   readonly budget: MemoryBudget
+  readonly drain: Drain = new Drain()
   readonly #options: EpochRunnerOptions
   readonly #context: RunnerContext
   /** The live view of this replica that the links and the other parts share. */
@@ -327,6 +329,7 @@ export class EpochRunner {
       memoryLimit: this.memoryLimit,
       shares: this.shares,
       memoryBudget: this.budget,
+      drain: this.drain,
       makeEngine: (members) => this.#makeEngine(members),
       epochs: this.#epochs as Epochs,
       epochStart: this.#start,

@@ -14,6 +14,7 @@ import type { CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Journal } from '../../storage/journal.ts'
 import type { MemberIdentity, MemberTransport } from '../../transport/transport.ts'
 import type { Clock } from '../base/clock.ts'
+import type { Drain } from '../base/drain.ts'
 import type { Logger } from '../base/logger.ts'
 import type { MemoryBudget } from '../base/memory-budget.ts'
 import type { BroadcastListener, OutageListener } from '../base/requests.ts'
@@ -106,6 +107,7 @@ export interface MemberOptions {
   readonly observers?: InstanceObservers
   /** Shared by the members of all epochs. */
   readonly notices: NoticeExchange
+  readonly drain?: Pick<Drain, 'hasBegun'>
   /** See `Requests.onBroadcast`. */
   readonly onBroadcast?: BroadcastListener
   /** See `Requests.onOutage`. */

@@ -140,7 +140,7 @@ export abstract class MemberParts implements LongCommandListener {
       stateHash: () => (machine.isReleased ? 0 : this.executor.quickHash()),
       refuses: () => {
         if (this.notReady !== null) return Refuses.everything
-        return this.limits.onlyReads ? Refuses.writes : Refuses.nothing
+        return this.limits.onlyReads || options.drain?.hasBegun ? Refuses.writes : Refuses.nothing
       },
       // Without `stateHash` this only warns: equal states can have different snapshots if their order differs.
       differs: machine.checksums === undefined ? warnOnce(logger) : undefined,

@@ -33,6 +33,8 @@ interface Batch {
  * The commands go to the replica directly: the user who popped may have lost its roles in the meantime.
  */
 export class PutBacks {
+  /** The number of groups in flight whose pops will be added if they execute. */
+  expected = 0
   readonly #replica: Pick<StoreRequests, 'submit'>
   readonly #runtime: Runtime
   readonly #logger: Logger
@@ -49,6 +51,10 @@ export class PutBacks {
     this.#replica = replica
     this.#runtime = runtime
     this.#logger = logger
+  }
+
+  get isIdle(): boolean {
+    return !this.#isActive && this.expected === 0
   }
 
   /** Takes a pop whose reply is certainly never sent, and its result. Pops must be added in their execution order. */

@@ -125,9 +125,10 @@ class Wait implements BlockedClient {
     port.waiters.enter(this)
     session.commandBytes = WATCHED_KEY_BYTES * this.keys.length
     session.endWait = (why) => this.woken(why)
-    if (session.hasEnded) this.woken('gone')
+    session.isWorker = true
+    if (session.hasEnded || session.isDismissed) this.woken('gone')
     const isThere = this.type === 'stream' || this.keys.some((key) => port.replica.keys?.has(key) !== false)
-    return isThere ? this.#attempting : this.#waiting
+    return isThere && !session.isDismissed ? this.#attempting : this.#waiting
   }
 
   woken(why: Woken): void {

@@ -1,5 +1,5 @@
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
-import type { CommandGroup, Port, RedisCall } from '../planning/call.ts'
+import type { CommandGroup, RedisCall } from '../planning/call.ts'
 import { type Plan, replying } from '../planning/plan.ts'
 import { container, define } from '../planning/table.ts'
 import { partsOf } from '../resp/address.ts'
@@ -16,7 +16,7 @@ export const SENTINEL: CommandGroup = {
       define(['master', 2, 'any_user'], ['name', 'Describes a ready replica as a Sentinel master.'], (call) =>
         masters(call, call.name(1).toString()),
       ),
-      define(['masters', 1, 'any_user'], ['', 'Describes a ready replica under each known master name.'], (call) =>
+      define(['masters', 1, 'any_user'], ['', 'Describes a ready replica under the configured master name.'], (call) =>
         masters(call, null),
       ),
       define(['sentinels', 2, 'any_user'], ['name', 'Lists the other replicas as Sentinels.'], sentinels),
@@ -37,19 +37,13 @@ function idOf(id: number): string {
   return id.toString(16).padStart(40, '0')
 }
 
-const MAX_NAMES = 100
-
-/** Remembers a master name, because the client will expect `+switch-master` messages for it. */
-function learn(name: string, port: Port): void {
-  if (port.masterNames.size < MAX_NAMES) port.masterNames.add(name)
-}
+/** Clients ask the next Sentinel after this error. A null reply would tell them that the name is wrong. */
+const NO_MASTER = 'IDONTKNOW this replica knows no ready replica'
 
 function address(call: RedisCall): Plan {
-  const { port } = call
-  learn(call.name(1).toString(), port)
   return replying((out) => {
     const master = masterOf(call)
-    if (master === null) out.noArray()
+    if (master === null) out.error(NO_MASTER)
     else out.texts(partsOf(master))
   })
 }
@@ -58,21 +52,19 @@ function masterOf({ port, session }: RedisCall): string | null {
   return port.master === null ? null : port.addressOf(port.master, session)
 }
 
-/** @param name the client's name for the cluster; null to list all known names */
+/** @param name the client's name for the cluster; null for a list with the configured name */
 function masters(call: RedisCall, name: string | null): Plan {
-  if (name !== null) learn(name, call.port)
   return replying((out) => {
     const master = masterOf(call)
-    const names = name === null ? [...call.port.masterNames] : [name]
-    if (master === null) return name === null ? out.array(0) : out.error('ERR No such master with that name')
-    if (name === null) out.array(names.length)
+    if (master === null) return name === null ? out.array(0) : out.error(NO_MASTER)
+    if (name === null) out.array(1)
     const others = call.port.others.length
     const counts = {
       'num-slaves': '0',
       'num-other-sentinels': String(others),
       quorum: String(Math.floor((others + 1) / 2) + 1),
     }
-    for (const name of names) writeFields(out, name, master, 'master', counts)
+    writeFields(out, name ?? call.port.masterName, master, 'master', counts)
   })
 }
 

@@ -4,6 +4,7 @@ import { TLSSocket } from 'node:tls'
 import { ErrorCode } from '../../../consensus/base/errors.ts'
 import type { Runtime, Timer } from '../../../consensus/base/runtime.ts'
 import { plainHost } from '../../../consensus/node/base/addresses.ts'
+import type { DrainStage } from '../../../consensus/node/base/drain.ts'
 import {
   CONNECTION_BYTES,
   type Holder,
@@ -64,6 +65,9 @@ const ELSEWHERE: readonly ErrorCode[] = [ErrorCode.notReady, ErrorCode.diskFull]
 
 /** After the server half-closes a connection, the client has this long to close its end. */
 export const CLOSE_MS = 1000
+
+/** A drain takes a connection for idle if it has had no request for this long. */
+const IDLE_MS = 50
 
 const NO_REPLY: Plan = alone(() => {})
 
@@ -127,6 +131,9 @@ export class RedisConnection implements Wire {
   /** The size of the last reservation, including what was reserved for it before. */
   #wantedBytes = 0
   #isPaused = false
+  /** The stage of the replica's drain, and when replies were last sent during it, in ms. */
+  #stage: DrainStage | null = null
+  #repliedMs = 0
 
   constructor(socket: ClientSocket, options: RedisConnectionOptions) {
     this.#socket = socket
@@ -181,6 +188,7 @@ export class RedisConnection implements Wire {
     if (this.#socket.destroyed || this.#socket.writableEnded) return this.#output.clear()
     this.#options.port.statistics.outputBytes += this.#output.addedBytes
     this.#output.flush()
+    if (this.#stage === 'busy' && this.#isBetweenRequests) this.session.isClosing = true
     if (this.session.isClosing && !this.#isBusy) this.leave()
     this.#account()
   }
@@ -267,6 +275,33 @@ export class RedisConnection implements Wire {
   /** Whether commands are in progress. They get their replies even if the connection is closing. */
   get #isBusy(): boolean {
     return this.#pipeline.isBusy
+  }
+
+  /** Closes the connection without further replies. No waiting input runs, and what open pops remove is put back. */
+  hangUp(): void {
+    this.flush()
+    this.leave(CLOSE_MS)
+    this.session.endWait?.('gone')
+    this.#guard(() => this.#pipeline.abort())
+  }
+
+  /** Closes the connection if this stage of a drain allows it now. Returns whether the stage need not wait for it. */
+  drain(stage: DrainStage): boolean {
+    const { session } = this
+    if (!this.#socket.writable) return true
+    this.#stage = stage
+    session.isDismissed = true
+    // A blocking command whose attempt is in flight gets its job.
+    if (this.#pipeline.first?.group.commands.length === 0) session.endWait?.('gone')
+    const isIdle = this.#runtime.now() - Math.max(session.lastMs, this.#repliedMs) >= IDLE_MS && this.#isBetweenRequests
+    if (session.isClosing || stage === 'all' || (isIdle && stage !== 'workers')) this.#closeWhenIdle()
+    return stage === 'workers' && !session.isWorker
+  }
+
+  /** Whether the client awaits no reply, and is not in a transaction. */
+  get #isBetweenRequests(): boolean {
+    const { queue, watched } = this.session
+    return !this.#isBusy && this.#parser.isEmpty && this.#pendingArgs === null && queue === null && watched === null
   }
 
   #disconnectIfRefusing(): void {
@@ -513,6 +548,10 @@ export class RedisConnection implements Wire {
   #reply(flight: Flight): void {
     const { group, response = null } = flight
     if (response?.outcome === 'refused' && ELSEWHERE.includes(response.code)) this.#disconnectIfRefusing()
+    const isLost =
+      response?.outcome === 'refused' ? response.code === ErrorCode.timeout : response?.outcome === 'unknown'
+    // Clients recover from a closed connection, whereas an error that they do not know ends some workers.
+    if (isLost && this.#options.port.replica.notReady !== null) return this.hangUp()
     this.#pipeline.beginReplies(flight)
     this.#write(group.reply(response, this.#options.out, this.#recorder))
   }
@@ -539,6 +578,7 @@ export class RedisConnection implements Wire {
     this.#begunBytes = 0
     for (const bytes of this.#begun.splice(0)) this.#send(bytes)
     if (next.value !== null) this.#recorder.lap()
+    if (this.#stage !== null) this.#repliedMs = this.#runtime.now()
     this.#pipeline.end(next.value)
   }
 }

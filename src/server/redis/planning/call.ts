@@ -97,8 +97,8 @@ export interface Port {
   readonly master: number | null
   /** Where the client reaches the Redis port of this replica or of one of the {@link others}: `HOST:PORT`. */
   addressOf(id: number, session: RedisSession): string
-  /** The master names that Sentinel clients have asked for. */
-  readonly masterNames: Set<string>
+  /** See `RedisOptions.masterName`. */
+  readonly masterName: string
   readonly host: string
   readonly port: number
   /** When the port was created, by the monotonic clock of {@link runtime}. */

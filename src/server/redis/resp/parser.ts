@@ -109,6 +109,11 @@ export class Parser {
     return this.#end - this.#at + this.#chunkBytes
   }
 
+  /** Whether all input has been returned as complete commands. */
+  get isEmpty(): boolean {
+    return this.waiting === 0 && this.#missing === 0
+  }
+
   /** The memory of the input that is not yet a complete command, including what is reserved for it, in bytes. */
   get heldBytes(): number {
     const queuedBytes = this.#chunkBytes + 2 * COST_BYTES * this.#chunks

@@ -61,6 +61,10 @@ export class RedisSession {
   isClosing = false
   /** The client has half-closed the connection. Commands already received still run, but do not block. */
   hasEnded = false
+  /** The client has sent a blocking command, as a worker does to ask for a job. */
+  isWorker = false
+  /** The replica drains, so the next blocking command closes the connection instead of running. */
+  isDismissed = false
   /** Unblocks the client; null unless it is in a blocking command. */
   endWait: ((why: Woken) => void) | null = null
   lastMs = 0

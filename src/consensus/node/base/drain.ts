@@ -1,0 +1,56 @@
+import { type Clock, pause } from './clock.ts'
+
+/** The default time limit of a drain. */
+export const DRAIN_TIMEOUT_MS = 15_000
+
+/** Proxies and Sentinel clients get this long to notice a drain. A client that left within this time may return. */
+export const ANNOUNCE_MS = 2000
+
+const LAST_STAGE_MS = 500
+const POLL_MS = 20
+
+/**
+ * What the ports do in each stage of a drain:
+ *
+ * - `announce`: serve everything, because a client would only reconnect to this replica.
+ * - `workers`: close a worker's connection when it asks for its next job. A running job may need any other connection.
+ * - `idle`: close idle connections, whose clients usually notice that before their next request.
+ * - `busy`: close each connection between two requests.
+ * - `all`: close each connection once its commands in progress have their replies.
+ */
+export type DrainStage = 'announce' | 'workers' | 'idle' | 'busy' | 'all'
+
+/** A stage takes at most `maxMs`, and leaves `restMs` of the time limit to the later ones. */
+const STAGES: readonly { stage: DrainStage; maxMs?: number; restMs: number }[] = [
+  { stage: 'announce', maxMs: ANNOUNCE_MS, restMs: 1000 },
+  { stage: 'workers', restMs: 1000 },
+  { stage: 'idle', maxMs: 1000, restMs: 750 },
+  { stage: 'busy', restMs: LAST_STAGE_MS },
+  { stage: 'all', restMs: 0 },
+]
+
+export interface DrainingPort {
+  /** Begins a stage. The returned function is polled: it continues the stage, and returns whether that is complete. */
+  beginDrain(stage: DrainStage): () => boolean
+}
+
+/** Moves the clients of a replica's ports to other replicas, before it closes. */
+export class Drain {
+  readonly ports: Set<DrainingPort> = new Set()
+  hasBegun = false
+
+  /** @param hasSuccessor whether another member can take the clients; if not, only the last stage gets any time */
+  async run(timeoutMs: number, clock: Clock, hasSuccessor: () => boolean): Promise<void> {
+    this.hasBegun = true
+    let endMs = clock.now() + timeoutMs
+    for (const { stage, maxMs = timeoutMs, restMs } of STAGES) {
+      const stageEndMs = clock.now() + maxMs
+      const polls = [...this.ports].map((port) => port.beginDrain(stage))
+      while (polls.map((poll) => poll()).includes(false)) {
+        if (!hasSuccessor()) endMs = Math.min(endMs, clock.now() + LAST_STAGE_MS)
+        if (clock.now() >= Math.min(stageEndMs, endMs - restMs)) break
+        await pause(clock, POLL_MS)
+      }
+    }
+  }
+}
