@@ -8,7 +8,7 @@ import { connect } from '../../../src/client/index.ts'
 import { Client } from '../../server/redis/compatibility/conversation.ts'
 import { programLine } from '../../support/program.ts'
 import { SLOW_KEY } from '../../support/store/slow-store.ts'
-import { LiveCluster, type LiveOptions } from '../cluster.ts'
+import { LiveCluster, type LiveOptions, until } from '../cluster.ts'
 
 const test = suite('live cluster, long commands')
 
@@ -93,12 +93,14 @@ test('no client fails during a script that uses its whole allowance', () =>
 test('a SIGSTOP during a command counts once it is longer than ten times the work', () =>
   LiveCluster.use(slowReplicas(150, [1200, 0, 0]), async (cluster) => {
     assert.is(await ask(cluster, 0, `incr ${SLOW_KEY}`), ':1')
-    const reply = ask(cluster, 0, `incr ${SLOW_KEY}`)
+    const client = new Client(cluster.redisPort(0))
+    client.write(`incr ${SLOW_KEY}\r\n`)
     await pause(600)
     cluster.signal(0, 'SIGSTOP')
     await pause(2500)
     cluster.signal(0, 'SIGCONT')
-    assert.match(await reply, /^-UNKNOWN .* was paused/)
+    await until('the replica hangs up', async () => client.isClosed)
+    assert.is(client.received, '')
   }))
 
 test('the first long pipeline at a cold replica completes, as that of redis-cli --pipe', () =>

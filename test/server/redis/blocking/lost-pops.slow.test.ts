@@ -30,15 +30,6 @@ function connect(): Client {
   return client
 }
 
-/** Holds back what replica 0 sends, so that it commits nothing. Returns a function that ends this. */
-function stall(): () => void {
-  const proxies = [1, 2].map((to) => replicas.proxy(0, to))
-  for (const proxy of proxies) proxy.shut()
-  return () => {
-    for (const proxy of proxies) proxy.reopen()
-  }
-}
-
 /** Holds back the next write of the Redis port until the returned function is called. */
 async function holdNextWrite(cause: () => void): Promise<() => void> {
   const replica = replicas.replica(0)
@@ -52,12 +43,11 @@ async function holdNextWrite(cause: () => void): Promise<() => void> {
   return () => storeRequestsOf(replica).submit(group, respond)
 }
 
-test('a pop that is applied after its UNKNOWN reply is put back; other commands are not', async () => {
+test('a pop that is applied after the replica has hung up is put back; other commands are not', async () => {
   const admin = connect()
   for (const key of ['jobs', 'left', 'moved', 'multi', 'script']) await admin.ask(`rpush ${key} a b c`)
   await admin.ask('zadd ranks 1 a 2 b 3 c')
   await admin.ask('set text v')
-  const resume = stall()
   const pipelines = [
     ['brpop jobs 1'],
     ['brpop jobs 1'],
@@ -65,13 +55,25 @@ test('a pop that is applied after its UNKNOWN reply is put back; other commands 
     ['multi', 'lpop multi', 'exec'],
     [`eval "return redis.call('lpop', KEYS[1])" 1 script`],
   ]
-  const replies = pipelines.map((lines) => {
-    const worker = connect()
-    worker.write(`${lines.join('\r\n')}\r\n`)
-    return worker.replies(lines.length)
-  })
-  for (const received of await Promise.all(replies)) assert.match(received.at(-1) as string, /^-UNKNOWN/)
-  resume()
+  const workers = pipelines.map(connect)
+  for (const worker of workers) await worker.ask('ping')
+  // The peers receive the proposal, and recover it, but replica 0 hears nothing of that.
+  const [inbound, outbound] = [[1, 2].map((id) => replicas.proxy(id, 0)), [1, 2].map((id) => replicas.proxy(0, id))]
+  for (const proxy of inbound) proxy.shut()
+  for (const [at, lines] of pipelines.entries()) workers[at]?.write(`${lines.join('\r\n')}\r\n`)
+  await until(() => replicas.replica(0).notReady !== null, 'the loss of the quorum')
+  for (const proxy of outbound) proxy.shut()
+  await until(() => workers.every(({ isClosed }) => isClosed), 'the replica to hang up')
+  for (const { received } of workers) assert.not.match(received, /[-$]/)
+  await until(
+    async () =>
+      (await replicas
+        .replica(1)
+        .get('text')
+        .catch(() => '')) === null,
+    'the recovery',
+  )
+  for (const proxy of [...inbound, ...outbound]) proxy.reopen()
   await until(() => storeRequestsOf(replicas.replica(0)).keys?.has(Buffer.from('text')) === false, 'the late commands')
   await replicas.ready()
   const reader = connect()

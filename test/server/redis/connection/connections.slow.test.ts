@@ -231,9 +231,9 @@ test('as a Sentinel, names this replica if it is ready, and announces when anoth
   assert.match(await other.ask('sentinel master another'), /^\*/)
   await other.ask('psubscribe *')
   await replicas.stop(2)
-  await until(() => one.received !== '' && / another /.test(other.received), 'the messages')
+  await until(() => one.received !== '' && / mymaster /.test(other.received), 'the messages')
   const from = `127.0.0.1 ${servers[2]?.port}`
-  assert.match(one.received, `any ${from} 127.0.0.1 ${servers[0]?.port}`)
+  assert.match(one.received, `mymaster ${from} 127.0.0.1 ${servers[0]?.port}`)
 })
 
 test('a wildcard address is never advertised: clients get the local address of their connection', async () => {
@@ -263,7 +263,7 @@ test('a wildcard address is never advertised: clients get the local address of t
     }
     await others.stop(2)
     await until(() => listeners.every(({ received }) => received !== ''), 'the messages')
-    const received = listeners.map((listener) => listener.received.split(' any ')[1])
+    const received = listeners.map((listener) => listener.received.split(' mymaster ')[1])
     assert.equal(received, [`127.0.0.1 ${c} 127.0.0.1 ${a}`, `127.0.0.2 ${c} 127.0.0.2 ${a}`])
   } finally {
     await others.close()
