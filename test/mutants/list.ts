@@ -19,6 +19,7 @@ import { COST } from './replica/cost.ts'
 import { DIVERGENCE } from './replica/divergence.ts'
 import { EXECUTION } from './replica/execution.ts'
 import { MEMBERS } from './replica/members.ts'
+import { OUTAGES } from './replica/outages.ts'
 import { PROPOSALS } from './replica/proposals.ts'
 import { REGIONS } from './replica/regions.ts'
 import { STATE_TRANSFER } from './replica/state-transfer.ts'
@@ -46,6 +47,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...ALLOWANCES,
   ...COST,
   ...DIVERGENCE,
+  ...OUTAGES,
   ...PROPOSALS,
   ...READ_MUTANTS,
   ...WATCHING,

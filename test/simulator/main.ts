@@ -24,6 +24,7 @@ import { freshSeed } from '../support/random.ts'
 import { checkCost } from './cost/cost.ts'
 import { checkDrawnDegradation } from './cost/degraded.ts'
 import { checkLargeValues, drawLargeValues } from './cost/large-values.ts'
+import { checkOutage, drawOutage } from './failover/failover.ts'
 import { withLimits, withShares } from './faults/limits.ts'
 import { withRegions } from './faults/regions.ts'
 import { drawOptions, type Options } from './options.ts'
@@ -85,6 +86,9 @@ const MANY_SEEDS = 50
 /** A seed that is a multiple of this also checks the cost of pipelines, and in turn that of large values or a fault. */
 const COST_EVERY = 10
 
+/** A seed that is a multiple of this also checks a failover. */
+const FAILOVER_EVERY = 4
+
 const engines = ENGINES[values.engine]
 const filters = values.only?.split(',').map((name) => ONLY[name]) ?? []
 const isWanted = filters.includes(undefined) ? undefined : (options: Options) => filters.every((one) => one?.(options))
@@ -119,10 +123,11 @@ async function series(engines: readonly EngineMaker[], isWanted: (options: Optio
   const cpu = process.cpuUsage()
   const startedAt = performance.now()
   let at = seed
-  let costFailures = 0
+  let otherFailures = 0
   for (; series.runs < seeds; at++) {
     if (!isWanted(altered(drawOptions(at, durationMs)))) continue
-    if (at % COST_EVERY === 0 && !(await isCostBounded(at))) costFailures++
+    if (at % COST_EVERY === 0 && !(await passes(at, checkCosts(at)))) otherFailures++
+    if (at % FAILOVER_EVERY === 0 && !(await passes(at, checkOutage(drawOutage(at))))) otherFailures++
     const outcome = await series.run(at)
     if (seeds === 1) return one(outcome, engines)
     if (outcome.failure !== null) {
@@ -145,14 +150,18 @@ async function series(engines: readonly EngineMaker[], isWanted: (options: Optio
   const missed = seeds >= MANY_SEEDS && minutes === undefined ? COMMON_PATHS.filter(isMissed) : []
   if (missed.length > 0) console.log(`common paths that were never reached: ${missed.join(', ')}`)
   console.log(`${series.runs - failures.length} passed, ${failures.length} failed`)
-  if (costFailures > 0) console.log(`${costFailures} failed the check of cost`)
+  if (otherFailures > 0) console.log(`${otherFailures} failed the check of cost or of failover`)
   if (failures.length > 0 || missed.length > 0) process.exitCode = 1
 }
 
-async function isCostBounded(seed: number): Promise<boolean> {
+async function checkCosts(seed: number): Promise<void> {
+  await checkCost(seed)
+  await (seed % (2 * COST_EVERY) === 0 ? checkLargeValues(drawLargeValues(seed)) : checkDrawnDegradation(seed))
+}
+
+async function passes(seed: number, check: Promise<unknown>): Promise<boolean> {
   try {
-    await checkCost(seed)
-    await (seed % (2 * COST_EVERY) === 0 ? checkLargeValues(drawLargeValues(seed)) : checkDrawnDegradation(seed))
+    await check
     return true
   } catch (error) {
     console.log(`seed ${seed}: ${(error as Error).message}`)

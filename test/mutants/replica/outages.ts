@@ -1,0 +1,28 @@
+import type { Mutant } from '../mutant.ts'
+
+const [MEMBER, WRITES] = ['consensus/node/member', 'consensus/node/clients/writes']
+
+function mutant(name: string, file: string, from: string, to = ''): Mutant {
+  return {
+    name: `outage: ${name}`,
+    patches: [{ file, from, to }],
+    detector: { by: 'test', file: 'simulator/failover/failover.slow.test.ts' },
+  }
+}
+
+/** Defects by which an abandoned write returns (protocol.md §8, Outages). */
+export const OUTAGES: readonly Mutant[] = [
+  mutant('remote clients are awaited until their timeout', `${MEMBER}/cut-off.ts`, 'proposals.abandonRemote()'),
+  mutant('a PreAccept is resent after a cut', `${MEMBER}/cut-off.ts`, 'proposals.proposer.withdraw()'),
+  mutant('a PreAccept is resent after a pause', `${MEMBER}/turns.ts`, 'this.#member.proposals.proposer.withdraw()'),
+  mutant('a free batch keeps its abandoned groups', `${WRITES}/proposer.ts`, 'this.#awaited(taken)', 'taken'),
+  mutant('a held batch keeps its abandoned groups', `${WRITES}/held-batches.ts`, 'this.#options.awaited(', '('),
+  mutant('own copies keep their abandoned groups', `${WRITES}/forwarder.ts`, 'awaitedPart(', '('),
+  mutant('a copy that became a no-op is proposed again', `${WRITES}/proposer.ts`, "if (queued.route !== 'copies') "),
+  mutant(
+    'a forwarded batch that waited in a link is proposed',
+    `${MEMBER}/member.ts`,
+    'if (core.peers.of(row).outageMs > 0) return',
+  ),
+  mutant('a PreAccept that waited in a link is accepted', 'consensus/protocol/core.ts', 'peer.outageMs > 0', 'false'),
+]
