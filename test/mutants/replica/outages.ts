@@ -18,7 +18,7 @@ export const OUTAGES: readonly Mutant[] = [
   mutant('a free batch keeps its abandoned groups', `${WRITES}/proposer.ts`, 'this.#awaited(taken)', 'taken'),
   mutant('a held batch keeps its abandoned groups', `${WRITES}/held-batches.ts`, 'this.#options.awaited(', '('),
   mutant('own copies keep their abandoned groups', `${WRITES}/forwarder.ts`, 'awaitedPart(', '('),
-  mutant('a copy that became a no-op is proposed again', `${WRITES}/proposer.ts`, "if (queued.route !== 'copies') "),
+  mutant('a copy that became a no-op is proposed again', `${WRITES}/proposer.ts`, "queued.route === 'copies'", 'false'),
   mutant(
     'a forwarded batch that waited in a link is proposed',
     `${MEMBER}/member.ts`,

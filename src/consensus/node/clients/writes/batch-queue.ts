@@ -239,7 +239,7 @@ export class BatchQueue {
 
   /**
    * Removes and returns a batch that has been queued for too long; null if there is none. A batch that was proposed
-   * before stays: a copy of its requests may have been applied, and protocol.md §4 requires that it is proposed again.
+   * before stays: a copy of its requests may have been applied, so it is proposed again while clients wait.
    */
   takeOverdue(nowMs: number): QueuedBatch | null {
     const { queueTimeoutMs } = this.#admission

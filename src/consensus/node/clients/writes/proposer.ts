@@ -213,7 +213,8 @@ export class Proposer {
     if (queued === undefined) return
     this.#release(queued)
     // Only their forwarder knows whether copies are still awaited. It proposes new ones.
-    if (queued.route !== 'copies') this.queue.addAgain(queued)
+    if (queued.route === 'copies') return
+    this.queue.addAgain(queued)
   }
 
   /**

@@ -7,7 +7,14 @@ import { GroupReader } from '../../../../../src/consensus/execution/group-reader
 import { encodeGroup, encodeOpen, type GroupOptions } from '../../../../../src/consensus/execution/groups.ts'
 import { ResultWriter, Status } from '../../../../../src/consensus/execution/results.ts'
 import { realClock } from '../../../../../src/consensus/node/base/clock.ts'
-import type { GroupResponse } from '../../../../../src/consensus/node/base/requests.ts'
+import {
+  ANY_REQUESTER,
+  type GroupResponse,
+  REPLICA_ITSELF,
+  type Requester,
+  type Respond,
+  whenSettled,
+} from '../../../../../src/consensus/node/base/requests.ts'
 import { Proposals } from '../../../../../src/consensus/node/clients/writes/proposals.ts'
 import { WriteLimits } from '../../../../../src/consensus/node/clients/writes/write-limits.ts'
 import { Instance } from '../../../../../src/consensus/protocol/instance.ts'
@@ -34,6 +41,7 @@ class Client {
     core: {
       id: 2,
       bootstrapped: true,
+      withdraw: () => {},
       unexecutedWriters: (keys) => this.#writersOf(keys),
       propose: (batch: Batch) => {
         this.#words.push(batch.footprint.length)
@@ -344,7 +352,32 @@ test('a batch queued for too long is refused and never proposed, unless it was p
   assert.equal(new Set(client.responses.slice(2)), new Set(['unknown']), 'the rest was proposed')
   assert.is(client.responses.length, 2 + WINDOW)
   for (let slot = 2; slot <= WINDOW; slot++) client.executed(slot, resultsOf(1), TIMEOUT_MS)
-  assert.is(client.propose(TIMEOUT_MS).length, 2, 'what became a no-op, and the repetition of a')
+  assert.is(client.propose(TIMEOUT_MS).length, 1, 'the repetition of a; no client awaits what became a no-op')
+})
+
+test('after a cut, a no-op is proposed again without the groups of remote clients', () => {
+  const client = new Client()
+  const { proposals } = client
+  const submit = (key: string, requester: Requester) => {
+    const settled: Respond = ({ outcome }) => client.responses.push(`${key} ${outcome}`)
+    proposals.submit(encodeGroup([putCommand(key, '')]), 0, (response) => whenSettled(response, settled), requester)
+  }
+  const again = () => {
+    proposals.proposer.rejected(client.slot)
+    client.propose()
+    return ['remote', 'embedded', 'put-back'].filter((key) => Buffer.from(client.last?.commands ?? []).includes(key))
+  }
+  submit('remote', { ...ANY_REQUESTER, signal: { aborted: true } })
+  submit('embedded', { ...ANY_REQUESTER, origin: 'application' })
+  submit('put-back', REPLICA_ITSELF)
+  client.propose()
+  assert.equal(again(), ['remote', 'embedded', 'put-back'], 'a client that has only disconnected is served')
+  proposals.abandonRemote()
+  assert.equal(again(), ['embedded', 'put-back'])
+  proposals.poll(TIMEOUT_MS)
+  assert.equal(again(), ['put-back'])
+  client.executed(client.slot, resultsOf(1), TIMEOUT_MS)
+  assert.equal(client.responses, ['remote refused', 'embedded refused', 'put-back done'])
 })
 
 test('groups that wait for other replicas get their own, later instance, with the groups that follow them', () => {

@@ -42,6 +42,7 @@ class Proposer {
     core: {
       id: 0,
       bootstrapped: true,
+      withdraw: () => {},
       unexecutedWriters: () => new Float64Array(0),
       propose: (batch) => {
         this.journalBytes += batch.commands.length
