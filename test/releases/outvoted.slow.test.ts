@@ -132,4 +132,24 @@ test('in a tie neither serves, and the one that the third member agrees with bec
   await cluster.close()
 })
 
+test('once it is healed, its old hash is no vote against a correct replica', async () => {
+  const { cluster, failures } = await withCanary()
+  await charge(cluster, 1, PRICE.order)
+  await cluster.advance(2000)
+  // Hashes are not compared again while there are writes.
+  let isLoaded = true
+  const write = async () => {
+    for (; isLoaded; await cluster.replica(2).get('bob')) await charge(cluster, 2, PLAIN, 'bob')
+  }
+  const load = write().catch((error) => error.code)
+  await cluster.deploy(first, [0])
+  await checkpoint(cluster, 1)
+  await cluster.deploy(release(PRICE.pricing), [1])
+  await charge(cluster, 2, PRICE.order)
+  await cluster.advance(400)
+  isLoaded = false
+  assert.equal([await load, cluster.replica(2).notReady, failures.length], [undefined, null, 1])
+  await cluster.close()
+})
+
 test.run()

@@ -79,7 +79,11 @@ function compareSums(context: Context, peer: Peer, row: number, slot: number, su
 }
 
 function noteResult(context: Context, { differences }: Peer, compared: number | 'hash', isEqual: boolean): void {
-  if (isEqual) return void differences.delete(compared)
+  if (isEqual) {
+    // A sum agrees again only if a state was replaced. Its hash is then out of date, and under load no other follows.
+    if (differences.delete(compared)) differences.delete('hash')
+    return
+  }
   if (differences.size === 0) context.differentSinceMs = context.nowMs
   differences.add(compared)
 }
