@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { EpaxosError } from '../../src/index.ts'
+import type { EpaxosError, StateMachine } from '../../src/index.ts'
 import { type TestClusterOptions, testCluster } from '../../src/testing/index.ts'
 import { rejects } from '../support/throws.ts'
 import { type Cluster, charge, checkpoint, FIRST, PLAIN, PRICE, release, spent } from './credits.ts'
@@ -149,6 +149,31 @@ test('once it is healed, its old hash is no vote against a correct replica', asy
   await cluster.advance(400)
   isLoaded = false
   assert.equal([await load, cluster.replica(2).notReady, failures.length], [undefined, null, 1])
+  await cluster.close()
+})
+
+test('rolled back to a release without checksums, it takes checkpoints again', async () => {
+  const counter = (hasChecksums: boolean) => (): StateMachine => {
+    let count = 0
+    return {
+      footprint: (_bytes, _start, _end, keys) => keys.write('count'),
+      apply: () => void count++,
+      snapshot: () => [Uint8Array.of(count)],
+      restore([chunk]) {
+        count = chunk?.[0] as number
+      },
+      checksums: hasChecksums ? { stateHash: () => `${count}`, stateSum: () => count } : undefined,
+    }
+  }
+  const cluster = await testCluster({ machine: counter(false), checkpointIntervalBytes: 1 << 20, onFailure: () => {} })
+  await cluster.replica(1).propose(Uint8Array.of(1))
+  await cluster.deploy(counter(true), [0])
+  await cluster.advance(1500)
+  assert.is(cluster.replica(0).notReady, 'the replica has failed')
+  await cluster.deploy(counter(false), [0])
+  for (let i = 0; i < 3; i++) await cluster.replica(0).propose(new Uint8Array(400_000))
+  await cluster.advance(500)
+  assert.is(cluster.replica(0).metrics().checkpoints, 1)
   await cluster.close()
 })
 

@@ -296,9 +296,9 @@ export class Context {
     this.#records.push(record)
   }
 
-  /** Journals the sums of the executed prefixes lazily, if those have advanced. */
+  /** Journals the sums of the executed prefixes lazily, if those have advanced and the machine has checksums. */
   recordSums(): void {
-    const record = this.isJournaled ? this.sums.next() : null
+    const record = this.isJournaled && this.options.differs === undefined ? this.sums.next() : null
     if (record === null) return
     this.#records.push(record)
     this.#sumsMs = this.nowMs + this.timing.heartbeatMs

@@ -246,7 +246,7 @@ export class Core extends Context {
   confirmState(): boolean {
     countVotes(this)
     if (this.isOutvoted) return false
-    if (this.options.differs === undefined) this.sums.trust()
+    this.sums.trust()
     this.recordSums()
     return true
   }
