@@ -177,4 +177,17 @@ test('rolled back to a release without checksums, it takes checkpoints again', a
   await cluster.close()
 })
 
+test('it sends no checkpoint to a member in an earlier epoch, which would then vote for its state', async () => {
+  const { cluster } = await withCanary()
+  await cluster.crash(2)
+  for (const isReadOnly of [true, false]) await cluster.replica(0).change({ kind: 'writes', isReadOnly }, true)
+  await charge(cluster, 0, PRICE.order)
+  await checkpoint(cluster, 0)
+  await untilDiffers(cluster, 0, 1)
+  await cluster.crash(1)
+  await cluster.restart(2)
+  await rejects(cluster.replica(2).call('spent', 'ada'), 'not_ready')
+  await cluster.close()
+})
+
 test.run()

@@ -58,6 +58,8 @@ export interface OtherEpochLinksOptions {
    * one is written, in percent.
    */
   readonly stateNeeded: () => number
+  /** An outvoted replica sends no checkpoint: a copy of a wrong state would give it a second vote. */
+  readonly isOutvoted: () => boolean
   readonly failed: (error: Error) => void
 }
 
@@ -153,6 +155,7 @@ export class OtherEpochLinks {
       this.#options.heard(from, message)
       if (isLogMessage(message) || message.type === MessageType.versionRequired) return
       if (message.type !== MessageType.checkpointAsk) return this.#later?.fetcher.receive(from, message)
+      if (this.#options.isOutvoted()) return
       this.#sender.receive(from, message, NOTHING, this.#options.clock.now())
       this.#startPolling()
     })

@@ -151,6 +151,7 @@ export function makeOtherEpochLinks(context: RunnerContext): OtherEpochLinks | n
     enter: (reader, clusterId) => context.follow(reader, clusterId, checkpoints),
     heard: (from, message) => links().heard(from, message),
     stateNeeded: () => current().member?.copies.neededByPeer() ?? 0,
+    isOutvoted: () => current().member?.core.isOutvoted ?? false,
     failed: context.failed,
   })
 }
