@@ -13,6 +13,7 @@ import * as calls from './encoding/calls.ts'
 import type { Bytes, Transaction } from './encoding/commands.ts'
 import { InProcessServer } from './in-process-server.ts'
 import { jsonCall } from './json/call.ts'
+import { isInCommand } from './json/context.ts'
 import type { JsonArguments, JsonCommands, JsonName, JsonResult } from './json/types.ts'
 import { KeyValueMachine } from './key-value/machine.ts'
 import { storeRequestsOf } from './requests.ts'
@@ -116,6 +117,8 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends Consensu
 
 /** Makes a call of the store. Another state machine would misinterpret its bytes as one of its own commands. */
 function storeCall<Result>(machine: StateMachine, call: (store: KeyValueMachine) => Promise<Result>): Promise<Result> {
+  // The command must fail, as it does in a replay, during which the application has no replica to call yet.
+  if (isInCommand()) throw new CommandError(ErrorCode.badCommand, 'refused', 'a command must not call a replica')
   return unlessInMachine(() => {
     if (machine instanceof KeyValueMachine) return call(machine)
     const why = 'this method requires a KeyValueStore; use propose() with other state machines'

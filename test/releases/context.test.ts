@@ -2,6 +2,7 @@ import { once } from 'node:events'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { agreedTime, jsonMachine, KeyValueStore, machineVersion } from '../../src/index.ts'
+import { jsonCall } from '../../src/store/json/call.ts'
 import { testCluster, withContext } from '../../src/testing/index.ts'
 import { rejects, throws } from '../support/throws.ts'
 
@@ -27,7 +28,7 @@ test('withContext supplies the time and the version, until its function returns 
     throws(() => withContext(context as never, () => 0), 'configuration')
 })
 
-test('calls of a replica from inside a command are refused, and end no process if they are ignored', async () => {
+test('propose and query from inside a command are refused, and end no process if they are ignored', async () => {
   let nest = () => {}
   const keys = () => ['spent']
   const machine = jsonMachine({
@@ -36,10 +37,11 @@ test('calls of a replica from inside a command are refused, and end no process i
   })
   const cluster = await testCluster({ machine })
   const replica = cluster.replica(0)
+  const { command } = jsonCall('charge', [])
   const nested: Promise<unknown>[] = []
   nest = () => {
     const bound = replica.withSignal(new AbortController().signal)
-    nested.push(replica.call('charge'), bound.call('charge'), replica.increment('spent'), replica.get('spent'))
+    for (const each of [replica, bound]) nested.push(each.propose(command), each.query(command))
   }
   const warned = once(process, 'warning')
   await replica.call('order')
@@ -48,6 +50,24 @@ test('calls of a replica from inside a command are refused, and end no process i
   assert.is(nested.length, 3 * 4)
   for (const call of nested) await rejects(call, ['bad_command', /must not call a replica/])
   assert.match((await warned)[0].message, 'must not call a replica')
+  await cluster.close()
+})
+
+test('a command that calls the store fails, as it does in a replay before the replica is open', async () => {
+  let nest: (() => unknown) | undefined
+  const run = () => {
+    void (nest as () => unknown)()
+    return { values: [1] }
+  }
+  const machine = jsonMachine({ order: { keys: () => ['orders'], run } })
+  const cluster = await testCluster({ machine })
+  const replica = cluster.replica(0)
+  const bound = replica.withSignal(new AbortController().signal)
+  for (nest of [() => replica.call('order').then(String), () => bound.increment('orders'), () => replica.get('orders')])
+    await rejects(replica.call('order'), ['command_failed', /must not call a replica/])
+  nest = undefined
+  await cluster.deploy(machine, [0])
+  assert.is(await cluster.replica(0).get('orders'), null)
   await cluster.close()
 })
 

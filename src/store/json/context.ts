@@ -19,6 +19,11 @@ export function inContext<Result>(atMs: number | null, atVersion: number | null,
   }
 }
 
+/** Whether the caller is a function of a JSON command. */
+export function isInCommand(): boolean {
+  return version !== null
+}
+
 /**
  * Returns the time on which the replicas agree, in ms since 1970, for use in the functions of JSON commands. Unlike
  * `Date.now()`, it is the same on every replica. It is not monotonic: a later call may see a time that is a few ms
