@@ -139,10 +139,10 @@ test('a peer that is up, and could not be compared yet, keeps this replica runni
 })
 
 /** Replica 0 of two, which executes the row of its peer three heartbeats late. Each slot changes its state by 1. */
-function lagBehind(changeAtPeer: number): void {
+function lagBehind(changeAtPeer: number, heartbeats = 30): Core {
   const { core } = coreOf(2)
   const peerSums = new ChangeSums()
-  for (let slot = 1; slot <= 30; slot++) {
+  for (let slot = 1; slot <= heartbeats; slot++) {
     core.tick(1000 + 100 * slot)
     peerSums.add(slot, changeAtPeer, slot)
     core.receive(1, {
@@ -170,6 +170,7 @@ function lagBehind(changeAtPeer: number): void {
     core.receive(1, { type: MessageType.commit, ...about, deps: [0, slot - 4], batch: batch('one', 'a') })
     core.markExecuted(1, slot - 3, 1)
   }
+  return core
 }
 
 test('a replica that always lags compares the sums when it gets there', () => {
@@ -178,6 +179,10 @@ test('a replica that always lags compares the sums when it gets there', () => {
     codeOf(() => lagBehind(2)),
     'contradiction',
   )
+})
+
+test('a replica that has just caught up compares the sums before it is ready, without another heartbeat', () => {
+  assert.equal([lagBehind(1, 4).confirmState(), lagBehind(2, 4).confirmState()], [true, false])
 })
 
 test('a checkpoint holds the sums, and the changes of slots after a gap', () => {

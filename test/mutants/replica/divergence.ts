@@ -65,7 +65,7 @@ export const DIVERGENCE: readonly Mutant[] = [
   {
     name: 'a replica becomes ready before it compares the reports of its peers',
     patches: [{ file: 'consensus/protocol/core.ts', from: '    countVotes(this)\n', to: '' }],
-    detector: OUTVOTED,
+    detector: { by: 'test', file: 'consensus/protocol/states.test.ts' },
   },
   {
     name: 'an outvoted replica stays ready',
