@@ -104,8 +104,9 @@ test('of two that differ both stop', () => {
 
 test('with a callback, a divergence is reported and the replica keeps running', () => {
   const heard: string[] = []
-  const { receive } = coreOf(2, (why) => heard.push(why))
-  for (const afterMs of [0, 900, 200]) receive(1, 8, afterMs)
+  const { core, receive } = coreOf(2, (why) => heard.push(why))
+  for (const afterMs of [0, 900]) receive(1, 8, afterMs)
+  core.tick(core.nowMs + 200)
   assert.equal(heard, ['state divergence: 1 peer(s) differ after executing the same instances [0,0]'])
 })
 
@@ -115,7 +116,8 @@ test('a state that is not reported, or that agrees again, stops no replica', () 
   receive(1, 7, 600)
   receive(1, 8, 600)
   receive(1, 0, 600)
-  receive(1, 7, 600)
+  receive(1, 7, 300)
+  for (const afterMs of [0, 1100]) receive(1, 0, afterMs)
 })
 
 test('a peer that has been down since before a difference counts for neither side', () => {
