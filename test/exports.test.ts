@@ -27,7 +27,7 @@ const CONSENSUS = [
   'encodeGroup',
   'restoreBackup',
 ]
-const MACHINES = ['CallError', 'KeyValueStore', 'agreedTime', 'jsonMachine']
+const MACHINES = ['CallError', 'KeyValueStore', 'agreedTime', 'jsonMachine', 'machineVersion']
 const SERVERS = ['serveClients', 'serveRedis']
 const BUILDERS = [
   'compareAndSetCommand',
@@ -71,7 +71,7 @@ test('each entry point exports exactly these values', () => {
     'connect',
     'encodeGroup',
   ])
-  assertExports(testing, ['MachineCheckError', 'checkMachine', 'testCluster'])
+  assertExports(testing, ['MachineCheckError', 'checkMachine', 'testCluster', 'withContext'])
   assertExports(engine, [
     'EVERYTHING',
     'FootprintBuilder',

@@ -69,11 +69,12 @@ async function opened(minBytes: number, minInstances: number, retainedBytes = Nu
   }
   void member.start()
   await until(() => member.notReady === null)
-  return { member, machine, time, checkpoints, rates, until, put }
+  const close = () => Promise.all([member.close(), time.run(time.now + 10)])
+  return { member, machine, time, checkpoints, rates, until, put, close }
 }
 
 test('a checkpoint yields the disk to the journal, and is four times as fast if it is awaited', async () => {
-  const { member, rates, until, put } = await opened(1_000_000, Number.POSITIVE_INFINITY)
+  const { member, rates, until, put, close } = await opened(1_000_000, Number.POSITIVE_INFINITY)
   await put(200, 'x'.repeat(10_000))
   await until(() => rates.length === 1)
   const backup = member.backup('')
@@ -83,11 +84,11 @@ test('a checkpoint yields the disk to the journal, and is four times as fast if 
   const [alone, awaited] = rates as [number, number]
   assert.ok(alone > 0.8 * BYTES_PER_MS && alone < 1.2 * BYTES_PER_MS, `${alone} bytes a ms`)
   assert.ok(awaited > 3.2 * BYTES_PER_MS && awaited < 4.8 * BYTES_PER_MS, `${awaited} bytes a ms`)
-  await member.close()
+  await close()
 })
 
 test('a request in the middle speeds up only the remainder', async () => {
-  const { member, time, rates, until, put } = await opened(1 << 30, 50)
+  const { member, time, rates, until, put, close } = await opened(1 << 30, 50)
   await put(200, 'x'.repeat(10_000))
   for (let i = 0; i < 49; i++) await put(1, 'v')
   const { now } = time
@@ -99,11 +100,11 @@ test('a request in the middle speeds up only the remainder', async () => {
   // Half of it at the first pace, and half at four times that.
   const expected = (2 * BYTES_PER_MS) / (1 + 1 / 4)
   assert.ok(Math.abs((rates[0] as number) / expected - 1) < 0.1, `${rates[0]} bytes a ms`)
-  await member.close()
+  await close()
 })
 
 test('a checkpoint is due after enough instances, if the journal is half the size of the last one', async () => {
-  const { member, time, rates, until, put } = await opened(1 << 30, 50)
+  const { time, rates, until, put, close } = await opened(1 << 30, 50)
   for (let i = 0; i < 40; i++) await put(1, 'v')
   assert.is(rates.length, 0)
   for (let i = 0; i < 15; i++) await put(1, 'v')
@@ -118,11 +119,11 @@ test('a checkpoint is due after enough instances, if the journal is half the siz
   assert.is(rates.length, 2, 'the last one has 2 MB, and the journal much less')
   await put(110, 'x'.repeat(10_000))
   await until(() => rates.length === 3)
-  await member.close()
+  await close()
 })
 
 test('a large state waits until the journal reaches its size, however many instances there were', async () => {
-  const { member, time, rates, until, put } = await opened(1_000_000, 50)
+  const { member, time, rates, until, put, close } = await opened(1_000_000, 50)
   await put(200, 'x'.repeat(10_000))
   await until(() => rates.length === 1)
   await put(110, 'x'.repeat(10_000))
@@ -132,12 +133,12 @@ test('a large state waits until the journal reaches its size, however many insta
   assert.is(rates.length, 1)
   await put(110, 'x'.repeat(10_000))
   await until(() => rates.length === 2)
-  await member.close()
+  await close()
 })
 
 /** Rewrites 6 MB in reverse order during a checkpoint on a slow disk, and returns the most that it has retained. */
 async function peakRetained(retainedBytes: number, whenHalfDone = (_: MemoryCheckpoints) => {}): Promise<number> {
-  const { member, machine, checkpoints, until, put } = await opened(1 << 30, 1 << 30, retainedBytes, 500)
+  const { member, machine, checkpoints, until, put, close } = await opened(1 << 30, 1 << 30, retainedBytes, 500)
   for (const first of [0, 300]) await put(300, 'x'.repeat(10_000), first)
   const capture = machine.capture.bind(machine)
   let snapshot: IncrementalSnapshot | null = null
@@ -177,7 +178,7 @@ test('commands continue if the checkpoint for which they wait fails', async () =
 })
 
 test('a checkpoint that failed is due again, even without further writes', async () => {
-  const { member, time, checkpoints, rates, until, put } = await opened(1 << 30, 50)
+  const { member, time, checkpoints, rates, until, put, close } = await opened(1 << 30, 50)
   checkpoints.full = true
   for (let i = 0; i < 55; i++) await put(1, 'v')
   const { now } = time
@@ -185,7 +186,7 @@ test('a checkpoint that failed is due again, even without further writes', async
   assert.is(member.metrics.checkpointFailures, 1)
   checkpoints.full = false
   await until(() => rates.length === 1)
-  await member.close()
+  await close()
 })
 
 test.run()
