@@ -50,6 +50,7 @@ export class Servers {
     this.#run = run
     this.#webSockets = new ClientWebSockets(replica, new Accounts(replica, null, logger), null, logger, runtime)
     replica.onTurn(() => this.#webSockets.flush())
+    replica.onOutage(() => this.#webSockets.close())
     const options = { host: '127.0.0.1', port: 6379, advertise: address, secret: null, logger }
     this.redis = replica.keys === null ? null : new RedisPort(replica, options, runtime)
     this.redis?.start()
