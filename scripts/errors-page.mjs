@@ -102,7 +102,7 @@ If no replica provides a backup, the exit code is ${CommandExit.refused}.`,
     advice: {
       exists: 'Choose another name, or an empty directory.',
       not_a_backup: 'Check the path.',
-      wrong_format: 'Restore with the version of epaxos that wrote it, or [convert it](upgrade.md#formats-before-11).',
+      wrong_format: 'Restore with the version of epaxos that wrote it.',
       corrupt: 'Copy the file again, or use another backup.',
       disk_full: 'Free space, then run the command again.',
       storage: 'Check the disk and the file permissions, then run the command again.',

@@ -8,6 +8,9 @@ import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSy
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import './typescript.mjs'
+
+const { FORMAT_VERSION, RELEASES } = await import('../src/consensus/protocol/cluster-version.ts')
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..')
 const folder = join(root, 'build/release')
@@ -17,6 +20,9 @@ const tarball = `${name}-${version}.tgz`
 
 const changed = output('git', 'status', '--porcelain')
 if (changed !== '') fail(`commit or remove this first:\n${changed}`)
+if (RELEASES[FORMAT_VERSION] === undefined) {
+  fail(`format ${FORMAT_VERSION} is not frozen: add it to RELEASES (docs/internals/formats.md)`)
+}
 const notes = notesOf(version)
 run('npm', 'run', 'check')
 

@@ -1,7 +1,6 @@
 /**
- * Every later version must restore the backups in this directory. A single-member cluster of commit 6f647a1d wrote
- * format-11.backup, and each released format has a backup of the same contents, which these tests list. Never
- * regenerate a file: if a test fails, the restore needs a conversion.
+ * Each format has a backup in this directory, which a single-member cluster wrote, with the contents that these tests
+ * list. Never regenerate the file of a frozen format: if a test fails, the restore needs a conversion.
  */
 import { createHash } from 'node:crypto'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -10,6 +9,7 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../src/client/index.ts'
+import { OLDEST_FORMAT } from '../../src/consensus/codec/primitives/limits.ts'
 import { RELEASES } from '../../src/consensus/protocol/cluster-version.ts'
 import {
   incrementCommand,
@@ -26,7 +26,7 @@ import { rejects } from '../support/throws.ts'
 
 const OPENED_SESSION = Buffer.from('00000000110000000100000000000000c3c104a6cc23e56b', 'hex')
 
-for (const format of [11, ...Object.keys(RELEASES).map(Number)]) {
+for (const format of new Set([OLDEST_FORMAT, ...Object.keys(RELEASES).map(Number)])) {
   const test = suite(`a restored backup of format ${format}`)
   const file = join(import.meta.dirname, `format-${format}.backup`)
 

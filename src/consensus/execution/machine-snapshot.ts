@@ -11,7 +11,7 @@ import { callMachine } from './user-code.ts'
 
 /**
  * `machine` holds the bytes of all chunks, and `lengths` a `u64` for each. `lengths` is empty for a machine with
- * `keyspace`, which accepts any chunking, and in backups of format 11.
+ * `keyspace`, which accepts any chunking.
  */
 export const MACHINE_SECTIONS = ['machine', 'lengths'] as const
 

@@ -9,7 +9,7 @@ export const FORMAT_VERSION = 12
 export const OLDEST_MEMBER_FORMAT = 12
 
 /** The release that introduced each format. These formats are frozen: their bytes, and what their commands do. */
-export const RELEASES: Readonly<Record<number, string>> = { 12: '0.2.0' }
+export const RELEASES: Readonly<Record<number, string>> = {}
 
 /**
  * The formats that the members of an epoch write and the commands that they execute. It is the same for all of them,

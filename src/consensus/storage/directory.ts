@@ -366,9 +366,7 @@ function compare(path: string, identity: IdentityFile, owner: Owner): void {
 function refuseOld(path: string, format: number): void {
   if (format >= OLDEST_MEMBER_FORMAT) return
   if (!isReadable(format)) throw foreign(path, `has ${unreadableFormatText(format)}`)
-  const backup = 'take a backup with the version that wrote it, and restore the backup with this version'
-  const between = `run version ${RELEASES[OLDEST_MEMBER_FORMAT]} first, then epaxos upgrade`
-  const todo = `${RELEASES[format] === undefined ? backup : between} (docs/upgrade.md)`
+  const todo = `run version ${RELEASES[OLDEST_MEMBER_FORMAT]} first, then epaxos upgrade (docs/upgrade.md)`
   throw foreign(path, `has format ${format}, but the oldest supported is ${OLDEST_MEMBER_FORMAT}: ${todo}`)
 }
 

@@ -65,17 +65,11 @@ export function* readKeyspace(keyspace: Keyspace, source: ChunkReader): Iterable
       const value = collections.recordOf(keyspace.collections, entry, keyLength, entry.length)
       if (value === null) throw corrupt('invalid collection')
       keyspace.put(entry, 0, keyLength, value.bytes, value.start, value.end, expiresAt, stampMs, true)
-    } else {
-      // A `jsonMachine` of format 11 had one keyspace, also for the keys that have a reserved prefix.
-      const target = keyspace.keyspaceFor(entry, 0, keyLength)
-      target.put(entry, 0, keyLength, entry, keyLength, entry.length, expiresAt, stampMs)
-    }
+    } else keyspace.put(entry, 0, keyLength, entry, keyLength, entry.length, expiresAt, stampMs)
     if (left % ENTRIES_PER_STEP === 0) yield
   }
-  const { totals, reserved } = keyspace
-  const total = (part: keyof typeof totals) => (totals[part] + (reserved?.totals[part] ?? 0)) | 0
-  if (total('count') !== count || total('lo') !== lo || total('hi') !== hi)
-    throw corrupt('entry count or hash mismatch')
+  const { totals } = keyspace
+  if (totals.count !== count || totals.lo !== lo || totals.hi !== hi) throw corrupt('entry count or hash mismatch')
 }
 
 function corrupt(what: string): EpaxosError {

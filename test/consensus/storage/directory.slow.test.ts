@@ -89,7 +89,7 @@ directories('another cluster, or a newer format is refused, and nothing changes'
   }),
 )
 
-directories('a directory of an older format is refused with a remedy, and left unchanged', () =>
+directories('a directory of an older format is refused, and left unchanged', () =>
   withDirectory(async (directory) => {
     const path = await made(directory)
     const file = join(path, 'identity.json')
@@ -97,7 +97,7 @@ directories('a directory of an older format is refused with a remedy, and left u
     await writeFile(file, older)
     const { code, message } = await refusal(path)
     assert.is(code, 'foreign_directory')
-    assert.match(message, /has format \d+, but .* a backup with .*docs\/upgrade\.md/)
+    assert.match(message, /has format \d+, but this binary reads \d+ or later/)
     assert.is(await readFile(file, 'utf8'), older)
   }),
 )

@@ -14,7 +14,7 @@ export { FORMAT_VERSION, INCARNATION_BYTES, MAX_GROUP_BYTES, MAX_REPLICAS }
  */
 
 /** The oldest format whose backups can be restored. Backups hold only state, and no commands to execute. */
-export const OLDEST_FORMAT = 11
+export const OLDEST_FORMAT = 12
 
 /** Whether this binary can read backups of the given format version. */
 export function isReadable(version: number): boolean {
@@ -23,10 +23,7 @@ export function isReadable(version: number): boolean {
 
 /** Describes a format that is not readable, and the remedy, for error messages. */
 export function unreadableFormatText(version: number): string {
-  const rule =
-    version > FORMAT_VERSION
-      ? `${FORMAT_VERSION} at most: use a newer version`
-      : `${OLDEST_FORMAT} or later: convert a backup with a build that reads both formats (docs/upgrade.md)`
+  const rule = version > FORMAT_VERSION ? `${FORMAT_VERSION} at most: use a newer version` : `${OLDEST_FORMAT} or later`
   return `format ${version}, but this binary reads ${rule}`
 }
 

@@ -15,7 +15,6 @@ import {
   serveClients,
   serveRedis,
 } from '../../../../src/index.ts'
-import { jsonCall } from '../../../../src/store/json/call.ts'
 import { ask } from '../../../server/http/ask.ts'
 import { Client as RedisClient } from '../../../server/redis/compatibility/conversation.ts'
 import { runCli, withFolder } from '../../../support/cli.ts'
@@ -242,19 +241,5 @@ test('epaxos restore, which knows no commands, restores a backup for a program t
       await withMember(data, app.create(), async (replica) => assert.is(await replica.call('get', 'a'), 1))
     }),
   ))
-
-test('the backup of a jsonMachine of format 11 restores, with a key that is now reserved and a failed call', () =>
-  withFolder(async (data) => {
-    // A single-member cluster of commit 6f647a1d wrote the file. Never regenerate it.
-    const file = join(import.meta.dirname, '../../../upgrade/format-11-json.backup')
-    await restoreBackup({ file, data, id: 0, replicas: 1, machine: app })
-    await withMember(data, app.create(), async (replica) => {
-      assert.equal(await replica.call('get', 'seat'), { holder: 'Ada' })
-      assert.is(await replica.call('get', 'locks/door'), 'closed')
-      const { command, parse } = jsonCall('fail', [])
-      const repeated = replica.propose(command, { session: 'chosen', first: 1, acknowledged: 0 })
-      await rejects(repeated.then(parse), ['command_failed', /^x{496}$/])
-    })
-  }))
 
 test.run()
