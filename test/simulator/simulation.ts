@@ -2,6 +2,7 @@ import { SESSION_TTL_MS } from '../../src/consensus/node/base/requests.ts'
 import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 import type { Keyspace } from '../../src/store/keyspace/keyspace.ts'
 import type { EngineMaker } from '../support/clusters/engine-makers.ts'
+import { wholeStateHash } from '../support/machines/whole-state-hash.ts'
 import { strayTrees } from '../support/store/stray-trees.ts'
 import { Applications } from './applications/applications.ts'
 import { judge, search } from './checks/judge.ts'
@@ -208,7 +209,7 @@ export class Simulation {
 
   #checkStates(): void {
     const { members, replicas } = this.#world
-    const hashes = members.map(({ run }) => run?.runner.stateHash)
+    const hashes = members.map(({ run }) => run && wholeStateHash(run.machine, run.runner.member.executor))
     for (const hash of hashes) {
       if (hash !== hashes[0]) throw new Violation('State', `replicas have executed the same, and differ: ${hashes}`)
     }

@@ -15,7 +15,7 @@ import { hashChunks } from './chunks.ts'
 import { areGroups, GroupReader } from './group-reader.ts'
 import { endBatch } from './lifecycle.ts'
 import type { IncrementalRestore, StateMachine } from './machine.ts'
-import { snapshotChunks } from './machine-snapshot.ts'
+import { lastSnapshotBytes, snapshotChunks } from './machine-snapshot.ts'
 import type { ReplyRoom } from './read-trials.ts'
 import { type ExceededCounts, ResultWriter } from './results.ts'
 import { SessionRegistry } from './sessions.ts'
@@ -206,12 +206,12 @@ export class Executor {
 
   /**
    * Returns a hash of the machine's state and the sessions, which is equal on replicas that have executed the same
-   * instances. If a batch is partly executed, the hash includes the position in that batch.
+   * instances. If a batch is partly executed, the hash includes the position in that batch. It is empty unless the
+   * state {@link isComparable}.
    */
   stateHash(): string {
-    const { machine } = this.#options
-    if (machine.checksums === undefined) endBatch(machine)
-    return this.#withSessions(machine.checksums?.stateHash() ?? hashChunks(machine.snapshot()))
+    const state = this.#options.machine.checksums?.stateHash() ?? this.#snapshotHash.compute()
+    return state === null ? '' : this.#withSessions(state)
   }
 
   #withSessions(state: string): string {
@@ -221,7 +221,7 @@ export class Executor {
   }
 
   /**
-   * Returns a cheap, short form of {@link stateHash}, from 1 to below 2^53. Returns 0 if a batch is partly executed, if
+   * Returns a short form of {@link stateHash}, from 1 to below 2^53. Returns 0 if a batch is partly executed, if
    * the executed set has gaps, or if the state is large and the machine has no `stateHash`.
    */
   quickHash(): number {
@@ -340,9 +340,8 @@ const MAX_HASHED_SNAPSHOT_BYTES = 1 << 18
 export class SnapshotHash {
   readonly #machine: StateMachine
   readonly #failed: (error: Error) => void
-  /** Set permanently once the state is too large, or the machine has thrown an error. */
-  #isDisabled: boolean
-  #hash = ''
+  #hasFailed = false
+  #hash: string | null = null
   /** The executed vector for which `#hash` was computed. */
   #executed = ''
 
@@ -352,37 +351,50 @@ export class SnapshotHash {
   constructor(machine: StateMachine, failed: (error: Error) => void) {
     this.#machine = machine
     this.#failed = failed
-    // A machine that implements `capture` is assumed to have a large state.
-    this.#isDisabled = machine.incremental !== undefined
   }
 
+  /**
+   * A machine may build its whole snapshot before it yields a chunk, so the size of the last one decides. A machine
+   * with `incremental` is assumed to have a large state.
+   */
   get isDisabled(): boolean {
-    return this.#isDisabled
+    if (this.#hasFailed || this.#machine.incremental !== undefined) return true
+    return lastSnapshotBytes(this.#machine) > MAX_HASHED_SNAPSHOT_BYTES
   }
 
-  /** Returns the hash of the state after `executed`, or null if hashing is disabled. */
+  /** Returns the hash of the current state, or null if hashing is disabled. Throws what the machine throws. */
+  compute(): string | null {
+    if (this.isDisabled) return null
+    endBatch(this.#machine)
+    return this.#read()
+  }
+
+  /** Like {@link compute}, but reads the state after `executed` only once, and is disabled if `snapshot` throws. */
   after(executed: Vector): string | null {
-    if (this.#isDisabled) return null
+    if (this.isDisabled) return null
     const now = executed.join()
     if (now === this.#executed) return this.#hash
     endBatch(this.#machine)
     try {
-      this.#hash = hashChunks(this.#beginning())
+      this.#hash = this.#read()
     } catch (error) {
-      this.#isDisabled = true
+      this.#hasFailed = true
       this.#failed(asError(error))
+      return null
     }
     this.#executed = now
-    return this.#isDisabled ? null : this.#hash
+    return this.#hash
+  }
+
+  #read(): string | null {
+    const hash = hashChunks(this.#beginning())
+    return this.isDisabled ? null : hash
   }
 
   /** Yields the snapshot until it exceeds the size limit: the rest would cost too much time and memory. */
   *#beginning(): Iterable<Uint8Array> {
-    let bytes = 0
     for (const chunk of snapshotChunks(this.#machine)) {
-      bytes += chunk.length
-      this.#isDisabled = bytes > MAX_HASHED_SNAPSHOT_BYTES
-      if (this.#isDisabled) return
+      if (this.isDisabled) return
       yield chunk
     }
   }

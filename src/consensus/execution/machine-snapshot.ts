@@ -18,6 +18,8 @@ export const MACHINE_SECTIONS = ['machine', 'lengths'] as const
 const SMALL_CHUNK_BYTES = 16 << 10
 const NO_BYTES = new Uint8Array(0)
 
+const snapshotSizes = new WeakMap<StateMachine, number>()
+
 export type MachineSection = (typeof MACHINE_SECTIONS)[number]
 
 export interface MachineSnapshot extends Omit<IncrementalSnapshot, 'chunks'> {
@@ -99,7 +101,7 @@ export function beginMachineRestore(
   machine: StateMachine,
   chunksOf: (section: MachineSection) => Iterable<Uint8Array>,
 ): IncrementalRestore {
-  const chunks = { [Symbol.iterator]: () => originalChunks(chunksOf) }
+  const chunks = { [Symbol.iterator]: () => counted(machine, originalChunks(chunksOf)) }
   endBatch(machine)
   const restore = callMachine('beginRestore', () => machine.incremental?.beginRestore(chunks))
   return {
@@ -125,7 +127,20 @@ function* originalChunks(chunksOf: (section: MachineSection) => Iterable<Uint8Ar
  * arrays: a string, or a single array instead of a list, would be stored incorrectly and go unnoticed until a restart.
  */
 export function* snapshotChunks(machine: StateMachine): Iterable<Uint8Array> {
-  yield* checked(machine.snapshot(), 'snapshot()')
+  yield* counted(machine, checked(machine.snapshot(), 'snapshot()'))
+}
+
+/** Returns the bytes that were read of the machine's latest `snapshot()`, or by a later restore; 0 before either. */
+export function lastSnapshotBytes(machine: StateMachine): number {
+  return snapshotSizes.get(machine) ?? 0
+}
+
+function* counted(machine: StateMachine, chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
+  snapshotSizes.set(machine, 0)
+  for (const chunk of chunks) {
+    snapshotSizes.set(machine, lastSnapshotBytes(machine) + chunk.length)
+    yield chunk
+  }
 }
 
 /** Throws now what the first checkpoint would. A machine with `incremental` does not need `snapshot`. */

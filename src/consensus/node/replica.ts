@@ -298,7 +298,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
     this.#runner.memoryLimit.setOwn(bytes)
   }
 
-  /** What `epaxos status` shows. Unless the machine has `checksums`, this reads its entire state. */
+  /** Returns what `epaxos status` shows. Unless the machine has `checksums`, it hashes a snapshot of up to 256 KiB. */
   status(): Status {
     return { ...this.#quickStatus(), stateHash: this.#stateHash }
   }

@@ -283,6 +283,7 @@ test('results of other rows are kept for the session all the same', () => {
 test('the state hash covers the machine, by its snapshot where it has no hash of its own, and the sessions', () => {
   const hashAfter = (lines: string[], groups: Group[]) => {
     const machine = new PrintingMachine()
+    Object.assign(machine, { incremental: undefined })
     const replica = new Replica(machine)
     replica.run({ commands: lines.map((line) => Buffer.from(line)) }, ...groups)
     return replica.executor.stateHash()

@@ -9,6 +9,7 @@ import { incrementCommand, putCommand } from '../../../src/store/encoding/comman
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { PrintingMachine } from '../../../src/store/printing.ts'
 import { ListMachine } from '../../simulator/workloads/list-machine.ts'
+import { wholeStateHash } from '../../support/machines/whole-state-hash.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
 import { batchOf, type Group, orderOfCommits, Replica } from './support.ts'
@@ -54,7 +55,7 @@ for (const { make, command, stopped } of MACHINES) {
         for (let i = random.below(max + 1); i > 0; i--) replica.run(...groupsOf(command, random))
       }
       run(100)
-      const hash = replica.executor.stateHash()
+      const hash = wholeStateHash(replica.machine, replica.executor)
       const snapshot = replica.executor.capture()
       assert.is(snapshot.stopped, stopped)
       const read = new Map<string, Uint8Array[]>()
@@ -70,7 +71,7 @@ for (const { make, command, stopped } of MACHINES) {
       assert.is(snapshot.waitingBytes, 0)
       const copy = new Replica(make())
       copy.executor.restore((name) => read.get(name) as Uint8Array[])
-      assert.is(copy.executor.stateHash(), hash, `seed ${seed}, round ${round}`)
+      assert.is(wholeStateHash(copy.machine, copy.executor), hash, `seed ${seed}, round ${round}`)
       replica.executor.capture().release()
     }
   })

@@ -7,6 +7,7 @@ import { MessageType } from '../../../src/consensus/protocol/messages.ts'
 import type { CheckpointHeader, CheckpointStore } from '../../../src/consensus/storage/checkpoints.ts'
 import type { Claim, HandshakeState, Transport } from '../../../src/consensus/transport/transport.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
+import { wholeStateHash } from '../../support/machines/whole-state-hash.ts'
 import { Violation } from '../checks/violation.ts'
 import { isSame } from '../cluster/directory.ts'
 import type { ReplicaRun, RunHandlers } from '../cluster/replica-run.ts'
@@ -216,7 +217,7 @@ export class RunWatch {
       counters.add('epochs closed by the own checkpoint')
       const { machine, runner } = this.#run
       const scripts = machine instanceof KeyValueMachine ? machine.texts.hash : undefined
-      epochs.closed(this.#name, header.epoch - 1, runner.stateHash, scripts)
+      epochs.closed(this.#name, header.epoch - 1, wholeStateHash(machine, runner.member.executor), scripts)
       this.#handlers.reached('has closed')
     } else if (this.#run.epoch >= 0) {
       counters.add("epochs entered by a peer's checkpoint")

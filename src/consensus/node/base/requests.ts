@@ -199,7 +199,10 @@ export interface Status extends StatusMetrics {
   readonly server: ServerKind
   /** The measured round-trip time by peer id; 0 if it is unknown or the peer is down. */
   readonly roundTripMs: Readonly<Record<string, number>>
-  /** Equal on replicas that have executed the same commands; empty if the state cannot be hashed. */
+  /**
+   * Equal on replicas that have executed the same commands. Empty means unknown, as for a machine without `checksums`
+   * whose snapshot is incremental or larger than 256 KiB.
+   */
   readonly stateHash: string
   /** The expiry time of the certificate, in ISO 8601; null without TLS. */
   readonly certificateUntil: string | null
@@ -318,7 +321,7 @@ export interface Requests {
 
   status(): Status
 
-  /** Like {@link status}, without the state hash, which reads the whole state unless the machine maintains one. */
+  /** Like {@link status}, without the state hash, which may take a snapshot unless the machine has `checksums`. */
   quickStatus(): QuickStatus
 
   readonly instances: Instances

@@ -118,7 +118,7 @@ export class EpochRunner {
     return this.#current.member
   }
 
-  /** The hash of the state; empty for a learner, and while the state is released. */
+  /** See `Executor.stateHash`; also empty for a learner, and while the state is released. */
   get stateHash(): string {
     if (this.#options.machine.isReleased) return ''
     return this.#current.member?.executor.stateHash() ?? ''
