@@ -20,6 +20,7 @@ import { NEARLY_FULL } from './clients/writes/write-limits.ts'
 import type { Disk } from './disk.ts'
 import { checkedChange } from './epochs/changes.ts'
 import type { EpochRunner } from './epochs/epoch-runner.ts'
+import { NODE_MAJOR, nodeWarnings } from './identity/node-versions.ts'
 import { askReplica, LocalCalls } from './local-calls.ts'
 import type { ReplicaOptions, ResolvedOptions } from './options.ts'
 import { ReadinessLog } from './readiness-log.ts'
@@ -51,6 +52,8 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
   readonly #server: ChosenServer
   readonly #security: Security
   readonly #urls: ClientUrls
+  /** The major version of Node that each peer has last announced, by id. */
+  readonly #nodeMajors = new Map<number, number | undefined>()
   readonly #readinessLog: ReadinessLog
   /** The last observed value of {@link notReady}. */
   #reason: string | null | undefined
@@ -93,7 +96,8 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
     this.#urls = new ClientUrls(() => this.id, options.clientUrl)
     let loggedWarning: string | null = null
     this.#runner = createRunner(parts, {
-      linked: (peer, { clientUrl }) => {
+      linked: (peer, { clientUrl, nodeMajor }) => {
+        this.#nodeMajors.set(peer, nodeMajor)
         this.#urls.learn(peer, whyNotAdvertised(clientUrl) === null ? clientUrl : '')
         const warning = this.#runner.changeWarning
         if (warning !== null && warning !== loggedWarning) options.logger.warn({}, warning)
@@ -342,7 +346,8 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
     const refusesWrites = nearlyFull === 1 && full === 0
     const warnings = [...this.#runner.stateWarnings, ...this.#security.warnings, ...(isReadOnly ? [READ_ONLY] : [])]
     const { changeWarning, timeWarnings } = this.#runner
-    warnings.push(...timeWarnings)
+    const majorOf = (id: number) => (id === this.id ? NODE_MAJOR : this.#nodeMajors.get(id))
+    warnings.push(...timeWarnings, ...nodeWarnings(this.#runner.members, majorOf))
     if (changeWarning !== null) warnings.push(changeWarning)
     if (memoryFull === 1) warnings.push(MEMORY_FULL)
     return [...warnings, ...(refusesWrites ? [NEARLY_FULL] : []), ...this.#upgradeWarnings]

@@ -270,6 +270,7 @@ export class Dialler {
       address,
       clientUrl,
       known,
+      ...(welcome.nodeMajor !== undefined && { nodeMajor: welcome.nodeMajor }),
     })
   }
 

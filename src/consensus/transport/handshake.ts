@@ -212,6 +212,7 @@ function writtenClaim(claim: Claim): Fields {
     knownFormat: known.format,
     knownMachine: known.machine,
     risesByItself: autoUpgrade,
+    nodeMajor: claim.nodeMajor,
     ...(claim.names !== undefined && { names: claim.names }),
   }
 }
@@ -289,6 +290,7 @@ function readParts(fields: Fields): Claim {
     journal: integer(fields, 'journal'),
     clusterId: readClusterId(fields),
     bootstrapped: flag(fields, 'founded'),
+    ...(fields.nodeMajor === undefined ? {} : { nodeMajor: integer(fields, 'nodeMajor') }),
     ...(fields.names === undefined ? {} : { names: readNames(fields.names) }),
   }
 }

@@ -2,8 +2,10 @@ import { spawnSync } from 'node:child_process'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
+import { runCli } from '../../support/cli.ts'
 import { NODES } from '../../support/nodes.ts'
 import { requiring } from '../../support/requirements.ts'
+import { until } from '../../support/until.ts'
 import { volume } from '../../support/volumes.ts'
 import { LiveCluster } from '../cluster.ts'
 import { load } from '../load.ts'
@@ -46,6 +48,33 @@ requiring(test, 'three versions of Node')(title, () =>
     await Promise.all(clients.map((client) => client.close()))
   }),
 )
+
+requiring(test, 'three versions of Node')('the status warns until all members run one major version of Node', () => {
+  const [older, newer] = [NODES[0], NODES[2]] as [string, string]
+  const [from, to] = [older, newer].map((node) => Number.parseInt(versionOf(node).slice(1), 10))
+  const nodes = [newer, newer, older]
+  return LiveCluster.use({ nodes }, async (cluster) => {
+    const allWarn = (isExpected: (warnings: string) => boolean) => async () => {
+      const statuses = await Promise.all(cluster.ids.map((id) => cluster.status(id)))
+      return statuses.every(({ warnings }) => isExpected(warnings.join()))
+    }
+    const mixed = `different major versions of Node (${to} on replica 0, ${to} on replica 1, ${from} on replica 2)`
+    await until(
+      allWarn((warnings) => warnings.includes(mixed)),
+      'a warning at every member',
+    )
+    await cluster.stop(2)
+    const { stdout } = await runCli(['status', '--url', cluster.url(0)])
+    assert.match(stdout, `1  warning: the members run ${mixed}`, 'a member that is down still counts')
+    nodes[2] = newer
+    cluster.start(2)
+    await cluster.allReady()
+    await until(
+      allWarn((warnings) => !warnings.includes('Node')),
+      'the end of the warning',
+    )
+  })
+})
 
 function versionOf(node: string): string {
   return spawnSync(node, ['--version'], { encoding: 'utf8' }).stdout.trim()
