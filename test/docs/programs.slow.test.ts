@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { blocksOf } from './page.ts'
@@ -10,20 +10,22 @@ const test = suite('the programs of the pages')
 
 const ROOT = join(import.meta.dirname, '../..')
 
-const pages = ['README.md', ...readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' })]
-  .filter((name) => name.endsWith('.md'))
-  .map((name) => (name === 'README.md' ? name : `docs/${name}`))
+const docs = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' })
+const pages = ['README.md', ...docs.filter((name) => name.endsWith('.md')).map((name) => `docs/${name}`)]
 
 const programs = pages.flatMap((page) =>
   blocksOf(readFileSync(join(ROOT, page), 'utf8'))
     .filter(({ language }) => language === 'js' || language === 'ts')
-    .map(({ text, line }) => ({ page, line, text })),
+    .map(({ text, line, words }) => ({ page, line, text, name: words[0] ?? `${line}.mjs` })),
 )
 
-/** Adds the types that the docs describe for TypeScript. */
+/** Adds the types that TypeScript cannot infer. */
 function typed(text: string): string {
-  const own = text.replace('function ledger()', 'function ledger(): StateMachine')
-  return own === text ? text : `import type { StateMachine } from 'epaxos'\n${own}`
+  const declared = 'declare global { var epaxosReplica: Promise<Replica<KeyValueStore>> | undefined }'
+  return text
+    .replace('function ledger()', "function ledger(): import('epaxos').StateMachine")
+    .replace('function exit(error)', 'function exit(error: unknown): never')
+    .replace('export function getReplica()', `${declared}\n$&`)
 }
 
 test('compile as TypeScript in strict mode', () => {
@@ -32,8 +34,11 @@ test('compile as TypeScript in strict mode', () => {
     mkdirSync(join(folder, 'node_modules'))
     symlinkSync(ROOT, join(folder, 'node_modules/epaxos'))
     symlinkSync(join(ROOT, 'node_modules/@types'), join(folder, 'node_modules/@types'))
-    for (const { page, line, text } of programs) {
-      writeFileSync(join(folder, `${page.replaceAll('/', '-')}-${line}.mts`), typed(text))
+    for (const { page, name, text } of programs) {
+      // The programs of a page keep their names, because they may import each other.
+      const file = join(folder, page, name.replace(/\.\w+$/, '.mts'))
+      mkdirSync(dirname(file), { recursive: true })
+      writeFileSync(file, typed(text), { flag: 'wx' })
     }
     const compilerOptions = { strict: true, noEmit: true, target: 'es2022', module: 'nodenext', types: ['node'] }
     writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify({ compilerOptions }))

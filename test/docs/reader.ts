@@ -1,6 +1,6 @@
 import { chmodSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { transform } from 'esbuild'
 import { logText } from '../../src/cli/replica/log.ts'
 import { plainEnvironment } from '../support/cli.ts'
@@ -18,7 +18,7 @@ const ROOT = join(import.meta.dirname, '../..')
  * installs, or the run takes minutes.
  */
 const NOT_RUN = [
-  /^(sudo|systemctl|journalctl|kubectl|docker)/,
+  /^(sudo|systemctl|journalctl|kubectl|docker|pm2)/,
   /^npm (ci --prefix scripts|test|run (check|chaos|mutants|model-check|reference)\b)/,
   /npm run bench -- meter$/,
 ]
@@ -116,6 +116,7 @@ class Reader {
   async #runProgram(name: string, { language, text }: Block, shown: Block | null): Promise<void> {
     const file = name || 'program.mjs'
     const { code } = await transform(this.#here(text, ''), { loader: language as 'js' | 'ts' })
+    mkdirSync(dirname(join(this.#folder, file)), { recursive: true })
     writeFileSync(join(this.#folder, file), code)
     if (name === '') await this.#runCommands('', `node ${file}`, shown)
   }
