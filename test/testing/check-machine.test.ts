@@ -144,18 +144,6 @@ const MISTAKES: Record<string, [MachineRule, number[] | null, Change]> = {
     [0],
     (right) => afterDeposit(right, (_bytes, _start, _end, result) => result.u32(new Date().getFullYear())),
   ],
-  'a restore that reads one chunk': [
-    'chunks',
-    [],
-    (right) => ({ restore: (chunks) => right.restore([...chunks].slice(0, 1)) }),
-  ],
-  'a restore that ignores the byteOffset of chunks': [
-    'chunks',
-    [],
-    (right) => ({
-      restore: (chunks) => right.restore([...chunks].map(({ buffer }) => new Uint8Array(buffer))),
-    }),
-  ],
   'a restore that merges': [
     'replace',
     [],
@@ -358,6 +346,25 @@ test('passes a correct machine, and leaves Date as it was', () => {
   checkMachine({ create: changed((right) => ({ incremental: incremental(right) })) }, COMMANDS)
   thrownBy(() => checkMachine(changed((MISTAKES['the year of new Date()'] as [unknown, unknown, Change])[2]), COMMANDS))
   assert.is(Date, before)
+})
+
+test('restores the chunks as they were yielded, which a machine may iterate twice and modify', () => {
+  const byAccount: Change = (_, accounts) => ({
+    snapshot: () => [...accounts].sort(([a], [b]) => a - b).map(encode),
+    restore(chunks) {
+      accounts.clear()
+      for (const chunk of chunks) decode([chunk])
+      for (const chunk of chunks) {
+        accounts.set(...(decode([chunk]) as [number, number]))
+        chunk.fill(0)
+      }
+    },
+  })
+  checkMachine(changed(byAccount), COMMANDS)
+  checkMachine(() => {
+    const machine = changed(byAccount)()
+    return { ...machine, incremental: incremental(machine) }
+  }, COMMANDS)
 })
 
 test('equal accepts states whose bytes differ, and hides no mistake', () => {

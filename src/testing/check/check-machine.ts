@@ -30,11 +30,11 @@ const REPEATS = 10
 
 /**
  * Checks, without a cluster, that a state machine obeys the rules on which replication depends: it is deterministic,
- * reads change nothing, snapshots survive any chunking, and commands whose footprints do not conflict commute, in state
+ * reads change nothing, snapshots hold the whole state, and commands whose footprints do not conflict commute, in state
  * and in results. It finds only what the commands exercise.
  *
  * It is synchronous. It opens one machine at a time, and closes each (`lifecycle.close`). For some runs it replaces the
- * global `Date`.
+ * global `Date`; it cannot shift a clock that native code reads, such as that of a database.
  *
  * @param make returns a new machine in its initial state, which shares nothing with earlier ones; or is a factory
  * @param commands applied in order, to reach the states in which the checks run; 10 to 30 are typical

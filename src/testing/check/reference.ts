@@ -35,7 +35,7 @@ export class Reference {
     }
   }
 
-  snapshotAfter(count: number): Uint8Array {
+  snapshotAfter(count: number): State['snapshot'] {
     return (this.states[count] as State).snapshot
   }
 

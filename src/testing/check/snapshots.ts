@@ -1,25 +1,20 @@
 /** The checks that a restored machine is the machine of which the snapshot was taken, in each state of the run. */
 import type { Incremental } from '../../consensus/execution/machine.ts'
 import { type Reference, stateAfter } from './reference.ts'
-import { joined, type Subject, split } from './subject.ts'
+import { copied, type Subject } from './subject.ts'
 import { blaming, type MachineRule } from './violation.ts'
-
-/** Single bytes would take too long for a large snapshot. */
-const MAX_CHUNKS = 4096
 
 export function checkSnapshots(reference: Reference): void {
   for (const [count, { snapshot }] of reference.states.entries()) {
     reference.withMachine((subject) => {
       // The remaining commands show state that the snapshot omits, and leave another state for the next restore.
-      const restore = (rule: MachineRule, how: string, chunkBytes?: number) => {
-        subject.restore(snapshot, rule, chunkBytes)
+      const restore = (rule: MachineRule, how: string) => {
+        subject.restore(snapshot, rule)
         reference.expectState(rule, `after a restore ${how}`, count, subject)
         reference.expectRest(rule, `after a restore of ${stateAfter(count)} ${how}`, count, subject)
       }
       restore('snapshot', 'on a new machine')
       restore('replace', 'on a used machine')
-      for (const size of [Math.ceil(snapshot.length / MAX_CHUNKS), Math.ceil(snapshot.length / 2)])
-        restore('chunks', `from chunks of ${size} of ${snapshot.length} bytes`, size)
       const { releasing } = subject.machine
       if (releasing === undefined) return
       subject.endBatch()
@@ -37,10 +32,10 @@ export function checkIncremental(reference: Reference): void {
       const what = `an incremental snapshot or restore of ${stateAfter(count)}`
       blaming('incremental', [], what, () => {
         for (const command of reference.commands.slice(0, count)) subject.apply(command)
-        const captured = joined(captureDuringCommands(reference, subject, incremental, count))
+        const captured = copied(captureDuringCommands(reference, subject, incremental, count))
         const last = reference.commands.length
         reference.expectState('incremental', 'after a capture', last, subject)
-        const restore = incremental.beginRestore(split(captured, Math.ceil(captured.length / MAX_CHUNKS)))
+        const restore = incremental.beginRestore(captured)
         for (const _ of restore.steps);
         reference.expectState('incremental', 'before the finish of beginRestore', last, subject)
         restore.finish()

@@ -9,7 +9,8 @@ import { blaming, contrasted, MachineCheckError, type MachineRule, shown } from 
 
 /** All that replicas can compare of a state. */
 export interface State {
-  readonly snapshot: Uint8Array
+  /** The chunks, as the machine has yielded them. */
+  readonly snapshot: readonly Uint8Array[]
   readonly stateHash: string
   readonly stateSum: number
   readonly liveBytes: number
@@ -64,16 +65,14 @@ export class Subject {
 
   state(): State {
     this.endBatch()
-    const snapshot = blaming('snapshot', [], 'snapshot', () => joined(snapshotChunks(this.machine)))
+    const snapshot = blaming('snapshot', [], 'snapshot', () => copied(snapshotChunks(this.machine)))
     return { snapshot, stateHash: this.machine.checksums?.stateHash() ?? '', ...this.sums }
   }
 
-  /** Restores a snapshot from chunks of `chunkBytes`, and blames `rule` if that throws. */
-  restore(snapshot: Uint8Array, rule: MachineRule, chunkBytes = Number.POSITIVE_INFINITY): void {
+  /** Restores a copy of a snapshot, which the machine may keep and modify, and blames `rule` if that throws. */
+  restore(snapshot: State['snapshot'], rule: MachineRule): void {
     this.endBatch()
-    const how = chunkBytes < snapshot.length ? `in chunks of ${chunkBytes}` : 'in one chunk'
-    const what = `restore of ${snapshot.length} bytes ${how}`
-    blaming(rule, [], what, () => callMachine('restore', () => this.machine.restore(split(snapshot, chunkBytes))))
+    blaming(rule, [], 'restore', () => callMachine('restore', () => this.machine.restore(copied(snapshot))))
   }
 
   close(): void {
@@ -83,16 +82,8 @@ export class Subject {
 }
 
 /** Copies each chunk before it takes the next, because a machine may refill one buffer. */
-export function joined(chunks: Iterable<Uint8Array>): Uint8Array {
-  return new Uint8Array(Buffer.concat(Array.from(chunks, (chunk) => new Uint8Array(chunk))))
-}
-
-/** Yields views of a copy. Unless there is only one, they start at odd offsets of their buffer. */
-export function* split(bytes: Uint8Array, chunkBytes: number): Iterable<Uint8Array> {
-  const offset = chunkBytes < bytes.length ? 1 : 0
-  const copy = new Uint8Array(offset + bytes.length)
-  copy.set(bytes, offset)
-  for (let at = offset; at < copy.length; at += chunkBytes) yield copy.subarray(at, at + chunkBytes)
+export function copied(chunks: Iterable<Uint8Array>): Uint8Array[] {
+  return Array.from(chunks, (chunk) => new Uint8Array(chunk))
 }
 
 /** Describes how two results differ; null if they do not. */
@@ -103,8 +94,9 @@ export function resultDifference(a: Result, b: Result): string | null {
 
 /** Describes how two states differ; null if they do not. */
 export function stateDifference(a: State, b: State, equal: (a: Uint8Array, b: Uint8Array) => boolean): string | null {
-  if (Buffer.compare(a.snapshot, b.snapshot) !== 0 && !equal(a.snapshot.slice(), b.snapshot.slice()))
-    return `the snapshots are ${contrasted(a.snapshot, b.snapshot)}`
+  const [one, other] = [Buffer.concat(a.snapshot), Buffer.concat(b.snapshot)]
+  if (!one.equals(other) && !equal(new Uint8Array(one), new Uint8Array(other)))
+    return `the snapshots are ${contrasted(one, other)}`
   const name = (['stateHash', 'stateSum', 'liveBytes'] as const).find((name) => a[name] !== b[name])
   return name === undefined ? null : `${name} is ${a[name]} and ${b[name]}`
 }

@@ -11,7 +11,6 @@ const RULES = {
   reads: 'a command that declares no written key must not change the state',
   snapshot: 'a snapshot must hold the entire state, and restore must accept it',
   replace: 'restore must replace the entire state, not add to it',
-  chunks: 'restore must accept a snapshot however it is split into chunks',
   incremental: 'an incremental snapshot or restore must be isolated from the state that is in use',
   releasing: 'restore must accept a snapshot after the state was released',
   commute:
