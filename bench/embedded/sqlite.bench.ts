@@ -1,81 +1,72 @@
 /**
- * Compares the SQLite example with one transaction per batch (`lifecycle.endBatch`) and with one per command: three
- * replicas in this process, each database in a file with SQLite's default `synchronous`, and 100 calls in flight. The
- * cases alternate, and the result is the median of the runs. It needs Node 24. `BENCH_RUNS` is the number of runs (5),
- * and `BENCH_SECONDS` the duration of each (3).
+ * Measures a restart of the SQLite example: the CPU time and peak memory of a new process, until its one replica has
+ * restored a checkpoint and counted all rows. It needs Node 24. `BENCH_MB` is the size of the snapshot (540), and
+ * `BENCH_RUNS` the number of restarts (3). A row has about 100 bytes.
  */
+import { execFileSync } from 'node:child_process'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { pathToFileURL } from 'node:url'
-import { Replica, type StateMachine } from '../../src/consensus/index.ts'
+import { Replica } from '../../src/consensus/index.ts'
+import { sqliteMachine } from '../../test/docs/sqlite-cluster.ts'
 import { freePorts } from '../../test/support/ports.ts'
+import { untilDone } from '../../test/support/until.ts'
 
-const RUNS = Number(process.env.BENCH_RUNS ?? 5)
-const SECONDS = Number(process.env.BENCH_SECONDS ?? 3)
-const IN_FLIGHT = 100
-const ACCOUNTS = 1000
+const MB = Number(process.env.BENCH_MB ?? 540)
+const RUNS = Number(process.env.BENCH_RUNS ?? 3)
+const ROWS_PER_MB = 10_000
+
+const VERSION = {
+  migration: 'CREATE TABLE accounts (name TEXT PRIMARY KEY, balance INTEGER NOT NULL) STRICT, WITHOUT ROWID',
+  statements: {
+    fill: `WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n LIMIT ${ROWS_PER_MB})
+      INSERT OR IGNORE INTO accounts SELECT printf('%080d', :first + i), 100 FROM n`,
+    count: 'SELECT count(*) AS count FROM accounts',
+  },
+}
 
 if (Number.parseInt(process.versions.node, 10) < 24) throw new Error('needs Node 24: .ci/on-node 24 npm run bench …')
 
-// The path is computed, because the types of Node 20 lack node:sqlite.
-const example: { sqliteMachine(file: string): StateMachine; command(name: string, parameters?: object): Uint8Array } =
-  await import(pathToFileURL(join(import.meta.dirname, '../../examples/sqlite/machine.ts')).href)
-
-const cases = [
-  { name: 'one per command', wrap: committingEach, rates: [] as number[] },
-  { name: 'one per batch', wrap: (machine: StateMachine) => machine, rates: [] as number[] },
-] as const
-for (let run = 0; run < RUNS; run++) for (const { wrap, rates } of cases) rates.push(await measure(wrap))
-console.table(
-  cases.map(({ name, rates }) => ({
-    transactions: name,
-    'calls/s': median(rates),
-    runs: rates.join(' '),
-    ratio: Number((median(rates) / median(cases[0].rates)).toFixed(1)),
-  })),
-)
-
-/** What a machine must do without the hook. */
-function committingEach(machine: StateMachine): StateMachine {
-  return {
-    ...machine,
-    apply(bytes, start, end, result) {
-      machine.apply(bytes, start, end, result)
-      machine.lifecycle?.endBatch()
-    },
-  }
+const [step, directory] = process.argv.slice(2)
+if (directory === undefined) await main()
+else {
+  const replica = await Replica.open({
+    id: 0,
+    peers: (await freePorts(1)).map((port) => `127.0.0.1:${port}`),
+    data: directory,
+    machine: await sqliteMachine([VERSION]),
+    requestTimeoutMs: 600_000,
+    checkpointBytesPerSecond: Number.POSITIVE_INFINITY,
+  })
+  await replica.ready()
+  console.log(JSON.stringify(await (step === 'fill' ? fill(replica) : count(replica))))
+  await replica.close()
 }
 
-/** Returns the deposits per second of a new cluster. Fails unless each was applied once. */
-async function measure(wrap: (machine: StateMachine) => StateMachine): Promise<number> {
-  const folder = await mkdtemp(join(tmpdir(), 'epaxos-sqlite-'))
-  const peers = (await freePorts(3)).map((port) => `127.0.0.1:${port}`)
-  const replicas: Replica[] = []
+async function main(): Promise<void> {
+  const data = await mkdtemp(join(tmpdir(), 'epaxos-sqlite-'))
+  const inProcess = (name: string) =>
+    JSON.parse(`${execFileSync(process.execPath, [...process.execArgv, import.meta.filename, name, data])}`)
   try {
-    for (const id of peers.keys()) {
-      const machine = wrap(example.sqliteMachine(join(folder, `${id}.sqlite`)))
-      replicas.push(await Replica.open({ id, peers, data: join(folder, `${id}`), machine, requestTimeoutMs: 60_000 }))
-    }
-    await Promise.all(replicas.map((replica) => replica.ready()))
-    const startMs = performance.now()
-    let calls = 0
-    const lane = async (replica: Replica) => {
-      while (performance.now() - startMs < 1000 * SECONDS)
-        await replica.propose(example.command('deposit', { name: `account ${calls++ % ACCOUNTS}`, amount: 1 }))
-    }
-    await Promise.all(Array.from({ length: IN_FLIGHT }, (_, i) => lane(replicas[i % peers.length] as Replica)))
-    const seconds = (performance.now() - startMs) / 1000
-    const total = await (replicas[0] as Replica).propose(example.command('total'))
-    const { balance } = JSON.parse(Buffer.from(total).toString()).rows[0]
-    if (balance !== calls) throw new Error(`${calls} deposits of 1 have added up to ${balance}`)
-    return Math.round(calls / seconds)
+    console.table([inProcess('fill')])
+    console.table(Array.from({ length: RUNS }, () => inProcess('restart')))
   } finally {
-    await Promise.all(replicas.map((replica) => replica.close()))
-    await rm(folder, { recursive: true })
+    await rm(data, { recursive: true })
   }
 }
 
-function median(values: readonly number[]): number {
-  return values.toSorted((a, b) => a - b)[values.length >> 1] as number
+async function fill(replica: Replica): Promise<object> {
+  for (let mb = 0; mb < MB; mb++)
+    await untilDone(() => replica.propose(Buffer.from(JSON.stringify(['fill', { first: mb * ROWS_PER_MB }]))))
+  // A backup takes a checkpoint.
+  const backup = await replica.backup()
+  backup.close()
+  return { 'checkpoint, MB': Math.round(backup.bytes / 1e6), 'peak RSS, MiB': process.resourceUsage().maxRSS >> 10 }
+}
+
+async function count(replica: Replica): Promise<object> {
+  const { rows } = JSON.parse(`${Buffer.from(await replica.query(Buffer.from('["count",{}]')))}`)
+  if (rows[0].count !== MB * ROWS_PER_MB) throw new Error(`expected ${MB * ROWS_PER_MB} rows, got ${rows[0].count}`)
+  const { userCPUTime, systemCPUTime, maxRSS } = process.resourceUsage()
+  return { 'restart, CPU s': Math.round((userCPUTime + systemCPUTime) / 1e4) / 100, 'peak RSS, MiB': maxRSS >> 10 }
 }

@@ -1,131 +1,136 @@
 // A SQLite database as a state machine. A command is the name of a statement with its parameters, in JSON.
 import { DatabaseSync } from 'node:sqlite'
 import type { StateMachine } from 'epaxos/consensus'
+import { open, Refusal, transaction } from './database.ts'
 
-// Snapshots hold rows as JSON, so the columns are text and safe integers, and the first is the primary key.
-const TABLES = ['accounts']
-const SCHEMA = `
-  CREATE TABLE IF NOT EXISTS accounts (
-    name TEXT PRIMARY KEY,
-    balance INTEGER NOT NULL CHECK (balance BETWEEN 0 AND ${Number.MAX_SAFE_INTEGER})
-  ) STRICT, WITHOUT ROWID`
+export interface Version {
+  /** The SQL that runs once, in one transaction, when the cluster reaches this version. */
+  readonly migration: string
+  /** The statements that this version adds or replaces. One that starts with SELECT is a read, and must remain one. */
+  readonly statements: Readonly<Record<string, string>>
+}
 
-// The statements are fixed, because SQL from a client could use random(), the time, or COMMIT.
-const STATEMENTS = new Map([
-  [
-    'deposit',
-    `INSERT INTO accounts VALUES (:name, :amount)
-     ON CONFLICT DO UPDATE SET balance = balance + excluded.balance`,
-  ],
-  [
-    'transfer',
-    `UPDATE accounts SET balance = balance + iif(name = :to, :amount, -:amount)
-     WHERE name IN (:from, :to) AND :amount > 0 AND (SELECT count(*) FROM accounts WHERE name IN (:from, :to)) = 2`,
-  ],
-  ['balance', 'SELECT balance FROM accounts WHERE name = :name'],
-  ['total', 'SELECT count(*) AS accounts, total(balance) AS balance FROM accounts'],
-])
+/** The replica copies each chunk several times, so one large chunk would cost more memory. */
+const CHUNK_BYTES = 64 << 10
 
-/** The one key of all footprints: writes execute in the same order everywhere, and reads wait only for writes. */
-const DATABASE = new TextEncoder().encode('database')
-
-const SQLITE_CONSTRAINT = 19
+const BUILT_IN = {
+  lastMigration: 'SELECT version, error FROM migrations ORDER BY version DESC LIMIT 1',
+  retryMigration: 'DELETE FROM migrations WHERE error IS NOT NULL',
+}
 
 export function command(name: string, parameters: object = {}): Uint8Array {
   return Buffer.from(JSON.stringify([name, parameters]))
 }
 
-export function isRead(name: string): boolean {
-  return STATEMENTS.get(name)?.startsWith('SELECT') === true
-}
+/** The index of a version is its number. A result is `{ rows }`, or `{ error }` if nothing has changed, in JSON. */
+export function sqliteMachine(versions: readonly Version[]): StateMachine & { isRead(name: string): boolean } {
+  let version = 0
+  let statements = new Map<string, string>()
+  let db = new DatabaseSync(':memory:')
+  db.exec('CREATE TABLE migrations (version INTEGER PRIMARY KEY, error TEXT)')
+  load(db.serialize())
 
-/** Opens the database. The replica overwrites it at every start, and closes it. */
-export function sqliteMachine(file: string): StateMachine {
-  const db = new DatabaseSync(file)
-  db.exec(SCHEMA)
-  let isInTransaction = false
+  function load(image: Uint8Array): void {
+    const next = open(image)
+    db.close()
+    db = next
+  }
 
-  function run({ name, sql, parameters }: Call): object {
-    if (isRead(name)) return { rows: db.prepare(sql).all(parameters) }
-    if (!isInTransaction) db.exec('BEGIN')
-    isInTransaction = true
-    try {
-      return { changes: db.prepare(sql).run(parameters).changes }
-    } catch (error) {
-      // A constraint fails on every replica, and undoes only its statement. A full disk must stop this replica.
-      if (isConstraintError(error)) return { error: error.message }
-      throw error
-    }
+  /** A failure is recorded too. Otherwise a replica that restarts would try again, on other data than its peers. */
+  function migrate(): void {
+    const last = db.prepare(BUILT_IN.lastMigration).get() ?? { version: -1, error: null }
+    const next = Number(last.version) + 1
+    if (last.error !== null || next > version) return
+    // Foreign keys are checked at the end, so that rebuilding a table does not delete the rows that refer to it.
+    db.exec('PRAGMA foreign_keys = OFF')
+    const { error = null } = transaction(db, () => {
+      db.exec(versions[next].migration)
+      if (db.prepare('PRAGMA foreign_key_check').get()) throw new Refusal('FOREIGN KEY constraint failed')
+      return []
+    })
+    db.prepare('INSERT INTO migrations VALUES (?, ?)').run(next, error)
+    // Pragmas and temporary tables would last only until a restart, so all replicas drop them now.
+    load(db.serialize())
+    migrate()
+  }
+
+  const isRead = (name: string) => /^\s*SELECT\b/i.test(statements.get(name) ?? '')
+
+  function bind(name: string, given: Record<string, unknown>) {
+    const sql = statements.get(name)
+    if (sql === undefined) throw new Refusal(`statement ${name} not found in version ${version}`)
+    const keys = [...sql.matchAll(/'[^']*'|--.*|:(\w+)/g)].flatMap(([, key]) => key ?? [])
+    return { sql, parameters: Object.fromEntries(keys.map((key) => [key, toSql(key, given?.[key])])) }
   }
 
   return {
+    isRead,
+
+    // An invalid command throws here, and never reaches the log. With one key, all writes execute in the same order.
     footprint(bytes, start, end, keys) {
-      if (isRead(parse(bytes.subarray(start, end)).name)) keys.read(DATABASE, 0, DATABASE.length)
-      else keys.write(DATABASE, 0, DATABASE.length)
+      const [name, given] = JSON.parse(new TextDecoder().decode(bytes.subarray(start, end)))
+      bind(name, given)
+      if (isRead(name)) keys.read('database')
+      else keys.write('database')
     },
 
     apply(bytes, start, end, result) {
-      result.text(JSON.stringify(run(parse(bytes.subarray(start, end)))))
+      const [name, given] = JSON.parse(new TextDecoder().decode(bytes.subarray(start, end)))
+      const outcome = transaction(db, () => {
+        const { sql, parameters } = bind(name, given)
+        return db.prepare(sql).all(parameters)
+      })
+      if (name === 'retryMigration') migrate()
+      result.text(JSON.stringify(outcome, toJson))
     },
 
-    // The bytes of the file depend on when each replica has committed, so a snapshot lists the rows instead.
     *snapshot() {
-      for (const table of TABLES) {
-        for (const row of db.prepare(`SELECT * FROM ${table} ORDER BY 1`).all())
-          yield Buffer.from(`${JSON.stringify([table, ...Object.values(row)])}\n`)
-      }
+      // Bytes 96 to 99 name the release of SQLite that wrote last, which may differ between replicas.
+      const image = db.serialize().fill(0, 96, 100)
+      for (let at = 0; at < image.length; at += CHUNK_BYTES) yield image.subarray(at, at + CHUNK_BYTES)
     },
 
     restore(chunks) {
-      const lines = Buffer.concat([...chunks])
-        .toString()
-        .split('\n')
-      db.exec('BEGIN')
-      try {
-        for (const table of TABLES) db.exec(`DELETE FROM ${table}`)
-        for (const line of lines.slice(0, -1)) {
-          const [table, ...values]: (string | number)[] = JSON.parse(line)
-          db.prepare(`INSERT INTO ${table} VALUES (${values.map(() => '?')})`).run(...values)
-        }
-      } catch (error) {
-        db.exec('ROLLBACK')
-        throw error
+      // The header has the page size and the number of pages. Collecting all chunks first would take more memory.
+      const [first] = chunks
+      const header = Buffer.from(first)
+      const image = new Uint8Array(header.readUInt16BE(16) * header.readUInt32BE(28))
+      let at = 0
+      for (const chunk of chunks) {
+        image.set(chunk, at)
+        at += chunk.length
       }
-      db.exec('COMMIT')
+      load(image)
+      // The first checkpoint of a version may have been taken before its migration.
+      migrate()
     },
 
-    lifecycle: {
-      endBatch() {
-        if (isInTransaction) db.exec('COMMIT')
-        isInTransaction = false
+    versioning: {
+      version: versions.length - 1,
+      // The order is reversed, so that each name maps to the first version that has it.
+      names: Object.fromEntries(
+        versions.flatMap((one, since) => Object.keys(one.statements).map((name) => [name, since])).reverse(),
+      ),
+      useVersion({ machine }) {
+        version = machine
+        const inEffect = versions.slice(0, version + 1).map((one) => one.statements)
+        statements = new Map([...inEffect, BUILT_IN].flatMap(Object.entries))
+        migrate()
       },
-      close: () => db.close(),
     },
+
+    lifecycle: { endBatch() {}, close: () => db.close() },
   }
 }
 
-interface Call {
-  readonly name: string
-  readonly sql: string
-  readonly parameters: Record<string, string | number | bigint>
+function toSql(key: string, value: unknown): string | number | bigint | null {
+  // node:sqlite binds every number as a float.
+  if (typeof value === 'number') return Number.isSafeInteger(value) ? BigInt(value) : value
+  if (value === null || (typeof value === 'string' && !value.includes('\0'))) return value
+  throw new Refusal(`invalid ${key}: must be a number, null, or a string without NUL`)
 }
 
-/** Throws for an invalid command. `footprint` calls it first, so such a command never reaches the log. */
-function parse(bytes: Uint8Array): Call {
-  const [name, given]: [string, Record<string, unknown>] = JSON.parse(new TextDecoder().decode(bytes))
-  const sql = STATEMENTS.get(name)
-  if (sql === undefined) throw new Error(`unknown statement ${name}`)
-  const parameters: Call['parameters'] = {}
-  for (const [, key = ''] of sql.matchAll(/:(\w+)/g)) {
-    const value = given[key]
-    // node:sqlite binds every number as a float.
-    if (typeof value === 'number') parameters[key] = Number.isSafeInteger(value) ? BigInt(value) : value
-    else if (typeof value === 'string' && !value.includes('\0')) parameters[key] = value
-    else throw new Error(`invalid ${key}: must be a number, or a string without NUL`)
-  }
-  return { name, sql, parameters }
-}
-
-function isConstraintError(error: unknown): error is Error {
-  return error instanceof Error && 'errcode' in error && Number(error.errcode) % 256 === SQLITE_CONSTRAINT
+function toJson(_key: string, value: unknown): unknown {
+  if (typeof value === 'bigint') return Number.isSafeInteger(Number(value)) ? Number(value) : String(value)
+  return value instanceof Uint8Array ? Buffer.from(value).toString('base64') : value
 }

@@ -1,27 +1,26 @@
 // One replica of the database, with an HTTP port on loopback. docs/databases.md shows how to run it.
-import { mkdirSync } from 'node:fs'
 import { createServer, type IncomingMessage } from 'node:http'
-import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { parseArgs } from 'node:util'
 import { EpaxosError, Replica } from 'epaxos/consensus'
-import { command, isRead, sqliteMachine } from './machine.ts'
+import { command, sqliteMachine } from './machine.ts'
+import { VERSIONS } from './schema.ts'
 
 const { values: flags } = parseArgs({
   options: {
     id: { type: 'string', default: '0' },
     peers: { type: 'string', default: '127.0.0.1:7301,127.0.0.1:7302,127.0.0.1:7303' },
     join: { type: 'string' },
-    folder: { type: 'string', default: 'bank' },
+    data: { type: 'string', default: 'bank' },
     port: { type: 'string', default: '8300' },
   },
 })
 
-mkdirSync(flags.folder, { recursive: true })
+const machine = sqliteMachine(VERSIONS)
 const replica = await Replica.open({
   ...(flags.join === undefined ? { id: Number(flags.id), peers: flags.peers.split(',') } : { join: flags.join }),
-  data: join(flags.folder, 'replica'),
-  machine: sqliteMachine(join(flags.folder, 'bank.sqlite')),
+  data: flags.data,
+  machine,
   requestTimeoutMs: 10_000,
   onFailure(error) {
     console.error(error.message)
@@ -29,7 +28,7 @@ const replica = await Replica.open({
   },
 })
 
-/** `POST /NAME` runs a statement, and `POST /replace` replaces a member. The body holds the parameters. */
+/** `POST /NAME` runs a statement; `/replace` and `/upgrade` change the cluster. The body holds the parameters. */
 async function respond(request: IncomingMessage): Promise<Uint8Array | string> {
   const name = request.url?.slice(1) ?? ''
   const parameters = JSON.parse((await text(request)) || '{}')
@@ -37,8 +36,9 @@ async function respond(request: IncomingMessage): Promise<Uint8Array | string> {
     const { id, address } = parameters
     return JSON.stringify(await replica.change({ kind: 'replace', id, address }, false))
   }
+  if (name === 'upgrade') return JSON.stringify(await replica.change({ kind: 'upgrade' }, false))
   // A query sees every write that any replica has acknowledged, and adds nothing to the log.
-  if (isRead(name)) return replica.query(command(name, parameters), { consistency: 'linearizable' })
+  if (machine.isRead(name)) return replica.query(command(name, parameters), { consistency: 'linearizable' })
   return replica.propose(command(name, parameters))
 }
 

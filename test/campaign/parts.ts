@@ -32,6 +32,7 @@ export const PARTS: readonly Part[] = [
         '--tiers',
         'campaign',
         'copies',
+        'examples-sqlite',
         'final-backup',
         'long-commands',
         'maelstrom',

@@ -27,9 +27,9 @@ requiring(test, 'packages of test/docs/node-24-types')('compiles as strict TypeS
 
 const onNode24 = requiring(test, 'Node 24')
 
-onNode24('passes checkMachine', async () => {
+onNode24('passes its own tests', async () => {
   const { stdout } = await run(NODE, ['--test-reporter=tap', join(EXAMPLE, 'machine.test.ts')])
-  assert.match(stdout, '# pass 1')
+  assert.match(stdout, '# pass 2')
 })
 
 /** Three initial members, and a fourth replica that joins. */
@@ -48,7 +48,7 @@ class Bank {
   /** Resolves when the replica is ready. */
   async start(id: number): Promise<void> {
     const place = id < 3 ? ['--id', id, '--peers', this.peers.slice(0, 3)] : ['--join', this.peers[id]]
-    const flags = [...place, '--folder', join(this.#folder, `${id}`), '--port', this.#ports[id]].map(String)
+    const flags = [...place, '--data', join(this.#folder, `${id}`), '--port', this.#ports[id]].map(String)
     const child = spawn(NODE, ['--no-warnings', join(EXAMPLE, 'server.ts'), ...flags], { stdio: ['ignore', 'pipe', 2] })
     this.#children.set(id, child)
     const [output] = await Promise.race([once(child.stdout as NodeJS.ReadableStream, 'data'), once(child, 'exit')])
@@ -76,7 +76,8 @@ onNode24('survives kill -9 and the replacement of a member, without a failed cal
     let isLoading = true
     async function load(id: number): Promise<void> {
       while (isLoading) {
-        assert.equal(await bank.post(id, 'deposit', { name: `account ${deposits % 7}`, amount: 1 }), { changes: 1 })
+        const result = await bank.post(id, 'deposit', { name: `account ${deposits % 7}`, amount: 1 })
+        assert.match(JSON.stringify(result), /^{"rows":\[{"balance":\d+}]}$/)
         deposits++
         await bank.post(id, 'total')
       }
@@ -95,7 +96,6 @@ onNode24('survives kill -9 and the replacement of a member, without a failed cal
       await progress()
       await bank.kill(2)
       await progress()
-      // Its database has the deposits already, and there is no checkpoint yet.
       await bank.start(2)
       const { rows } = (await bank.post(2, 'total')) as { rows: [{ balance: number }] }
       assert.ok(rows[0].balance >= 60 && rows[0].balance <= deposits + loads.length, `${rows[0].balance}`)
@@ -108,6 +108,7 @@ onNode24('survives kill -9 and the replacement of a member, without a failed cal
       await Promise.all(loads)
       assert.equal(failures, [])
       for (const id of [0, 1, 3]) await assertTotal(id)
+      await bank.post(0, 'upgrade')
       await Promise.all([0, 1, 3].map((id) => bank.kill(id)))
       await Promise.all([0, 1, 3].map((id) => bank.start(id)))
       for (const id of [0, 1, 3]) await assertTotal(id)

@@ -35,6 +35,7 @@ const PROBES: Readonly<Record<string, () => boolean>> = {
   'uWebSockets.js': () => loads('uWebSockets.js'),
   'Node 22': () => NODE_VERSION >= 22 || installedNode(22) !== null,
   'Node 24': () => NODE_VERSION >= 24 || installedNode(24) !== null,
+  'node:sqlite of Node 24': () => NODE_VERSION >= 24,
   'three versions of Node': () => NODES.length >= 3,
   ...Object.fromEntries(PACKAGE_DIRECTORIES.map((path) => [`packages of ${path}`, () => hasPackages(path)])),
   'Python applications': () => succeeds('/usr/bin/python3', '-c', 'import django_redis, rq, celery, channels_redis'),
