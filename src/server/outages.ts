@@ -4,11 +4,11 @@ import type { Requests } from '../consensus/node/base/requests.ts'
 import { BACKLOG } from '../consensus/transport/links.ts'
 
 /**
- * Calls `hangUp` at each outage (protocol.md §8, Outages). After a pause, it also closes the connections in the accept
- * backlog, unread. Returns a function that unsubscribes.
+ * Calls `hangUp` at each outage (protocol.md §8, Outages), and closes the connections in the accept backlog, unread.
+ * Returns a function that unsubscribes.
  */
 export function hangUpOnOutage(replica: Requests, server: Server, runtime: Runtime, hangUp: () => void): () => void {
-  /** How many connections may still be from before the end of the pause. */
+  /** How many connections may still be in the backlog since the outage. */
   let stale = 0
   server.on('connection', (socket) => {
     if (stale === 0) return
@@ -21,9 +21,8 @@ export function hangUpOnOutage(replica: Requests, server: Server, runtime: Runti
       if (stale === before) stale = 0
       else check(stale)
     })
-  return replica.onOutage((cause) => {
+  return replica.onOutage(() => {
     hangUp()
-    if (cause !== 'paused') return
     // Linux queues one connection more than it is asked to.
     stale = BACKLOG + 1
     check(null)
