@@ -73,7 +73,7 @@ export async function runCluster(given: ParsedInput<typeof cluster.flags>): Prom
   await Promise.race([untilAborted(asked), children.allEnded()])
   const wasStopped = asked.aborted
   finished.abort()
-  const isClean = await children.stop(common.requestTimeoutMs)
+  const isClean = await children.stop(common.drainTimeoutMs + common.requestTimeoutMs)
   if (!isClean) printLine('some replicas did not stop in time and were killed')
   if (wasStopped) return isClean ? Exit.done : Exit.failed
   return worst
@@ -195,12 +195,15 @@ export class Children {
     await Promise.all(this.#ends)
   }
 
-  /** Asks all replicas to stop, and kills those that do not. Resolves with true if none had to be killed. */
-  async stop(requestTimeoutMs: number): Promise<boolean> {
+  /**
+   * Asks all replicas to stop, and kills those that do not. Resolves with true if none had to be killed.
+   * @param clientsMs how long a replica may wait for its clients and their requests
+   */
+  async stop(clientsMs: number): Promise<boolean> {
     // Disconnect instead of signalling: the terminal may have signalled them already, and a second signal terminates
     // them immediately.
     for (const child of this.#processes) if (child.connected) child.disconnect()
-    const killer = setTimeout(() => this.kill(), requestTimeoutMs + STOP_GRACE_MS + KILL_MS)
+    const killer = setTimeout(() => this.kill(), clientsMs + STOP_GRACE_MS + KILL_MS)
     await this.allEnded()
     clearTimeout(killer)
     return !this.#killed
