@@ -59,8 +59,6 @@ export type BroadcastListener = (from: number, notice: Uint8Array, ageMs: number
 /** `from` is the id of the member whose notices may have been lost. */
 export type LossListener = (from: number) => void
 
-export type OutageListener = (cause: 'paused' | 'cut off') => void
-
 export type Respond = (response: GroupResponse) => void
 
 /** Calls `listener` with the final response to a group: this one, unless the group may still execute here. */
@@ -361,9 +359,9 @@ export interface Requests {
   onTurn(listener: () => void): () => void
 
   /**
-   * Calls `listener` when clients may have failed over (protocol.md §8, Outages): the process was `paused`, or the
-   * replica has been `cut off` from every quorum, or from its disk, for a second. Directly afterwards, the open writes
+   * Calls `listener` when clients may have failed over (protocol.md §8, Outages): the process was paused, or the
+   * replica has been cut off from every quorum, or from its disk, for a second. Directly afterwards, the open writes
    * of remote clients end as unknown. The listener must not throw. Returns a function that unsubscribes.
    */
-  onOutage(listener: OutageListener): () => void
+  onOutage(listener: () => void): () => void
 }

@@ -12,7 +12,7 @@ import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoint
 import type { Claim, Identity, MemberIdentity } from '../../transport/transport.ts'
 import { Drain } from '../base/drain.ts'
 import { MemoryBudget } from '../base/memory-budget.ts'
-import type { Backup, BroadcastListener, ChangeRequest, LossListener, OutageListener } from '../base/requests.ts'
+import type { Backup, BroadcastListener, ChangeRequest, LossListener } from '../base/requests.ts'
 import { ClusterShares } from '../base/shares.ts'
 import { type EpochStart, memberWith, peersIn } from '../checkpoints/epoch-start.ts'
 import { inSlices } from '../checkpoints/slices.ts'
@@ -66,7 +66,7 @@ export class EpochRunner {
   /** See `Requests.instances`. */
   readonly instances = new CurrentInstances(() => this.#current.member?.recorder ?? null)
   readonly #servers = new Set<() => void>()
-  readonly #outageListeners = new Set<OutageListener>()
+  readonly #outageListeners = new Set<() => void>()
   readonly #notices: NoticeExchange
   /** The listeners for notices, each with its listener for losses. */
   readonly #broadcastListeners = new Map<BroadcastListener, LossListener | undefined>()
@@ -234,7 +234,7 @@ export class EpochRunner {
   }
 
   /** See `Requests.onOutage`. */
-  onOutage(listener: OutageListener): () => void {
+  onOutage(listener: () => void): () => void {
     this.#outageListeners.add(listener)
     return () => this.#outageListeners.delete(listener)
   }
@@ -322,8 +322,8 @@ export class EpochRunner {
       onBroadcast: (from, notice, ageMs) => {
         for (const listener of this.#broadcastListeners.keys()) listener(from, notice, ageMs)
       },
-      onOutage: (cause) => {
-        for (const listener of this.#outageListeners) listener(cause)
+      onOutage: () => {
+        for (const listener of this.#outageListeners) listener()
       },
       observers: this.instances,
       memoryLimit: this.memoryLimit,

@@ -17,7 +17,7 @@ import type { Clock } from '../base/clock.ts'
 import type { Drain } from '../base/drain.ts'
 import type { Logger } from '../base/logger.ts'
 import type { MemoryBudget } from '../base/memory-budget.ts'
-import type { BroadcastListener, OutageListener } from '../base/requests.ts'
+import type { BroadcastListener } from '../base/requests.ts'
 import type { ClusterShares } from '../base/shares.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import type { OpenInitialState } from '../checkpoints/initial-state.ts'
@@ -111,7 +111,7 @@ export interface MemberOptions {
   /** See `Requests.onBroadcast`. */
   readonly onBroadcast?: BroadcastListener
   /** See `Requests.onOutage`. */
-  readonly onOutage?: OutageListener
+  readonly onOutage?: () => void
   /**
    * Called when a membership change has closed the epoch and the closing checkpoint is complete, so that the next epoch
    * may start. The member no longer participates; see {@link Member.handOver}.

@@ -127,7 +127,7 @@ export class Turns {
     if (stalledMs <= STALL_MS) return false
     const { identity, transport, logger, onOutage } = this.#member.options
     logger.warn({ stalledMs: Math.round(stalledMs) }, 'process pause detected; reconnecting to peers')
-    onOutage?.('paused')
+    onOutage?.()
     this.#member.proposals.proposer.withdraw()
     for (const part of this.#parts)
       part.abandon?.(ErrorCode.timeout, 'the process of the replica was paused during the request')
