@@ -12,6 +12,7 @@ function mutant(name: string, file: string, from: string, to = ''): Mutant {
 
 /** Defects by which an abandoned write returns (protocol.md §8, Outages). */
 export const OUTAGES: readonly Mutant[] = [
+  mutant('a replica is ready before it has caught up', `${MEMBER}/member-parts.ts`, 'this.readiness.restart()'),
   mutant('remote clients are awaited until their timeout', `${MEMBER}/cut-off.ts`, 'proposals.abandonRemote()'),
   mutant('a PreAccept is resent after a cut', `${MEMBER}/cut-off.ts`, 'proposals.proposer.withdraw()'),
   mutant('a PreAccept is resent after a pause', `${MEMBER}/turns.ts`, 'this.#member.proposals.proposer.withdraw()'),

@@ -1,5 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { KeyValueStore } from '../../../src/index.ts'
+import { testCluster } from '../../../src/testing/index.ts'
 import { freshSeed } from '../../support/random.ts'
 import { rounds } from '../../support/volumes.ts'
 import { checkOutage, type Outage, SHORTEST_MS } from './failover.ts'
@@ -31,5 +33,18 @@ for (const [name, outage] of Object.entries(OUTAGES)) {
     }
   })
 }
+
+test('a replica that was cut off is ready only when it has caught up', async () => {
+  const cluster = await testCluster({ machine: () => new KeyValueStore() })
+  await cluster.partition([0])
+  await cluster.advance(2000)
+  for (let i = 0; i < 4; i++) await cluster.replica(1).put('large', new Uint8Array(600_000))
+  await cluster.replica(1).put('large', 'last')
+  const healed = cluster.heal()
+  await cluster.replica(0).ready()
+  assert.ok((await cluster.replica(0).get('large', { consistency: 'stale' })) === 'last')
+  await healed
+  await cluster.close()
+})
 
 test.run()

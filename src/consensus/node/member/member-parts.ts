@@ -376,6 +376,12 @@ export abstract class MemberParts implements LongCommandListener {
           })
   }
 
+  /** See `Requests.onOutage`. Clients must not return before the member has executed what it has missed. */
+  beginOutage(): void {
+    this.readiness.restart()
+    this.options.onOutage?.()
+  }
+
   /** Returns the id of a chain that no replica has used before. */
   newChain(): number {
     const { startNonce, identity } = this.options

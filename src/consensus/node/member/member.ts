@@ -108,7 +108,7 @@ export class Member extends MemberParts implements ServingParts {
     const { proposals, reads, watches, staleReads, timeHold, freshness, readiness } = this
     const { handshakes, sweeper, expiries, frames, throttle, memoryLimit, space, checkpointer, catchUp } = this
     const isEnding = () => this.isFrozen || !options.epochs.isOpen
-    const cutOff = new CutOff({ core: this.core, proposals, isEnding, onOutage: () => options.onOutage?.() })
+    const cutOff = new CutOff({ core: this.core, proposals, isEnding, onOutage: () => this.beginOutage() })
     const requests = [cutOff, proposals, reads, watches, staleReads, timeHold, freshness, readiness]
     const idleWork = new IdleWork(options.machine)
     // The checkpointer must run after the other work of a turn.

@@ -125,9 +125,9 @@ export class Turns {
     }
     const stalledMs = longCommands.wake(nowMs)
     if (stalledMs <= STALL_MS) return false
-    const { identity, transport, logger, onOutage } = this.#member.options
+    const { identity, transport, logger } = this.#member.options
     logger.warn({ stalledMs: Math.round(stalledMs) }, 'process pause detected; reconnecting to peers')
-    onOutage?.()
+    this.#member.beginOutage()
     this.#member.proposals.proposer.withdraw()
     for (const part of this.#parts)
       part.abandon?.(ErrorCode.timeout, 'the process of the replica was paused during the request')
