@@ -114,10 +114,17 @@ const LAYERS = {
 
   server: [[]],
   'server/pipeline-turns.ts': [['consensus/system', 'consensus/node/base']],
+  'server/outages.ts': [['consensus/transport', 'consensus/node/base'], NODE],
   'server/auth': [SERVER, NODE],
-  'server/redis': [[...SERVER, 'consensus/system', 'store/scripting/lua', 'server/pipeline-turns.ts'], NODE],
+  'server/redis': [
+    [...SERVER, 'consensus/system', 'store/scripting/lua', 'server/outages.ts', 'server/pipeline-turns.ts'],
+    NODE,
+  ],
   'server/redis/commands': [[...SERVER, 'store/scripting/lua', 'server/redis']],
-  'server/http': [[...HTTP, 'server/json.ts', 'server/outcomes.ts', 'server/pipeline-turns.ts'], NODE],
+  'server/http': [
+    [...HTTP, 'server/json.ts', 'server/outages.ts', 'server/outcomes.ts', 'server/pipeline-turns.ts'],
+    NODE,
+  ],
 
   [TESTING]: [['consensus', 'store', 'store/replica.ts', 'tools/planner'], NODE],
 }

@@ -85,6 +85,7 @@ const MEMBERS = {
     host: 0,
     port: 0,
     advertise: 0,
+    masterName: 0,
     secret: 0,
     maxConnections: 0,
     logger: 0,

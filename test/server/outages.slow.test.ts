@@ -63,7 +63,7 @@ test('a membership change closes no connection', async () => {
 })
 
 // A single replica is ready at once after a pause, so only its ports keep the input from running.
-test('after a pause, no input runs that has waited in a TLS connection, a WebSocket or the accept backlog', async () => {
+test('after a pause, no input from a TLS connection, a WebSocket or the accept backlog runs', async () => {
   const tls = await (await TestCa.make()).sign([host])
   const peers = [`${host}:${(await freePorts(1))[0]}`]
   const replica = await Replica.open({ id: 0, peers, durability: 'memory', machine: new KeyValueStore(), tls })

@@ -107,7 +107,8 @@ async function run(cluster: LiveCluster, links: TcpProxy[], { fault, protocol, f
 }
 
 for (const one of some('outages with abandoned writes', CASES, 2)) {
-  test(`none returns after a ${one.fault}: ${one.protocol}, ${one.forwards ? 'with forwarding' : 'on a LAN'}`, async () => {
+  const where = one.forwards ? 'with forwarding' : 'on a LAN'
+  test(`none returns after a ${one.fault}: ${one.protocol}, ${where}`, async () => {
     const [near, far]: [TcpProxy[], TcpProxy[]] = [[], []]
     const via = async (from: number, to: number, port: number) => {
       const proxy = await TcpProxy.open(port)
