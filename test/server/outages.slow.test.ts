@@ -32,6 +32,8 @@ test('a replica that is cut off closes all Redis connections without a reply, an
     clients[5]?.write('get k\r\n')
     await until(() => clients.every(({ isClosed }) => isClosed), 'the replica to hang up')
     for (const { received } of clients) assert.not.match(received, '-')
+    // The port discards its accept backlog until an iteration of the event loop finds it empty.
+    for (let i = 0; i < 2; i++) await new Promise(setImmediate)
     const late = ports.client(0)
     await late.untilReply('sentinel get-master-addr-by-name mymaster', /^-IDONTKNOW/)
     assert.match(await late.ask('sentinel master mymaster'), /^-IDONTKNOW/)

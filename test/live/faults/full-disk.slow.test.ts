@@ -31,8 +31,13 @@ function onSmallDisk(folder: string): [string, ...string[]] {
   return ['unshare', '--user', '--map-root-user', '--mount', 'sh', '-c', mount, folder]
 }
 
+/** A replica that has stopped participating hangs up once, which may cross a request. */
+function fetchAgain(url: string, init?: RequestInit): Promise<Response> {
+  return fetch(url, init).catch(() => pause(100).then(() => fetch(url, init)))
+}
+
 async function put(url: string, value = 'v'): Promise<{ status: number; code: string }> {
-  const response = await fetch(`${url}/kv/k`, { method: 'PUT', body: value })
+  const response = await fetchAgain(`${url}/kv/k`, { method: 'PUT', body: value })
   const text = await response.text()
   return { status: response.status, code: text === '' ? '' : JSON.parse(text).error.code }
 }
@@ -72,7 +77,7 @@ async function oneFills(cluster: LiveCluster): Promise<void> {
     return stdout.includes(`Replica ${FULL} is not ready: the disk is full`)
   })
   assert.is((await put(other)).status, 204)
-  assert.is((await fetch(`${url}/livez`)).status, 200)
+  assert.is((await fetchAgain(`${url}/livez`)).status, 200)
   rmSync(ballast)
   await until('writes are accepted again', async () => (await put(url)).status === 204)
   await cluster.converged()
@@ -178,7 +183,7 @@ async function isFilledAtOnce(cluster: LiveCluster): Promise<void> {
 }
 
 async function reason(url: string): Promise<string> {
-  const { error } = (await (await fetch(`${url}/readyz`)).json()) as { error?: { message: string } }
+  const { error } = (await (await fetchAgain(`${url}/readyz`)).json()) as { error?: { message: string } }
   return error?.message ?? ''
 }
 
