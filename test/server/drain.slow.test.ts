@@ -1,15 +1,16 @@
 import { setTimeout as pause } from 'node:timers/promises'
+import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { DrainStage } from '../../src/consensus/node/base/drain.ts'
+import { realClock } from '../../src/consensus/node/base/clock.ts'
+import { Drain, type DrainStage } from '../../src/consensus/node/base/drain.ts'
 import { requestsOf } from '../../src/consensus/node/replica-requests.ts'
 import { LiveCluster } from '../live/cluster.ts'
-import { sideBySide } from '../support/side-by-side.ts'
 import { rejects } from '../support/throws.ts'
 import { until } from '../support/until.ts'
 import { Client, converse } from './redis/compatibility/conversation.ts'
 import { RedisPorts } from './redis/ports.ts'
 
-const test = sideBySide('the drain', 2)
+const test = suite('the drain')
 
 /** A drain that waits for this limit hangs its test. */
 const HOUR_MS = 3_600_000
@@ -132,6 +133,14 @@ withPorts('the time limit ends a drain, even inside a transaction', async (ports
   await rejects(replica.drain(-1), ['configuration', /must be 0 ms or more, got -1/])
   await replica.drain(600)
   await closed(client)
+})
+
+test('a moment without a successor does not cut the wait for workers short', async () => {
+  const drain = new Drain()
+  let polls = 0
+  drain.ports.add({ beginDrain: (stage) => () => stage !== 'workers' || ++polls === 5 })
+  await drain.run(HOUR_MS, realClock, () => polls !== 2)
+  assert.is(polls, 5)
 })
 
 test.run()

@@ -9,6 +9,9 @@ export const ANNOUNCE_MS = 2000
 const LAST_STAGE_MS = 500
 const POLL_MS = 20
 
+/** A busy replica may suspect its peers for a moment, so only this many polls in a row prove that none is left. */
+const ALONE_POLLS = 8
+
 /**
  * What the ports do in each stage of a drain:
  *
@@ -43,11 +46,13 @@ export class Drain {
   async run(timeoutMs: number, clock: Clock, hasSuccessor: () => boolean): Promise<void> {
     this.hasBegun = true
     let endMs = clock.now() + timeoutMs
+    let alone = 0
     for (const { stage, maxMs = timeoutMs, restMs } of STAGES) {
       const stageEndMs = clock.now() + maxMs
       const polls = [...this.ports].map((port) => port.beginDrain(stage))
       while (polls.map((poll) => poll()).includes(false)) {
-        if (!hasSuccessor()) endMs = Math.min(endMs, clock.now() + LAST_STAGE_MS)
+        alone = hasSuccessor() ? 0 : alone + 1
+        if (alone >= ALONE_POLLS) endMs = Math.min(endMs, clock.now() + LAST_STAGE_MS)
         if (clock.now() >= Math.min(stageEndMs, endMs - restMs)) break
         await pause(clock, POLL_MS)
       }
