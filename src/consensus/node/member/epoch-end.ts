@@ -241,8 +241,12 @@ export class EpochEnd {
     const { proposals, reads, options } = this.#member
     const nowMs = options.clock.now()
     for (const { group, deadlineMs, waiters, requester } of carried.proposals) {
-      for (const respond of waiters)
-        retake(respond, () => proposals.submit(group, nowMs, respond, requester, deadlineMs, 'carried'))
+      // No member notices a pause between two epochs, in which a remote client may have failed over.
+      const isOverdue = deadlineMs <= nowMs && requester.origin === undefined
+      for (const respond of waiters) {
+        if (isOverdue) respond({ outcome: 'refused', code: ErrorCode.notReady, message: OVERDUE })
+        else retake(respond, () => proposals.submit(group, nowMs, respond, requester, deadlineMs, 'carried'))
+      }
     }
     for (const read of carried.reads) {
       for (const respond of read.waiters) retake(respond, () => reads.takeOver(read, respond))
@@ -257,6 +261,8 @@ function retake(respond: Respond, submit: () => void): void {
     respond(refusalBy(error))
   }
 }
+
+const OVERDUE = 'the request timed out during a membership change'
 
 const SUPERSEDED = 'another membership change came first'
 
