@@ -134,4 +134,25 @@ withPorts('the time limit ends a drain, even inside a transaction', async (ports
   await closed(client)
 })
 
+test('a membership change does not end a drain while a job runs', async () => {
+  const ports = await RedisPorts.open({ durability: 'fsync', onFailure: () => {} })
+  try {
+    const [worker, blocked, replica] = [ports.client(0), ports.client(0), ports.replicas.replica(0)]
+    await until(() => requestsOf(replica).forWrites.length === 3, 'peers')
+    await worker.ask('rpush queue job')
+    await worker.ask('blpop queue 0')
+    blocked.write('blpop empty 0\r\n')
+    const drained = replica.drain(HOUR_MS)
+    await replica.change({ kind: 'remove', id: 2 })
+    await replica.ready()
+    await closed(blocked)
+    assert.not.ok(worker.isClosed, 'the worker keeps its connection')
+    assert.is(await worker.ask('set result 1'), '+OK')
+    worker.write('blpop queue 0\r\n')
+    await drained
+  } finally {
+    await ports.close()
+  }
+})
+
 test.run()

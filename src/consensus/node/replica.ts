@@ -393,11 +393,15 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
     if (typeof timeoutMs !== 'number' || !(timeoutMs >= 0))
       throw new EpaxosError(ErrorCode.configuration, `invalid drain timeout: must be 0 ms or more, got ${timeoutMs}`)
     const runner = this.#runner
-    await runner.drain.run(
-      timeoutMs,
-      this.#clock,
-      () => this.notReady === null && !runner.forWrites.includes(runner.id),
-    )
+    /** The last epoch in which another member could take the clients. */
+    let epoch: number | undefined
+    await runner.drain.run(timeoutMs, this.#clock, () => {
+      const hasSuccessor = this.notReady === null && !runner.forWrites.includes(runner.id)
+      if (hasSuccessor) epoch = runner.members?.epoch
+      if (hasSuccessor || epoch === undefined || runner.isLeaving) return hasSuccessor
+      // No member is ready during a membership change, which is no reason to interrupt the running jobs.
+      return epoch !== runner.members?.epoch || !runner.member.options.epochs.isOpen
+    })
   }
 
   /** Stops accepting commands, waits up to the request timeout for those in flight, syncs the journal and closes. */
