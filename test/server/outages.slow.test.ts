@@ -1,4 +1,5 @@
 import { once } from 'node:events'
+import { connect as connectTcp } from 'node:net'
 import { connect as connectTls } from 'node:tls'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -95,6 +96,26 @@ test('after a pause, no input runs that has waited in a TLS connection, a WebSoc
     await db.close()
     await replica.close()
     await Promise.all([http.close(), redis.close()])
+  }
+})
+
+test('a pause between two pipelined HTTP requests closes their connection', async () => {
+  const peers = [`${host}:${(await freePorts(1))[0]}`]
+  const replica = await Replica.open({ id: 0, peers, durability: 'memory', machine: new KeyValueStore() })
+  const http = await serveClients(replica, { host, port: 0 })
+  await replica.ready()
+  const socket = connectTcp(http.port, host).on('error', () => {})
+  try {
+    // These requests need no I/O, so the connection waits for its turn whenever other code runs.
+    socket.write(`GET /readyz HTTP/1.1\r\nHost: ${host}\r\n\r\n`.repeat(30))
+    await once(socket.resume(), 'data')
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3000)
+    // After 30 s, the port would close it as a stalled connection.
+    await until(() => socket.destroyed, 'the connection to close', 25_000)
+  } finally {
+    socket.destroy()
+    await replica.close()
+    await http.close()
   }
 })
 

@@ -148,7 +148,8 @@ export class HttpConnection {
   /** Discards all input after an outage, and closes the connection. A running request still gets a response. */
   hangUp(): void {
     const running = this.#running
-    if (running === null) return this.#cutOff()
+    // A request that has its response still counts as running while the next one waits for its turn.
+    if (running === null || running.response.closed) return this.#cutOff()
     this.closeAfterResponse()
     running.response.shouldKeepAlive = false
     running.response.once('close', () => this.#socket.destroySoon())
