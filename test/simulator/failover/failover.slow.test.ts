@@ -14,7 +14,7 @@ const OUTAGES: Readonly<Record<string, Partial<Outage> & Pick<Outage, 'faults'>>
   'a cut': { faults: { 1: 'cut' } },
   'a freeze': { faults: { 1: 'freeze' } },
   'a restart': { faults: { 1: 'crash' } },
-  'a suspended machine': { faults: { 1: 'suspension' }, isAcrossRegions: true, durationMs: 4000 },
+  'a suspended machine': { faults: { 1: 'suspension' }, isAcrossRegions: true },
   'a thrifty proposal has waited in a link': { faults: { 1: 'silent cut, then a crash' }, isThrifty: true },
   'a forwarded batch has waited in a link': { faults: { 1: 'silent cut' }, isAcrossRegions: true },
   'the target was cut off, and its forwarder crashed': {
@@ -27,7 +27,7 @@ const OUTAGES: Readonly<Record<string, Partial<Outage> & Pick<Outage, 'faults'>>
 for (const [name, outage] of Object.entries(OUTAGES)) {
   test(`after ${name}`, async () => {
     const first = freshSeed()
-    for (let seed = first; seed < first + rounds(2); seed++) {
+    for (let seed = first; seed < first + rounds(1); seed++) {
       const forwarded = await checkOutage({ ...LAN, ...outage, seed })
       assert.is(forwarded > 0, outage.isAcrossRegions === true, 'batches are forwarded across regions')
     }

@@ -39,7 +39,7 @@ export interface Outage {
 /** The longest outage that a simulated link survives, as a real one may survive an outage of 3 s. */
 export const SHORTEST_MS = SILENCE_MS - 1
 
-const CLIENTS_PER_REPLICA = 4
+const CLIENTS_PER_REPLICA = 3
 const APPLICATION: Requester = { ...ANY_REQUESTER, origin: 'application' }
 const DISCARDED: GroupResponse = { outcome: 'refused', code: 'closed', message: 'the connection was closed' }
 
@@ -74,6 +74,9 @@ export async function checkOutage(outage: Outage): Promise<number> {
   await world.run((outage.isAcrossRegions ? 1500 : 50) + 100 * random.next())
   const victims = world.replicas.filter(({ id }) => id in outage.faults)
   const forwarded = victims.reduce((sum, { runner }) => sum + (runner?.metrics.forwardedCommands ?? 0), 0)
+  // These writes have left their replicas, and have mostly not arrived, when the outage begins.
+  for (const victim of victims) for (const mayContend of [false, true]) clients.start(victim, mayContend)
+  await world.run(0.2)
   const ends = victims.map((victim) => inject(world, victim, outage.faults[victim.id] as Fault))
   clients.writesLeft = 3
   await world.run(outage.durationMs)
@@ -133,6 +136,7 @@ class Clients {
   readonly #survivors: readonly SimulatedReplica[]
   readonly #acknowledged = new Map<string, number>()
   readonly #attempts: Attempt[] = []
+  #clients = 0
 
   constructor(world: World, outage: Outage, random: Random) {
     this.#world = world
@@ -141,11 +145,12 @@ class Clients {
     this.#survivors = world.replicas.filter(({ id }) => !(id in outage.faults))
     for (const replica of world.replicas) {
       const count = this.#survivors.includes(replica) ? 1 : CLIENTS_PER_REPLICA
-      for (let i = 0; i < count; i++) this.#start(replica, `key ${replica.id}.${i}`, i % 2 === 0)
+      for (let i = 0; i < count; i++) this.start(replica, i % 2 === 0)
     }
   }
 
-  #start(home: SimulatedReplica, key: string, mayContend: boolean): void {
+  start(home: SimulatedReplica, mayContend: boolean): void {
+    const key = `key ${this.#clients++}`
     const [{ time }, random] = [this.#world, this.#random]
     const hot = mayContend && this.#outage.isAcrossRegions ? [incrementCommand('hot')] : []
     const timeoutMs = random.pick([300, 1000])
