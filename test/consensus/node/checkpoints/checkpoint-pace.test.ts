@@ -123,7 +123,7 @@ test('a checkpoint is due after enough instances, if the journal is half the siz
 })
 
 test('a large state waits until the journal reaches its size, however many instances there were', async () => {
-  const { member, time, rates, until, put, close } = await opened(1_000_000, 50)
+  const { time, rates, until, put, close } = await opened(1_000_000, 50)
   await put(200, 'x'.repeat(10_000))
   await until(() => rates.length === 1)
   await put(110, 'x'.repeat(10_000))
@@ -138,7 +138,7 @@ test('a large state waits until the journal reaches its size, however many insta
 
 /** Rewrites 6 MB in reverse order during a checkpoint on a slow disk, and returns the most that it has retained. */
 async function peakRetained(retainedBytes: number, whenHalfDone = (_: MemoryCheckpoints) => {}): Promise<number> {
-  const { member, machine, checkpoints, until, put, close } = await opened(1 << 30, 1 << 30, retainedBytes, 500)
+  const { member, machine, checkpoints, until, put } = await opened(1 << 30, 1 << 30, retainedBytes, 500)
   for (const first of [0, 300]) await put(300, 'x'.repeat(10_000), first)
   const capture = machine.capture.bind(machine)
   let snapshot: IncrementalSnapshot | null = null
