@@ -48,46 +48,81 @@ function placed(name: string, servers: readonly { readonly port: number }[], por
     .replace('bind :6400', `bind 127.0.0.1:${redisPort}`)
 }
 
-requiring(test, 'haproxy')(
-  'haproxy: Redis clients are not routed to a replica that refuses writes while others accept them',
+interface RedisProxy {
+  readonly port: number
+  /** Sets the replicas that accept writes, and waits until six new connections in a row reach the first of them. */
+  readonly routeTo: (...writers: number[]) => Promise<void>
+}
+
+/** Resolves with the id of the client's replica; with NaN if its connection is closed. */
+async function replicaOf(client: Client): Promise<number> {
+  client.write('sentinel myid\r\n')
+  await until(() => client.received !== '' || client.isClosed, 'a reply, or none')
+  return Number(client.take().split(' ')[1])
+}
+
+function withRedisProxy(body: (proxy: RedisProxy) => Promise<void>, edit = (text: string) => text): Promise<void> {
+  return withFolder(async (folder) => {
+    const fakes = [0, 1, 2].map((id) => new FakeRequests(id))
+    let writers = [0, 1, 2]
+    for (const fake of fakes) Object.defineProperty(fake, 'forWrites', { get: () => writers })
+    const servers = await Promise.all(fakes.map((fake) => serveClients(fake, { host: '127.0.0.1', port: 0 })))
+    const redis = await Promise.all(fakes.map((fake) => serveRedis(fake, { host: '127.0.0.1', port: 0 })))
+    const [httpPort = 0, port = 0] = await freePorts(2)
+    const path = join(folder, 'haproxy.cfg')
+    const text = placed('haproxy.cfg', servers, httpPort, port).replace(/10\.0\.0\.(\d):6400/g, (_, number) => {
+      return `127.0.0.1:${redis[number - 1]?.port} port ${servers[number - 1]?.port}`
+    })
+    writeFileSync(path, edit(text))
+    const proxy = new Cli(['-db', '-f', path], {}, ['haproxy'])
+    const routeTo = (...ids: number[]) => {
+      writers = ids
+      let inRow = 0
+      return until(async () => {
+        assert.not(proxy.ended, proxy.stderr)
+        const client = new Client(port)
+        inRow = (await replicaOf(client)) === ids[0] ? inRow + 1 : 0
+        client.close()
+        return inRow === 6
+      }, `all new connections to reach replica ${ids[0]}`)
+    }
+    try {
+      await body({ port, routeTo })
+    } finally {
+      await proxy.kill()
+      await Promise.all([...servers, ...redis].map((server) => server.close()))
+    }
+  })
+}
+
+const withHaproxy = requiring(test, 'haproxy')
+
+withHaproxy(
+  'haproxy: Redis clients use the first replica that accepts writes, and failing back cuts no connection',
   () =>
-    withFolder(async (folder) => {
-      const fakes = [0, 1, 2].map((id) => new FakeRequests(id))
-      for (const fake of fakes) Object.defineProperty(fake, 'forWrites', { get: () => writers })
-      let writers = [0, 1, 2]
-      const servers = await Promise.all(fakes.map((fake) => serveClients(fake, { host: '127.0.0.1', port: 0 })))
-      const redis = await Promise.all(fakes.map((fake) => serveRedis(fake, { host: '127.0.0.1', port: 0 })))
-      const [port = 0, redisPort = 0] = await freePorts(2)
-      const path = join(folder, 'haproxy.cfg')
-      const text = placed('haproxy.cfg', servers, port, redisPort).replace(/10\.0\.0\.(\d):6400/g, (_, number) => {
-        return `127.0.0.1:${redis[number - 1]?.port} port ${servers[number - 1]?.port}`
-      })
-      writeFileSync(path, text)
-      const proxy = new Cli(['-db', '-f', path], {}, ['haproxy'])
-      /** Until three clients, one after the other, get these replicas. */
-      const untilReached = async (expected: string) => {
-        const end = performance.now() + HANG_MS
-        for (let ids = new Set<number>(); [...ids].sort().join() !== expected; ) {
-          assert.ok(!proxy.ended && performance.now() < end, `${[...ids]} ${proxy.stderr}`)
-          ids = new Set()
-          for (let i = 0; i < 6; i++) {
-            const client = new Client(redisPort)
-            client.write('sentinel myid\r\n')
-            await until(() => client.received !== '' || client.isClosed, 'a reply, or none')
-            ids.add(Number(client.received.split(' ')[1]))
-            client.close()
-          }
-          await pause(20)
-        }
-      }
-      try {
-        await untilReached('0,1,2')
-        writers = [0, 2]
-        await untilReached('0,2')
-      } finally {
-        await Promise.all([...servers, ...redis].map((server) => server.close()))
-      }
+    withRedisProxy(async ({ port, routeTo }) => {
+      await routeTo(0, 1, 2)
+      await routeTo(1, 2)
+      const client = new Client(port)
+      assert.is(await replicaOf(client), 1)
+      await routeTo(0, 1, 2)
+      assert.is(await replicaOf(client), 1)
+      client.close()
     }),
+)
+
+withHaproxy('haproxy: a silent Redis connection outlasts the client and server timeouts', () =>
+  withRedisProxy(
+    async ({ port, routeTo }) => {
+      await routeTo(0)
+      const client = new Client(port)
+      assert.is(await replicaOf(client), 0)
+      await pause(1500)
+      assert.is(await replicaOf(client), 0)
+      client.close()
+    },
+    (text) => text.replaceAll(/ 1m$/gm, ' 500ms'),
+  ),
 )
 
 for (const { program, file, args } of PROXIES) {
