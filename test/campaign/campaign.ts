@@ -56,7 +56,8 @@ async function passes({ program, args, env }: Step, seed: number): Promise<boole
   return code === 0
 }
 
-function commit(): string {
+/** Returns the abbreviated hash of the checked-out commit, marked if the tree has changes. */
+export function commit(): string {
   const { status, stdout } = spawnSync('git', ['describe', '--always', '--dirty', '--exclude=*'], { encoding: 'utf8' })
   return status === 0 ? stdout.trim() : 'unknown'
 }

@@ -80,6 +80,11 @@ export const PARTS: readonly Part[] = [
     ],
   },
   {
+    name: 'failover',
+    summary: 'the recipes of docs/failover.md, with real clients and workers under five events, beside Redis',
+    steps: [{ program: 'test/failover/main.ts', args: [] }],
+  },
+  {
     name: 'runtimes',
     summary: 'the package on Bun, Deno and workerd, and bundled by webpack',
     steps: [tests(['--tiers', 'campaign', 'test/runtimes/'])],

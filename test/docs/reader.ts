@@ -41,7 +41,8 @@ const PASSIVE = ['', 'text', 'json', 'dockerfile', 'diff']
  * @throws Error with the line of the first block that does not behave as documented
  */
 export async function follow(markdown: string): Promise<void> {
-  const blocks = blocksOf(markdown)
+  // test/failover runs the recipes.
+  const blocks = blocksOf(markdown).filter(({ words }) => words[0] !== 'recipe')
   // Ports stay reserved until the process exits, so a page that runs nothing takes none.
   if (blocks.every(({ language }) => PASSIVE.includes(language))) return
   const reader = new Reader(await reservePortRange(40))

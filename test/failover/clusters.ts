@@ -1,0 +1,134 @@
+/** The two systems under test, on the machines of network.ts. Both serve Sentinel queries on port 6400. */
+import { execFile } from 'node:child_process'
+import { mkdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { allReadyAt, until } from '../live/cluster.ts'
+import { redisBinary } from '../server/redis/real-redis.ts'
+import { Cli, PROGRAM } from '../support/cli.ts'
+import { HOSTS, on } from './network.ts'
+
+export const PASSWORD = 'known-to-this-test-only'
+
+/** Resolves with the lines of the reply; with none if the server is down. */
+async function ask(host: string, port: number, command: string): Promise<string[]> {
+  const args = ['-h', host, '-p', `${port}`, '-a', PASSWORD, ...command.split(' ')]
+  const { stdout } = await promisify(execFile)('redis-cli', args).catch(() => ({ stdout: '' }))
+  return stdout.split(/\r?\n/).filter((line) => line !== '')
+}
+
+export abstract class Cluster {
+  /** Every process that was started, with its machine. */
+  readonly processes: { readonly host: string; readonly cli: Cli }[] = []
+  protected readonly folder: string
+
+  constructor(folder: string) {
+    this.folder = folder
+  }
+
+  abstract start(host: string): void
+  /** Resolves when all three machines are working members. */
+  abstract ready(): Promise<void>
+  abstract rollingRestart(): Promise<void>
+  /** Resolves with the number of connections that write at another machine than the first. */
+  abstract writersElsewhere(): Promise<number>
+
+  /** Reads a list at the master. */
+  async list(key: string): Promise<number[]> {
+    return (await ask(...(await this.master()), `lrange ${key} 0 -1`)).map(Number)
+  }
+
+  signal(host: string, signal: NodeJS.Signals): void {
+    for (const cli of this.#at(host)) cli.process.kill(signal)
+  }
+
+  protected async master(sentinel: string = HOSTS[1]): Promise<[string, number]> {
+    const [host = '', port] = await ask(sentinel, 6400, 'sentinel get-master-addr-by-name mymaster')
+    return [host, Number(port)]
+  }
+
+  protected spawn(host: string, line: readonly string[], env = {}): void {
+    this.processes.push({ host, cli: new Cli(line, { env }, on(host)) })
+  }
+
+  protected async restart(host: string): Promise<void> {
+    await Promise.all(this.#at(host).map((cli) => cli.kill('SIGTERM')))
+    this.start(host)
+    await this.ready()
+  }
+
+  #at(host: string): Cli[] {
+    return this.processes.filter((one) => one.host === host).map(({ cli }) => cli)
+  }
+}
+
+/** Three replicas with default settings. */
+export class EpaxosCluster extends Cluster {
+  start(host: string): void {
+    const peers = HOSTS.map((peer) => `${peer}:7100`)
+    const flags = `--id ${peers.indexOf(`${host}:7100`)} --peers ${peers} --client ${host}:7000 --redis ${host}:6400`
+    const line = [process.execPath, PROGRAM, 'replica', ...flags.split(' '), '--data', join(this.folder, host)]
+    this.spawn(host, line, { EPAXOS_SECRET: PASSWORD })
+  }
+
+  ready(): Promise<void> {
+    return allReadyAt(HOSTS.map((host) => `http://${host}:7000`))
+  }
+
+  /** In this order, the clients of HAProxy move to the second replica, and then back to the first. */
+  async rollingRestart(): Promise<void> {
+    for (const host of HOSTS) await this.restart(host)
+  }
+
+  async writersElsewhere(): Promise<number> {
+    const clients = await Promise.all(HOSTS.slice(1).map((host) => ask(host, 6400, 'client list')))
+    const own = clients.flatMap((lines, i) => lines.filter((line) => line.endsWith(`replica=${i + 1}`)))
+    return own.filter((line) => /cmd=(.push|eval|exec)/.test(line)).length
+  }
+}
+
+/** A primary on the first machine and two replicas, with a Sentinel beside each. */
+export class RedisCluster extends Cluster {
+  start(host: string): void {
+    const folder = join(this.folder, host)
+    const [server, sentinel] = [join(folder, 'redis.conf'), join(folder, 'sentinel.conf')]
+    // Redis records its role in these files, so they are written only once.
+    if (mkdirSync(folder, { recursive: true }) !== undefined) {
+      const common = `dir ${folder}\nbind ${host}\nrequirepass ${PASSWORD}`
+      const role = host === HOSTS[0] ? '' : `replicaof ${HOSTS[0]} 6379`
+      writeFileSync(server, `${common}\nmasterauth ${PASSWORD}\nappendonly yes\nrepl-diskless-sync-delay 0\n${role}\n`)
+      const settings = [
+        `monitor mymaster ${HOSTS[0]} 6379 2`,
+        `auth-pass mymaster ${PASSWORD}`,
+        'down-after-milliseconds mymaster 5000',
+        'failover-timeout mymaster 10000',
+      ]
+      writeFileSync(sentinel, `${common}\nport 6400\n${settings.map((line) => `sentinel ${line}\n`).join('')}`)
+    }
+    this.spawn(host, [redisBinary() as string, server])
+    this.spawn(host, [redisBinary() as string, sentinel, '--sentinel'])
+  }
+
+  ready(): Promise<void> {
+    return until('Redis has a primary and two replicas, which all Sentinels know', async () => {
+      const [primary, port] = await this.master()
+      if (`${await ask(primary, port, 'info replication')}`.match(/state=online/g)?.length !== 2) return false
+      const known = `status=ok,address=${primary}:${port},slaves=2,sentinels=3`
+      for (const host of HOSTS) if (!`${await ask(host, 6400, 'info sentinel')}`.includes(known)) return false
+      return true
+    })
+  }
+
+  /** Restarts the replicas, promotes one of them, and then restarts the former primary. */
+  async rollingRestart(): Promise<void> {
+    const [primary, ...replicas] = HOSTS
+    for (const host of replicas) await this.restart(host)
+    await until('a failover starts', async () => `${await ask(HOSTS[1], 6400, 'sentinel failover mymaster')}` === 'OK')
+    for (const host of HOSTS) await until('the failover ends', async () => (await this.master(host))[0] !== primary)
+    await this.restart(primary)
+  }
+
+  async writersElsewhere(): Promise<number> {
+    return 0
+  }
+}

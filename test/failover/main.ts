@@ -1,0 +1,63 @@
+/** Runs the recipes of docs/failover.md through every event, and exits with 1 if one breaks a promise. */
+import { execFileSync } from 'node:child_process'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { availableParallelism } from 'node:os'
+import { join } from 'node:path'
+import { parseArgs } from 'node:util'
+import { commit } from '../campaign/campaign.ts'
+import { redisBinary } from '../server/redis/real-redis.ts'
+import { Cli, withFolder } from '../support/cli.ts'
+import { installPackages } from '../support/npm.ts'
+import { IN_PID_NAMESPACE, isAvailable } from '../support/requirements.ts'
+import { EVENTS } from './events.ts'
+import { type Outcome, violationsOf } from './outcome.ts'
+import { CLIENTS_ROOT, PAGE } from './recipes.ts'
+import { tablesOf } from './table.ts'
+
+const SYSTEMS = ['epaxos', 'Redis']
+const REQUIREMENTS = ['network namespaces', 'process namespaces', 'nft', 'haproxy', 'Redis 8', 'redis-cli']
+
+const { values } = parseArgs({ options: { only: { type: 'string' }, write: { type: 'boolean' } } })
+const isSelected = (system: string, event: string) => new RegExp(values.only ?? '').test(`${system} ${event}`)
+if (values.write && values.only !== undefined) throw new Error('invalid options: --write must run without --only')
+const missing = REQUIREMENTS.filter((requirement) => !isAvailable(requirement))
+if (!existsSync(CLIENTS_ROOT)) missing.push('.ci/clients')
+if (missing.length > 0) throw new Error(`${missing.join(', ')} not found: see test/failover/README.md`)
+installPackages('test/server/redis/applications')
+
+const outcomes: Outcome[] = []
+const failures: string[] = []
+for (const event of Object.keys(EVENTS)) {
+  const trials = SYSTEMS.filter((system) => isSelected(system, event)).map((system) => runTrial(system, event))
+  outcomes.push(...(await Promise.all(trials)).flat())
+}
+if (outcomes.length === 0) failures.push('no trial has completed')
+failures.push(...outcomes.flatMap(violationsOf))
+
+const results = `\n${tablesOf(outcomes)}\n\n${origin()}\n`
+console.log(results)
+if (values.write) {
+  const between = /(?<=<!-- results -->).*(?=<!-- end of results -->)/s
+  writeFileSync(PAGE, readFileSync(PAGE, 'utf8').replace(between, `\n${results}\n`))
+}
+for (const failure of failures) console.log(`FAILED  ${failure}`)
+if (failures.length > 0) process.exitCode = 1
+
+function runTrial(system: string, event: string): Promise<Outcome[]> {
+  return withFolder(async (folder) => {
+    const startMs = performance.now()
+    const line = [process.execPath, ...process.execArgv, join(import.meta.dirname, 'trial.ts'), system, event, folder]
+    const { code, stdout, stderr } = await new Cli(line, {}, [...IN_PID_NAMESPACE, '--net']).exited()
+    console.log(`${system}, ${event}: ${((performance.now() - startMs) / 1000).toFixed(0)} s`)
+    if (code === 0) return JSON.parse(stdout) as Outcome[]
+    failures.push(`${system}, ${event}: ${stderr}`)
+    return []
+  })
+}
+
+function origin(): string {
+  const versionOf = (program: string) => /\d+\.\d+\.\d+/.exec(execFileSync(program, ['-v'], { encoding: 'utf8' }))?.[0]
+  const programs = `HAProxy ${versionOf('haproxy')} and Redis ${versionOf(redisBinary() as string)}`
+  return `Measured on ${new Date().toISOString().slice(0, 10)} at commit ${commit()}, with ${programs}.
+Each cell is one run. All servers and clients shared ${availableParallelism()} cores.`
+}

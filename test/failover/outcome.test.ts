@@ -1,0 +1,38 @@
+import * as assert from 'uvu/assert'
+import { suite } from '../support/suite.ts'
+import { anomaliesOf, longestPauseMs, OUTAGE_MS, type Outcome, PLANNED, violationsOf } from './outcome.ts'
+import { CLIENTS, readRecipes } from './recipes.ts'
+
+const test = suite('the checks of the failover recipes')
+
+test('lost, repeated and late writes are found, and a failed write may be applied or not', () => {
+  assert.equal(anomaliesOf([1, 4], [1, 3, 2, 4]), { lost: 0, twice: 0, late: 0 })
+  assert.equal(anomaliesOf([1, 2, 3], [1, 3, 3]), { lost: 1, twice: 1, late: 0 })
+  assert.equal(anomaliesOf([1, 3], [1, 3, 2]), { lost: 0, twice: 0, late: 1 })
+  assert.equal(anomaliesOf([1, 2], [1, 2, 1]), { lost: 0, twice: 1, late: 1 })
+})
+
+test('the pause of a client that never resumes lasts until the end', () => {
+  assert.is(longestPauseMs([0, 110, 120, 900], 100, 500), 380)
+})
+
+test('each broken promise is a violation', () => {
+  const names = { system: 'epaxos', event: PLANNED, via: 'HAProxy', client: 'RQ', version: '2' }
+  const count = (change: Partial<Outcome>) =>
+    violationsOf({ ...names, pauseMs: 0, errors: 0, exits: 0, lost: 0, twice: 0, late: 0, ...change }).length
+  assert.equal(
+    [{ lost: 1 }, { twice: 1 }, { late: 1 }, { exits: 1 }, { pauseMs: OUTAGE_MS }].map(count),
+    [1, 1, 1, 1, 1],
+  )
+  assert.equal([{}, { event: 'kill', lost: 1 }, { event: 'kill', lost: 1, client: 'BullMQ' }].map(count), [0, 0, 1])
+})
+
+test('the page gives every client a recipe for HAProxy', () => {
+  const recipes = readRecipes().filter(({ via, source }) => via === 'HAProxy' && source.includes('6400'))
+  assert.equal(
+    recipes.map(({ client }) => client),
+    CLIENTS,
+  )
+})
+
+test.run()

@@ -1,0 +1,73 @@
+/**
+ * Runs all recipes through one event, and prints their outcomes as JSON: `trial.ts SYSTEM EVENT FOLDER`. main.ts starts
+ * it in its own namespaces, so its network, mounts and processes end with it.
+ */
+import { execFileSync } from 'node:child_process'
+import { cpSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { setTimeout as pause } from 'node:timers/promises'
+import { until } from '../live/cluster.ts'
+import { Cli } from '../support/cli.ts'
+import { Application } from './application.ts'
+import { EpaxosCluster, RedisCluster } from './clusters.ts'
+import { EVENTS } from './events.ts'
+import { createNetwork, HOSTS } from './network.ts'
+import { LOSING } from './outcome.ts'
+import { CLIENTS_ROOT, ROOT, readRecipes } from './recipes.ts'
+
+/** How long the clients continue after the event. TCP resends data about 26 s after a partition has begun. */
+const AFTERMATH_MS = 10_000
+/** BullMQ retries a job that never reached its worker after its lock and one check for stalled jobs, of 30 s each. */
+const STALLED_MS = 70_000
+/** A queue whose workers are idle for this long has run all the jobs that it still holds. */
+const IDLE_MS = 8000
+
+const [system = '', event = '', folder = ''] = process.argv.slice(2)
+const logs = join(ROOT, 'build/failover', `${system}-${event.replaceAll(' ', '-')}`)
+rmSync(logs, { recursive: true, force: true })
+mkdirSync(logs, { recursive: true })
+
+cpSync(join(import.meta.dirname, 'clients'), folder, { recursive: true })
+symlinkSync(join(ROOT, 'test/server/redis/applications/node_modules'), join(folder, 'node_modules'))
+for (const [target, source] of Object.entries({ mnt: folder, dev: '/dev', proc: '/proc' })) {
+  execFileSync('mount', ['--rbind', source, join(CLIENTS_ROOT, target)])
+}
+createNetwork()
+
+const cluster = system === 'epaxos' ? new EpaxosCluster(folder) : new RedisCluster(folder)
+process.on('exit', () => {
+  for (const { host, cli } of cluster.processes) {
+    writeFileSync(join(logs, `${host}.log`), cli.stdout + cli.stderr, { flag: 'a' })
+  }
+})
+for (const host of HOSTS) cluster.start(host)
+await cluster.ready()
+if (system === 'epaxos') {
+  const proxy = new Cli(['-db', '-f', join(ROOT, 'deploy/haproxy.cfg')], {}, ['haproxy'])
+  cluster.processes.push({ host: 'haproxy', cli: proxy })
+}
+
+// The applications start one at a time, because a burst of CPU load could make a client leave the first machine.
+const applications: Application[] = []
+for (const recipe of readRecipes().filter(({ via }) => system === 'epaxos' || via === 'Sentinel')) {
+  const application = new Application(recipe, folder, logs)
+  applications.push(application)
+  await until(`${application.key} starts`, async () => application.exits > 0 || application.idleMs < 1000)
+  if (application.exits > 0) throw new Error(`failed to start ${application.key}: see ${logs}`)
+}
+await until('all applications are steady', async () => applications.every(({ isSteady }) => isSteady))
+if ((await cluster.writersElsewhere()) > 0) throw new Error('a client does not use the machine that is about to fail')
+
+const fromMs = performance.now()
+await EVENTS[event]?.(cluster)
+await Promise.all([cluster.ready(), pause(AFTERMATH_MS)])
+const toMs = performance.now()
+
+await Promise.all(applications.map((application) => application.stopWriting()))
+const isSettled = ({ backlog, idleMs, recipe }: Application) =>
+  backlog === 0 ||
+  (idleMs > IDLE_MS && (LOSING.includes(recipe.client.name) || performance.now() > fromMs + STALLED_MS))
+await until('the queues are empty', async () => applications.every(isSettled))
+const outcomes = await Promise.all(applications.map((application) => application.outcome(cluster, fromMs, toMs)))
+console.log(JSON.stringify(outcomes.map((outcome) => ({ system, event, ...outcome }))))
+process.exit()
