@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { EpaxosError } from '../../src/index.ts'
+import type { EpaxosError, StateMachine } from '../../src/index.ts'
 import { type TestClusterOptions, testCluster } from '../../src/testing/index.ts'
 import { rejects } from '../support/throws.ts'
 import { type Cluster, charge, checkpoint, FIRST, PLAIN, PRICE, release, spent } from './credits.ts'
@@ -129,6 +129,64 @@ test('in a tie neither serves, and the one that the third member agrees with bec
   )
   assert.equal([await cluster.replica(1).call('spent', 'ada'), failures.length], [19, 1])
   await rejects(cluster.deploy(release(PRICE.pricing), [1]), 'replay_mismatch', 'its sums count again')
+  await cluster.close()
+})
+
+test('once it is healed, its old hash is no vote against a correct replica', async () => {
+  const { cluster, failures } = await withCanary()
+  await charge(cluster, 1, PRICE.order)
+  await cluster.advance(2000)
+  // Hashes are not compared again while there are writes.
+  let isLoaded = true
+  const write = async () => {
+    for (; isLoaded; await cluster.replica(2).get('bob')) await charge(cluster, 2, PLAIN, 'bob')
+  }
+  const load = write().catch((error) => error.code)
+  await cluster.deploy(first, [0])
+  await checkpoint(cluster, 1)
+  await cluster.deploy(release(PRICE.pricing), [1])
+  await charge(cluster, 2, PRICE.order)
+  await cluster.advance(400)
+  isLoaded = false
+  assert.equal([await load, cluster.replica(2).notReady, failures.length], [undefined, null, 1])
+  await cluster.close()
+})
+
+test('rolled back to a release without checksums, it takes checkpoints again', async () => {
+  const counter = (hasChecksums: boolean) => (): StateMachine => {
+    let count = 0
+    return {
+      footprint: (_bytes, _start, _end, keys) => keys.write('count'),
+      apply: () => void count++,
+      snapshot: () => [Uint8Array.of(count)],
+      restore([chunk]) {
+        count = chunk?.[0] as number
+      },
+      checksums: hasChecksums ? { stateHash: () => `${count}`, stateSum: () => count } : undefined,
+    }
+  }
+  const cluster = await testCluster({ machine: counter(false), checkpointIntervalBytes: 1 << 20, onFailure: () => {} })
+  await cluster.replica(1).propose(Uint8Array.of(1))
+  await cluster.deploy(counter(true), [0])
+  await cluster.advance(1500)
+  assert.is(cluster.replica(0).notReady, 'the replica has failed')
+  await cluster.deploy(counter(false), [0])
+  for (let i = 0; i < 3; i++) await cluster.replica(0).propose(new Uint8Array(400_000))
+  await cluster.advance(500)
+  assert.is(cluster.replica(0).metrics().checkpoints, 1)
+  await cluster.close()
+})
+
+test('it sends no checkpoint to a member in an earlier epoch, which would then vote for its state', async () => {
+  const { cluster } = await withCanary()
+  await cluster.crash(2)
+  for (const isReadOnly of [true, false]) await cluster.replica(0).change({ kind: 'writes', isReadOnly }, true)
+  await charge(cluster, 0, PRICE.order)
+  await checkpoint(cluster, 0)
+  await untilDiffers(cluster, 0, 1)
+  await cluster.crash(1)
+  await cluster.restart(2)
+  await rejects(cluster.replica(2).call('spent', 'ada'), 'not_ready')
   await cluster.close()
 })
 

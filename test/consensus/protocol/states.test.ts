@@ -104,8 +104,9 @@ test('of two that differ both stop', () => {
 
 test('with a callback, a divergence is reported and the replica keeps running', () => {
   const heard: string[] = []
-  const { receive } = coreOf(2, (why) => heard.push(why))
-  for (const afterMs of [0, 900, 200]) receive(1, 8, afterMs)
+  const { core, receive } = coreOf(2, (why) => heard.push(why))
+  for (const afterMs of [0, 900]) receive(1, 8, afterMs)
+  core.tick(core.nowMs + 200)
   assert.equal(heard, ['state divergence: 1 peer(s) differ after executing the same instances [0,0]'])
 })
 
@@ -115,7 +116,8 @@ test('a state that is not reported, or that agrees again, stops no replica', () 
   receive(1, 7, 600)
   receive(1, 8, 600)
   receive(1, 0, 600)
-  receive(1, 7, 600)
+  receive(1, 7, 300)
+  for (const afterMs of [0, 1100]) receive(1, 0, afterMs)
 })
 
 test('a peer that has been down since before a difference counts for neither side', () => {
@@ -139,10 +141,10 @@ test('a peer that is up, and could not be compared yet, keeps this replica runni
 })
 
 /** Replica 0 of two, which executes the row of its peer three heartbeats late. Each slot changes its state by 1. */
-function lagBehind(changeAtPeer: number): void {
+function lagBehind(changeAtPeer: number, heartbeats = 30): Core {
   const { core } = coreOf(2)
   const peerSums = new ChangeSums()
-  for (let slot = 1; slot <= 30; slot++) {
+  for (let slot = 1; slot <= heartbeats; slot++) {
     core.tick(1000 + 100 * slot)
     peerSums.add(slot, changeAtPeer, slot)
     core.receive(1, {
@@ -170,6 +172,7 @@ function lagBehind(changeAtPeer: number): void {
     core.receive(1, { type: MessageType.commit, ...about, deps: [0, slot - 4], batch: batch('one', 'a') })
     core.markExecuted(1, slot - 3, 1)
   }
+  return core
 }
 
 test('a replica that always lags compares the sums when it gets there', () => {
@@ -178,6 +181,10 @@ test('a replica that always lags compares the sums when it gets there', () => {
     codeOf(() => lagBehind(2)),
     'contradiction',
   )
+})
+
+test('a replica that has just caught up compares the sums before it is ready, without another heartbeat', () => {
+  assert.equal([lagBehind(1, 4).confirmState(), lagBehind(2, 4).confirmState()], [true, false])
 })
 
 test('a checkpoint holds the sums, and the changes of slots after a gap', () => {
