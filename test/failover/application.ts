@@ -28,7 +28,7 @@ export class Application {
     const file = `${via}-${client.file}`
     writeFileSync(join(folder, file), source)
     const start = (ROLE: string) => {
-      const options = { cwd: folder, group: true, env: { PASSWORD, KEY: this.key, ROLE } }
+      const options = { cwd: folder, env: { PASSWORD, KEY: this.key, ROLE } }
       const cli = new Cli([file], options, client.interpreter)
       for (const output of [cli.process.stdout, cli.process.stderr]) {
         createInterface(output as Readable).on('line', (line) => {
@@ -54,7 +54,7 @@ export class Application {
 
   /** Whether the application has started, and its workers have caught up. */
   get isSteady(): boolean {
-    return this.#progressMs.length >= 10 && this.backlog <= 5
+    return this.#progressMs.length >= 3 && this.backlog <= 5
   }
 
   /** The time since the last acknowledged write or completed job. */
@@ -62,14 +62,14 @@ export class Application {
     return performance.now() - (this.#progressMs.at(-1) ?? 0)
   }
 
-  async stopWriting(): Promise<void> {
-    if (this.#writer.ended) return
+  async stopAddingJobs(): Promise<void> {
+    if (!this.#isQueue || this.#writer.ended) return
     this.#stopped = true
-    this.#writer.signalGroup('SIGKILL')
-    await this.#writer.exited()
+    await this.#writer.kill()
   }
 
   async outcome(cluster: Cluster, fromMs: number, toMs: number): Promise<Omit<Outcome, 'system' | 'event'>> {
+    const acknowledged = [...this.#added]
     // Jobs may complete in any order.
     const applied = this.#isQueue ? [...this.#done].sort((a, b) => a - b) : await cluster.list(this.key)
     return {
@@ -79,7 +79,7 @@ export class Application {
       pauseMs: longestPauseMs(this.#progressMs, fromMs, toMs),
       errors: this.#errors,
       exits: this.exits,
-      ...anomaliesOf(this.#added, applied),
+      ...anomaliesOf(acknowledged, applied),
     }
   }
 

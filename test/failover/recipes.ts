@@ -27,7 +27,7 @@ export interface Recipe {
 
 const NODE = [process.execPath]
 const debian = (line: string) => ['chroot', CLIENTS_ROOT, 'env', '--chdir=/mnt', 'PATH=/usr/bin', ...line.split(' ')]
-const GO = debian('GO111MODULE=off GOPATH=/usr/share/gocode GOCACHE=/var/cache/go go run')
+const GO = debian('GO111MODULE=off GOROOT=/usr/lib/go GOPATH=/usr/share/gocode GOCACHE=/var/cache/go go run')
 
 export const CLIENTS: readonly Client[] = [
   { name: 'ioredis', file: 'ioredis.mjs', interpreter: NODE, workers: 0 },

@@ -63,7 +63,7 @@ await EVENTS[event]?.(cluster)
 await Promise.all([cluster.ready(), pause(AFTERMATH_MS)])
 const toMs = performance.now()
 
-await Promise.all(applications.map((application) => application.stopWriting()))
+await Promise.all(applications.map((application) => application.stopAddingJobs()))
 const isSettled = ({ backlog, idleMs, recipe }: Application) =>
   backlog === 0 ||
   (idleMs > IDLE_MS && (LOSING.includes(recipe.client.name) || performance.now() > fromMs + STALLED_MS))

@@ -11,7 +11,7 @@ def say(line):
     os.write(1, f'{line}\n'.encode())
 
 
-def write_forever(version, write):
+def write_forever(version, write, interval=0.2):
     """Calls `write` with 1, 2, 3 and so on. A call that fails is not repeated."""
     say(f'version {version}')
     for id in itertools.count(1):
@@ -20,7 +20,7 @@ def write_forever(version, write):
             say(f'added {id}')
         except Exception as error:
             say(f'failed {id} {error!r}')
-        time.sleep(0.2)
+        time.sleep(interval)
 
 
 def perform(id):

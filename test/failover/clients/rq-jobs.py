@@ -9,4 +9,5 @@ if role == 'worker':
     Worker([key], connection=redis).work(logging_level='WARNING')
 else:
     queue = Queue(key, connection=redis)
-    write_forever(VERSION, lambda id: queue.enqueue(perform, id))
+    # A worker forks for each job, so it could not keep up with the usual rate on a busy machine.
+    write_forever(VERSION, lambda id: queue.enqueue(perform, id), interval=0.5)
