@@ -59,8 +59,6 @@ export type BroadcastListener = (from: number, notice: Uint8Array, ageMs: number
 /** `from` is the id of the member whose notices may have been lost. */
 export type LossListener = (from: number) => void
 
-export type OutageListener = (cause: 'paused' | 'cut off') => void
-
 export type Respond = (response: GroupResponse) => void
 
 /** Calls `listener` with the final response to a group: this one, unless the group may still execute here. */
@@ -210,7 +208,10 @@ export interface Status extends StatusMetrics {
   readonly server: ServerKind
   /** The measured round-trip time by peer id; 0 if it is unknown or the peer is down. */
   readonly roundTripMs: Readonly<Record<string, number>>
-  /** Equal on replicas that have executed the same commands; empty if the state cannot be hashed. */
+  /**
+   * Equal on replicas that have executed the same commands. Empty means unknown, as for a machine without `checksums`
+   * whose snapshot is incremental or larger than 256 KiB.
+   */
   readonly stateHash: string
   /** The expiry time of the certificate, in ISO 8601; null without TLS. */
   readonly certificateUntil: string | null
@@ -331,7 +332,7 @@ export interface Requests {
 
   status(): Status
 
-  /** Like {@link status}, without the state hash, which reads the whole state unless the machine maintains one. */
+  /** Like {@link status}, without the state hash, which may take a snapshot unless the machine has `checksums`. */
   quickStatus(): QuickStatus
 
   readonly instances: Instances
@@ -358,9 +359,9 @@ export interface Requests {
   onTurn(listener: () => void): () => void
 
   /**
-   * Calls `listener` when clients may have failed over (protocol.md §8, Outages): the process was `paused`, or the
-   * replica has been `cut off` from every quorum, or from its disk, for a second. Directly afterwards, the open writes
+   * Calls `listener` when clients may have failed over (protocol.md §8, Outages): the process was paused, or the
+   * replica has been cut off from every quorum, or from its disk, for a second. Directly afterwards, the open writes
    * of remote clients end as unknown. The listener must not throw. Returns a function that unsubscribes.
    */
-  onOutage(listener: OutageListener): () => void
+  onOutage(listener: () => void): () => void
 }
