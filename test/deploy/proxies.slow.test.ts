@@ -61,7 +61,12 @@ async function replicaOf(client: Client): Promise<number> {
   return Number(client.take().split(' ')[1])
 }
 
-function withRedisProxy(body: (proxy: RedisProxy) => Promise<void>, edit = (text: string) => text): Promise<void> {
+/** Runs `body` with HAProxy, whose configuration has one setting replaced to save time. */
+function withRedisProxy(
+  setting: string,
+  replacement: string,
+  body: (proxy: RedisProxy) => Promise<void>,
+): Promise<void> {
   return withFolder(async (folder) => {
     const fakes = [0, 1, 2].map((id) => new FakeRequests(id))
     let writers = [0, 1, 2]
@@ -73,7 +78,7 @@ function withRedisProxy(body: (proxy: RedisProxy) => Promise<void>, edit = (text
     const text = placed('haproxy.cfg', servers, httpPort, port).replace(/10\.0\.0\.(\d):6400/g, (_, number) => {
       return `127.0.0.1:${redis[number - 1]?.port} port ${servers[number - 1]?.port}`
     })
-    writeFileSync(path, edit(text))
+    writeFileSync(path, text.replaceAll(setting, replacement))
     const proxy = new Cli(['-db', '-f', path], {}, ['haproxy'])
     const routeTo = (...ids: number[]) => {
       writers = ids
@@ -100,7 +105,7 @@ const withHaproxy = requiring(test, 'haproxy')
 withHaproxy(
   'haproxy: Redis clients use the first replica that accepts writes, and failing back cuts no connection',
   () =>
-    withRedisProxy(async ({ port, routeTo }) => {
+    withRedisProxy('rise 20', 'rise 2', async ({ port, routeTo }) => {
       await routeTo(0, 1, 2)
       await routeTo(1, 2)
       const client = new Client(port)
@@ -111,18 +116,23 @@ withHaproxy(
     }),
 )
 
+withHaproxy('haproxy: a replica that has just returned gets Redis clients only if no other one accepts writes', () =>
+  withRedisProxy('rise 20', 'rise 2000', async ({ routeTo }) => {
+    await routeTo(1, 2)
+    await routeTo(0)
+    await routeTo(2, 0)
+  }),
+)
+
 withHaproxy('haproxy: a silent Redis connection outlasts the client and server timeouts', () =>
-  withRedisProxy(
-    async ({ port, routeTo }) => {
-      await routeTo(0)
-      const client = new Client(port)
-      assert.is(await replicaOf(client), 0)
-      await pause(1500)
-      assert.is(await replicaOf(client), 0)
-      client.close()
-    },
-    (text) => text.replaceAll(/ 1m$/gm, ' 500ms'),
-  ),
+  withRedisProxy(' 1m', ' 500ms', async ({ port, routeTo }) => {
+    await routeTo(0)
+    const client = new Client(port)
+    assert.is(await replicaOf(client), 0)
+    await pause(1500)
+    assert.is(await replicaOf(client), 0)
+    client.close()
+  }),
 )
 
 for (const { program, file, args } of PROXIES) {

@@ -11,7 +11,7 @@ import { HOSTS, on } from './network.ts'
 export const PASSWORD = 'known-to-this-test-only'
 
 /** Resolves with the lines of the reply; with none if the server is down. */
-async function ask(host: string, port: number, command: string): Promise<string[]> {
+export async function ask(host: string, port: number, command: string): Promise<string[]> {
   const args = ['-h', host, '-p', `${port}`, '-a', PASSWORD, ...command.split(' ')]
   const { stdout } = await promisify(execFile)('redis-cli', args).catch(() => ({ stdout: '' }))
   return stdout.split(/\r?\n/).filter((line) => line !== '')
@@ -75,7 +75,7 @@ export class EpaxosCluster extends Cluster {
     return allReadyAt(HOSTS.map((host) => `http://${host}:7000`))
   }
 
-  /** In this order, the clients of HAProxy move to the second replica, and then back to the first. */
+  /** Each replica is stopped as soon as the previous one is ready, which is before HAProxy has noticed that. */
   async rollingRestart(): Promise<void> {
     for (const host of HOSTS) await this.restart(host)
   }

@@ -9,7 +9,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { until } from '../live/cluster.ts'
 import { Cli } from '../support/cli.ts'
 import { Application } from './application.ts'
-import { EpaxosCluster, RedisCluster } from './clusters.ts'
+import { ask, EpaxosCluster, RedisCluster } from './clusters.ts'
 import { EVENTS } from './events.ts'
 import { createNetwork, HOSTS } from './network.ts'
 import { LOSING } from './outcome.ts'
@@ -17,6 +17,8 @@ import { CLIENTS_ROOT, ROOT, readRecipes } from './recipes.ts'
 
 /** How long the clients continue after the event. TCP resends data about 26 s after a partition has begun. */
 const AFTERMATH_MS = 10_000
+/** How long they continue after HAProxy sends new connections to the first machine again. */
+const FAILED_BACK_MS = 3000
 /** BullMQ retries a job that never reached its worker after its lock and one check for stalled jobs, of 30 s each. */
 const STALLED_MS = 70_000
 /** A queue whose workers are idle for this long has run all the jobs that it still holds. */
@@ -61,6 +63,10 @@ if ((await cluster.writersElsewhere()) > 0) throw new Error('a client does not u
 const fromMs = performance.now()
 await EVENTS[event]?.(cluster)
 await Promise.all([cluster.ready(), pause(AFTERMATH_MS)])
+if (system === 'epaxos') {
+  await until('HAProxy fails back', async () => /^0+$/.test(`${await ask('127.0.0.1', 6400, 'sentinel myid')}`))
+  await pause(FAILED_BACK_MS)
+}
 const toMs = performance.now()
 
 await Promise.all(applications.map((application) => application.stopAddingJobs()))
