@@ -32,6 +32,8 @@ test('a replica that is cut off closes all Redis connections without a reply, an
     clients[5]?.write('get k\r\n')
     await until(() => clients.every(({ isClosed }) => isClosed), 'the replica to hang up')
     for (const { received } of clients) assert.not.match(received, '-')
+    // The port discards its accept backlog until an iteration of the event loop finds it empty.
+    for (let i = 0; i < 2; i++) await new Promise(setImmediate)
     const late = ports.client(0)
     await late.untilReply('sentinel get-master-addr-by-name mymaster', /^-IDONTKNOW/)
     assert.match(await late.ask('sentinel master mymaster'), /^-IDONTKNOW/)
@@ -63,7 +65,7 @@ test('a membership change closes no connection', async () => {
 })
 
 // A single replica is ready at once after a pause, so only its ports keep the input from running.
-test('after a pause, no input runs that has waited in a TLS connection, a WebSocket or the accept backlog', async () => {
+test('after a pause, no input from a TLS connection, a WebSocket or the accept backlog runs', async () => {
   const tls = await (await TestCa.make()).sign([host])
   const peers = [`${host}:${(await freePorts(1))[0]}`]
   const replica = await Replica.open({ id: 0, peers, durability: 'memory', machine: new KeyValueStore(), tls })
