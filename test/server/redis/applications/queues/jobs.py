@@ -1,7 +1,6 @@
 """What jobs.mjs does, for Python."""
 
 import functools
-import multiprocessing
 import pathlib
 import re
 import sys
@@ -12,8 +11,7 @@ from redis.exceptions import RedisError
 sys.path.append(str(pathlib.Path(__file__).parents[1]))
 from usual import replicas  # noqa: E402, F401
 
-# Workers may be processes of their own.
-free = multiprocessing.Semaphore(100)
+free = threading.Semaphore(100)
 
 
 def say(line):

@@ -18,7 +18,7 @@ const JOBS = Number(process.env.EPAXOS_JOBS ?? 300)
 const MANY = 300
 
 /** These take a job without acknowledging it: one that a worker was taking at a kill is lost. Each has 4 workers. */
-const LOSING: readonly string[] = ['celery-tasks', 'rq-jobs', 'sidekiq-jobs']
+const LOSING: readonly string[] = ['celery-tasks', 'sidekiq-jobs']
 const MAX_LOST = 2 * 4
 
 /** After so long, a library has given a job to another worker if it ever does. */
