@@ -19,6 +19,10 @@ const DEFINES_MACHINE = /\bfootprint[(:]|\bkeys: \(/
 /** What each program contains, the expression that makes its machine, and commands for it. */
 const MACHINES: [contains: string, make: string, commands: unknown[]][] = [
   ['function counter()', 'counter()', [[1], [10], [0], [255]].map((bytes) => Uint8Array.from(bytes))],
+  ['function counter(version)', 'counter(1)', [Uint8Array.of(0), Uint8Array.of(1), Uint8Array.of(0)]],
+  ['export default jsonMachine({\n  charge:', 'exported', chargeCalls()],
+  ['const commands = {\n  charge:', 'jsonMachine(commands, { version: 1 })', [...chargeCalls(), ['usage', 'Ada']]],
+  ['const hold = {', 'jsonMachine({ hold }, { version: 1 })', seatCalls('hold')],
   ['function ledger()', 'ledger()', [Uint8Array.of(7, 100), Uint8Array.of(8, 1), Uint8Array.of(7, 50)]],
   ['const seats = jsonMachine({\n  reserve:', 'seats', seatCalls('reserve')],
   ['const machine = jsonMachine({\n  reserve:', 'machine', seatCalls('reserve')],
@@ -38,6 +42,10 @@ function seatCalls(name: string): string[][] {
   ]
 }
 
+function chargeCalls(): unknown[][] {
+  return [2, -1].flatMap((requests) => ['Ada', 'Bob'].map((account) => ['charge', account, requests]))
+}
+
 const pages = ['README.md', ...filesIn('docs'), ...filesIn('examples')].filter((path) => path.endsWith('.md'))
 
 const programs = [
@@ -53,7 +61,8 @@ for (const { place, text } of programs) {
     assert.ok(contains, 'add this machine to MACHINES')
     // The definition ends at the first closing brace in the first column. The rest of the program would open ports.
     const [definition = ''] = text.match(/^.*?^\}\)?$/ms) ?? []
-    const body = `${definition.replaceAll(/^import .*$/gm, '')}\nreturn () => ${make}`
+    const script = definition.replaceAll(/^import .*$/gm, '').replace('export default', 'const exported =')
+    const body = `${script}\nreturn () => ${make}`
     const source = new Function(...Object.keys(epaxos), body)(...Object.values(epaxos))
     checkMachine(source, commands as TestCommand[])
   })
