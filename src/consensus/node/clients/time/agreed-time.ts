@@ -67,6 +67,8 @@ interface ClockSample {
   shortestMs: number
   /** The sample is not used before this time, in ms. */
   usableMs: number
+  /** Whether the sample has been compared with the peer's {@link Baseline}. */
+  isAccounted: boolean
 }
 
 /**
@@ -197,9 +199,7 @@ export class AgreedTime {
       this.abandon()
       this.#contradict()
     }
-    const heard = mergeSample(this.#heard[row] ?? null, sample)
-    this.#heard[row] = heard
-    if (isUsable(heard, nowMs)) this.#account(this.#baselines[row] as Baseline, heard.wallMs, nowMs)
+    this.#heard[row] = mergeSample(this.#heard[row] ?? null, sample)
     this.#measure(nowMs)
   }
 
@@ -260,7 +260,7 @@ export class AgreedTime {
   #measure(nowMs: number): void {
     this.#measuredMs = nowMs
     this.#account(this.#ownBaseline, this.#ownMs as number, nowMs)
-    const why = this.#whyUnknown(nowMs)
+    const why = this.#whyUnknown(this.#usableSamples(nowMs), nowMs)
     this.#reason = why
     const { logger } = this.#options
     if (why === null) {
@@ -277,9 +277,18 @@ export class AgreedTime {
     logger.warn({ reason: why }, NO_TIME)
   }
 
-  #whyUnknown(nowMs: number): string | null {
+  /** Accounts for each sample at its first use, which may be long after its arrival. */
+  #usableSamples(nowMs: number): ClockSample[] {
+    return this.#heard.filter((sample, row): sample is ClockSample => {
+      if (sample === null || !isUsable(sample, nowMs)) return false
+      if (!sample.isAccounted) this.#account(this.#baselines[row] as Baseline, sample.wallMs, nowMs)
+      sample.isAccounted = true
+      return true
+    })
+  }
+
+  #whyUnknown(heard: readonly ClockSample[], nowMs: number): string | null {
     const { clock, members } = this.#options
-    const heard = this.#heard.filter((one) => one !== null && isUsable(one, nowMs)) as ClockSample[]
     const wallsMs = [clock.wall() - nowMs, ...heard.map(({ wallMs }) => wallMs)].sort((a, b) => a - b)
     // An even number of clocks has two in the middle, and either may be the wrong one.
     const [lower, upper] = [Math.floor((members - 1) / 2), Math.floor(members / 2)]
@@ -344,7 +353,7 @@ type Measurement = Pick<ClockSample, 'wallMs' | 'ownMs' | 'atMs' | 'tripMs'>
 /** Merges a new sample. Delays are assumed to be symmetric, except for the excess over the shortest round trip. */
 function mergeSample(before: ClockSample | null, sample: Measurement): ClockSample {
   const atOnce = Number.NEGATIVE_INFINITY
-  if (before === null) return { ...sample, trips: 1, shortestMs: sample.tripMs, usableMs: atOnce }
+  if (before === null) return { ...sample, trips: 1, shortestMs: sample.tripMs, usableMs: atOnce, isAccounted: false }
   const shortestMs = Math.min(sample.tripMs, before.shortestMs + DRIFT * (sample.atMs - before.atMs))
   const errorMs = (sample.tripMs - shortestMs) / 2
   const wallMs = Math.min(Math.max(before.wallMs, sample.wallMs - errorMs), sample.wallMs + errorMs)
@@ -352,7 +361,7 @@ function mergeSample(before: ClockSample | null, sample: Measurement): ClockSamp
   // would confirm the old offset whatever the clocks have done, so they count only if no precise one follows in time.
   const delayedMs = sample.atMs - before.atMs > FRESH_MS ? sample.atMs + FRESH_MS : before.usableMs
   const usableMs = errorMs <= NOISE_MS ? atOnce : delayedMs
-  return { ...sample, wallMs, trips: before.trips + 1, shortestMs, usableMs }
+  return { ...sample, wallMs, trips: before.trips + 1, shortestMs, usableMs, isAccounted: false }
 }
 
 function isUsable({ atMs, trips, shortestMs, usableMs }: ClockSample, nowMs: number): boolean {

@@ -290,4 +290,20 @@ test('is the local clock in a single-member cluster', () => {
   assert.equal(members.wrongBy, [5])
 })
 
+test('an imprecise sample reveals a slew when it becomes usable, even if no heartbeat follows it', () => {
+  let nowMs = 0
+  const clock = { now: () => nowMs, wall: () => BEGIN_MS + nowMs }
+  const time = new AgreedTime({ clock, logger: SILENT, members: 3 })
+  const hear = (atMs: number, behindMs: number, roundTripMs: number) => {
+    nowMs = atMs
+    time.heard(1, BEGIN_MS + atMs - behindMs, atMs - behindMs, roundTripMs)
+  }
+  hear(0, 0, 2)
+  assert.is(time.now(), BEGIN_MS)
+  hear(2000, 200, 100)
+  hear(2700, 270, 100)
+  nowMs = 3100
+  assert.is(time.now(), null)
+})
+
 test.run()
