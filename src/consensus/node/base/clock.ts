@@ -41,7 +41,7 @@ export const realClock: Clock = {
     setTimeout(action, Math.max(ms, 0))
   },
   every: (ms, action) => {
-    const timer = setInterval(action, ms)
+    const timer = setInterval(action, Math.max(ms, 0))
     return () => clearInterval(timer)
   },
 }
