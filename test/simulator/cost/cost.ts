@@ -14,6 +14,9 @@ export const MAX_ROUND_TRIPS = 1.15
 const COMMAND_BYTES = 128
 const INSTANCE_BYTES = 400
 
+/** The additional allowance for the record of change sums that may follow an instance. */
+const SUM_BYTES = 64
+
 interface PipelineCost {
   /** The round trips of the call that was issued last, and of the slowest one. */
   readonly last: number
@@ -69,7 +72,7 @@ function boundOf({ calls, gap }: Pipeline, client: ClientKind): PipelineCost {
     last: MAX_ROUND_TRIPS + extra + resends,
     // A quorum read that is open when its connection writes starts again, in the stream.
     slowest: MAX_ROUND_TRIPS + extra + resends + (client === 'Redis' ? 1 : 0),
-    journalBytes: (1 + resends) * (bytes + instances * INSTANCE_BYTES),
+    journalBytes: (1 + resends) * (bytes + instances * (INSTANCE_BYTES + SUM_BYTES)),
   }
 }
 

@@ -64,11 +64,13 @@ export function checkLargeValues(load: LargeValues): Promise<void> {
         }
       }),
     )
-    const accepted = await writeLargeValues(cluster, load)
+    const { accepted, acknowledged } = await writeLargeValues(cluster, load)
     hasEnded = true
     await Promise.all(clients)
     const stored = await Promise.all(healthy.map((site) => site.redis().call('EXISTS', ...accepted)))
-    if (stored.some((keys) => keys instanceof Failure || keys !== (fault === 'crash' ? stored[0] : accepted.length)))
+    // A write that has timed out is not proposed again if a fault makes it a no-op (protocol.md §8, Outages).
+    const required = fault === 'none' ? accepted.length : acknowledged
+    if (stored.some((keys) => typeof keys !== 'number' || keys < required || keys !== stored[0]))
       problems.push(`the sites have ${JSON.stringify(stored)} of ${accepted.length} values`)
     const maxCopies = (from: number, to: number) => accepted.length * copiesPerValue(load, from, to)
     if (copies.some((row, from) => row.some((count, to) => count > maxCopies(from, to))))
@@ -94,13 +96,22 @@ function copiesPerValue({ author, fault }: LargeValues, from: number, to: number
   return fault === 'reset' && from === author ? 3 : 1
 }
 
-/** Resolves, once they must have arrived, with the keys of the values that were not refused. */
-async function writeLargeValues({ sites, sleep, network }: Sites, load: LargeValues): Promise<string[]> {
+interface Written {
+  /** The keys of the values that were not refused. */
+  readonly accepted: string[]
+  /** The number of writes that succeeded. */
+  readonly acknowledged: number
+}
+
+/** Resolves once the values must have arrived. */
+async function writeLargeValues({ sites, sleep, network }: Sites, load: LargeValues): Promise<Written> {
   const { author, count, valueBytes, transferMs, fault } = load
   await sleep(2000)
+  let acknowledged = 0
   const writes = Array.from({ length: count }, async (_, i) => {
     await sleep(1000 * i)
     const reply = await (sites[author] as Site).redis().call('SET', `large${i}`, 'x'.repeat(valueBytes))
+    if (!(reply instanceof Failure)) acknowledged++
     return reply instanceof Failure && !reply.text.startsWith('UNKNOWN') ? [] : [`large${i}`]
   })
   await sleep(1.5 * transferMs)
@@ -111,5 +122,5 @@ async function writeLargeValues({ sites, sleep, network }: Sites, load: LargeVal
   if (fault === 'reset') network.healAll()
   const accepted = (await Promise.all(writes)).flat()
   await sleep((fault === 'none' ? 1 : 2) * 2 * transferMs * accepted.length + 2000)
-  return accepted
+  return { accepted, acknowledged }
 }
