@@ -15,7 +15,8 @@ const pages = ['README.md', ...docs.filter((name) => name.endsWith('.md')).map((
 
 const programs = pages.flatMap((page) =>
   blocksOf(readFileSync(join(ROOT, page), 'utf8'))
-    .filter(({ language }) => language === 'js' || language === 'ts')
+    // A recipe is a fragment, which test/failover runs.
+    .filter(({ language, words }) => (language === 'js' || language === 'ts') && words[0] !== 'recipe')
     .map(({ text, line, words }) => ({ page, line, text, name: words[0] ?? `${line}.mjs` })),
 )
 
@@ -24,6 +25,11 @@ function typed(text: string): string {
   const declared = 'declare global { var epaxosReplica: Promise<Replica<KeyValueStore>> | undefined }'
   return text
     .replace('function ledger()', "function ledger(): import('epaxos').StateMachine")
+    .replace('function counter(version)', "function counter(version: number): import('epaxos').StateMachine")
+    .replace('const send = (command)', 'const send = (command: number)')
+    .replace('const commands = {', "const commands: import('epaxos').JsonCommands = {")
+    .replace('const CALLS =', 'const CALLS: [name: any, ...args: any[]][] =')
+    .replace('keys: (seat) => [seat],\n  run: () =>', 'keys: (seat: string) => [seat],\n  run: (..._: unknown[]) =>')
     .replace('function exit(error)', 'function exit(error: unknown): never')
     .replace('export function getReplica()', `${declared}\n$&`)
 }

@@ -67,11 +67,8 @@ test('a cluster grows from one member to nine, and shrinks to one again', async 
   const added = world.replicas.slice(1)
   assert.is(await settled(world, ask(added.at(-1) as Replica, 'a k x')), '1')
   for (const replica of added) {
-    await reached(
-      world,
-      () => world.running.every(({ ready, runner }) => ready || runner?.isLeaving),
-      'the others go on',
-    )
+    // A member that lacks a commit when its peers leave the epoch follows them, and reports its change as unknown.
+    await reached(world, () => world.isAtRest(), 'the others go on')
     assert.is(await settled(world, zero.change({ kind: 'remove', id: replica.memberId })), null)
   }
   await reached(world, () => zero.ready && added.every(({ ended }) => ended === 'removed'), 'one is left')

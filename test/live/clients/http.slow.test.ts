@@ -96,6 +96,8 @@ test('a request without a quorum gets 504, then all requests are refused with 50
     const unknown = await ask(`${cluster.url(0)}/kv/a`, 'PUT', 'maybe')
     assert.is(unknown.status, 504)
     assert.is(JSON.parse(unknown.body).error.code, 'timeout')
+    // The replica has also closed the idle connections in the pool of `fetch`, which may not have noticed yet.
+    await until('a new connection', () => ask(`${cluster.url(0)}/livez`, 'GET').then(Boolean, () => false))
     const refused = await ask(`${cluster.url(0)}/kv/a`, 'GET')
     assert.is(refused.status, 503)
     assert.is(JSON.parse(refused.body).error.code, 'not_ready')

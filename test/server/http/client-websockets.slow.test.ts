@@ -260,14 +260,14 @@ test('requests beyond the in-flight byte limit are refused', async () => {
   const count = Math.ceil(MAX_IN_FLIGHT_BYTES / 1024)
   const requests = frame(Array.from({ length: count }, (_, i) => encodeRequest(i, group).slice()))
   let refused = 0
-  // On a slow machine such a long turn counts as a process pause: all outcomes are then unknown, and nothing is in
-  // flight.
+  // On a slow machine such a long turn counts as a process pause, after which the replica hangs up.
   for (let round = 0; round < 5 && refused === 0; round++) {
     const rawClient = await RawClient.admitted(replicas.url(0))
     rawClient.socket.send(requests)
-    await until(() => rawClient.responses.length === count, 'all responses')
+    await until(() => rawClient.responses.length === count || rawClient.closed, 'all responses')
     refused = rawClient.responses.filter(({ code }) => code === 'busy').length
     await rawClient.leave()
+    await replicas.replica(0).ready()
   }
   assert.ok(refused > 0 && refused < count / 2, `${refused} of ${count}`)
 })

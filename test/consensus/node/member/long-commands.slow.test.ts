@@ -182,6 +182,8 @@ test('does not hide a pause that follows it, or precedes it', () =>
     assert.equal(pausesIn(warnings), [`1: ${PAUSED}`, `2: ${PAUSED}`])
   }))
 
+const CUT_OFF = '0: unknown: the replica was cut off from its peers or its disk during the request'
+
 test('delays the detection of failed peers only for some seconds', () =>
   withCluster([2000, 60_000, 60_000], async (clients, { wait, members, processes }) => {
     clients.send(0, putCommand(SLOW_KEY, 'v'))
@@ -189,7 +191,7 @@ test('delays the detection of failed peers only for some seconds', () =>
     clients.send(0, putCommand('k', 'v'))
     await wait(7500)
     assert.is(members[0]?.notReady, 'no quorum of replicas is connected')
-    assert.equal(clients.failures, ['0: unknown: request timed out'])
+    assert.equal(clients.failures, [CUT_OFF])
     for (const process of processes) process.resume()
   }))
 
@@ -213,7 +215,7 @@ for (const [what, readMs, workMs] of [
       const seen = [members[0]?.notReady, ...clients.failures]
       stop()
       for (const id of [1, 2]) processes[id]?.resume()
-      assert.equal(seen, ['no quorum of replicas is connected', TIMED_OUT, TIMED_OUT])
+      assert.equal(seen, ['no quorum of replicas is connected', CUT_OFF, TIMED_OUT])
     }))
 
   test(`a replica whose disk hangs notices it, during ${what}`, () =>
