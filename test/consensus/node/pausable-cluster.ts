@@ -4,6 +4,7 @@ import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import { SILENT } from '../../../src/consensus/node/base/logger.ts'
 import { CHECKPOINT_LIMITS, type CheckpointLimits } from '../../../src/consensus/node/checkpoints/write-checkpoint.ts'
 import { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
+import type { EpochRunnerOptions } from '../../../src/consensus/node/epochs/epoch-runner-options.ts'
 import type { Transport } from '../../../src/consensus/transport/transport.ts'
 import { MemoryCheckpoints } from '../../../src/testing/memory/memory-checkpoints.ts'
 import { MemoryDisk } from '../../../src/testing/memory/memory-disk.ts'
@@ -75,11 +76,18 @@ export interface PausableCluster {
   wait(ms: number): Promise<void>
 }
 
-/**
- * Runs `body` with ready replicas in virtual time, whose processes can be paused or blocked.
- *
- * @param roundTripMs the round trips between the replicas; by default there are three, 10 ms apart
- */
+export interface PausableOptions {
+  /** The round trips between the replicas; by default there are three, 10 ms apart. */
+  readonly roundTripMs?: readonly (readonly number[])[]
+  readonly links?: Pick<MemoryNetworkOptions, 'bytesPerMs' | 'fate'>
+  readonly forwarding?: boolean
+  readonly clientBudgetBytes?: number
+  readonly checkpointLimits?: CheckpointLimits
+  readonly processOf?: (time: VirtualTime) => SimulatedProcess
+  readonly runner?: Pick<EpochRunnerOptions, 'commandLimits' | 'ownShares'>
+}
+
+/** Runs `body` with ready replicas in virtual time, whose processes can be paused or blocked. */
 export async function withPausableCluster(
   machineOf: (id: number, process: SimulatedProcess) => StateMachine,
   requestTimeoutMs: number,
@@ -90,13 +98,9 @@ export async function withPausableCluster(
     forwarding = true,
     clientBudgetBytes = 1 << 30,
     checkpointLimits = ONLY_AT_NEW_EPOCHS,
-  }: {
-    roundTripMs?: readonly (readonly number[])[]
-    links?: Pick<MemoryNetworkOptions, 'bytesPerMs' | 'fate'>
-    forwarding?: boolean
-    clientBudgetBytes?: number
-    checkpointLimits?: CheckpointLimits
-  } = {},
+    processOf = (time) => new SimulatedProcess(time, { rate: 1, turnMs: 0.1 }),
+    runner = {},
+  }: PausableOptions = {},
 ): Promise<void> {
   const time = new VirtualTime()
   const replicas = roundTripMs.length
@@ -105,7 +109,7 @@ export async function withPausableCluster(
     schedule: (ms, action) => time.after(ms, action),
     delayMs: (from, to) => (roundTripMs[from]?.[to] as number) / 2,
   })
-  const processes = Array.from({ length: replicas }, () => new SimulatedProcess(time, { rate: 1, turnMs: 0.1 }))
+  const processes = Array.from({ length: replicas }, () => processOf(time))
   const warnings: string[] = []
   const hungDisks = new Set<number>()
   const addedSyncMs = processes.map(() => 0)
@@ -119,6 +123,7 @@ export async function withPausableCluster(
   const members = processes.map((clock, id) => {
     const identity = identityOf(id, replicas)
     return new EpochRunner({
+      ...runner,
       identity,
       startNonce: new Uint8Array(16).fill(id),
       engine: wasmEngine.make(replicas),
@@ -146,5 +151,9 @@ export async function withPausableCluster(
   await Promise.all([...members.map((member) => member.start()), wait(roundTripMs === NEAR ? 2000 : 5000)])
   await body({ time, network, members, processes, disks, hungDisks, addedSyncMs, warnings, wait })
   hungDisks.clear()
-  await Promise.all([...members.map((member) => member.close()), wait(1000)])
+  let isClosed = false
+  const closed = Promise.all(members.map((member) => member.close())).finally(() => {
+    isClosed = true
+  })
+  while (!isClosed) await Promise.race([wait(100), closed])
 }

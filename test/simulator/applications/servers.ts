@@ -33,7 +33,7 @@ export class Servers {
   onRedisWrite: (bytes: Buffer) => void = () => {}
   readonly replica: StoreRequests
   readonly #run: ServedRun
-  readonly #webSockets: ClientWebSockets
+  readonly webSockets: ClientWebSockets
   /** Null unless the state machine is the key-value store. */
   readonly redis: RedisPort | null
   readonly #wires = new Set<Wire>()
@@ -48,9 +48,9 @@ export class Servers {
     }
     this.replica = replica
     this.#run = run
-    this.#webSockets = new ClientWebSockets(replica, new Accounts(replica, null, logger), null, logger, runtime)
-    replica.onTurn(() => this.#webSockets.flush())
-    replica.onOutage(() => this.#webSockets.close())
+    this.webSockets = new ClientWebSockets(replica, new Accounts(replica, null, logger), null, logger, runtime)
+    replica.onTurn(() => this.webSockets.flush())
+    replica.onOutage(() => this.webSockets.close())
     const options = { host: '127.0.0.1', port: 6379, advertise: address, secret: null, logger }
     this.redis = replica.keys === null ? null : new RedisPort(replica, options, runtime)
     this.redis?.start()
@@ -100,7 +100,7 @@ export class Servers {
         close()
       }
       const end = wire.server({ data: (bytes) => isOpen && events.message(bytes, true), end: closed, reset: closed })
-      const events = this.#webSockets.opened({
+      const events = this.webSockets.opened({
         remoteAddress: '127.0.0.1',
         bufferedBytes: 0,
         send: (message) => end.send(message as Uint8Array),

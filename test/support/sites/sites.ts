@@ -7,7 +7,7 @@ import type { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runne
 import { prepareLua } from '../../../src/server/redis/scripting/lua.ts'
 import type { RedisPort } from '../../../src/server/redis/server.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
-import { type PausableCluster, withPausableCluster } from '../../consensus/node/pausable-cluster.ts'
+import { type PausableCluster, type PausableOptions, withPausableCluster } from '../../consensus/node/pausable-cluster.ts'
 import { runtimeOf } from '../../simulator/applications/runtime.ts'
 import { Servers, urlOf } from '../../simulator/applications/servers.ts'
 import { Wire } from '../../simulator/applications/wire.ts'
@@ -53,8 +53,8 @@ export class Site {
   readonly machine: KeyValueStore
   /** The round trip to the nearest majority. */
   readonly floorMs: number
+  readonly servers: Servers
   readonly #cluster: PausableCluster
-  readonly #servers: Servers
   readonly #random: Random
 
   constructor(cluster: PausableCluster, id: number, machine: KeyValueStore, floorMs: number) {
@@ -67,11 +67,11 @@ export class Site {
     const fail = (error: unknown) => cluster.time.after(0, () => assert.unreachable(String(error)))
     const boot = { id, number: 1, address: memberAddress(id) }
     const run = { runner: this.runner, process: this.process, machine, boot, onEnd: () => {} }
-    this.#servers = new Servers({ fail, counters: new Counters(), options: { seed: 1 } }, run)
+    this.servers = new Servers({ fail, counters: new Counters(), options: { seed: 1 } }, run)
   }
 
   get port(): RedisPort {
-    return this.#servers.redis as RedisPort
+    return this.servers.redis as RedisPort
   }
 
   /** Opens a connection to the Redis port. */
@@ -124,7 +124,7 @@ export class Site {
       onclose: null,
       onerror: null,
     }
-    this.#servers.acceptLibrary(wire)
+    this.servers.acceptLibrary(wire)
     return socket
   }
 }
@@ -135,16 +135,15 @@ export interface Sites extends Pick<PausableCluster, 'network'> {
   sleep(ms: number): Promise<void>
 }
 
+export interface SitesOptions extends PausableOptions {
+  readonly requestTimeoutMs?: number
+  readonly memoryLimitBytes?: number
+}
+
 /** Runs `body` with ready sites, by default three, and no faults. Virtual time advances whenever `body` waits. */
 export async function withSites(
   body: (sites: Sites) => Promise<void>,
-  {
-    roundTripMs = ROUND_TRIP_MS,
-    links = {},
-    requestTimeoutMs = 5000,
-    memoryLimitBytes = 1 << 30,
-    clientBudgetBytes = 1 << 30,
-  } = {},
+  { roundTripMs = ROUND_TRIP_MS, requestTimeoutMs = 5000, memoryLimitBytes = 1 << 30, ...others }: SitesOptions = {},
 ): Promise<void> {
   await prepareLua()
   const machines = roundTripMs.map(() => new KeyValueStore())
@@ -167,5 +166,5 @@ export async function withSites(
     await Promise.all([ended, ran.then((isInTime) => assert.ok(isInTime, 'the test does not end'))])
     time.unsettled--
   }
-  await withPausableCluster(machineOf, requestTimeoutMs, run, { roundTripMs, links, clientBudgetBytes })
+  await withPausableCluster(machineOf, requestTimeoutMs, run, { roundTripMs, ...others })
 }
