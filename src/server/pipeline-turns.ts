@@ -1,5 +1,5 @@
 import type { Runtime } from '../consensus/base/runtime.ts'
-import type { SpareTime } from '../consensus/node/base/spare-time.ts'
+import type { SpareTime } from '../consensus/node/flow/scheduler.ts'
 import { accepts } from '../consensus/system/accepts.ts'
 
 /** After running pipelined requests for this long, a port leaves the others to the next iteration of the event loop. */

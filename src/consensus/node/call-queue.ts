@@ -3,7 +3,7 @@ import { CommandError, ErrorCode } from '../base/errors.ts'
 import { onlyResult, onlyStatus, Status } from '../execution/results.ts'
 import { isInUserCode } from '../execution/user-code.ts'
 import type { Clock } from './base/clock.ts'
-import { type Holder, SMALL_HOLDER_BYTES } from './base/memory-budget.ts'
+import { type Holder, SMALL_HOLDER_BYTES } from './flow/memory-budget.ts'
 import {
   type Consistency,
   type GroupResponse,

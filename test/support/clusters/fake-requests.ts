@@ -6,7 +6,7 @@ import { type Metrics, statusOf } from '../../../src/consensus/metrics/metrics.t
 import { realClock } from '../../../src/consensus/node/base/clock.ts'
 import { Drain } from '../../../src/consensus/node/base/drain.ts'
 import { SILENT } from '../../../src/consensus/node/base/logger.ts'
-import { MemoryBudget } from '../../../src/consensus/node/base/memory-budget.ts'
+import { MemoryBudget } from '../../../src/consensus/node/flow/memory-budget.ts'
 import type {
   Backup,
   ChangeRequest,

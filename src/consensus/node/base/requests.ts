@@ -7,7 +7,7 @@ import type { ClusterVersion } from '../../protocol/cluster-version.ts'
 import type { InstanceEvent, InstanceReport, KeyCoverage } from '../../trace/events.ts'
 import type { ServerKind } from '../../transport/server.ts'
 import type { Drain } from './drain.ts'
-import type { MemoryBudget } from './memory-budget.ts'
+import type { MemoryBudget } from '../flow/memory-budget.ts'
 import type { Security } from './security.ts'
 
 export { MAX_NOTICE_BYTES } from '../../codec/primitives/limits.ts'

@@ -6,7 +6,7 @@ import type { MemberIdentity } from '../../transport/transport.ts'
 import type { Clock } from './clock.ts'
 import type { Logger } from './logger.ts'
 import type { MaxAllowances } from './max-allowances.ts'
-import type { MemoryBudget } from './memory-budget.ts'
+import type { MemoryBudget } from '../flow/memory-budget.ts'
 
 /**
  * A component of a member, with hooks that the member calls at fixed points of a turn of the event loop. All hooks are

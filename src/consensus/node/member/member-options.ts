@@ -16,7 +16,7 @@ import type { MemberIdentity, MemberTransport } from '../../transport/transport.
 import type { Clock } from '../base/clock.ts'
 import type { Drain } from '../base/drain.ts'
 import type { Logger } from '../base/logger.ts'
-import type { MemoryBudget } from '../base/memory-budget.ts'
+import type { MemoryBudget } from '../flow/memory-budget.ts'
 import type { BroadcastListener } from '../base/requests.ts'
 import type { ClusterShares } from '../base/shares.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'

@@ -10,7 +10,7 @@ import { LARGE_BATCH_BYTES, MessageType, Refuses } from '../../protocol/messages
 import { DEFAULT_TIMING } from '../../protocol/timing.ts'
 import { type Logger, warn } from '../base/logger.ts'
 import { MaxAllowances } from '../base/max-allowances.ts'
-import { MemoryBudget } from '../base/memory-budget.ts'
+import { MemoryBudget } from '../flow/memory-budget.ts'
 import { BACKLOG_LIMIT_BYTES, SESSION_TTL_MS } from '../base/requests.ts'
 import { ClusterShares } from '../base/shares.ts'
 import { CatchUp } from '../checkpoints/catch-up.ts'

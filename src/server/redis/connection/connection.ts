@@ -10,7 +10,7 @@ import {
   type Holder,
   type MemoryBudget,
   TLS_BYTES,
-} from '../../../consensus/node/base/memory-budget.ts'
+} from '../../../consensus/node/flow/memory-budget.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { PipelineTurns } from '../../pipeline-turns.ts'
 import type { CallContext, Port } from '../planning/call.ts'

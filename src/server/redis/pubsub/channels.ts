@@ -1,5 +1,5 @@
 import type { Runtime } from '../../../consensus/base/runtime.ts'
-import type { Holder, MemoryBudget } from '../../../consensus/node/base/memory-budget.ts'
+import type { Holder, MemoryBudget } from '../../../consensus/node/flow/memory-budget.ts'
 import { effortOf, matches } from '../../../store/base/glob.ts'
 import { type RespVersion, RespWriter } from '../../../store/encoding/resp-writer.ts'
 import { Role } from '../../../store/encoding/roles.ts'

@@ -9,7 +9,7 @@ import { trialOf } from '../../../execution/read-trials.ts'
 import { NOTHING, ResultWriter, Status } from '../../../execution/results.ts'
 import type { Read } from '../../../protocol/open-reads.ts'
 import type { MaxAllowances } from '../../base/max-allowances.ts'
-import type { Holder, MemoryBudget } from '../../base/memory-budget.ts'
+import type { Holder, MemoryBudget } from '../../flow/memory-budget.ts'
 import type { Requester, Respond } from '../../base/requests.ts'
 import type { PartOptions } from '../../base/turn-part.ts'
 

@@ -10,7 +10,7 @@ import { ChangeType, decodeWatch, FROM_NOW, FROM_PRESENT } from '../../../execut
 import { ProtocolError } from '../../../protocol/assert.ts'
 import type { Core } from '../../../protocol/core.ts'
 import { contains, type Executed, has, type SlotRange, united } from '../../../protocol/executed.ts'
-import type { Holder } from '../../base/memory-budget.ts'
+import type { Holder } from '../../flow/memory-budget.ts'
 import type { Respond } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
 import { ChangeLog, copyChanges } from './change-log.ts'

@@ -1,5 +1,5 @@
 import type { StreamPlace } from '../../../execution/allowance.ts'
-import type { Holder } from '../../base/memory-budget.ts'
+import type { Holder } from '../../flow/memory-budget.ts'
 import type { GroupResponse, Requester, Respond } from '../../base/requests.ts'
 import { ResendCredit } from '../../base/resend-credit.ts'
 import type { Grant } from './memory-limit.ts'

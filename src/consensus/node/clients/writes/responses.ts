@@ -1,6 +1,6 @@
 import type { ErrorCode } from '../../../base/errors.ts'
 import type { Budget } from '../../../execution/batch-execution.ts'
-import type { MemoryBudget } from '../../base/memory-budget.ts'
+import type { MemoryBudget } from '../../flow/memory-budget.ts'
 import type { GroupResponse, Respond } from '../../base/requests.ts'
 import type { Entry } from './entry.ts'
 

@@ -9,7 +9,7 @@ import type { StateMachine } from '../../../../../src/consensus/execution/machin
 import { ResultReader, Status } from '../../../../../src/consensus/execution/results.ts'
 import { realClock } from '../../../../../src/consensus/node/base/clock.ts'
 import { MaxAllowances } from '../../../../../src/consensus/node/base/max-allowances.ts'
-import { MemoryBudget } from '../../../../../src/consensus/node/base/memory-budget.ts'
+import { MemoryBudget } from '../../../../../src/consensus/node/flow/memory-budget.ts'
 import type { Respond } from '../../../../../src/consensus/node/base/requests.ts'
 import type { OwnedRead } from '../../../../../src/consensus/node/clients/reads/read-groups.ts'
 import { Reads } from '../../../../../src/consensus/node/clients/reads/reads.ts'

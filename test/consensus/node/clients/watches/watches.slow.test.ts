@@ -5,7 +5,7 @@ import { ResultBuffer } from '../../../../../src/consensus/execution/result-buff
 import { onlyResult } from '../../../../../src/consensus/execution/results.ts'
 import { ChangeType, encodeWatch, readChanges } from '../../../../../src/consensus/execution/watch.ts'
 import { realClock } from '../../../../../src/consensus/node/base/clock.ts'
-import { MemoryBudget } from '../../../../../src/consensus/node/base/memory-budget.ts'
+import { MemoryBudget } from '../../../../../src/consensus/node/flow/memory-budget.ts'
 import type { GroupResponse } from '../../../../../src/consensus/node/base/requests.ts'
 import { Watches } from '../../../../../src/consensus/node/clients/watches/watches.ts'
 import { ExecutedSet } from '../../../../../src/consensus/protocol/executed.ts'

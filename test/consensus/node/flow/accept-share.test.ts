@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert'
-import { AcceptShare } from '../../../../src/consensus/node/member/accept-share.ts'
+import { AcceptShare } from '../../../../src/consensus/node/flow/accept-share.ts'
 import { suite } from '../../../support/suite.ts'
 
 const test = suite('the share of a busy replica for accepting connections')

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { MemoryBudget } from '../../../../src/consensus/node/base/memory-budget.ts'
+import { MemoryBudget } from '../../../../src/consensus/node/flow/memory-budget.ts'
 import { PipelineTurns } from '../../../../src/server/pipeline-turns.ts'
 import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
 

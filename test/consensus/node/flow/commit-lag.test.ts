@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { CommitLag } from '../../../../src/consensus/node/member/commit-lag.ts'
+import { CommitLag } from '../../../../src/consensus/node/flow/commit-lag.ts'
 import { Peers } from '../../../../src/consensus/protocol/peers.ts'
 
 const test = suite('the lag of a member')

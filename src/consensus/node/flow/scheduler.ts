@@ -1,4 +1,4 @@
-import type { Clock } from './clock.ts'
+import type { Clock } from '../base/clock.ts'
 
 /** The event loop is saturated if it was idle for less than half of a window of at least this length. */
 const WINDOW_MS = 100

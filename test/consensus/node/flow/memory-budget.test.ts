@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { CONNECTION_BYTES, type Holder, MemoryBudget } from '../../../../src/consensus/node/base/memory-budget.ts'
+import { CONNECTION_BYTES, type Holder, MemoryBudget } from '../../../../src/consensus/node/flow/memory-budget.ts'
 import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
 
 const test = suite('the memory budget')

@@ -1,8 +1,8 @@
 /** The memory that clients make a replica hold. `docs/memory.md` describes it for operators. */
 import { COMMAND_LIMITS, type CommandLimits } from '../../execution/allowance.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
-import type { Clock } from './clock.ts'
-import { SpareTime } from './spare-time.ts'
+import type { Clock } from '../base/clock.ts'
+import { SpareTime } from './scheduler.ts'
 
 /** The memory of an idle connection: its socket, its streams and the objects of its port. */
 export const CONNECTION_BYTES = 8 << 10
