@@ -28,7 +28,7 @@ const STORE_ON_NODE = [...within('store', 'scripting/lua', 'replica.ts'), ...SER
 
 const BELOW_NODE = [...CORE, ...consensus('codec', 'system', 'tls', 'transport', 'storage', 'metrics', 'trace')]
 
-const nodePart = (...others) => [[...BELOW_NODE, ...within('consensus/node', 'base', ...others)], NODE]
+const nodePart = (...others) => [[...BELOW_NODE, ...within('consensus/node', 'flow', 'base', ...others)], NODE]
 
 const storePart = (...below) => [[...CORE, ...within('store', ...below)]]
 
@@ -66,6 +66,7 @@ const LAYERS = {
   ],
   'consensus/metrics': [[], ['prom-client']],
   'consensus/node': [BELOW_NODE, NODE],
+  'consensus/node/flow': [BELOW_NODE],
   'consensus/node/base': nodePart(),
   'consensus/node/identity': nodePart(),
   'consensus/node/checkpoints': nodePart('identity'),
@@ -113,18 +114,11 @@ const LAYERS = {
   client: [[...consensus('execution', 'codec', 'transport'), 'store'], ['ws']],
 
   server: [[]],
-  'server/pipeline-turns.ts': [['consensus/system', 'consensus/node/base']],
   'server/outages.ts': [['consensus/transport', 'consensus/node/base'], NODE],
   'server/auth': [SERVER, NODE],
-  'server/redis': [
-    [...SERVER, 'consensus/system', 'store/scripting/lua', 'server/outages.ts', 'server/pipeline-turns.ts'],
-    NODE,
-  ],
+  'server/redis': [[...SERVER, 'consensus/system', 'store/scripting/lua', 'server/outages.ts'], NODE],
   'server/redis/commands': [[...SERVER, 'store/scripting/lua', 'server/redis']],
-  'server/http': [
-    [...HTTP, 'server/json.ts', 'server/outages.ts', 'server/outcomes.ts', 'server/pipeline-turns.ts'],
-    NODE,
-  ],
+  'server/http': [[...HTTP, 'server/json.ts', 'server/outages.ts', 'server/outcomes.ts'], NODE],
 
   [TESTING]: [['consensus', 'store', 'store/replica.ts', 'tools/planner'], NODE],
 }

@@ -24,8 +24,9 @@ import { readToken, union } from '../consensus/codec/token.ts'
 import { MAX_GROUP_COMMANDS } from '../consensus/execution/groups.ts'
 import { ResultReader, ResultWriter, SMALL_RESULT_BYTES } from '../consensus/execution/results.ts'
 import type { Logger } from '../consensus/node/base/logger.ts'
-import { CONNECTION_BYTES, type Holder, type MemoryBudget, TLS_BYTES } from '../consensus/node/flow/memory-budget.ts'
-import type { GroupResponse, Requester, Requests } from '../consensus/node/base/requests.ts'
+import type { GroupResponse, Requests } from '../consensus/node/base/requests.ts'
+import { type Account, type MemoryBudget, TLS_BYTES } from '../consensus/node/flow/memory-budget.ts'
+import { less } from '../consensus/node/flow/miscounts.ts'
 import type { AcceptedSocket, SocketEvents, SocketOptions } from '../consensus/transport/link-server.ts'
 import type { StoreRequests } from './requests.ts'
 import { type Exchange, proofOf } from './users/credentials.ts'
@@ -42,16 +43,8 @@ const HASHING_TIMEOUT_MS = 20_000
  */
 export const MAX_IN_FLIGHT_BYTES = 16 << 20
 
-/** Replaces {@link MAX_IN_FLIGHT_BYTES} while the memory budget is spent. A single request may be larger. */
+/** Replaces {@link MAX_IN_FLIGHT_BYTES} while the memory budget is spent, except for a large group. */
 const SPENT_IN_FLIGHT_BYTES = 256 << 10
-
-/**
- * While the memory budget is spent, and for this long after the replica has refused a request as `busy`, the clients
- * share this many requests in flight equally. Those that do not slow down would otherwise fill its queues, and lock all
- * others out.
- */
-const OVERLOAD_MS = 2000
-const OVERLOAD_REQUESTS = 512
 
 /** The memory of a request in flight, and of an unsent response or frame, in addition to its size. */
 const REQUEST_OVERHEAD_BYTES = 1024
@@ -69,16 +62,8 @@ const SEND_BELOW_BYTES = 64 << 10
 /** An idle client is pinged first; its connection is closed if it stays silent for this long. */
 const SILENT_CLIENT_MS = 32_000
 
-/**
- * After handling messages for this long, the port defers the others to the next iterations of the event loop. A crowd
- * would otherwise make one iteration last for seconds, in which no peer is heard and no connection is accepted.
- */
-const INPUT_MS = 10
-
-/** One message of up to this size per connection and iteration is never deferred, so small clients pass the crowd. */
+/** One message of up to this size per read of a socket needs no turn, so that small clients pass a crowd. */
 const SMALL_MESSAGE_BYTES = 512
-
-const ORDERED: Requester = { acceptsLargeReplies: false, stream: 'session' }
 
 const OVER_LIMIT = new EpaxosError(ErrorCode.busy, 'too many requests or unread responses in flight for this client')
 
@@ -122,7 +107,6 @@ class ClientConnection {
   /** Unsubscribes from changes of the connection's user. */
   unsubscribe = () => {}
   inFlightBytes = 0
-  inFlightRequests = 0
   /** The encoded responses of this turn. */
   parts: Uint8Array[] = []
   /** Frames not yet written to the socket. */
@@ -135,29 +119,38 @@ class ClientConnection {
   deferredBytes = 0
   /** The bytes in the socket's own buffer, when they were last counted. */
   bufferedBytes = 0
+  /** Whether a small message has passed since the socket was last read. */
+  hasPassed = false
   /** Lets the replica drop the waiting reads of a client that has gone. */
-  readonly reader = { acceptsLargeReplies: false, signal: { aborted: false } }
-  readonly holder: Holder
+  readonly signal = { aborted: false }
+  readonly account: Account
 
-  constructor(socket: ClientSocket, principal: Principal, budget: MemoryBudget, cutOff: () => void) {
+  constructor(socket: ClientSocket, principal: Principal, budget: MemoryBudget, disconnect: () => void) {
     this.socket = socket
     this.principal = principal
-    this.holder = budget.open(cutOff, socket.isSecure === true ? TLS_BYTES : 0)
+    const pinnedBytes = () => this.#outputBytes + (this.#isPaused ? 0 : this.inputBytes)
+    this.account = budget.open({ extraBytes: socket.isSecure === true ? TLS_BYTES : 0, pinnedBytes, disconnect })
   }
 
-  /** Makes the holder count what is in memory now. It may disconnect any client, including this one. */
+  get #outputBytes(): number {
+    return this.unsentBytes + (this.parts.length + this.unsent.length) * BUFFER_OVERHEAD_BYTES + this.bufferedBytes
+  }
+
+  get #isPaused(): boolean {
+    return this.deferred.length > 0 || this.account.isWaiting
+  }
+
+  /** Makes the account count what is in memory now. It may disconnect any client, including this one. */
   count(): void {
-    const { holder, parts, unsent } = this
-    const outputBytes = this.unsentBytes + (parts.length + unsent.length) * BUFFER_OVERHEAD_BYTES + this.bufferedBytes
-    const inputBytes = this.inputBytes + this.deferredBytes
-    const more = CONNECTION_BYTES + inputBytes + this.inFlightBytes + outputBytes - holder.bytes
-    if (more > 0) holder.take(more)
-    else holder.release(-more)
+    const { account } = this
+    const more = this.inputBytes + this.deferredBytes + this.inFlightBytes + this.#outputBytes - account.bytes
+    if (more > 0) account.take(more)
+    else account.release(-more)
   }
 
   /** Reads from the socket again, unless messages are deferred or a reservation waits. */
   resume(): void {
-    if (this.deferred.length === 0 && !this.holder.isWaiting) this.socket?.resume?.()
+    if (!this.#isPaused) this.socket?.resume?.()
   }
 }
 
@@ -173,15 +166,6 @@ export class ClientWebSockets {
   readonly #runtime: Runtime
   readonly #connections = new Set<ClientConnection>()
   #connectionsToFlush: ClientConnection[] = []
-  /** The connections with deferred messages. They take turns, with one message each. */
-  readonly #deferring = new Set<ClientConnection>()
-  /** The time spent on messages since the port last yielded, in ms. */
-  #inputMs = 0
-  /** The connections whose small message has passed since the port began to yield; null while it does not. */
-  #passed: Set<ClientConnection> | null = null
-  /** The connections that have requests in flight, and until when each gets only its share, in ms. */
-  #activeConnections = 0
-  #overloadedUntilMs = 0
   /** The client URLs last sent to all admitted clients. */
   #sentUrls: readonly string[]
   /** The number of connections dropped for a protocol violation, a failed handshake, or the memory budget. */
@@ -244,29 +228,31 @@ export class ClientWebSockets {
     socket.send(encodeChallenge({ nonce: connection.nonce, needsSecret: !this.#accounts.isOpen }))
     return {
       message: (bytes, binary) => this.#onMessage(connection, bytes, binary),
-      received: (chunkBytes, partialBytes) => this.#onChunk(connection, chunkBytes, partialBytes),
+      received: (partialBytes, declaredBytes) => this.#onChunk(connection, partialBytes, declaredBytes),
       drained: () => this.#writeFrames(connection),
       closed: () => this.#detach(connection),
     }
   }
 
-  /** Lets the socket read on if the budget has room for another chunk. A client that holds little always may. */
-  #onChunk(connection: ClientConnection, chunkBytes: number, partialBytes: number): void {
-    const { holder } = connection
-    const { budget } = this.#replica
-    holder.transferred(chunkBytes)
+  /** Pauses the socket until the replica has room for the rest of a large message, or for more of a heavy client. */
+  #onChunk(connection: ClientConnection, partialBytes: number, declaredBytes: number): void {
+    const { account } = connection
+    const { isSpent, smallBytes } = this.#replica.budget
+    connection.hasPassed = false
     // Releasing part of an incomplete message would cost the client its turn to overdraw the budget.
     connection.inputBytes = partialBytes === 0 ? 0 : Math.max(connection.inputBytes, partialBytes)
     connection.count()
-    if (!budget.isSpent || (partialBytes === 0 && holder.bytes <= SPENT_IN_FLIGHT_BYTES * 2)) return
-    const lackingBytes = partialBytes + CHUNK_BYTES - connection.inputBytes
-    if (lackingBytes <= 0 || holder.isWaiting) return
+    const messageBytes = Math.max(partialBytes, declaredBytes)
+    const isHeavy = isSpent && partialBytes === 0 && account.bytes > 2 * SPENT_IN_FLIGHT_BYTES
+    const isLarge = messageBytes > smallBytes && messageBytes >= connection.inputBytes
+    if (!(isLarge || isHeavy) || account.isWaiting || connection.stage !== 'admitted') return
+    const lackingBytes = messageBytes + CHUNK_BYTES - connection.inputBytes
     const onGranted = () => {
       connection.inputBytes = partialBytes === 0 ? 0 : connection.inputBytes + lackingBytes
       connection.count()
       connection.resume()
     }
-    if (holder.reserve(lackingBytes, onGranted)) return onGranted()
+    if (account.reserve(lackingBytes, onGranted, declaredBytes)) return onGranted()
     connection.socket?.pause?.()
     // A paused socket still reads one chunk.
     connection.inputBytes += CHUNK_BYTES
@@ -277,34 +263,26 @@ export class ClientWebSockets {
     // The requests of the message count instead.
     connection.inputBytes = 0
     if (!binary) return this.#drop(connection, 'invalid WebSocket message: must be binary, got text')
-    const passed = this.#passed
-    if (passed === null) return this.#handle(connection, bytes)
-    if (bytes.length <= SMALL_MESSAGE_BYTES && connection.deferred.length === 0 && !passed.has(connection)) {
-      // The deferred messages may wait for many iterations, and a small client passes once in each.
-      if (passed.size === 0) this.#runtime.soon(() => passed.clear())
-      passed.add(connection)
-      return this.#handle(connection, bytes)
-    }
-    connection.deferred.push(bytes.slice())
+    const { scheduler, smallBytes } = this.#replica.budget
+    if (bytes.length > smallBytes) connection.account.uploaded()
+    const passes = bytes.length <= SMALL_MESSAGE_BYTES && !connection.hasPassed
+    connection.hasPassed = true
+    if (connection.deferred.length === 0 && (passes || scheduler.isOpen)) return this.#handle(connection, bytes)
+    if (connection.deferred.push(bytes.slice()) === 1) scheduler.add(() => this.#handleDeferred(connection))
     connection.deferredBytes += bytes.length + BUFFER_OVERHEAD_BYTES
-    this.#deferring.add(connection)
     connection.socket?.pause?.()
     connection.count()
   }
 
-  readonly #handleDeferred = (): void => {
-    this.#inputMs = 0
-    this.#passed = null
-    for (const connection of this.#deferring) {
-      const bytes = connection.deferred.shift() as Uint8Array
-      connection.deferredBytes -= bytes.length + BUFFER_OVERHEAD_BYTES
-      this.#deferring.delete(connection)
-      if (connection.deferred.length > 0) this.#deferring.add(connection)
-      connection.count()
-      this.#handle(connection, bytes)
-      connection.resume()
-      if (this.#passed !== null) return
-    }
+  /** Handles one message, and lets the next one wait for another turn. */
+  #handleDeferred(connection: ClientConnection): void {
+    const bytes = connection.deferred.shift()
+    if (bytes === undefined) return
+    connection.deferredBytes -= bytes.length + BUFFER_OVERHEAD_BYTES
+    if (connection.deferred.length > 0) this.#replica.budget.scheduler.add(() => this.#handleDeferred(connection))
+    connection.count()
+    this.#handle(connection, bytes)
+    connection.resume()
   }
 
   #handle(connection: ClientConnection, bytes: Uint8Array): void {
@@ -317,10 +295,7 @@ export class ClientWebSockets {
     }
     // Flushes immediate responses: refusals and most stale reads. The others are sent at the end of their turn.
     this.flush()
-    this.#inputMs += this.#runtime.now() - startMs
-    if (this.#inputMs < INPUT_MS || this.#passed !== null) return
-    this.#passed = new Set()
-    this.#runtime.soon(() => this.#replica.budget.spareTime.run(this.#handleDeferred))
+    this.#replica.budget.scheduler.spend(this.#runtime.now() - startMs)
   }
 
   #onClientMessage(connection: ClientConnection, message: FromClient): void {
@@ -419,9 +394,10 @@ export class ClientWebSockets {
     try {
       // Validate the token before executing anything: the response merges it with the replica's token.
       if (min !== '') readToken(min, this.#replica.clusterId ?? '')
-      const maxBytes = this.#replica.budget.isSpent ? SPENT_IN_FLIGHT_BYTES : MAX_IN_FLIGHT_BYTES
+      const { isSpent, smallBytes } = this.#replica.budget
+      const maxBytes = isSpent && group.length <= smallBytes ? SPENT_IN_FLIGHT_BYTES : MAX_IN_FLIGHT_BYTES
       const unread = consistency === 'log' ? 0 : connection.unsentBytes
-      if (connection.inFlightBytes >= maxBytes || unread > maxBytes || this.#exceedsShare(connection)) throw OVER_LIMIT
+      if (connection.inFlightBytes >= maxBytes || unread > maxBytes) throw OVER_LIMIT
     } catch (error) {
       const { code, message } = error as EpaxosError
       return this.#enqueue(connection, encodeNotDone(id, 'refused', code, message))
@@ -429,21 +405,16 @@ export class ClientWebSockets {
     connection.inFlightBytes += cost
     connection.count()
     if (connection.socket === null) return
-    if (connection.inFlightRequests++ === 0) this.#activeConnections++
     const respond = (response: GroupResponse): void => {
-      connection.inFlightBytes -= cost
-      if (--connection.inFlightRequests === 0) this.#activeConnections--
-      if (response.outcome === 'refused' && response.code === ErrorCode.busy)
-        this.#overloadedUntilMs = this.#runtime.now() + OVERLOAD_MS
+      connection.inFlightBytes = less(connection.inFlightBytes, cost, 'bytes of requests')
       this.#respond(connection, request, response)
     }
-    if (consistency === 'log') connection.principal.submit(group, respond, ordered ? ORDERED : undefined)
-    else connection.principal.read(group, consistency, respond, min, connection.reader)
-  }
-
-  #exceedsShare({ inFlightRequests }: ClientConnection): boolean {
-    const isAbove = inFlightRequests * this.#activeConnections >= OVERLOAD_REQUESTS
-    return isAbove && (this.#replica.budget.isSpent || this.#runtime.now() < this.#overloadedUntilMs)
+    const { principal, account, signal } = connection
+    // A write goes on after its client has left, because a retry may join it.
+    if (consistency !== 'log')
+      principal.read(group, consistency, respond, min, { acceptsLargeReplies: false, account, signal })
+    else
+      principal.submit(group, respond, { acceptsLargeReplies: false, account, stream: ordered ? 'session' : undefined })
   }
 
   #respond(connection: ClientConnection, { id, consistency, min, tokens }: Request, response: GroupResponse): void {
@@ -481,14 +452,12 @@ export class ClientWebSockets {
   #writeFrames(connection: ClientConnection): void {
     const { socket, unsent } = connection
     if (socket === null) return
-    const beforeBytes = connection.unsentBytes + connection.bufferedBytes
     while (connection.socket === socket && unsent.length > 0 && socket.bufferedBytes <= SEND_BELOW_BYTES) {
       const frame = unsent.shift() as Uint8Array
       connection.unsentBytes -= frame.length
       socket.send(frame)
     }
     connection.bufferedBytes = socket.bufferedBytes
-    connection.holder.transferred(Math.max(beforeBytes - connection.unsentBytes - connection.bufferedBytes, 0))
     connection.count()
   }
 
@@ -523,12 +492,11 @@ export class ClientWebSockets {
   #detach(connection: ClientConnection): void {
     if (connection.socket === null) return
     connection.socket = null
-    connection.holder.close()
-    connection.reader.signal.aborted = true
+    connection.account.close()
+    connection.signal.aborted = true
     connection.unsubscribe()
     this.#connections.delete(connection)
     if (connection.stage !== 'admitted') this.#endHandshake(connection)
-    this.#deferring.delete(connection)
     connection.deferred = []
     connection.parts = []
     connection.unsent = []

@@ -37,7 +37,11 @@ export class InProcessServer implements InProcessPort<never> {
       close,
     })
     return {
-      message: (frame) => queueMicrotask(() => events.message(frame, true)),
+      message: (frame) =>
+        queueMicrotask(() => {
+          events.message(frame, true)
+          events.received?.(0, 0)
+        }),
       closed: () => queueMicrotask(() => events.closed('')),
     }
   }

@@ -63,8 +63,11 @@ export const PARTS: readonly Part[] = [
   },
   {
     name: 'flood',
-    summary: 'crowds of clients against full replicas in cgroups of 1 GiB',
-    steps: [{ program: 'test/flood/main.ts', args: [] }],
+    summary: 'crowds of clients in virtual time, and against full replicas in cgroups of 1 GiB',
+    steps: [
+      { program: 'test/flood/simulated/main.ts', args: ['--seeds', '200'] },
+      { program: 'test/flood/main.ts', args: [] },
+    ],
   },
   {
     name: 'benchmarks',

@@ -1,23 +1,38 @@
-/** Real memory cgroups for the replicas of a flood. They are children of the cgroup of this process. */
+/** Real cgroups for the replicas of a flood. They are children of the cgroup of this process. */
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
+
+/** The default period of a CPU quota. */
+const PERIOD_US = 100_000
+
+/** Values by file name. Only the first file must exist. */
+type Settings = Readonly<Record<string, number>>
 
 export class Cgroup {
   readonly #folder: string
 
   /** Returns null if this process may not limit the memory of a child cgroup. */
-  static create(name: string, limitBytes: number): Cgroup | null {
+  static withMemory(name: string, limitBytes: number): Cgroup | null {
+    const v1 = { 'memory.limit_in_bytes': limitBytes, 'memory.swappiness': 0 }
+    return Cgroup.#create(name, 'memory', v1, { 'memory.max': limitBytes, 'memory.swap.max': 0 })
+  }
+
+  /** Returns null if this process may not set the CPU quota of a child cgroup. */
+  static withCores(name: string, cores: number): Cgroup | null {
+    return Cgroup.#create(name, 'cpu', { 'cpu.cfs_quota_us': cores * PERIOD_US }, { 'cpu.max': cores * PERIOD_US })
+  }
+
+  static #create(name: string, controller: string, v1Settings: Settings, v2Settings: Settings): Cgroup | null {
     const groups = existsSync('/proc/self/cgroup') ? readFileSync('/proc/self/cgroup', 'utf8') : ''
-    const v1 = /^\d+:memory:(.*)$/m.exec(groups)?.[1]
+    const v1 = new RegExp(`^\\d+:${controller}(?:,\\w+)?:(.*)$`, 'm').exec(groups)?.[1]
     const v2 = /^0::(.*)$/m.exec(groups)?.[1]
     if (v1 === undefined && v2 === undefined) return null
-    const folder = `/sys/fs/cgroup${v1 === undefined ? v2 : `/memory${v1}`}/${name}`
-    // Opening with `r+` never creates a file, so a folder that is not a cgroup fails too.
-    const set = (file: string, value: number) => writeFileSync(`${folder}/${file}`, `${value}`, { flag: 'r+' })
+    const folder = `/sys/fs/cgroup${v1 === undefined ? v2 : `/${controller}${v1}`}/${name}`
     try {
       mkdirSync(folder)
-      set(v1 === undefined ? 'memory.max' : 'memory.limit_in_bytes', limitBytes)
-      const swap = v1 === undefined ? 'memory.swap.max' : 'memory.swappiness'
-      if (existsSync(`${folder}/${swap}`)) set(swap, 0)
+      for (const [at, [file, value]] of Object.entries(v1 === undefined ? v2Settings : v1Settings).entries()) {
+        // Opening with `r+` never creates a file, so a folder that is not a cgroup fails too.
+        if (at === 0 || existsSync(`${folder}/${file}`)) writeFileSync(`${folder}/${file}`, `${value}`, { flag: 'r+' })
+      }
       return new Cgroup(folder)
     } catch {
       if (existsSync(folder)) rmdirSync(folder)
@@ -32,6 +47,10 @@ export class Cgroup {
   /** The words before a command line that run it in this cgroup, as the same process. */
   get prefix(): string[] {
     return ['sh', '-c', 'echo $$ > "$0/cgroup.procs" && exec "$@"', this.#folder]
+  }
+
+  add(pid: number): void {
+    writeFileSync(`${this.#folder}/cgroup.procs`, `${pid}`)
   }
 
   /** Its processes must have ended. */

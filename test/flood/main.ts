@@ -161,7 +161,7 @@ const { values } = parseArgs({
 })
 const [minutes, seed] = [Number(values.minutes), Number(values.seed)]
 if (!(minutes >= 0 && Number.isInteger(seed))) throw new Error('invalid --minutes or --seed: must be numbers')
-const create = (id: number) => Cgroup.create(`epaxos-flood-${process.pid}-${id}`, MEMORY_BYTES) ?? []
+const create = (id: number) => Cgroup.withMemory(`epaxos-flood-${process.pid}-${id}`, MEMORY_BYTES) ?? []
 const cgroups = values['no-cgroups'] ? [] : [0, 1, 2].flatMap(create)
 const hasCgroups = cgroups.length === 3
 console.log(`flood: seed ${seed}, ${hasCgroups ? 'in cgroups' : 'without cgroups'}`)

@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import type { Status } from '../../src/consensus/node/base/requests.ts'
+import { MISCOUNT } from '../../src/consensus/node/flow/miscounts.ts'
 import type { ServerKind } from '../../src/consensus/transport/server.ts'
 import { Cli, PROGRAM } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
@@ -140,6 +141,7 @@ export class LiveCluster {
     // A stopped process does not end before it continues.
     cli.process.kill('SIGCONT')
     await cli.exited()
+    if (cli.stderr.includes(MISCOUNT)) throw new Error(`replica ${id} has miscounted:\n${cli.stderr}`)
   }
 
   status(id: number): Promise<Status> {

@@ -1,6 +1,7 @@
 import { SESSION_TTL_MS } from '../../src/consensus/node/base/requests.ts'
 import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 import type { Keyspace } from '../../src/store/keyspace/keyspace.ts'
+import { openAccounts } from '../support/accounts.ts'
 import type { EngineMaker } from '../support/clusters/engine-makers.ts'
 import { wholeStateHash } from '../support/machines/whole-state-hash.ts'
 import { strayTrees } from '../support/store/stray-trees.ts'
@@ -148,6 +149,17 @@ export class Simulation {
       await this.#untilAtRest()
     }
     if (world.failure === null) this.#checkStates()
+    await this.#checkAccounts()
+  }
+
+  /** Once the clients have left, flow control must have released all that it counted. */
+  async #checkAccounts(): Promise<void> {
+    const world = this.#world
+    const open = () => world.members.flatMap(({ runner }) => (runner === null ? [] : openAccounts(runner)))
+    if (world.failure !== null) return
+    this.#applications?.leave()
+    if (await world.until(() => open().length === 0, SETTLE_MS)) return
+    if (world.failure === null) throw new Violation('Accounts', open().join(', '))
   }
 
   /** Waits until unused sessions have expired, which they must with any membership. */

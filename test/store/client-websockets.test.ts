@@ -4,8 +4,7 @@ import { encodeHello, encodeRequest } from '../../src/consensus/codec/client.ts'
 import { CLIENT_VERSION } from '../../src/consensus/codec/primitives/limits.ts'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { SILENT } from '../../src/consensus/node/base/logger.ts'
-import type { Respond } from '../../src/consensus/node/base/requests.ts'
-import { BUSY } from '../../src/consensus/node/clients/writes/proposer.ts'
+import { Scheduler } from '../../src/consensus/node/flow/scheduler.ts'
 import { type Authenticator, ClientWebSockets } from '../../src/store/client-websockets.ts'
 import { putCommand } from '../../src/store/encoding/commands.ts'
 import { type StoreRequests, storeRequestsOf } from '../../src/store/requests.ts'
@@ -14,22 +13,20 @@ import { suite } from '../support/suite.ts'
 
 const test = suite('fairness between client WebSockets')
 
-/** A port on a virtual clock, whose requests get a response only from the test. */
+/** A port on a virtual clock, whose requests get no response. */
 class Port {
   nowMs = 0
   /** The time that each request takes to submit. */
   requestMs = 0
-  /** The keys of the submitted requests, and their callbacks. */
+  /** The keys of the submitted requests. */
   readonly submitted: string[] = []
-  readonly responders: Respond[] = []
   readonly paused = new Set<string>()
   readonly due: (() => void)[] = []
   readonly webSockets: ClientWebSockets
 
   constructor(replica: StoreRequests) {
-    const submit = (group: Uint8Array, respond: Respond) => {
+    const submit = (group: Uint8Array) => {
       this.submitted.push(/[a-z]\d+(?=-)/.exec(Buffer.from(group).toString('latin1'))?.[0] as string)
-      this.responders.push(respond)
       this.nowMs += this.requestMs
     }
     const accounts = { isOpen: true, anonymous: { submit }, onInvalidated: () => () => {} } as unknown as Authenticator
@@ -38,6 +35,7 @@ class Port {
       now: () => this.nowMs,
       soon: (action: () => void) => void this.due.push(action),
     }
+    Object.assign(replica.budget, { scheduler: new Scheduler(runtime) })
     this.webSockets = new ClientWebSockets(replica, accounts, null, SILENT, runtime)
   }
 
@@ -48,6 +46,7 @@ class Port {
     const events = this.webSockets.opened({ remoteAddress: '', bufferedBytes: 0, ...ignored, ...flow })
     events.message(encodeHello({ version: CLIENT_VERSION, proof: new Uint8Array(0) }), true)
     return (count, bytes) => {
+      events.received?.(0, 0)
       for (let id = 1; id <= count; id++)
         events.message(encodeRequest(id, encodeGroup([putCommand(`${name}${id}`, '-'.repeat(bytes))])), true)
     }
@@ -85,42 +84,18 @@ test('a crowd gets 10 ms of each iteration, in turns and in order, and a small c
     assert.equal([port.due.length, port.paused.size], [0, 0])
   }))
 
-test('while a crowd waits for spare time, a small client passes in each iteration', () =>
+test('while a crowd waits for its turn, a small client passes in each iteration', () =>
   withPort((port, { budget }) => {
-    const waiting: (() => void)[] = []
-    budget.spareTime.run = (action) => void waiting.push(action)
+    budget.scheduler.add = () => {}
     port.requestMs = 5
     const [crowd, small] = [port.connect('a'), port.connect('s')]
     crowd(4, 1000)
     const iterations = Array.from({ length: 3 }, () => {
+      budget.scheduler.isOpen = false
       small(1, 1)
       return port.iteration()
     })
-    for (const action of waiting.splice(0)) action()
-    assert.equal([...iterations, port.iteration()], ['a1 a2 s1', 's1', 's1', 'a3 a4'])
-  }))
-
-test('for two seconds after a refusal as busy, no client has more than its share of the requests in flight', () =>
-  withPort((port) => {
-    const [a, b] = [port.connect('a'), port.connect('b')]
-    const admitted = (send: typeof a) => {
-      send(600, 1)
-      return port.submitted.splice(0).length
-    }
-    assert.is(admitted(a), 600)
-    port.responders[0]?.(BUSY)
-    assert.equal([admitted(a), admitted(b)], [0, 256])
-    port.nowMs += 2000
-    assert.is(admitted(a), 600)
-  }))
-
-test('while the memory budget is spent, no client has more than its share either', () =>
-  withPort((port, { budget }) => {
-    for (let i = 0; i < 63; i++) port.connect('a')(1, 1)
-    port.submitted.length = 0
-    budget.open().take(budget.limitBytes / 2)
-    port.connect('b')(100, 1)
-    assert.is(port.submitted.length, 8)
+    assert.equal(iterations, ['a1 a2 s1', 's1', 's1'])
   }))
 
 test.run()

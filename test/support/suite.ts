@@ -1,6 +1,7 @@
 import { createRequire } from 'node:module'
 import { inspect } from 'node:util'
 import type { Callback, Test } from 'uvu'
+import './accounts.ts'
 import { report } from './events.ts'
 
 const uvu: typeof import('uvu') = createRequire(import.meta.url)('uvu')

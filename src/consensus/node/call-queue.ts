@@ -3,7 +3,6 @@ import { CommandError, ErrorCode } from '../base/errors.ts'
 import { onlyResult, onlyStatus, Status } from '../execution/results.ts'
 import { isInUserCode } from '../execution/user-code.ts'
 import type { Clock } from './base/clock.ts'
-import { type Holder, SMALL_HOLDER_BYTES } from './flow/memory-budget.ts'
 import {
   type Consistency,
   type GroupResponse,
@@ -13,6 +12,7 @@ import {
   type Stream,
   whenSettled,
 } from './base/requests.ts'
+import { type Account, SMALL_ACCOUNT_BYTES } from './flow/memory-budget.ts'
 
 /** The interval at which waiting calls are retried. */
 const RETRY_MS = 10
@@ -65,7 +65,7 @@ interface Call extends Pick<CallOptions, 'read'> {
 export class CallQueue {
   readonly #options: CallQueueOptions
   /** Counts the replica's copies of the submitted calls. The waiting ones are the application's own memory. */
-  readonly #holder: Holder
+  readonly #account: Account
   #calls = 0
   #waiting: Call[] = []
   #stream: Stream | null = null
@@ -76,7 +76,7 @@ export class CallQueue {
 
   constructor(options: CallQueueOptions) {
     this.#options = options
-    this.#holder = options.replica.budget.open()
+    this.#account = options.replica.budget.open()
   }
 
   /** Resolves with the result of the only command of the group. Rejects with a `CommandError`. */
@@ -96,7 +96,7 @@ export class CallQueue {
   #submit(call: Call): void {
     if (this.#burstMs >= BURST_MS || isInUserCode()) return this.#wait(call)
     const { clock, replica } = this.#options
-    if (this.#holder.bytes > SMALL_HOLDER_BYTES && replica.budget.isSpent) return this.#wait(call)
+    if (this.#account.bytes > SMALL_ACCOUNT_BYTES && replica.budget.isSpent) return this.#wait(call)
     const startMs = clock.now()
     this.#send(call)
     const beforeMs = this.#burstMs
@@ -132,9 +132,9 @@ export class CallQueue {
 
   /** Counts the group against the memory budget until it has its response. */
   #counted({ length }: Uint8Array, respond: Respond): Respond {
-    this.#holder.take(length)
+    this.#account.take(length)
     return (response) => {
-      this.#holder.release(length)
+      this.#account.release(length)
       respond(response)
     }
   }

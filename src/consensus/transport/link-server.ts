@@ -31,8 +31,11 @@ export interface AcceptedSocket {
 export interface SocketEvents {
   /** `bytes` are valid only until this returns, and begin at any offset of their buffer. */
   message(bytes: Uint8Array, binary: boolean): void
-  /** A chunk was read, and its complete messages were delivered. The incomplete one takes `partialBytes` of memory. */
-  received?(chunkBytes: number, partialBytes: number): void
+  /**
+   * A chunk was read, and its complete messages were delivered. The incomplete one takes `partialBytes` of memory, and
+   * its frames so far have declared `declaredBytes`.
+   */
+  received?(partialBytes: number, declaredBytes: number): void
   /** The kernel has accepted everything that was buffered. */
   drained?(): void
   /** @param reason what was wrong, or the reason of the other side; often empty */

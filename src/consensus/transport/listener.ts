@@ -159,7 +159,7 @@ export class Listener {
     socket.send(challengeText(link.challenge))
     return {
       message: (bytes, binary) => this.#onMessage(link, bytes, binary),
-      received: (_, partialBytes) => {
+      received: (partialBytes) => {
         if (partialBytes > 0 && link.stage === 'admitted' && link.socket !== null) this.#handlers.receiving(link.peer)
       },
       closed: (reason) => this.#onClose(link, reason),

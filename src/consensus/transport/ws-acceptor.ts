@@ -128,7 +128,7 @@ class WsSocket implements AcceptedSocket {
     const { bytesRead } = this.#connection
     this.#silentChecks = bytesRead === this.#bytesRead ? this.#silentChecks + 1 : 0
     this.#bytesRead = bytesRead
-    if (this.#silentChecks > CHECKS_PER_TIMEOUT) this.#cutOff()
+    if (this.#silentChecks > CHECKS_PER_TIMEOUT && this.#socket?.isPaused !== true) this.#cutOff()
     else if (this.#acceptor.options.pings && this.#silentChecks >= CHECKS_PER_TIMEOUT / 2) this.ping()
   }
 
@@ -146,7 +146,8 @@ class WsSocket implements AcceptedSocket {
     if (!isConsumed) this.#partialBytes += bytes + CHUNK_OVERHEAD_BYTES
     this.#endedBytes = 0
     this.#hasMessageEnded = false
-    this.events?.received?.(bytes, this.#partialBytes + fragmentsOf(this.#socket) * CHUNK_OVERHEAD_BYTES)
+    const { _fragments = [], _totalPayloadLength = 0 } = (this.#socket as WithReceiver | null)?._receiver ?? {}
+    this.events?.received?.(this.#partialBytes + _fragments.length * CHUNK_OVERHEAD_BYTES, _totalPayloadLength)
   }
 
   readonly #onUnauthenticatedData = () => {
@@ -190,9 +191,9 @@ class WsSocket implements AcceptedSocket {
   }
 }
 
-/** The fragments of the incomplete message, each of which is an object. `ws` has no public count of them. */
-function fragmentsOf(socket: WebSocket | null): number {
-  return (socket as { _receiver?: { _fragments?: unknown[] } } | null)?._receiver?._fragments?.length ?? 0
+/** `ws` has no public access to the fragments of the incomplete message, each of which is an object, or to its size. */
+interface WithReceiver {
+  readonly _receiver?: { readonly _fragments?: readonly unknown[]; readonly _totalPayloadLength?: number }
 }
 
 /** Not a Buffer: the `slice` of a Buffer does not copy. */

@@ -3,9 +3,8 @@ import type { Socket } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
 import { TLSSocket } from 'node:tls'
 import { type CallError, EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
-import { type Holder, type MemoryBudget, TLS_BYTES } from '../../consensus/node/flow/memory-budget.ts'
+import { type Account, type MemoryBudget, TLS_BYTES } from '../../consensus/node/flow/memory-budget.ts'
 import { ERROR_MAPPINGS, UNKNOWN_STATUS } from '../outcomes.ts'
-import type { PipelineTurns } from '../pipeline-turns.ts'
 import { BadRequest, MAX_HEADER_BYTES } from './request.ts'
 
 export const ContentType = {
@@ -62,11 +61,10 @@ export class CountedRequest extends IncomingMessage {
 export class HttpConnection {
   readonly budget: MemoryBudget
   /** The connection's part of the memory budget. Each request adds to it until its response has been sent. */
-  readonly holder: Holder
+  readonly account: Account
   /** Whether the memory budget had no room for the connection, which may then only make a health check. */
   readonly isSurplus: boolean
   readonly #socket: Socket
-  readonly #turns: PipelineTurns
   readonly #serve: (reply: HttpReply) => void
   readonly #waiting: HttpReply[] = []
   #running: HttpReply | null = null
@@ -75,17 +73,20 @@ export class HttpConnection {
   /** True until the client has sent an authorized request. */
   isUnauthenticated = true
 
-  constructor(socket: Socket, budget: MemoryBudget, turns: PipelineTurns, serve: (reply: HttpReply) => void) {
+  constructor(socket: Socket, budget: MemoryBudget, serve: (reply: HttpReply) => void) {
     this.#socket = socket
-    this.#turns = turns
     this.#serve = serve
     this.budget = budget
     this.isSurplus = !budget.hasConnectionRoom
-    // The parser collects headers without telling anyone, so their room is always reserved.
-    this.holder = budget.open(() => this.#cutOff(), MAX_HEADER_BYTES + (socket instanceof TLSSocket ? TLS_BYTES : 0))
+    this.account = budget.open({
+      // The parser collects headers without telling anyone, so their room is always reserved.
+      extraBytes: MAX_HEADER_BYTES + (socket instanceof TLSSocket ? TLS_BYTES : 0),
+      pinnedBytes: () => (this.#awaitsClient ? this.account.bytes : 0),
+      disconnect: () => this.#cutOff(),
+    })
     socket.once('close', () => {
       this.closeAfterResponse()
-      this.holder.close()
+      this.account.close()
     })
     // Node resumes the socket after each request that it has parsed.
     socket.on('resume', () => this.#waiting.length >= MAX_WAITING && socket.pause())
@@ -102,7 +103,14 @@ export class HttpConnection {
 
   /** Whether the socket is paused, or was a moment ago, so that a request may be late without its client's fault. */
   get isBehind(): boolean {
-    return this.#waiting.length >= MAX_WAITING / 2
+    return this.#waiting.length >= MAX_WAITING / 2 || this.#running?.hasWaited === true
+  }
+
+  /** Whether the running request waits for its body or for its response to be read, or is an endless stream. */
+  get #awaitsClient(): boolean {
+    const running = this.#running
+    if (running === null || running.response.closed) return this.#waiting.length === 0
+    return !running.open || !(running.request.complete || this.account.isWaiting)
   }
 
   take(reply: HttpReply): void {
@@ -172,7 +180,7 @@ export class HttpConnection {
       reply.end()
       reply.holdOnly(0)
       if (this.#waiting.length === 0) this.#next()
-      else this.#turns.add(() => this.#next())
+      else this.budget.scheduler.add(() => this.#next())
     })
     this.#serve(reply)
   }
@@ -226,7 +234,7 @@ function errorBody(code: ErrorCode, message: string): string {
   return JSON.stringify({ error: { code, message } })
 }
 
-/** A client that reads none of its response for this long is disconnected. */
+/** A client is disconnected if for this long it reads no response, or sends nothing of a body that had to wait. */
 const STALLED_MS = 30_000
 
 /** The pause between two chunks of a long body, each up to 128 KiB. About 50 MiB/s leaves the replica time to work. */
@@ -254,7 +262,8 @@ export class HttpReply {
   readonly #expected: boolean
   /** What this request holds of the memory budget. */
   #heldBytes = 0
-  #waitTimer: NodeJS.Timeout | null = null
+  /** Whether the body has had to wait for its admission or its memory. */
+  hasWaited = false
   readonly #headers: Record<string, string> = {}
   #ended: () => void = () => {}
 
@@ -281,13 +290,13 @@ export class HttpReply {
   holdOnly(bytes: number): void {
     const more = bytes - this.#heldBytes
     this.#heldBytes = bytes
-    if (more > 0) this.connection.holder.take(more)
-    else this.connection.holder.release(-more)
+    if (more > 0) this.connection.account.take(more)
+    else this.connection.account.release(-more)
   }
 
   /**
    * Calls `done` with the complete body, unless the request is refused or the client disconnects. An `EpaxosError`
-   * thrown by `done` becomes the response. The body is read only when the memory budget has room for it.
+   * thrown by `done` becomes the response. The body is read only when the replica has room for it.
    */
   read(limit: number, done: (body: Uint8Array) => void): void {
     if (!this.open) return
@@ -297,13 +306,17 @@ export class HttpReply {
     const announced = Number(request.headers['content-length'] ?? Math.min(limit, SHORT_BODY_BYTES))
     if (announced > limit) return tooLarge()
     let [body, size] = [NO_BYTES, 0]
-    const grow = (bytes: number, then: () => void) =>
-      this.#reserve(bytes - body.length, () => {
+    const grow = (bytes: number, then: () => void) => {
+      const onGranted = () => {
         const grown = Buffer.allocUnsafe(bytes)
-        body.copy(grown)
+        this.#heldBytes += bytes - body.copy(grown)
         body = grown
+        if (this.hasWaited) request.socket.setTimeout(STALLED_MS)
         then()
-      })
+      }
+      if (this.connection.account.reserve(bytes - body.length, onGranted, bytes)) onGranted()
+      else this.hasWaited = true
+    }
     const onData = (chunk: Buffer) => {
       if (!this.open) return
       if (size + chunk.length > limit) return tooLarge()
@@ -311,13 +324,14 @@ export class HttpReply {
         request.pause().unshift(chunk)
         return grow(limit, () => request.resume())
       }
-      this.connection.holder.transferred(chunk.length)
       size += chunk.copy(body, size)
     }
     const onEnd = () => {
       const whole = body.subarray(0, size)
       // The reservation now stands for the replica's copy.
       body = NO_BYTES
+      this.connection.account.uploaded()
+      if (this.hasWaited) request.socket.setTimeout(0)
       try {
         if (this.open) done(whole)
       } catch (error) {
@@ -328,26 +342,6 @@ export class HttpReply {
       request.on('data', onData).on('end', onEnd)
       if (this.#expected) this.response.writeContinue()
     })
-  }
-
-  /** Calls `granted` when the request holds that many more bytes, unless it has ended by then. */
-  #reserve(bytes: number, granted: () => void): void {
-    const onGranted = () => {
-      this.#stopWaiting()
-      this.#heldBytes += bytes
-      granted()
-    }
-    if (!this.open) return
-    if (this.connection.holder.reserve(bytes, onGranted)) return onGranted()
-    const refuse = () => this.hangUp(ErrorCode.busy, 'timed out waiting for memory for the request body')
-    this.#waitTimer = setTimeout(refuse, this.connection.budget.maxWaitMs)
-  }
-
-  #stopWaiting(): void {
-    if (this.#waitTimer === null) return
-    clearTimeout(this.#waitTimer)
-    this.#waitTimer = null
-    this.connection.holder.cancel()
   }
 
   /** Sets a header that is sent with any response, including an error. */
@@ -451,12 +445,10 @@ export class HttpReply {
 
   /** Writes a part of the body, which counts against the memory budget until the socket has taken it. */
   async #writeHeld(bytes: Uint8Array): Promise<void> {
-    const { response, connection } = this
+    const { response } = this
     this.holdOnly(REQUEST_BYTES + bytes.length)
     for (let at = 0; at < bytes.length && !response.destroyed; at += SLICE_BYTES) {
-      const slice = bytes.subarray(at, at + SLICE_BYTES)
-      if (!response.write(slice)) await drained(response)
-      connection.holder.transferred(slice.length)
+      if (!response.write(bytes.subarray(at, at + SLICE_BYTES))) await drained(response)
     }
     this.holdOnly(REQUEST_BYTES)
   }
@@ -500,7 +492,8 @@ export class HttpReply {
   end(): void {
     if (!this.open) return
     this.open = false
-    this.#stopWaiting()
+    this.connection.account.cancel()
+    this.connection.account.uploaded()
     this.#ended()
   }
 }

@@ -73,7 +73,8 @@ export interface HttpCall {
 
 /** Submits one command that may write. */
 export function submit(command: Uint8Array, call: HttpCall, onResult: (result: Uint8Array) => void): void {
-  call.principal.submit(encodeGroup([command], call.session), responding(call, false, onResult))
+  const requester = { acceptsLargeReplies: false, account: call.reply.connection.account }
+  call.principal.submit(encodeGroup([command], call.session), responding(call, false, onResult), requester)
 }
 
 /**
@@ -157,7 +158,7 @@ export function read(
     if (consistency === 'stale') reply.setHeader('Epaxos-Age-Ms', ageMs === null ? 'unknown' : String(Math.ceil(ageMs)))
     onResult(result)
   }
-  const requester = { acceptsLargeReplies: false, signal: reply }
+  const requester = { acceptsLargeReplies: false, signal: reply, account: reply.connection.account }
   principal.read(encodeGroup([command]), consistency, responding(call, true, onRead, onTooLarge), token, requester)
 }
 

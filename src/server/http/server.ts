@@ -18,7 +18,6 @@ import { type StoreRequests, storeRequestsOf } from '../../store/requests.ts'
 import { Accounts } from '../auth/accounts.ts'
 import { hangUpOnOutage } from '../outages.ts'
 import { ERROR_MAPPINGS } from '../outcomes.ts'
-import { PipelineTurns } from '../pipeline-turns.ts'
 import { Access } from './access.ts'
 import { Diagnostics } from './diagnostics.ts'
 import { CountedRequest, HttpConnection, HttpReply } from './exchange.ts'
@@ -150,7 +149,6 @@ class ClientPort {
   readonly #webSockets: ClientWebSockets
   readonly #acceptor = new WsAcceptor(CLIENT_SOCKET_OPTIONS, (connection) => this.#unauthenticated.delete(connection))
   readonly #routes: Routes
-  readonly #turns: PipelineTurns
   readonly #server: Server | TlsServer
   #endHandshakes = () => {}
   readonly #connections = new Map<Socket, HttpConnection>()
@@ -170,7 +168,6 @@ class ClientPort {
     const logger = guardedLogger(options.logger)
     this.#options = options
     this.replica = replica
-    this.#turns = new PipelineTurns(systemRuntime, replica.budget.spareTime)
     this.logger = logger
     this.isPrepared = isPrepared
     this.accounts = new Accounts(replica, secret, logger)
@@ -294,9 +291,7 @@ class ClientPort {
 
   #onConnection(socket: Socket): void {
     if (this.#connections.has(socket)) return
-    const connection = new HttpConnection(socket, this.replica.budget, this.#turns, (reply) =>
-      this.#routes.handle(reply),
-    )
+    const connection = new HttpConnection(socket, this.replica.budget, (reply) => this.#routes.handle(reply))
     this.#connections.set(socket, connection)
     socket.on('error', () => {})
     socket.once('close', () => {
@@ -350,8 +345,8 @@ class ClientPort {
       this.access.checkOrigin(origin, host)
       const problem = this.#acceptor.accept(request, socket, head, (accepted) => this.#webSockets.opened(accepted))
       if (problem !== null) throw bad(problem)
-      // The WebSocket has a holder of its own.
-      connection.holder.close()
+      // The WebSocket has an account of its own.
+      connection.account.close()
     } catch (error) {
       if (!(error instanceof EpaxosError)) throw error
       const { code, message } = error

@@ -15,7 +15,6 @@ import { assertKeyValueStore, type StoreRequests, storeRequestsOf } from '../../
 import type { Principal } from '../auth/accounts.ts'
 import { Accounts } from '../auth/accounts.ts'
 import { hangUpOnOutage } from '../outages.ts'
-import { PipelineTurns } from '../pipeline-turns.ts'
 import { applyToClients } from './admin/clients.ts'
 import { PutBacks } from './blocking/put-backs.ts'
 import { BlockedClients } from './blocking/waiting.ts'
@@ -133,7 +132,6 @@ export class RedisPort implements Port, RedisServer {
   readonly #connections = new Map<RedisSession, RedisConnection>()
   readonly #logger: Logger
   readonly #requesters = new Requesters()
-  readonly #turns: PipelineTurns
   readonly #out = new RespWriter()
   readonly #server: Server
   #endHandshakes = () => {}
@@ -162,7 +160,6 @@ export class RedisPort implements Port, RedisServer {
     const logger = guardedLogger(options.logger)
     this.replica = replica
     this.runtime = runtime
-    this.#turns = new PipelineTurns(runtime, replica.budget.spareTime)
     this.sinceMs = runtime.now()
     this.channels = new Channels(runtime, replica.budget, () => this.#flush())
     this.listeners = new Subscribers(replica, runtime)
@@ -325,7 +322,6 @@ export class RedisPort implements Port, RedisServer {
     const connection = new RedisConnection(socket, {
       port: this,
       requesters: this.#requesters,
-      turns: this.#turns,
       out: this.#out,
       number: ++this.#accepted,
       address: formatAddress({ host, port }),

@@ -3,6 +3,7 @@ import { COMMAND_LIMITS } from '../../../src/consensus/execution/allowance.ts'
 import { GroupReader } from '../../../src/consensus/execution/group-reader.ts'
 import { isWatch } from '../../../src/consensus/execution/watch.ts'
 import type { Respond } from '../../../src/consensus/node/base/requests.ts'
+import { openAccounts } from '../../support/accounts.ts'
 import { Random } from '../../support/random.ts'
 import { type Site, type Sites, type SitesOptions, withSites } from '../../support/sites/sites.ts'
 import { type CrowdPlan, describe, drawPlan } from '../crowd.ts'
@@ -101,7 +102,12 @@ async function fill(site: Site): Promise<void> {
 }
 
 /** Charges parsing, execution and replies to the process of a site. Its sockets charge their system calls. */
-function charge({ runner: { requests }, machine, process }: Site): void {
+function charge({ runner, machine, process }: Site): void {
+  const [{ requests }, broadcast] = [runner, runner.broadcast.bind(runner)]
+  runner.broadcast = (notice) => {
+    process.works(3 * (COMMAND_MS + BYTE_MS * notice.length))
+    return broadcast(notice)
+  }
   const [read, reader] = [requests.read.bind(requests), new GroupReader()]
   requests.read = (group, mode, respond, ...rest) => {
     if (!isWatch(group)) reader.reopen(group, 0)
@@ -149,7 +155,8 @@ export async function runWave({ sites, sleep }: Sites, plans: readonly CrowdPlan
   const start = (plan: CrowdPlan, thinkMs = 0) => {
     const crowd = new SimulatedCrowd(sites[plan.replica] as Site, plan, thinkMs)
     crowd.onDropped = () => {
-      if (crowd.isPrompt && !areAbove[plan.replica]?.()) problems.add(`disconnected within the budget: ${describe(plan)}`)
+      if (crowd.isPrompt && !areAbove[plan.replica]?.())
+        problems.add(`disconnected within the budget: ${describe(plan)}`)
     }
     return crowd
   }
@@ -163,11 +170,11 @@ export async function runWave({ sites, sleep }: Sites, plans: readonly CrowdPlan
   const smallGapMs = Math.round(Math.max(...small.map(({ maxGapMs }) => maxGapMs)))
   const goodput = crowds.filter(({ isPrompt }) => isPrompt).map(({ successes }) => successes)
   for (const crowd of [...crowds, ...small]) crowd.close()
-  const open = () => sites.filter(({ runner }) => runner.budget.metrics.budgetUsedBytes > 0 || runner.notReady !== null)
+  const open = () => sites.flatMap(({ runner }) => runner.notReady ?? openAccounts(runner))
   const hasConverged = () => new Set(sites.map(({ runner }) => `${runner.member.core.executed.vector}`)).size === 1
   let recoveryMs = 0
   for (; recoveryMs < RECOVERY_MS && (open().length > 0 || !hasConverged()); recoveryMs += 100) await sleep(100)
-  if (recoveryMs >= RECOVERY_MS) problems.add(`no recovery: ${open().length}`)
+  if (recoveryMs >= RECOVERY_MS) problems.add(`no recovery: ${open().join(', ') || 'the replicas do not converge'}`)
   const connectMs = Math.round(Math.max(...(await connecting)))
   return { goodput, smallGapMs, connectMs, recoveryMs, problems: [...problems] }
 }

@@ -1,5 +1,10 @@
 /** Connects simulated sockets to the ports of a site, and tells the successes among their replies from the errors. */
-import { ClientMessageType, decodeFromServer, encodeHello, ResponseOutcome } from '../../../src/consensus/codec/client.ts'
+import {
+  ClientMessageType,
+  decodeFromServer,
+  encodeHello,
+  ResponseOutcome,
+} from '../../../src/consensus/codec/client.ts'
 import { CLIENT_VERSION } from '../../../src/consensus/codec/primitives/limits.ts'
 import type { ClientSocket } from '../../../src/server/redis/connection/connection.ts'
 import type { Site } from '../../support/sites/sites.ts'
@@ -47,7 +52,7 @@ function acceptWebSocket(site: Site, socket: Socket): void {
       events.message(new Uint8Array(buffer, byteOffset + HEADER_BYTES, declaredBytes), true)
       partialBytes = declaredBytes = 0
     }
-    if (!socket.destroyed) events.received?.(chunk.length, partialBytes)
+    if (!socket.destroyed) events.received?.(partialBytes, declaredBytes)
   })
   socket.on('drain', () => events.drained?.()).on('close', () => events.closed(''))
   events.message(encodeHello({ version: CLIENT_VERSION, proof: new Uint8Array(0) }), true)

@@ -110,22 +110,19 @@ test('a request without a quorum gets 504, then all requests are refused with 50
     assert.match(read.body, /^(before|maybe)$/)
   }))
 
-test('a body for which the memory budget has no room in time gets 429', () =>
+test('bodies that never arrive do not keep a large write out', () =>
   LiveCluster.use({ replicas: 1, flags: ['--available-memory-bytes', `${512 << 20}`] }, async (cluster) => {
     const { port, hostname } = new URL(cluster.url(0))
-    let refused = 0
-    const sockets = Array.from({ length: 200 }, () => {
+    const sockets = Array.from({ length: 50 }, () => {
       const socket = connect(Number(port), hostname)
       socket.on('error', () => {})
-      socket.on('data', (bytes) => {
-        if (bytes.toString().startsWith('HTTP/1.1 429')) refused++
-      })
       socket.write('PUT /kv/left HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1048576\r\n\r\n')
       return socket
     })
-    await until('a refusal', async () => refused > 0)
+    const metrics = async () => (await ask(`${cluster.url(0)}/metrics`, 'GET')).body
+    await until('bodies wait', async () => /^epaxos_budget_waiting [1-9]/m.test(await metrics()))
+    assert.is((await ask(`${cluster.url(0)}/kv/a`, 'PUT', 'x'.repeat(100_000))).status, 204)
     for (const socket of sockets) socket.destroy()
-    await until('it accepts the retry', async () => (await ask(`${cluster.url(0)}/kv/a`, 'PUT', 'x')).status === 204)
   }))
 
 test.run()

@@ -9,9 +9,10 @@ import * as assert from 'uvu/assert'
 import { encodeRequest } from '../../../src/consensus/codec/client.ts'
 import { frame } from '../../../src/consensus/codec/frame.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
-import type { Holder } from '../../../src/consensus/node/flow/memory-budget.ts'
+import type { Account } from '../../../src/consensus/node/flow/memory-budget.ts'
 import { getCommand } from '../../../src/store/encoding/commands.ts'
 import { storeRequestsOf } from '../../../src/store/requests.ts'
+import { webSocketMessage } from '../../flood/requests.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { until, untilDone } from '../../support/until.ts'
 import { ask, codeOf, statusOf } from './ask.ts'
@@ -24,6 +25,8 @@ const VALUE = Buffer.alloc(MIB, 'x')
 
 /** The budget for clients of a replica with 512 MiB. */
 const LIMIT_BYTES = 96 * MIB
+
+const IDLE = { extraBytes: 0, pinnedBytes: () => 0, disconnect: () => {} }
 
 setFlagsFromString('--expose-gc')
 const collect = runInNewContext('gc') as () => void
@@ -118,6 +121,31 @@ for (const [kind, start, end] of [
   })
 }
 
+test('more bodies than the queue of writes takes wait unread, and none is refused', async () => {
+  const roomy = await Replicas.open({ count: 1, availableMemoryBytes: 4096 * MIB, requestTimeoutMs: 20_000 })
+  try {
+    const writers = Array.from({ length: 100 }, () => connect(roomy.port(0), '127.0.0.1'))
+    const statuses: number[] = []
+    sockets.push(...writers)
+    await ask(roomy.url(0), 'GET', '/livez')
+    for (const socket of writers) {
+      socket.once('data', (response) => statuses.push(statusOf(`${response}`)))
+      socket.write(head('PUT /kv/large', `Content-Length: ${MIB}\r\n`))
+      socket.write(VALUE)
+    }
+    await until(() => statuses.length === writers.length, 'all responses')
+    assert.is([...new Set(statuses)].join(), '204')
+  } finally {
+    await roomy.close()
+  }
+})
+
+test('the declared size of a WebSocket message is reserved before it is read', async () => {
+  const { socket } = await admitted()
+  ;(socket as unknown as { _socket: Socket })._socket.write(webSocketMessage(VALUE).subarray(0, 100))
+  await until(() => budget().metrics.budgetUsedBytes > MIB, 'the reservation')
+})
+
 test('responses that are not read are bounded together', async () => {
   const body = JSON.stringify({ then: Array(7).fill({ get: 'large' }) })
   const readers = crowd(20, head('POST /transaction', `Content-Length: ${body.length}\r\n`), body)
@@ -129,7 +157,7 @@ test('responses that are not read are bounded together', async () => {
 test('pipelined requests are bounded together, even within one turn', async () => {
   const waiters = crowd(4, head('GET /watch'))
   await until(() => waiters.every(({ bytesRead }) => bytesRead > 0), 'the start of the watches')
-  const others = budget().open(() => {}, LIMIT_BYTES - 2 * MIB)
+  const others = budget().open({ ...IDLE, extraBytes: LIMIT_BYTES - 2 * MIB })
   let parsed = 0
   const count = () => parsed++
   subscribe('http.server.request.start', count)
@@ -180,11 +208,11 @@ test('many watches all get a large value, and retain nothing of it', async () =>
 })
 
 test('without room for another connection, only health checks are served', async () => {
-  const holders: Holder[] = []
-  while (budget().hasConnectionRoom) holders.push(budget().open(() => {}))
+  const accounts: Account[] = []
+  while (budget().hasConnectionRoom) accounts.push(budget().open(IDLE))
   const paths = ['/livez', '/readyz', '/kv/small']
   const responses = await Promise.all(paths.map((path) => ask(replicas.url(0), 'GET', path)))
-  for (const holder of holders) holder.close()
+  for (const account of accounts) account.close()
   assert.equal(
     responses.map((response) => (response.status === 200 ? 'ok' : codeOf(response))),
     ['ok', 'ok', 'busy'],

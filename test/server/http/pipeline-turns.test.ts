@@ -3,9 +3,7 @@ import { createServer } from 'node:http'
 import { type AddressInfo, connect } from 'node:net'
 import * as assert from 'uvu/assert'
 import { ErrorCode } from '../../../src/consensus/base/errors.ts'
-import { systemRuntime } from '../../../src/consensus/base/runtime.ts'
 import { HttpConnection, HttpReply } from '../../../src/server/http/exchange.ts'
-import { PipelineTurns } from '../../../src/server/pipeline-turns.ts'
 import { FakeRequests } from '../../support/clusters/fake-requests.ts'
 import { suite } from '../../support/suite.ts'
 import { until } from '../../support/until.ts'
@@ -23,12 +21,7 @@ test('a pipeline that is refused at once does not run in one iteration of the ev
   const { budget } = new FakeRequests(0)
   let connection: HttpConnection | undefined
   const server = createServer((request, response) => {
-    connection ??= new HttpConnection(
-      request.socket,
-      budget,
-      new PipelineTurns(systemRuntime, budget.spareTime),
-      refuse,
-    )
+    connection ??= new HttpConnection(request.socket, budget, refuse)
     connection.take(new HttpReply(request, response, connection, false))
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')

@@ -106,6 +106,16 @@ export class Applications {
     for (const { process } of this.#hosts) process.end()
   }
 
+  /** Closes the connections that the applications have left open. */
+  leave(): void {
+    for (const [{ process }, { redis, webSockets }] of this.#servers) {
+      process.run(() => {
+        for (const { wire } of redis?.sessions ?? []) wire.close()
+        webSockets.close()
+      })
+    }
+  }
+
   get #isJson(): boolean {
     return this.#world.options.machine === 'json'
   }

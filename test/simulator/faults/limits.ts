@@ -1,7 +1,7 @@
 import type { CommandLimits } from '../../../src/consensus/execution/allowance.ts'
 import { MaxAllowances } from '../../../src/consensus/node/base/max-allowances.ts'
-import type { MemoryBudget } from '../../../src/consensus/node/flow/memory-budget.ts'
 import type { EpochRunnerOptions } from '../../../src/consensus/node/epochs/epoch-runner-options.ts'
+import type { MemoryBudget } from '../../../src/consensus/node/flow/memory-budget.ts'
 import type { Member } from '../../../src/consensus/node/member/member.ts'
 import type { Shares } from '../../../src/consensus/protocol/messages.ts'
 import type { Random } from '../../support/random.ts'

@@ -6,7 +6,6 @@ import { type Metrics, statusOf } from '../../../src/consensus/metrics/metrics.t
 import { realClock } from '../../../src/consensus/node/base/clock.ts'
 import { Drain } from '../../../src/consensus/node/base/drain.ts'
 import { SILENT } from '../../../src/consensus/node/base/logger.ts'
-import { MemoryBudget } from '../../../src/consensus/node/flow/memory-budget.ts'
 import type {
   Backup,
   ChangeRequest,
@@ -18,6 +17,7 @@ import type {
   Status,
 } from '../../../src/consensus/node/base/requests.ts'
 import { Security } from '../../../src/consensus/node/base/security.ts'
+import { MemoryBudget } from '../../../src/consensus/node/flow/memory-budget.ts'
 import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import type { StoreRequests } from '../../../src/store/requests.ts'
 import { Users } from '../../../src/store/users/users.ts'

@@ -7,7 +7,11 @@ import type { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runne
 import { prepareLua } from '../../../src/server/redis/scripting/lua.ts'
 import type { RedisPort } from '../../../src/server/redis/server.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
-import { type PausableCluster, type PausableOptions, withPausableCluster } from '../../consensus/node/pausable-cluster.ts'
+import {
+  type PausableCluster,
+  type PausableOptions,
+  withPausableCluster,
+} from '../../consensus/node/pausable-cluster.ts'
 import { runtimeOf } from '../../simulator/applications/runtime.ts'
 import { Servers, urlOf } from '../../simulator/applications/servers.ts'
 import { Wire } from '../../simulator/applications/wire.ts'

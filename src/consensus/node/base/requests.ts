@@ -6,8 +6,8 @@ import type { Metrics, StatusMetrics } from '../../metrics/metrics.ts'
 import type { ClusterVersion } from '../../protocol/cluster-version.ts'
 import type { InstanceEvent, InstanceReport, KeyCoverage } from '../../trace/events.ts'
 import type { ServerKind } from '../../transport/server.ts'
+import type { Account, MemoryBudget } from '../flow/memory-budget.ts'
 import type { Drain } from './drain.ts'
-import type { MemoryBudget } from '../flow/memory-budget.ts'
 import type { Security } from './security.ts'
 
 export { MAX_NOTICE_BYTES } from '../../codec/primitives/limits.ts'
@@ -71,6 +71,8 @@ export function whenSettled(response: GroupResponse, listener: Respond): void {
 export interface Requester {
   /** Whether replies may be as large as `maxReplyBytes`. Otherwise they are also limited to 8 MiB. */
   readonly acceptsLargeReplies: boolean
+  /** The client's part of the memory budget, in whose turn its large replies are built. */
+  readonly account?: Account
   /**
    * Who waits for the group, if not a remote client (protocol.md §8, Outages). The embedding `application` cannot fail
    * over, so it keeps waiting while the replica is cut off. What the `replica` itself sends is never withdrawn.

@@ -3,10 +3,10 @@ import type { Executor } from '../../execution/executor.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import type { Core } from '../../protocol/core.ts'
 import type { MemberIdentity } from '../../transport/transport.ts'
+import type { MemoryBudget } from '../flow/memory-budget.ts'
 import type { Clock } from './clock.ts'
 import type { Logger } from './logger.ts'
 import type { MaxAllowances } from './max-allowances.ts'
-import type { MemoryBudget } from '../flow/memory-budget.ts'
 
 /**
  * A component of a member, with hooks that the member calls at fixed points of a turn of the event loop. All hooks are

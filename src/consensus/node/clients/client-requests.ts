@@ -6,6 +6,7 @@ import type { Executor } from '../../execution/executor.ts'
 import { GROUP_HEADER_BYTES } from '../../execution/groups.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { prepareGroup } from '../../execution/prepare-group.ts'
+import { limitsWithin, SESSION_LIMITS } from '../../execution/sweep.ts'
 import { isWatch } from '../../execution/watch.ts'
 import { DurationHistogram } from '../../metrics/durations.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
@@ -37,6 +38,7 @@ export interface ServingParts {
   readonly core: Pick<Core, 'executed' | 'quorums' | 'peers'>
   readonly executor: Pick<Executor, 'unfinished'>
   readonly expiries: Pick<Expiries, 'before'>
+  readonly shares: { readonly sessionBytes: number }
   readonly proposals: Proposals
   readonly reads: Reads
   readonly staleReads: StaleReads
@@ -80,6 +82,10 @@ export class ClientRequests {
   readonly #streams = new StreamPool(
     () => (this.#serving as ServingParts).newChain(),
     () => this.#clock.now(),
+    () => {
+      const { shares, core } = this.#serving as ServingParts
+      return limitsWithin(shares.sessionBytes, SESSION_LIMITS).sessions / core.quorums.replicas
+    },
   )
   #serving: ServingParts | null = null
 

@@ -1,4 +1,4 @@
-import type { Clock } from '../base/clock.ts'
+import type { LoopClock } from './scheduler.ts'
 
 /** The longest wait of a turn, however long the ones before it took. */
 const MAX_WAIT_MS = 50
@@ -11,13 +11,13 @@ const MAX_WAIT_MS = 50
 export class AcceptShare {
   /** Whether no turn may run in this iteration. */
   isWaiting = false
-  readonly #clock: Pick<Clock, 'now' | 'accepted'>
+  readonly #clock: Pick<LoopClock, 'now' | 'accepted'>
   #accepted = 0
   /** When the first turn since the last {@link update} began, in ms; null if there was none. */
   #busySinceMs: number | null = null
   #untilMs = 0
 
-  constructor(clock: Pick<Clock, 'now' | 'accepted'>) {
+  constructor(clock: Pick<LoopClock, 'now' | 'accepted'>) {
     this.#clock = clock
   }
 

@@ -1,3 +1,5 @@
+import { less } from './miscounts.ts'
+
 /** Queued work below this amount, in the units of `Budget`, never causes a refusal. */
 const FREE_WORK = 4 << 20
 
@@ -87,13 +89,13 @@ export class Admission {
 
   /** The batch became a no-op: its flight says nothing about the load. */
   rejected(work: number): void {
-    this.#running -= work
+    this.#running = less(this.#running, work, 'units of work in flight')
   }
 
   executed(work: number, proposedMs: number, nowMs: number, resultBytes = 0): void {
     const flightMs = nowMs - proposedMs
     const wasBusy = this.#running >= this.#limit / 2
-    this.#running -= work
+    this.#running = less(this.#running, work, 'units of work in flight')
     this.#averageFlightMs += FLIGHT_WEIGHT * (flightMs - this.#averageFlightMs)
     this.#averageWork += FLIGHT_WEIGHT * (work - this.#averageWork)
     this.#averageResultBytes += FLIGHT_WEIGHT * (resultBytes - this.#averageResultBytes)

@@ -5,7 +5,7 @@ const LAG_MS = 500
 
 /**
  * Detects that a member does not keep up with the commits of its peers. They do not wait for a member outside their
- * quorum, so it has to take the time from its own clients (`SpareTime`).
+ * quorum, so it has to take the time from its own clients (`Scheduler`).
  */
 export class CommitLag {
   readonly #core: Pick<Core, 'committed' | 'peers'>

@@ -1,8 +1,9 @@
 /** The memory that clients make a replica hold. `docs/memory.md` describes it for operators. */
 import { COMMAND_LIMITS, type CommandLimits } from '../../execution/allowance.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
-import type { Clock } from '../base/clock.ts'
-import { SpareTime } from './scheduler.ts'
+import { less } from './miscounts.ts'
+import { type LoopClock, Scheduler } from './scheduler.ts'
+import { Uploads } from './uploads.ts'
 
 /** The memory of an idle connection: its socket, its streams and the objects of its port. */
 export const CONNECTION_BYTES = 8 << 10
@@ -13,21 +14,11 @@ export const TLS_BYTES = 48 << 10
 /** The default of {@link MemoryBudget.smallBytes}. */
 const SMALL_BYTES = 64 << 10
 
-/** A holder of at most this many bytes is small: it never waits behind a larger one. */
-export const SMALL_HOLDER_BYTES = 96 << 10
+/** An account of at most this many bytes is small: it never waits behind a larger one. */
+export const SMALL_ACCOUNT_BYTES = 96 << 10
 
-/** The interval at which holders are checked for progress, while any of them waits. */
+/** Stalls are counted in checks of this interval and not in time, so that a long command is not one. */
 const CHECK_MS = 500
-
-/** A holder makes progress each time it has transferred or released this many bytes. */
-const PROGRESS_BYTES = 64 << 10
-
-/** After a large reply that took at least the minimum, the next one waits twice as long, up to the maximum. */
-const MIN_REST_MS = 10
-const MAX_REST_MS = 1000
-
-/** A granted reply is built within this many iterations of the event loop, unless it goes through the log. */
-const BUILD_ITERATIONS = 8
 
 export type BudgetMetrics = Pick<Metrics, Extract<keyof Metrics, `budget${string}`>>
 
@@ -38,453 +29,413 @@ export interface MemoryBudgetOptions {
   readonly smallBytes?: number
   /** `COMMAND_LIMITS` by default. */
   readonly commandLimits?: Pick<CommandLimits, 'maxReplyBytes'>
-  /** A holder may wait this long for the replica, so it counts as stalled only after that. */
+  /** A reservation that has waited this long is stalled. */
   readonly requestTimeoutMs: number
-  readonly clock: Pick<Clock, 'now' | 'idle' | 'soon' | 'after'>
+  readonly clock: LoopClock
 }
 
-/** What one connection, or one part of the replica, holds of the budget. After {@link close}, calls have no effect. */
-export interface Holder {
-  /** The bytes that it has taken or reserved, and not released. */
-  readonly bytes: number
-  /** Whether a reservation is waiting for room. */
+/** What the budget needs of a client's connection. */
+export interface BudgetClient {
+  /** What the idle connection needs beyond {@link CONNECTION_BYTES}, such as {@link TLS_BYTES}. */
+  readonly extraBytes: number
+  /** Returns the bytes of its account that only the client can free, by reading, sending or leaving. */
+  pinnedBytes(): number
+  /** Drops the connection and its buffers. It may be called within {@link Account.take} of any account. */
+  disconnect(): void
+}
+
+/** The memory for a large reply, until its port takes it. */
+export interface Room {
   readonly isWaiting: boolean
+  /** Releases the memory, or stops waiting for it. Idempotent. */
+  close(): void
+}
+
+interface Reservation {
+  readonly account: Account
+  readonly queue: Set<Reservation>
+  bytes: number
+  onGranted: () => void
+  /** Whether it has waited since the current watch for a stall began. */
+  isOld?: true
+}
+
+/** What one client holds of the budget, beyond its idle connection. After {@link close}, calls have no effect. */
+export class Account {
+  /** The bytes that it has taken or reserved, and not released. */
+  bytes = 0
+  isClosed = false
+  /** Null for a part of this process, which cannot be disconnected. */
+  readonly client: BudgetClient | null
+  /** For the budget: its waiting reservation, and those of its replies, of which only the first is in the queue. */
+  wanted: Reservation | null = null
+  readonly replies: Set<Reservation> = new Set()
+  /** For the budget: the least that the client has pinned since the current watch for a stall began. */
+  stuckBytes = 0
+  readonly #budget: MemoryBudget
+
+  constructor(budget: MemoryBudget, client: BudgetClient | null) {
+    this.#budget = budget
+    this.client = client
+  }
+
+  /** Whether a call of {@link reserve} waits. */
+  get isWaiting(): boolean {
+    return this.wanted !== null || this.#budget.uploads.waiting.has(this)
+  }
+
   /**
    * Reserves more bytes, before they are read or allocated. Returns false if there is no room: the reservation then
-   * waits, and `onGranted` is called in a later turn, when the bytes have been added. It must not throw. A holder has
-   * one waiting reservation at most; a further call replaces it, and keeps its place.
+   * waits, and `onGranted` is called in a later turn, when the bytes have been added. It must not throw. A further call
+   * replaces the waiting reservation, and keeps its place.
+   *
+   * @param bodyBytes the size of the request that the bytes are for, if any. Call {@link uploaded} at its end.
    */
-  reserve(bytes: number, onGranted: () => void): boolean
-  /** Like {@link reserve}, for one reply of the largest size. */
-  reserveReply(onGranted: () => void): boolean
+  reserve(bytes: number, onGranted: () => void, bodyBytes = 0): boolean {
+    return !this.isClosed && this.#budget.reserve(this, bytes, onGranted, bodyBytes)
+  }
+
+  uploaded(): void {
+    this.#budget.uploads.end(this)
+    // This notes how little the client pins between two requests.
+    this.release(0)
+  }
+
   /** Withdraws the waiting reservation, if there is one. */
-  cancel(): void
+  cancel(): void {
+    this.#budget.cancel(this)
+  }
+
   /**
    * Adds bytes that are in memory already. It never waits. If the connections then hold more than the limit, the
    * largest are disconnected before it returns, possibly this one.
    */
-  take(bytes: number): void
-  release(bytes: number): void
-  /** Reports bytes that the client has sent or read, so that a slow client does not count as stalled. */
-  transferred(bytes: number): void
-  /** Releases everything. Idempotent. */
-  close(): void
-}
-
-/** What an {@link Account} passes on to its budget. */
-interface Ledger {
-  /** @param bytes null for one reply of the largest size */
-  reserve(account: Account, bytes: number | null, onGranted: () => void): boolean
-  cancel(account: Account): void
-  take(account: Account, bytes: number): void
-  release(account: Account, bytes: number): void
-  close(account: Account): void
-}
-
-const NOTHING = () => {}
-
-/** A holder, with the fields that only the budget uses. */
-class Account implements Holder {
-  bytes = 0
-  /** Null for a holder that releases its bytes by itself. */
-  readonly disconnect: (() => void) | null
-  /** The memory of the idle connection beyond {@link CONNECTION_BYTES}. It does not make the holder large. */
-  extraBytes = 0
-  /** The queue in which its reservation waits, the size of that, and its callback. */
-  queue: Queue | null = null
-  wanted = 0
-  onGranted = NOTHING
-  /** The bytes transferred or released since its last progress, and the checks since then. */
-  moved = 0
-  idleChecks = 0
-  /** Null once it is closed. */
-  #ledger: Ledger | null
-
-  constructor(ledger: Ledger, disconnect: (() => void) | null) {
-    this.#ledger = ledger
-    this.disconnect = disconnect
-  }
-
-  get isWaiting(): boolean {
-    return this.queue !== null
-  }
-
-  reserve(bytes: number, onGranted: () => void): boolean {
-    return this.#ledger?.reserve(this, bytes, onGranted) ?? false
-  }
-
-  reserveReply(onGranted: () => void): boolean {
-    return this.#ledger?.reserve(this, null, onGranted) ?? false
-  }
-
-  cancel(): void {
-    this.#ledger?.cancel(this)
-  }
-
   take(bytes: number): void {
-    this.#ledger?.take(this, bytes)
+    if (!this.isClosed) this.#budget.take(this, bytes)
   }
 
   release(bytes: number): void {
-    this.#ledger?.release(this, bytes)
+    if (!this.isClosed) this.#budget.release(this, this.bytes - less(this.bytes, bytes, 'bytes of an account'))
   }
 
-  transferred(bytes: number): void {
-    this.moved += bytes
-  }
-
+  /** Releases everything. Idempotent. */
   close(): void {
-    this.#ledger?.close(this)
-    this.#ledger = null
-  }
-}
-
-/** Waiting reservations of one kind, in arrival order. */
-class Queue {
-  readonly accounts = new Set<Account>()
-  /** The checks since a reservation was last granted. */
-  idleChecks = 0
-
-  get first(): Account | undefined {
-    return this.accounts.size === 0 ? undefined : this.accounts.values().next().value
+    if (!this.isClosed) this.#budget.close(this)
   }
 }
 
 /**
- * One budget for the requests, replies and connections of all ports. Ordinary reservations may fill only its shared
- * part. The rest is kept so that something can always progress:
+ * One budget for the requests, replies and connections of all ports, which use it through their {@link Account}s.
+ * Without one reply of the largest size, it has eight parts. Ordinary reservations may fill only four, the shared ones.
+ * The rest is kept so that something can always progress:
  *
- * - One holder at a time may overdraw the shared part, to complete its request. So half-read requests cannot deadlock.
- * - One reply of the largest size may be built until one and a half times the shared part is in use.
- * - Small holders, such as health checks, may use the budget up to its limit.
+ * - One account at a time may overdraw the shared parts, to complete its request. So half-read ones cannot deadlock.
+ * - One reply of the largest size may be built until six parts are in use.
+ * - Small accounts, such as those of health checks, may use the budget up to its limit.
  *
- * Execution never waits for the budget. If a reservation waits and nothing progresses, the largest holder is dropped.
+ * Execution never waits for the budget. If reservations stall, the clients that pin the most are disconnected.
  */
 export class MemoryBudget {
-  /** The time for the bulk work of all clients. While it is scarce, large replies take turns as if memory were. */
-  readonly spareTime: SpareTime
+  readonly scheduler: Scheduler
+  readonly uploads: Uploads
   readonly limitBytes: number
   readonly maxReplyBytes: number
-  /** A reply of up to this size needs no reservation. */
+  /** A reply of up to this size needs no reservation, and a request no admission. */
   readonly smallBytes: number
-  /** How long a port lets a request wait for room, if it can still refuse it. Stalled holders are dropped sooner. */
-  readonly maxWaitMs: number
-  readonly #clock: MemoryBudgetOptions['clock']
-  readonly #sharedBytes: number
-  /** The room for the holder that overdraws the shared part. At least as much is kept for small holders. */
-  readonly #overdraftBytes: number
-  /** The number of checks without progress after which a holder or a queue is stalled. */
+  readonly #clock: LoopClock
+  readonly #partBytes: number
   readonly #stalledChecks: number
   readonly #accounts = new Set<Account>()
-  readonly #small = new Queue()
-  readonly #large = new Queue()
-  readonly #replies = new Queue()
-  readonly #queues = [this.#small, this.#replies, this.#large]
-  readonly #ledger: Ledger = {
-    reserve: (account, bytes, onGranted) => {
-      if (bytes === null) return this.#reserve(account, this.#replies, this.maxReplyBytes, onGranted)
-      const queue = account.bytes + bytes <= SMALL_HOLDER_BYTES ? this.#small : this.#large
-      return this.#reserve(account, queue, bytes, onGranted)
-    },
-    cancel: (account) => this.#cancel(account),
-    take: (account, bytes) => this.#take(account, bytes),
-    release: (account, bytes) => this.#release(account, bytes),
-    close: (account) => this.#close(account),
-  }
+  /** The account of the requests that come with none. */
+  readonly #own = this.open()
+  /** The waiting reservations of each kind, in order of arrival. */
+  readonly #small = new Set<Reservation>()
+  readonly #large = new Set<Reservation>()
+  readonly #replies = new Set<Reservation>()
+  /** The queues and accounts with a reservation that was granted after a wait, in the current watch for a stall. */
+  readonly #moving = new Set<Set<Reservation> | Account>()
   #usedBytes = 0
-  /** The holders that can be disconnected: the bytes that they hold when they are idle, and all their bytes. */
+  /** What the connections hold when they are idle, and all that they hold. */
   #idleBytes = 0
   #connectionBytes = 0
-  /** The holder that overdraws the shared part, until it has released half of that, and by how much. */
+  /** The account that overdraws the shared parts, until it has released half of that, and by how much. */
   #overdrawer: Account | null = null
   #overdrawnBytes = 0
   #repaidBytes = 0
-  /** The large reservations that were granted in this turn of the event loop, in bytes. */
-  #turnBytes = 0
   #waiting = 0
   #isGrantDue = false
-  /** Whether the waiting replies leave the event loop to other work. */
-  #isResting = false
-  #isCheckDue = false
+  #isChecking = false
   #waits = 0
   #disconnections = 0
 
   constructor(options: MemoryBudgetOptions) {
-    const { clientBudgetBytes = 1 << 30, commandLimits: { maxReplyBytes } = COMMAND_LIMITS, requestTimeoutMs } = options
-    this.#clock = options.clock
-    this.spareTime = new SpareTime(options.clock)
+    const { clientBudgetBytes = 1 << 30, commandLimits: { maxReplyBytes } = COMMAND_LIMITS, clock } = options
+    this.#clock = clock
+    this.scheduler = new Scheduler(clock)
+    this.uploads = new Uploads(clock)
     this.smallBytes = options.smallBytes ?? SMALL_BYTES
     this.maxReplyBytes = maxReplyBytes
     this.limitBytes = Math.max(clientBudgetBytes, 3 * maxReplyBytes)
-    this.#overdraftBytes = Math.floor((this.limitBytes - maxReplyBytes) / 8)
-    this.#sharedBytes = 4 * this.#overdraftBytes
-    this.maxWaitMs = 5 * Math.max(requestTimeoutMs, 2 * CHECK_MS)
-    this.#stalledChecks = Math.ceil(requestTimeoutMs / CHECK_MS) + 1
+    this.#partBytes = Math.floor((this.limitBytes - maxReplyBytes) / 8)
+    this.#stalledChecks = Math.ceil(options.requestTimeoutMs / CHECK_MS)
   }
 
-  /** Whether the shared part is used up, or a reservation waits. A port should then read ahead of no client. */
+  /** Whether the shared parts are used up, or anything waits for memory. A port should then not read ahead. */
   get isSpent(): boolean {
-    return this.#usedBytes > this.#sharedBytes || this.#waiting > 0
+    return this.#usedBytes > 4 * this.#partBytes || this.#waiting > 0
   }
 
-  /** Whether half of the shared part is free, so that a port may buffer input only to form larger groups. */
+  /** Whether half of the shared parts are free, so that a port may buffer input only to form larger groups. */
   get hasSpareRoom(): boolean {
-    return 2 * this.#usedBytes <= this.#sharedBytes
+    return this.#usedBytes <= 2 * this.#partBytes
   }
 
   /**
    * Whether a reply of any size may be built now, if its bytes are taken before anything else runs. Otherwise one of
-   * more than {@link smallBytes} needs {@link Holder.reserveReply}.
+   * more than {@link smallBytes} needs {@link reserveReply}.
    */
   get hasReplyRoom(): boolean {
-    return this.#replies.accounts.size === 0 && this.#fitsReply && !this.spareTime.isScarce
+    return this.#replies.size === 0 && this.#fitsReply && !this.scheduler.isScarce
   }
 
-  /** Whether another connection fits. Idle connections must leave a part of the budget for requests. */
+  /** Whether another connection fits. Idle connections must leave some of the shared parts for requests. */
   get hasConnectionRoom(): boolean {
-    return this.#idleBytes < this.#sharedBytes - this.#overdraftBytes / 2
+    return this.#idleBytes < 3.5 * this.#partBytes
   }
 
   get metrics(): BudgetMetrics {
     return {
       budgetUsedBytes: this.#usedBytes,
       budgetLimitBytes: this.limitBytes,
-      budgetWaiting: this.#waiting,
+      budgetWaiting: this.#waiting + this.uploads.waiting.size,
       budgetWaits: this.#waits,
       budgetDisconnections: this.#disconnections,
     }
   }
 
-  /**
-   * Adds a holder. That of a connection starts with {@link CONNECTION_BYTES}.
-   *
-   * @param disconnect drops the connection and its buffers, after the budget has closed the holder. It may be called
-   * within {@link Holder.take} of any holder, and must not throw. Null if the holder is not a connection.
-   * @param extraBytes what the idle connection needs beyond that, such as {@link TLS_BYTES}
-   */
-  open(disconnect: (() => void) | null = null, extraBytes = 0): Holder {
-    const account = new Account(this.#ledger, disconnect)
+  open(client: BudgetClient | null = null): Account {
+    const account = new Account(this, client)
     this.#accounts.add(account)
-    if (disconnect === null) return account
-    account.extraBytes = extraBytes
-    this.#countIdle(account, 1)
-    this.#add(account, CONNECTION_BYTES)
+    if (client !== null) this.#addIdle(CONNECTION_BYTES + client.extraBytes)
     return account
   }
 
-  #countIdle({ extraBytes }: Account, sign: 1 | -1): void {
-    this.#idleBytes += sign * (CONNECTION_BYTES + extraBytes)
-    this.#usedBytes += sign * extraBytes
-    this.#connectionBytes += sign * extraBytes
+  /** Counts a reply that is in memory already. */
+  holdReply(bytes: number): Room {
+    let heldBytes = bytes
+    this.#own.take(bytes)
+    const close = () => {
+      this.#own.release(heldBytes)
+      heldBytes = 0
+    }
+    return { isWaiting: false, close }
   }
 
-  #add(account: Account, bytes: number): void {
-    // The time for which a holder was idle does not count against a large reply that it gets afterwards.
-    if (account.bytes <= SMALL_HOLDER_BYTES && account.bytes + bytes > SMALL_HOLDER_BYTES) account.idleChecks = 0
-    account.bytes += bytes
-    this.#usedBytes += bytes
-    if (account.disconnect !== null) this.#connectionBytes += bytes
+  /**
+   * Reserves room for one reply of the largest size. If it has to wait, `onGranted` is called in a later turn. Accounts
+   * take turns, and the room does not make one look large. It stays valid after its account has closed.
+   */
+  reserveReply(onGranted: () => void, account: Account = this.#own): Room {
+    if (this.hasReplyRoom) return this.holdReply(this.maxReplyBytes)
+    const grant = () => {
+      Object.assign(room, this.holdReply(this.maxReplyBytes))
+      onGranted()
+    }
+    const reservation = { account, queue: this.#replies, bytes: 0, onGranted: grant }
+    const room = { isWaiting: true, close: () => this.#dequeue(reservation) }
+    if (account.replies.add(reservation).size === 1) this.#replies.add(reservation)
+    this.#waiting++
+    this.#beginWait()
+    return room
   }
 
-  #take(account: Account, bytes: number): void {
+  /** This and the next four methods implement those of {@link Account}. */
+  reserve(account: Account, bytes: number, onGranted: () => void, bodyBytes: number): boolean {
+    // The admitted uploads may be waiting for the overdrawer.
+    if (bodyBytes > this.smallBytes && account !== this.#overdrawer) {
+      const { isWaiting } = account
+      if (!this.uploads.admit(account, bodyBytes, () => account.reserve(bytes, onGranted, bodyBytes) && onGranted())) {
+        if (account.wanted !== null) this.#dequeue(account.wanted)
+        if (!isWaiting) this.#beginWait()
+        return false
+      }
+    } else if (bytes > 0) this.uploads.waiting.delete(account)
+    if (bytes <= 0) return true
+    const queue = account.bytes + bytes <= SMALL_ACCOUNT_BYTES ? this.#small : this.#large
+    if (account.wanted?.queue !== queue) this.cancel(account)
+    const reservation = Object.assign(account.wanted ?? { account, queue }, { bytes, onGranted })
+    const [first = reservation] = queue
+    if ((first === reservation || account === this.#overdrawer) && this.#admit(reservation)) return true
+    if (account.wanted !== null) return false
+    account.wanted = reservation
+    queue.add(reservation)
+    this.#waiting++
+    this.#beginWait()
+    return false
+  }
+
+  cancel(account: Account): void {
+    this.uploads.waiting.delete(account)
+    if (account.wanted !== null) this.#dequeue(account.wanted)
+  }
+
+  take(account: Account, bytes: number): void {
     this.#add(account, bytes)
-    while (this.#connectionBytes > this.limitBytes) this.#disconnect(this.#largest(() => true) as Account)
+    while (account.client !== null && this.#connectionBytes > this.limitBytes) {
+      const clients = [...this.#accounts].filter(({ client }) => client !== null)
+      this.#disconnect(clients.reduce((largest, other) => (other.bytes > largest.bytes ? other : largest)))
+    }
   }
 
-  #release(account: Account, bytes: number): void {
-    if (bytes === 0 || account.bytes === 0) return
-    this.#add(account, -Math.min(bytes, account.bytes))
-    account.moved += bytes
+  release(account: Account, bytes: number): void {
+    this.#add(account, -bytes)
     if (this.#overdrawer === account) {
       this.#repaidBytes += bytes
       if (2 * this.#repaidBytes >= this.#overdrawnBytes) this.#overdrawer = null
     }
-    this.#grantSoon()
+    if (bytes > 0) this.#grantSoon()
   }
 
-  #close(account: Account): void {
+  close(account: Account): void {
+    account.isClosed = true
     this.#accounts.delete(account)
-    if (account.disconnect !== null) this.#countIdle(account, -1)
-    this.#cancel(account)
-    this.#release(account, account.bytes)
+    if (account.client !== null) this.#addIdle(-CONNECTION_BYTES - account.client.extraBytes)
+    this.cancel(account)
+    this.uploads.end(account)
+    this.release(account, account.bytes)
   }
 
-  #reserve(account: Account, queue: Queue, bytes: number, onGranted: () => void): boolean {
-    if (account.queue !== queue) this.#cancel(account)
-    const isNext = (queue.first ?? account) === account || (queue === this.#large && this.#overdrawer === account)
-    const takesTurns = queue === this.#replies && this.spareTime.isScarce
-    if (isNext && !takesTurns && this.#admit(account, queue, bytes)) return true
-    account.wanted = bytes
-    account.onGranted = onGranted
-    if (account.queue !== null) return false
-    if (queue.accounts.size === 0) queue.idleChecks = 0
-    account.queue = queue
-    queue.accounts.add(account)
-    this.#waiting++
+  #addIdle(bytes: number): void {
+    this.#idleBytes += bytes
+    this.#usedBytes += bytes
+    this.#connectionBytes += bytes
+  }
+
+  #add(account: Account, bytes: number): void {
+    account.bytes += bytes
+    this.#usedBytes += bytes
+    if (account.client !== null) this.#connectionBytes += bytes
+    if (account.stuckBytes > 0) account.stuckBytes = Math.min(account.stuckBytes, pinnedBytesOf(account))
+  }
+
+  #beginWait(): void {
     this.#waits++
-    if (takesTurns) this.#grantSoon()
-    this.#checkLater()
-    return false
+    this.#grantSoon()
+    if (!this.#isChecking) this.#clock.after(CHECK_MS, () => this.#check(0))
+    this.#isChecking = true
   }
 
-  #cancel(account: Account): void {
-    if (account.queue === null) return
-    account.queue.accounts.delete(account)
-    account.queue = null
-    account.onGranted = NOTHING
+  #dequeue(reservation: Reservation): void {
+    const { account, queue } = reservation
+    if (account.wanted === reservation) account.wanted = null
+    else if (!account.replies.delete(reservation)) return
+    queue.delete(reservation)
+    const [next] = account.replies
+    if (next !== undefined) this.#replies.add(next)
     this.#waiting--
     this.#grantSoon()
   }
 
   get #fitsReply(): boolean {
-    // A request that has overdrawn the shared part must not keep its own reply from being built.
-    const overdrawnBytes = this.#overdrawer === null ? 0 : Math.min(this.#overdrawnBytes, this.#overdraftBytes)
-    return this.#usedBytes - overdrawnBytes <= this.#sharedBytes + 2 * this.#overdraftBytes
+    // A request that has overdrawn the shared parts must not keep its own reply from being built.
+    const overdrawnBytes = this.#overdrawer === null ? 0 : Math.min(this.#overdrawnBytes, this.#partBytes)
+    return this.#usedBytes - overdrawnBytes <= 6 * this.#partBytes
   }
 
-  #fits(account: Account, queue: Queue, bytes: number): boolean {
-    if (queue === this.#replies) return this.#fitsReply
+  /** Whether the memory is mostly that of the waiting clients themselves, so that only a grant can free any. */
+  get #isHeldByWaiters(): boolean {
+    let otherBytes = this.#usedBytes - this.#idleBytes
+    for (const account of this.#accounts) {
+      const isWaiting = account !== this.#own && (account.isWaiting || account.replies.size > 0)
+      if (isWaiting) otherBytes -= account.bytes - pinnedBytesOf(account)
+    }
+    return otherBytes <= 2 * this.#partBytes
+  }
+
+  #fits({ account, queue, bytes }: Reservation): boolean {
     const usedBytes = this.#usedBytes + bytes
-    if (queue === this.#small) return usedBytes <= this.limitBytes
-    // A refused request releases its bytes at once. Without this bound, one turn could read from every client in full.
-    if (this.#turnBytes > this.#sharedBytes) return false
-    if (usedBytes <= this.#sharedBytes) return true
-    if (usedBytes > this.limitBytes - this.#overdraftBytes) return false
-    return (this.#overdrawer ?? account) === account
+    if (queue === this.#replies) return this.#fitsReply || this.#isHeldByWaiters
+    if (queue === this.#small) return usedBytes <= this.limitBytes || this.#isHeldByWaiters
+    if (usedBytes <= 4 * this.#partBytes) return true
+    if ((this.#overdrawer ?? account) !== account) return false
+    return usedBytes <= this.limitBytes - this.#partBytes || this.#isHeldByWaiters
   }
 
-  /** Grants a reservation if it fits. */
-  #admit(account: Account, queue: Queue, bytes: number): boolean {
-    if (!this.#fits(account, queue, bytes)) return false
-    this.#cancel(account)
+  /** Adds the bytes of a reservation to its account, if they fit. */
+  #admit(reservation: Reservation): boolean {
+    if (!this.#fits(reservation)) return false
+    const { account, queue, bytes } = reservation
+    if (queue.has(reservation)) this.#moving.add(queue).add(account)
+    this.#dequeue(reservation)
     this.#add(account, bytes)
-    queue.idleChecks = account.idleChecks = 0
-    if (queue !== this.#large) return true
-    this.#countInTurn(bytes)
-    if (this.#usedBytes <= this.#sharedBytes) return true
+    if (queue !== this.#large || this.#usedBytes <= 4 * this.#partBytes) return true
     if (this.#overdrawer !== account) this.#overdrawnBytes = this.#repaidBytes = 0
     this.#overdrawnBytes += bytes
     this.#overdrawer = account
     return true
   }
 
-  #countInTurn(bytes: number): void {
-    if (this.#turnBytes === 0) {
-      this.#clock.soon(() => {
-        this.#turnBytes = 0
-        this.#grantSoon()
-      })
-    }
-    this.#turnBytes += bytes
-  }
-
   #grantSoon(): void {
-    if (this.#waiting === 0 || this.#isGrantDue) return
+    if (this.#isGrantDue || this.#waiting + this.uploads.waiting.size === 0) return
     this.#isGrantDue = true
     this.#clock.soon(() => {
       this.#isGrantDue = false
-      this.#grant(this.#small)
-      this.#grantReply()
-      this.#grant(this.#large)
+      // The others wait for the overdrawer, so it goes first.
+      this.#grant([this.#overdrawer?.wanted ?? undefined])
+      for (const queue of [this.#small, this.#large])
+        for (let left = queue.size; left > 0 && this.#grant(queue); ) left--
+      this.uploads.advance()
+      if (this.#replies.size > 0) this.scheduler.addFirst(this.#grantReply)
     })
   }
 
-  /** Grants the reservations that wait in a queue now, in order, as far as they fit. */
-  #grant(queue: Queue): void {
-    for (let left = queue.accounts.size; left > 0; left--) if (this.#grantNext(queue) === null) return
+  /** A large reply may take hundreds of ms to build, so each slice of the scheduler starts only one. */
+  readonly #grantReply = (): void => void this.#grant(this.#replies)
+
+  #grant([first]: Iterable<Reservation | undefined>): boolean {
+    if (first === undefined || !this.#admit(first)) return false
+    first.onGranted()
+    return true
   }
 
-  /** Returns the holder whose reservation was granted; null if none fits. */
-  #grantNext(queue: Queue): Account | null {
-    const account = this.#nextOf(queue)
-    if (account === undefined) return null
-    const { wanted, onGranted } = account
-    this.#admit(account, queue, wanted)
-    onGranted()
-    return account
+  /** Watches for a stall in consecutive periods of the request timeout, for as long as anything waits. */
+  #check(count: number): void {
+    if (count % this.#stalledChecks === 0) {
+      const queues = [this.#small, this.#large, this.#replies]
+      const stalled = queues.filter(([first]) => first?.isOld === true && !this.#fits(first))
+      if (stalled.length > 0) this.#evict(stalled.every((queue) => this.#moving.has(queue)))
+      for (const queue of queues) for (const reservation of queue) reservation.isOld = true
+      for (const account of this.#accounts) account.stuckBytes = this.#waiting > 0 ? pinnedBytesOf(account) : 0
+      this.#moving.clear()
+      this.#isChecking = this.#waiting + this.uploads.waiting.size > 0
+    }
+    this.#grantSoon()
+    if (this.#isChecking) this.#clock.after(CHECK_MS, () => this.#check(count + 1))
   }
 
   /**
-   * Waiting replies get about a third of the time. One may take hundreds of ms to build, and a write needs a dozen
-   * iterations of the event loop. With a reply in each, writes would time out, and the replica would fall behind.
+   * Disconnects the clients that have pinned the most throughout the period, until the others pin only one part, and do
+   * not overdraw. While the queues move, their clients are spared: they may be about to complete their requests.
    */
-  #grantReply(): void {
-    const clock = this.#clock
-    const startMs = clock.now()
-    const account = this.#isResting ? null : this.#grantNext(this.#replies)
-    if (account === null) return
-    this.#isResting = true
-    const resume = () =>
-      this.spareTime.run(() => {
-        this.#isResting = false
-        this.#grantReply()
-      })
-    let iterations = 0
-    const restWhenBuilt = () => {
-      if (account.bytes >= this.maxReplyBytes && ++iterations < BUILD_ITERATIONS) return clock.soon(restWhenBuilt)
-      const tookMs = clock.now() - startMs
-      if (tookMs < MIN_REST_MS) resume()
-      else clock.after(Math.min(2 * tookMs, MAX_REST_MS), resume)
+  #evict(areMoving: boolean): void {
+    for (const account of this.#accounts) this.#add(account, 0)
+    const isSpared = (account: Account) => areMoving && (account.isWaiting || this.#moving.has(account))
+    const stuck = [...this.#accounts].filter((account) => account.stuckBytes > 0 && !isSpared(account))
+    let excessBytes = stuck.reduce((sum, { stuckBytes }) => sum + stuckBytes, -this.#partBytes)
+    for (const account of stuck.sort((a, b) => b.stuckBytes - a.stuckBytes)) {
+      const isEvicted = excessBytes > 0 || (account === this.#overdrawer && account.stuckBytes > this.smallBytes)
+      excessBytes -= account.stuckBytes
+      if (isEvicted && !account.isClosed) this.#disconnect(account)
     }
-    clock.soon(restWhenBuilt)
-  }
-
-  /** The holder whose reservation can be granted next. One that overdraws goes first: the others wait for it. */
-  #nextOf(queue: Queue): Account | undefined {
-    const fits = (account?: Account | null) => account?.queue === queue && this.#fits(account, queue, account.wanted)
-    return [this.#overdrawer, queue.first].find(fits) ?? undefined
-  }
-
-  #checkLater(): void {
-    if (this.#isCheckDue) return
-    this.#isCheckDue = true
-    this.#clock.after(CHECK_MS, () => {
-      this.#isCheckDue = false
-      this.#check()
-      if (this.#waiting > 0) this.#checkLater()
-    })
-  }
-
-  /** Stalls are counted in checks and not in time, so that a long command or a pause of the process is not one. */
-  #check(): void {
-    for (const account of this.#accounts) {
-      const hasProgressed = account.moved >= PROGRESS_BYTES || this.#waiting === 0
-      account.idleChecks = hasProgressed ? 0 : account.idleChecks + 1
-      if (hasProgressed) account.moved = 0
-    }
-    for (const queue of this.#queues) {
-      if (++queue.idleChecks < this.#stalledChecks) continue
-      while (queue.accounts.size > 0 && this.#nextOf(queue) === undefined) {
-        const obstacle = this.#obstacle()
-        if (obstacle === undefined) return
-        this.#disconnect(obstacle)
-      }
-    }
-  }
-
-  /**
-   * The connection to drop for a stalled queue. One that waits for the budget itself, or is small, is dropped only if
-   * no large holder is left that may still release its bytes.
-   */
-  #obstacle(): Account | undefined {
-    const isStalled = ({ idleChecks, bytes }: Account) => idleChecks >= this.#stalledChecks && bytes > CONNECTION_BYTES
-    const isActive = ({ bytes, queue }: Account) => bytes > SMALL_HOLDER_BYTES && queue === null
-    const silent = this.#largest((account) => isStalled(account) && isActive(account))
-    return silent ?? ([...this.#accounts].some(isActive) ? undefined : this.#largest(isStalled))
-  }
-
-  #largest(isCandidate: (account: Account) => boolean): Account | undefined {
-    let largest: Account | undefined
-    for (const account of this.#accounts) {
-      if (account.disconnect === null || account.bytes <= (largest?.bytes ?? 0)) continue
-      if (isCandidate(account)) largest = account
-    }
-    return largest
   }
 
   #disconnect(account: Account): void {
     this.#disconnections++
     account.close()
-    account.disconnect?.()
+    account.client?.disconnect()
   }
+}
+
+function pinnedBytesOf({ client, bytes }: Account): number {
+  return Math.min(client?.pinnedBytes() ?? 0, bytes)
 }

@@ -1,65 +1,107 @@
-import type { Clock } from '../base/clock.ts'
+/** The time that bulk work gets in one iteration of the event loop. */
+const SLICE_MS = 10
 
 /** The event loop is saturated if it was idle for less than half of a window of at least this length. */
 const WINDOW_MS = 100
 
-/** Bulk work waits for at most this long, so that it cannot starve. */
-const MAX_WAIT_MS = 1000
+/** While time is scarce, there is one slice in this time. */
+const SCARCE_MS = 1000
 
-/** A measurement is valid for this long, because a member that is suspended or has ended makes no new one. */
-const VALID_MS = 2000
+/** What flow control needs of the replica's `Clock`. */
+export interface LoopClock {
+  now(): number
+  accepted?(): number
+  idle?(): number
+  soon(action: () => void): void
+  after(ms: number, action: () => void): void
+}
 
 /**
- * Gives replication priority over the bulk work of clients: long pipelines, large replies and expensive commands. Peers
- * do not wait for a member outside their quorum, and one that lags cannot serve even a small request. So while it lags,
- * bulk work gets only the time that the event loop has to spare.
+ * Lets the bulk work of the clients of all ports take turns: long pipelines, large replies and expensive commands. A
+ * crowd would otherwise make one iteration of the event loop last for seconds, in which no peer is heard.
+ *
+ * Replication has priority. Peers do not wait for a member outside their quorum, and one that lags cannot serve even a
+ * small request. So while it lags, bulk work gets only the time that the event loop has to spare.
  */
-export class SpareTime {
-  readonly #clock: Pick<Clock, 'now' | 'idle' | 'soon' | 'after'>
+export class Scheduler {
+  /** Whether a client may do bulk work now. It must then {@link spend} the time. */
+  isOpen = true
+  readonly #clock: LoopClock
+  /** The tasks for the start of the next slice, and those that take turns. */
+  readonly #first = new Set<() => void>()
+  readonly #waiting = new Set<() => void>()
+  /** The time that clients have taken without waiting, since the last slice. */
+  #spentMs = 0
+  #isScheduled = false
+  #accepted: number | undefined
+  /** When the last slice began, in ms. */
+  #sliceMs = 0
   /** The start of the current window, and the idle time until then; null unless the replica lags. */
   #window: { readonly startMs: number; readonly idleMs: number } | null = null
-  #scarceUntilMs: number | null = null
-  readonly #waiting = new Set<{ readonly action: () => void }>()
+  #scarceUntilMs = 0
 
-  constructor(clock: Pick<Clock, 'now' | 'idle' | 'soon' | 'after'>) {
+  constructor(clock: LoopClock) {
     this.#clock = clock
   }
 
   /** Whether the replica lags, and its event loop is saturated. */
   get isScarce(): boolean {
-    return this.#scarceUntilMs !== null && this.#clock.now() < this.#scarceUntilMs
+    return this.#scarceUntilMs > 0 && this.#clock.now() < this.#scarceUntilMs
   }
 
   /** Call this at short intervals while the replica lags, and once afterwards. */
   update(isLagging: boolean): void {
+    const [clock, last] = [this.#clock, this.#window]
+    if (isLagging && last !== null && clock.now() < last.startMs + WINDOW_MS) return
+    const next = isLagging && clock.idle !== undefined ? { startMs: clock.now(), idleMs: clock.idle() } : null
+    const isScarce = last !== null && next !== null && 2 * (next.idleMs - last.idleMs) < next.startMs - last.startMs
+    this.#window = next
+    // A member that is suspended or has ended makes no new measurement.
+    this.#scarceUntilMs = isScarce ? next.startMs + 2 * SCARCE_MS : 0
+  }
+
+  spend(ms: number): void {
+    this.#spentMs += ms
+    if (this.#spentMs >= SLICE_MS) this.#schedule()
+  }
+
+  /** Runs a client's task in a later slice, after those that were added before it. */
+  add(task: () => void): void {
+    this.#waiting.add(task)
+    this.#schedule()
+  }
+
+  /** Runs a task at the start of the next slice, because it stands for a whole queue of clients. */
+  addFirst(task: () => void): void {
+    this.#first.add(task)
+    this.#schedule()
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled) return
+    this.#isScheduled = true
+    this.isOpen = false
+    this.#accepted = this.#clock.accepted?.()
+    this.#clock.soon(this.#runSlice)
+  }
+
+  readonly #runSlice = (): void => {
     const clock = this.#clock
-    const last = this.#window
-    if (!isLagging || clock.idle === undefined) {
-      this.#window = null
-      return this.#release()
+    const [nowMs, accepted] = [clock.now(), this.#accepted]
+    this.#accepted = clock.accepted?.()
+    if (this.isScarce && nowMs < this.#sliceMs + SCARCE_MS) return clock.after(SLICE_MS, this.#runSlice)
+    this.#sliceMs = nowMs
+    // A port accepts one connection per iteration, so iterations must be short while connections wait.
+    const endMs = this.#accepted === accepted ? nowMs + SLICE_MS : 0
+    this.isOpen = true
+    for (const task of [...this.#first]) if (this.#first.delete(task)) task()
+    for (const task of this.#waiting) {
+      this.#waiting.delete(task)
+      task()
+      if (clock.now() >= endMs) break
     }
-    const nowMs = clock.now()
-    if (last !== null && nowMs < last.startMs + WINDOW_MS) return
-    const idleMs = clock.idle()
-    this.#window = { startMs: nowMs, idleMs }
-    if (last !== null && 2 * (idleMs - last.idleMs) < nowMs - last.startMs) this.#scarceUntilMs = nowMs + VALID_MS
-    else this.#release()
-  }
-
-  #release(): void {
-    if (this.#scarceUntilMs === null) return
-    this.#scarceUntilMs = null
-    for (const { action } of this.#waiting) this.#clock.soon(action)
-    this.#waiting.clear()
-  }
-
-  /** Runs the next slice of bulk work: at once, or later while time is scarce. */
-  run(action: () => void): void {
-    if (!this.isScarce) return action()
-    const waiter = { action }
-    this.#waiting.add(waiter)
-    this.#clock.after(MAX_WAIT_MS, () => {
-      if (this.#waiting.delete(waiter)) action()
-    })
+    this.#isScheduled = false
+    this.#spentMs = 0
+    if (this.#first.size + this.#waiting.size > 0) this.#schedule()
   }
 }

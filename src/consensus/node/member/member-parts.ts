@@ -10,7 +10,6 @@ import { LARGE_BATCH_BYTES, MessageType, Refuses } from '../../protocol/messages
 import { DEFAULT_TIMING } from '../../protocol/timing.ts'
 import { type Logger, warn } from '../base/logger.ts'
 import { MaxAllowances } from '../base/max-allowances.ts'
-import { MemoryBudget } from '../flow/memory-budget.ts'
 import { BACKLOG_LIMIT_BYTES, SESSION_TTL_MS } from '../base/requests.ts'
 import { ClusterShares } from '../base/shares.ts'
 import { CatchUp } from '../checkpoints/catch-up.ts'
@@ -31,6 +30,7 @@ import { MemoryLimit, Reservations } from '../clients/writes/memory-limit.ts'
 import { Proposals } from '../clients/writes/proposals.ts'
 import { Steering } from '../clients/writes/steering.ts'
 import { Throttle, WriteLimits } from '../clients/writes/write-limits.ts'
+import { MemoryBudget } from '../flow/memory-budget.ts'
 import { Handshakes } from '../identity/handshakes.ts'
 import { Incarnations } from '../identity/incarnations.ts'
 import { BacklogMemory, backlogBytes, isFar } from './backlog.ts'
@@ -74,6 +74,7 @@ export abstract class MemberParts implements LongCommandListener {
   readonly shares: ClusterShares
   readonly backlogMemory: BacklogMemory
   readonly memoryBudget: MemoryBudget
+  readonly grants: Reservations
   /** Null if disk space is not monitored. */
   readonly space: SpaceWatch | null
   /**
@@ -165,6 +166,7 @@ export abstract class MemberParts implements LongCommandListener {
     this.maxAllowances = new MaxAllowances(options.commandLimits)
     const memoryBudget = options.memoryBudget ?? new MemoryBudget(options)
     this.memoryBudget = memoryBudget
+    this.grants = new Reservations(this.memoryLimit, members.members.length)
     this.executor = new Executor({
       engine,
       machine,
@@ -257,7 +259,7 @@ export abstract class MemberParts implements LongCommandListener {
       },
       limits: this.limits,
       sessions: this.executor.sessions,
-      grants: new Reservations(this.memoryLimit, members.members.length),
+      grants: this.grants,
       before: (group) => this.expiries.before(group),
       nameParts: (count) => {
         const { slot } = this.core

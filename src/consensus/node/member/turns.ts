@@ -216,7 +216,7 @@ export class Turns {
     const { core, executor, frames, reads, memoryBudget } = this.#member
     if (core.isCheckDue(nowMs)) {
       core.linksBehind(frames.behind)
-      memoryBudget.spareTime.update(this.#lag.check(nowMs))
+      memoryBudget.scheduler.update(this.#lag.check(nowMs))
     }
     core.tick(nowMs)
     // Without a disk to wait for, journaling releases effects at once: then there is more to take.

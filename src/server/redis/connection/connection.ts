@@ -5,14 +5,8 @@ import { ErrorCode } from '../../../consensus/base/errors.ts'
 import type { Runtime, Timer } from '../../../consensus/base/runtime.ts'
 import { plainHost } from '../../../consensus/node/base/addresses.ts'
 import type { DrainStage } from '../../../consensus/node/base/drain.ts'
-import {
-  CONNECTION_BYTES,
-  type Holder,
-  type MemoryBudget,
-  TLS_BYTES,
-} from '../../../consensus/node/flow/memory-budget.ts'
+import { type Account, type MemoryBudget, TLS_BYTES } from '../../../consensus/node/flow/memory-budget.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
-import type { PipelineTurns } from '../../pipeline-turns.ts'
 import type { CallContext, Port } from '../planning/call.ts'
 import { CallRecorder, PendingCall } from '../planning/call-recorder.ts'
 import { planOf } from '../planning/execute.ts'
@@ -77,7 +71,6 @@ export type ClientSocket = Duplex & Pick<Socket, 'localAddress' | 'remoteAddress
 export interface RedisConnectionOptions {
   readonly port: Port
   readonly requesters: Requesters
-  readonly turns: PipelineTurns
   /** See {@link RedisSession.number}. */
   readonly number: number
   /** The client's address, `HOST:PORT`. */
@@ -99,7 +92,7 @@ export interface RedisConnectionOptions {
  * another, and writes the replies in order.
  *
  * All that it holds counts towards the memory budget of the replica. It reserves a large amount before it allocates it
- * (`#reserve`), and after each event it reports what it really holds (`#account`).
+ * (`#reserve`), and after each event it reports what it really holds (`#count`).
  */
 export class RedisConnection implements Wire {
   readonly session: RedisSession
@@ -107,7 +100,7 @@ export class RedisConnection implements Wire {
   readonly #options: RedisConnectionOptions
   readonly #runtime: Runtime
   readonly #budget: MemoryBudget
-  readonly #holder: Holder
+  readonly #account: Account
   readonly #parser: Parser
   readonly #output: Output
   readonly #recorder: CallRecorder
@@ -144,13 +137,17 @@ export class RedisConnection implements Wire {
     this.session.sinceMs = this.session.lastMs = this.#runtime.now()
     const { port } = options
     this.#budget = port.replica.budget
-    this.#holder = this.#budget.open(() => this.#cutOff(), socket instanceof TLSSocket ? TLS_BYTES : 0)
+    this.#account = this.#budget.open({
+      extraBytes: socket instanceof TLSSocket ? TLS_BYTES : 0,
+      pinnedBytes: () => this.#pinnedBytes,
+      disconnect: () => this.#cutOff(),
+    })
     this.#parser = new Parser(this.#budget.smallBytes)
-    this.#output = new Output(socket, () => this.#account())
+    this.#output = new Output(socket, () => this.#count())
     this.#recorder = new CallRecorder(port, this.session, options.out)
     this.#first = { session: this.session, port, isFirst: true, isQueued: false }
     this.#other = { ...this.#first, isFirst: false }
-    this.#pipeline = new Pipeline(port, {
+    this.#pipeline = new Pipeline(port, this.#account, {
       repliesAtOnce: ({ isLong }) => this.#mayReply && !isLong,
       responded: (flight) => this.#onResponse(flight),
       guard: (act) => this.#guard(act),
@@ -160,13 +157,12 @@ export class RedisConnection implements Wire {
       port.statistics.inputBytes += chunk.length
       if (this.session.isClosing) return
       this.session.lastMs = this.#runtime.now()
-      this.#holder.transferred(chunk.length)
       this.#parser.push(chunk)
       this.#advance()
     })
     socket.on('drain', () => {
-      this.#holder.transferred(CHUNK_BYTES)
       this.#output.resume()
+      this.#count()
       this.#advance()
     })
     socket.on('end', () => {
@@ -177,7 +173,7 @@ export class RedisConnection implements Wire {
     socket.once('close', () => {
       this.session.hasEnded = true
       this.session.endWait?.('gone')
-      this.#holder.close()
+      this.#account.close()
       this.#output.clear()
       this.#guard(() => this.#pipeline.abort())
     })
@@ -188,9 +184,10 @@ export class RedisConnection implements Wire {
     if (this.#socket.destroyed || this.#socket.writableEnded) return this.#output.clear()
     this.#options.port.statistics.outputBytes += this.#output.addedBytes
     this.#output.flush()
+    if (this.#socket.writableLength > CHUNK_BYTES && !this.session.isAdmitted) return this.#cutOff()
     if (this.#stage === 'busy' && this.#isBetweenRequests) this.session.isClosing = true
     if (this.session.isClosing && !this.#isBusy) this.leave()
-    this.#account()
+    this.#count()
   }
 
   /** Sends an out-of-band message. A client that does not read its messages is disconnected. */
@@ -199,11 +196,11 @@ export class RedisConnection implements Wire {
     this.#send(bytes)
     if (output.unreadBytes + output.addedBytes > MAX_PUSHED_BYTES) this.#cutOff()
     else if (output.addedBytes > STEP_BYTES) this.flush()
-    else this.#account()
+    else this.#count()
   }
 
   close(): void {
-    this.#holder.close()
+    this.#account.close()
     // The pending output may contain a popped element.
     if (this.#output.addedBytes > 0) this.flush()
     this.session.isClosing = true
@@ -217,33 +214,32 @@ export class RedisConnection implements Wire {
     this.close()
   }
 
-  /** The memory held for this client, in bytes: the connection, its input, commands, session and output. */
+  /** The memory held for this client, in bytes: its input, commands, session and output. */
   get #heldBytes(): number {
     // A paused socket still reads until its own buffer is full.
-    const socketBytes = CONNECTION_BYTES + (this.#isPaused ? Math.max(this.#socket.readableLength, CHUNK_BYTES) : 0)
-    const inputBytes = this.#parser.heldBytes
-    return (
-      socketBytes +
-      inputBytes +
-      this.#pipeline.heldBytes +
-      this.session.heldBytes +
-      this.#begunBytes +
-      this.#output.heldBytes
-    )
+    const socketBytes = this.#isPaused ? Math.max(this.#socket.readableLength, CHUNK_BYTES) : 0
+    const outputBytes = this.#begunBytes + this.#output.heldBytes
+    return socketBytes + this.#parser.heldBytes + this.#pipeline.heldBytes + this.session.heldBytes + outputBytes
+  }
+
+  /** See `BudgetClient.pinnedBytes`. All that has piled up behind unread output or a blocking command counts. */
+  get #pinnedBytes(): number {
+    const { heldBytes, commandBytes, endWait } = this.session
+    if ((this.#isIdle && !this.#isWorking) || this.#isUnread || endWait !== null) return this.#account.bytes
+    return heldBytes - commandBytes + this.#output.heldBytes + Math.max(this.#parser.waiting - 2 * READ_AHEAD_BYTES, 0)
   }
 
   /** Returns whether this much is reserved beyond what is held. If not, the connection advances when it is. */
-  #reserve(bytes: number): boolean {
+  #reserve(bytes: number, bodyBytes = 0): boolean {
     this.#wantedBytes = bytes
-    const lackingBytes = this.#heldBytes + bytes - this.#holder.bytes
-    return lackingBytes <= 0 || this.#holder.reserve(lackingBytes, () => this.#advance())
+    return this.#account.reserve(this.#heldBytes + bytes - this.#account.bytes, () => this.#advance(), bodyBytes)
   }
 
   /** Adjusts the share of the budget to what is held. It may disconnect any client, including this one. */
-  #account(): void {
-    const surplusBytes = this.#holder.bytes - this.#heldBytes
-    if (surplusBytes < 0) this.#holder.take(-surplusBytes)
-    else if (surplusBytes > 0) this.#holder.release(Math.max(surplusBytes - this.#keptBytes, 0))
+  #count(): void {
+    const surplusBytes = this.#account.bytes - this.#heldBytes
+    if (surplusBytes < 0) this.#account.take(-surplusBytes)
+    else if (surplusBytes > 0) this.#account.release(Math.max(surplusBytes - this.#keptBytes, 0))
   }
 
   /** How much of an unused reservation is kept. An unfinished request keeps it, because it could not finish without. */
@@ -251,7 +247,7 @@ export class RedisConnection implements Wire {
     const stepBytes = this.#parser.hasReservation || this.#isBuffering ? STEP_BYTES : 0
     const bytes = this.#budget.isSpent && this.#isCollecting ? COPIES * MAX_COMMAND_BYTES : stepBytes
     // A reservation that waits asks only for what it lacks.
-    return this.#holder.isWaiting ? Math.max(this.#wantedBytes, bytes) : bytes
+    return this.#account.isWaiting ? Math.max(this.#wantedBytes, bytes) : bytes
   }
 
   /** Whether a transaction is being queued, or a command collects its reply in several steps. */
@@ -345,7 +341,7 @@ export class RedisConnection implements Wire {
     if (this.#isWorking) return
     this.#isWorking = true
     this.#lacksMemory = false
-    const { turns } = this.#options
+    const { scheduler } = this.#budget
     const startMs = this.#hasLongPipeline ? this.#runtime.now() : null
     let endMs = Number.POSITIVE_INFINITY
     try {
@@ -356,7 +352,7 @@ export class RedisConnection implements Wire {
           if (!this.#reserve(STEP_BYTES)) break
           this.#write(this.#unwritten)
         } else if (first?.response !== undefined) this.#reply(first)
-        else if (startMs !== null && !turns.isOpen) turns.add(this.#yield())
+        else if (startMs !== null && !scheduler.isOpen) scheduler.add(this.#yield())
         else if (this.#submitNext()) continue
         else break
         if (this.#isYielding || this.session.isClosing) continue
@@ -368,13 +364,13 @@ export class RedisConnection implements Wire {
     } finally {
       this.#isWorking = false
     }
-    if (startMs !== null) turns.spend(this.#runtime.now() - startMs)
+    if (startMs !== null) scheduler.spend(this.#runtime.now() - startMs)
     this.#read()
   }
 
-  /** A large command that has its memory does not count, nor does the input behind a blocking command. */
+  /** A large command does not count, nor does the input behind a blocking command. */
   get #hasLongPipeline(): boolean {
-    return this.#parser.waiting > LONG_PIPELINE_BYTES && !this.#parser.hasReservation && this.session.endWait === null
+    return this.#parser.waiting > LONG_PIPELINE_BYTES && !this.#parser.isLarge && this.session.endWait === null
   }
 
   /** Processes no input until the returned function is called. */
@@ -413,27 +409,30 @@ export class RedisConnection implements Wire {
     return 4 * this.#parser.waiting > this.#budget.smallBytes
   }
 
+  /** Whether the connection waits only for more input. */
+  get #isIdle(): boolean {
+    return !this.#isBusy && !this.#isYielding && !this.#isUnread && !this.#lacksMemory && this.#unwritten === null
+  }
+
   /** Resumes or pauses the socket. */
   #read(): void {
-    const isWaiting = this.#lacksMemory || this.#unwritten !== null
-    const isIdle = !this.#isBusy && !this.#isYielding && !this.#isUnread && !isWaiting
+    const isIdle = this.#isIdle
     if (isIdle && this.session.hasEnded) {
       // Pending replies are flushed first.
       this.session.isClosing = true
       if (this.#output.addedBytes === 0) this.leave()
     }
-    if (isIdle) this.#holder.cancel()
-    const isPaused = !isIdle && !this.#mayReadAhead(isWaiting)
+    if (isIdle) this.#account.cancel()
+    const isPaused = !isIdle && !this.#mayReadAhead()
     if (isPaused && !this.#isPaused) this.#socket.pause()
     if (!isPaused && this.#isPaused) this.#socket.resume()
     this.#isPaused = isPaused
-    this.#account()
+    this.#count()
   }
 
-  /** @param isWaiting whether the connection waits for the budget */
-  #mayReadAhead(isWaiting: boolean): boolean {
+  #mayReadAhead(): boolean {
     if (!this.#hasMuchInput) return true
-    if (isWaiting) return false
+    if (this.#lacksMemory || this.#unwritten !== null || !this.session.isAdmitted) return false
     if (this.#isBuffering) return this.#reserve(CHUNK_BYTES)
     return this.#parser.waiting < READ_AHEAD_BYTES && this.#budget.hasSpareRoom
   }
@@ -446,13 +445,7 @@ export class RedisConnection implements Wire {
     if (group === null) return false
     if (pipeline.backlog.isEmpty) this.#addInput(group, pipeline.first === undefined)
     if (group.isEmpty) return false
-    const roomBytes = pipeline.roomFor(group)
-    if (roomBytes > 0 && !this.#reserve(group.heldBytes + roomBytes)) {
-      this.#lacksMemory = true
-      pipeline.backlog.prepend(group.plans, group.principal)
-      return false
-    }
-    pipeline.submit(group, this.#options.requesters.of(this.session), roomBytes)
+    pipeline.submit(group, this.#options.requesters.of(this.session))
     return true
   }
 
@@ -462,17 +455,17 @@ export class RedisConnection implements Wire {
     if (!this.#budget.isSpent || session.heldBytes <= this.#budget.smallBytes || session.endWait !== null) return true
     const hasNext = this.#pipeline.first === undefined && (this.#parser.waiting > 0 || !this.#pipeline.backlog.isEmpty)
     // The parser asks for the memory of a large command.
-    if (!hasNext || this.#parser.hasReservation || this.#parser.lackingBytes > 0) return true
+    if (!hasNext || this.#parser.isLarge) return true
     this.#lacksMemory = !this.#reserve(GROUP_BYTES)
     return !this.#lacksMemory
   }
 
-  /** The memory that the next group may take. While the budget is spent, groups without a reservation are small. */
+  /** The memory that the next group may take. Before AUTH, or while the budget is spent, groups are small. */
   get #groupRoom(): number {
     const { isSpent, smallBytes } = this.#budget
+    if (!this.session.isAdmitted) return smallBytes / 2
     if (!isSpent) return Number.POSITIVE_INFINITY
-    const isOwnCommand = this.#parser.hasReservation || this.#parser.lackingBytes > 0
-    return !isOwnCommand && this.#hasMuchInput && this.#reserve(GROUP_BYTES) ? GROUP_BYTES : smallBytes / 2
+    return !this.#parser.isLarge && this.#hasMuchInput && this.#reserve(GROUP_BYTES) ? GROUP_BYTES : smallBytes / 2
   }
 
   /** @param isFirst the commands before the group have their replies */
@@ -506,6 +499,7 @@ export class RedisConnection implements Wire {
     this.#parser.isUnauthenticated = !session.isAdmitted
     const args = this.#pendingArgs ?? this.#parser.next() ?? this.#nextLarge(group)
     if (args === null) return null
+    if (this.#parser.size > this.#budget.smallBytes) this.#account.uploaded()
     const call = new PendingCall()
     const context = isFirst ? this.#first : this.#other
     const plan = args === SKIPPED ? NO_REPLY : planOf(args, this.#parser.isTooLong, context, call)
@@ -522,7 +516,7 @@ export class RedisConnection implements Wire {
     while (parser.lackingBytes > 0) {
       // A command with many arguments would otherwise make a reservation for each.
       const bytes = parser.lackingBytes + (parser.hasReservation ? CHUNK_BYTES : 0)
-      this.#lacksMemory = !this.#reserve(group.heldBytes + bytes)
+      this.#lacksMemory = !this.#reserve(group.heldBytes + bytes, parser.size)
       if (this.#lacksMemory) break
       parser.allow(bytes)
       const args = parser.next()

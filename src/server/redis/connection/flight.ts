@@ -12,8 +12,9 @@ export class Flight {
   response: GroupResponse | null | undefined = undefined
   /** The final response, if the first one was unknown and the group writes. */
   late: GroupResponse | undefined = undefined
-  /** The size of its results: an estimate until the response arrives. */
+  /** The size of its results, and until they arrive an estimate, which only limits the depth of the pipeline. */
   resultBytes = 0
+  expectedBytes = 0
   /** The group has no effect, and its plans have returned to the backlog. */
   isRecalled = false
 

@@ -1,9 +1,6 @@
 import type { Writable } from 'node:stream'
 
-/**
- * The socket gets this much at a time. It reports only whole writes as complete, so with larger ones a client that
- * reads slowly would look like one that does not read.
- */
+/** The socket gets this much at a time, because what it holds of a shared message counts for each subscriber. */
 const SLICE_BYTES = 256 << 10
 
 /** A buffer of this size is sent as it is. Smaller ones are joined, so that a turn needs few system calls. */

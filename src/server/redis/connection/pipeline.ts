@@ -1,5 +1,6 @@
 import { ErrorCode } from '../../../consensus/base/errors.ts'
 import { type GroupResponse, type Requester, type Stream, whenSettled } from '../../../consensus/node/base/requests.ts'
+import type { Account } from '../../../consensus/node/flow/memory-budget.ts'
 import type { Port } from '../planning/call.ts'
 import { type FollowUp, PlanGroup } from '../planning/group.ts'
 import { Backlog, bytesOf } from './backlog.ts'
@@ -45,6 +46,7 @@ export interface PipelineListener {
 export class Pipeline {
   readonly backlog = new Backlog()
   readonly #port: Pick<Port, 'replica' | 'runtime'>
+  readonly #account: Account
   readonly #listener: PipelineListener
   readonly #undelivered: UndeliveredPops
   readonly #flights: Flight[] = []
@@ -53,6 +55,7 @@ export class Pipeline {
   #commandBytes = 0
   #groupBytes = 0
   #resultBytes = 0
+  #expectedBytes = 0
   #writes = 0
   /** The moving average of the result bytes per plan. */
   #usualBytes = 0
@@ -67,7 +70,8 @@ export class Pipeline {
   #unsettled = 0
   readonly #signal = { aborted: false }
 
-  constructor(port: Pick<Port, 'replica' | 'runtime' | 'putBacks'>, listener: PipelineListener) {
+  constructor(port: Pick<Port, 'replica' | 'runtime' | 'putBacks'>, account: Account, listener: PipelineListener) {
+    this.#account = account
     this.#port = port
     this.#listener = listener
     this.#undelivered = new UndeliveredPops(port.putBacks)
@@ -83,7 +87,7 @@ export class Pipeline {
     return !this.#signal.aborted && (this.#flights.length > 0 || !this.backlog.isEmpty)
   }
 
-  /** The memory of the planned commands, and of their results or what is expected of those, in bytes. */
+  /** The memory of the planned commands, and of their results, in bytes. */
   get heldBytes(): number {
     return this.backlog.heldBytes + this.#groupBytes + this.#resultBytes
   }
@@ -92,30 +96,15 @@ export class Pipeline {
   nextGroup(): PlanGroup | null {
     if (this.#isDraining || this.#signal.aborted || this.#flights.length >= MAX_GROUPS) return null
     if (this.#plans >= MAX_PLANS || this.#commandBytes >= MAX_COMMAND_BYTES) return null
-    if (this.#resultBytes >= MAX_RESULT_BYTES) return null
+    if (this.#resultBytes + this.#expectedBytes >= MAX_RESULT_BYTES) return null
     const group = new PlanGroup()
     group.isRepeat = group.needsLog = this.#repeats !== null
     this.backlog.fill(group, this.#flights.length === 0)
     return group
   }
 
-  /**
-   * The room that a group should have in the memory budget before it is submitted, in bytes. The replica makes a large
-   * result wait for the budget, unless it is that of a read in the log that a write or a stream keeps in place.
-   */
-  roomFor(group: PlanGroup): number {
-    const { budget, isWideArea } = this.#port.replica
-    if (!group.writes && !isWideArea) return 0
-    if (!group.needsLog || budget.hasReplyRoom || !group.plans.some(({ reads }) => reads)) return 0
-    const bytes = this.#estimate(group)
-    return bytes > budget.smallBytes ? bytes : 0
-  }
-
-  /**
-   * Submits the group from {@link nextGroup}, or returns its plans to the backlog if it must wait.
-   * @param roomBytes what is reserved for its results
-   */
-  submit(group: PlanGroup, requester: Requester, roomBytes = 0): void {
+  /** Submits the group from {@link nextGroup}, or returns its plans to the backlog if it must wait. */
+  submit(group: PlanGroup, requester: Requester): void {
     const mayOverlap = this.#port.replica.isWideArea && group.mayOverlap && this.#repeats !== 'large'
     this.#repeats = null
     if (!mayOverlap || this.#isHeld(group) || !this.#chooseRoute(group)) {
@@ -128,9 +117,7 @@ export class Pipeline {
       return this.#recallAll(true)
     }
     const flight = new Flight(group)
-    // The replica reserves the room for reads that it can resend, and must not wait for this reservation.
-    if (this.#isDraining) flight.resultBytes = group.writes ? roomBytes : 0
-    else flight.resultBytes = Math.min(this.#estimate(group), MAX_RESULT_BYTES)
+    if (!this.#isDraining) flight.expectedBytes = this.#estimate(group)
     this.#send(flight, requester)
   }
 
@@ -165,20 +152,20 @@ export class Pipeline {
     } else {
       const respond = (response: GroupResponse | null) => this.#onResponse(flight, response)
       const added = this.#stream?.add(group.commands.length, respond)
-      const { profiles } = group
-      const requester = { acceptsLargeReplies, credit, stream: added?.place, signal: this.#signal, profiles }
+      const [{ profiles }, account] = [group, this.#account]
+      const requester = { acceptsLargeReplies, account, credit, stream: added?.place, signal: this.#signal, profiles }
       group.submit(replica, requester, (added?.respond as typeof respond | undefined) ?? respond)
     }
   }
 
   /** Predicts the size of a group's results, from the strings that it would read now and from recent results. */
   #estimate({ plans }: PlanGroup): number {
-    const { keys, budget } = this.#port.replica
+    const { keys } = this.#port.replica
     let bytes = 0
     for (const { operations } of plans) {
       for (const operation of operations) bytes += keys?.resultBytes(operation, 0, operation.length) ?? 0
     }
-    return Math.min(Math.max(bytes, Math.floor(plans.length * this.#usualBytes)), budget.maxReplyBytes)
+    return Math.max(bytes, Math.floor(plans.length * this.#usualBytes))
   }
 
   #onResponse(flight: Flight, response: GroupResponse | null): void {
@@ -191,7 +178,9 @@ export class Pipeline {
     }
     if (this.#signal.aborted) return this.#listener.guard(() => this.#undelivered.putBackIfEnded())
     const bytes = response?.outcome === 'done' ? response.results.length : 0
-    this.#resultBytes += bytes - flight.resultBytes
+    this.#resultBytes += bytes
+    this.#expectedBytes -= flight.expectedBytes
+    flight.expectedBytes = 0
     flight.resultBytes = bytes
     const { length } = flight.group.plans
     this.#usualBytes += (bytes - length * this.#usualBytes) / Math.max(length, AVERAGED_PLANS)
@@ -269,11 +258,12 @@ export class Pipeline {
     this.#stream = null
   }
 
-  #count({ group, resultBytes }: Flight, sign: 1 | -1): void {
+  #count({ group, resultBytes, expectedBytes }: Flight, sign: 1 | -1): void {
     this.#plans += sign * group.plans.length
     this.#commandBytes += sign * group.commandBytes
     this.#groupBytes += sign * group.heldBytes
     this.#resultBytes += sign * resultBytes
+    this.#expectedBytes += sign * expectedBytes
     if (group.writes) this.#writes += sign
   }
 }

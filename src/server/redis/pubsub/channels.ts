@@ -1,5 +1,5 @@
 import type { Runtime } from '../../../consensus/base/runtime.ts'
-import type { Holder, MemoryBudget } from '../../../consensus/node/flow/memory-budget.ts'
+import type { Account, MemoryBudget } from '../../../consensus/node/flow/memory-budget.ts'
 import { effortOf, matches } from '../../../store/base/glob.ts'
 import { type RespVersion, RespWriter } from '../../../store/encoding/resp-writer.ts'
 import { Role } from '../../../store/encoding/roles.ts'
@@ -71,7 +71,7 @@ export class Channels {
   #spentMs: number | null = null
   /** The messages that wait for a later turn, in order. */
   readonly #waiting = new Set<Message>()
-  readonly #waitingMemory: Holder
+  readonly #waitingMemory: Account
 
   /** @param flush sends what was delivered in a later turn */
   constructor(runtime: Runtime, budget: MemoryBudget, flush: () => void) {

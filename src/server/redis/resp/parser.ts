@@ -31,7 +31,7 @@ const MAX_HEADER_BYTES = 32
 
 const MAX_LINE_BYTES = 64 << 10
 
-/** The limits for unauthenticated clients. */
+/** The limits for a command of an unauthenticated client. Beside its password, it has room for some names. */
 const MAX_UNAUTHENTICATED_ARGUMENTS = 10
 const MAX_UNAUTHENTICATED_BYTES = 16 << 10
 
@@ -75,6 +75,8 @@ export class Parser {
   isUnauthenticated = false
   /** The command last returned by {@link next} exceeded the limits, and its arguments are truncated. */
   isTooLong = false
+  /** The size of the arguments that the latest RESP array has declared so far. */
+  size = 0
   readonly #freeBytes: number
   /** The memory that the current command has declared so far, and how much is reserved for it. */
   #declaredBytes = 0
@@ -94,7 +96,6 @@ export class Parser {
   #args: Buffer[] = []
   #missing = 0
   #length = -1
-  #size = 0
   #drops = false
   /** The empty commands that the current call of {@link next} has skipped. */
   #skipped = 0
@@ -130,6 +131,11 @@ export class Parser {
   /** Whether a command that has a reservation is incomplete. */
   get hasReservation(): boolean {
     return this.#reservedBytes > 0
+  }
+
+  /** Whether the current command has a reservation, or needs one. */
+  get isLarge(): boolean {
+    return this.#declaredBytes > this.#freeBytes
   }
 
   get #isReadingLarge(): boolean {
@@ -215,6 +221,7 @@ export class Parser {
         throw new RespProtocolError('unauthenticated multibulk length')
       // An empty array is skipped.
       this.#missing = Math.max(0, count)
+      this.size = 0
       this.#declaredBytes = COST_BYTES * Math.min(this.#missing, MAX_KEPT_ARGUMENTS)
     }
     for (; this.#missing > 0; this.#missing--) if (!this.#argument()) return null
@@ -224,7 +231,7 @@ export class Parser {
   #complete(args: Buffer[]): Args {
     this.isTooLong = this.#drops
     this.#args = []
-    this.#size = this.#declaredBytes = this.#reservedBytes = 0
+    this.#declaredBytes = this.#reservedBytes = 0
     this.#drops = false
     return args
   }
@@ -238,10 +245,10 @@ export class Parser {
       const length = this.#header('invalid bulk length', MAX_BULK_BYTES)
       if (length === null) return false
       if (length < 0) throw new RespProtocolError('invalid bulk length')
-      if (this.isUnauthenticated && length > MAX_UNAUTHENTICATED_BYTES)
+      if (this.isUnauthenticated && Math.max(length, this.size + length - MAX_NAME_BYTES) > MAX_UNAUTHENTICATED_BYTES)
         throw new RespProtocolError('unauthenticated bulk length')
-      this.#size += length
-      this.#drops ||= this.#size > MAX_COMMAND_BYTES || this.#args.length === MAX_KEPT_ARGUMENTS
+      this.size += length
+      this.#drops ||= this.size > MAX_COMMAND_BYTES || this.#args.length === MAX_KEPT_ARGUMENTS
       // The length includes the trailing CRLF.
       this.#length = length + 2
       if (!this.#drops) this.#declaredBytes += COPIES * length
@@ -284,7 +291,8 @@ export class Parser {
   /** Parses an inline command; returns null if the line is incomplete. */
   #line(): Buffer[] | null {
     const end = this.#bytes.subarray(0, this.#end).indexOf(LF, Math.max(this.#at, this.#searched))
-    if ((end < 0 ? this.#end : end) - this.#at > MAX_LINE_BYTES) throw new RespProtocolError('too big inline request')
+    const maxBytes = this.isUnauthenticated ? MAX_UNAUTHENTICATED_BYTES : MAX_LINE_BYTES
+    if ((end < 0 ? this.#end : end) - this.#at > maxBytes) throw new RespProtocolError('too big inline request')
     this.#searched = this.#end
     if (end < 0) return null
     const last = end > this.#at && this.#bytes[end - 1] === CR ? end - 1 : end

@@ -1,6 +1,7 @@
+import { spawnSync } from 'node:child_process'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { CONNECTION_BYTES, type Holder, MemoryBudget } from '../../../../src/consensus/node/flow/memory-budget.ts'
+import { type Account, CONNECTION_BYTES, MemoryBudget } from '../../../../src/consensus/node/flow/memory-budget.ts'
 import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
 
 const test = suite('the memory budget')
@@ -13,12 +14,12 @@ function setUp() {
   const clock = { now: () => time.now, soon: (act: () => void) => time.after(0, act), after: time.after.bind(time) }
   const budget = new MemoryBudget({ clientBudgetBytes: 96 * MIB, requestTimeoutMs: 2000, clock })
   const events: string[] = []
-  const connect = (name: string, mib = 0) => {
-    const holder = budget.open(() => events.push(`-${name}`))
-    if (mib > 0) holder.take(mib * MIB - CONNECTION_BYTES)
-    return holder
+  const connect = (name: string, mib = 0, pinnedBytes = () => Number.POSITIVE_INFINITY) => {
+    const account = budget.open({ extraBytes: 0, pinnedBytes, disconnect: () => events.push(`-${name}`) })
+    if (mib > 0) account.take(mib * MIB - CONNECTION_BYTES)
+    return account
   }
-  const ask = (name: string, holder: Holder, mib: number) => holder.reserve(mib * MIB, () => events.push(`+${name}`))
+  const ask = (name: string, account: Account, mib: number) => account.reserve(mib * MIB, () => events.push(`+${name}`))
   /** Returns the grants (+) and disconnections (-) of that time. */
   const pass = async (ms: number) => {
     await time.run(time.now + ms)
@@ -41,40 +42,28 @@ test('reservations wait in order of arrival, and a later one that would fit does
   assert.equal([budget.metrics.budgetWaits, budget.metrics.budgetWaiting], [2, 0])
 })
 
-test('waiting replies that take long to build leave two thirds of the time to other work', async () => {
-  const time = new VirtualTime()
-  let busyUntilMs = 0
-  const now = () => Math.max(time.now, busyUntilMs)
-  const after = (ms: number, act: () => void) => time.after(now() - time.now + ms, act)
-  const clock = { now, after, soon: (act: () => void) => after(0, act) }
-  const budget = new MemoryBudget({ clientBudgetBytes: 96 * MIB, requestTimeoutMs: 2000, clock })
-  const full = budget.open()
-  full.take(90 * MIB)
-  const startsMs: number[] = []
-  for (const buildMs of [200, 1, 1, 2000, 1]) {
-    const holder = budget.open()
-    const build = () => {
-      startsMs.push(now())
-      busyUntilMs = now() + buildMs
-      holder.close()
-    }
-    // After a long command, a replica starts no other for two iterations.
-    holder.reserveReply(() => clock.soon(() => clock.soon(() => clock.soon(build))))
+test('accounts take turns with their large replies', async () => {
+  const { budget, events, connect, pass } = setUp()
+  const [full, a, b] = [connect('full', 90), connect('a'), connect('b')]
+  for (const [name, account] of Object.entries({ a1: a, a2: a, a3: a, b1: b })) {
+    const room = budget.reserveReply(() => {
+      events.push(name)
+      room.close()
+    }, account)
   }
   full.close()
-  await time.run(10_000)
-  assert.equal(startsMs, [0, 600, 601, 602, 3602])
+  assert.is(await pass(0), 'a1 b1 a2 a3')
 })
 
 test('half-read requests complete one after another, and none is disconnected', async () => {
   const { budget, time, connect, pass } = setUp()
   let completed = 0
-  for (const holder of Array.from({ length: 40 }, (_, at) => connect(`${at}`, 1))) {
+  for (const account of Array.from({ length: 40 }, (_, at) => connect(`${at}`, 1))) {
     const read = (left: number): void => {
       if (left === 0) {
         completed++
-        holder.close()
-      } else if (holder.reserve(MIB, () => read(left - 1))) time.after(10, () => read(left - 1))
+        account.close()
+      } else if (account.reserve(MIB, () => read(left - 1))) time.after(10, () => read(left - 1))
     }
     read(3)
   }
@@ -83,72 +72,114 @@ test('half-read requests complete one after another, and none is disconnected', 
   assert.is(budget.metrics.budgetUsedBytes, 0)
 })
 
-test('one turn grants little more than the shared part, even if each request is released at once', async () => {
-  const { connect, pass } = setUp()
+test('one iteration admits only the uploads that the queue has room for, even if each ends at once', async () => {
+  const { budget, connect, pass } = setUp()
+  budget.uploads.room = () => ({ bytes: 8 * MIB, flightMs: 100 })
   let served = 0
-  for (const holder of Array.from({ length: 200 }, (_, at) => connect(`${at}`))) {
+  for (const account of Array.from({ length: 200 }, (_, at) => connect(`${at}`))) {
     const serve = () => {
       served++
-      holder.close()
+      account.close()
     }
-    if (holder.reserve(MIB, serve)) serve()
+    if (account.reserve(MIB, serve, MIB)) serve()
   }
-  assert.is(served, 33)
+  assert.is(served, 8)
   assert.is(await pass(0), '')
   assert.is(served, 200)
 })
 
-test('a small holder and one largest reply have room while large requests wait', async () => {
+test('a slow upload keeps the next one out for one flight, and a full queue for half a second', async () => {
+  const { budget, events, connect, pass } = setUp()
+  const room = { bytes: MIB, flightMs: 100 }
+  budget.uploads.room = () => room
+  for (const name of 'abc') connect(name).reserve(MIB, () => events.push(name), MIB)
+  assert.equal([await pass(100), await pass(20)], ['', 'b'])
+  room.bytes = 0
+  assert.equal([await pass(450), await pass(500)], ['', 'c'])
+})
+
+test('a small account and one largest reply have room while large requests wait', async () => {
   const { budget, connect, ask, pass } = setUp()
   connect('full', 32)
   assert.ok(ask('overdrawer', connect('overdrawer'), 4))
   assert.not.ok(ask('large', connect('large'), 1))
-  const [reply, next] = [budget.open(), budget.open()]
-  assert.ok(reply.reserveReply(() => {}))
-  assert.not.ok(budget.hasReplyRoom)
-  assert.not.ok(next.reserveReply(() => {}))
+  const [reply, next] = [budget.reserveReply(() => {}), budget.reserveReply(() => {})]
+  assert.equal([reply.isWaiting, next.isWaiting], [false, true])
   assert.ok(ask('small', connect('small'), 1 / 16))
   reply.close()
   assert.not.ok(budget.hasReplyRoom, 'a new reply does not overtake one that waits')
   await pass(0)
-  assert.is(next.bytes, 32 * MIB)
+  assert.not.ok(next.isWaiting)
 })
 
-test('only the largest stalled holder is disconnected, and only once another has waited', async () => {
-  const { budget, connect, ask, pass } = setUp()
-  const slow = connect('slow', 30)
-  connect('smaller', 25)
-  connect('stalled', 29)
-  connect('idle')
+test('the clients that pin the most are disconnected once another has stalled, until the rest pin little', async () => {
+  const { connect, ask, pass } = setUp()
+  connect('awaits the replica', 30, () => 0)
+  for (const mib of [5, 29, 20]) connect(`${mib}`, mib)
   assert.is(await pass(60_000), '')
   assert.not.ok(ask('waiter', connect('waiter'), 5))
-  const seen = []
-  for (let at = 0; at < 8; at++) {
-    slow.transferred(MIB)
-    seen.push(await pass(500))
-  }
-  assert.equal(seen, ['', '', '', '', '-stalled +waiter', '', '', ''])
-  assert.is(budget.metrics.budgetDisconnections, 1)
+  assert.equal([await pass(2400), await pass(200)], ['', '-29 -20 +waiter'])
 })
 
-test('a holder that waits itself is disconnected only if no other can release anything', async () => {
-  const { budget, connect, ask, pass } = setUp()
-  const own = budget.open()
-  own.take(10 * MIB)
-  assert.not.ok(ask('a', connect('a', 80), 4))
-  assert.is(await pass(60_000), '')
-  own.close()
-  assert.is(await pass(60_000), '+a')
-})
-
-test('holders that all wait for each other lose the largest', async () => {
+test('a client that frees what it pins now and then stays connected', async () => {
   const { connect, ask, pass } = setUp()
-  const [a, b] = [connect('a', 44), connect('b', 45)]
-  assert.not.ok(ask('a', a, 1) || ask('b', b, 1))
-  assert.is(await pass(60_000), '-b +a')
+  const reader = connect('reader', 45)
+  connect('awaits the replica', 45, () => 0)
+  assert.not.ok(ask('waiter', connect('waiter'), 5))
+  for (let round = 0; round < 10; round++) {
+    const { bytes } = reader
+    reader.release(bytes)
+    reader.take(bytes)
+    assert.is(await pass(1000), '')
+  }
 })
 
-test('bytes that cannot wait disconnect the largest holder at the limit', () => {
+test('uploads do not excuse unread output that keeps replies waiting', async () => {
+  const { budget, connect, pass } = setUp()
+  const writer = connect('writer', 60)
+  const room = budget.reserveReply(() => {})
+  for (let round = 0; round < 6; round++) {
+    if (writer.reserve(MIB, () => {}, MIB)) writer.release(MIB)
+    writer.uploaded()
+    await pass(500)
+  }
+  assert.equal([writer.isClosed, room.isWaiting], [true, false])
+})
+
+test('a client is not spared because it waits itself', async () => {
+  const { connect, ask, pass } = setUp()
+  connect('awaits the replica', 10, () => 0)
+  assert.not.ok(ask('a', connect('a', 80), 4))
+  assert.is(await pass(3000), '-a')
+})
+
+test('clients that wait for each other and pin nothing go on, one at a time', async () => {
+  const { connect, ask, pass } = setUp()
+  const [a, b] = [connect('a', 44, () => 0), connect('b', 45, () => 0)]
+  assert.not.ok(ask('a', a, 1) || ask('b', b, 1))
+  assert.is(await pass(60_000), '+a')
+  a.close()
+  assert.is(await pass(0), '+b')
+})
+
+test('a double release fails a test, but a replica only warns', () => {
+  const url = (path: string) => JSON.stringify(new URL(path, import.meta.url))
+  const run = (prelude: string) => {
+    const program = `${prelude}
+      const { MemoryBudget } = await import(${url('../../../../src/consensus/node/flow/memory-budget.ts')})
+      const account = new MemoryBudget({}).open()
+      account.take(5)
+      account.release(5)
+      account.release(5)`
+    const options = [...process.execArgv, '--input-type=module', '--eval', program]
+    const { status, stderr } = spawnSync(process.execPath, options, { encoding: 'utf8' })
+    assert.match(stderr, 'invariant violated: released 5 of 0 bytes of an account')
+    return status
+  }
+  assert.equal([run(''), run(`await import(${url('../../../support/accounts.ts')})`)], [0, 1])
+})
+
+test('bytes that cannot wait disconnect the largest account at the limit', () => {
   const { budget, events, connect } = setUp()
   const [largest, other] = [connect('largest', 50), connect('other', 46)]
   assert.equal(events, [])

@@ -70,13 +70,13 @@ test('two pipelines of expensive writes take turns', () =>
     { roundTripMs: LAN },
   ))
 
-test('the next expensive write waits for spare time, and a small one does not', () =>
+test('the next expensive write waits for the scheduler, and a small one does not', () =>
   withSites(
     async (cluster) => {
       const [site] = cluster.sites
       chargeExpensiveWrites(cluster)
       const waiting: (() => void)[] = []
-      site.runner.budget.spareTime.run = (action) => void waiting.push(action)
+      site.runner.budget.scheduler.addFirst = (action) => void waiting.push(action)
       const replies = site.redis().pipeline(times(2, () => EXPENSIVE))
       await cluster.sleep(500)
       assert.is(await site.redis().call('INCRBY', 'n', 0), 1)

@@ -9,9 +9,9 @@ import { trialOf } from '../../../execution/read-trials.ts'
 import { NOTHING, ResultWriter, Status } from '../../../execution/results.ts'
 import type { Read } from '../../../protocol/open-reads.ts'
 import type { MaxAllowances } from '../../base/max-allowances.ts'
-import type { Holder, MemoryBudget } from '../../flow/memory-budget.ts'
 import type { Requester, Respond } from '../../base/requests.ts'
 import type { PartOptions } from '../../base/turn-part.ts'
+import type { MemoryBudget, Room } from '../../flow/memory-budget.ts'
 
 /** The maximum number of waiting reads; more are refused. A busy replica serves this many in a fraction of a second. */
 export const MAX_OPEN_READS = 1 << 16
@@ -57,7 +57,7 @@ export interface ReadGroup {
   /** The executed prefix before the probe was sent, if the reads must take effect in their order; otherwise null. */
   orderedSince: Vector | null
   /** The reservation for its results, if they were too large for what was left of the memory budget. */
-  room: Holder | null
+  room: Room | null
 }
 
 /** The reads of one key that arrived in one turn (usually just one), or all queries of a turn. */
@@ -225,8 +225,8 @@ export class AppliedReads {
 
 /** Reserves room for the results of a group until it is closed. Calls `granted` when it has that, maybe at once. */
 export function awaitRoom(group: ReadGroup, budget: MemoryBudget, granted: () => void): void {
-  group.room = budget.open()
-  if (group.room.reserveReply(granted)) granted()
+  group.room = budget.reserveReply(granted, group.requester.account)
+  if (!group.room.isWaiting) granted()
 }
 
 /** Wraps the callback of a group that was held or carried over: later reads may have been probed before it. */

@@ -10,9 +10,9 @@ import { ChangeType, decodeWatch, FROM_NOW, FROM_PRESENT } from '../../../execut
 import { ProtocolError } from '../../../protocol/assert.ts'
 import type { Core } from '../../../protocol/core.ts'
 import { contains, type Executed, has, type SlotRange, united } from '../../../protocol/executed.ts'
-import type { Holder } from '../../flow/memory-budget.ts'
 import type { Respond } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import type { Room } from '../../flow/memory-budget.ts'
 import { ChangeLog, copyChanges } from './change-log.ts'
 
 /** The size limit of the change log. At 50,000 small writes per second, it covers a few seconds. */
@@ -103,7 +103,7 @@ export class Watches implements TurnPart {
   /** The previous change listener of the state machine. */
   #others: ChangeListener | null = null
   /** The reservation for the next large response, while the memory budget is short. */
-  #room: Holder | null = null
+  #room: Room | null = null
   readonly #out = new ChunkWriter()
   readonly #results = new ResultWriter()
 
@@ -212,11 +212,7 @@ export class Watches implements TurnPart {
   #claimRoom(): boolean {
     const { memoryBudget } = this.#options
     if (this.#out.length <= memoryBudget.smallBytes) return true
-    if (this.#room === null) {
-      if (memoryBudget.hasReplyRoom) return true
-      this.#room = memoryBudget.open()
-      this.#room.reserveReply(() => this.#reschedule())
-    }
+    this.#room ??= memoryBudget.reserveReply(() => this.#reschedule())
     if (this.#room.isWaiting) return false
     this.#releaseRoom()
     return true

@@ -37,8 +37,8 @@ export class AttemptAllowances {
   of(entry: Entry, { count, writeCommands }: PreparedGroup, bytes: number): GroupAllowance | null {
     const { requester, remainder, stream } = entry
     if (remainder?.lacksReplyRoom === true && entry.room === null) {
-      entry.room = this.#memory.open()
-      if (!entry.room.reserveReply(this.#wake)) return null
+      entry.room = this.#memory.reserveReply(this.#wake, requester.account)
+      if (entry.room.isWaiting) return null
     }
     if (writeCommands > 0) {
       const wanted = usualGrowth(bytes, count) + (remainder?.extraGrowth ?? 0)

@@ -1,7 +1,7 @@
 import type { StreamPlace } from '../../../execution/allowance.ts'
-import type { Holder } from '../../flow/memory-budget.ts'
 import type { GroupResponse, Requester, Respond } from '../../base/requests.ts'
 import { ResendCredit } from '../../base/resend-credit.ts'
+import type { Room } from '../../flow/memory-budget.ts'
 import type { Grant } from './memory-limit.ts'
 import type { Remainder } from './remainder.ts'
 
@@ -27,7 +27,7 @@ export class Entry {
   /** The growth that is reserved for the current attempt. */
   grant: Grant | null = null
   /** What it holds of the memory budget: the room for a large reply, and after its execution its large results. */
-  room: Holder | null = null
+  room: Room | null = null
   /** What is left of the group, if it has halted or waits for one that has; otherwise null. */
   remainder: Remainder | null = null
   /** Null for a group outside a stream, until it halts. */

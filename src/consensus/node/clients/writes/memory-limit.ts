@@ -5,6 +5,7 @@ import { MAX_MEMORY_LIMIT_BYTES, RESERVE } from '../../../system/memory.ts'
 import type { Logger } from '../../base/logger.ts'
 import type { Requester } from '../../base/requests.ts'
 import type { TurnPart } from '../../base/turn-part.ts'
+import { less } from '../../flow/miscounts.ts'
 
 /** The message for a full cluster, in the log and in the status. */
 export const MEMORY_FULL = 'the memory limit is reached: writes that add data are refused'
@@ -174,9 +175,10 @@ const LIKELY_EXTRA = 1 / 8
  * The exception is one write that needs more than that share and still fits: it runs while nothing else is reserved.
  */
 export class Reservations implements GrowthGrants {
+  /** The sum of the open grants. */
+  reservedBytes = 0
   readonly #limit: Pick<MemoryLimit, 'bytes' | 'freeBytes'>
   readonly #members: number
-  #reservedBytes = 0
   /** The open grants that may draw on a credit, and their sum for each credit, so that none is lent twice. */
   readonly #loans = new Set<Grant>()
   readonly #lentBytes = new WeakMap<object, number>()
@@ -201,33 +203,33 @@ export class Reservations implements GrowthGrants {
     const moveRoom = freeBytes > 0 ? room : this.#available(freeBytes, 1, owedBytes, true)
     const hasMoveRoom = moveRoom > room && needed <= moveRoom
     const reserve = (bytes: number): Grant => {
-      this.#reservedBytes += bytes
+      this.reservedBytes += bytes
       return hasMoveRoom ? { bytes, room, hasMoveRoom } : { bytes, room }
     }
     if (this.#isAwaited) {
       if (needed === 0) return reserve(0)
-      if (this.#reservedBytes > 0) return null
+      if (this.reservedBytes > 0) return null
       this.#isAwaited = false
     }
-    const spare = freeBytes / this.#members / 2 - this.#reservedBytes - wanted
+    const spare = freeBytes / this.#members / 2 - this.reservedBytes - wanted
     if (spare > 0 && needed <= wanted) {
       const extra = Math.max(Math.min(EXTRA * spare, MAX_EXTRA_BYTES), Math.min(LIKELY_EXTRA * spare, likely))
       return reserve(wanted + Math.floor(extra))
     }
     const moves = isMove && hasMoveRoom
     const debt = credit === undefined ? null : (owedBytes ?? 0) + (this.#lentBytes.get(credit) ?? 0)
-    const share = this.#available(freeBytes, this.#members, debt, moves, this.#members * this.#reservedBytes)
+    const share = this.#available(freeBytes, this.#members, debt, moves, this.#members * this.reservedBytes)
     if (needed <= share || needed > (moves ? moveRoom : room)) {
       return this.#lend(reserve(Math.min(moves ? MOVE_FACTOR * needed : wanted, share)), credit)
     }
-    if (this.#reservedBytes === 0) return this.#lend(reserve(needed), credit)
+    if (this.reservedBytes === 0) return this.#lend(reserve(needed), credit)
     this.#isAwaited = true
     return null
   }
 
   release(grant: Grant, growth: number, { credit }: Requester): void {
     if (grant === UNLIMITED_GRANT) return
-    this.#reservedBytes -= grant.bytes
+    this.reservedBytes = less(this.reservedBytes, grant.bytes, 'granted bytes')
     this.#freedBytes = Math.min(Math.max(this.#freedBytes - growth, 0), CREDIT * RESERVE * this.#limit.bytes)
     if (typeof credit !== 'object') return
     if (this.#loans.delete(grant)) this.#lentBytes.set(credit, (this.#lentBytes.get(credit) ?? 0) - grant.bytes)

@@ -9,9 +9,9 @@ import type { PreparedGroup } from '../../../execution/prepare-group.ts'
 import { groupEnd, Status } from '../../../execution/results.ts'
 import type { Metrics } from '../../../metrics/metrics.ts'
 import { MaxAllowances } from '../../base/max-allowances.ts'
-import { MemoryBudget } from '../../flow/memory-budget.ts'
 import { ANY_REQUESTER, REPLICA_ITSELF, type Requester, type Respond } from '../../base/requests.ts'
 import type { TurnPart } from '../../base/turn-part.ts'
+import { MemoryBudget } from '../../flow/memory-budget.ts'
 import { AttemptAllowances } from './allowances.ts'
 import type { BatchQueue, QueuedBatch } from './batch-queue.ts'
 import { Entry } from './entry.ts'
@@ -68,6 +68,10 @@ export class Proposals implements TurnPart {
       },
     })
     this.#queue = this.proposer.queue
+    memoryBudget.uploads.room = () => {
+      const { bytes, flightMs } = this.proposer.room
+      return { bytes: Math.min(bytes, MAX_WAITING_BYTES / 2) - this.#waitingBytes, flightMs }
+    }
     this.#allowances = new AttemptAllowances(maxAllowances, memoryBudget, arm, grants)
     this.#resends = new Resends({
       ...options,

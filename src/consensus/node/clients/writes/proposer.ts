@@ -7,6 +7,8 @@ import { type Batch, batchBytes, LARGE_BATCH_BYTES } from '../../../protocol/mes
 import type { GroupResponse } from '../../base/requests.ts'
 import type { PartOptions } from '../../base/turn-part.ts'
 import { Admission, type Gate } from '../../flow/admission.ts'
+import { less } from '../../flow/miscounts.ts'
+import type { WriteRoom } from '../../flow/uploads.ts'
 import { BatchQueue, type BatchQueueOptions, type QueuedBatch } from './batch-queue.ts'
 import type { Entry } from './entry.ts'
 import { Forwarder, type ForwardingOptions } from './forwarder.ts'
@@ -170,7 +172,7 @@ export class Proposer {
     const queued = this.#running.get(slot)
     if (queued === undefined) return undefined
     this.#running.delete(slot)
-    this.#runningBytes -= batchBytes(queued.batch)
+    this.#runningBytes = less(this.#runningBytes, batchBytes(queued.batch), 'bytes in flight')
     if (queued.route !== 'free') this.held.running--
     if (this.large.work > 0) this.large.ended(queued, this.#options.clock.now())
     return queued
@@ -266,6 +268,14 @@ export class Proposer {
       forwardedCommands: this.forwarder.counts.commands,
       forwardingFallbacks: this.forwarder.counts.fallbacks,
     }
+  }
+
+  /** What may be in flight, and half as much for the queue, less what is in flight. */
+  get room(): WriteRoom {
+    const isHeld = !this.held.isEmpty || this.held.running > 0
+    const { work, limit, flightMs } = (isHeld ? this.held.admission : this.#admission).load
+    const maxBytes = Math.min(limit, this.#options.flightBytes?.() ?? limit)
+    return { bytes: 1.5 * maxBytes - Math.min(work, maxBytes), flightMs }
   }
 
   /** Whether a free batch may be proposed. One window always remains for held batches. */

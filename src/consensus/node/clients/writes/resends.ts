@@ -5,8 +5,9 @@ import { Status } from '../../../execution/results.ts'
 import type { SessionRegistry } from '../../../execution/sessions.ts'
 import { streamName } from '../../../execution/streams.ts'
 import type { MaxAllowances } from '../../base/max-allowances.ts'
-import type { MemoryBudget } from '../../flow/memory-budget.ts'
 import { type GroupResponse, refusalBy } from '../../base/requests.ts'
+import type { MemoryBudget } from '../../flow/memory-budget.ts'
+import { less } from '../../flow/miscounts.ts'
 import { type Entry, OpenStream } from './entry.ts'
 import { Remainder } from './remainder.ts'
 
@@ -17,6 +18,8 @@ export interface ResendsOptions {
   readonly maxAllowances: MaxAllowances
   readonly memoryBudget: MemoryBudget
   readonly sessions: Pick<SessionRegistry, 'isUsed'>
+  /** Schedules a turn. */
+  readonly arm: () => void
   /** Queues an attempt. Returns false if it must wait for room, and throws an `EpaxosError` if it is refused. */
   attempt(entry: Entry, group: Uint8Array): boolean
   /** Gives the clients of an entry their final response. */
@@ -44,7 +47,7 @@ export class Resends {
    * admitted before the next. They take turns in the order of {@link #stalled}.
    */
   #expensive: Entry | null = null
-  /** Whether the next expensive attempt waits for spare time. */
+  /** Whether the next expensive attempt waits for a slice of the scheduler. */
   #isResting = false
 
   constructor(options: ResendsOptions) {
@@ -197,8 +200,9 @@ export class Resends {
   #endExpensive(): void {
     this.#expensive = null
     this.#isResting = true
-    this.#options.memoryBudget.spareTime.run(() => {
+    this.#options.memoryBudget.scheduler.addFirst(() => {
       this.#isResting = false
+      this.#options.arm()
     })
   }
 
@@ -258,7 +262,7 @@ export class Resends {
 
   #unpark(entry: Entry): void {
     entry.isParked = false
-    this.parkedBytes -= (entry.remainder as Remainder).bytes
+    this.parkedBytes = less(this.parkedBytes, (entry.remainder as Remainder).bytes, 'parked bytes')
   }
 }
 

@@ -1,7 +1,7 @@
 import type { ErrorCode } from '../../../base/errors.ts'
 import type { Budget } from '../../../execution/batch-execution.ts'
-import type { MemoryBudget } from '../../flow/memory-budget.ts'
 import type { GroupResponse, Respond } from '../../base/requests.ts'
+import type { MemoryBudget } from '../../flow/memory-budget.ts'
 import type { Entry } from './entry.ts'
 
 interface Executed {
@@ -34,10 +34,7 @@ export class Responses {
     if (entry.key !== null) this.joinable.delete(entry.key)
     entry.deadlineMs = Number.POSITIVE_INFINITY
     entry.releaseRoom()
-    if (results.length > this.#memory.smallBytes) {
-      entry.room = this.#memory.open()
-      entry.room.take(results.length)
-    }
+    if (results.length > this.#memory.smallBytes) entry.room = this.#memory.holdReply(results.length)
     this.#executed.push({ entry, results })
     this.pending = true
   }

@@ -3,8 +3,8 @@ import { LARGE_BATCH_BYTES } from '../../../protocol/messages.ts'
 import { MAX_TRANSFER_MS } from '../../../protocol/timing.ts'
 import { type GroupResponse, type Respond, type Stream, whenSettled } from '../../base/requests.ts'
 
-/** Each stream occupies a session on every replica, so few are in use at a time. */
-const MAX_BORROWED = 4096
+/** Each stream occupies a session on every replica. With more than this share of them, sweeps would close others. */
+const SESSION_SHARE = 1 / 4
 
 /** Beyond this many resting streams, the oldest one is lent again. */
 export const MAX_RESTING = 256
@@ -17,6 +17,7 @@ export const MAX_RESTING = 256
 export class StreamPool {
   readonly #newChain: () => number
   readonly #now: () => number
+  readonly #maxSessions: () => number
   readonly #idle: Stream[] = []
   /** The streams that have carried a large group, oldest first. */
   readonly #resting: { readonly stream: Stream; readonly untilMs: number }[] = []
@@ -24,16 +25,18 @@ export class StreamPool {
   readonly #largeChains = new Set<number>()
   #size = 0
 
-  constructor(newChain: () => number, now: () => number) {
+  /** @param maxSessions returns the limit on the sessions of the cluster, divided by its members */
+  constructor(newChain: () => number, now: () => number, maxSessions: () => number) {
     this.#newChain = newChain
     this.#now = now
+    this.#maxSessions = maxSessions
   }
 
   /** Returns null if too many streams are in use. */
   open(): Stream | null {
     if (this.#idle.length > 0) return this.#idle.pop() as Stream
     const [oldest] = this.#resting
-    const mayGrow = this.#size < MAX_BORROWED && this.#resting.length < MAX_RESTING
+    const mayGrow = this.#size < SESSION_SHARE * this.#maxSessions() && this.#resting.length < MAX_RESTING
     if (!mayGrow || (oldest !== undefined && oldest.untilMs <= this.#now()))
       return this.#resting.shift()?.stream ?? null
     this.#size++

@@ -12,6 +12,7 @@ test('a stream is lent again only when its unknown group can no longer execute',
   const pool = new StreamPool(
     () => ++chains,
     () => 0,
+    () => 1 << 17,
   )
   const stream = pool.open() as Stream
   const late: Respond[] = []
@@ -28,6 +29,7 @@ test('a stream rests after a large group, for a limited time, and only a limited
   const pool = new StreamPool(
     () => ++chains,
     () => nowMs,
+    () => 1 << 17,
   )
   const borrow = (bytes: number) => {
     const stream = pool.open() as Stream

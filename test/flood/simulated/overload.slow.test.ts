@@ -1,0 +1,168 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import type { ClientSocket } from '../../../src/server/redis/connection/connection.ts'
+import { RedisPort } from '../../../src/server/redis/server.ts'
+import { runtimeOf } from '../../simulator/applications/runtime.ts'
+import { freshSeed, Random } from '../../support/random.ts'
+import { SiteConnection } from '../../support/sites/site-connection.ts'
+import { type Site, type Sites, withSites } from '../../support/sites/sites.ts'
+import type { CrowdPlan } from '../crowd.ts'
+import { SimulatedCrowd } from './crowd.ts'
+import type { EventLoop } from './event-loop.ts'
+import { drawWave, runWave, withBusySites } from './flood.ts'
+import { connect } from './ports.ts'
+import { Socket } from './socket.ts'
+
+const test = suite('overload, in virtual time')
+
+const MIB = 1 << 20
+const VALUE = 'x'.repeat(100_000)
+const LARGE = { replica: 0, size: 1_000_000, depth: 1, sessions: false, client: 'reads' } as const
+const WRITES = [
+  { ...LARGE, port: 'redis', request: 'set' },
+  { ...LARGE, port: 'websocket', request: 'put' },
+] as const
+
+const usedBytes = ({ runner }: Site) => runner.budget.metrics.budgetUsedBytes
+
+/** Runs `body` beside a subscriber of 1,000 channels that gets messages all the time, and must stay connected. */
+async function besideSubscriber({ sites: [site], sleep }: Sites, body: () => Promise<void>): Promise<void> {
+  const subscriber = connect(site, 'redis', () => {})
+  subscriber.send(Buffer.from(`subscribe ${Array.from({ length: 1000 }, (_, at) => at).join(' ')}\r\n`))
+  const publisher = site.redis()
+  const stop = site.process.every(50, () => void publisher.call('publish', 0, 'x'.repeat(10_000)))
+  await sleep(500)
+  await body()
+  stop()
+  assert.ok(subscriber.writable)
+}
+
+async function assertServes({ sites: [site], sleep }: Sites, withinMs: number): Promise<void> {
+  const client = site.redis()
+  const served = client.call('set', 'k', VALUE).then(() => client.call('get', 'k'))
+  assert.ok((await Promise.race([served, sleep(withinMs)])) === VALUE, 'a SET and a GET of 100 kB get their replies')
+}
+
+function portWithSecret({ servers, process }: Site): RedisPort {
+  const options = { host: '127.0.0.1', port: 0, secret: Buffer.from('open-sesame') }
+  const port = new RedisPort(servers.replica, options, runtimeOf(process, new Random(1)))
+  port.start()
+  return port
+}
+
+test('an unauthenticated connection that writes and never reads holds little, and is disconnected', () =>
+  withBusySites(1, (cluster) =>
+    besideSubscriber(cluster, async () => {
+      const [site] = cluster.sites
+      const [port, beforeBytes] = [portWithSecret(site), usedBytes(site)]
+      const socket = new Socket(site.process as EventLoop, (one) => port.accept(one as unknown as ClientSocket))
+      socket.send(Buffer.alloc(30 * MIB, 'ping\r\n'))
+      for (let ms = 0; ms < 1000; ms++) {
+        await cluster.sleep(1)
+        assert.ok(usedBytes(site) - beforeBytes < MIB / 2, `${usedBytes(site)} bytes`)
+      }
+      assert.ok(socket.destroyed)
+      await assertServes(cluster, 100)
+    }),
+  ))
+
+test('large commands that are pipelined behind AUTH run', () =>
+  withSites(async ({ sites: [site] }) => {
+    const client = new SiteConnection(portWithSecret(site), site.process)
+    const replies = await client.pipeline([['auth', 'open-sesame'], ...Array(20).fill(['set', 'k', VALUE])])
+    assert.equal(replies, Array(21).fill('OK'))
+  }))
+
+for (const [what, first] of [
+  ['a BLPOP', 'blpop nothing 0\r\n'],
+  ['short waits', 'blpop nothing 0.5\r\nget k\r\n'.repeat(100)],
+  ['unread replies', 'get read/1000000\r\n'.repeat(6)],
+] as const) {
+  test(`the input that has piled up behind ${what} is released, although another client is busy`, () =>
+    withBusySites(1, (cluster) =>
+      besideSubscriber(cluster, async () => {
+        const [site] = cluster.sites
+        const socket = connect(site, 'redis', null)
+        socket.send(Buffer.concat([Buffer.from(first), Buffer.alloc(30 * MIB, 'ping\r\n')]))
+        await cluster.sleep(1500)
+        assert.ok(usedBytes(site) > 20 * MIB)
+        if (what === 'a BLPOP') socket.reset()
+        await assertServes(cluster, 5000)
+        assert.ok(usedBytes(site) < MIB)
+      }),
+    ))
+}
+
+async function crowdAfter({ sites: [site], sleep }: Sites, ms: number, plan: CrowdPlan): Promise<SimulatedCrowd> {
+  const crowd = new SimulatedCrowd(site, plan)
+  await sleep(ms)
+  crowd.close()
+  return crowd
+}
+
+test('across regions, pipelines of large reads whose results exceed the budget together are all served', () =>
+  withBusySites(80, async (cluster) => {
+    const crowd = await crowdAfter(cluster, 8000, { ...LARGE, port: 'redis', request: 'get', connections: 8, depth: 3 })
+    assert.equal([crowd.disconnections, crowd.errors, crowd.successes >= 24], [0, 0, true])
+  }))
+
+for (const plan of WRITES) {
+  test(`a crowd of large writes waits at the ${plan.port} port, and none is refused after it was read`, () =>
+    withBusySites(
+      1,
+      async (cluster) => {
+        const crowd = await crowdAfter(cluster, 4000, { ...plan, connections: 100 })
+        assert.equal([crowd.disconnections, crowd.errors, crowd.successes > 30], [0, 0, true])
+      },
+      { clientBudgetBytes: 192 * MIB },
+    ))
+
+  test(`stalled uploads at the ${plan.port} port do not keep other writes out`, () =>
+    withBusySites(1, async (cluster) => {
+      const crowd = new SimulatedCrowd(cluster.sites[0], { ...plan, connections: 12, client: 'stalls' })
+      await cluster.sleep(1000)
+      await assertServes(cluster, 15_000)
+      crowd.close()
+    }))
+}
+
+test('the streams of many connections leave the sessions of clients alone', () =>
+  withBusySites(
+    80,
+    async ({ sites, sleep }) => {
+      const plan = { ...LARGE, port: 'redis', request: 'set', size: 10, connections: 100 } as const
+      const crowds = sites.map((site) => new SimulatedCrowd(site, plan))
+      await sleep(2000)
+      for (const crowd of crowds) crowd.close()
+      assert.is(sites[0].runner.member.executor.sessions.kept.tombstones, 0)
+      assert.ok(crowds.every(({ successes, errors }) => successes >= 100 && errors === 0))
+    },
+    { runner: { ownShares: { peerBytes: 0, sessionBytes: MIB } } },
+  ))
+
+test('a random wave breaks no promise, and its seed repeats it', async () => {
+  const { roundTripMs, crowds } = drawWave(freshSeed())
+  const runs: unknown[] = []
+  for (let run = 0; run < 2; run++) {
+    await withBusySites(roundTripMs, async (cluster) => {
+      const figures = await runWave(cluster, crowds)
+      assert.equal(figures.problems, [])
+      runs.push(figures)
+    })
+  }
+  assert.equal(runs[0], runs[1])
+})
+
+test('a wave fails after a planted leak, and after a needless disconnection', () =>
+  withBusySites(1, async (cluster) => {
+    const [site] = cluster.sites
+    site.runner.budget.open().take(1)
+    site.process.after(1000, () => [...site.port.sessions][0]?.wire.close())
+    const { problems } = await runWave(cluster, [])
+    assert.match(
+      problems.join('\n'),
+      /^disconnected within the budget.*\nno recovery: budgetUsedBytes of replica 0: 1$/,
+    )
+  }))
+
+test.run()

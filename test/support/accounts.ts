@@ -1,0 +1,17 @@
+/** Checks the accounts of flow control. Importing this module makes a miscount end the process. */
+import type { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
+import { MISCOUNT } from '../../src/consensus/node/flow/miscounts.ts'
+
+process.on('warning', (warning: Error & { code?: string }) => {
+  if (warning.code === MISCOUNT) throw warning
+})
+
+/** Describes the accounts of a member that are not 0. It should have none, once its clients have left. */
+export function openAccounts({ id, budget, member }: EpochRunner): string[] {
+  const { budgetUsedBytes, budgetWaiting } = budget.metrics
+  const { runningWork, waitingBytes } = member.proposals.load
+  const [uploadBytes, grantedBytes] = [budget.uploads.bytes, member.grants.reservedBytes]
+  return Object.entries({ budgetUsedBytes, budgetWaiting, uploadBytes, grantedBytes, runningWork, waitingBytes })
+    .filter(([, amount]) => amount !== 0)
+    .map(([name, amount]) => `${name} of replica ${id}: ${amount}`)
+}
