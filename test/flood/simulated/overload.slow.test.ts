@@ -140,6 +140,23 @@ test('the streams of many connections leave the sessions of clients alone', () =
     { runner: { ownShares: { peerBytes: 0, sessionBytes: MIB } } },
   ))
 
+test('a large value that reaches a busy member slowly does not slow down its reads of other keys', async () => {
+  let isSlow = false
+  const bytesPerMs = (_: number, to: number) => (isSlow && to === 2 ? 200 : 1e6)
+  const run = async ({ sites, sleep }: Sites) => {
+    const crowd = new SimulatedCrowd(sites[2], { ...LARGE, port: 'redis', request: 'get', size: 200_000, connections: 8 })
+    const nextSecond = (before = crowd.successes) => sleep(1000).then(() => crowd.successes - before)
+    isSlow = true
+    const usual = await nextSecond()
+    await sites[0].redis().call('set', 'k', VALUE.repeat(10))
+    await sleep(1000)
+    const meanwhile = await nextSecond()
+    assert.ok(meanwhile > 0.9 * usual, `${meanwhile} reads instead of ${usual}`)
+    crowd.close()
+  }
+  await withBusySites(1, run, { links: { bytesPerMs } })
+})
+
 test('a random wave breaks no promise, and its seed repeats it', async () => {
   const { roundTripMs, crowds } = drawWave(freshSeed())
   const runs: unknown[] = []

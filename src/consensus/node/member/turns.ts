@@ -8,7 +8,7 @@ import type { TurnPart } from '../base/turn-part.ts'
 import { TURN_MS as BUDGET_MS, turnBudget } from '../checkpoints/slices.ts'
 import type { OwnedRead } from '../clients/reads/read-groups.ts'
 import { AcceptShare } from '../flow/accept-share.ts'
-import { CommitLag } from '../flow/commit-lag.ts'
+import { Lag } from '../flow/lag.ts'
 import type { EpochEnd } from './epoch-end.ts'
 import { LongCommands, WAS_BUSY } from './long-commands.ts'
 import type { MemberParts } from './member-parts.ts'
@@ -47,7 +47,7 @@ export class Turns {
   /** Servers that flush their responses after each turn. */
   readonly #servers = new Set<() => void>()
   readonly #accepts: AcceptShare
-  readonly #lag: CommitLag
+  readonly #lag = new Lag()
   #armed = false
   #turning = false
   /** When the last turn ended, in ms, if it spent its budget; otherwise null. */
@@ -63,7 +63,6 @@ export class Turns {
     this.#epochEnd = epochEnd
     this.#parts = parts
     this.#accepts = new AcceptShare(clock)
-    this.#lag = new CommitLag(core)
     this.pace = new Pace({
       clock,
       core,
@@ -216,7 +215,7 @@ export class Turns {
     const { core, executor, frames, reads, memoryBudget } = this.#member
     if (core.isCheckDue(nowMs)) {
       core.linksBehind(frames.behind)
-      memoryBudget.scheduler.update(this.#lag.check(nowMs))
+      memoryBudget.scheduler.update(this.#lag.check(core, executor.pending, nowMs))
     }
     core.tick(nowMs)
     // Without a disk to wait for, journaling releases effects at once: then there is more to take.

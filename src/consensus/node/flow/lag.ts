@@ -1,0 +1,23 @@
+import type { Core } from '../../protocol/core.ts'
+
+const LAG_MS = 500
+
+/** Detects that a member's journal or execution does not keep up. A commit that is late on its link does not count. */
+export class Lag {
+  /** The last journal value at `journalMs`, which is awaited; and the batches that the disk had no room for. */
+  #number = 0
+  #journalMs = 0
+  #deferred = 0
+  /** When nothing was left to execute, and until when the journal counts as behind, in ms. */
+  #executedMs = 0
+  #untilMs = 0
+
+  /** Returns whether the member lags. Call it at short intervals while instances are open. */
+  check(core: Pick<Core, 'durableNumber' | 'nextNumber' | 'counts'>, isExecuting: boolean, nowMs: number): boolean {
+    if (core.durableNumber >= this.#number) [this.#number, this.#journalMs] = [core.nextNumber - 1, nowMs]
+    if (nowMs - this.#journalMs > LAG_MS || core.counts.deferred > this.#deferred) this.#untilMs = nowMs + 2 * LAG_MS
+    this.#deferred = core.counts.deferred
+    if (!isExecuting) this.#executedMs = nowMs
+    return nowMs < this.#untilMs || nowMs - this.#executedMs > LAG_MS
+  }
+}
