@@ -400,14 +400,14 @@ export class MemoryBudget {
 
   /** Watches for a stall in consecutive periods of the request timeout, for as long as anything waits. */
   #check(count: number): void {
-    if (count % this.#stalledChecks === 0) {
+    this.#isChecking = this.#waiting + this.uploads.waiting.size > 0
+    if (count % this.#stalledChecks === 0 || !this.#isChecking) {
       const queues = [this.#small, this.#large, this.#replies]
       const stalled = queues.filter(([first]) => first?.isOld === true && !this.#fits(first))
       if (stalled.length > 0) this.#evict(stalled.every((queue) => this.#moving.has(queue)))
       for (const queue of queues) for (const reservation of queue) reservation.isOld = true
       for (const account of this.#accounts) account.stuckBytes = this.#waiting > 0 ? pinnedBytesOf(account) : 0
       this.#moving.clear()
-      this.#isChecking = this.#waiting + this.uploads.waiting.size > 0
     }
     this.#grantSoon()
     if (this.#isChecking) this.#clock.after(CHECK_MS, () => this.#check(count + 1))

@@ -70,12 +70,13 @@ test('two pipelines of expensive writes take turns', () =>
     { roundTripMs: LAN },
   ))
 
-test('the next expensive write waits for the scheduler, and a small one does not', () =>
+test('the next expensive write waits while time is scarce, and a small one does not', () =>
   withSites(
     async (cluster) => {
       const [site] = cluster.sites
       chargeExpensiveWrites(cluster)
       const waiting: (() => void)[] = []
+      Object.defineProperty(site.runner.budget.scheduler, 'isScarce', { value: true })
       site.runner.budget.scheduler.addFirst = (action) => void waiting.push(action)
       const replies = site.redis().pipeline(times(2, () => EXPENSIVE))
       await cluster.sleep(500)

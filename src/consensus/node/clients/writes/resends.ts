@@ -18,8 +18,6 @@ export interface ResendsOptions {
   readonly maxAllowances: MaxAllowances
   readonly memoryBudget: MemoryBudget
   readonly sessions: Pick<SessionRegistry, 'isUsed'>
-  /** Schedules a turn. */
-  readonly arm: () => void
   /** Queues an attempt. Returns false if it must wait for room, and throws an `EpaxosError` if it is refused. */
   attempt(entry: Entry, group: Uint8Array): boolean
   /** Gives the clients of an entry their final response. */
@@ -47,7 +45,7 @@ export class Resends {
    * admitted before the next. They take turns in the order of {@link #stalled}.
    */
   #expensive: Entry | null = null
-  /** Whether the next expensive attempt waits for a slice of the scheduler. */
+  /** Whether the next expensive attempt waits, because time is scarce. */
   #isResting = false
 
   constructor(options: ResendsOptions) {
@@ -199,10 +197,11 @@ export class Resends {
 
   #endExpensive(): void {
     this.#expensive = null
-    this.#isResting = true
-    this.#options.memoryBudget.scheduler.addFirst(() => {
+    const { scheduler } = this.#options.memoryBudget
+    this.#isResting = scheduler.isScarce
+    if (!this.#isResting) return
+    scheduler.addFirst(() => {
       this.#isResting = false
-      this.#options.arm()
     })
   }
 
