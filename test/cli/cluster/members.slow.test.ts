@@ -76,6 +76,32 @@ test('asks for each change, and prints the new members', async () => {
   ])
 })
 
+test('remove and replace take the address of a member', async () => {
+  assert.is((await members('remove', '127.0.0.1:7107')).code, 0)
+  assert.is((await members('replace', '127.0.0.1:07102', 'd:7100')).code, 0)
+  const { code, stderr } = await members('remove', '127.0.0.1:7')
+  assert.equal([code, stderr], [1, 'epaxos: members: no member has the address 127.0.0.1:7 (bad_change)\n'])
+  assert.equal(
+    fake.changes.map(({ change }) => change),
+    [
+      { kind: 'remove', id: 7 },
+      { kind: 'replace', id: 2, address: 'd:7100' },
+    ],
+  )
+})
+
+test('add waits for an unreachable replica until its time limit, but never repeats an unknown outcome', async () => {
+  const unreachable = new EpaxosError('unreachable', 'no replica responded at d:7100')
+  const errors = [unreachable, null, unreachable, new CommandError('timeout', 'unknown', 'not decided')]
+  fake.onChange = async () => {
+    const error = errors.shift()
+    if (error) throw error
+  }
+  assert.is((await members('add', 'd:7100')).code, 0)
+  assert.is((await members('add', 'd:7100', '--join-timeout-ms', '0')).code, 4)
+  assert.is((await members('add', 'd:7100')).code, 3)
+})
+
 test('a usage error is 2, and sends no request', async () => {
   const cases: [args: string[], why: RegExp][] = [
     [['ad', 'a:1'], /add, remove or replace, got ad/],
@@ -84,12 +110,12 @@ test('a usage error is 2, and sends no request', async () => {
     [['add', 'a:0'], /port must not be 0/],
     [['add', '0.0.0.0:1'], /must not be a wildcard address/],
     [['add', 'a:1', 'b:1'], /unexpected argument b:1/],
-    [['remove'], /the member ID is missing/],
+    [['remove'], /the address or ID of the member is missing/],
     [['remove', '-1'], /an integer from 0 to 4294967294, got -1/],
     [['remove', '1.5'], /an integer/],
     [['remove', '4294967295'], /an integer/],
     [['remove', '1', '2'], /unexpected argument 2/],
-    [['replace', 'a:1', '1'], /an integer/],
+    [['replace', 'a:1', '1'], /must be HOST:PORT, got 1/],
     [['replace', '1', 'a:1', 'x'], /unexpected argument x/],
     [['--force'], /--force requires add/],
   ]
