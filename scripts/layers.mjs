@@ -35,7 +35,7 @@ const storePart = (...below) => [[...CORE, ...within('store', ...below)]]
 const STORE = [...CORE, 'store']
 const DASHBOARD = [...STORE, 'consensus/trace', 'tools/planner', 'tools/dashboard']
 const PLAYGROUND = [...DASHBOARD, 'tools/playground']
-const SERVER = [...consensus('execution', 'transport', 'node'), 'store', 'store/requests.ts', 'server/auth']
+const SERVER = [...consensus('execution', 'tls', 'transport', 'node'), 'store', 'store/requests.ts', 'server/auth']
 const HTTP = [
   ...SERVER,
   ...consensus('codec', 'metrics', 'trace'),
@@ -89,7 +89,7 @@ const LAYERS = {
   'store/key-value': storePart('base', 'encoding', 'keyspace', 'users', 'json', 'commands', 'scripting'),
   'store/requests.ts': [['consensus/node', ...within('store', 'users', 'key-value')]],
   'store/client-websockets.ts': [
-    [...consensus('execution', 'codec', 'transport', 'node'), ...within('store', 'users', 'requests.ts')],
+    [...consensus('execution', 'codec', 'tls', 'transport', 'node'), ...within('store', 'users', 'requests.ts')],
     NODE,
   ],
   'store/in-process-server.ts': [['consensus/node', 'store/base', ...SERVING]],

@@ -23,6 +23,7 @@ const CONSENSUS = [
   'FootprintBuilder',
   'Replica',
   'ResultBuffer',
+  'SecretFile',
   'backUpSurvivor',
   'encodeGroup',
   'restoreBackup',

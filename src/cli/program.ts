@@ -81,7 +81,8 @@ Documentation, in ${fileURLToPath(new URL('../../docs', import.meta.url))}:
   README.md           index of all documents
   command-line.md     keys, the prompt, and commands under a lock
   start.md            a three-machine cluster, step by step
-  deploy.md           systemd, containers, Kubernetes, Prometheus and Grafana
+  deploy.md           systemd, containers, proxies, Prometheus and Grafana
+  kubernetes.md       the Helm chart
   configuration.md    replica settings
   monitoring.md       metrics, logs and health checks
   troubleshooting.md  symptoms and remedies

@@ -26,6 +26,7 @@ import { ResultReader, ResultWriter, SMALL_RESULT_BYTES } from '../consensus/exe
 import type { Logger } from '../consensus/node/base/logger.ts'
 import { CONNECTION_BYTES, type Holder, type MemoryBudget, TLS_BYTES } from '../consensus/node/base/memory-budget.ts'
 import type { GroupResponse, Requester, Requests } from '../consensus/node/base/requests.ts'
+import { acceptedSecrets, type Secrets } from '../consensus/tls/secrets.ts'
 import type { AcceptedSocket, SocketEvents, SocketOptions } from '../consensus/transport/link-server.ts'
 import type { StoreRequests } from './requests.ts'
 import { type Exchange, proofOf } from './users/credentials.ts'
@@ -168,7 +169,7 @@ class ClientConnection {
 export class ClientWebSockets {
   readonly #replica: StoreRequests
   readonly #accounts: Authenticator
-  readonly #secret: Uint8Array | null
+  readonly #secret: Secrets
   readonly #logger: Logger
   readonly #runtime: Runtime
   readonly #connections = new Set<ClientConnection>()
@@ -190,7 +191,7 @@ export class ClientWebSockets {
   constructor(
     replica: StoreRequests,
     accounts: Authenticator,
-    secret: Uint8Array | null,
+    secret: Secrets,
     logger: Logger,
     runtime: Runtime = systemRuntime,
   ) {
@@ -347,9 +348,9 @@ export class ClientWebSockets {
     if (user !== '') return this.#onUser(connection, hello)
     if (this.#accounts.isOpen) return this.#admit(connection, clusterId, this.#accounts.anonymous)
     connection.stage = 'proving'
-    const proving = this.#secret === null ? null : proofOf(this.#secret, connection.nonce)
-    const expected = proving === null ? new Uint8Array(0) : await this.#accounts.computed(proving)
-    const isRight = expected.length > 0 && proof.length === expected.length && timingSafeEqual(proof, expected)
+    const proving = acceptedSecrets(this.#secret).map((secret) => proofOf(secret, connection.nonce))
+    const expected = await this.#accounts.computed(Promise.all(proving))
+    const isRight = expected.some((one) => proof.length === one.length && timingSafeEqual(proof, one))
     if (isRight) this.#admit(connection, clusterId, this.#accounts.administrator)
     else
       this.#refuse(

@@ -2,6 +2,7 @@ import { isUtf8 } from 'node:buffer'
 import { readFileSync } from 'node:fs'
 import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import type { TlsFiles } from '../../consensus/tls/credentials.ts'
+import { secretLines, whyNotSecret } from '../../consensus/tls/secrets.ts'
 import { repeatedName } from '../../server/json.ts'
 
 /**
@@ -299,7 +300,7 @@ function isOfService(name: string, value: string): boolean {
 
 /** The shared secret: from a file, or from the variable `EPAXOS_SECRET`; never from a flag. */
 export const secretFlags = {
-  secretFile: text('FILE', 'file with the secret shared by replicas and clients; or set EPAXOS_SECRET'),
+  secretFile: text('FILE', 'file with the cluster secret, or several lines during a rotation; or set EPAXOS_SECRET'),
   secret: secretText('the secret itself'),
 }
 
@@ -317,27 +318,23 @@ export function tlsOf({ tlsCert: cert, tlsKey: key, tlsCa: ca }: Settings<typeof
   throw configurationError('--tls-cert, --tls-key and --tls-ca must be given together')
 }
 
-/** The secret of the first source that has one; undefined if there is none. */
-export function readSecret({
-  settings: { secret, secretFile },
-  origins,
-}: Pick<ParsedInput<typeof secretFlags>, 'settings' | 'origins'>): string | undefined {
+type GivenSecret = Pick<ParsedInput<typeof secretFlags>, 'settings' | 'origins'>
+
+/** The path of the secret file; undefined if there is none, or if the secret itself takes precedence. */
+export function secretPath({ settings, origins }: GivenSecret): string | undefined {
   const [direct, file] = [origins.get('secret'), origins.get('secretFile')]
-  if (direct !== undefined && file !== undefined && direct.level === file.level) {
-    throw configurationError(`${direct.written} and ${file.written} are mutually exclusive`)
-  }
-  if (secretFile === undefined || (direct !== undefined && file !== undefined && direct.level < file.level)) {
-    return secret === undefined ? undefined : checkedSecret(secret, direct?.written)
-  }
-  return checkedSecret(readText(secretFile, file?.written ?? '').replace(/\r?\n$/, ''), file?.written)
+  if (direct === undefined || file === undefined || file.level < direct.level) return settings.secretFile
+  if (direct.level < file.level) return undefined
+  throw configurationError(`${direct.written} and ${file.written} are mutually exclusive`)
 }
 
-/** Refuses characters that HTTP would not carry, or would change. */
-function checkedSecret(secret: string, written: string | undefined): string {
-  if (secret === '') throw configurationError(`${written}: the secret is empty`)
-  if (secret.trim() !== secret) throw configurationError(`${written}: the secret starts or ends with whitespace`)
-  if (/[\p{Cc}\p{Zl}\p{Zp}]/u.test(secret))
-    throw configurationError(`${written}: the secret must be one line, without control characters`)
+/** The secret to present, from the first source that has one; undefined if there is none. */
+export function readSecret(given: GivenSecret): string | undefined {
+  const path = secretPath(given)
+  const written = given.origins.get(path === undefined ? 'secret' : 'secretFile')?.written ?? ''
+  const secret = path === undefined ? given.settings.secret : secretLines(readText(path, written))[0]
+  const why = secret === undefined ? null : whyNotSecret(secret)
+  if (why !== null) throw configurationError(`${written}: ${why}`)
   return secret
 }
 

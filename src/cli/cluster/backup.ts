@@ -1,4 +1,4 @@
-import { CommandError, ErrorCode } from '../../consensus/base/errors.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import type { Members } from '../../consensus/node/base/requests.ts'
 import { BackupFile } from '../../consensus/storage/backup-file.ts'
 import { NewFile } from '../../consensus/storage/new-file.ts'
@@ -15,7 +15,7 @@ import {
 } from '../base/http.ts'
 import { Exit, listed, progressOf, reportFailure } from '../base/output.ts'
 import { printError } from '../base/print-error.ts'
-import type { ParsedInput } from '../base/settings.ts'
+import { configurationError, type ParsedInput } from '../base/settings.ts'
 import { stopSignal } from '../base/stop.ts'
 import type { backup } from '../definitions/commands.ts'
 
@@ -27,12 +27,13 @@ export async function runBackup(given: ParsedInput<typeof backup.flags>): Promis
   const target = targetOf(given)
   const signal = stopSignal()
   const { final } = given.settings
+  const path = given.positionals[0] as string
+  if (path === '-' && process.stdout.isTTY) throw configurationError('standard output is a terminal: redirect it')
   let file: NewFile | null = null
   let lastEpoch: number | null = null
   let mayBeReadOnly = false
   try {
-    const created = await NewFile.create(given.positionals[0] as string)
-    file = created
+    file = path === '-' ? null : await NewFile.create(path)
     if (final) {
       mayBeReadOnly = true
       lastEpoch = await disableWrites(target).catch((error) => {
@@ -48,7 +49,7 @@ export async function runBackup(given: ParsedInput<typeof backup.flags>): Promis
     try {
       for await (const { bytes, ofBytes } of bodyOf(target, '/backup', reading)) {
         clearTimeout(noticeTimer)
-        await created.write(bytes)
+        await (file === null ? writeOutput(bytes) : file.write(bytes))
         sum += bytes.length
         progress(sum, ofBytes)
       }
@@ -56,20 +57,21 @@ export async function runBackup(given: ParsedInput<typeof backup.flags>): Promis
       clearTimeout(noticeTimer)
     }
     let text = ''
-    await created.finish(async (path) => {
-      const backup = await BackupFile.open(path)
-      text = backupText(created.path, backup)
-      const { epoch } = backup.reader.header
+    await file?.finish(async (unfinished) => {
+      const backup = await BackupFile.open(unfinished)
+      text = backupText((file as NewFile).path, backup)
       await backup.close()
-      if (lastEpoch === null || epoch === lastEpoch) return
-      throw new CommandError(
-        ErrorCode.busy,
-        'refused',
-        'the membership changed during the backup, so the backup is not final',
-      )
+      assertFinal(backup.reader.header.epoch, lastEpoch)
     })
+    if (file === null && final) {
+      // The header of the backup was not parsed, but its epoch is at most the current one.
+      const response = await ask(target, 'GET', '/members')
+      if (response.status !== 200) throw new CommandError(ErrorCode.notReady, 'unknown', response.message)
+      assertFinal((jsonOf(target, response) as Members).epoch, lastEpoch)
+    }
     if (final) text += listed([['writes', 'disabled on all replicas; run `epaxos resume` to re-enable them']])
-    process.stdout.write(text)
+    const report = file === null ? process.stderr : process.stdout
+    report.write(text)
     return Exit.done
   } catch (error) {
     await file?.abandon()
@@ -77,6 +79,19 @@ export async function runBackup(given: ParsedInput<typeof backup.flags>): Promis
     if (signal.aborted) return Exit.failed
     return reportFailure(error)
   }
+}
+
+function writeOutput(bytes: Uint8Array): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const incomplete = () => new EpaxosError(ErrorCode.storage, 'the backup on standard output is incomplete')
+    process.stdout.write(bytes, (error) => (error ? reject(incomplete()) : resolve()))
+  })
+}
+
+function assertFinal(epoch: number, lastEpoch: number | null): void {
+  if (lastEpoch === null || epoch === lastEpoch) return
+  const why = 'the membership changed during the backup, so the backup is not final'
+  throw new CommandError(ErrorCode.busy, 'refused', why)
 }
 
 /** Makes the cluster read-only. Resolves with the first epoch in which no replica applies client writes. */

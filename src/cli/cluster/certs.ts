@@ -40,8 +40,9 @@ export async function runCerts({ settings, positionals }: ParsedInput<typeof cer
 /** The names and addresses of one machine. Throws an `EpaxosError` with code `configuration`. */
 function namesOf(machine: string): string[] {
   const names = machine.split(',')
-  for (const name of names) {
-    if (isIP(name) === 0 && !isHostName(name))
+  for (const [i, name] of names.entries()) {
+    // The first name is also that of the files, so only the others may be wildcards.
+    if (isIP(name) === 0 && !isHostName(i === 0 ? name : name.replace(/^\*\./, '')))
       throw configurationError(`invalid MACHINE: must be a host name or IP address, got ${name}`)
   }
   if (names[0]?.toLowerCase() === 'ca')

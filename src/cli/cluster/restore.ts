@@ -9,9 +9,15 @@ import type { restore } from '../definitions/commands.ts'
 /** At most this many instances are listed; the rest are only counted. */
 const MAX_NAMED = 10
 
-export async function runRestore({ settings, positionals }: ParsedInput<typeof restore.flags>): Promise<number> {
+export async function runRestore({
+  settings,
+  positionals,
+  origins,
+}: ParsedInput<typeof restore.flags>): Promise<number> {
   const file = positionals[0] as string
-  const { data, id, replicas, cluster, journal, fromSurvivor, skip } = settings
+  const { id, replicas, cluster, journal, fromSurvivor, skip } = settings
+  // On the machine of the survivor, EPAXOS_DATA names its own directory.
+  const data = fromSurvivor !== undefined && origins.get('data')?.written === 'EPAXOS_DATA' ? undefined : settings.data
   if (data === undefined && fromSurvivor === undefined) throw configurationError('--data is missing')
   if (skip.length > 0 && fromSurvivor === undefined) throw configurationError('--skip requires --from-survivor')
   if (data !== undefined && replicas === undefined) throw configurationError('--replicas is missing')

@@ -108,7 +108,16 @@ function statusTable(reports: readonly Report[]): string {
   const narrow = table.map(([id = '', client = '', ...rest]) => {
     return [id, tooWide > 0 ? shortUrl(client, Math.max(widest - tooWide, MIN_CLIENT_COLUMNS)) : client, ...rest]
   })
-  return `${[...aligned(narrow), ...reports.flatMap(reasonsOf)].join('\n')}\n`
+  return `${[...aligned(narrow), ...secretsOf(reports), ...reports.flatMap(reasonsOf)].join('\n')}\n`
+}
+
+/** Shows which secrets the replicas have loaded from their files: in one line only if every member has the same. */
+function secretsOf(reports: readonly Report[]): string[] {
+  const lists = reports.map((report) => ('secrets' in report ? report.secrets.join(' ') : ''))
+  if (lists.every((list) => list === '')) return []
+  const isAll = reports.every((report) => 'replicas' in report && report.replicas.length === reports.length)
+  if (isAll && new Set(lists).size === 1) return [`secrets of all members: ${lists[0]}`]
+  return reports.map(({ id }, i) => `${nameOf(id)}  secrets: ${lists[i] || 'unknown'}`)
 }
 
 /** Cuts a URL before its port, which may be all that distinguishes it from the others. */

@@ -7,6 +7,7 @@ import { requestsOf } from '../../consensus/node/replica-requests.ts'
 import { MAX_REPLICAS } from '../../consensus/protocol/quorums.ts'
 import { DESCRIPTORS_TO_LOAD, descriptorLimit, descriptorsForUnauthenticated } from '../../consensus/system/limits.ts'
 import { availableMemory } from '../../consensus/system/memory.ts'
+import { SecretFile } from '../../consensus/tls/secrets.ts'
 import { type Address, parseAddress } from '../../consensus/transport/links.ts'
 import { MAX_UNAUTHENTICATED } from '../../consensus/transport/listener.ts'
 import { serveClients } from '../../server/http/server.ts'
@@ -14,10 +15,11 @@ import { ReplicaExit, replicaExit } from '../../server/outcomes.ts'
 import { serveRedis } from '../../server/redis/index.ts'
 import { KeyValueStore } from '../../server/redis/store.ts'
 import { Replica } from '../../store/replica.ts'
-import { configurationError, defined, type ParsedInput, readSecret, tlsOf } from '../base/settings.ts'
+import { configurationError, defined, type ParsedInput, readSecret, secretPath, tlsOf } from '../base/settings.ts'
 import { endBy, Shutdown, STOP_GRACE_MS } from '../base/stop.ts'
 import type { replica as description } from '../definitions/commands.ts'
 import { openLog } from './log.ts'
+import { restoreAtBootstrap } from './restore.ts'
 import { boundGarbage, tuneV8 } from './v8.ts'
 import { WARM_UP_DESCRIPTORS, warmUp } from './warm-up.ts'
 
@@ -27,15 +29,18 @@ export async function runReplica(given: ParsedInput<typeof description.flags>): 
   boundGarbage(given.settings.availableMemoryBytes ?? availableMemory())
   const logger = openLog(given.settings.logLevel, given.settings.id)
   for (const warning of given.warnings) logger.warn({}, warning)
-  let hangUp = () => logger.info({}, 'SIGHUP ignored: TLS is off, so there is nothing to reload')
+  let hangUp = () => logger.info({}, 'SIGHUP ignored: no certificate or secret file is loaded')
   process.on('SIGHUP', () => hangUp())
   try {
     const shutdown = new Shutdown()
-    const options = optionsOf(given, logger, (error) => shutdown.fail(error))
+    const options = await optionsOf(given, logger, (error) => shutdown.fail(error))
     const spare = clientConnections(descriptorLimit(), options.peers?.length ?? MAX_REPLICAS)
     const shares = shareDescriptors(spare, given.settings.warmUpMs, logger)
+    const { restore } = given.settings
+    if (restore !== undefined && !(await shutdown.after(restoreAtBootstrap(restore, options, logger))))
+      return ReplicaExit.stopped
     const replica = await Replica.create(options)
-    if (options.tls !== undefined) hangUp = () => void reloadCertificate(replica, logger)
+    if (options.tls !== undefined || options.secret instanceof SecretFile) hangUp = () => void reload(replica, logger)
     await serve(replica, given, { ...options, ...shares }, shutdown)
     if (shutdown.failure !== null) throw shutdown.failure
     logger.info({}, 'stopped')
@@ -63,10 +68,14 @@ function shareDescriptors(spare: number, warmUpMs: number, logger: Logger): Shar
   return { maxConnections: spare, warmUpMs: 0 }
 }
 
-async function reloadCertificate(replica: Replica, logger: Logger): Promise<void> {
+async function reload(replica: Replica, logger: Logger): Promise<void> {
+  const { security } = requestsOf(replica)
+  await security.reloadSecrets()
+  security.logWarnings()
+  if (security.tls === null) return
   try {
     await replica.reloadCertificate()
-    const { certificateUntil } = requestsOf(replica).security.status
+    const { certificateUntil } = security.status
     logger.info({ certificateUntil }, 'SIGHUP: certificate reloaded; it applies to new connections')
   } catch (error) {
     logger.error({}, `SIGHUP: failed to reload the certificate; keeping the old one: ${(error as Error).message}`)
@@ -132,12 +141,12 @@ function giveUp(limitMs: number, { failure }: Shutdown, logger: Logger): void {
   endBy(failure === null ? 'SIGTERM' : 'SIGKILL')
 }
 
-/** Throws an `EpaxosError` with code `configuration`. */
-function optionsOf(
+/** Rejects with an `EpaxosError` with code `configuration`. */
+async function optionsOf(
   given: ParsedInput<typeof description.flags>,
   logger: Logger,
   onFailure: (error: Error) => void,
-): ReplicaOptions & { readonly logger: Logger } {
+): Promise<ReplicaOptions & { readonly logger: Logger }> {
   const { settings } = given
   const { client, redis, data, durability, journal, engine, server, cluster, bootstrap, exitIfRefused } = settings
   const { requestTimeoutMs, sessionTtlMs, backlogLimitBytes } = settings
@@ -148,7 +157,8 @@ function optionsOf(
   const address = parseAddress(client)
   if (address.port === 0) throw configurationError('invalid --client: the port must not be 0')
   for (const origin of settings.allowedOrigins) checkOrigin(origin)
-  const secret = readSecret(given)
+  const path = secretPath(given)
+  const secret = path === undefined ? readSecret(given) : await SecretFile.open(path)
   const tls = tlsOf(settings)
   for (const { host } of redis === undefined ? [address] : [address, parseAddress(redis)]) {
     if (secret !== undefined || isLoopback(host)) continue

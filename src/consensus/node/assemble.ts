@@ -176,8 +176,8 @@ function identityOf({ options, self, disk, platform }: ReplicaParts): Identity {
 }
 
 /** Rejects with an `EpaxosError` with code `configuration` if the certificate is not valid for this replica. */
-async function securityOf({ tls, listen, logger }: ResolvedOptions, { address }: LocalNode): Promise<Security> {
-  const security = new Security(tls === null ? null : await Credentials.open(tls, address.host), logger)
+async function securityOf({ tls, secret, listen, logger }: ResolvedOptions, { address }: LocalNode): Promise<Security> {
+  const security = new Security(tls === null ? null : await Credentials.open(tls, address.host), logger, secret)
   for (const { host } of [address, listen ?? address]) security.recordListener(host, 'replicas')
   return security
 }

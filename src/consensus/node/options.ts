@@ -8,6 +8,7 @@ import { MAX_REPLICAS } from '../protocol/quorums.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS, type JournalKind } from '../storage/journal.ts'
 import { availableMemory, defaultMemoryLimit, MAX_MEMORY_LIMIT_BYTES } from '../system/memory.ts'
 import type { TlsFiles } from '../tls/credentials.ts'
+import { MIN_SECRET_BYTES, SecretFile, type Secrets } from '../tls/secrets.ts'
 import { type Address, parseAddress } from '../transport/links.ts'
 import type { ServerKind } from '../transport/server.ts'
 import { formatAddress, isAnyHost, isLoopback, whyNotAdvertised } from './base/addresses.ts'
@@ -76,7 +77,7 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
    */
   readonly server?: ServerKind
   /** The secret shared by all replicas, at least 8 bytes. Required unless both addresses are loopback. */
-  readonly secret?: Uint8Array | string
+  readonly secret?: Uint8Array | string | SecretFile
   /**
    * TLS for peer links and for every server of this replica. Each field is PEM text or the path of a PEM file. Either
    * all replicas of a cluster use TLS, or none.
@@ -187,7 +188,7 @@ export interface ResolvedOptions
   readonly data: string | null
   /** Null to choose automatically. */
   readonly server: ServerKind | null
-  readonly secret: Uint8Array | null
+  readonly secret: Secrets
   readonly tls: TlsFiles | null
   /** Empty if nothing is advertised. */
   readonly clientUrl: string
@@ -289,7 +290,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   const { forwarding = true, ordered = false } = options
   for (const [name, value] of Object.entries({ forwarding, ordered }))
     check(typeof value === 'boolean', `invalid ${name}: must be true or false, got ${typeof value} ${value}`)
-  const secret = secretBytes(options.secret)
+  const secret = checkedSecrets(options.secret)
   const { tls = null, advertise = '' } = options
   if (tls !== null) assertNames('tls', tls, ['cert', 'key', 'ca'], ErrorCode.configuration)
   for (const part of ['cert', 'key', 'ca'] as const)
@@ -377,19 +378,18 @@ function warnOfFailure({ message, stack = '' }: Error): void {
   process.emitWarning(`the replica has failed: ${message}`, { type: 'EpaxosWarning', detail: stack })
 }
 
-/**
- * Returns null for no secret. Throws an `EpaxosError` with code `configuration` if the secret is too short: an empty
- * one, from an unset variable, would authenticate anyone.
- */
-export function secretBytes(given: Uint8Array | string | null | undefined): Uint8Array | null {
+/** Returns null for no secret. Throws an `EpaxosError` with code `configuration` if the secret is too short. */
+export function checkedSecrets(given: Secrets | string | undefined): Secrets {
+  if (given instanceof SecretFile) return given
   const secret = typeof given === 'string' ? new TextEncoder().encode(given) : (given ?? null)
-  check(secret === null || secret.length >= 8, 'invalid secret: must be at least 8 bytes long')
+  if (secret === null) return null
+  check(secret.length >= MIN_SECRET_BYTES, `invalid secret: must be at least ${MIN_SECRET_BYTES} bytes long`)
   // The caller may erase its copy.
-  return secret === null ? null : new Uint8Array(secret)
+  return new Uint8Array(secret)
 }
 
 /** Throws an `EpaxosError` with code `configuration` if other machines could connect without a secret. */
-export function assertSecretIfExposed({ host }: Address, secret: Uint8Array | null): void {
+export function assertSecretIfExposed({ host }: Address, secret: Secrets): void {
   check(isLoopback(host) || secret !== null, `listening on a non-loopback address (${host}) needs a secret`)
 }
 

@@ -37,8 +37,8 @@ const READY_SILENT_MS = 5000
 /** The interval at which readiness is checked for the log. */
 const REASON_MS = 1000
 
-/** The interval between checks for a new or expiring certificate. */
-const SECURITY_MS = 60_000
+/** The interval between checks for new secrets, and for a new or expiring certificate. */
+const SECURITY_MS = 5000
 
 /** The status warning after a final backup. */
 const READ_ONLY = 'the cluster is read-only since its final backup: run `epaxos resume` to accept writes again'

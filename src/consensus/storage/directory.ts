@@ -144,7 +144,7 @@ export class DataDirectory {
       if (free < bytes) throw full(path, `${bytes} bytes are needed, and ${free} are free`)
       lock = await DirectoryLock.acquire(path)
       await writeAtomically(join(path, RESTORING), '')
-      for (const name of [IDENTITY_FILE, JOURNAL, CHECKPOINTS]) await rm(join(path, name), REMOVE)
+      for (const name of [IDENTITY_FILE, JOURNAL, CHECKPOINTS, INITIAL_STATE]) await rm(join(path, name), REMOVE)
       await fill(join(path, CHECKPOINTS))
       await create(path, owner, journal, origin)
       await finishCreation(path)
@@ -234,10 +234,20 @@ export class DataDirectory {
     return { open: () => journal.file, noSpace: () => journal.noSpace, others }
   }
 
+  /** Lets {@link restore} overwrite the directory. Throws an `EpaxosError`: `storage` or `disk_full`. */
+  async discard(): Promise<void> {
+    await writeAtomically(join(this.path, RESTORING), '').catch((error) => Promise.reject(unusable(this.path, error)))
+  }
+
   /** Lets other processes use the directory. Close the journal first. */
   async close(): Promise<void> {
     await this.#lock.release()
   }
+}
+
+/** Whether the path is a data directory, and not that of an incomplete restore. */
+export function isCreated(path: string): boolean {
+  return existsSync(join(path, IDENTITY_FILE)) && !existsSync(join(path, RESTORING))
 }
 
 /** Checks, before anything is written, that a directory without an identity only holds files of ours. */
@@ -299,7 +309,9 @@ function isAddresses(value: unknown, replicas: unknown): boolean {
 /** Checks, before anything is written, that the directory is unused, or holds only an unfinished restore. */
 async function refuseUsed(path: string): Promise<void> {
   const isEmpty = (name: string) =>
-    [LOCK_DIRECTORY, 'lost+found'].includes(name) || name.startsWith(PREPARED_LOCK_DIRECTORY)
+    [LOCK_DIRECTORY, 'lost+found'].includes(name) ||
+    name.startsWith(PREPARED_LOCK_DIRECTORY) ||
+    name.startsWith(UNFINISHED + RESTORING)
   const names = await readdir(path)
   const used = names.find((name) => !isEmpty(name))
   if (used === undefined || names.includes(RESTORING)) return

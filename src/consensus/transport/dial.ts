@@ -1,9 +1,10 @@
 /** Opens one connection to a peer, and runs the dialling side of its handshake. */
-import type { LookupFunction } from 'node:net'
+import type { LookupFunction, Socket } from 'node:net'
 import type { ConnectionOptions } from 'node:tls'
 import WebSocket, { type ClientOptions, type RawData } from 'ws'
 import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import type { Credentials } from '../tls/credentials.ts'
+import type { Secrets } from '../tls/secrets.ts'
 import type { Schedule } from './backoff.ts'
 import {
   helloText,
@@ -45,7 +46,7 @@ export interface Dialled {
   readonly identity: Identity
   /** The id that this replica announces. */
   readonly as: number
-  readonly secret: Uint8Array | null
+  readonly secret: Secrets
   readonly tls: Credentials | null
   /** The replica that is expected at the address, `HOST:PORT`. */
   readonly peer: number
@@ -63,25 +64,31 @@ export interface Dialled {
  *
  * @param timedOut called if one step takes too long: TCP, TLS, the upgrade, or the rest until `cancelTimeout`. Each
  *   takes a round trip, so a timeout for all of them together would exclude distant peers.
+ * @returns also the IP address that accepted the TCP connection, which is empty until one has
  */
 export function dialPeer(
   { address, lookup, tls, schedule }: Dialled,
   timedOut: () => void,
-): { socket: WebSocket; cancelTimeout: () => void } {
+): { socket: WebSocket; cancelTimeout: () => void; remoteAddress: () => string } {
+  let remoteAddress = ''
   const nextStep = () => {
     cancel()
     cancel = schedule(HANDSHAKE_TIMEOUT_MS, timedOut)
   }
+  const follow = (tcp: Socket) =>
+    tcp.once('secureConnect', nextStep).once('connect', () => {
+      remoteAddress = tcp.remoteAddress ?? ''
+      nextStep()
+    })
   const options: ClientOptions & ConnectionOptions = {
     ...DIAL_OPTIONS,
     ...(tls === null ? {} : { secureContext: tls.context, rejectUnauthorized: true }),
     lookup: lookup as LookupFunction,
-    finishRequest: (request) =>
-      request.once('socket', (tcp) => tcp.once('connect', nextStep).once('secureConnect', nextStep)).end(),
+    finishRequest: (request) => request.once('socket', follow).end(),
   }
   const socket = new WebSocket(peerUrl(address, tls === null ? 'ws' : 'wss'), options).once('open', nextStep)
   let cancel = schedule(HANDSHAKE_TIMEOUT_MS, timedOut)
-  return { socket, cancelTimeout: () => cancel() }
+  return { socket, cancelTimeout: () => cancel(), remoteAddress: () => remoteAddress }
 }
 
 /** Callbacks for the outcome of a handshake on the dialling side. */

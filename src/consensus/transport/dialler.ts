@@ -6,7 +6,7 @@ import { type Dialled, dialPeer, FRAME, greet } from './dial.ts'
 import type { Welcome } from './handshake.ts'
 import { describeRefusal } from './handshake-rules.ts'
 import { PING_INTERVAL_MS, peerUrl } from './links.ts'
-import { LOOK_UP_LATE } from './resolver.ts'
+import { LOOK_UP_LATE, preferring } from './resolver.ts'
 import { MAX_BACKPRESSURE_BYTES, MAX_FRAME_BYTES, type Refusal, type TransportHandlers } from './transport.ts'
 
 /** Fewer bytes in flight are not worth a ping. */
@@ -83,6 +83,8 @@ const TLS_ERROR = /CERT|SSL|TLS|SIGNATURE|EPROTO/
 interface DiallerOptions extends Dialled {
   /** Jitter, in [0, 1). */
   readonly random: () => number
+  /** The IP address from which the peer is connected, which DNS may not know yet; empty for none. */
+  readonly source: () => string
 }
 
 /** An outgoing link, from the dial to its end. */
@@ -101,8 +103,13 @@ class OutgoingLink {
   readonly arrivals: Arrivals
   /** The peer is up but the link is not usable yet. It is redialled after {@link AGAIN_MS}, and no sooner. */
   again = false
+  /** The source address of the peer, if it is tried before the addresses of its name; otherwise empty. */
+  readonly source: string
+  readonly remoteAddress: () => string
 
-  constructor(socket: WebSocket) {
+  constructor(socket: WebSocket, source: string, remoteAddress: () => string) {
+    this.source = source
+    this.remoteAddress = remoteAddress
     this.socket = socket
     this.arrivals = new Arrivals(() => socket.ping(ARRIVED))
   }
@@ -121,6 +128,8 @@ export class Dialler {
   #reported = ''
   /** The current redial delay must not be shortened. */
   #fixedDelay = false
+  /** A source address that did not lead to the peer, as behind NAT. It is skipped until a dial without it fails too. */
+  #failedSource = ''
   #onClosed: (() => void) | null = null
 
   /** Throws an `EpaxosError` with code `configuration` for an address that cannot be dialled. */
@@ -165,13 +174,16 @@ export class Dialler {
   dial(): void {
     this.#cancelRedial = null
     const { peer } = this.#options
-    const { socket, cancelTimeout } = dialPeer(this.#options, () => socket.terminate())
-    const link = new OutgoingLink(socket)
+    const source = this.#usableSource
+    const { socket, cancelTimeout, remoteAddress } = dialPeer(this.#via(source), () => socket.terminate())
+    const link = new OutgoingLink(socket, source, remoteAddress)
     link.cancelTimer = cancelTimeout
     this.#link = link
     const onMessage = greet(socket, this.#options, () => this.#handlers.handshakeState(), {
       welcome: (welcome, refusal, challenge) => void this.#onWelcome(link, welcome, refusal, challenge),
       refusal: ({ reason, clusterId, details }, isProved) => {
+        // Another replica may listen at the source address. If the peer itself refuses, the next dial reports that.
+        if (source !== '') return this.#end(link)
         if (!isProved) return this.#drop(link, 'ignored a refusal without proof of the secret')
         this.#end(link)
         this.#handlers.refused(peer, reason, clusterId, details)
@@ -198,8 +210,23 @@ export class Dialler {
     socket.on('close', () => this.#onClose(link))
   }
 
-  /** The peer is known to be up: shortens the current redial delay to the minimum. */
+  get #usableSource(): string {
+    const source = this.#options.source()
+    return source === this.#failedSource ? '' : source
+  }
+
+  /** Returns the options of a dial that tries an IP address first, unless it is empty. TLS still verifies the name. */
+  #via(address: string): Dialled {
+    return address === '' ? this.#options : { ...this.#options, lookup: preferring(address, this.#options.lookup) }
+  }
+
+  /** The peer is up: shortens the redial delay, or restarts a dial that may be waiting for a dead address. */
   hurry(): void {
+    const link = this.#link
+    if (link?.remoteAddress() === '' && !['', link.source].includes(this.#usableSource)) {
+      this.#backoff.reset()
+      this.#end(link)
+    }
     if (this.#cancelRedial === null || this.#fixedDelay) return
     this.#cancelRedial()
     this.#backoff.reset()
@@ -251,7 +278,7 @@ export class Dialler {
     link.cancelTimer = this.#options.schedule(PING_INTERVAL_MS, () => this.#ping(link))
     link.cancelStable = this.#options.schedule(STABLE_MS, () => this.#backoff.reset())
     link.bulk = new BulkConnection(
-      { ...this.#options, joins: challenge },
+      { ...this.#via(link.remoteAddress() === link.source ? link.source : ''), joins: challenge },
       {
         handshakeState: () => this.#handlers.handshakeState(),
         failed: (error) => this.#onError(error),
@@ -325,6 +352,7 @@ export class Dialler {
     link.bulk?.close()
     this.#link = null
     this.#open = null
+    if (link.stage === 'dialled' && !link.again) this.#failedSource = link.source
     if (link.stage === 'up') this.#handlers.down(this.#options.peer)
     if (this.#onClosed !== null) return this.#onClosed()
     this.#fixedDelay = link.again

@@ -12,6 +12,7 @@ import {
 } from '../codec/primitives/limits.ts'
 import { type ClusterVersion, FORMAT_VERSION, OLDEST_MEMBER_FORMAT } from '../protocol/cluster-version.ts'
 import { MAX_ADDRESS_BYTES } from '../protocol/membership-bytes.ts'
+import { acceptedSecrets, type Secrets } from '../tls/secrets.ts'
 import { isLearner } from './handshake-rules.ts'
 import { peerUrl } from './links.ts'
 import type { Claim, Refusal } from './transport.ts'
@@ -84,11 +85,11 @@ export function challengeText(nonce: string): string {
   return JSON.stringify({ type: 'challenge', nonce } satisfies Challenge)
 }
 
-export function helloText(own: Claim, to: number, nonces: Nonces, secret: Uint8Array | null, joins?: string): string {
+export function helloText(own: Claim, to: number, nonces: Nonces, secret: Secrets, joins?: string): string {
   return proved({ type: 'hello', ...writtenClaim(own), to, nonce: nonces.hello, joins }, nonces, secret)
 }
 
-export function welcomeText(own: Claim, dialler: number, nonces: Nonces, secret: Uint8Array | null): string {
+export function welcomeText(own: Claim, dialler: number, nonces: Nonces, secret: Secrets): string {
   return proved({ type: 'welcome', ...writtenClaim(own) }, nonces, secret, dialler)
 }
 
@@ -96,7 +97,7 @@ export function refusalText(
   reason: Refusal,
   clusterId: string | null,
   nonces: Nonces,
-  secret: Uint8Array | null,
+  secret: Secrets,
   details = '',
 ): string {
   const more = {
@@ -107,27 +108,18 @@ export function refusalText(
 }
 
 /** Whether the dialler knows the secret; if there is no secret, that it sends no proof. */
-export function helloIsProved(
-  { signedText, nonce, proof }: Hello,
-  challenge: string,
-  secret: Uint8Array | null,
-): boolean {
-  return same(proof, proofOf(signedText, { challenge, hello: nonce }, secret))
+export function helloIsProved({ signedText, nonce, proof }: Hello, challenge: string, secret: Secrets): boolean {
+  return isProved({ signedText, proof }, { challenge, hello: nonce }, secret)
 }
 
 /** Whether the replica that `dialler` dialled knows the secret. */
-export function welcomeIsProved(
-  { signedText, proof }: Welcome,
-  dialler: number,
-  nonces: Nonces,
-  secret: Uint8Array | null,
-): boolean {
-  return same(proof, proofOf(signedText, nonces, secret, dialler))
+export function welcomeIsProved(welcome: Welcome, dialler: number, nonces: Nonces, secret: Secrets): boolean {
+  return isProved(welcome, nonces, secret, dialler)
 }
 
 /** Whether a refusal comes from a replica that knows the secret. */
-export function refusalIsProved({ signedText, proof }: Refused, nonces: Nonces, secret: Uint8Array | null): boolean {
-  return same(proof, proofOf(signedText, nonces, secret))
+export function refusalIsProved(refusal: Refused, nonces: Nonces, secret: Secrets): boolean {
+  return isProved(refusal, nonces, secret)
 }
 
 /**
@@ -223,9 +215,11 @@ const PROOF = ',"proof":'
 const LAST = /^(?:null|"[^"]*")\}$/
 
 /** Serializes a message, with its proof at the end. For `dialler`, see {@link proofOf}. */
-function proved(fields: Fields, nonces: Nonces, secret: Uint8Array | null, dialler?: number): string {
+function proved(fields: Fields, nonces: Nonces, secret: Secrets, dialler?: number): string {
   const signedText = JSON.stringify(fields).slice(0, -1)
-  return `${signedText}${PROOF}${JSON.stringify(proofOf(signedText, nonces, secret, dialler))}}`
+  const [first] = acceptedSecrets(secret)
+  const proof = first === undefined ? null : hex(proofOf(signedText, nonces, first, dialler))
+  return `${signedText}${PROOF}${JSON.stringify(proof)}}`
 }
 
 /**
@@ -233,15 +227,15 @@ function proved(fields: Fields, nonces: Nonces, secret: Uint8Array | null, diall
  *
  * @param dialler the id of the replica that a welcome is addressed to
  */
-function proofOf(signedText: string, nonces: Nonces, secret: Uint8Array | null, dialler = -1): string | null {
-  if (secret === null) return null
+function proofOf(signedText: string, nonces: Nonces, secret: Uint8Array, dialler = -1): Uint8Array {
   const all = JSON.stringify(['epaxos', nonces.challenge, nonces.hello, dialler, signedText])
-  return createHmac('sha256', secret).update(all).digest('hex')
+  return createHmac('sha256', secret).update(all).digest()
 }
 
-function same(given: string | null, expected: string | null): boolean {
-  if (given === null || expected === null) return given === expected
-  return timingSafeEqual(Buffer.from(given, 'hex'), Buffer.from(expected, 'hex'))
+function isProved({ signedText, proof }: Proved, nonces: Nonces, secret: Secrets, dialler?: number): boolean {
+  if (proof === null) return secret === null
+  const given = Buffer.from(proof, 'hex')
+  return acceptedSecrets(secret).some((one) => timingSafeEqual(given, proofOf(signedText, nonces, one, dialler)))
 }
 
 function readFields(bytes: Uint8Array): Fields {

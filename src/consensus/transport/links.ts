@@ -36,6 +36,11 @@ export function formatAddress({ host, port }: Address): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
 }
 
+/** Converts an IPv4-mapped IPv6 address, as reported by a dual-stack socket, to plain IPv4. */
+export function plainHost(address: string): string {
+  return address.replace(/^::ffff:(?=[\d.]+$)/i, '')
+}
+
 /**
  * The URL of the peer port at an address, `HOST:PORT`. Throws an `EpaxosError` with code `configuration` if there is
  * none.

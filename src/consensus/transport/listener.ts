@@ -1,6 +1,8 @@
+import { isIPv6, SocketAddress } from 'node:net'
 import { rowOf } from '../protocol/membership.ts'
 import { descriptorsForUnauthenticated } from '../system/limits.ts'
 import type { Credentials } from '../tls/credentials.ts'
+import type { Secrets } from '../tls/secrets.ts'
 import type { Schedule } from './backoff.ts'
 import {
   challengeText,
@@ -22,6 +24,7 @@ import {
   PEER_PATH,
   PING_INTERVAL_MS,
   parseAddress,
+  plainHost,
 } from './links.ts'
 import type { ChosenServer } from './server.ts'
 import { type Claim, type Identity, MAX_FRAME_BYTES, type Refusal, type TransportHandlers } from './transport.ts'
@@ -45,7 +48,7 @@ const BACKLOG_BYTES = 8192
 const SILENT_LINK_MS = 8000
 
 export interface ListenerOptions {
-  readonly secret: Uint8Array | null
+  readonly secret: Secrets
   /** The hosts, in addition to those of the members, that may announce a later epoch. */
   readonly namedHosts: readonly string[]
   readonly schedule: Schedule
@@ -122,6 +125,13 @@ export class Listener {
   become(identity: Identity): void {
     this.#identity = identity
     for (const link of [...this.#links]) this.#hangUp(link)
+  }
+
+  /** The IP address from which the peer's authenticated link comes; empty if it has no open link. */
+  sourceOf(peer: number): string {
+    const address = this.#admitted.get(peer)?.socket?.remoteAddress ?? ''
+    // uWebSockets.js writes IPv6 addresses in full, including those that stand for an IPv4 address.
+    return isIPv6(address) ? plainHost(new SocketAddress({ address, family: 'ipv6' }).address) : address
   }
 
   drop(peer: number): void {

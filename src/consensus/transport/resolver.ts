@@ -139,3 +139,14 @@ export function netLookup(resolver: Resolver): NetLookup {
     )
   }
 }
+
+/** Returns a lookup that puts an IP address before those of the name, even if the name does not resolve. */
+export function preferring(address: string, lookup: NetLookup): NetLookup {
+  const first = { address, family: address.includes(':') ? 6 : 4 }
+  return (host, { all }, done) =>
+    lookup(host, { all: true }, (error, found) => {
+      const others = error === null ? (found as HostAddress[]).filter((one) => one.address !== address) : []
+      if (all) done(null, [first, ...others])
+      else done(null, address, first.family)
+    })
+}

@@ -1,4 +1,5 @@
 import { lookup } from 'node:dns/promises'
+import { isIP } from 'node:net'
 import type { WebSocket } from 'ws'
 import { EpaxosError, ErrorCode, reasonOf } from '../base/errors.ts'
 import {
@@ -8,12 +9,13 @@ import {
   START_NONCE_BYTES,
 } from '../codec/primitives/limits.ts'
 import type { Credentials } from '../tls/credentials.ts'
+import type { Secrets } from '../tls/secrets.ts'
 import { type Schedule, systemSchedule } from './backoff.ts'
 import { type Dialled, dialPeer, greet } from './dial.ts'
 import { Dialler } from './dialler.ts'
 import { helloText, newNonce, readHello } from './handshake.ts'
 import { announcedId, checkIdentity, claimOf, probeError } from './handshake-rules.ts'
-import { type Address, HANDSHAKE_TIMEOUT_MS, peerUrl } from './links.ts'
+import { type Address, HANDSHAKE_TIMEOUT_MS, parseAddress, peerUrl } from './links.ts'
 import { Listener } from './listener.ts'
 import { type LookUp, type NetLookup, netLookup, Resolver } from './resolver.ts'
 import { type ChosenServer, chooseServer, secureServer } from './server.ts'
@@ -84,7 +86,7 @@ export interface WebSocketTransportOptions {
   /** The hosts, in addition to those of the members, that may announce a later epoch; none by default. */
   readonly namedHosts?: readonly string[]
   /** Shared by all replicas; null if links need no proof. */
-  readonly secret: Uint8Array | null
+  readonly secret: Secrets
   /** The TLS credentials; absent or null for links without TLS. */
   readonly tls?: Credentials | null
   /** The server of the peer port; chosen automatically if absent. */
@@ -229,7 +231,9 @@ export class WebSocketTransport implements Transport {
   #dial(peer: number, { address, as }: Route): void {
     const { secret, tls = null, random = Math.random } = this.#options
     const parts = { identity: this.#identity, secret, tls, lookup: this.#lookup, schedule: this.#schedule, random }
-    const dialler = new Dialler({ ...parts, peer, address, as }, this.#handlers as TransportHandlers)
+    const isName = isIP(parseAddress(address).host) === 0
+    const source = () => (isName ? (this.#listener as Listener).sourceOf(peer) : '')
+    const dialler = new Dialler({ ...parts, peer, address, as, source }, this.#handlers as TransportHandlers)
     this.#diallers.set(peer, dialler)
     dialler.dial()
   }

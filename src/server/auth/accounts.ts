@@ -6,6 +6,7 @@ import { GROUP_HEADER_BYTES, GroupKind, OPENED_MARK } from '../../consensus/exec
 import { decodeWatch, isWatch } from '../../consensus/execution/watch.ts'
 import { type Logger, SILENT } from '../../consensus/node/base/logger.ts'
 import { type ReadMode, type Requester, type Respond, refusalBy } from '../../consensus/node/base/requests.ts'
+import { acceptedSecrets, type Secrets } from '../../consensus/tls/secrets.ts'
 import { mayDo } from '../../store/commands/permission.ts'
 import { ALL_ROLES, grantText, NO_ROLES, Role, type Roles } from '../../store/encoding/roles.ts'
 import type { StoreRequests } from '../../store/requests.ts'
@@ -48,7 +49,7 @@ export class Accounts {
   #wasReady = false
 
   /** @param logger receives user changes and hashing failures */
-  constructor(replica: StoreRequests, secret: Uint8Array | null, logger: Logger = SILENT) {
+  constructor(replica: StoreRequests, secret: Secrets, logger: Logger = SILENT) {
     this.#replica = replica
     this.#logger = logger
     this.secret = new Secret(secret)
@@ -213,19 +214,25 @@ export class Accounts {
 
 /** The shared secret that clients must present, if one is configured. */
 class Secret {
-  readonly #digest: Uint8Array | null
+  readonly #secrets: Secrets
+  readonly #digests = new WeakMap<Uint8Array, Uint8Array>()
 
-  constructor(secret: Uint8Array | null) {
-    this.#digest = secret === null ? null : digest(secret)
+  constructor(secret: Secrets) {
+    this.#secrets = secret
   }
 
   get isNeeded(): boolean {
-    return this.#digest !== null
+    return this.#secrets !== null
   }
 
-  /** Whether these bytes are the secret; always true if there is none. */
+  /** Whether these bytes are an accepted secret; always true if there is none. */
   is(candidate: Uint8Array): boolean {
-    return this.#digest === null || timingSafeEqual(digest(candidate), this.#digest)
+    if (this.#secrets === null) return true
+    const given = digest(candidate)
+    return acceptedSecrets(this.#secrets).some((secret) => {
+      if (!this.#digests.has(secret)) this.#digests.set(secret, digest(secret))
+      return timingSafeEqual(given, this.#digests.get(secret) as Uint8Array)
+    })
   }
 }
 

@@ -8,8 +8,9 @@ import type { PortMetrics } from '../../consensus/metrics/metrics.ts'
 import { isLoopback } from '../../consensus/node/base/addresses.ts'
 import { ANNOUNCE_MS, type DrainStage } from '../../consensus/node/base/drain.ts'
 import { guardedLogger, type Logger } from '../../consensus/node/base/logger.ts'
-import { secretBytes } from '../../consensus/node/options.ts'
+import { checkedSecrets } from '../../consensus/node/options.ts'
 import type { Replica } from '../../consensus/node/replica.ts'
+import type { SecretFile, Secrets } from '../../consensus/tls/secrets.ts'
 import { listen } from '../../consensus/transport/links.ts'
 import { UnauthenticatedConnections, watchHandshakes } from '../../consensus/transport/unauthenticated.ts'
 import { WsAcceptor } from '../../consensus/transport/ws-acceptor.ts'
@@ -70,7 +71,7 @@ export interface ServeOptions {
   readonly host: string
   readonly port: number
   /** The secret that clients must present: at least 8 bytes; a string is encoded as UTF-8. Absent or null for none. */
-  readonly secret?: Uint8Array | string | null
+  readonly secret?: Uint8Array | string | SecretFile | null
   /** Web origins allowed besides the replica's own, e.g. `https://example.org`. */
   readonly allowedOrigins?: readonly string[]
   /** Paths served without authentication: any of `livez`, `readyz` and `metrics`. Default: `livez` and `readyz`. */
@@ -122,7 +123,7 @@ export async function serveClients(given: Replica | StoreRequests, options: Serv
       `invalid listen address: must be a host and a port from 0 to 65535, got ${host}, ${wanted}`,
     )
   }
-  const secret = secretBytes(options.secret)
+  const secret = checkedSecrets(options.secret)
   if (secret === null && !isLoopback(options.host)) {
     throw new EpaxosError(
       ErrorCode.configuration,
@@ -165,7 +166,7 @@ class ClientPort {
   #beyondLimit = 0
   #warnedAtMs = Number.NEGATIVE_INFINITY
 
-  constructor(replica: StoreRequests, options: ServeOptions & { readonly secret: Uint8Array | null }) {
+  constructor(replica: StoreRequests, options: ServeOptions & { readonly secret: Secrets }) {
     const { host, allowedOrigins = [], openPaths, secret, isPrepared = () => true } = options
     const logger = guardedLogger(options.logger)
     this.#options = options

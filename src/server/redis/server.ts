@@ -5,9 +5,10 @@ import { type Runtime, systemRuntime } from '../../consensus/base/runtime.ts'
 import { formatAddress, isLoopback } from '../../consensus/node/base/addresses.ts'
 import { ANNOUNCE_MS, type DrainStage } from '../../consensus/node/base/drain.ts'
 import { guardedLogger, type Logger, SILENT } from '../../consensus/node/base/logger.ts'
-import { secretBytes } from '../../consensus/node/options.ts'
+import { checkedSecrets } from '../../consensus/node/options.ts'
 import type { Replica } from '../../consensus/node/replica.ts'
 import { Subscribers } from '../../consensus/node/subscribers.ts'
+import type { SecretFile, Secrets } from '../../consensus/tls/secrets.ts'
 import { listen } from '../../consensus/transport/links.ts'
 import { UnauthenticatedConnections, watchHandshakes } from '../../consensus/transport/unauthenticated.ts'
 import { RespWriter } from '../../store/encoding/resp-writer.ts'
@@ -64,7 +65,7 @@ export interface RedisOptions {
   /** The name in `SENTINEL MASTERS` and `+switch-master`, without whitespace; `mymaster` by default. */
   readonly masterName?: string
   /** The password of the `default` user: at least 8 bytes; a string is encoded as UTF-8. Absent or null for none. */
-  readonly secret?: Uint8Array | string | null
+  readonly secret?: Uint8Array | string | SecretFile | null
   /** The maximum number of open connections; no limit if absent. */
   readonly maxConnections?: number
   readonly logger?: Logger
@@ -87,7 +88,7 @@ export function serveRedis(replica: Replica | StoreRequests, options: RedisOptio
 export async function serveRedis(given: Replica | StoreRequests, options: RedisOptions): Promise<RedisServer> {
   const replica = storeRequestsOf(given)
   assertKeyValueStore(given)
-  const secret = secretBytes(options.secret)
+  const secret = checkedSecrets(options.secret)
   if (secret === null && !isLoopback(options.host)) {
     const what = `a secret is required to serve Redis clients on a non-loopback address (${options.host})`
     throw new EpaxosError(ErrorCode.configuration, what)
@@ -153,11 +154,7 @@ export class RedisPort implements Port, RedisServer {
   /** When the last connection closed, in ms. */
   #leftMs = Number.NEGATIVE_INFINITY
 
-  constructor(
-    replica: StoreRequests,
-    options: RedisOptions & { readonly secret: Uint8Array | null },
-    runtime: Runtime,
-  ) {
+  constructor(replica: StoreRequests, options: RedisOptions & { readonly secret: Secrets }, runtime: Runtime) {
     const { host, port, advertise, secret, maxConnections } = options
     const logger = guardedLogger(options.logger)
     this.replica = replica

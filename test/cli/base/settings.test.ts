@@ -238,7 +238,7 @@ test('the secret comes from its file or its variable, whichever beats the other,
   refused(() => read(['--secret', 'x']), /unknown option '--secret'/)
 })
 
-test('a secret file holds one line, and only its end is left out', () => {
+test('the first line of a secret file is presented, and only its end is left out', () => {
   const secretOf = (content: string | Buffer) => {
     const path = join(folder, String(files++))
     writeFileSync(path, content)
@@ -247,12 +247,12 @@ test('a secret file holds one line, and only its end is left out', () => {
   assert.is(secretOf('two words'), 'two words')
   assert.is(secretOf('two words\n'), 'two words')
   assert.is(secretOf('two words\r\n'), 'two words')
-  for (const content of ['a secret \n', ' a secret', 'a secret\n\n', '\tsecret']) {
+  for (const content of ['a secret \n', ' a secret', '\tsecret']) {
     refused(() => secretOf(content), /^--secret-file: the secret starts or ends with whitespace$/)
   }
   refused(() => secretOf(''), /^--secret-file: the secret is empty$/)
   refused(() => secretOf('\n'), /^--secret-file: the secret is empty$/)
-  refused(() => secretOf('one\ntwo'), /^--secret-file: the secret must be one line/)
+  assert.is(secretOf('one\ntwo'), 'one')
   refused(() => secretOf('nul\0'), /^--secret-file: the secret must be one line/)
   refused(() => secretOf(Buffer.from([0x61, 0xff, 0x62])), /^--secret-file: .* is not UTF-8$/)
   refused(() => readSecret(read([], { EPAXOS_SECRET: 'a secret ' })), /^EPAXOS_SECRET: the secret starts or ends/)

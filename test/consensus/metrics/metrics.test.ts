@@ -6,6 +6,7 @@ import type { Status } from '../../../src/consensus/node/base/requests.ts'
 import { queries } from '../../deploy/files.ts'
 import { ask, codeOf, raw } from '../../server/http/ask.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
+import { throws } from '../../support/throws.ts'
 import { until } from '../../support/until.ts'
 import { type Family, parse, type Sample } from './families.ts'
 
@@ -212,7 +213,7 @@ test('the status keeps its fields', async () => {
     'certificateUntil,cluster,clusterId,clusterVersion,committed,durability,engine,epoch,executed,format,' +
     'id,journalBytes,journalFileBytes,journalWriteMs,memory,' +
     'oldestUncommittedMs,ready,reason,replayMs,replicas,' +
-    'rollovers,roundTripMs,server,stateHash,time,version,warnings'
+    'rollovers,roundTripMs,secrets,server,stateHash,time,version,warnings'
   assert.equal(Object.keys(others).sort(), names.split(','))
   for (const count of [...Object.values(counts), ...Object.values(sessions)]) assert.type(count, 'number')
 })
@@ -227,6 +228,32 @@ test('responses are counted by outcome, and successful ones by latency', async (
   assert.is(grown('epaxos_response_seconds_count'), 5)
   assert.ok(grown('epaxos_response_seconds_sum') > 0)
   assert.is(valueIn(after, 'epaxos_responses_total', { outcome: 'refused', code: 'busy' }), 0)
+})
+
+/** Throws if a query names a metric that a replica does not have, or a label value that it never gives. */
+function checkQuery(query: string, families: readonly Family[]): void {
+  const samples = families.flatMap((family) => family.samples)
+  const names = [...query.matchAll(/\b(up\b|(?:epaxos|process|nodejs)_\w+)(?:\{([^}]*)\})?/g)]
+  if (names.length === 0) throw new Error(`no metric of a replica: ${query}`)
+  for (const [whole, name, selector = ''] of names) {
+    const wanted = [...selector.matchAll(/(\w+)="([^"]*)"/g)].filter(([, label]) => label !== 'job')
+    const fits = ({ labels }: (typeof samples)[0]) => wanted.every(([, label = '', value]) => labels[label] === value)
+    // Prometheus has this one itself; and what a replica has not, such as a certificate, is without samples.
+    const isKnown = name === 'up' || (wanted.length === 0 && families.some((family) => family.name === name))
+    if (!isKnown && !samples.some((one) => one.name === name && fits(one))) throw new Error(`no replica has ${whole}`)
+  }
+  const labels = new Set(['job', 'instance', ...samples.flatMap((one) => Object.keys(one.labels))])
+  const grouped = [...query.matchAll(/\bby \(([^)]*)\)/g)].flatMap(([, list = '']) => list.split(', '))
+  const unknown = grouped.find((label) => !labels.has(label))
+  if (unknown !== undefined) throw new Error(`no metric has the label ${unknown}`)
+}
+
+test('the alerts and the dashboard query only metrics that a replica has', async () => {
+  const families = await scrape()
+  for (const query of queries()) checkQuery(query, families)
+  throws(() => checkQuery('epaxos_nonsense > 0', families), /no replica has epaxos_nonsense/)
+  throws(() => checkQuery('epaxos_commits_total{path="x"}', families), /no replica has epaxos_commits/)
+  throws(() => checkQuery('sum by (nonsense) (epaxos_ready)', families), /no metric has the label nonsense/)
 })
 
 test('the dashboard shows a single pause of the process', async () => {

@@ -1,9 +1,9 @@
 import { EpaxosError } from '../../base/errors.ts'
 import { MAX_URL_BYTES } from '../../codec/primitives/limits.ts'
 import { MAX_ADDRESS_BYTES } from '../../protocol/membership-bytes.ts'
-import { formatAddress, parseAddress } from '../../transport/links.ts'
+import { formatAddress, parseAddress, plainHost } from '../../transport/links.ts'
 
-export { formatAddress }
+export { formatAddress, plainHost }
 
 /**
  * Returns the canonical form of a peer address, in which addresses are compared. Throws an `EpaxosError` with code
@@ -37,11 +37,6 @@ export function whyNotAdvertised(text: string): string | null {
     return 'must have only a scheme, a host, a port and a path'
   }
   return Buffer.byteLength(text) > MAX_URL_BYTES ? `must be at most ${MAX_URL_BYTES} bytes long` : null
-}
-
-/** Converts an IPv4-mapped IPv6 address, as reported by a dual-stack socket, to plain IPv4. */
-export function plainHost(address: string): string {
-  return address.replace(/^::ffff:(?=[\d.]+$)/i, '')
 }
 
 /** Whether `host` is a loopback address. */

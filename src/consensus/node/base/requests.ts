@@ -215,6 +215,8 @@ export interface Status extends StatusMetrics {
   readonly stateHash: string
   /** The expiry time of the certificate, in ISO 8601; null without TLS. */
   readonly certificateUntil: string | null
+  /** A fingerprint of each secret that was loaded from the secret file, in its order; empty without such a file. */
+  readonly secrets: readonly string[]
   /** Human-readable warnings for the operator. */
   readonly warnings: readonly string[]
 }

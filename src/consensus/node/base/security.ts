@@ -1,4 +1,5 @@
 import type { Credentials } from '../../tls/credentials.ts'
+import { SecretFile, type Secrets } from '../../tls/secrets.ts'
 import { isLoopback } from './addresses.ts'
 import type { Logger } from './logger.ts'
 
@@ -11,30 +12,32 @@ const DAY_MS = 86_400_000
 /** A warning that still applies is logged again after this time. */
 const REPEAT_MS = DAY_MS
 
-/** The TLS state of a replica's ports, and the security warnings for the operator. */
+/** The certificate and the secrets of a replica's ports, and the security warnings for the operator. */
 export class Security {
   /** Null without TLS. */
   readonly tls: Credentials | null
+  readonly #secretFile: SecretFile | null
   readonly #logger: Logger
   /** The kinds of connections that are served on a non-loopback address. */
   readonly #exposed = new Set<string>()
   readonly #loggedAtMs = new Map<string, number>()
   #isRefreshing = false
 
-  constructor(tls: Credentials | null, logger: Logger) {
+  constructor(tls: Credentials | null, logger: Logger, secrets: Secrets = null) {
+    this.#secretFile = secrets instanceof SecretFile ? secrets : null
     this.tls = tls
     this.#logger = logger
   }
 
   /** Human-readable warnings for the operator. */
   get warnings(): readonly string[] {
-    return [this.#plain, this.#expiry, this.#refusal].filter((warning) => warning !== null)
+    return [this.#plain, this.#expiry, this.#refusal, this.#secretRefusal].filter((warning) => warning !== null)
   }
 
   /** The security fields of `GET /status`. */
-  get status(): { readonly certificateUntil: string | null; readonly warnings: readonly string[] } {
+  get status(): { certificateUntil: string | null; secrets: readonly string[]; warnings: readonly string[] } {
     const certificateUntil = this.tls === null ? null : new Date(this.tls.expiresAtMs).toISOString()
-    return { certificateUntil, warnings: this.warnings }
+    return { certificateUntil, secrets: this.#secretFile?.fingerprints ?? [], warnings: this.warnings }
   }
 
   /** Records that a port is open on the host, for the warning about missing TLS. */
@@ -42,11 +45,17 @@ export class Security {
     if (!isLoopback(host)) this.#exposed.add(audience)
   }
 
-  /** Loads the TLS files if they have changed. Invalid files result in a warning. */
+  /** Loads the secret file, if there is one. An invalid file results in a warning. */
+  async reloadSecrets(): Promise<void> {
+    if (await this.#secretFile?.reload()) this.#logger.info({ fingerprints: this.status.secrets }, 'new secrets loaded')
+  }
+
+  /** Loads the secret file and the TLS files if they have changed. Invalid files result in a warning. */
   async refresh(): Promise<void> {
     if (this.#isRefreshing) return
     this.#isRefreshing = true
     try {
+      await this.reloadSecrets()
       const isNew = await this.tls?.refresh()
       if (isNew) this.#logger.info({ certificateUntil: this.status.certificateUntil }, 'new certificate loaded')
     } catch {
@@ -74,6 +83,11 @@ export class Security {
   get #refusal(): string | null {
     const refusal = this.tls?.refusal ?? null
     return refusal && `failed to load the new certificate; still using the old one: ${refusal}`
+  }
+
+  get #secretRefusal(): string | null {
+    const refusal = this.#secretFile?.refusal ?? null
+    return refusal && `failed to reload the secret file; still using the old secrets: ${refusal}`
   }
 
   get #expiry(): string | null {

@@ -8,7 +8,7 @@ import { beginMachineRestore, captureMachine } from '../../../../src/consensus/e
 import type { ResultBuffer } from '../../../../src/consensus/execution/result-buffer.ts'
 import { ResultReader, ResultWriter, Status } from '../../../../src/consensus/execution/results.ts'
 import { decodeWatch, Watch } from '../../../../src/consensus/execution/watch.ts'
-import { secretBytes } from '../../../../src/consensus/node/options.ts'
+import { checkedSecrets } from '../../../../src/consensus/node/options.ts'
 import type { Replica } from '../../../../src/consensus/node/replica.ts'
 import { keyspaceWith } from '../../../support/machines/capabilities.ts'
 import { throws } from '../../../support/throws.ts'
@@ -239,7 +239,7 @@ test('readStale checks its argument, leaves it unchanged, and returns bytes that
 
 test('a watch and a secret do not keep the Buffer of the caller', async () => {
   const buffer = Buffer.from('12345678')
-  const secret = secretBytes(buffer) as Uint8Array
+  const secret = checkedSecrets(buffer) as Uint8Array
   let prefix: Uint8Array = buffer
   const watch = new Watch(buffer, {}, async (group) => {
     prefix = decodeWatch(group).prefix

@@ -1,0 +1,105 @@
+import { isUtf8 } from 'node:buffer'
+import { scrypt } from 'node:crypto'
+import { readFile, stat } from 'node:fs/promises'
+import { promisify } from 'node:util'
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
+
+/** A shorter secret is refused: an empty one, from an unset variable, would authenticate anyone. */
+export const MIN_SECRET_BYTES = 8
+
+/** One fixed cluster secret, those of a file, or none. */
+export type Secrets = Uint8Array | SecretFile | null
+
+/** Returns the secrets that are accepted now. The first is the one to present. */
+export function acceptedSecrets(secrets: Secrets): readonly Uint8Array[] {
+  if (secrets instanceof SecretFile) return secrets.accepted
+  return secrets === null ? [] : [secrets]
+}
+
+/**
+ * A file with one cluster secret per line: the first is presented, and all are accepted. Pass the same object as the
+ * `secret` of a replica and of its servers. The replica reloads it together with its certificate.
+ */
+export class SecretFile {
+  readonly #path: string
+  #accepted: readonly Uint8Array[] = []
+  #text: string | null = null
+  /** The last reload, which never rejects. Reloads run in turn, so that older contents never replace newer ones. */
+  #reloading: Promise<unknown> = Promise.resolve()
+  /** @internal A short hash of each secret, in hexadecimal. */
+  fingerprints: readonly string[] = []
+  /** @internal Why the last reload failed, leaving the previous secrets in use; null if it succeeded. */
+  refusal: string | null = null
+
+  /** Reads the file. Rejects with an `EpaxosError` with code `configuration` if it is unreadable or invalid. */
+  static async open(path: string): Promise<SecretFile> {
+    const file = new SecretFile(path)
+    await file.#load()
+    if (file.refusal === null) return file
+    throw new EpaxosError(ErrorCode.configuration, `invalid secret file ${path}: ${file.refusal}`)
+  }
+
+  private constructor(path: string) {
+    this.#path = path
+  }
+
+  /** @internal */
+  get accepted(): readonly Uint8Array[] {
+    return this.#accepted
+  }
+
+  /** @internal Resolves with whether the secrets have changed. A failure only sets {@link refusal}. */
+  reload(): Promise<boolean> {
+    const reloading = this.#reloading.then(() => this.#load())
+    this.#reloading = reloading
+    return reloading
+  }
+
+  async #load(): Promise<boolean> {
+    const before = this.#text
+    try {
+      // A pipe can be read only once.
+      if (before !== null && !(await stat(this.#path)).isFile()) return false
+      const bytes = await readFile(this.#path)
+      if (!isUtf8(bytes)) throw new Error('it is not UTF-8')
+      if (bytes.toString() !== before) await this.#use(bytes.toString())
+      this.refusal = null
+    } catch (error) {
+      this.refusal = (error as Error).message
+    }
+    return this.#text !== before
+  }
+
+  async #use(text: string): Promise<void> {
+    const lines = secretLines(text)
+    const fingerprints: string[] = []
+    for (const [i, line] of lines.entries()) {
+      const why = whyNotSecret(line) ?? whyGuessable(line)
+      if (why !== null) throw new Error(`line ${i + 1}: ${why}`)
+      // Users without the secret can read the fingerprints, so testing a guess against one must be expensive.
+      fingerprints.push(((await promisify(scrypt)(line, 'epaxos fingerprint', 3)) as Buffer).toString('hex'))
+    }
+    this.#accepted = lines.map((line) => new TextEncoder().encode(line))
+    this.fingerprints = fingerprints
+    this.#text = text
+  }
+}
+
+/** Splits the text of a secret file into at least one line. */
+export function secretLines(text: string): string[] {
+  return text.replace(/\r?\n$/, '').split(/\r?\n/)
+}
+
+/** Returns why HTTP would not carry the secret unchanged; null if it would. */
+export function whyNotSecret(secret: string): string | null {
+  if (secret === '') return 'the secret is empty'
+  if (secret.trim() !== secret) return 'the secret starts or ends with whitespace'
+  return /[\p{Cc}\p{Zl}\p{Zp}]/u.test(secret) ? 'the secret must be one line, without control characters' : null
+}
+
+function whyGuessable(line: string): string | null {
+  if (line.startsWith('#')) return 'the secret must not start with #: the file cannot have comments'
+  return Buffer.byteLength(line) < MIN_SECRET_BYTES
+    ? `the secret must be at least ${MIN_SECRET_BYTES} bytes long`
+    : null
+}

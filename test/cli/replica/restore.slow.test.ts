@@ -1,0 +1,67 @@
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import * as assert from 'uvu/assert'
+import { allReadyAt } from '../../live/cluster.ts'
+import { Cli, PROGRAM, runCli, withFolder } from '../../support/cli.ts'
+import { freePorts } from '../../support/ports.ts'
+import { suite } from '../../support/suite.ts'
+import { until } from '../../support/until.ts'
+
+const test = suite('epaxos replica --restore')
+
+test('it restores a backup from standard output exactly when the replica would bootstrap', () =>
+  withFolder(async (cwd) => {
+    const [peer, client] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`) as [string, string]
+    const url = `http://${client}`
+    const options = { cwd, env: { EPAXOS_DATA: 'data', EPAXOS_CLIENT: client, EPAXOS_URL: url } }
+    const member = ['--id', '0', '--peers', peer]
+    const put = async (body: string) => assert.ok((await fetch(`${url}/kv/key`, { method: 'PUT', body })).ok)
+    const backUp = (words: string) =>
+      new Cli([`"$0" "$1" backup - ${words}`, process.execPath, PROGRAM], options, ['sh', '-c']).exited()
+    const loseDisk = () => rmSync(join(cwd, 'data'), { recursive: true })
+    /** Starts the replica, and resolves with the value that it has. It leaves the value `later`. */
+    const valueWith = async (file: string) => {
+      const replica = new Cli(['replica', ...member, '--restore', file], options)
+      await allReadyAt([url])
+      const value = await (await fetch(`${url}/kv/key`)).text()
+      await put('later')
+      await replica.kill()
+      return value
+    }
+
+    const first = new Cli(['replica', ...member], options)
+    await allReadyAt([url])
+    await put('saved')
+    const unwritable = await backUp('1< /dev/null')
+    assert.is(unwritable.code, 4, unwritable.stderr)
+    const final = await backUp('--final > whole')
+    assert.equal([final.code, /writes +disabled/.test(final.stderr)], [0, true])
+    await first.kill()
+    const survivor = await runCli(['restore', 'last', '--from-survivor', 'data'], options)
+    assert.is(survivor.code, 0, `EPAXOS_DATA must not count as --data: ${survivor.stderr}`)
+
+    loseDisk()
+    writeFileSync(join(cwd, 'truncated'), readFileSync(join(cwd, 'whole')).subarray(0, -1))
+    const truncated = await runCli(['replica', ...member, '--restore', 'truncated'], options)
+    assert.equal([truncated.code, /is truncated/.test(truncated.stderr)], [4, true])
+
+    for (const flags of [
+      ['--join', peer],
+      [...member, '--no-bootstrap'],
+    ]) {
+      const replica = new Cli(['replica', ...flags, '--restore', 'whole'], options)
+      await until(() => /ignoring --restore.*waiting to be added/s.test(replica.stderr), 'the replica to wait')
+      await replica.kill()
+    }
+    assert.is(await valueWith('whole'), 'saved', 'a directory in which a replica has only waited has no state')
+    assert.is(await valueWith('absent'), 'later', 'existing state is kept')
+
+    writeFileSync(join(cwd, 'data/restoring'), '')
+    assert.is(await valueWith('whole'), 'saved', 'a restore that was interrupted at its last step starts over')
+    loseDisk()
+    mkdirSync(join(cwd, 'data'))
+    writeFileSync(join(cwd, 'data/.unfinished-restoring-0123456789ab'), '')
+    assert.is(await valueWith('last'), 'saved', 'so does one that was interrupted at its first step')
+  }))
+
+test.run()
