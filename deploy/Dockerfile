@@ -1,12 +1,14 @@
-# In a clone:              docker build --tag epaxos --file deploy/Dockerfile .
-# Beside a packed tarball: docker build --tag epaxos .     (this file and epaxos-0.2.0.tgz in one directory)
+# In a clone: docker build --tag epaxos --file deploy/Dockerfile .
 FROM node:24.22.1-trixie-slim@sha256:43b9ba1142b8dcf33fa8f922ca1be85714adc444e0586c7cf7726daaeabc1bea AS node
 
 FROM node AS package
 WORKDIR /package
+COPY package.json package-lock.json ./
+COPY package.json package-lock.json /opt/epaxos/
+RUN npm ci --no-audit --no-fund --ignore-scripts \
+  && npm ci --no-audit --no-fund --ignore-scripts --omit=dev --prefix /opt/epaxos
 COPY . .
-RUN if [ -e package.json ]; then npm ci && npm pack; fi
-RUN npm install --no-audit --no-fund --prefix /opt/epaxos ./epaxos-*.tgz
+RUN npm pack --silent && tar --extract --file epaxos-*.tgz --strip-components 1 --directory /opt/epaxos
 # Remove the native binaries for other platforms and other Node.js versions.
 RUN find /opt/epaxos -name '*.node' ! -name '*.napi.glibc.node' -delete
 
@@ -17,9 +19,10 @@ RUN rm -r /usr/local/include /usr/local/lib/node_modules /usr/local/share /opt/y
 FROM scratch
 COPY --from=system / /
 COPY --from=package /opt/epaxos /opt/epaxos
-RUN mkdir /data && chown node:node /data
-ENV PATH=/opt/epaxos/node_modules/.bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
-ENV EPAXOS_DATA=/data EPAXOS_CLIENT=0.0.0.0:7000 EPAXOS_URL=http://127.0.0.1:7000
+RUN mkdir /data && chown node:node /data && ln -s /opt/epaxos/dist/cli/main.js /usr/local/bin/epaxos
+ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+# The replica listens on all interfaces, because the IP address of a running container can change.
+ENV EPAXOS_DATA=/data EPAXOS_LISTEN=0.0.0.0:7100 EPAXOS_CLIENT=0.0.0.0:7000 EPAXOS_URL=http://127.0.0.1:7000
 USER node
 VOLUME /data
 EXPOSE 7000 7100

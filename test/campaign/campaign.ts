@@ -7,6 +7,8 @@ export interface Step {
   readonly program: string
   readonly args: readonly string[]
   readonly env?: Readonly<Record<string, string>>
+  /** The start of the command line, up to and including `node`; by default, the Node that runs the campaign. */
+  readonly launcher?: readonly string[]
 }
 
 export interface Part {
@@ -39,8 +41,9 @@ export async function runParts(parts: readonly Part[], seed: number, print: (lin
   return failed
 }
 
-async function passes({ program, args, env }: Step, seed: number): Promise<boolean> {
-  const child = spawn(process.execPath, [...process.execArgv, program, ...args], {
+async function passes({ program, args, env, launcher = [] }: Step, seed: number): Promise<boolean> {
+  const [file = process.execPath, ...before] = launcher
+  const child = spawn(file, [...before, ...process.execArgv, program, ...args], {
     stdio: ['ignore', 'inherit', 'inherit'],
     // As in CI, a missing program fails the step: a part must not pass without having run.
     env: { ...process.env, ...env, CI: 'true', EPAXOS_SEED: String(seed) },

@@ -1,9 +1,18 @@
 /** The parts of the campaign. Every program takes its seed from `EPAXOS_SEED`. */
+import { existsSync } from 'node:fs'
 import type { Part, Step } from './campaign.ts'
 
 const tests = (args: readonly string[], env = {}): Step => ({ program: 'test/run.ts', args, env })
 
 const ALL_TIERS = ['--tiers', 'fast,slow,campaign']
+
+/** Uses the engine that the variable names. Without it, the part starts its own, which needs cgroup v1. */
+function onEngine(name: string, variable: string, summary: string): Part {
+  const step = tests(['--tiers', 'campaign', `test/deploy/${name}`, '--jobs', '1', '--timeout', '3000'])
+  if (process.env[variable] || !existsSync('/sys/fs/cgroup/memory/tasks'))
+    return { name, summary, variable, steps: [step] }
+  return { name, summary, steps: [{ ...step, launcher: ['test/deploy/engines/run.sh', name, 'node'] }] }
+}
 
 export const PARTS: readonly Part[] = [
   {
@@ -85,6 +94,9 @@ export const PARTS: readonly Part[] = [
     summary: 'the recipes of docs/failover.md, with real clients and workers under five events, beside Redis',
     steps: [{ program: 'test/failover/main.ts', args: [] }],
   },
+  onEngine('docker', 'TEST_DOCKER_HOST', 'the image and the Compose file, on Docker'),
+  onEngine('kubernetes', 'TEST_KUBECONFIG', 'the Helm chart and the operations of docs/kubernetes.md'),
+  onEngine('systemd', 'TEST_SYSTEMD_PID', 'the unit, on systemd'),
   {
     name: 'runtimes',
     summary: 'the package on Bun, Deno and workerd, and bundled by webpack',

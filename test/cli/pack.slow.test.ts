@@ -6,7 +6,6 @@ import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { installSteps } from '../deploy/files.ts'
 import { blocksOf } from '../docs/page.ts'
 import { withFolder } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
@@ -86,7 +85,7 @@ const CONFIGURATION = {
   files: ['types.ts'],
 }
 
-test('its tarball works as a command and as a library, with types, and again with the steps of the Dockerfile', () =>
+test('its tarball works as a command and as a library, with types', () =>
   withFolder(async (temporary) => {
     // Characters that mean something in a URL: some packages look for their files by one.
     const folder = join(temporary, '100% #1')
@@ -98,6 +97,7 @@ test('its tarball works as a command and as a library, with types, and again wit
     for (const path of [
       'LICENSE',
       'README.md',
+      'deploy/chart/templates/_helpers.tpl',
       'deploy/epaxos.service',
       'docs/protocol.md',
       'dist/cli/main.js',
@@ -135,16 +135,6 @@ test('its tarball works as a command and as a library, with types, and again wit
     for (const options of some('ways to use the types', ways, 1)) {
       await run(folder, process.execPath, join(root, 'node_modules/typescript-5.6/bin/tsc'), '-p', '.', ...options)
     }
-
-    const steps = installSteps('.')
-    assert.is(steps.length, 2)
-    for (const step of steps) await install(step)
-    const installed = readdirSync(join(folder, 'node_modules'), { recursive: true, encoding: 'utf8' })
-    assert.not(
-      installed.some((path) => /uwebsockets/i.test(path)),
-      'the image has no copy of uWebSockets.js',
-    )
-    assert.is(await run(folder, process.execPath, 'library.js', String(port)), 'works\n')
   }))
 
 /** Returns the disk usage of the files, in whole blocks. */

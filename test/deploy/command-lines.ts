@@ -14,7 +14,7 @@ export function commandsOfUnit(text: string): string[] {
 
 /** Lets a shell split the command line, and `epaxos` read its settings; resolves with them. Throws if it refuses. */
 export async function settingsOf(line: string, env: Environment): Promise<Readonly<Record<string, unknown>>> {
-  const script = `exec() { "$@"; }; epaxos() { printf '%s\\0' "$@"; }; ${line}`
+  const script = `epaxos() { printf '%s\\0' "$@"; }; ${line}`
   const all = { PATH: process.env.PATH, ...env }
   const { stdout, stderr } = spawnSync('bash', ['--norc', '-c', script], { env: all, encoding: 'utf8' })
   const words = stdout.split('\0').slice(0, -1)

@@ -1,7 +1,8 @@
 import { spawnSync } from 'node:child_process'
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
+import { parse, parseAllDocuments } from 'yaml'
 import { STOP_GRACE_MS } from '../../src/cli/base/stop.ts'
 import { VERSION } from '../../src/consensus/base/version.ts'
 import { cannotListen } from '../../src/consensus/transport/links.ts'
@@ -11,19 +12,7 @@ import { requiring } from '../support/requirements.ts'
 import { suite } from '../support/suite.ts'
 import { rejects, throws } from '../support/throws.ts'
 import { commandsOfUnit, settingsOf } from './command-lines.ts'
-import {
-  at,
-  container,
-  documentsOf,
-  image,
-  manifest,
-  pathOf,
-  queries,
-  textOf,
-  variablesIn,
-  variablesOf,
-  type Yaml,
-} from './files.ts'
+import { at, pathOf, queries, textOf, variablesOf, type Yaml } from './files.ts'
 
 const test = suite('the files of deploy/')
 
@@ -63,47 +52,51 @@ test('Prometheus gets no secret: it would grant full access', async () => {
   assert.ok((openPaths as string[]).includes('metrics'))
 })
 
-test('epaxos takes the command lines of Compose: three members that differ in id, name and port', async () => {
-  const [compose] = documentsOf('compose.yaml')
-  const services = Object.entries(at(compose, 'services') as { [name: string]: Yaml })
-  const all = await Promise.all(
-    services.map(([, service]) => settingsOf(`epaxos ${at(service, 'command')}`, image().env)),
-  )
-  const peers = services.map(([name]) => `${name}:7100`)
-  for (const [id, [name]] of services.entries()) {
-    const { client, data, ...others } = all[id] as Record<string, unknown>
-    assert.equal([client, data], ['0.0.0.0:7000', '/data'])
-    assert.equal([others.id, others.peers, others.advertise], [id, peers, `http://${name}:7000`])
-  }
-  const own = services.map(([, service]) => [at(service, 'ports', 0), at(service, 'volumes', 0)])
-  assert.is(new Set(own.flat()).size, 6)
+requiring(test, 'docker-compose')('Compose gives each replica its own volume and ports, and demands the secret', () => {
+  const args = ['--file', pathOf('compose.yaml'), 'config']
+  const config = (secret: string) =>
+    spawnSync('docker-compose', args, { env: { ...process.env, EPAXOS_SECRET: secret }, encoding: 'utf8' })
+  assert.match(config('').stderr, /set it to a long random string/)
+  const services = Object.values<Yaml>(parse(config('a long secret').stdout).services)
+  for (const service of services) assert.is(at(service, 'volumes', 0, 'target'), '/data')
+  const own = services.flatMap((service) => [
+    at(service, 'volumes', 0, 'source'),
+    ...[0, 1].map((i) => at(service, 'ports', i, 'published')),
+  ])
+  assert.is(new Set(own).size, 9)
 })
 
-test('Compose demands the secret at once: without it, the replicas would start again and again', () => {
-  const [compose] = documentsOf('compose.yaml')
-  for (const service of Object.values(at(compose, 'services') as { [name: string]: Yaml })) {
-    assert.match(at(service, 'environment', 0) as string, /^EPAXOS_SECRET=\$\{EPAXOS_SECRET:\?[^}]+\}$/)
-  }
+function helm(command: string, values: string, ...flags: string[]): string {
+  const args = [command, pathOf('chart'), '--set', `image=epaxos,${values}`, ...flags]
+  const { status, stdout, stderr } = spawnSync('helm', args, { encoding: 'utf8' })
+  if (status !== 0) throw new Error(stdout + stderr)
+  return stdout
+}
+
+function podOf(values: string, ...flags: string[]): Yaml {
+  const objects = parseAllDocuments(helm('template', values, ...flags)).map((document) => document.toJS())
+  return objects.find(({ kind }) => kind === 'StatefulSet').spec.template.spec
+}
+
+requiring(test, 'helm')('Helm accepts the chart, and refuses values that would lose the quorum or the backup', () => {
+  const all = 'tlsSecretName=t,prometheus=true,storage.className=c,restore.claim=c,restore.file=f,survivor=s'
+  helm('lint', `replicas=0,${all}`, '--strict')
+  throws(() => helm('template', 'redisPort=0'), /replicas/)
+  throws(() => helm('template', 'replicas=3,restore.claim=c'), /restore.file is missing/)
+  throws(() => helm('template', 'replicas=3,restore.file=f'), /restore.claim is missing/)
+  throws(() => helm('template', 'replicas=3,restor.file=f'), /restor/)
+  throws(() => helm('template', `replicas=3,bootstrapUntil=${Date.now()}`), /bootstrapUntil/)
+  throws(() => helm('template', `replicas=3,${all}`), /survivor requires replicas=0/)
 })
 
-test('a pod that goes takes new clients until all nodes know, and then has time to stop', () => {
-  const [program, seconds] = at(container().spec, 'lifecycle', 'preStop', 'exec', 'command') as [string, string]
-  assert.equal([program, Number(seconds) >= 2], ['sleep', true])
-  const requestTimeoutMs = 2000
-  // Kubernetes gives it 30 s in all.
-  assert.ok(Number(seconds) * 1000 + requestTimeoutMs + STOP_GRACE_MS < 30_000)
-})
-
-test('the parts of the manifest for Kubernetes fit together', () => {
-  const set = manifest('StatefulSet')
-  const labels = at(set, 'spec', 'template', 'metadata', 'labels')
-  assert.equal(at(set, 'spec', 'selector', 'matchLabels'), labels)
-  assert.equal(at(manifest('PodDisruptionBudget'), 'spec', 'selector', 'matchLabels'), labels)
-  const headless = manifest('Service')
-  assert.equal(at(headless, 'spec', 'selector'), labels)
-  assert.equal([at(headless, 'spec', 'clusterIP'), at(headless, 'spec', 'publishNotReadyAddresses')], ['None', true])
-  assert.is(at(headless, 'metadata', 'name'), at(set, 'spec', 'serviceName'))
-  assert.is(at(set, 'spec', 'podManagementPolicy'), 'Parallel')
+requiring(test, 'helm')('a pod has no liveness probe, has time to drain, and is unchanged by scaling', () => {
+  const pod = podOf('replicas=3,drainSeconds=60')
+  assert.equal(podOf('replicas=5,drainSeconds=60', '--is-upgrade'), pod)
+  assert.not.match(JSON.stringify(pod), /livenessProbe|startupProbe/)
+  const hookSeconds = Number(at(pod, 'containers', 0, 'lifecycle', 'preStop', 'exec', 'command', 1))
+  const requestTimeoutSeconds = 2
+  const stopSeconds = hookSeconds + 60 + requestTimeoutSeconds + STOP_GRACE_MS / 1000
+  assert.ok(stopSeconds < Number(at(pod, 'terminationGracePeriodSeconds')))
 })
 
 requiring(test, 'promtool')('Prometheus accepts its configuration and every query, and alerts when it should', () =>
@@ -135,34 +128,11 @@ test('docs/monitoring.md explains every metric that has an alert', () => {
   )
 })
 
-test('with TLS, the replicas of Kubernetes get three files, and advertise a matching URL', async () => {
-  const patch = documentsOf('kubernetes-tls.yaml')[0]
-  const env = { ...container().env, ...variablesIn(at(patch, 'spec', 'template', 'spec', 'containers', 0)) }
-  const settings = await settingsOf(container().command.at(-1) as string, { ...env, HOSTNAME: 'epaxos-2' })
-  assert.is(settings.advertise, 'https://epaxos-2.epaxos.test.svc.cluster.local:7000')
-  assert.equal([settings.tlsCa, settings.tlsCert, settings.tlsKey], ['/tls/ca.crt', '/tls/tls.crt', '/tls/tls.key'])
-})
-
-requiring(test, 'kubectl')('kubectl adds what TLS changes to the manifest', () => {
-  const { status, stdout } = spawnSync('kubectl', ['kustomize', pathOf('.')], { encoding: 'utf8' })
-  assert.is(status, 0)
-  assert.is(stdout.match(/path: \/(livez|readyz)\n +port: clients\n +scheme: HTTPS/g)?.length, 2)
-  for (const word of ['name: EPAXOS_BOOTSTRAP', 'name: EPAXOS_TLS_CERT', 'mountPath: /data', 'mountPath: /tls'])
-    assert.ok(stdout.includes(word), word)
-})
-
-test('the files and the binary name the version of the package', () => {
+test('the chart and the binary name the version of the package', () => {
   const root = new URL('../../', import.meta.url)
   const { version } = JSON.parse(readFileSync(new URL('package.json', root), 'utf8')) as { version: string }
-  const named = readdirSync(new URL('deploy', root)).flatMap((name) =>
-    [...textOf(name).matchAll(/epaxos[-:](\d+\.\d+\.\d+)/g)].map(([, one]) => one),
-  )
-  assert.equal([...new Set(named)], [version])
+  assert.is(parse(textOf('chart/Chart.yaml')).version, version)
   assert.is(VERSION, version)
-})
-
-test('the image does not install uWebSockets.js, whose copy on npm is only for tests', () => {
-  assert.not.match(textOf('Dockerfile'), /uwebsockets/i)
 })
 
 test('errors in a file are detected', async () => {

@@ -18,7 +18,7 @@ const ROOT = join(import.meta.dirname, '../..')
  * installs, or the run takes minutes.
  */
 const NOT_RUN = [
-  /^(sudo|systemctl|journalctl|kubectl|docker|pm2)/,
+  /^(sudo|systemctl|journalctl|docker|pm2)/,
   /^npm (ci --prefix scripts|test|run (check|chaos|mutants|model-check|reference)\b)/,
   /npm run bench -- meter$/,
 ]
@@ -41,7 +41,7 @@ const PASSIVE = ['', 'text', 'json', 'dockerfile', 'diff']
  * @throws Error with the line of the first block that does not behave as documented
  */
 export async function follow(markdown: string): Promise<void> {
-  // test/failover runs the recipes.
+  // test/failover and test/deploy run the recipes.
   const blocks = blocksOf(markdown).filter(({ words }) => words[0] !== 'recipe')
   // Ports stay reserved until the process exits, so a page that runs nothing takes none.
   if (blocks.every(({ language }) => PASSIVE.includes(language))) return

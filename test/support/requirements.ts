@@ -30,6 +30,10 @@ export const NAT_CHAIN = 'add table ip nat; add chain ip nat output { type nat h
 /** Requirements that are more than a program on `PATH`. */
 const PROBES: Readonly<Record<string, () => boolean>> = {
   '/proc': () => existsSync('/proc/self/stat'),
+  // The tests of test/deploy change an engine, so they never use the one that the environment happens to select.
+  TEST_DOCKER_HOST: () => Boolean(process.env.TEST_DOCKER_HOST),
+  TEST_KUBECONFIG: () => Boolean(process.env.TEST_KUBECONFIG),
+  TEST_SYSTEMD_PID: () => Boolean(process.env.TEST_SYSTEMD_PID),
   chromium: () => chromiumPath() !== null,
   'Redis 8': () => redisBinary() !== null,
   'uWebSockets.js': () => loads('uWebSockets.js'),

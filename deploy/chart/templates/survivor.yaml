@@ -1,0 +1,31 @@
+{{- if .Values.survivor }}
+{{- if .Values.replicas }}{{ fail "survivor requires replicas=0" }}{{ end }}
+# This Job creates a backup from the volume of a stopped pod, after a majority of the volumes is lost.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ .Release.Name }}-survivor
+  labels: {{- include "epaxos.labels" . | nindent 4 }}
+spec:
+  backoffLimit: 0
+  template:
+    spec:
+      {{- include "epaxos.pod" . | nindent 6 }}
+      restartPolicy: Never
+      containers:
+        - name: backup
+          {{- include "epaxos.container" . | nindent 10 }}
+          args: [restore, {{ include "epaxos.backup" . | quote }}, --from-survivor, /data/epaxos]
+          volumeMounts:
+            - name: data
+              mountPath: /data
+            - name: restore
+              mountPath: /restore
+      volumes:
+        - name: data
+          persistentVolumeClaim:
+            claimName: data-{{ .Values.survivor }}
+        - name: restore
+          persistentVolumeClaim:
+            claimName: {{ .Values.restore.claim }}
+{{- end }}

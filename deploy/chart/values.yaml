@@ -1,0 +1,47 @@
+# The image and the number of pods are required. They have no defaults, so an upgrade that omits the earlier values
+# fails instead of scaling the cluster down.
+image: null
+replicas: null
+imagePullSecrets: []
+
+# The number of pods that bootstrap the cluster. Later pods wait for `epaxos members add`. Never change it.
+initialMembers: 3
+# A pod with an empty volume may bootstrap only if it starts before this Unix time, in seconds. 0 means never.
+bootstrapUntil: 0
+
+# An existing Secret, whose key `secret` holds the cluster secrets, one per line.
+secretName: epaxos
+# An existing Secret with ca.crt, tls.crt and tls.key, as issued by cert-manager. Empty disables TLS.
+tlsSecretName: ""
+
+# The backup to bootstrap from: an existing PersistentVolumeClaim, and the path of the file in it.
+restore:
+  claim: ""
+  file: ""
+# After a majority is lost: the pod from whose volume a Job creates that file. It requires 0 replicas.
+survivor: ""
+
+# The port for Redis clients. 0 disables it.
+redisPort: 6379
+# Whether the pods have the prometheus.io annotations, and serve /metrics without authentication.
+prometheus: false
+
+# The default of --memory-limit-bytes follows from the memory limit: here 265 MiB of data.
+resources:
+  requests:
+    cpu: "1"
+    memory: 1Gi
+  limits:
+    memory: 1Gi
+storage:
+  size: 10Gi
+  # Empty selects the default storage class.
+  className: ""
+
+# The time limit for moving clients away from a pod that stops. Its grace period is 20 s longer.
+drainSeconds: 15
+# The pause after each pod of a rollout. Keep it at a third or more of the time for which DNS records are cached.
+minReadySeconds: 10
+clusterDomain: cluster.local
+# Other settings of `epaxos replica`, as strings, such as EPAXOS_LOG_LEVEL: debug.
+env: {}

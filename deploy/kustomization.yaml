@@ -1,5 +1,0 @@
-# kubernetes.yaml with TLS: kubectl apply --kustomize deploy
-resources:
-  - kubernetes.yaml
-patches:
-  - path: kubernetes-tls.yaml

@@ -1,0 +1,7 @@
+#!/usr/bin/env bash
+# `run.sh docker|kubernetes|systemd COMMAND...` builds the image, starts the engine in a throwaway machine, and runs the
+# command there, with the variable that gives the engine to the tests.
+set -euo pipefail
+here=$(cd "$(dirname "$0")" && pwd)
+"$here/machine.sh" online "$here/docker.sh" --build
+exec "$here/machine.sh" offline "$here/$1.sh" "${@:2}"
