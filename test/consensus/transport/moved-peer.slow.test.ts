@@ -94,6 +94,13 @@ scenario('behind NAT it is dialled by name, and a refusal at the source address 
   assert.equal(scene.seen.refusals, [])
 })
 
+scenario('it is dialled by name if nothing listens at the source address', async (scene) => {
+  await scene.dial()
+  await scene.connect()
+  await until(() => scene.seen.known.has(1), 'the incoming link')
+  await scene.reaches(await scene.listen(1, IN_DNS))
+})
+
 scenario('a connection without the secret does not attract dials', async (scene) => {
   await scene.dial()
   const impostor = await scene.listen(1, SOURCE)
