@@ -27,6 +27,7 @@ import type { Logger } from '../consensus/node/base/logger.ts'
 import type { GroupResponse, Requests } from '../consensus/node/base/requests.ts'
 import { type Account, type MemoryBudget, TLS_BYTES } from '../consensus/node/flow/memory-budget.ts'
 import { less } from '../consensus/node/flow/miscounts.ts'
+import { acceptedSecrets, type Secrets } from '../consensus/tls/secrets.ts'
 import type { AcceptedSocket, SocketEvents, SocketOptions } from '../consensus/transport/link-server.ts'
 import type { StoreRequests } from './requests.ts'
 import { type Exchange, proofOf } from './users/credentials.ts'
@@ -161,7 +162,7 @@ class ClientConnection {
 export class ClientWebSockets {
   readonly #replica: StoreRequests
   readonly #accounts: Authenticator
-  readonly #secret: Uint8Array | null
+  readonly #secret: Secrets
   readonly #logger: Logger
   readonly #runtime: Runtime
   readonly #connections = new Set<ClientConnection>()
@@ -174,7 +175,7 @@ export class ClientWebSockets {
   constructor(
     replica: StoreRequests,
     accounts: Authenticator,
-    secret: Uint8Array | null,
+    secret: Secrets,
     logger: Logger,
     runtime: Runtime = systemRuntime,
   ) {
@@ -322,9 +323,9 @@ export class ClientWebSockets {
     if (user !== '') return this.#onUser(connection, hello)
     if (this.#accounts.isOpen) return this.#admit(connection, clusterId, this.#accounts.anonymous)
     connection.stage = 'proving'
-    const proving = this.#secret === null ? null : proofOf(this.#secret, connection.nonce)
-    const expected = proving === null ? new Uint8Array(0) : await this.#accounts.computed(proving)
-    const isRight = expected.length > 0 && proof.length === expected.length && timingSafeEqual(proof, expected)
+    const proving = acceptedSecrets(this.#secret).map((secret) => proofOf(secret, connection.nonce))
+    const expected = await this.#accounts.computed(Promise.all(proving))
+    const isRight = expected.some((one) => proof.length === one.length && timingSafeEqual(proof, one))
     if (isRight) this.#admit(connection, clusterId, this.#accounts.administrator)
     else
       this.#refuse(
