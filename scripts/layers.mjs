@@ -20,11 +20,8 @@ const NODE = ['node:*']
 
 const CORE = consensus('engine', 'protocol', 'execution')
 
-/** What serves the client protocol, on a port or within the process. */
-const SERVING = within('store', 'requests.ts', 'client-websockets.ts', 'in-process-server.ts')
-
 /** The parts of `src/store` that need Node. A layer that may import the store must name these to import them. */
-const STORE_ON_NODE = [...within('store', 'scripting/lua', 'replica.ts'), ...SERVING]
+const STORE_ON_NODE = within('store', 'scripting/lua', 'requests.ts')
 
 const BELOW_NODE = [...CORE, ...consensus('codec', 'system', 'tls', 'transport', 'storage', 'metrics', 'trace')]
 
@@ -36,13 +33,7 @@ const STORE = [...CORE, 'store']
 const DASHBOARD = [...STORE, 'consensus/trace', 'tools/planner', 'tools/dashboard']
 const PLAYGROUND = [...DASHBOARD, 'tools/playground']
 const SERVER = [...consensus('execution', 'tls', 'transport', 'node'), 'store', 'store/requests.ts', 'server/auth']
-const HTTP = [
-  ...SERVER,
-  ...consensus('codec', 'metrics', 'trace'),
-  'store/client-websockets.ts',
-  'client',
-  'tools/dashboard',
-]
+const HTTP = [...SERVER, ...consensus('codec', 'metrics', 'trace'), 'server/websocket', 'client', 'tools/dashboard']
 
 /**
  * The layers, innermost first, each with the parts of `src` and the packages that it may import. The last entry that
@@ -89,18 +80,6 @@ const LAYERS = {
   ],
   'store/key-value': storePart('base', 'encoding', 'keyspace', 'users', 'json', 'commands', 'scripting'),
   'store/requests.ts': [['consensus/node', ...within('store', 'users', 'key-value')]],
-  'store/client-websockets.ts': [
-    [...consensus('execution', 'codec', 'tls', 'transport', 'node'), ...within('store', 'users', 'requests.ts')],
-    NODE,
-  ],
-  'store/in-process-server.ts': [['consensus/node', 'store/base', ...SERVING]],
-  'store/replica.ts': [
-    [
-      ...consensus('execution', 'node'),
-      ...within('store', 'base', 'encoding', 'users', 'key-value', 'json'),
-      ...SERVING,
-    ],
-  ],
 
   'tools/planner': [consensus('engine', 'protocol')],
   'tools/dashboard': [DASHBOARD],
@@ -116,11 +95,14 @@ const LAYERS = {
   server: [[]],
   'server/outages.ts': [['consensus/transport', 'consensus/node/base'], NODE],
   'server/auth': [SERVER, NODE],
+  'server/websocket': [[...SERVER, 'consensus/codec'], NODE],
   'server/redis': [[...SERVER, 'consensus/system', 'store/scripting/lua', 'server/outages.ts'], NODE],
   'server/redis/commands': [[...SERVER, 'store/scripting/lua', 'server/redis']],
   'server/http': [[...HTTP, 'server/json.ts', 'server/outages.ts', 'server/outcomes.ts'], NODE],
 
-  [TESTING]: [['consensus', 'store', 'store/replica.ts', 'tools/planner'], NODE],
+  embedded: [[...SERVER, 'server/websocket', 'server/redis/script-runner.ts']],
+
+  [TESTING]: [['consensus', 'store', 'embedded/replica.ts', 'tools/planner'], NODE],
 }
 
 /** Matches an import, a re-export or an `import()`, as the formatter writes them. */

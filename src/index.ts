@@ -16,9 +16,10 @@ export {
 } from './client/index.ts'
 export { CallError } from './consensus/base/errors.ts'
 export * from './consensus/index.ts'
+export { type JsonMachine, jsonMachine, KeyValueStore, type KeyValueStoreOptions } from './embedded/key-value-store.ts'
+export { Replica } from './embedded/replica.ts'
 export { type ClientServer, type ServeOptions, serveClients } from './server/http/server.ts'
 export { type RedisOptions, type RedisServer, serveRedis } from './server/redis/server.ts'
-export { type JsonMachine, jsonMachine, KeyValueStore, type KeyValueStoreOptions } from './server/redis/store.ts'
 export type { OperationResult, PutOptions, TransactionResponse } from './store/encoding/calls.ts'
 export {
   type CommandResult,
@@ -43,4 +44,3 @@ export {
 export { type SetOptions, setCommand, type Ttl } from './store/encoding/string-commands.ts'
 export { agreedTime, machineVersion } from './store/json/context.ts'
 export type { JsonCommands, JsonRead, JsonWrite } from './store/json/types.ts'
-export { Replica } from './store/replica.ts'

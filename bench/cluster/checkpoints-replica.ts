@@ -4,9 +4,9 @@
  * last request, both in wall time and without the time that its thread waited for a core.
  */
 import { existsSync, readFileSync } from 'node:fs'
+import { Replica } from '../../src/embedded/replica.ts'
 import { serveClients } from '../../src/server/http/server.ts'
 import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
-import { Replica } from '../../src/store/replica.ts'
 
 const [data, peerPort, clientPort] = process.argv.slice(2)
 

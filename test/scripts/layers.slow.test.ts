@@ -34,8 +34,8 @@ const GOOD = {
   'consensus/engine/engine.ts': "import { ErrorCode } from '../base/errors.ts'\nexport const engine = ErrorCode\n",
   'consensus/protocol/core.ts': "export { engine } from '../engine/engine.ts'\n",
   'consensus/node/status.ts': "export { writeSync } from 'node:fs'\nexport * from '../protocol/core.ts'\n",
-  'store/replica.ts': "export * from '../consensus/node/status.ts'\n",
-  'cli/main.ts': "export const main = [import('../consensus/protocol/core.ts'), import('../store/replica.ts')]\n",
+  'embedded/replica.ts': "export * from '../consensus/node/status.ts'\n",
+  'cli/main.ts': "export const main = [import('../consensus/protocol/core.ts'), import('../embedded/replica.ts')]\n",
 }
 
 test('what imports inwards passes', async () => {
@@ -64,7 +64,7 @@ test('an import outwards fails with its location, in any syntax', async () => {
     ['store/bad.ts', "import 'lmdb'\n", 'src/consensus/execution'],
     ['store/tree/bad.ts', "import {\n  a,\n} from '../keyspace/keyspace.ts'\n", 'src/store/tree imports only'],
     ['store/json/bad.ts', "export * from '../../server/json.ts'\n", 'src/store/json imports only'],
-    ['client/bad.ts', "export * from '../store/replica.ts'\n", 'src/client imports only'],
+    ['client/bad.ts', "export * from '../embedded/replica.ts'\n", 'src/client imports only'],
     ['client/deep/bad.ts', "export * from '../../consensus/node/status.ts'\n", 'src/consensus/execution'],
   ]
   for (const [path, text, why] of cases) {

@@ -1,6 +1,6 @@
 import { type RestoreBackupOptions, restoreBackup } from '../../consensus/node/checkpoints/restore-backup.ts'
 import { backUpSurvivor, type MayBeLost } from '../../consensus/node/checkpoints/survivor.ts'
-import { KeyValueStore } from '../../server/redis/store.ts'
+import { KeyValueStore } from '../../embedded/key-value-store.ts'
 import { Exit, listed, progressOf, reportFailure } from '../base/output.ts'
 import type { ParsedInput } from '../base/settings.ts'
 import { configurationError } from '../base/settings.ts'

@@ -4,7 +4,7 @@ import { closeDisk, openDisk } from '../../consensus/node/disk.ts'
 import { type ReplicaOptions, resolveOptions } from '../../consensus/node/options.ts'
 import { ownerOf, selfByOptions } from '../../consensus/node/self.ts'
 import { DataDirectory, isCreated, type Owner } from '../../consensus/storage/directory.ts'
-import { KeyValueStore } from '../../server/redis/store.ts'
+import { KeyValueStore } from '../../embedded/key-value-store.ts'
 import { configurationError } from '../base/settings.ts'
 
 /** Restores the backup if the replica would otherwise bootstrap an empty cluster. Rejects like `restoreBackup`. */

@@ -16,8 +16,8 @@ import {
   type JournalKind,
 } from '../../../src/consensus/storage/journal.ts'
 import { openCheckpoints } from '../../../src/consensus/storage/lmdb-checkpoints.ts'
+import { Replica } from '../../../src/embedded/replica.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
-import { Replica } from '../../../src/store/replica.ts'
 import { Cli, killAllCli, PROGRAM, runCli, withFolder } from '../../support/cli.ts'
 import { freePorts } from '../../support/ports.ts'
 import { IN_PID_NAMESPACE, requiring } from '../../support/requirements.ts'

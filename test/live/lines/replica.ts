@@ -8,7 +8,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { CommandError, ErrorCode } from '../../../src/consensus/base/errors.ts'
 import type { EngineKind } from '../../../src/consensus/node/base/requests.ts'
-import { Replica } from '../../../src/store/replica.ts'
+import { Replica } from '../../../src/embedded/replica.ts'
 import { LineMachine } from './machine.ts'
 import type { LineRequest, LineResponse, Proposal } from './messages.ts'
 

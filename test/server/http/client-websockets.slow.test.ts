@@ -15,7 +15,7 @@ import { encodeExpire, encodeGroup } from '../../../src/consensus/execution/grou
 import { ResultReader } from '../../../src/consensus/execution/results.ts'
 import { MAX_UNAUTHENTICATED_BYTES } from '../../../src/consensus/transport/ws-acceptor.ts'
 import { MAX_UNAUTHENTICATED } from '../../../src/server/http/server.ts'
-import { MAX_IN_FLIGHT_BYTES } from '../../../src/store/client-websockets.ts'
+import { MAX_IN_FLIGHT_BYTES } from '../../../src/server/websocket/client-websockets.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../src/store/encoding/commands.ts'
 import { storeRequestsOf } from '../../../src/store/requests.ts'
 import { proofOf } from '../../../src/store/users/credentials.ts'

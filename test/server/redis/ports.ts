@@ -1,5 +1,5 @@
+import { KeyValueStore } from '../../../src/embedded/key-value-store.ts'
 import { type RedisServer, serveRedis } from '../../../src/server/redis/index.ts'
-import { KeyValueStore } from '../../../src/server/redis/store.ts'
 import { Replicas, type ReplicasOptions } from '../../support/clusters/replicas.ts'
 import { Client } from './compatibility/conversation.ts'
 

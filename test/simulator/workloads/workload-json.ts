@@ -1,4 +1,4 @@
-import { jsonMachine, KeyValueStore } from '../../../src/server/redis/store.ts'
+import { jsonMachine, KeyValueStore } from '../../../src/embedded/key-value-store.ts'
 import { jsonCall } from '../../../src/store/json/call.ts'
 import { agreedTime } from '../../../src/store/json/context.ts'
 import { Random } from '../../support/random.ts'

@@ -1,4 +1,4 @@
-import { KeyValueStore } from '../../../src/server/redis/store.ts'
+import { KeyValueStore } from '../../../src/embedded/key-value-store.ts'
 import { ResultOutcome, readResult, readTransactionResult } from '../../../src/store/encoding/command-results.ts'
 import {
   type Condition,

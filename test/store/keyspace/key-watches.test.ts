@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { KeyValueStore } from '../../../src/server/redis/store.ts'
+import { KeyValueStore } from '../../../src/embedded/key-value-store.ts'
 import { KeyWatch, KeyWatches } from '../../../src/store/keyspace/key-watches.ts'
 import { Keyspace } from '../../../src/store/keyspace/keyspace.ts'
 import { LocalClient } from '../../server/redis/local-client.ts'

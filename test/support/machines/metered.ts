@@ -1,7 +1,7 @@
 import { type Allowance, COMMAND_LIMITS, type Excess, NO_LIMITS } from '../../../src/consensus/execution/allowance.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
-import { KeyValueStore } from '../../../src/server/redis/store.ts'
+import { KeyValueStore } from '../../../src/embedded/key-value-store.ts'
 
 /** The largest allowance of a replica with default settings. */
 export const DEFAULT_ALLOWANCE: Allowance = {

@@ -4,9 +4,9 @@ import { type ConnectOptions, connectOn } from '../../../src/client/connect.ts'
 import type { Platform } from '../../../src/client/platform.ts'
 import type { Socket } from '../../../src/client/socket.ts'
 import type { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
+import { KeyValueStore } from '../../../src/embedded/key-value-store.ts'
 import { prepareLua } from '../../../src/server/redis/scripting/lua.ts'
 import type { RedisPort } from '../../../src/server/redis/server.ts'
-import { KeyValueStore } from '../../../src/server/redis/store.ts'
 import {
   type PausableCluster,
   type PausableOptions,

@@ -1,6 +1,6 @@
+import type { Replica } from '../../../src/embedded/replica.ts'
 import type { Bytes } from '../../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../../src/store/encoding/data-command.ts'
-import type { Replica } from '../../../src/store/replica.ts'
 
 /** Runs a Redis command that has one key. */
 export async function runOnKey(replica: Replica, name: string, key: string, ...args: Bytes[]): Promise<void> {

@@ -1,5 +1,5 @@
 import type { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
-import { KeyValueStore } from '../../../src/server/redis/store.ts'
+import { KeyValueStore } from '../../../src/embedded/key-value-store.ts'
 
 /** A command that contains this key is long. */
 export const SLOW_KEY = 'slow-key'

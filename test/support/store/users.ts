@@ -1,5 +1,5 @@
+import type { Replica } from '../../../src/embedded/replica.ts'
 import { parseGrant, Roles } from '../../../src/store/encoding/roles.ts'
-import type { Replica } from '../../../src/store/replica.ts'
 import { type Credentials, credentialsOf } from '../../../src/store/users/credentials.ts'
 import { deleteUserCommand, putUserCommand } from '../../../src/store/users/users.ts'
 

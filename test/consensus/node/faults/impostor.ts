@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Claim } from '../../../../src/consensus/transport/transport.ts'
-import type { Replica } from '../../../../src/store/replica.ts'
+import type { Replica } from '../../../../src/embedded/replica.ts'
 import { claimOf } from '../../transport/observer.ts'
 
 /** The claim that a later start of a directory would send to a bootstrapped member, for a test that impersonates it. */

@@ -7,7 +7,7 @@ import type { ChangeListener, StateMachine, Watchable } from '../../../../src/co
 import type { ResultBuffer } from '../../../../src/consensus/execution/result-buffer.ts'
 import type { Change } from '../../../../src/consensus/execution/watch.ts'
 import type { Replica as ConsensusReplica } from '../../../../src/consensus/node/replica.ts'
-import type { Replica } from '../../../../src/store/replica.ts'
+import type { Replica } from '../../../../src/embedded/replica.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
 import { rejects, throws } from '../../../support/throws.ts'
 import { until } from '../../../support/until.ts'

@@ -8,8 +8,8 @@ import { OWN_CLUSTER_VERSION } from '../../../../src/consensus/protocol/cluster-
 import { CommandKind } from '../../../../src/consensus/protocol/messages.ts'
 import { type ComRecord, RecordType } from '../../../../src/consensus/protocol/records.ts'
 import { LmdbJournal } from '../../../../src/consensus/storage/lmdb.ts'
+import { Replica } from '../../../../src/embedded/replica.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
-import { Replica } from '../../../../src/store/replica.ts'
 import { freePorts, isFree } from '../../../support/ports.ts'
 
 const test = suite('closing a replica while it starts')

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { ResultBuffer } from '../../../../src/consensus/execution/result-buffer.ts'
-import { KeyValueStore } from '../../../../src/server/redis/store.ts'
+import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
 import { meter } from '../../../../src/store/base/meter.ts'
 import { Random } from '../../../support/random.ts'
 import type { Client } from '../compatibility/conversation.ts'

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ResultBuffer } from '../../../../src/consensus/execution/result-buffer.ts'
-import { KeyValueStore } from '../../../../src/server/redis/store.ts'
+import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
 import { dataCommand } from '../../../../src/store/encoding/data-command.ts'
 import { apply } from '../../../support/machines/apply.ts'
 import { LocalClient } from '../local-client.ts'

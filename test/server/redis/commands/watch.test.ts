@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
 import { type RedisServer, serveRedis } from '../../../../src/server/redis/index.ts'
-import { KeyValueStore } from '../../../../src/server/redis/store.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
 import { Client } from '../compatibility/conversation.ts'
 

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { KeyValueStore } from '../../../../src/server/redis/store.ts'
+import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
 import { DEFINITIONS } from '../../../../src/store/commands/command-table.ts'
 import type { RespVersion } from '../../../../src/store/encoding/resp-writer.ts'
 import { Random } from '../../../support/random.ts'

@@ -1,7 +1,7 @@
 /** The cluster and the clients that the tests of floods share. */
 import type { Test } from 'uvu'
+import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
 import { type RedisServer, serveRedis } from '../../../../src/server/redis/server.ts'
-import { KeyValueStore } from '../../../../src/server/redis/store.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
 import { Client } from '../compatibility/conversation.ts'
 

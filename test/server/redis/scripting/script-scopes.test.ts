@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { ResultBuffer } from '../../../../src/consensus/execution/result-buffer.ts'
-import { KeyValueStore } from '../../../../src/server/redis/store.ts'
+import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
 import { itemsOf } from '../../../../src/store/commands/operations.ts'
 import { Code } from '../../../../src/store/encoding/commands.ts'
 import { storedKey } from '../../../../src/store/encoding/databases.ts'

@@ -1,10 +1,10 @@
-import { ErrorCode } from '../../consensus/base/errors.ts'
-import { assertNames } from '../../consensus/execution/arguments.ts'
-import type { MachineFactory } from '../../consensus/execution/machine.ts'
-import { checkCommands } from '../../store/json/check.ts'
-import type { JsonCommands } from '../../store/json/types.ts'
-import { KeyValueMachine } from '../../store/key-value/machine.ts'
-import { RedisScripts } from './script-runner.ts'
+import { ErrorCode } from '../consensus/base/errors.ts'
+import { assertNames } from '../consensus/execution/arguments.ts'
+import type { MachineFactory } from '../consensus/execution/machine.ts'
+import { RedisScripts } from '../server/redis/script-runner.ts'
+import { checkCommands } from '../store/json/check.ts'
+import type { JsonCommands } from '../store/json/types.ts'
+import { KeyValueMachine } from '../store/key-value/machine.ts'
 
 export interface KeyValueStoreOptions<Commands extends JsonCommands = JsonCommands> {
   /**

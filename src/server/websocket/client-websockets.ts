@@ -1,6 +1,6 @@
 import { randomBytes, timingSafeEqual } from 'node:crypto'
-import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
-import { type Runtime, systemRuntime, type Timer } from '../consensus/base/runtime.ts'
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+import { type Runtime, systemRuntime, type Timer } from '../../consensus/base/runtime.ts'
 import {
   ClientMessageType,
   decodeFromClient,
@@ -11,26 +11,26 @@ import {
   type FromClient,
   type Hello,
   type Request,
-} from '../consensus/codec/client.ts'
-import { frames } from '../consensus/codec/frame.ts'
+} from '../../consensus/codec/client.ts'
+import { frames } from '../../consensus/codec/frame.ts'
 import {
   CLIENT_VERSION,
   MAX_FRAME_BYTES,
   MAX_RESULTS_BYTES,
   NONCE_BYTES,
   OLDEST_CLIENT_VERSION,
-} from '../consensus/codec/primitives/limits.ts'
-import { readToken, union } from '../consensus/codec/token.ts'
-import { MAX_GROUP_COMMANDS } from '../consensus/execution/groups.ts'
-import { ResultReader, ResultWriter, SMALL_RESULT_BYTES } from '../consensus/execution/results.ts'
-import type { Logger } from '../consensus/node/base/logger.ts'
-import type { GroupResponse, Requests } from '../consensus/node/base/requests.ts'
-import { type Account, type MemoryBudget, TLS_BYTES } from '../consensus/node/flow/memory-budget.ts'
-import { less } from '../consensus/node/flow/miscounts.ts'
-import { acceptedSecrets, type Secrets } from '../consensus/tls/secrets.ts'
-import type { AcceptedSocket, SocketEvents, SocketOptions } from '../consensus/transport/link-server.ts'
-import type { StoreRequests } from './requests.ts'
-import { type Exchange, proofOf } from './users/credentials.ts'
+} from '../../consensus/codec/primitives/limits.ts'
+import { readToken, union } from '../../consensus/codec/token.ts'
+import { MAX_GROUP_COMMANDS } from '../../consensus/execution/groups.ts'
+import { ResultReader, ResultWriter, SMALL_RESULT_BYTES } from '../../consensus/execution/results.ts'
+import type { Logger } from '../../consensus/node/base/logger.ts'
+import type { GroupResponse, Requests } from '../../consensus/node/base/requests.ts'
+import { type Account, type MemoryBudget, TLS_BYTES } from '../../consensus/node/flow/memory-budget.ts'
+import { less } from '../../consensus/node/flow/miscounts.ts'
+import { acceptedSecrets, type Secrets } from '../../consensus/tls/secrets.ts'
+import type { AcceptedSocket, SocketEvents, SocketOptions } from '../../consensus/transport/link-server.ts'
+import type { StoreRequests } from '../../store/requests.ts'
+import { type Exchange, proofOf } from '../../store/users/credentials.ts'
 
 /** A connection is closed if its client does not send its part of the handshake in this time. */
 const HANDSHAKE_TIMEOUT_MS = 3000

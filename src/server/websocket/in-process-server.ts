@@ -1,9 +1,9 @@
-import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
-import type { Runtime } from '../consensus/base/runtime.ts'
-import { SILENT } from '../consensus/node/base/logger.ts'
-import type { InProcessEnd, InProcessPort } from './base/in-process.ts'
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+import type { Runtime } from '../../consensus/base/runtime.ts'
+import { SILENT } from '../../consensus/node/base/logger.ts'
+import type { InProcessEnd, InProcessPort } from '../../store/base/in-process.ts'
+import type { StoreRequests } from '../../store/requests.ts'
 import { type Authenticator, ClientWebSockets } from './client-websockets.ts'
-import type { StoreRequests } from './requests.ts'
 
 /**
  * Serves the clients of `connect(replica)`. Frames are passed on in microtasks, so that a client never runs within a
