@@ -276,11 +276,6 @@ export class HttpReply {
     if (request instanceof CountedRequest) request.onBuffered = (bytes) => this.hold(bytes)
   }
 
-  /** Lets the reply serve as the `signal` of a `Requester`. */
-  get aborted(): boolean {
-    return !this.open
-  }
-
   /** Counts bytes that are in memory for this request until it responds. It may disconnect the client. */
   hold(bytes: number): void {
     this.holdOnly(this.#heldBytes + bytes)

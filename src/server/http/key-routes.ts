@@ -158,7 +158,7 @@ export function read(
     if (consistency === 'stale') reply.setHeader('Epaxos-Age-Ms', ageMs === null ? 'unknown' : String(Math.ceil(ageMs)))
     onResult(result)
   }
-  const requester = { acceptsLargeReplies: false, signal: reply, account: reply.connection.account }
+  const requester = { acceptsLargeReplies: false, account: reply.connection.account }
   principal.read(encodeGroup([command]), consistency, responding(call, true, onRead, onTooLarge), token, requester)
 }
 

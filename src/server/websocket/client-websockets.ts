@@ -122,8 +122,6 @@ class ClientConnection {
   bufferedBytes = 0
   /** Whether a small message has passed since the socket was last read. */
   hasPassed = false
-  /** Lets the replica drop the waiting reads of a client that has gone. */
-  readonly signal = { aborted: false }
   readonly account: Account
 
   constructor(socket: ClientSocket, principal: Principal, budget: MemoryBudget, disconnect: () => void) {
@@ -410,12 +408,10 @@ export class ClientWebSockets {
       connection.inFlightBytes = less(connection.inFlightBytes, cost, 'bytes of requests')
       this.#respond(connection, request, response)
     }
-    const { principal, account, signal } = connection
-    // A write goes on after its client has left, because a retry may join it.
-    if (consistency !== 'log')
-      principal.read(group, consistency, respond, min, { acceptsLargeReplies: false, account, signal })
-    else
-      principal.submit(group, respond, { acceptsLargeReplies: false, account, stream: ordered ? 'session' : undefined })
+    const { principal, account } = connection
+    const requester = { acceptsLargeReplies: false, account }
+    if (consistency !== 'log') principal.read(group, consistency, respond, min, requester)
+    else principal.submit(group, respond, ordered ? { ...requester, stream: 'session' } : requester)
   }
 
   #respond(connection: ClientConnection, { id, consistency, min, tokens }: Request, response: GroupResponse): void {
@@ -494,7 +490,6 @@ export class ClientWebSockets {
     if (connection.socket === null) return
     connection.socket = null
     connection.account.close()
-    connection.signal.aborted = true
     connection.unsubscribe()
     this.#connections.delete(connection)
     if (connection.stage !== 'admitted') this.#endHandshake(connection)

@@ -71,7 +71,7 @@ export function whenSettled(response: GroupResponse, listener: Respond): void {
 export interface Requester {
   /** Whether replies may be as large as `maxReplyBytes`. Otherwise they are also limited to 8 MiB. */
   readonly acceptsLargeReplies: boolean
-  /** The client's part of the memory budget, in whose turn its large replies are built. */
+  /** The client's part of the memory budget. Its large replies are built in its turn, and not once it is closed. */
   readonly account?: Account
   /**
    * Who waits for the group, if not a remote client (protocol.md §8, Outages). The embedding `application` cannot fail

@@ -233,12 +233,13 @@ export class MemoryBudget {
 
   /**
    * Reserves room for one reply of the largest size. If it has to wait, `onGranted` is called in a later turn. Accounts
-   * take turns, and the room does not make one look large. It stays valid after its account has closed.
+   * take turns, and the room does not make one look large. A closed account gets an empty room, without a turn.
    */
   reserveReply(onGranted: () => void, account: Account = this.#own): Room {
-    if (this.hasReplyRoom) return this.holdReply(this.maxReplyBytes)
+    const hold = () => this.holdReply(account.isClosed ? 0 : this.maxReplyBytes)
+    if (this.hasReplyRoom || account.isClosed) return hold()
     const grant = () => {
-      Object.assign(room, this.holdReply(this.maxReplyBytes))
+      Object.assign(room, hold())
       onGranted()
     }
     const reservation = { account, queue: this.#replies, bytes: 0, onGranted: grant }
@@ -303,6 +304,10 @@ export class MemoryBudget {
     this.cancel(account)
     this.uploads.end(account)
     this.release(account, account.bytes)
+    const dismiss = () => {
+      while (this.#grant(account.replies));
+    }
+    if (account.replies.size > 0) this.#clock.soon(dismiss)
   }
 
   #addIdle(bytes: number): void {
@@ -354,7 +359,7 @@ export class MemoryBudget {
 
   #fits({ account, queue, bytes }: Reservation): boolean {
     const usedBytes = this.#usedBytes + bytes
-    if (queue === this.#replies) return this.#fitsReply || this.#isHeldByWaiters
+    if (queue === this.#replies) return account.isClosed || this.#fitsReply || this.#isHeldByWaiters
     if (queue === this.#small) return usedBytes <= this.limitBytes || this.#isHeldByWaiters
     if (usedBytes <= 4 * this.#partBytes) return true
     if ((this.#overdrawer ?? account) !== account) return false

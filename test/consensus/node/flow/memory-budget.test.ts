@@ -55,6 +55,16 @@ test('accounts take turns with their large replies', async () => {
   assert.is(await pass(0), 'a1 b1 a2 a3')
 })
 
+test('the replies of a client that has left stop waiting, and take no memory', async () => {
+  const { budget, connect, pass } = setUp()
+  const [full, gone] = [connect('full', 90), connect('gone')]
+  const rooms = [1, 2, 3].map(() => budget.reserveReply(() => {}, gone))
+  gone.close()
+  await pass(0)
+  assert.not.ok(rooms.some(({ isWaiting }) => isWaiting))
+  assert.is(budget.metrics.budgetUsedBytes, full.bytes + CONNECTION_BYTES)
+})
+
 test('half-read requests complete one after another, and none is disconnected', async () => {
   const { budget, time, connect, pass } = setUp()
   let completed = 0

@@ -309,7 +309,7 @@ export class Reads implements TurnPart {
   #awaitRoom(group: ReadGroup, ready: ReadGroup[]): void {
     const { memoryBudget, clock, arm } = this.#options
     awaitRoom(group, memoryBudget, () => {
-      if (group.requester.signal?.aborted === true) return this.#refuse(group, GONE.code, GONE.message)
+      if (group.requester.account?.isClosed === true) return this.#refuse(group, GONE.code, GONE.message)
       group.sinceMs = clock.now()
       ready.push(group)
       arm()

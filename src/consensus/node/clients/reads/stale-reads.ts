@@ -65,7 +65,7 @@ export class StaleReads implements TurnPart {
     while (this.#granted.length > 0 && !budget.spent) {
       const group = this.#granted.shift() as ReadGroup
       this.#large.close(group)
-      if (group.requester.signal?.aborted === true) group.respond(GONE)
+      if (group.requester.account?.isClosed === true) group.respond(GONE)
       else this.#serve(group)
     }
     for (const group of this.#waiting.groups) {

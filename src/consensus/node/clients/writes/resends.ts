@@ -166,7 +166,9 @@ export class Resends {
   #resend(stream: OpenStream): boolean {
     const entry = stream.entries[stream.sent] as Entry
     // Once the clients are gone, or have been told that the outcome is unknown, nothing obliges the replica to go on.
-    if (entry.waiters.length === 0 || entry.requester.signal?.aborted === true) this.giveUp(entry, TIMED_OUT)
+    const { signal, account } = entry.requester
+    const isGone = signal?.aborted || (account?.isClosed && entry.remainder?.lacksReplyRoom)
+    if (entry.waiters.length === 0 || isGone === true) this.giveUp(entry, TIMED_OUT)
     else if (!this.#hasPredecessor(stream, stream.sent)) this.#finish(entry, Status.deferred)
     else {
       try {
