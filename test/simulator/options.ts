@@ -149,6 +149,8 @@ export interface Options {
   readonly shares?: readonly Shares[]
   /** Set by `acrossRegions`, so that a series can select such runs. */
   readonly isAcrossRegions?: true
+  /** Whatever the conflicts are, each member asks for full forwarding for this long, then pauses as long, and so on. */
+  readonly fullForwardingMs?: number
   /** If absent, the membership never changes. */
   readonly changes?: ChangeOptions
   /** If absent, all replicas run the same binary. */

@@ -126,8 +126,9 @@ function nameOf(id: number | null): string {
 
 function reasonsOf(report: Report): string[] {
   if ('error' in report) return [`${report.id}  down: ${report.error}`]
-  const { id, ready, reason, warnings = [] } = report
+  const { id, ready, reason, fullForwarding, warnings = [] } = report
   const reasons = [...(ready ? [] : [`not ready: ${reason}`]), ...warnings.map((warning) => `warning: ${warning}`)]
+  if (fullForwarding) reasons.push('full forwarding: conflicts were frequent, so one member proposes all writes')
   return reasons.map((text) => `${nameOf(id)}  ${text}`)
 }
 

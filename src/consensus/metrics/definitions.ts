@@ -106,7 +106,11 @@ export const METRICS = {
   ),
   forwardedCommands: counter(
     'epaxos_forwarded_commands_total',
-    'Commands from clients of this replica that it forwarded to another member, because their keys were contended.',
+    'Commands from clients of this replica that it forwarded to another member, to avoid conflicts.',
+  ),
+  fullForwarding: gauge(
+    'epaxos_full_forwarding',
+    'Whether one member proposes the writes of all regions, because conflicts were frequent (1 or 0).',
   ),
   forwardingFallbacks: counter(
     'epaxos_forwarding_fallbacks_total',

@@ -76,6 +76,8 @@ export interface StatusMetrics {
    */
   readonly memory: { readonly usedBytes: number; readonly limitBytes: number; readonly ownLimitBytes: number } | null
   readonly oldestUncommittedMs: number
+  /** Whether one member proposes the writes of all regions, because conflicts were frequent. */
+  readonly fullForwarding: boolean
   /**
    * The number of checkpoints installed from peers since the process started, and the progress of the current fetch:
    * bytes received, total size (0 if there is no fetch), and the estimated time remaining.
@@ -108,6 +110,7 @@ export function statusOf(metrics: Metrics): StatusMetrics {
     time: { known: metrics.timeKnown, offsetMs: metrics.clockOffsetMs },
     memory: memoryOf(metrics),
     oldestUncommittedMs,
+    fullForwarding: metrics.fullForwarding === 1,
     sessions: { open: metrics.sessions, requests: metrics.sessionRequests, bytes: metrics.sessionBytes },
     journalBytes,
     journalFileBytes,

@@ -75,6 +75,8 @@ export interface CoreOptions {
   readonly wideAreaMs?: number | undefined
   /** Returns `Heartbeat.forwardingCost` for a heartbeat that is sent `lateMs` after it was due. Default: 0. */
   readonly forwardingCost?: (lateMs: number) => number
+  /** Returns `Heartbeat.fullForwardingMs`. Default: 0. */
+  readonly fullForwardingMs?: () => number
   /** Returns `Heartbeat.transfers` for the peer in a row. Default: none. */
   readonly transfers?: (to: number) => readonly InstanceId[]
   readonly progress?: Progress | undefined
@@ -388,6 +390,7 @@ export class Context {
    */
   execute(instance: Instance, path?: CommitPath | null): void {
     this.#afterRecords(instance, () => {
+      instance.committedMs = this.nowMs
       this.#commits.push(instance)
       if (path !== undefined) this.progress?.(instance, 'committed', path)
     })

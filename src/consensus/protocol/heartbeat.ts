@@ -53,6 +53,7 @@ export function sendHeartbeats(context: Context): void {
       refuses: context.options.refuses?.() ?? Refuses.nothing,
       memoryLimit: context.options.memoryLimits?.own() ?? 0,
       forwardingCost,
+      fullForwardingMs: context.options.fullForwardingMs?.() ?? 0,
       transfers: context.options.transfers?.(peer.id) ?? [],
       peerBytes: context.options.shares?.own.peerBytes ?? 0,
       sessionBytes: context.options.shares?.own.sessionBytes ?? 0,
@@ -101,6 +102,7 @@ export function onHeartbeat(context: Context, from: number, message: Heartbeat):
   peer.transfers = message.transfers
   peer.refuses = message.refuses
   peer.forwardingCost = message.forwardingCost
+  peer.fullForwardingMs = message.fullForwardingMs
   context.options.memoryLimits?.onPeerLimit(from, message.memoryLimit)
   context.options.shares?.onPeerShares(from, message)
   peer.rowFloor = Math.max(peer.rowFloor, Math.min(message.rowFloor, reachOf(context, from)))

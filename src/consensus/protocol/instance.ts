@@ -68,6 +68,8 @@ export class Instance {
   dueMs = 0
   /** When a tick first found the instance uncommitted, in ms; 0 if none has. */
   noticedMs = 0
+  /** When the commit was passed on for execution, in ms. */
+  committedMs = 0
   tries = 0
   /** The attempt after the last try. If it is another one now, a recovery has advanced. */
   triedAttempt: Attempt | null = null

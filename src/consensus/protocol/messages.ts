@@ -237,6 +237,8 @@ export interface Heartbeat extends Shares {
   readonly memoryLimit: number
   /** The cost of forwarding batches to the sender, as an integer in ms (protocol.md §8); 0 if it accepts none. */
   readonly forwardingCost: number
+  /** For how much longer the members whose target is the sender should forward all writes, as an integer in ms. */
+  readonly fullForwardingMs: number
   /**
    * The instances that wait for a large batch which the sender is transferring: to the receiver or, while they are
    * open, to any member that is up (protocol.md §3, Large batches).

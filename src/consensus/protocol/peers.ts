@@ -91,6 +91,8 @@ export interface Peer {
   roundTrips: number
   /** See `Heartbeat.forwardingCost`. */
   forwardingCost: number
+  /** See `Heartbeat.fullForwardingMs`. */
+  fullForwardingMs: number
   /** The smoothed time that the peer takes to respond to a PreAccept, including its disk, in ms; 0 until it has. */
   responseMs: number
   /** Whether the peer responds more slowly than a local write takes, so that fast commits do not wait for it. */
@@ -160,6 +162,7 @@ export class Peers {
       distanceMs: 0,
       roundTrips: 0,
       forwardingCost: 0,
+      fullForwardingMs: 0,
       responseMs: 0,
       isLate: false,
       isOverdue: false,

@@ -30,7 +30,7 @@ export interface InstanceEvent {
   readonly commands: number
   /** Some of the keys that the commands access, shortened for display. They are untrusted client input. */
   readonly keys: readonly string[]
-  /** Present if the batch consists of commands that were forwarded, because their keys were contended. */
+  /** Present if the batch consists of commands that were forwarded, to avoid conflicts. */
   readonly isForwarded?: true
 }
 

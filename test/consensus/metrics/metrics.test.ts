@@ -77,6 +77,7 @@ gauge epaxos_disk_full
 gauge epaxos_disk_nearly_full
 gauge epaxos_epoch
 gauge epaxos_executed_slot row
+gauge epaxos_full_forwarding
 gauge epaxos_inflight_instances
 gauge epaxos_info cluster durability engine format id server version
 gauge epaxos_journal_bytes
@@ -210,7 +211,7 @@ test('the status keeps its fields', async () => {
   assert.equal(Object.keys(sessions).sort(), ['bytes', 'open', 'requests'])
   const names =
     'certificateUntil,cluster,clusterId,clusterVersion,committed,durability,engine,epoch,executed,format,' +
-    'id,journalBytes,journalFileBytes,journalWriteMs,memory,' +
+    'fullForwarding,id,journalBytes,journalFileBytes,journalWriteMs,memory,' +
     'oldestUncommittedMs,ready,reason,replayMs,replicas,' +
     'rollovers,roundTripMs,server,stateHash,time,version,warnings'
   assert.equal(Object.keys(others).sort(), names.split(','))

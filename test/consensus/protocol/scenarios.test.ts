@@ -293,6 +293,7 @@ each('25: slots around 2³²', (maker) => {
       refuses: 0,
       memoryLimit: 0,
       forwardingCost: 0,
+      fullForwardingMs: 0,
       peerBytes: 0,
       sessionBytes: 0,
       transfers: [],

@@ -108,6 +108,7 @@ export class Story {
       refuses: 0,
       memoryLimit: 0,
       forwardingCost: 0,
+      fullForwardingMs: 0,
       peerBytes: 0,
       sessionBytes: 0,
       transfers: [],

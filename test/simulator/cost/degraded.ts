@@ -89,7 +89,7 @@ function routeMs(target: number, sites: readonly number[], members: number): num
 }
 
 /** Starts the fault, and returns the function that ends it. */
-function degrade({ time, processes, network, addedSyncMs }: PausableCluster, fault: Degradation): () => void {
+export function degrade({ time, processes, network, addedSyncMs }: PausableCluster, fault: Degradation): () => void {
   const { member } = fault
   const set = (isFaulty: boolean): void => {
     if (fault.kind === 'disk') addedSyncMs[member] = isFaulty ? fault.ms : 0

@@ -17,6 +17,7 @@ const OUTAGES: Readonly<Record<string, Partial<Outage> & Pick<Outage, 'faults'>>
   'a suspended machine': { faults: { 1: 'suspension' }, isAcrossRegions: true },
   'a thrifty proposal has waited in a link': { faults: { 1: 'silent cut, then a crash' }, isThrifty: true },
   'a forwarded batch has waited in a link': { faults: { 1: 'silent cut' }, isAcrossRegions: true },
+  'a cut under full forwarding': { faults: { 1: 'silent cut' }, isAcrossRegions: true, isFullForwarding: true },
   'the target was cut off, and its forwarder crashed': {
     replicas: 5,
     faults: { 0: 'cut', 1: 'crash' },

@@ -32,6 +32,8 @@ export interface Outage {
   readonly durationMs: number
   /** Whether the replicas are distant, and half of the clients also write one contended key. */
   readonly isAcrossRegions: boolean
+  /** Whether distant replicas forward all their writes. */
+  readonly isFullForwarding?: boolean
   readonly isThrifty: boolean
   readonly requestTimeoutMs: number
 }
@@ -55,6 +57,7 @@ export function drawOutage(seed: number): Outage {
     isAcrossRegions: random.chance(0.5),
     isThrifty: random.chance(0.3),
     requestTimeoutMs: random.pick([500, 2000, 20_000]),
+    isFullForwarding: random.chance(0.3),
   }
 }
 
@@ -68,7 +71,7 @@ export async function checkOutage(outage: Outage): Promise<number> {
   }
   for (const replica of world.replicas) replica.start()
   await rest()
-  // Distances are known after several heartbeats, and contention after several conflicts.
+  // Distances are known after several heartbeats.
   if (outage.isAcrossRegions) await world.run(1500)
   const clients = new Clients(world, outage, random)
   await world.run((outage.isAcrossRegions ? 1500 : 50) + 100 * random.next())
@@ -89,13 +92,14 @@ export async function checkOutage(outage: Outage): Promise<number> {
   return forwarded
 }
 
-function worldOf({ seed, replicas, isAcrossRegions, isThrifty, requestTimeoutMs }: Outage): World {
+function worldOf({ seed, replicas, isAcrossRegions, isFullForwarding, isThrifty, requestTimeoutMs }: Outage): World {
   const quiet = quietOptions(replicas, { requestTimeoutMs })
   const checkpoints = { ...quiet.checkpoints, minBytes: 1 << 20, minInstances: 2000 }
   const delayMs = (from: number, to: number) => (from === 0 || to === 0 ? 15 : 25)
   const distant = { delayMs, fate: (from: number, to: number) => [delayMs(from, to)] }
   const options = { ...quiet, seed, machine: 'kv', checkpoints, thrifty: isThrifty ? 1 : null } as const
-  return new World(options, wasmEngine, {}, isAcrossRegions ? distant : {})
+  const forced = isFullForwarding === true && { fullForwardingMs: 60_000 }
+  return new World({ ...options, ...forced }, wasmEngine, {}, isAcrossRegions ? distant : {})
 }
 
 /** Starts a fault, and returns what ends it once the network has healed. */

@@ -1,14 +1,17 @@
 import { DEFAULT_TIMING } from '../../../src/consensus/protocol/timing.ts'
 import { type Options, stream } from '../options.ts'
 
-/** Contention is detected only after the distances have been measured, and after several concurrent writes. */
+/** Contention is detected only after the distances have been measured. */
 const MIN_DURATION_MS = 3000
 
 /** Places the replicas in different regions in a fifth of the runs. */
 export function withRegions(options: Options): Options {
   const isOrdinary = options.network.farMs === 0 && options.strings?.absence === undefined
   const isDrawn = isOrdinary && options.replicas >= 3 && stream(options.seed, 'regions or not').chance(0.2)
-  return isDrawn ? acrossRegions(options) : options
+  if (!isDrawn) return options
+  // Few runs have enough time between their faults for full forwarding to start by itself.
+  const fullForwardingMs = stream(options.seed, 'full forwarding').pick([0, 0, 300, 2000])
+  return { ...acrossRegions(options), ...(fullForwardingMs > 0 && { fullForwardingMs }) }
 }
 
 /**

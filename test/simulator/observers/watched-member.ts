@@ -65,6 +65,7 @@ export class WatchedMember {
     this.#watched = this.#watcher.startRun(this.#of.row, core, this.#of.isOwn)
     this.#watchState(core, this.#watched)
     liftWhenHealed(this.#world, this.#parts)
+    this.#watchFullForwarding(this.#parts)
     const batchToExecute = core.batchToExecute.bind(core)
     let [instance, copies] = [{ epoch: this.members.epoch, row: 0, slot: 0 }, 0]
     const { forwarder } = this.#parts.proposals.proposer
@@ -124,6 +125,20 @@ export class WatchedMember {
 
   checkAll(): void {
     this.#watched?.checkAll()
+  }
+
+  #watchFullForwarding({ steering, core, proposals }: Member): void {
+    const { options, time, counters } = this.#world
+    const forcedMs = options.fullForwardingMs
+    if (forcedMs !== undefined) {
+      steering.fullForwardingMs = () => Math.max(0, Math.ceil(forcedMs - (time.now % (2 * forcedMs))))
+    }
+    const { forwarder } = proposals.proposer
+    const send = forwarder.send.bind(forwarder)
+    forwarder.send = (...args) => {
+      if (steering.isFullForwarding(core.nowMs)) counters.add('batches under full forwarding', 1)
+      send(...args)
+    }
   }
 
   /** Adds the member's counts to the world's counters, when the member ends. */

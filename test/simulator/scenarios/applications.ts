@@ -109,4 +109,9 @@ export const APPLICATIONS: readonly Scenario[] = [
       ...sent('forward'),
     ],
   },
+  {
+    name: 'full forwarding starts and ends while applications write',
+    options: acrossRegions(running({}, { fullForwardingMs: 500 })),
+    reaches: ['batches under full forwarding'],
+  },
 ]

@@ -2,11 +2,11 @@ import * as assert from 'uvu/assert'
 import { encodeGroup, type GroupOptions } from '../../../src/consensus/execution/groups.ts'
 import { onlyResult } from '../../../src/consensus/execution/results.ts'
 import { readResult } from '../../../src/store/encoding/command-results.ts'
-import { incrementCommand } from '../../../src/store/encoding/commands.ts'
+import { getCommand, incrementCommand } from '../../../src/store/encoding/commands.ts'
 import type { PausableCluster } from '../../consensus/node/pausable-cluster.ts'
 import { Random } from '../random.ts'
 
-interface Write {
+interface Request {
   readonly site: number
   readonly key: string
   readonly sentMs: number
@@ -17,7 +17,9 @@ interface Write {
 
 /** Increments counters, and records each write. */
 export class Load {
-  readonly writes: Write[] = []
+  readonly writes: Request[] = []
+  /** The `result` of a successful read is 0. */
+  readonly reads: Request[] = []
   readonly cluster: PausableCluster
   readonly #random = new Random(1)
 
@@ -30,7 +32,7 @@ export class Load {
   }
 
   increment(site: number, key: string, then = () => {}, session?: GroupOptions): void {
-    const write: Write = { site, key, sentMs: this.nowMs, endedMs: Number.POSITIVE_INFINITY, result: 'open' }
+    const write: Request = { site, key, sentMs: this.nowMs, endedMs: Number.POSITIVE_INFINITY, result: 'open' }
     this.writes.push(write)
     this.cluster.processes[site]?.run(() =>
       this.cluster.members[site]?.requests.submit(encodeGroup([incrementCommand(key, 1)], session), (response) => {
@@ -38,6 +40,17 @@ export class Load {
         const isDone = response.outcome === 'done'
         write.result = isDone ? Number(Buffer.from(readResult(onlyResult(response.results)).value)) : response.message
         then()
+      }),
+    )
+  }
+
+  read(site: number, key: string): void {
+    const read: Request = { site, key, sentMs: this.nowMs, endedMs: Number.POSITIVE_INFINITY, result: 'open' }
+    this.reads.push(read)
+    this.cluster.processes[site]?.run(() =>
+      this.cluster.members[site]?.requests.read(encodeGroup([getCommand(key)]), 'linearizable', (response) => {
+        read.endedMs = this.nowMs
+        read.result = response.outcome === 'done' ? 0 : response.message
       }),
     )
   }
@@ -59,7 +72,7 @@ export class Load {
   }
 
   /** Returns the latencies of some writes in ascending order, and asserts that none of them has failed. */
-  latencies(which: (write: Write) => boolean): number[] {
+  latencies(which: (write: Request) => boolean): number[] {
     const writes = this.writes.filter(which)
     assert.equal(writes.filter(({ result }) => typeof result === 'string').slice(0, 3), [])
     return writes.map(({ sentMs, endedMs }) => endedMs - sentMs).sort((a, b) => a - b)

@@ -482,7 +482,7 @@ function writeTruncated(to: Writer, value: types.Truncated): void {
 }
 
 function readHeartbeat(from: Reader): types.Heartbeat {
-  from.enter('Heartbeat', 17)
+  from.enter('Heartbeat', 18)
   return {
     type: 15,
     epoch: from.uint32(0, 'epoch'),
@@ -505,6 +505,7 @@ function readHeartbeat(from: Reader): types.Heartbeat {
     })),
     peerBytes: from.uint32(15, 'peer_bytes'),
     sessionBytes: from.uint32(16, 'session_bytes'),
+    fullForwardingMs: from.uint32(17, 'full_forwarding_ms'),
   }
 }
 
@@ -517,10 +518,18 @@ const HEARTBEAT = [
   shape(0x50585045, 15, 97, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 96, 72, 80, 88, 0, 92]),
   shape(0x50585045, 15, 100, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 88, 92, 96]),
   shape(0x50585045, 15, 101, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 100, 72, 80, 88, 92, 96]),
+  shape(0x50585045, 15, 96, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 88, 0, 0, 92]),
+  shape(0x50585045, 15, 97, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 96, 72, 80, 88, 0, 0, 92]),
+  shape(0x50585045, 15, 100, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 88, 92, 0, 96]),
+  shape(0x50585045, 15, 101, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 100, 72, 80, 88, 92, 0, 96]),
+  shape(0x50585045, 15, 100, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 88, 0, 92, 96]),
+  shape(0x50585045, 15, 101, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 100, 72, 80, 88, 0, 92, 96]),
+  shape(0x50585045, 15, 104, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 88, 92, 96, 100]),
+  shape(0x50585045, 15, 105, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 104, 72, 80, 88, 92, 96, 100]),
 ]
 
 function writeHeartbeat(to: Writer, value: types.Heartbeat): void {
-  to.begin(HEARTBEAT[(value.refuses === 0 ? 0 : 1) + (value.peerBytes === 0 ? 0 : 2) + (value.sessionBytes === 0 ? 0 : 4)] as Shape)
+  to.begin(HEARTBEAT[(value.refuses === 0 ? 0 : 1) + (value.peerBytes === 0 ? 0 : 2) + (value.sessionBytes === 0 ? 0 : 4) + (value.fullForwardingMs === 0 ? 0 : 8)] as Shape)
   to.uint32(value.epoch)
   to.uint53(Math.round(value.sentMs * 1000))
   to.uint53(Math.round(value.echoMs * 1000))
@@ -540,6 +549,7 @@ function writeHeartbeat(to: Writer, value: types.Heartbeat): void {
   })
   if (value.peerBytes !== 0) to.uint32(value.peerBytes)
   if (value.sessionBytes !== 0) to.uint32(value.sessionBytes)
+  if (value.fullForwardingMs !== 0) to.uint32(value.fullForwardingMs)
   if (value.refuses !== 0) to.uint32(value.refuses)
 }
 

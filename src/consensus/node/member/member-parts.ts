@@ -149,7 +149,8 @@ export abstract class MemberParts implements LongCommandListener {
       slotsAhead: options.slotsAhead,
       wideAreaMs: options.wideAreaMs,
       isThrifty: options.isThrifty,
-      expectsConflicts: () => this.steering.contention.shared.areMany,
+      expectsConflicts: () => this.steering.contention.size > 0,
+      fullForwardingMs: () => this.steering.fullForwardingMs(this.core.nowMs),
       forwardingCost: (lateMs) => {
         const { writeMs, isDiskHung, nowMs } = this.core
         return this.steering.announceCost({ writeMs, lateMs, isDiskHung }, nowMs)
@@ -159,6 +160,8 @@ export abstract class MemberParts implements LongCommandListener {
       row,
       peers: this.core.peers,
       engine,
+      executed: this.core.executed,
+      isExecutionBehind: () => this.executor.pending || this.executor.waitsForCheckpoint,
       isEnabled: options.forwarding ?? true,
       acceptsWrites: () => this.core.refuses(row) === Refuses.nothing && !this.core.isDiskHung,
     })
@@ -189,7 +192,7 @@ export abstract class MemberParts implements LongCommandListener {
         this.core.markExecuted(row, slot, change)
         this.watches.executed(row, slot)
         if (results !== null) this.proposals.proposer.executed(slot, results, clock.now(), this.executor.reports)
-        if (instance !== undefined) this.steering.executed(instance, clock.now())
+        if (instance !== undefined) this.steering.executed(instance, this.executor.counts.commands, clock.now())
       },
       reconfigure: (membership) => this.closesEpoch(membership),
       onSnapshotError: ({ message }) => {

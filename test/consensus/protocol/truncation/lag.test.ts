@@ -68,6 +68,7 @@ test('a broken member alone lifts no bound as long as the others can continue wi
       refuses: 0,
       memoryLimit: 0,
       forwardingCost: 0,
+      fullForwardingMs: 0,
       peerBytes: 0,
       sessionBytes: 0,
       transfers: [],

@@ -8,7 +8,6 @@ import { REPLICA_ITSELF } from '../../base/requests.ts'
 import type { Admission } from './admission.ts'
 import { BatchBuilder, type BatchBuilderOptions, type FullBatch } from './batching.ts'
 import { blockedKeys } from './blocked-keys.ts'
-import type { Contention } from './contention.ts'
 import { Entry } from './entry.ts'
 import { isNegligible, type Overtaking } from './overtaking.ts'
 import type { Part, Route } from './splitting.ts'
@@ -70,12 +69,12 @@ interface QueueParts {
   /** See `HeldBatches`. */
   readonly held: {
     readonly isEmpty: boolean
+    readonly isSteering: boolean
     readonly admission: Admission
     readonly batches: readonly QueuedBatch[]
     split(fullBatch: FullBatch, blocked: ReadonlySet<number>): Part[]
     add(queued: QueuedBatch): void
   }
-  readonly contention: Pick<Contention, 'isTracking'>
   /** Whether an own unexecuted instance was held. */
   readonly isHeld: (ownSlot: number) => boolean
 }
@@ -199,7 +198,7 @@ export class BatchQueue {
    */
   close(): void {
     if (this.#builder.length === 0) return
-    const { held, contention, isHeld } = this.#parts
+    const { held, isHeld } = this.#parts
     const [{ work }, entries, sinceMs] = [this.#builder, this.#entries, this.#sinceMs]
     const fullBatch = this.#builder.take()
     this.#entries = []
@@ -208,7 +207,7 @@ export class BatchQueue {
     if (small?.[0]?.route === 'free') return this.#addParts(small, entries, sinceMs, true)
     const blocked = blockedKeys(fullBatch, this.#options.core, isHeld)
     const isBarrier = (fullBatch.batch.footprint[0] as number) >= EVERYTHING
-    if (held.isEmpty && blocked.size === 0 && (isBarrier || !contention.isTracking)) {
+    if (held.isEmpty && blocked.size === 0 && (isBarrier || !held.isSteering)) {
       return this.#insert(queuedBatch(fullBatch.batch, entries, 'free', work, sinceMs), this.#closed.length)
     }
     this.#addParts(held.split(fullBatch, blocked), entries, sinceMs, false)

@@ -1,4 +1,4 @@
-import { FootprintBuilder, hashed, MAX_FOOTPRINT_KEYS } from '../../../engine/footprint.ts'
+import { FootprintBuilder, MAX_FOOTPRINT_KEYS } from '../../../engine/footprint.ts'
 import type { GroupAllowance } from '../../../execution/allowance.ts'
 import { COMMAND_WORK } from '../../../execution/batch-execution.ts'
 import { chainKey } from '../../../execution/chains.ts'
@@ -35,7 +35,6 @@ export class BatchBuilder {
   #mark: readonly [number, number, number] = [0, 0, 0]
   #commands = new Uint8Array(1 << 16)
   #ends: GroupEnd[] = []
-  #chainKeys: number[] = []
 
   constructor(options: BatchBuilderOptions) {
     this.#options = options
@@ -82,10 +81,8 @@ export class BatchBuilder {
     const end = this.length + bytes
     this.length = allowance === null ? end : appendAllowance(this.#commands, this.length, end, allowance)
     const stream = allowance?.stream
-    if (typeof stream === 'object') {
-      this.#keys.write(chainKey(stream.chain))
-      this.#chainKeys.push(hashed.lo)
-    } else if (stream === 'session' && writeCommands === 0) writeSessionKey(session, this.#keys)
+    if (typeof stream === 'object') this.#keys.write(chainKey(stream.chain))
+    else if (stream === 'session' && writeCommands === 0) writeSessionKey(session, this.#keys)
     this.work += bytes + count * COMMAND_WORK
     const [writes, reads] = this.#keys.mark()
     this.#ends.push({ bytes: this.length, writes, reads, work: this.work, leads })
@@ -104,12 +101,11 @@ export class BatchBuilder {
   /** Returns the batch with its group boundaries, and starts the next one. */
   take(): FullBatch {
     const batch = { footprint: this.#keys.take(), commands: this.#commands.slice(0, this.length) }
-    const [ends, chainKeys] = [this.#ends, this.#chainKeys]
+    const ends = this.#ends
     this.length = 0
     this.work = 0
     this.#ends = []
-    this.#chainKeys = []
-    return { batch, ends, chainKeys }
+    return { batch, ends }
   }
 }
 
@@ -129,6 +125,4 @@ export interface GroupEnd {
 export interface FullBatch {
   readonly batch: Batch
   readonly ends: readonly GroupEnd[]
-  /** The pseudo-keys of the pooled streams of its groups, as the lower lanes of their hashes. */
-  readonly chainKeys?: readonly number[]
 }

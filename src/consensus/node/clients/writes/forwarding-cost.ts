@@ -108,6 +108,12 @@ export class ForwardingCost {
     this.#links = peers.others.map((peer) => new LinkHistory(peer))
   }
 
+  /** Whether this member is slow, or loss or overload adds more than half a floor to the round trip to a peer. */
+  get isDegraded(): boolean {
+    const { others, floorMs } = this.#peers
+    return this.#delay.ms > 0 || others.some((peer) => peer.alive && peer.roundTripMs - peer.distanceMs > floorMs / 2)
+  }
+
   /** Returns the cost as an integer in ms. Call it for each heartbeat. */
   update({ writeMs, lateMs, isDiskHung }: Health, nowMs: number): number {
     this.#delay.sample(2 * writeMs + lateMs, nowMs)

@@ -1,13 +1,13 @@
 import type { Footprint } from '../../../engine/footprint.ts'
 import { areGroups, GroupReader } from '../../../execution/group-reader.ts'
 import { GROUP_KIND_AT, GroupKind } from '../../../execution/groups.ts'
-import { type Batch, batchBytes } from '../../../protocol/messages.ts'
+import { type Batch, batchBytes, LARGE_BATCH_BYTES } from '../../../protocol/messages.ts'
 import type { PartOptions } from '../../base/turn-part.ts'
 import { Admission, type Gate } from './admission.ts'
 import { type QueuedBatch, queuedBatch } from './batch-queue.ts'
 import { type FullBatch, isFullBatch } from './batching.ts'
 import type { Forwarder } from './forwarder.ts'
-import { KeyCounts, type KeyRanges } from './key-counts.ts'
+import { KeyCounts } from './key-counts.ts'
 import { Pacer, WIDE_WINDOWS } from './pacer.ts'
 import { joinBatches, type Part, splitBatch } from './splitting.ts'
 import type { Steering } from './steering.ts'
@@ -17,6 +17,8 @@ const MAX_HELD_BYTES = 16 << 20
 
 /** The number of forwarded batches in flight, in windows. They use no slots here, and their target merges them. */
 const FORWARDED_WINDOWS = 16
+
+const ALL_KEYS = { interferes: () => true }
 
 export interface HeldBatchesOptions extends Pick<PartOptions, 'clock' | 'arm' | 'requestTimeoutMs'> {
   readonly gate: Gate
@@ -73,6 +75,12 @@ export class HeldBatches {
     this.#forwarding = new Pacer(options)
   }
 
+  /** Whether a new batch may be held although it interferes with nothing in flight. */
+  get isSteering(): boolean {
+    const { steering, clock } = this.#options
+    return steering.peers.floorMs > 0 && (steering.contention.size > 0 || steering.isFullForwarding(clock.now()))
+  }
+
   /**
    * Splits a new batch by route.
    *
@@ -82,29 +90,19 @@ export class HeldBatches {
     const { steering, forwarder, clock } = this.#options
     const { contention, peers } = steering
     const nowMs = clock.now()
-    const likely = peers.floorMs > 0 ? contention.track(fullBatch, blocked, nowMs) : []
+    const { batch, ends } = fullBatch
+    if (peers.floorMs > 0 && blocked.size > 0) steering.examine(batch.footprint, forwarder.keys, nowMs)
     this.#countKeys()
-    const local = [new KeyCounts([...blocked, ...likely]), this.#keys.blocked]
-    const forwarded = [this.#keys.steered, forwarder.keys]
-    const isSteering = !(contention.keys.isEmpty && contention.shared.isEmpty) && steering.target(nowMs) !== null
+    const local = [new KeyCounts(blocked), this.#keys.blocked]
     // A group follows earlier forwarded ones that it interferes with. So a session is routed as a whole.
-    const alsoSteers = (ranges: KeyRanges) => this.#steersShared(fullBatch.batch.footprint, ranges)
-    const parts = isSteering
-      ? splitBatch(fullBatch, { blocked: local, steered: [contention.keys, ...forwarded], alsoSteers })
-      : splitBatch(fullBatch, { blocked: [...local, ...forwarded], steered: [] })
-    contention.shared.routed(fullBatch.ends.length, parts.find(({ route }) => route === 'steered')?.groups.length ?? 0)
-    return parts
-  }
-
-  /**
-   * Whether a group writes a shared key, and can be forwarded at once. A rare conflict does not justify waiting for an
-   * own instance, or forwarding all later groups of a client that has several in flight.
-   */
-  #steersShared(footprint: Footprint, ranges: KeyRanges): boolean {
-    const { steering, running } = this.#options
-    if (!steering.contention.shared.hasAny(footprint, ranges.written)) return false
-    if (this.#keys.blocked.interferes(footprint, ranges)) return false
-    return !steering.ownWriters(footprint, ranges.written).some((slot) => running.has(slot))
+    const forwarded = [this.#keys.steered, forwarder.keys]
+    const isFull = steering.isFullForwarding(nowMs)
+    if (steering.target(nowMs) === null || (contention.size === 0 && !isFull)) {
+      return splitBatch(fullBatch, { blocked: [contention, ...local, ...forwarded], steered: [] })
+    }
+    // Large groups would delay everything on the link to the target.
+    const steersAll = isFull && batch.commands.length <= LARGE_BATCH_BYTES * ends.length
+    return splitBatch(fullBatch, { blocked: local, steered: steersAll ? [ALL_KEYS] : [contention, ...forwarded] })
   }
 
   /** Adds a new batch of clients, or one that became a no-op. A new batch is refused if it would wait too long. */

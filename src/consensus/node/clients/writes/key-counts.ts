@@ -1,7 +1,7 @@
 import { EVERYTHING, type Footprint } from '../../../engine/footprint.ts'
 
 /** A range of the words of a footprint. */
-export type Range = readonly [start: number, end: number]
+type Range = readonly [start: number, end: number]
 
 /** The keys of some groups of a batch. */
 export interface KeyRanges {
@@ -30,6 +30,10 @@ export class KeyCounts {
 
   get isEmpty(): boolean {
     return this.#written.size + this.#read.size + this.#everything === 0
+  }
+
+  writes(key: number): boolean {
+    return this.#written.has(key)
   }
 
   /** Adds the keys (`sign` 1), or removes keys that were added before (-1). */

@@ -97,7 +97,6 @@ export class Proposer {
     this.queue = new BatchQueue(options, {
       admission: this.#admission,
       held: this.held,
-      contention: steering.contention,
       isHeld: (slot) => (this.#running.get(slot)?.route ?? 'free') !== 'free',
     })
   }
@@ -203,7 +202,7 @@ export class Proposer {
     const admission = route === 'free' ? this.#admission : this.held.admission
     admission.executed(work, queued.proposedMs as number, nowMs, results.length)
     if (this.queue.overtaking !== null && !this.hasWork) this.#updateOvertaking()
-    if (contention.isTracking) contention.executedOwn(batch.footprint, queued.proposedMs as number, nowMs)
+    if (contention.size > 0) contention.executedOwn(batch.footprint)
     this.#listener.executed(queued, results, reports, nowMs)
   }
 

@@ -9,7 +9,7 @@ import { allKeysOf, KeyCounts, type KeyRanges } from './key-counts.ts'
  *
  * - `free`: it waits for no other replica, as far as this one knows.
  * - `blocked`: it waits for writes of other replicas, or is likely to. Anything that interferes with it waits too.
- * - `steered`: it accesses a contended key or writes a shared one, and is forwarded to the best-placed member.
+ * - `steered`: it is forwarded to the best-placed member, because of a contended key or of full forwarding.
  * - `copies`: it consists of forwarded batches, and no client waits for this instance.
  */
 export type Route = 'free' | 'blocked' | 'steered' | 'copies'
@@ -22,12 +22,12 @@ export interface Part {
   readonly work: number
 }
 
+type KeySet = Pick<KeyCounts, 'interferes'>
+
 /** The keys that decide the route of a group which interferes with them. `steered` has priority. */
 export interface RouteKeys {
-  readonly blocked: readonly KeyCounts[]
-  readonly steered: readonly KeyCounts[]
-  /** Whether a group with these keys is steered although it interferes with none of `steered`. */
-  readonly alsoSteers?: (ranges: KeyRanges) => boolean
+  readonly blocked: readonly KeySet[]
+  readonly steered: readonly KeySet[]
 }
 
 const ROUTES = ['free', 'blocked', 'steered'] as const
@@ -60,9 +60,8 @@ function routesOf(fullBatch: FullBatch, keys: RouteKeys): Route[] {
   for (let first = 0, end = 1; first < ends.length; first = end++) {
     while (end < ends.length && ends[end - 1]?.leads) end++
     const ranges = rangesOf(fullBatch, first, end)
-    const interferes = (counts: KeyCounts) => counts.interferes(footprint, ranges)
-    const isSteered = steered.some(interferes) || keys.alsoSteers?.(ranges)
-    const route = isSteered ? 'steered' : blocked.some(interferes) ? 'blocked' : null
+    const interferes = (set: KeySet) => set.interferes(footprint, ranges)
+    const route = steered.some(interferes) ? 'steered' : blocked.some(interferes) ? 'blocked' : null
     if (route === null) continue
     routes.fill(route, first, end)
     if (end < ends.length) earlier[route].count(footprint, 1, ranges)

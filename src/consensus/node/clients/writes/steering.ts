@@ -1,12 +1,13 @@
 import type { Engine, Vector } from '../../../engine/engine.ts'
 import type { Footprint } from '../../../engine/footprint.ts'
-import { equal, zeros } from '../../../protocol/executed.ts'
+import { type ExecutedSet, equal, union } from '../../../protocol/executed.ts'
 import type { Instance } from '../../../protocol/instance.ts'
 import type { Peers } from '../../../protocol/peers.ts'
 import type { TurnPart } from '../../base/turn-part.ts'
 import { Contention } from './contention.ts'
 import { ForwardingCost, type Health, isHeard } from './forwarding-cost.ts'
-import { allKeysOf, type Range } from './key-counts.ts'
+import { FullForwarding } from './full-forwarding.ts'
+import { allKeysOf, type KeyCounts } from './key-counts.ts'
 
 /**
  * A new ranking takes effect after this time plus the longest round trip. A failure changes the costs of all members,
@@ -17,19 +18,16 @@ const SETTLE_MS = 500
 /** How long nothing is forwarded to a member that has failed to propose a batch in time. */
 const AVOID_MS = 5000
 
-/** A commit may take this fraction of a floor longer to arrive and execute than the distance explains. */
-const SLACK = 1 / 8
-
 /** At most this many keys of a batch are looked up in the conflict index. */
 const EXAMINED_KEYS = 1024
-
-/** The interval between two updates of the contended keys. */
-const POLL_MS = 100
 
 export interface SteeringOptions {
   readonly row: number
   readonly peers: Peers
-  readonly engine: Pick<Engine, 'replicas' | 'writersBeyond'>
+  readonly engine: Pick<Engine, 'writers' | 'writersBeyond'>
+  readonly executed: ExecutedSet
+  /** Whether instances may be waiting for time to execute, rather than for their dependencies. */
+  readonly isExecutionBehind: () => boolean
   /** Whether this replica forwards batches, and proposes those of others. */
   readonly isEnabled: boolean
   /** Whether this replica accepts writes now. */
@@ -51,7 +49,10 @@ export class Steering implements TurnPart {
   #ranking: readonly number[] = []
   #rankedMs = 0
   #avoided = { row: -1, untilMs: 0 }
-  #polledMs = 0
+  readonly #full = new FullForwarding()
+  /** When nothing could last execute, in ms. Until then, each committed instance was waiting for its dependencies. */
+  #idleMs = 0
+  #commands = 0
 
   constructor(options: SteeringOptions) {
     this.#options = options
@@ -61,12 +62,14 @@ export class Steering implements TurnPart {
 
   /** Returns the cost for a heartbeat (see {@link ForwardingCost.update}), or 0 if nothing should be forwarded here. */
   announceCost(health: Health, nowMs: number): number {
-    const { peers, isEnabled, acceptsWrites } = this.#options
+    const { row, peers, isEnabled, acceptsWrites } = this.#options
     this.#cost = 0
     if (!isEnabled || peers.floorMs === 0) return 0
     const cost = this.#ownCost.update(health, nowMs)
     if (acceptsWrites()) this.#cost = cost
     this.#rank(nowMs)
+    const isSettledTarget = this.#ranking[0] === row && this.#rankedMs === nowMs
+    this.#full.update(isSettledTarget && !this.#ownCost.isDegraded, nowMs)
     return this.#cost
   }
 
@@ -108,41 +111,68 @@ export class Steering implements TurnPart {
     this.#avoided = { row, untilMs: nowMs + AVOID_MS }
   }
 
-  /** Returns the slots of the last own instances that write the keys in the range. They may have executed. */
-  ownWriters(footprint: Footprint, range: Range): number[] {
-    const { row, engine } = this.#options
-    const writers = engine.writersBeyond(examinedKeys(footprint, range), zeros(engine.replicas))
-    const slots: number[] = []
-    for (let at = 0; at < writers.length; at += 3) if (writers[at + 1] === row) slots.push(writers[at + 2] as number)
-    return slots
+  /** Returns for how much longer this member asks the others to forward all their writes, as an integer in ms. */
+  fullForwardingMs(nowMs: number): number {
+    return Math.max(0, Math.ceil(this.#full.untilMs - nowMs))
   }
 
-  /** Called across regions when an instance has executed, after the clients of this replica have their results. */
-  executed({ row, batch, deps, initDeps }: Instance, nowMs: number): void {
-    if (batch === null) return
-    const { peers, contention } = this
-    const committedMs = nowMs - peers.of(row).distanceMs / 2 - SLACK * peers.floorMs
-    if (contention.isTracking) contention.executed(batch.footprint, committedMs)
-    if (row !== this.#options.row || deps === null || initDeps === null || equal(deps, initDeps)) return
-    this.#trackConflicts(batch.footprint, initDeps, nowMs)
+  /** Whether the target asks for all writes. That may be this member. */
+  isFullForwarding(nowMs: number): boolean {
+    const target = this.target(nowMs)
+    if (target !== null) return this.peers.of(target).fullForwardingMs > 0
+    return this.#ranking[0] === this.#options.row && nowMs < this.#full.untilMs
   }
 
-  /** Tracks the keys for which an own instance has met writes that were unknown when it was proposed. */
-  #trackConflicts(footprint: Footprint, initDeps: Vector, nowMs: number): void {
-    const keys = examinedKeys(footprint, allKeysOf(footprint).written)
-    const writers = this.#options.engine.writersBeyond(keys, initDeps)
-    for (let at = 0; at < writers.length; at += 3) {
-      if (writers[at + 1] !== this.#options.row) this.contention.add(keys[2 * (writers[at] as number)] as number, nowMs)
+  /**
+   * Finds the conflicts of a new batch: the unexecuted writes of its keys by other sites.
+   *
+   * @param forwarded the keys of this site's forwarded batches, which also appear in another row
+   */
+  examine(footprint: Footprint, forwarded: KeyCounts, nowMs: number): void {
+    const { executed } = this.#options
+    for (const { key, row, slot } of this.#foreignWriters(footprint, executed.vector)) {
+      if (!executed.has(row, slot) && !forwarded.writes(key)) this.#addConflict(key, nowMs)
     }
   }
 
-  poll(nowMs: number): void {
-    if (!this.contention.isTracking || nowMs - this.#polledMs < POLL_MS) return
-    this.#polledMs = nowMs
-    this.contention.poll(nowMs)
+  /**
+   * Called across regions when an instance has executed, after the clients of this replica have their results.
+   *
+   * @param commands the number of commands that have executed so far, including its own
+   */
+  executed({ row, batch, deps, initDeps, committedMs }: Instance, commands: number, nowMs: number): void {
+    if (batch === null) return
+    const { peers, contention } = this
+    // A site that is farther away than the nearest majority also has a longer round trip to its own majority.
+    const detourMs = Math.min(peers.of(row).distanceMs, peers.floorMs)
+    const waitedMs = Math.max(0, this.#idleMs - committedMs)
+    this.#full.count(commands - this.#commands, waitedMs - detourMs)
+    this.#commands = commands
+    if (contention.size > 0) contention.executed(batch.footprint, nowMs)
+    if (row !== this.#options.row || deps === null || initDeps === null || equal(deps, initDeps)) return
+    for (const { key } of this.#foreignWriters(batch.footprint, initDeps)) this.#addConflict(key, nowMs)
   }
-}
 
-function examinedKeys(footprint: Footprint, [start, end]: Range): Uint32Array {
-  return footprint.subarray(start, Math.min(end, start + 2 * EXAMINED_KEYS))
+  /** Yields the last instances of the other rows, outside the prefix `known`, that write a key which a batch writes. */
+  *#foreignWriters(footprint: Footprint, known: Vector): Generator<{ key: number; row: number; slot: number }> {
+    const { engine } = this.#options
+    const [start, end] = allKeysOf(footprint).written
+    const keys = footprint.subarray(start, Math.min(end, start + 2 * EXAMINED_KEYS))
+    // A barrier makes no key contended. It counts as a writer of every key, so an unused hash finds the last ones.
+    const writers = engine.writersBeyond(keys, union(known, engine.writers(0, 0)))
+    for (let at = 0; at < writers.length; at += 3) {
+      const [index, row, slot] = [writers[at] as number, writers[at + 1] as number, writers[at + 2] as number]
+      if (row !== this.#options.row) yield { key: keys[2 * index] as number, row, slot }
+    }
+  }
+
+  #addConflict(key: number, nowMs: number): void {
+    this.contention.add(key, nowMs)
+    this.#full.hasConflict = true
+  }
+
+  turned(nowMs: number): void {
+    if (this.isTarget && !this.#options.isExecutionBehind()) this.#idleMs = nowMs
+    if (this.contention.size > 0) this.contention.expire(nowMs)
+  }
 }

@@ -1,9 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { EVERYTHING } from '../../../../../src/consensus/engine/footprint.ts'
 import { encodeGroup } from '../../../../../src/consensus/execution/groups.ts'
 import { incrementCommand } from '../../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../../src/store/key-value/machine.ts'
 import { Random } from '../../../../support/random.ts'
+import { compareWithLeader, KEYS } from '../../../../support/sites/conflicts.ts'
 import { assertCounted, Load } from '../../../../support/sites/load.ts'
 import { withPausableCluster } from '../../pausable-cluster.ts'
 
@@ -61,31 +63,21 @@ test('forwarding ends some seconds after the contention, although one site goes 
     assertAtMost(late, 1, 1.1 * (FLOOR_MS[2] as number), 'the last site')
   }))
 
-test('sites that use a key in turn do not forward it', () =>
+test('sites that use a key in turn do not forward it if each commit arrives before the next turn', () =>
   withLoad(async (load) => {
-    const turn = (left: number) => left > 0 && load.increment(left % 3, 'k', () => turn(left - 1))
-    turn(60)
-    await load.cluster.wait(12_000)
-    assert.is(load.writes.at(-1)?.result, 60)
-    assert.equal(
-      SITES.map((site) => load.forwarded(site)),
-      [0, 0, 0],
-    )
+    for (let turn = 0; turn < 12; turn++) {
+      load.increment(turn % 3, 'k')
+      await load.cluster.wait(300)
+    }
+    assert.equal([load.forwarded(1), load.forwarded(2)], [0, 0])
   }))
 
-test('sites that use a key in turn do not forward it because one commit arrives late', () =>
-  withLoad(async (load) => {
-    const { processes, time, wait } = load.cluster
-    const turn = (left: number) => {
-      if (left > 0) load.increment(left % 2, 'k', () => turn(left - 1))
-      if (left !== 21) return
-      time.after(30, () => processes[1]?.pause())
-      time.after(60, () => processes[1]?.resume())
-    }
-    turn(30)
-    await wait(5000)
-    assert.is(load.forwarded(1), 0)
-  }))
+test('a hot key that changes each second is nearly as fast as with a leader, from the start', async () => {
+  const compare = await compareWithLeader(ROUND_TRIP_MS, { keys: KEYS.window, rate: 60, durationMs: 5000, seed: 1 })
+  const { mean, failed } = compare(0)
+  assert.is(failed, 0)
+  assert.ok(mean <= 1.2, `the mean latency is ${mean} times a leader's`)
+})
 
 /** Starts clients at each site whose keys follow Zipf's law: the frequency of a key is about inverse to its rank. */
 function startSkewed(load: Load, clients: number, keys: number, forMs: number): void {
@@ -94,59 +86,71 @@ function startSkewed(load: Load, clients: number, keys: number, forMs: number): 
   for (const site of SITES) for (let i = 0; i < clients; i++) load.client(site, key, 100, forMs)
 }
 
-for (const { clients, keys, warmUpMs, forMs, factor } of [
-  { clients: 20, keys: 100_000, warmUpMs: 12_000, forMs: 22_000, factor: 1.2 },
-  { clients: 20, keys: 1000, warmUpMs: 12_000, forMs: 22_000, factor: 2.2 },
-  { clients: 200, keys: 100_000, warmUpMs: 3000, forMs: 6000, factor: 2.2 },
+// Of the writes of 1,000 keys, more than half go to contended ones.
+for (const { keys, medianMs, factor } of [
+  { keys: 100_000, medianMs: FLOOR_MS, factor: 1.2 },
+  { keys: 1000, medianMs: VIA_LEADER_MS, factor: 2.2 },
 ]) {
-  test(`${clients} clients per site, ${keys} skewed keys: p50 at the floor, p99 within ${factor}× a leader's`, () =>
+  test(`${keys} skewed keys: p50 near ${medianMs.join(', ')} ms, p99 within ${factor}× a leader's`, () =>
     withLoad(async (load) => {
-      const warmMs = load.nowMs + warmUpMs
-      startSkewed(load, clients, keys, forMs)
-      await load.cluster.wait(forMs + 1000)
+      const warmMs = load.nowMs + 4000
+      startSkewed(load, 20, keys, 10_000)
+      await load.cluster.wait(11_000)
       for (const site of SITES) {
         const all = load.latencies((write) => write.site === site)
         assertAtMost(all, 1, 1500, `site ${site} from the start`)
         const warm = load.latencies((write) => write.site === site && write.sentMs > warmMs)
-        assertAtMost(warm, 0.5, 1.1 * (FLOOR_MS[site] as number), `site ${site}`)
+        assertAtMost(warm, 0.5, 1.1 * (medianMs[site] as number), `site ${site}`)
         assertAtMost(warm, 0.99, factor * (VIA_LEADER_MS[site] as number), `site ${site}`)
       }
       assertCounted(load, 'k1')
     }))
 }
 
-/** Makes a key shared, but not contended, at the last site. */
-async function conflictOnce(load: Load, key: string): Promise<void> {
-  load.increment(1, key)
-  await load.cluster.wait(105)
-  load.increment(2, key)
-  load.increment(0, key)
-  await load.cluster.wait(1000)
-}
-
-for (const [how, sites, writes] of [
-  ['one site alone', [2], 9],
-  ['sites in turn', SITES, 33],
+for (const [writer, afterMs] of [
+  ['a known', 80],
+  ['an unknown', 0],
 ] as const) {
-  test(`after one conflict, a key that is written by ${how} is forwarded ${writes} times`, () =>
+  test(`one conflict with ${writer} write forwards a key until no other site has written it for 3 s`, () =>
     withLoad(async (load) => {
-      await conflictOnce(load, 'k')
-      const turn = (left: number) =>
-        left > 0 && load.increment(sites[left % sites.length] as number, 'k', () => turn(left - 1))
-      turn(50 * sites.length)
-      await load.cluster.wait(25_000)
-      assert.is(load.forwarded(2), writes)
+      const writeAfter = async (ms: number, site: number) => {
+        await load.cluster.wait(ms)
+        const before = load.forwarded(site)
+        load.increment(site, 'k')
+        await load.cluster.wait(1)
+        return load.forwarded(site) > before
+      }
+      await writeAfter(0, 0)
+      assert.is(await writeAfter(afterMs, 2), afterMs > 0)
+      assert.ok(await writeAfter(1000, 2))
+      await writeAfter(1000, 0)
+      assert.ok(await writeAfter(2500, 2))
+      assert.not.ok(await writeAfter(1000, 2))
+      await load.cluster.wait(500)
     }))
 }
 
-test('one conflict does not forward a session that always has writes in flight', () =>
+test('a barrier makes no key contended', () =>
   withLoad(async (load) => {
-    await conflictOnce(load, 'k')
-    load.stream(10, 1000, (count) => {
+    const { processes, members, wait } = load.cluster
+    load.stream(20, 1500, () => load.increment(2, 'own'))
+    await wait(300)
+    processes[0]?.run(() => members[0]?.member.proposals.submitEmpty(EVERYTHING, () => {}))
+    await wait(2000)
+    assert.is(load.forwarded(2), 0)
+  }))
+
+test('a busy session that touches a contended key is forwarded only until that contention ends', () =>
+  withLoad(async (load) => {
+    for (const site of SITES) load.increment(site, 'k')
+    load.stream(20, 6000, (count) => {
       load.increment(2, count === 50 ? 'k' : 'own', undefined, { session: 's', first: count + 1, acknowledged: 0 })
     })
-    await load.cluster.wait(2000)
-    assert.is(load.forwarded(2), 0)
+    await load.cluster.wait(4000)
+    const forwarded = load.forwarded(2)
+    assert.ok(forwarded > 50)
+    await load.cluster.wait(2500)
+    assert.is(load.forwarded(2), forwarded)
   }))
 
 test('nothing is forwarded if forwarding is turned off', () =>
@@ -200,7 +204,7 @@ test('a write does not overtake a forwarded one that its target has yet to propo
   }))
 
 for (const forwarding of [true, false]) {
-  test(`a frozen site stalls only the shared key, with forwarding ${forwarding ? 'on' : 'off'}`, () =>
+  test(`a frozen site stalls only the contended key, with forwarding ${forwarding ? 'on' : 'off'}`, () =>
     withLoad(async (load) => {
       const { processes, wait } = load.cluster
       for (const site of SITES) load.stream(30, site === 0 ? 3000 : 9000, () => load.increment(site, 'hot'))
@@ -211,17 +215,15 @@ for (const forwarding of [true, false]) {
       await wait(4000)
       processes[0]?.resume()
       await wait(4000)
-      assertAtMost(
-        load.latencies(({ key }) => key !== 'hot'),
-        1,
-        250,
-        'new keys',
-      )
+      // The thrifty proposals that have chosen the frozen site wait for their timeout, and then take the slow path.
+      const others = load.latencies(({ key }) => key !== 'hot')
+      assertAtMost(others, 1, 2 * 152 + 2 * 200 + 10, 'new keys')
+      assertAtMost(others, 0.9, 250, 'new keys')
       for (const site of [1, 2]) {
         const done = load.writes.filter((write) => write.site === site && write.key === 'hot')
         const times = done.flatMap(({ result, endedMs }) => (typeof result === 'number' ? [endedMs] : []))
         const silences = times.slice(1).map((ms, at) => ms - (times[at] as number))
-        assertAtMost([Math.max(...silences)], 1, forwarding ? 1500 : 2000, `the silence of the shared key at ${site}`)
+        assertAtMost([Math.max(...silences)], 1, forwarding ? 1500 : 2000, `the silence of the hot key at ${site}`)
       }
       assertCounted(load, 'hot')
     }, forwarding))

@@ -1,0 +1,46 @@
+/** How long full forwarding lasts. It prevents all conflicts, so only its end can show whether it is still needed. */
+const DURATION_MS = 30_000
+
+/** Full forwarding starts after this many consecutive periods in which it would have been faster. */
+const PERIODS = 2
+const PERIOD_MS = 1000
+
+/** A period does not count if it ends within this time after a fault, which has caused conflicts of its own. */
+const AFTERMATH_MS = 2500
+
+/** A period with fewer commands is too small a sample. */
+const MIN_COMMANDS = 32
+
+/**
+ * Decides at the target when the other members forward all their writes (protocol.md §8, Chains and forwarding). That
+ * pays if commands wait longer for their dependencies, in sum, than their detours through the target would take.
+ */
+export class FullForwarding {
+  /** When full forwarding ends, in ms. */
+  untilMs = 0
+  /** Whether the current period has had a conflict. Without one, its waits have another cause, such as loss. */
+  hasConflict = false
+  #commands = 0
+  #gainMs = 0
+  #periodEndMs = 0
+  #gainfulPeriods = 0
+  #steadyFromMs = 0
+
+  /** Counts executed commands, each of which would have been faster by `gainMs`; negative if it would be slower. */
+  count(commands: number, gainMs: number): void {
+    this.#commands += commands
+    this.#gainMs += commands * gainMs
+  }
+
+  /** @param isSteady whether this member is the target, and sees no fault */
+  update(isSteady: boolean, nowMs: number): void {
+    if (!isSteady) this.#steadyFromMs = nowMs + AFTERMATH_MS
+    if (nowMs < this.#periodEndMs) return
+    const isSample = nowMs >= Math.max(this.#steadyFromMs, this.untilMs) && this.#commands >= MIN_COMMANDS
+    this.#gainfulPeriods = isSample && this.hasConflict && this.#gainMs > 0 ? this.#gainfulPeriods + 1 : 0
+    if (this.#gainfulPeriods === PERIODS) this.untilMs = nowMs + DURATION_MS
+    this.#periodEndMs = nowMs + PERIOD_MS
+    this.#commands = this.#gainMs = 0
+    this.hasConflict = false
+  }
+}
