@@ -390,8 +390,8 @@ export class Context {
    */
   execute(instance: Instance, path?: CommitPath | null): void {
     this.#afterRecords(instance, () => {
-      instance.committedMs = this.nowMs
       this.#commits.push(instance)
+      instance.committedMs = this.nowMs
       if (path !== undefined) this.progress?.(instance, 'committed', path)
     })
   }

@@ -1,7 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../../../../src/consensus/execution/groups.ts'
-import { statusOf } from '../../../../../src/consensus/metrics/metrics.ts'
 import { putCommand } from '../../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../../src/store/key-value/machine.ts'
 import { degrade } from '../../../../simulator/cost/degraded.ts'
@@ -33,7 +32,7 @@ function withLoad(body: (load: Load, links: Links) => Promise<void>): Promise<vo
 }
 
 function states({ cluster }: Load): boolean[] {
-  return cluster.members.map(({ metrics }) => statusOf(metrics).fullForwarding)
+  return cluster.members.map(({ metrics }) => metrics.fullForwarding === 1)
 }
 
 async function startFullForwarding(load: Load): Promise<void> {

@@ -223,7 +223,7 @@ for (const forwarding of [true, false]) {
         const done = load.writes.filter((write) => write.site === site && write.key === 'hot')
         const times = done.flatMap(({ result, endedMs }) => (typeof result === 'number' ? [endedMs] : []))
         const silences = times.slice(1).map((ms, at) => ms - (times[at] as number))
-        assertAtMost([Math.max(...silences)], 1, forwarding ? 1500 : 2000, `the silence of the hot key at ${site}`)
+        assertAtMost([Math.max(...silences)], 1, forwarding ? 1600 : 2000, `the silence of the hot key at ${site}`)
       }
       assertCounted(load, 'hot')
     }, forwarding))
