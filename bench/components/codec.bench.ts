@@ -50,6 +50,7 @@ const messages: Readonly<Record<string, AnyMessage>> = {
     wallMs: 0,
     refuses: 0,
     forwardingCost: 0,
+    fullForwardingMs: 0,
     peerBytes: 0,
     sessionBytes: 0,
     transfers: [],
