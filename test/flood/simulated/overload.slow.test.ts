@@ -144,7 +144,13 @@ test('a large value that reaches a busy member slowly does not slow down its rea
   let isSlow = false
   const bytesPerMs = (_: number, to: number) => (isSlow && to === 2 ? 200 : 1e6)
   const run = async ({ sites, sleep }: Sites) => {
-    const crowd = new SimulatedCrowd(sites[2], { ...LARGE, port: 'redis', request: 'get', size: 200_000, connections: 8 })
+    const crowd = new SimulatedCrowd(sites[2], {
+      ...LARGE,
+      port: 'redis',
+      request: 'get',
+      size: 200_000,
+      connections: 8,
+    })
     const nextSecond = (before = crowd.successes) => sleep(1000).then(() => crowd.successes - before)
     isSlow = true
     const usual = await nextSecond()

@@ -52,7 +52,7 @@ export const TRANSFERS: readonly Mutant[] = [
     { by: 'test', file: 'consensus/protocol/large-batches.test.ts' },
   ),
   mutant('transfer: a stream is reused at once after a large group', {
-    file: 'consensus/node/clients/writes/stream-pool.ts',
+    file: 'consensus/node/clients/writes/groups/stream-pool.ts',
     from: 'if (bytes > LARGE_BATCH_BYTES) this.#largeChains.add(chain)',
     to: '',
   }),

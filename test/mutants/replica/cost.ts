@@ -8,7 +8,7 @@ function costly(name: string, patch: Patch): Mutant {
 function missteered(name: string, from: string, to: string): Mutant {
   return {
     name: `cost: the choice of the target ignores ${name}`,
-    patches: [{ file: 'consensus/node/clients/writes/forwarding-cost.ts', from, to }],
+    patches: [{ file: 'consensus/node/clients/writes/conflicts/forwarding-cost.ts', from, to }],
     detector: { by: 'test', file: 'simulator/cost/degraded.slow.test.ts' },
   }
 }

@@ -31,7 +31,7 @@ export const PROPOSALS: readonly Mutant[] = [
     name: 'a request that timed out is refused, although it may be applied',
     patches: [
       {
-        file: 'consensus/node/clients/writes/responses.ts',
+        file: 'consensus/node/clients/writes/groups/responses.ts',
         from: "entry.respondAll({ outcome: 'unknown', code, message, onSettled })",
         to: "entry.respondAll({ outcome: 'refused', code, message, onSettled })",
       },

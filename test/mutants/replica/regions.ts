@@ -19,7 +19,7 @@ export const REGIONS: readonly Mutant[] = [
     to: "    return position === 'next' || position === 'past'\n",
   }),
   simulated('regions: a forwarded batch is overtaken by its successor', 'regions', {
-    file: 'consensus/node/clients/writes/forwarder.ts',
+    file: 'consensus/node/clients/writes/conflicts/forwarder.ts',
     from: 'after: (oldest?.number ?? number) - 1',
     to: 'after: number - 1',
   }),
@@ -29,7 +29,7 @@ export const REGIONS: readonly Mutant[] = [
     to: '',
   }),
   tested('regions: a write overtakes a forwarded one', 'consensus/node/clients/writes/regions.slow.test.ts', {
-    file: 'consensus/node/clients/writes/held-batches.ts',
+    file: 'consensus/node/clients/writes/conflicts/held-batches.ts',
     from: 'const forwarded = [this.#keys.steered, forwarder.keys]',
     to: 'const forwarded = [this.#keys.steered]',
   }),

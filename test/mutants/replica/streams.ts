@@ -4,7 +4,7 @@ import type { Mutant } from '../mutant.ts'
 
 const RULES = 'consensus/execution/streams.ts'
 const EXECUTION = 'consensus/execution/batch-execution.ts'
-const RESENDS = 'consensus/node/clients/writes/resends.ts'
+const RESENDS = 'consensus/node/clients/writes/groups/resends.ts'
 const PORT = 'server/redis/connection/pipeline.ts'
 
 const RESENDS_TEST = 'consensus/node/clients/writes/resends.test.ts'
@@ -35,12 +35,12 @@ export const STREAM_RULES: readonly Mutant[] = [
     to: 'if (this.#halt !== NOT_NEXT) this.#completed++',
   }),
   simulated('stream: a read does not interfere with its session', 'timeouts', {
-    file: 'consensus/node/clients/writes/batching.ts',
+    file: 'consensus/node/clients/writes/batches/batching.ts',
     from: "stream === 'session' && writeCommands === 0",
     to: 'false',
   }),
   simulated('stream: a replica abandons the numbers before a resend', 'halts', {
-    file: 'consensus/node/clients/writes/remainder.ts',
+    file: 'consensus/node/clients/writes/groups/remainder.ts',
     from: 'acknowledged: upTo',
     to: 'acknowledged: first - 1',
   }),
@@ -81,7 +81,7 @@ export const STREAM_RULES: readonly Mutant[] = [
     to: 'false',
   }),
   tested('stream: a stream in use returns to the pool', 'consensus/node/clients/writes/stream-pool.test.ts', {
-    file: 'consensus/node/clients/writes/stream-pool.ts',
+    file: 'consensus/node/clients/writes/groups/stream-pool.ts',
     from: 'this.#isClosing = this.#unsettled > 0',
     to: 'this.#isClosing = false',
   }),

@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert'
-import type { ForwardingOptions } from '../../../src/consensus/node/clients/writes/forwarder.ts'
-import { Steering } from '../../../src/consensus/node/clients/writes/steering.ts'
+import type { ForwardingOptions } from '../../../src/consensus/node/clients/writes/conflicts/forwarder.ts'
+import { Steering } from '../../../src/consensus/node/clients/writes/conflicts/steering.ts'
 import { ExecutedSet } from '../../../src/consensus/protocol/executed.ts'
 import { Peers } from '../../../src/consensus/protocol/peers.ts'
 

@@ -29,8 +29,8 @@ import type { AgreedTime } from './time/agreed-time.ts'
 import type { Expiries } from './time/expiries.ts'
 import type { TimeHold } from './time/time-hold.ts'
 import type { Watches } from './watches/watches.ts'
+import { StreamPool } from './writes/groups/stream-pool.ts'
 import type { Proposals } from './writes/proposals.ts'
-import { StreamPool } from './writes/stream-pool.ts'
 
 /** The parts of a member that serve client requests in one epoch. */
 export interface ServingParts {

@@ -3,7 +3,7 @@ import type { Core } from '../../protocol/core.ts'
 import type { ClusterShares } from '../base/shares.ts'
 import type { TurnPart } from '../base/turn-part.ts'
 import type { Checkpointer } from '../checkpoints/checkpointer.ts'
-import { Throttle } from '../clients/writes/write-limits.ts'
+import { Throttle } from '../clients/writes/groups/write-limits.ts'
 
 /** A live member that lags by at most this many instances reaches the next epoch without a checkpoint. */
 const NEAR_INSTANCES = 256

@@ -36,15 +36,15 @@ for (const [what, mode, command] of CASES) {
         redis.reset()
         const crowd = budget.open()
         crowd.take(budget.limitBytes)
-        const [responses, signal] = [[] as string[], { aborted: false }]
+        const [responses, account] = [[] as string[], budget.open()]
         const ask = (key: string, requester: Requester) =>
           requests.read(encodeGroup([command(key)]), mode, (one) => responses.push(describe(one)), '', requester)
-        ask('large', { acceptsLargeReplies: true, signal })
+        ask('large', { acceptsLargeReplies: true, account })
         ask('large', { acceptsLargeReplies: true })
         ask('small', { acceptsLargeReplies: true })
         await sleep(5000)
         assert.equal(responses.splice(0), ['small'])
-        signal.aborted = true
+        account.close()
         crowd.close()
         await sleep(100)
         assert.equal(responses, ['refused', 'large'])

@@ -13,8 +13,8 @@ import {
   type SessionUsage,
 } from '../../../execution/sweep.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import type { WriteLimits } from '../writes/groups/write-limits.ts'
 import type { Proposals } from '../writes/proposals.ts'
-import type { WriteLimits } from '../writes/write-limits.ts'
 
 export interface SweeperOptions extends Pick<PartOptions, 'notReady'> {
   readonly sessions: SessionRegistry

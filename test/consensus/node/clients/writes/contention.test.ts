@@ -1,6 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Contention, MAX_CONTENDED_KEYS } from '../../../../../src/consensus/node/clients/writes/contention.ts'
+import {
+  Contention,
+  MAX_CONTENDED_KEYS,
+} from '../../../../../src/consensus/node/clients/writes/conflicts/contention.ts'
 
 const test = suite('contended keys')
 

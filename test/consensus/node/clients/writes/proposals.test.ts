@@ -15,8 +15,8 @@ import {
   type Respond,
   whenSettled,
 } from '../../../../../src/consensus/node/base/requests.ts'
+import { WriteLimits } from '../../../../../src/consensus/node/clients/writes/groups/write-limits.ts'
 import { Proposals } from '../../../../../src/consensus/node/clients/writes/proposals.ts'
-import { WriteLimits } from '../../../../../src/consensus/node/clients/writes/write-limits.ts'
 import { Instance } from '../../../../../src/consensus/protocol/instance.ts'
 import type { Batch } from '../../../../../src/consensus/protocol/messages.ts'
 import { putCommand } from '../../../../../src/store/encoding/commands.ts'

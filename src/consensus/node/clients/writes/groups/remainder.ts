@@ -1,7 +1,7 @@
-import type { Halt } from '../../../execution/allowance.ts'
-import { GroupReader } from '../../../execution/group-reader.ts'
-import { encodeGroup } from '../../../execution/groups.ts'
-import { MergedResults, type Status } from '../../../execution/results.ts'
+import type { Halt } from '../../../../execution/allowance.ts'
+import { GroupReader } from '../../../../execution/group-reader.ts'
+import { encodeGroup } from '../../../../execution/groups.ts'
+import { MergedResults, type Status } from '../../../../execution/results.ts'
 
 /** After a halt, an attempt asks for this multiple of the growth that is known to be needed. */
 const GROWTH_FACTOR = 4

@@ -1,13 +1,13 @@
-import type { Engine, Vector } from '../../../engine/engine.ts'
-import type { Footprint } from '../../../engine/footprint.ts'
-import { type ExecutedSet, equal, union } from '../../../protocol/executed.ts'
-import type { Instance } from '../../../protocol/instance.ts'
-import type { Peers } from '../../../protocol/peers.ts'
-import type { TurnPart } from '../../base/turn-part.ts'
+import type { Engine, Vector } from '../../../../engine/engine.ts'
+import type { Footprint } from '../../../../engine/footprint.ts'
+import { type ExecutedSet, equal, union } from '../../../../protocol/executed.ts'
+import type { Instance } from '../../../../protocol/instance.ts'
+import type { Peers } from '../../../../protocol/peers.ts'
+import type { TurnPart } from '../../../base/turn-part.ts'
+import { allKeysOf, type KeyCounts } from '../batches/key-counts.ts'
 import { Contention } from './contention.ts'
 import { ForwardingCost, type Health, isHeard } from './forwarding-cost.ts'
 import { FullForwarding } from './full-forwarding.ts'
-import { allKeysOf, type KeyCounts } from './key-counts.ts'
 
 /**
  * A new ranking takes effect after this time plus the longest round trip. A failure changes the costs of all members,

@@ -1,8 +1,8 @@
-import type { GroupAllowance } from '../../../execution/allowance.ts'
-import { ReusedAllowance } from '../../../execution/group-allowance.ts'
-import type { PreparedGroup } from '../../../execution/prepare-group.ts'
-import type { MaxAllowances } from '../../base/max-allowances.ts'
-import type { MemoryBudget } from '../../flow/memory-budget.ts'
+import type { GroupAllowance } from '../../../../execution/allowance.ts'
+import { ReusedAllowance } from '../../../../execution/group-allowance.ts'
+import type { PreparedGroup } from '../../../../execution/prepare-group.ts'
+import type { MaxAllowances } from '../../../base/max-allowances.ts'
+import type { MemoryBudget } from '../../../flow/memory-budget.ts'
 import type { Entry } from './entry.ts'
 import { type GrowthGrants, UNLIMITED_GRANT } from './memory-limit.ts'
 

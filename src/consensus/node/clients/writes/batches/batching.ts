@@ -1,12 +1,12 @@
-import { FootprintBuilder, MAX_FOOTPRINT_KEYS } from '../../../engine/footprint.ts'
-import type { GroupAllowance } from '../../../execution/allowance.ts'
-import { COMMAND_WORK } from '../../../execution/batch-execution.ts'
-import { chainKey } from '../../../execution/chains.ts'
-import { appendAllowance, MAX_ALLOWANCE_BYTES } from '../../../execution/group-allowance.ts'
-import { assignSessionName, GROUP_KIND_AT, GroupKind, type NameParts } from '../../../execution/groups.ts'
-import { type PreparedGroup, prepareGroup, writeSessionKey } from '../../../execution/prepare-group.ts'
-import type { Batch } from '../../../protocol/messages.ts'
-import type { PartOptions } from '../../base/turn-part.ts'
+import { FootprintBuilder, MAX_FOOTPRINT_KEYS } from '../../../../engine/footprint.ts'
+import type { GroupAllowance } from '../../../../execution/allowance.ts'
+import { COMMAND_WORK } from '../../../../execution/batch-execution.ts'
+import { chainKey } from '../../../../execution/chains.ts'
+import { appendAllowance, MAX_ALLOWANCE_BYTES } from '../../../../execution/group-allowance.ts'
+import { assignSessionName, GROUP_KIND_AT, GroupKind, type NameParts } from '../../../../execution/groups.ts'
+import { type PreparedGroup, prepareGroup, writeSessionKey } from '../../../../execution/prepare-group.ts'
+import type { Batch } from '../../../../protocol/messages.ts'
+import type { PartOptions } from '../../../base/turn-part.ts'
 
 /** A batch with this many bytes is closed, so that one instance does not delay the others of its turn. */
 const BATCH_BYTES = 1 << 20

@@ -1,9 +1,9 @@
-import { EpaxosError, ErrorCode } from '../../../base/errors.ts'
-import { GroupKind } from '../../../execution/groups.ts'
-import type { PreparedGroup } from '../../../execution/prepare-group.ts'
-import type { SessionRegistry } from '../../../execution/sessions.ts'
-import { kindOf } from '../../../execution/sweep.ts'
-import type { TurnPart } from '../../base/turn-part.ts'
+import { EpaxosError, ErrorCode } from '../../../../base/errors.ts'
+import { GroupKind } from '../../../../execution/groups.ts'
+import type { PreparedGroup } from '../../../../execution/prepare-group.ts'
+import type { SessionRegistry } from '../../../../execution/sessions.ts'
+import { kindOf } from '../../../../execution/sweep.ts'
+import type { TurnPart } from '../../../base/turn-part.ts'
 
 /** The message for a nearly full disk, in the log, in the status, and for refused writes. */
 export const NEARLY_FULL = 'the disk is nearly full: writes are refused'

@@ -1,8 +1,8 @@
 /** Keeps a write that its client has given up from taking effect later (protocol.md §8, Outages). */
-import { ErrorCode } from '../../../base/errors.ts'
-import { groupSize } from '../../../execution/groups.ts'
+import { ErrorCode } from '../../../../base/errors.ts'
+import { groupSize } from '../../../../execution/groups.ts'
+import type { Entry } from '../groups/entry.ts'
 import type { QueuedBatch } from './batch-queue.ts'
-import type { Entry } from './entry.ts'
 
 /** The final response to a group that was left out. A retry that has joined it since then is sent again. */
 export const WITHDRAWN = {

@@ -1,4 +1,4 @@
-import type { PartOptions } from '../../base/turn-part.ts'
+import type { PartOptions } from '../../../base/turn-part.ts'
 
 /** Across regions, the own unexecuted instances are limited to this many windows. */
 export const WIDE_WINDOWS = 4
