@@ -144,7 +144,7 @@ test('a client that frees what it pins now and then stays connected', async () =
   }
 })
 
-test('uploads do not excuse unread output that keeps replies waiting', async () => {
+test('uploads do not hide unread output that keeps replies waiting', async () => {
   const { budget, connect, pass } = setUp()
   const writer = connect('writer', 60)
   const room = budget.reserveReply(() => {})
