@@ -243,7 +243,7 @@ const PIECE_PAUSE_MS = 2
 /** The room for a body of unknown length, until it turns out to be longer. */
 const SHORT_BODY_BYTES = 32 << 10
 
-/** A socket reports only whole writes as complete, so a long response is written in slices that show its progress. */
+/** TLS makes an uncounted copy of each write, so a long response is written in slices. */
 const SLICE_BYTES = 256 << 10
 
 const NO_BYTES = Buffer.alloc(0)

@@ -11,9 +11,6 @@ export const CONNECTION_BYTES = 8 << 10
 /** The additional memory of a connection with TLS: the state and the buffers of OpenSSL. */
 export const TLS_BYTES = 48 << 10
 
-/** The default of {@link MemoryBudget.smallBytes}. */
-const SMALL_BYTES = 64 << 10
-
 /** An account of at most this many bytes is small: it never waits behind a larger one. */
 export const SMALL_ACCOUNT_BYTES = 96 << 10
 
@@ -25,7 +22,7 @@ export type BudgetMetrics = Pick<Metrics, Extract<keyof Metrics, `budget${string
 export interface MemoryBudgetOptions {
   /** The bytes for all clients together; by default 1 GiB. The limit is at least three times the largest reply. */
   readonly clientBudgetBytes?: number
-  /** See {@link MemoryBudget.smallBytes}. The simulator lowers it, so that its small commands wait too. */
+  /** See {@link MemoryBudget.smallBytes}; 64 KiB by default. The simulator lowers it. */
   readonly smallBytes?: number
   /** `COMMAND_LIMITS` by default. */
   readonly commandLimits?: Pick<CommandLimits, 'maxReplyBytes'>
@@ -173,7 +170,7 @@ export class MemoryBudget {
     this.#clock = clock
     this.scheduler = new Scheduler(clock)
     this.uploads = new Uploads(clock)
-    this.smallBytes = options.smallBytes ?? SMALL_BYTES
+    this.smallBytes = options.smallBytes ?? 64 << 10
     this.maxReplyBytes = maxReplyBytes
     this.limitBytes = Math.max(clientBudgetBytes, 3 * maxReplyBytes)
     this.#partBytes = Math.floor((this.limitBytes - maxReplyBytes) / 8)

@@ -7,6 +7,9 @@ const WINDOW_MS = 100
 /** While time is scarce, there is one slice in this time. */
 const SCARCE_MS = 1000
 
+/** A task from {@link Scheduler.addFirst} has its effect within this many iterations of the event loop. */
+const EFFECT_ITERATIONS = 4
+
 /** What flow control needs of the replica's `Clock`. */
 export interface LoopClock {
   now(): number
@@ -33,6 +36,7 @@ export class Scheduler {
   /** The time that clients have taken without waiting, since the last slice. */
   #spentMs = 0
   #isScheduled = false
+  #isResting = false
   #accepted: number | undefined
   /** When the last slice began, in ms. */
   #sliceMs = 0
@@ -74,7 +78,18 @@ export class Scheduler {
   /** Runs a task at the start of the next slice, because it stands for a whole queue of clients. */
   addFirst(task: () => void): void {
     this.#first.add(task)
-    this.#schedule()
+    if (!this.#isResting) this.#schedule()
+  }
+
+  /** A write needs a dozen iterations. So after such a task has made one long, the next waits for twice that time. */
+  #rest(iterations: number, startMs = this.#clock.now()): void {
+    this.#isResting = iterations > 0
+    if (!this.#isResting) return this.#schedule()
+    this.#clock.soon(() => {
+      const tookMs = this.#clock.now() - startMs
+      if (tookMs < 5 * SLICE_MS) this.#rest(iterations - 1)
+      else this.#clock.after(Math.min(2 * tookMs, SCARCE_MS), () => this.#rest(0))
+    })
   }
 
   #schedule(): void {
@@ -94,7 +109,9 @@ export class Scheduler {
     // A port accepts one connection per iteration, so iterations must be short while connections wait.
     const endMs = this.#accepted === accepted ? nowMs + SLICE_MS : 0
     this.isOpen = true
-    for (const task of [...this.#first]) if (this.#first.delete(task)) task()
+    const first = this.#isResting ? [] : [...this.#first]
+    if (first.length > 0) this.#rest(EFFECT_ITERATIONS)
+    for (const task of first) if (this.#first.delete(task)) task()
     for (const task of this.#waiting) {
       this.#waiting.delete(task)
       task()
@@ -102,6 +119,6 @@ export class Scheduler {
     }
     this.#isScheduled = false
     this.#spentMs = 0
-    if (this.#first.size + this.#waiting.size > 0) this.#schedule()
+    if (this.#waiting.size > 0 || (this.#first.size > 0 && !this.#isResting)) this.#schedule()
   }
 }

@@ -65,4 +65,27 @@ test('large replies take turns while time is scarce, although memory is not', as
   assert.equal([grantsMs, budget.hasReplyRoom], [[1000, 1710, 1710], true])
 })
 
+test('waiting replies that take long to build leave two thirds of the time to other work', async () => {
+  const time = new VirtualTime()
+  let busyUntilMs = 0
+  const now = () => Math.max(time.now, busyUntilMs)
+  const after = (ms: number, act: () => void) => time.after(now() - time.now + ms, act)
+  const clock = { now, after, soon: (act: () => void) => after(0, act) }
+  const budget = new MemoryBudget({ requestTimeoutMs: 2000, clock })
+  const full = budget.holdReply(budget.limitBytes)
+  const startsMs: number[] = []
+  for (const buildMs of [200, 1, 1, 2000, 1]) {
+    const build = () => {
+      startsMs.push(now())
+      busyUntilMs = now() + buildMs
+      room.close()
+    }
+    // After a long command, a replica starts no other for two iterations.
+    const room = budget.reserveReply(() => clock.soon(() => clock.soon(() => clock.soon(build))))
+  }
+  full.close()
+  await time.run(10_000)
+  assert.equal(startsMs, [0, 600, 601, 602, 3602])
+})
+
 test.run()
