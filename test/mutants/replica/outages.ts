@@ -21,7 +21,11 @@ export const OUTAGES: readonly Mutant[] = [
     'this.#member.proposals.proposer.withdraw()',
   ),
   mutant('outage: a free batch keeps its abandoned groups', `${WRITES}/proposer.ts`, 'this.#awaited(taken)', 'taken'),
-  mutant('outage: a held batch keeps its abandoned groups', `${WRITES}/conflicts/held-batches.ts`, 'this.#options.awaited'),
+  mutant(
+    'outage: a held batch keeps its abandoned groups',
+    `${WRITES}/conflicts/held-batches.ts`,
+    'this.#options.awaited',
+  ),
   mutant('outage: own copies keep their abandoned groups', `${WRITES}/conflicts/forwarder.ts`, '= awaitedPart', '='),
   mutant(
     'outage: a copy that became a no-op is proposed again',
