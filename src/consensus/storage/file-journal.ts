@@ -279,6 +279,8 @@ export class FileJournal extends DiskJournal {
   readonly #segments: Segment[]
   /** The preallocated and opened next segment, or its failure; null if preallocation has not started. */
   #next: Promise<Segment> | null = null
+  /** How much of the next segment should exist, so that it is complete when the current one is half full. */
+  #dueBytes = 0
   /** Whether the data read at startup is known to be durable: see {@link Segment.writeAgain}. */
   #isCertain: boolean
   /** The durable trim point. */
@@ -354,6 +356,7 @@ export class FileJournal extends DiskJournal {
   protected async closeFiles(): Promise<void> {
     // Stop removing files, even if a scan ends later.
     this.#trim = 0
+    this.#dueBytes = this.#segmentBytes
     await this.#next?.then(
       (next) => next.close(),
       () => {},
@@ -369,6 +372,7 @@ export class FileJournal extends DiskJournal {
       this.#prepareFor(group, bytes).then(() => this.write(group, done), done)
       return
     }
+    this.#dueBytes += 2 * bytes
     this.#next ??= this.#prepare()
     segment.write(group, bytes, (error) => {
       if (error === null && group.trim > this.#trim) {
@@ -387,6 +391,7 @@ export class FileJournal extends DiskJournal {
       this.#isCertain = true
     }
     if (this.#current.hasSpaceFor(bytes)) return
+    this.#dueBytes = this.#segmentBytes
     // Retry a failed preallocation: space or descriptors may be available by now.
     this.#next = (this.#next ?? this.#prepare()).catch(() => this.#prepare())
     const next = await this.#next
@@ -395,10 +400,12 @@ export class FileJournal extends DiskJournal {
     await this.#current.close()
     this.#segments.push(next)
     this.#next = null
+    this.#dueBytes = 0
   }
 
   #prepare(): Promise<Segment> {
-    const next = Segment.create(this.#directory, this.#current.number + 1, this.#segmentBytes, this.#isFlushed)
+    const number = this.#current.number + 1
+    const next = Segment.create(this.#directory, number, this.#segmentBytes, this.#isFlushed, () => this.#dueBytes)
     // The result may be awaited much later, so avoid an unhandled rejection.
     next.catch(() => {})
     return next

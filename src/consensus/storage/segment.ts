@@ -31,10 +31,16 @@ import {
 import { type OpenFile, openFile } from './space.ts'
 
 /**
- * Space is preallocated in pieces of this size. A journal write waits for at most one piece; smaller pieces slow down a
- * journal with large values.
+ * Preallocated space is synced in pieces of this size. A journal write waits for at most one piece; smaller pieces slow
+ * down a journal with large values.
  */
 const FILL_BYTES = 1 << 20
+
+/**
+ * Linux caches a file in folios as large as the writes that created them. Each later write marks a whole folio as
+ * dirty, which costs CPU time and counts as `write_bytes` of the process (findings/large-folio-write-bytes.sh).
+ */
+const FOLIO_BYTES = 16 << 10
 
 /** Each write returns once the disk has it: durably on Linux, but not necessarily elsewhere. */
 const SYNCHRONOUS = flags.O_RDWR | (flags.O_DSYNC ?? 0)
@@ -80,14 +86,21 @@ export class Segment implements SegmentHeader {
    * Atomically creates and opens a segment that contains only free space.
    *
    * @param isFlushed whether each write needs a flush after it
+   * @param dueBytes returns how much of the file should exist by now; if it is behind, it grows in larger pieces
    */
-  static async create(directory: string, number: number, bytes: number, isFlushed: boolean): Promise<Segment> {
+  static async create(
+    directory: string,
+    number: number,
+    bytes: number,
+    isFlushed: boolean,
+    dueBytes = () => 0,
+  ): Promise<Segment> {
     const unfinished = join(directory, `${UNFINISHED}${number}`)
     const segment = new Segment(join(directory, `${number}`), { number, bytes, pattern: new FillPattern() })
     try {
-      await segment.#open(unfinished, isFlushed, flags.O_CREAT | flags.O_TRUNC)
+      await segment.#preallocate(unfinished, dueBytes)
+      await segment.#open(unfinished, isFlushed)
       await segment.#put(encodeSegmentHeader(segment), 0)
-      await segment.#fill(HEADER_BYTES, bytes)
       await rename(unfinished, segment.path)
       await syncDirectory(directory)
     } catch (error) {
@@ -217,10 +230,10 @@ export class Segment implements SegmentHeader {
     await this.#open(this.path, isFlushed)
   }
 
-  async #open(path: string, isFlushed: boolean, more = 0): Promise<void> {
+  async #open(path: string, isFlushed: boolean): Promise<void> {
     this.#isFlushed = isFlushed
     keepSpare()
-    this.#handle = await open(path, SYNCHRONOUS | more, 0o600)
+    this.#handle = await open(path, SYNCHRONOUS)
     this.#file = openFile(this.path, await this.#handle.stat({ bigint: true }))
   }
 
@@ -261,6 +274,25 @@ export class Segment implements SegmentHeader {
     return this.#end + bytes <= this.bytes
   }
 
+  /** Creates the file, durably filled with the pattern. */
+  async #preallocate(path: string, dueBytes: () => number): Promise<void> {
+    const free = Buffer.alloc(Math.min(FILL_BYTES, this.bytes), this.pattern.bytes)
+    const handle = await open(path, 'w', 0o600)
+    try {
+      for (let at = 0; at < this.bytes; ) {
+        const length = Math.min(
+          at + FOLIO_BYTES < dueBytes() ? FILL_BYTES - (at % FILL_BYTES) : FOLIO_BYTES,
+          this.bytes - at,
+        )
+        await writeAll(handle, free.subarray(0, length), at)
+        at += length
+        if (at % FILL_BYTES === 0 || at === this.bytes) await sync(handle)
+      }
+    } finally {
+      await handle.close()
+    }
+  }
+
   /** Durably fills a range with the pattern. */
   async #fill(from: number, to: number): Promise<void> {
     const free = Buffer.alloc(Math.min(FILL_BYTES, to - from), this.pattern.bytes)
@@ -270,11 +302,7 @@ export class Segment implements SegmentHeader {
   /** Durably writes the bytes. */
   async #put(bytes: Uint8Array, position: number): Promise<void> {
     const handle = this.#handle as FileHandle
-    for (let at = 0; at < bytes.length; ) {
-      const { bytesWritten } = await handle.write(bytes, at, bytes.length - at, position + at)
-      if (bytesWritten === 0) throw cutShort(at, bytes.length)
-      at += bytesWritten
-    }
+    await writeAll(handle, bytes, position)
     if (this.#isFlushed) await sync(handle)
   }
 
@@ -305,6 +333,14 @@ export class Segment implements SegmentHeader {
   async remove(): Promise<void> {
     await this.close()
     await unlink(this.path)
+  }
+}
+
+async function writeAll(handle: FileHandle, bytes: Uint8Array, position: number): Promise<void> {
+  for (let at = 0; at < bytes.length; ) {
+    const { bytesWritten } = await handle.write(bytes, at, bytes.length - at, position + at)
+    if (bytesWritten === 0) throw cutShort(at, bytes.length)
+    at += bytesWritten
   }
 }
 

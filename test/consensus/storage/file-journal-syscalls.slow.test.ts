@@ -32,4 +32,16 @@ withStrace('a group is one write, which waits for the disk, and nothing is flush
   }),
 )
 
+withStrace('segments are filled in small pieces, by which Linux counts later writes, and synced before their use', () =>
+  withDirectory(async (directory, start) => {
+    const [path, log] = [join(directory, 'journal'), join(directory, 'strace')]
+    const child = start(['groups', path, '1'], ['strace', '-f', '-y', '-s', '0', '-e', CALLS.join(), '-o', log])
+    assert.is(await child.exited(), 0, child.errors.join('\n'))
+    const calls = (await readFile(log, 'utf8')).split('\n').filter((line) => line.includes('.unfinished-1>'))
+    const isPiece = (line: string) => / pwrite64\(.*, 16384, /.test(line)
+    assert.is(calls.filter(isPiece).length, 256)
+    assert.match(calls[calls.findLastIndex(isPiece) + 1] as string, ' fsync(')
+  }),
+)
+
 test.run()
