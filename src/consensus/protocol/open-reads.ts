@@ -26,6 +26,8 @@ export interface OpenProbe {
   readonly writers: Writer[]
   floor: Vector
   responded: Votes
+  /** The peers that get the probe only if the others are slow. */
+  spared: Votes
   sentMs: number
 }
 
@@ -46,6 +48,9 @@ export class OpenReads {
   readonly waiting: readonly Map<number, WaitingRead[]>[]
   /** The number of the last probe. */
   number = 0
+  /** The peers that the last probe to all did not need, and until when probes spare them, in ms. */
+  spared: Votes = 0
+  sparedUntilMs = 0
   /** When incomplete probes are next resent, and unwanted reads discarded. */
   nextCheckMs = 0
   /** False only if no read is in {@link waiting}. */

@@ -10,7 +10,7 @@ import { reachOf } from './ranges.ts'
 
 /**
  * Quorum reads (protocol.md §7): a linearizable read of one key that creates no instance, journals nothing and delays
- * no writer. The reader asks all replicas which instances write the key. It takes the highest slot of each row over
+ * no writer. The reader asks the replicas which instances write the key. It takes the highest slot of each row over
  * n − f responses, including its own, and waits until it has executed every instance up to there that writes the key.
  * Its local state is then recent enough: any write acknowledged before the read started is known to n − f replicas, so
  * one of the responses includes it. An instance that writes the namespace of the key counts as a writer of the key.
@@ -18,6 +18,9 @@ import { reachOf } from './ranges.ts'
 
 /** Each read may add its key and its namespace to a probe. */
 export const MAX_PROBE_READS = MAX_PROBE_KEYS / 2
+
+/** The peers that a probe has spared get it at the first check after this many ms. */
+const SPARED_MS = 5
 
 /** Starts reads of one key each, or one read of everything. They share one probe, or several if there are too many. */
 export function beginReads(context: Context, reads: readonly Read[]): void {
@@ -39,11 +42,12 @@ function beginProbe(context: Context, reads: readonly Read[]): void {
     writers: writersBeyond(context, keys, executed),
     floor: context.truncated,
     responded: addVote(0, context.id),
+    spared: context.nowMs < context.reads.sparedUntilMs ? context.reads.spared : 0,
     sentMs: context.nowMs,
   }
   if (hasQuorum(context, open)) return finishProbe(context, open)
   context.reads.probes.set(number, open)
-  for (const { id } of context.peers.others) context.sendNow(id, probe)
+  for (const { id } of context.peers.others) if (!hasVote(open.spared, id)) context.sendNow(id, probe)
 }
 
 interface ProbedKeys {
@@ -135,6 +139,11 @@ export function onProbeOk(context: Context, from: number, message: ProbeOk): voi
   for (const writer of message.writers) open.writers.push(writer)
   if (!hasQuorum(context, open)) return
   context.reads.probes.delete(message.number)
+  // On a LAN, the next probes go only to the quorum that was the fastest, until it is time to compare again.
+  if (open.spared === 0 && context.nowMs < open.sentMs + SPARED_MS && context.peers.floorMs === 0) {
+    context.reads.spared = ~open.responded
+    context.reads.sparedUntilMs = context.nowMs + context.timing.heartbeatMs
+  }
   finishProbe(context, open)
 }
 
@@ -282,6 +291,11 @@ export function wakeReads(context: Context, row: number, slot: number): void {
  * Periodically resends incomplete probes under their original numbers, and discards reads that are no longer wanted.
  */
 export function checkOpenReads(context: Context): void {
+  for (const open of context.reads.probes.values()) {
+    if (open.spared === 0 || context.nowMs < open.sentMs + SPARED_MS) continue
+    for (const { id } of context.peers.others) if (hasVote(open.spared, id)) context.sendNow(id, open.probe)
+    open.spared = context.reads.sparedUntilMs = 0
+  }
   if (context.nowMs < context.reads.nextCheckMs) return
   context.reads.nextCheckMs = context.nowMs + context.timing.retryMs
   for (const [number, open] of context.reads.probes) {
