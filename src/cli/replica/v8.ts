@@ -66,16 +66,12 @@ const GROWTH_SHARE = 1 / 32
  * chance to check, so an idle replica does no work for it.
  */
 export function boundGarbage(availableBytes: number): void {
-  let collect: NodeJS.GCFunction | undefined
   let lowestBytes = 0
   new PerformanceObserver(() => {
     const bytes = heldBytes()
     lowestBytes = Math.min(lowestBytes, bytes)
     if (bytes < FULL_SHARE * availableBytes || bytes - lowestBytes < GROWTH_SHARE * availableBytes) return
-    collect ??= exposedGc()
-    collect()
-    // Dead arrays are freed in the background, and the next collection waits for that.
-    collect({ type: 'minor' })
+    collectGarbage()
     lowestBytes = heldBytes()
   }).observe({ entryTypes: ['gc'] })
 }
@@ -85,9 +81,15 @@ function heldBytes(): number {
   return heap + external
 }
 
-function exposedGc(): NodeJS.GCFunction {
-  setFlagsFromString('--expose-gc')
-  return runInNewContext('gc')
+let collect: NodeJS.GCFunction | undefined
+
+/** Runs a major GC, which pauses the process for tens of ms. */
+export function collectGarbage(): void {
+  if (collect === undefined) setFlagsFromString('--expose-gc')
+  collect ??= runInNewContext('gc') as NodeJS.GCFunction
+  collect()
+  // Dead arrays are freed in the background, and the next collection waits for that.
+  collect({ type: 'minor' })
 }
 
 /** The percentage by which a heap of this size may grow; 0 leaves it to V8. */

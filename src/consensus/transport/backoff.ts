@@ -1,3 +1,5 @@
+import { repeat } from '../system/housekeeping.ts'
+
 /** The initial and the maximum delay before redialling. */
 export const FIRST_PAUSE_MS = 50
 export const LONGEST_PAUSE_MS = 1000
@@ -8,12 +10,22 @@ export const STABLE_MS = 1000
 /** The delay before redialling a peer that was not ready yet. The peer does not announce when it becomes ready. */
 export const AGAIN_MS = 250
 
-/** Runs `action` once after `delayMs`, never before the call returns; the returned function cancels it. */
-export type Schedule = (delayMs: number, action: () => void) => () => void
+/**
+ * Runs `action` once after `delayMs`, never before the call returns; the returned function cancels it. Housekeeping
+ * may run up to a second early, to share a wake-up.
+ */
+export type Schedule = (delayMs: number, action: () => void, kind?: 'housekeeping') => () => void
 
-export const systemSchedule: Schedule = (delayMs, action) => {
-  const timer = setTimeout(action, delayMs)
-  return () => clearTimeout(timer)
+export const systemSchedule: Schedule = (delayMs, action, kind) => {
+  if (kind === undefined) {
+    const timer = setTimeout(action, delayMs)
+    return () => clearTimeout(timer)
+  }
+  const cancel = repeat(delayMs, () => {
+    cancel()
+    action()
+  })
+  return cancel
 }
 
 /** Exponential backoff from {@link FIRST_PAUSE_MS} to {@link LONGEST_PAUSE_MS}, with jitter between 50% and 100%. */

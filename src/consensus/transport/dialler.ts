@@ -275,7 +275,7 @@ export class Dialler {
     link.cancelTimer()
     this.#reported = ''
     link.stage = 'up'
-    link.cancelTimer = this.#options.schedule(PING_INTERVAL_MS, () => this.#ping(link))
+    link.cancelTimer = this.#options.schedule(PING_INTERVAL_MS, () => this.#ping(link), 'housekeeping')
     link.cancelStable = this.#options.schedule(STABLE_MS, () => this.#backoff.reset())
     link.bulk = new BulkConnection(
       { ...this.#via(link.remoteAddress() === link.source ? link.source : ''), joins: challenge },
@@ -310,7 +310,7 @@ export class Dialler {
     link.silentPings++
     if (!link.arrivals.sendPing()) link.socket.ping()
     link.bulk?.keepAlive()
-    link.cancelTimer = this.#options.schedule(PING_INTERVAL_MS, () => this.#ping(link))
+    link.cancelTimer = this.#options.schedule(PING_INTERVAL_MS, () => this.#ping(link), 'housekeeping')
   }
 
   #giveUp(link: OutgoingLink, why: string): null {

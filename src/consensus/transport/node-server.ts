@@ -14,7 +14,7 @@ import { WsAcceptor } from './ws-acceptor.ts'
 const MAX_HEADER_BYTES = 8 << 10
 
 /** How often the time limit of requests is checked. */
-const CHECK_MS = 500
+const CHECK_MS = 1000
 
 function whyNot({ authorized, authorizationError }: TLSSocket, certificate: X509Certificate): string | null {
   if (!authorized) return String(authorizationError)

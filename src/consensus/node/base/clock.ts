@@ -1,4 +1,5 @@
 import { accepts } from '../../system/accepts.ts'
+import { repeat } from '../../system/housekeeping.ts'
 
 /**
  * The clock and timers of a replica. Implementations: {@link realClock}, the simulator's, and that of
@@ -18,12 +19,12 @@ export interface Clock {
   /** Runs `action` after the event loop has processed pending I/O. */
   soon(action: () => void): void
   after(ms: number, action: () => void): void
-  /** Runs `action` every `ms`, until the returned function is called. */
+  /** Runs `action` every `ms`, until the returned function is called. With whole seconds, it may start early. */
   every(ms: number, action: () => void): () => void
 }
 
 /** The timers are captured at load time: a test that installs fake timers would otherwise stall the replica. */
-const { setImmediate, setTimeout, setInterval, clearInterval } = globalThis
+const { setImmediate, setTimeout } = globalThis
 
 export const realClock: Clock = {
   now: performance.now.bind(performance),
@@ -40,10 +41,7 @@ export const realClock: Clock = {
     // A deadline may have passed already, and Node.js 24 prints a warning for a negative delay.
     setTimeout(action, Math.max(ms, 0))
   },
-  every: (ms, action) => {
-    const timer = setInterval(action, Math.max(ms, 0))
-    return () => clearInterval(timer)
-  },
+  every: repeat,
 }
 
 /** Resolves after `ms` on the clock. */

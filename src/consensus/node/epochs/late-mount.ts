@@ -2,7 +2,7 @@ import type { Clock } from '../base/clock.ts'
 import type { Space } from '../member/space.ts'
 
 /** How often a replica that is in no cluster checks that its data directory still exists. */
-const CHECK_MS = 800
+const CHECK_MS = 1000
 
 /**
  * A waiting replica may have started on an empty mount point because its disk was mounted late. Once the disk is

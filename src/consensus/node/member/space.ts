@@ -26,8 +26,8 @@ export interface SpaceWatchOptions extends PartOptions {
 const CHECK_MS = 200
 const LOW_SPACE_CHECK_MS = 25
 
-/** The interval while nothing is written. A lost directory is still detected within a second. */
-const IDLE_CHECK_MS = 800
+/** The interval while nothing is written. The first write shortens it again. */
+const IDLE_CHECK_MS = 2000
 
 /**
  * Monitors disk space. As it runs out, first refuses writes and then suspends the replica; resumes when space is freed.
