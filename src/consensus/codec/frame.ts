@@ -1,3 +1,4 @@
+import { Slab } from '../base/slab.ts'
 import { MAX_FRAME_BYTES, malformed, tooLarge } from './primitives/limits.ts'
 
 /** A sealed frame begins with the CRC-32 of all that follows. */
@@ -5,6 +6,8 @@ const CRC_BYTES = 4
 
 /** The checksum is followed by the epoch, because messages are meaningless outside their epoch. */
 const SEAL_BYTES = CRC_BYTES + 4
+
+const sealed = new Slab()
 
 export interface Unsealed {
   /** The epoch that the messages belong to. */
@@ -34,8 +37,8 @@ export function frames(parts: readonly Uint8Array[], limit = MAX_FRAME_BYTES): U
  */
 export function sealedFrames(parts: readonly Uint8Array[], epoch: number, limit = MAX_FRAME_BYTES): Uint8Array[] {
   return grouped(parts, limit).map((group) => {
-    const bytes = joined(group, SEAL_BYTES)
-    const view = new DataView(bytes.buffer)
+    const bytes = joined(group, SEAL_BYTES, sealed)
+    const view = new DataView(bytes.buffer, bytes.byteOffset, SEAL_BYTES)
     view.setUint32(CRC_BYTES, epoch, true)
     view.setUint32(0, crc32(bytes.subarray(CRC_BYTES)), true)
     return bytes
@@ -57,11 +60,11 @@ export function epochOf(bytes: Uint8Array): number | null {
 }
 
 /** Concatenates the parts, leaving `headerBytes` free at the front. */
-function joined(parts: readonly Uint8Array[], headerBytes: number): Uint8Array {
+function joined(parts: readonly Uint8Array[], headerBytes: number, slab?: Slab): Uint8Array {
   let size = headerBytes
   for (const part of parts) size += part.length
   if (size > MAX_FRAME_BYTES) throw tooLarge('frame size', size, MAX_FRAME_BYTES)
-  const bytes = new Uint8Array(size)
+  const bytes = slab?.allocate(size) ?? new Uint8Array(size)
   let at = headerBytes
   for (const part of parts) {
     bytes.set(part, at)

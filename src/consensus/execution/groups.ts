@@ -175,6 +175,8 @@ export function encodeReconfigure(membership: Uint8Array): Uint8Array {
   return group
 }
 
+const NO_SESSION = new Uint8Array(0)
+
 /** Returns a group with its header, and `size` bytes of room for its commands. */
 export function encodeHeader(
   kind: GroupKind,
@@ -182,7 +184,7 @@ export function encodeHeader(
   count: number,
   { session, first = 0, acknowledged = 0 }: Partial<GroupOptions> = {},
 ): Uint8Array {
-  const id = session === undefined ? new Uint8Array(0) : sessionBytes(session)
+  const id = session === undefined ? NO_SESSION : sessionBytes(session)
   const totalBytes = GROUP_HEADER_BYTES + id.length + size
   if (totalBytes > MAX_GROUP_BYTES) throw tooLarge(totalBytes)
   if (!Number.isSafeInteger(first) || !Number.isSafeInteger(acknowledged) || first < 0 || acknowledged < 0) {

@@ -1,4 +1,5 @@
 import { asError, CommandError, EpaxosError, ErrorCode } from '../base/errors.ts'
+import { Slab } from '../base/slab.ts'
 import { ProtocolError } from '../protocol/assert.ts'
 import { type Allowance, NO_LIMITS, RESOURCES, type Resource } from './allowance.ts'
 import { readU32, writeU32 } from './bytes.ts'
@@ -81,6 +82,8 @@ export type ExceededCounts = Record<Resource, number>
 export function noneExceeded(): ExceededCounts {
   return { work: 0, memory: 0, reply: 0, growth: 0 }
 }
+
+const slab = new Slab()
 
 /** Collects the results of one instance at a time, in a reused buffer. */
 export class ResultWriter {
@@ -239,7 +242,7 @@ export class ResultWriter {
   take(): Uint8Array {
     const { all, end } = this.#out
     // A buffer that is too large to reuse is handed over instead of copied: copying 64 MiB would take too long.
-    const results = all.length > MAX_GROUP_RESULT_BYTES ? all.subarray(0, end) : all.slice(0, end)
+    const results = all.length > MAX_GROUP_RESULT_BYTES ? all.subarray(0, end) : slab.copy(all.subarray(0, end))
     this.#out.clear(0, MAX_GROUP_RESULT_BYTES)
     this.#isCrowded = false
     return results

@@ -6,7 +6,6 @@ import { assert } from './assert.ts'
 import { onCommit } from './commit.ts'
 import { Context, type CoreOptions } from './context.ts'
 import { countVotes } from './divergence.ts'
-import { union } from './executed.ts'
 import { type Backlog, type Lag, truncate } from './floor.ts'
 import { isIdle, onHeartbeat, sendHeartbeats, suspect } from './heartbeat.ts'
 import { type Instance, type InstanceOutcome, outcomeBytes } from './instance.ts'
@@ -126,11 +125,14 @@ export class Core extends Context {
 
   /** The members for which this replica retains a backlog. */
   get lags(): Lag[] {
-    return this.peers.others.flatMap(({ id, alive, executed }) => {
-      const has = union(executed, this.truncated)
-      const instances = this.durably.set.vector.reduce((sum, own, r) => sum + Math.max(0, own - (has[r] as number)), 0)
-      return instances === 0 ? [] : [{ peer: id, isUp: alive, instances }]
-    })
+    const lags: Lag[] = []
+    for (const { id, alive, executed } of this.peers.others) {
+      let instances = 0
+      for (const { row, truncated } of this.rows)
+        instances += Math.max(0, this.durably.set.prefix(row) - Math.max(executed[row] as number, truncated))
+      if (instances > 0) lags.push({ peer: id, isUp: alive, instances })
+    }
+    return lags
   }
 
   /**

@@ -65,7 +65,7 @@ export function truncate(context: Context): void {
 }
 
 function truncationLimit({ floor, durably, peers }: Context, row: number): number {
-  const own = Math.min(floor[row] as number, durably.set.prefix(row))
-  const announced = peers.others.filter(({ alive }) => alive).map((peer) => peer.floor[row] as number)
-  return Math.min(own, ...announced)
+  let limit = Math.min(floor[row] as number, durably.set.prefix(row))
+  for (const peer of peers.others) if (peer.alive) limit = Math.min(limit, peer.floor[row] as number)
+  return limit
 }

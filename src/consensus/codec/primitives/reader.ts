@@ -1,4 +1,5 @@
 import type { EpaxosError } from '../../base/errors.ts'
+import { Slab } from '../../base/slab.ts'
 import type { Vector } from '../../engine/engine.ts'
 import { isFootprint } from '../../engine/footprint.ts'
 import type { Batch } from '../../protocol/messages.ts'
@@ -7,11 +8,7 @@ import { MAX_BATCH_BYTES, MAX_FOOTPRINT_WORDS, MAX_REPLICAS, MAX_UPPER_LANE, mal
 /** The position of an optional field that the message leaves out. */
 const ABSENT = -1
 
-/** A long-lived instance pins at most this much memory in addition to its own batch. */
-const SLAB_BYTES = 64 << 10
-
-/** Larger batches get their own allocation, because they would waste much of a shared slab. */
-const LARGE_BYTES = SLAB_BYTES / 8
+const batches = new Slab()
 
 const decoder = new TextDecoder()
 
@@ -140,7 +137,9 @@ export class Reader {
   /** Returns a copy that the caller owns. */
   uint32s(id: number, limit: number, name: string): Uint32Array {
     const from = this.#vector(this.#field(id, 4, name), 4, limit, name)
-    return new Uint32Array(this.bytes.slice(from, from + 4 * this.#length).buffer)
+    const words = new Uint32Array(this.#length)
+    for (let i = 0; i < words.length; i++) words[i] = this.view.getUint32(from + 4 * i, true)
+    return words
   }
 
   /** Returns a copy that the caller owns. */
@@ -188,10 +187,11 @@ export class Reader {
     const length = this.#length
     // The two vectors are usually adjacent. A single copy that spans both is never longer than the message.
     const from = Math.min(footprintAt, commandsAt)
-    const to = copies.add(this.bytes.subarray(from, Math.max(footprintAt + 4 * words, commandsAt + length)))
-    const footprint = new Uint32Array(copies.buffer, to + footprintAt - from, words)
+    const copy = batches.copy(this.bytes.subarray(from, Math.max(footprintAt + 4 * words, commandsAt + length)))
+    const { buffer, byteOffset } = copy
+    const footprint = new Uint32Array(buffer, byteOffset + footprintAt - from, words)
     if (!isFootprint(footprint)) throw malformed('invalid footprint')
-    return { footprint, commands: new Uint8Array(copies.buffer, to + commandsAt - from, length) }
+    return { footprint, commands: new Uint8Array(buffer, byteOffset + commandsAt - from, length) }
   }
 
   #enter(at: number, name: string, fields: number): void {
@@ -263,30 +263,3 @@ function misplaced(offset: number, size: number, tableSize: number, name: string
   if (offset === 0) return malformed(`${name} is missing`)
   return malformed(`${name} is ${offset < 4 || offset + size > tableSize ? 'outside its table' : 'not aligned'}`)
 }
-
-/** Allocates memory for decoded batches. Small batches share a slab, so each costs two views and no allocation. */
-class Copies {
-  /** The buffer that holds the last batch, and possibly others. */
-  buffer = new ArrayBuffer(SLAB_BYTES)
-  #slab = new Uint8Array(this.buffer)
-  #end = 0
-
-  /** Copies the bytes into {@link buffer}. Returns their position there, a multiple of 4. */
-  add(bytes: Uint8Array): number {
-    if (bytes.length > LARGE_BYTES) {
-      this.buffer = bytes.slice().buffer
-      return 0
-    }
-    if (this.#end + bytes.length > SLAB_BYTES) {
-      this.#slab = new Uint8Array(SLAB_BYTES)
-      this.#end = 0
-    }
-    this.buffer = this.#slab.buffer as ArrayBuffer
-    const at = this.#end
-    this.#slab.set(bytes, at)
-    this.#end = (at + bytes.length + 3) & ~3
-    return at
-  }
-}
-
-const copies = new Copies()

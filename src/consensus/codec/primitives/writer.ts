@@ -1,3 +1,4 @@
+import { Slab } from '../../base/slab.ts'
 import type { Vector } from '../../engine/engine.ts'
 import type { Batch } from '../../protocol/messages.ts'
 import { MAX_BATCH_BYTES, MAX_FOOTPRINT_WORDS, MAX_REPLICAS, tooLarge } from './limits.ts'
@@ -42,6 +43,7 @@ export function shape(identifier: number, type: number, size: number, offsets: r
  * {@link view} owns the returned piece. Positions are in 32-bit words.
  */
 export class Writer {
+  readonly #copies = new Slab()
   #words = new Uint32Array(SLAB_BYTES >>> 2)
   #bytes = new Uint8Array(this.#words.buffer)
   #from = 0
@@ -190,7 +192,7 @@ export class Writer {
 
   /** Finishes the piece and returns a copy of it. Its memory is reused. */
   copy(): Uint8Array {
-    const piece = this.#bytes.slice(4 * this.#from, 4 * this.#end)
+    const piece = this.#copies.copy(this.since(0))
     this.#end = this.#from
     if (this.#bytes.length > KEPT_BYTES) {
       this.#words = new Uint32Array(SLAB_BYTES >>> 2)

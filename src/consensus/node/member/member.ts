@@ -364,9 +364,7 @@ export class Member extends MemberParts implements ServingParts {
         this.#turns.noticeStall(nowMs)
         this.core.advance(nowMs)
         this.core.durable(upTo)
-        // Usually there are no effects until peers respond.
-        if (this.core.hasEffects) this.#turns.tryTurn()
-        else this.#turns.react(nowMs)
+        this.#turns.react(nowMs)
       },
       (error) => this.fail(error),
     )

@@ -146,7 +146,8 @@ export class PeerFrames {
       if (message.type === MessageType.batchFootprint && this.unsentBytes(to) > this.#mainRoomBytes(to)) continue
       const isBatch = hasBatch(message)
       const bytesSinceBatch = this.#bytesSinceBatch[to] as number
-      if (isBatch && this.unsentBytes(to) > Math.max(this.#mainRoomBytes(to), bytesSinceBatch)) {
+      const unsentBytes = isBatch ? this.unsentBytes(to) : 0
+      if (unsentBytes > bytesSinceBatch && unsentBytes > this.#mainRoomBytes(to)) {
         this.omitted++
         continue
       }

@@ -297,7 +297,11 @@ export class RedisConnection implements Wire {
   /** Whether the client awaits no reply, and is not in a transaction. */
   get #isBetweenRequests(): boolean {
     const { queue, watched } = this.session
-    return !this.#isBusy && this.#parser.isEmpty && this.#pendingArgs === null && queue === null && watched === null
+    return !this.#isBusy && !this.#hasInput && queue === null && watched === null
+  }
+
+  get #hasInput(): boolean {
+    return !this.#parser.isEmpty || this.#pendingArgs !== null
   }
 
   #disconnectIfRefusing(): void {
@@ -440,6 +444,10 @@ export class RedisConnection implements Wire {
   /** Passes the next group to the pipeline. Returns false if there is none, or if it must wait. */
   #submitNext(): boolean {
     const pipeline = this.#pipeline
+    if (!this.#hasInput && pipeline.backlog.isEmpty) {
+      if (pipeline.first === undefined) this.session.commandBytes = 0
+      return false
+    }
     if (!this.#mayCollect) return false
     const group = pipeline.nextGroup()
     if (group === null) return false
@@ -476,7 +484,7 @@ export class RedisConnection implements Wire {
     const [restBytes, oldBytes] = [this.#parser.waiting - READ_AHEAD_BYTES, group.bytes]
     const roomBytes = this.#groupRoom
     try {
-      while (!group.isFull && !session.isClosing && this.#parser.waiting > restBytes) {
+      while (this.#hasInput && !group.isFull && !session.isClosing && this.#parser.waiting > restBytes) {
         const plan = this.#nextPlan(group, isFirst && group.isEmpty)
         if (plan === null) break
         if (!group.add(plan, session.principal)) {
@@ -563,14 +571,15 @@ export class RedisConnection implements Wire {
       do next = replies.next()
       while (next.done !== true && out.length < GROUP_BYTES && this.#runtime.now() < end)
     }
-    this.#begunBytes += out.length
-    if (out.length > 0) this.#begun.push(out.take())
     if (next.done !== true) {
+      this.#begunBytes += out.length
+      if (out.length > 0) this.#begun.push(out.take())
       this.#unwritten = replies
       return this.#runtime.soon(this.#yield())
     }
+    if (this.#begunBytes > 0) for (const bytes of this.#begun.splice(0)) this.#send(bytes)
     this.#begunBytes = 0
-    for (const bytes of this.#begun.splice(0)) this.#send(bytes)
+    if (out.length > 0) this.#send(out.take())
     if (next.value !== null) this.#recorder.lap()
     if (this.#stage !== null) this.#repliedMs = this.#runtime.now()
     this.#pipeline.end(next.value)

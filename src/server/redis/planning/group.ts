@@ -78,9 +78,8 @@ export class PlanGroup {
   }
 
   get isFull(): boolean {
-    const { length } = this.plans
-    if (length >= MAX_COMMANDS || this.#bytes >= MAX_BYTES) return true
-    return this.plans[length - 1]?.isAlone === true
+    if (this.plans.length >= MAX_COMMANDS || this.#bytes >= MAX_BYTES) return true
+    return this.plans.at(-1)?.isAlone === true
   }
 
   /** Whether writing the replies may take more than one turn. */

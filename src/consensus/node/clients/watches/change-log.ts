@@ -1,3 +1,4 @@
+import { Slab } from '../../../base/slab.ts'
 import { copyBytes, equalBytes, latin1, readU32 } from '../../../execution/bytes.ts'
 import type { ChunkWriter } from '../../../execution/chunks.ts'
 import type { Watchable } from '../../../execution/machine.ts'
@@ -34,6 +35,7 @@ export class ChangeLog {
   /** The position after the last block. */
   end = 0
   readonly #blocks: Block[] = []
+  readonly #slab = new Slab()
   #bytes = 0
   /** The changes of the instance that is executing. */
   #open = new Uint8Array(1 << 12)
@@ -82,7 +84,7 @@ export class ChangeLog {
 
   /** Closes the block of an executed instance. Returns false if it had too many changes: the log then has a gap. */
   executed(row: number, slot: number): boolean {
-    const changes = this.#openBytes === 0 ? NOTHING : this.#open.slice(0, this.#openBytes)
+    const changes = this.#openBytes === 0 ? NOTHING : this.#slab.copy(this.#open.subarray(0, this.#openBytes))
     this.#openBytes = 0
     this.#blocks.push({ row, slot, changes })
     this.end++

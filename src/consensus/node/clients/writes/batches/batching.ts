@@ -1,3 +1,4 @@
+import { Slab } from '../../../../base/slab.ts'
 import { FootprintBuilder, MAX_FOOTPRINT_KEYS } from '../../../../engine/footprint.ts'
 import type { GroupAllowance } from '../../../../execution/allowance.ts'
 import { COMMAND_WORK } from '../../../../execution/batch-execution.ts'
@@ -24,6 +25,7 @@ export interface BatchBuilderOptions extends Pick<PartOptions, 'machine' | 'time
 
 /** The batch that is being filled: the concatenated groups of clients, and their footprint. */
 export class BatchBuilder {
+  readonly #slab = new Slab()
   /** The size of the batch in bytes. */
   length = 0
   /** The execution cost of the batch, as `Budget` counts it. */
@@ -100,7 +102,7 @@ export class BatchBuilder {
 
   /** Returns the batch with its group boundaries, and starts the next one. */
   take(): FullBatch {
-    const batch = { footprint: this.#keys.take(), commands: this.#commands.slice(0, this.length) }
+    const batch = { footprint: this.#keys.take(), commands: this.#slab.copy(this.#commands.subarray(0, this.length)) }
     const ends = this.#ends
     this.length = 0
     this.work = 0
