@@ -1,4 +1,4 @@
-import { execFileSync, type StdioOptions } from 'node:child_process'
+import { execFileSync, type StdioOptions, spawnSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { availableParallelism, cpus, release, totalmem, type } from 'node:os'
 import { join } from 'node:path'
@@ -9,7 +9,7 @@ export const ROOT = join(import.meta.dirname, '../..')
 export const RESULTS = join(ROOT, 'bench', 'results')
 
 /** The parts from which the documents take their figures. */
-export const HEADLINE = ['regions', 'loopback', 'density', 'traffic'] as const
+export const HEADLINE = ['regions', 'zones', 'loopback', 'density', 'traffic'] as const
 
 /** A measurement: the parameters, then the results. Column names include the units. */
 export type Row = Readonly<Record<string, string | number | null>>
@@ -25,7 +25,7 @@ export interface PartResult {
   readonly startedAt: string
   readonly seconds: number
   readonly machine: Readonly<{ cpu: string; cores: number; memoryGiB: number; system: string }>
-  readonly versions: Readonly<{ epaxos: string; commit: string; node: string }>
+  readonly versions: Readonly<{ epaxos: string; commit: string; node: string; etcd?: string | undefined }>
   readonly tables: Tables
   /** Notes that explain the figures. */
   readonly notes: readonly string[]
@@ -48,7 +48,8 @@ export function machine(): PartResult['machine'] {
 
 export function versions(): PartResult['versions'] {
   const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { version: string }
-  return { epaxos: version, commit: process.env.BENCH_COMMIT ?? commit(), node: process.versions.node }
+  const etcd = /Version: (\S+)/.exec(`${spawnSync('etcd', ['--version']).stdout}`)?.[1]
+  return { epaxos: version, commit: process.env.BENCH_COMMIT ?? commit(), node: process.versions.node, etcd }
 }
 
 /** Returns the current commit, or an empty string outside a git clone. */

@@ -24,6 +24,9 @@ const RATE = 'per second'
 /** A smaller ratio between two figures is within the noise of a run. */
 export const MARGIN = 1.1
 
+/** The summary shows the members that are 1 ms apart at this many requests per second. */
+const MAIN_RATE = 1000
+
 const STATISTICS = { p50Ms: 'median', p99Ms: 'p99' }
 const KEYS = { own: 'own keys', contended: 'a contended key' }
 
@@ -42,6 +45,21 @@ const BY_PART: Readonly<Record<string, (tables: Tables) => Comparison[]>> = {
       compare(`${pauses[0]?.frozen} is frozen: pause of writes elsewhere`, pauses, 'pauseMs', 'ms', true),
     ]
   },
+  zones: ({ loads = [] }) =>
+    where(loads, { system: 'epaxos' }).flatMap((ours) => {
+      const { flags, rate = 0, readsPercent = 0 } = ours
+      const rows = [ours, ...where(loads, { system: 'etcd', rate, readsPercent })]
+      const requests = readsPercent === 0 ? 'writes/s' : `requests/s with ${readsPercent} % reads`
+      const what = `1 ms apart, ${numberText(Number(rate))} ${requests}`
+      const isMain = rate === MAIN_RATE
+      if (flags !== '') return isMain ? [compare(`${what}, \`${flags}\`, median`, rows, 'p50Ms', 'ms', false)] : []
+      const members = rows.flatMap((row) => [0, 1, 2].map((id) => ({ ...row, cpu: row[`cpu${id}Percent`] ?? null })))
+      return [
+        compare(`${what}, median`, rows, 'p50Ms', 'ms', isMain),
+        compare(`${what}, p99`, rows, 'p99Ms', 'ms', false),
+        compare(`${what}, CPU of each member`, members, 'cpu', '%', isMain && readsPercent === 0),
+      ]
+    }),
   loopback({ loads = [] }) {
     const rate = (what: string, about: Row, isInSummary: boolean) =>
       compare(`${what} on loopback`, where(loads, about), 'commandsPerSecond', RATE, isInSummary)

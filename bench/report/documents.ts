@@ -51,8 +51,8 @@ export function documentsOf(results: readonly PartResult[]): Map<string, string>
 
 function originOf({ startedAt, machine, versions }: PartResult): string {
   return (
-    `Measured on ${startedAt.slice(0, 10)} at commit ${versions.commit}, with Node ${versions.node}. All servers and ` +
-    `clients shared ${machine.cores} cores of ${machine.cpu}.`
+    `Measured on ${startedAt.slice(0, 10)} at commit ${versions.commit}, with Node ${versions.node} and etcd ` +
+    `${versions.etcd}. All servers and clients shared ${machine.cores} cores of ${machine.cpu}.`
   )
 }
 

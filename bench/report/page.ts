@@ -70,11 +70,12 @@ ${Object.entries(result.tables)
 /** Describes when, where and with which versions a result was measured. */
 function aboutText({ startedAt, seconds, size, machine, versions }: PartResult): string {
   const { cpu, cores, memoryGiB, system } = machine
-  const { epaxos, commit, node } = versions
+  const { epaxos, commit, node, etcd } = versions
   const build = commit === '' ? epaxos : `${epaxos} (${commit})`
   const warning = size === 'smoke' ? 'A SMOKE RUN: its figures mean nothing. ' : ''
   const where = `${cores} cores of ${cpu}, ${memoryGiB} GiB, ${system}`
-  return `${warning}${startedAt.slice(0, 10)}, in ${seconds} s, on ${where}; epaxos ${build}, Node ${node}`
+  const programs = `epaxos ${build}, Node ${node}${etcd === undefined ? '' : `, etcd ${etcd}`}`
+  return `${warning}${startedAt.slice(0, 10)}, in ${seconds} s, on ${where}; ${programs}`
 }
 
 function tableHtml(name: string, rows: readonly Row[]): string {

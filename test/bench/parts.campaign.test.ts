@@ -64,6 +64,9 @@ const expected: Readonly<Record<string, Readonly<Record<string, readonly string[
       loads: ['system', 'load', 'work', ...RATE],
       sets: ['system', 'clients', 'pipeline', ...RATE, 'cpuMicrosPerCommand'],
     },
+    zones: {
+      loads: ['system', 'flags', 'readsPercent', 'rate', 'p50Ms', 'p99Ms', 'cpu0Percent', 'cpu1Percent', 'cpu2Percent'],
+    },
     rates: { rates: ['system', 'replicas', 'load', 'writesPerSecond', 'p50Ms', 'p99Ms'] },
   }),
   ...(process.platform === 'linux' && {

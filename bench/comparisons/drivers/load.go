@@ -1,5 +1,5 @@
-// Single writes at a rate, on epaxos over HTTP/1.1 or on etcd by its own client. A compiled program on purpose: at low
-// rates one in JavaScript is cold itself, and doubles what it measures. It prints the latencies as a JSON array, in ms.
+// Single requests at a rate: on epaxos over HTTP/1.1, on a Redis port, or on etcd by its own client. It is compiled
+// because at low rates JavaScript is cold, and doubles what it measures. It prints the latencies in ms as a JSON array.
 //
 //	load -system epaxos -at HOST:PORT,HOST:PORT -connections 3 -gap 200 -seconds 10
 //	load -system etcd   -at HOST:PORT,HOST:PORT -connections 64 -rate 3000 -seconds 10
@@ -30,10 +30,41 @@ import (
 	"go.etcd.io/etcd/clientv3"
 )
 
-// A connection to one server: writes a value, and returns when it is acknowledged.
+// A connection to one server: sends a request, and returns when it has its response.
 type connection func(key string) error
 
 const value = "12345678"
+
+var reads = flag.Int("reads", 0, "the percentage of requests that are linearizable reads; not over HTTP")
+
+func isRead() bool {
+	return rand.Intn(100) < *reads
+}
+
+func connectToRedis(at string) (connection, error) {
+	socket, err := net.Dial("tcp", at)
+	if err != nil {
+		return nil, err
+	}
+	reader := bufio.NewReader(socket)
+	return func(key string) error {
+		request := fmt.Sprintf("*3\r\n$3\r\nSET\r\n$%d\r\n%s\r\n$%d\r\n%s\r\n", len(key), key, len(value), value)
+		if isRead() {
+			request = fmt.Sprintf("*2\r\n$3\r\nGET\r\n$%d\r\n%s\r\n", len(key), key)
+		}
+		if _, err := io.WriteString(socket, request); err != nil {
+			return err
+		}
+		line, err := reader.ReadString('\n')
+		if strings.HasPrefix(line, "-") {
+			return fmt.Errorf("reply %s", line)
+		}
+		if strings.HasPrefix(line, "$") && line != "$-1\r\n" {
+			_, err = reader.ReadString('\n')
+		}
+		return err
+	}, nil
+}
 
 func connectToEpaxos(at string) (connection, error) {
 	socket, err := net.Dial("tcp", at)
@@ -65,15 +96,23 @@ func connectToEtcd(at string) (connection, error) {
 		return nil, err
 	}
 	return func(key string) error {
+		if isRead() {
+			_, err := client.Get(context.Background(), key)
+			return err
+		}
 		_, err := client.Put(context.Background(), key, value)
 		return err
 	}, nil
 }
 
-var dials = map[string]func(string) (connection, error){"epaxos": connectToEpaxos, "etcd": connectToEtcd}
+var dials = map[string]func(string) (connection, error){
+	"epaxos": connectToEpaxos,
+	"redis":  connectToRedis,
+	"etcd":   connectToEtcd,
+}
 
 func main() {
-	system := flag.String("system", "epaxos", "epaxos or etcd")
+	system := flag.String("system", "epaxos", "epaxos, redis or etcd")
 	at := flag.String("at", "", "HOST:PORT of each server")
 	count := flag.Int("connections", 3, "connections, spread over the servers")
 	gap := flag.Float64("gap", 0, "ms of rest before each write of a connection")

@@ -22,16 +22,23 @@ export function canBuildLoad(): boolean {
 }
 
 export function buildLoad(): void {
+  buildGo('load')
+}
+
+/** Compiles a program of this directory, and returns its path. */
+export function buildGo(name: 'load' | 'relay'): string {
+  const program = join(ROOT, 'build', name)
   mkdirSync(join(ROOT, 'build'), { recursive: true })
-  execFileSync('go', ['build', '-o', PROGRAM, join(import.meta.dirname, 'load.go')], {
+  execFileSync('go', ['build', '-o', program, join(import.meta.dirname, `${name}.go`)], {
     stdio: 'inherit',
     env: { ...process.env, GO111MODULE: 'off', GOPATH },
   })
+  return program
 }
 
-/** Sends single writes with `load.go`; returns their latencies in ms. */
+/** Sends single requests with `load.go`; returns their latencies in ms. */
 export async function runLoad(
-  system: 'epaxos' | 'etcd',
+  system: 'epaxos' | 'redis' | 'etcd',
   at: readonly string[],
   flags: Readonly<Record<string, number>>,
 ): Promise<number[]> {

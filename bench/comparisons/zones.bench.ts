@@ -1,0 +1,117 @@
+/**
+ * Measures the most common deployment beside etcd: three members that are 1 ms apart, as in the availability zones of
+ * one region, at fixed rates. `npm run bench -- zones` takes three minutes, and works only on Linux.
+ */
+import { spawnSync } from 'node:child_process'
+import { join } from 'node:path'
+import { freePortRange } from '../../src/cli/base/ports.ts'
+import { cpuMicros } from '../../src/cli/bench/run.ts'
+import { type Run, runPart } from '../harness/part.ts'
+import { MedianRows, percentiles, ROOT, type Row, type Tables } from '../harness/result.ts'
+import { HOST } from '../regions/links.ts'
+import { SYSTEMS } from '../regions/systems.ts'
+import { buildGo, buildLoad, COMPILER, canBuildLoad, runLoad } from './drivers/load.ts'
+import { endServers, IDS, installedOf, missingRow, pidsOf, startServers, withServers } from './drivers/server.ts'
+
+const ROUND_TRIP_MS = 1
+const CONNECTIONS = 48
+const LOADS = [0, 90].flatMap((readsPercent) => [300, 1000].map((rate) => ({ readsPercent, rate })))
+
+const FULL = { runs: 3, seconds: 3 }
+const SMOKE = { runs: 1, seconds: 0.3 }
+
+/** The first Node.js that can load uWebSockets.js. With the glibc of Debian 12, only Node.js 20 can. */
+const UWS_NODE = [process.execPath, join(ROOT, '.ci/nodes/20/bin/node')].find(
+  (node) => spawnSync(node, ['--require', 'uWebSockets.js', '--eval', ''], { cwd: ROOT }).status === 0,
+)
+
+interface Variant {
+  readonly system: 'epaxos' | 'etcd'
+  /** The flags that differ from the defaults. */
+  readonly flags: string
+  readonly program: string
+}
+
+type Cluster = Awaited<ReturnType<typeof startCluster>>
+
+await runPart('zones', measure, [
+  `Relays add ${ROUND_TRIP_MS} ms to each round trip between the members. Requests arrive at random times, on ` +
+    `${CONNECTIONS} connections to all members: the Redis port, or etcd's Go client. Reads are linearizable.`,
+  `The clusters take turns. Each figure is the median of ${FULL.runs} runs of ${FULL.seconds} s, after one for ` +
+    "warm-up. CPU time is a percentage of one core; etcd's first member is its leader.",
+  UWS_NODE === undefined
+    ? 'uWebSockets.js could not be loaded.'
+    : `uWebSockets.js ran on Node ${spawnSync(UWS_NODE, ['--version']).stdout.toString().trim().slice(1)}.`,
+])
+
+async function measure({ smoke, steps }: Run): Promise<Tables> {
+  if (!canBuildLoad()) return { missing: [missingRow('zones', 'all', COMPILER)] }
+  buildLoad()
+  const relay = buildGo('relay')
+  const { runs, seconds } = smoke ? SMOKE : FULL
+  const { installed, missing } = installedOf('zones', SYSTEMS)
+  const variants = installed.map(([system, { program }]) => ({ system, flags: '', program }) as Variant)
+  if (UWS_NODE !== undefined)
+    variants.push({ system: 'epaxos', flags: '--server uws --journal lmdb', program: UWS_NODE })
+  const table = new MedianRows()
+  const compare = async (clusters: readonly Cluster[], load: (typeof LOADS)[number]) => {
+    for (let run = 0; run <= runs; run++) {
+      for (const cluster of clusters) {
+        const figures = await measureLoad(cluster, load, seconds)
+        if (run > 0) table.add({ system: cluster.system, flags: cluster.flags, ...load }, figures)
+      }
+    }
+  }
+  await withClusters(variants, relay, (clusters) =>
+    steps(
+      LOADS.map((load) => ({
+        name: `${load.rate} per second, ${load.readsPercent} % reads`,
+        seconds: clusters.length * (runs + 1) * seconds,
+        run: () => compare(clusters, load),
+      })),
+    ),
+  )
+  return { loads: table.rows, missing }
+}
+
+async function measureLoad(cluster: Cluster, load: (typeof LOADS)[number], seconds: number): Promise<Row> {
+  const { system, at, pids } = cluster
+  const before = pids.map((pid) => cpuMicros([pid]))
+  const flags = { connections: CONNECTIONS, rate: load.rate, reads: load.readsPercent, seconds }
+  const latencies = await runLoad(system === 'etcd' ? 'etcd' : 'redis', at, flags)
+  const cpu = pids.map((pid, id) => [`cpu${id}Percent`, (cpuMicros([pid]) - (before[id] as number)) / seconds / 1e4])
+  return { ...percentiles(latencies), ...Object.fromEntries(cpu) }
+}
+
+function withClusters(
+  [first, ...others]: readonly Variant[],
+  relay: string,
+  use: (clusters: readonly Cluster[]) => Promise<void>,
+): Promise<void> {
+  if (first === undefined) return use([])
+  return withServers(
+    (folder) => startCluster(first, relay, folder),
+    (cluster) => cluster.settle().then(() => withClusters(others, relay, (rest) => use([cluster, ...rest]))),
+  )
+}
+
+async function startCluster({ system, flags, program }: Variant, relay: string, folder: string) {
+  const first = await freePortRange(4 * IDS.length)
+  const range = (index: number) => IDS.map((id) => `${HOST}:${first + index * IDS.length + id}`)
+  const [clients, peers, relays, redis] = [range(0), range(1), range(2), range(3)]
+  const argsOf = (id: number) => [
+    ...SYSTEMS[system].args(id, { clients, peers, relays }, join(folder, String(id))),
+    ...(system === 'epaxos' ? ['--redis', redis[id] as string, ...flags.split(' ').filter(Boolean)] : []),
+  ]
+  const links = startServers(relay, [[`-ms=${ROUND_TRIP_MS}`, ...IDS.map((id) => `${relays[id]}=${peers[id]}`)]])
+  const servers = startServers(program, IDS.map(argsOf))
+  const urls = clients.map((address) => `http://${address}`)
+  return {
+    system,
+    flags,
+    at: system === 'epaxos' ? redis : clients,
+    pids: pidsOf(servers),
+    settle: () => SYSTEMS[system].settle(urls, 0),
+    end: () => endServers([...servers, ...links]),
+  }
+}
