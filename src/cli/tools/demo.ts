@@ -155,11 +155,13 @@ function judge(files: readonly string[], expected: readonly string[], status: re
   const problems = problemsOf(transcripts, expected)
   printLine('', 'transcript excerpt:', ...sampleOf(transcripts[0] as Buffer).map((line) => `  ${line}`), '')
   const total = (of: (status: Status) => number) => status.reduce((sum, one) => sum + of(one), 0)
+  // Every replica counts the same cycles and no-ops.
+  const most = (name: 'cycles' | 'noop') => Math.max(...status.map(({ counts }) => counts[name]))
   printLine(
     `commands                     ${expected.length}`,
-    `dependency cycles            ${Math.max(...status.map(({ counts }) => counts.cycles))}`,
+    `dependency cycles            ${most('cycles')}`,
     `fast path / slow path        ${total(({ counts }) => counts.fast)} / ${total(({ counts }) => counts.slow)}`,
-    `recovered, of which no-ops   ${total(({ counts }) => counts.recovered)}, ${total(({ counts }) => counts.noop)}`,
+    `recovered, of which no-ops   ${total(({ counts }) => counts.recovered)}, ${most('noop')}`,
     problems.length === 0 ? 'the three transcripts are equal, byte for byte, and nothing is missing' : 'FAILED:',
     ...problems.map((problem) => `  ${problem}`),
   )
