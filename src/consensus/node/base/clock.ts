@@ -1,24 +1,16 @@
 import { accepts } from '../../system/accepts.ts'
 import { repeat } from '../../system/housekeeping.ts'
+import type { LoopClock } from '../flow/scheduler.ts'
 
 /**
  * The clock and timers of a replica. Implementations: {@link realClock}, the simulator's, and that of
  * `testCluster`. A scheduled action never runs before the call returns.
  */
-export interface Clock {
-  /** Monotonic time, in ms. */
-  now(): number
+export interface Clock extends LoopClock {
   /** Unix time of this machine, in ms. It may be wrong, and may jump. */
   wall(): number
   /** The CPU time that this process has used, in ms. It stands still while the process is paused. */
   cpu(): number
-  /** The number of connections that the event loop has accepted. Absent without a real network. */
-  accepted?(): number
-  /** The time that the event loop has spent waiting for I/O and timers, in ms. Absent on virtual time. */
-  idle?(): number
-  /** Runs `action` after the event loop has processed pending I/O. */
-  soon(action: () => void): void
-  after(ms: number, action: () => void): void
   /** Runs `action` every `ms`, until the returned function is called. With whole seconds, it may start early. */
   every(ms: number, action: () => void): () => void
 }

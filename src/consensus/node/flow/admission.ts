@@ -62,13 +62,8 @@ export class Admission {
     return this.#limit < MIN_LIMIT ? this.#limit : Number.POSITIVE_INFINITY
   }
 
-  /** Whether one more batch may be proposed. */
-  get open(): boolean {
-    return this.isOpenBeside(0)
-  }
-
-  /** Like {@link open}, if this much of the work in flight does not count. */
-  isOpenBeside(work: number): boolean {
+  /** Whether one more batch may be proposed, if this much of the work in flight does not count. */
+  isOpen(work = 0): boolean {
     const running = this.#running - work
     return running < this.#limit && this.#gate(running === 0)
   }

@@ -12,9 +12,13 @@ const EFFECT_ITERATIONS = 4
 
 /** What flow control needs of the replica's `Clock`. */
 export interface LoopClock {
+  /** Monotonic time, in ms. */
   now(): number
+  /** The number of connections that the event loop has accepted. Absent without a real network. */
   accepted?(): number
+  /** The time that the event loop has spent waiting for I/O and timers, in ms. Absent on virtual time. */
   idle?(): number
+  /** Runs `action` after the event loop has processed pending I/O. */
   soon(action: () => void): void
   after(ms: number, action: () => void): void
 }

@@ -63,11 +63,11 @@ export class Uploads {
     }
   }
 
-  /** Ends the client's upload, and returns whether it had one. Even a refused one counts for this whole iteration. */
-  end(client: Uploader): boolean {
+  /** Ends the client's upload, if it has one. Even a refused one counts for this whole iteration. */
+  end(client: Uploader): void {
     const upload = this.#admitted.get(client)
     if (upload !== undefined) this.#clock.soon(() => this.#release(upload))
-    return this.#admitted.delete(client)
+    this.#admitted.delete(client)
   }
 
   #release(upload: { bytes: number }): void {

@@ -186,7 +186,7 @@ export class RedisConnection implements Wire {
     this.#output.flush()
     if (this.#socket.writableLength > CHUNK_BYTES && !this.session.isAdmitted) return this.#cutOff()
     if (this.#stage === 'busy' && this.#isBetweenRequests) this.session.isClosing = true
-    if (this.session.isClosing && !this.#isBusy) this.leave()
+    if (this.session.isClosing && !this.#pipeline.isBusy) this.leave()
     this.#count()
   }
 
@@ -268,11 +268,6 @@ export class RedisConnection implements Wire {
     closeGracefully(this.#socket, timeoutMs, this.#runtime)
   }
 
-  /** Whether commands are in progress. They get their replies even if the connection is closing. */
-  get #isBusy(): boolean {
-    return this.#pipeline.isBusy
-  }
-
   /** Closes the connection without further replies. No waiting input runs, and what open pops remove is put back. */
   hangUp(): void {
     this.flush()
@@ -297,7 +292,7 @@ export class RedisConnection implements Wire {
   /** Whether the client awaits no reply, and is not in a transaction. */
   get #isBetweenRequests(): boolean {
     const { queue, watched } = this.session
-    return !this.#isBusy && !this.#hasInput && queue === null && watched === null
+    return !this.#pipeline.isBusy && !this.#hasInput && queue === null && watched === null
   }
 
   get #hasInput(): boolean {
@@ -316,7 +311,7 @@ export class RedisConnection implements Wire {
   /** Ignores further input, and closes the connection once the commands in progress have their replies. */
   #closeWhenIdle(): void {
     this.session.isClosing = true
-    if (!this.#isBusy && this.#output.addedBytes === 0 && this.#socket.writable) this.leave()
+    if (!this.#pipeline.isBusy && this.#output.addedBytes === 0 && this.#socket.writable) this.leave()
   }
 
   #advance(): void {
@@ -415,7 +410,9 @@ export class RedisConnection implements Wire {
 
   /** Whether the connection waits only for more input. */
   get #isIdle(): boolean {
-    return !this.#isBusy && !this.#isYielding && !this.#isUnread && !this.#lacksMemory && this.#unwritten === null
+    return (
+      !this.#pipeline.isBusy && !this.#isYielding && !this.#isUnread && !this.#lacksMemory && this.#unwritten === null
+    )
   }
 
   /** Resumes or pauses the socket. */

@@ -150,7 +150,7 @@ export class Proposer {
   #updateOvertaking(): void {
     const { queue, held } = this
     queue.overtaking =
-      this.#isFirstAdmitted && held.admission.open
+      this.#isFirstAdmitted && held.admission.isOpen()
         ? null
         : new Overtaking([...this.#running.values(), ...queue.closed, ...held.batches], this.#options.window)
   }
@@ -289,7 +289,7 @@ export class Proposer {
 
   /** Whether admission control has room for the first free batch. */
   get #isFirstAdmitted(): boolean {
-    return this.#admission.isOpenBeside(this.queue.firstBytes > LARGE_BATCH_BYTES ? 0 : this.large.work)
+    return this.#admission.isOpen(this.queue.firstBytes > LARGE_BATCH_BYTES ? 0 : this.large.work)
   }
 
   /** Whether admission control does not apply to the first free batch. */

@@ -35,7 +35,7 @@ class Model {
       waiting.shift()
       this.refused++
     }
-    while (waiting.length > 0 && admission.open) {
+    while (waiting.length > 0 && admission.isOpen()) {
       const batch = waiting.shift() as Batch
       batch.proposedMs = nowMs
       admission.proposed(BATCH_WORK)
@@ -78,7 +78,7 @@ test('a burst on an idle replica is accepted, and bounded work is in flight', ()
   const admission = new Admission(TIMEOUT_MS)
   for (let i = 0; i < 4; i++) assert.not.ok(admission.refuses(i * BATCH_WORK, 0, 0))
   let proposed = 0
-  for (; admission.open; proposed++) admission.proposed(BATCH_WORK)
+  for (; admission.isOpen(); proposed++) admission.proposed(BATCH_WORK)
   assert.is(proposed, 8)
 })
 
@@ -89,7 +89,7 @@ test('without a load, nothing grows: only flights that fill the limit raise it',
     admission.executed(BATCH_WORK, i, i + 1)
   }
   let proposed = 0
-  for (; admission.open; proposed++) admission.proposed(BATCH_WORK)
+  for (; admission.isOpen(); proposed++) admission.proposed(BATCH_WORK)
   assert.is(proposed, 8)
 })
 

@@ -43,6 +43,6 @@ export class LargeWrites {
     const ageMs = nowMs - (oldest.proposedMs as number)
     if (ageMs > this.#limits.requestTimeoutMs) return true
     const isSlow = Math.max(ageMs, this.#lastFlightMs) > this.#admission.maxWaitMs
-    return isSlow && (!this.#admission.open || this.#running.size >= this.#limits.window)
+    return isSlow && (!this.#admission.isOpen() || this.#running.size >= this.#limits.window)
   }
 }

@@ -170,7 +170,7 @@ export class HeldBatches {
   /** Proposes or forwards the first waiting batches as one. Returns false if they must wait. */
   #sendWaiting(nowMs: number, freeOrder: number): boolean {
     const [first] = this.#waiting
-    if (first === undefined || first.order > freeOrder || !this.admission.open) return false
+    if (first === undefined || first.order > freeOrder || !this.admission.isOpen()) return false
     const { steering, forwarder } = this.#options
     const target = steering.target(nowMs)
     const isForwarded = ({ route }: QueuedBatch) => route === 'steered' && target !== null
