@@ -15,7 +15,7 @@ import { endServers, IDS, installedOf, missingRow, pidsOf, startServers, withSer
 
 const ROUND_TRIP_MS = 1
 const CONNECTIONS = 48
-const LOADS = [0, 90].flatMap((readsPercent) => [300, 1000].map((rate) => ({ readsPercent, rate })))
+const LOADS = [0, 90].flatMap((readsPercent) => [1000, 300].map((rate) => ({ readsPercent, rate })))
 
 const FULL = { runs: 3, seconds: 3 }
 const SMOKE = { runs: 1, seconds: 0.3 }
@@ -77,9 +77,11 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
 async function measureLoad(cluster: Cluster, load: (typeof LOADS)[number], seconds: number): Promise<Row> {
   const { system, at, pids } = cluster
   const before = pids.map((pid) => cpuMicros([pid]))
+  const startMs = performance.now()
   const flags = { connections: CONNECTIONS, rate: load.rate, reads: load.readsPercent, seconds }
   const latencies = await runLoad(system === 'etcd' ? 'etcd' : 'redis', at, flags)
-  const cpu = pids.map((pid, id) => [`cpu${id}Percent`, (cpuMicros([pid]) - (before[id] as number)) / seconds / 1e4])
+  const ms = performance.now() - startMs
+  const cpu = pids.map((pid, id) => [`cpu${id}Percent`, (cpuMicros([pid]) - (before[id] as number)) / ms / 10])
   return { ...percentiles(latencies), ...Object.fromEntries(cpu) }
 }
 

@@ -25,7 +25,7 @@ const RATE = 'per second'
 export const MARGIN = 1.1
 
 /** The summary shows the members that are 1 ms apart at this many requests per second. */
-const MAIN_RATE = 1000
+const MAIN_RATE = 300
 
 const STATISTICS = { p50Ms: 'median', p99Ms: 'p99' }
 const KEYS = { own: 'own keys', contended: 'a contended key' }

@@ -20,7 +20,7 @@ import { endBy, Shutdown, STOP_GRACE_MS } from '../base/stop.ts'
 import type { replica as description } from '../definitions/commands.ts'
 import { openLog } from './log.ts'
 import { restoreAtBootstrap } from './restore.ts'
-import { boundGarbage, collectGarbage, tuneV8 } from './v8.ts'
+import { boundGarbage, tuneV8 } from './v8.ts'
 import { WARM_UP_DESCRIPTORS, warmUp } from './warm-up.ts'
 
 /** Runs one replica with the key-value store until it is asked to stop or fails; resolves with the exit code. */
@@ -93,7 +93,6 @@ async function serve(
   const { logger, secret = null, warmUpMs } = options
   const servers: { close(): Promise<void> }[] = []
   const warmUpControl = new AbortController()
-  let isWarm = warmUpMs === 0
   let warmingUp: Promise<void> | null = null
   try {
     const maxConnections = Math.ceil(options.maxConnections / (redis === undefined ? 1 : 2))
@@ -103,7 +102,7 @@ async function serve(
         ...parseAddress(client as string),
         ...common,
         allowedOrigins,
-        isPrepared: () => isWarm,
+        isPrepared: () => warmUpMs === 0 || warmUpControl.signal.aborted,
         ...defined({ openPaths: openPaths.length === 0 ? undefined : openPaths.filter((path) => path !== 'none') }),
       }),
     )
@@ -116,15 +115,9 @@ async function serve(
       const at = { client: requestsOf(replica).clientUrl, ...(redis !== undefined && { redis }) }
       logger.info({ id: replica.id, ...at, maxConnections }, 'started')
       if (warmUpMs > 0) {
-        warmingUp = warmUp(options, warmUpMs, warmUpControl, redis !== undefined)
-          .catch(({ message: error }: Error) => {
-            logger.warn({ error }, 'warm-up failed; initial write latency will be higher')
-          })
-          .then(() => {
-            // The private cluster took half of the memory, and an idle process would never collect it.
-            collectGarbage()
-            isWarm = true
-          })
+        warmingUp = warmUp(options, warmUpMs, warmUpControl, redis !== undefined).catch(({ message: error }: Error) => {
+          logger.warn({ error }, 'warm-up failed; initial write latency will be higher')
+        })
       }
       await shutdown.requested
     }

@@ -1,6 +1,7 @@
 import { PerformanceObserver } from 'node:perf_hooks'
-import { getHeapStatistics, setFlagsFromString } from 'node:v8'
+import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
+import { NODE_MAJOR } from '../../consensus/node/identity/node-versions.ts'
 
 /**
  * Every batch is an off-heap array. V8 counts these as heap growth and runs several major GCs per second, although a
@@ -24,12 +25,20 @@ const KEPT = ['--retain-maps-for-n-gc=1000000000', '--no-flush-bytecode']
  */
 const EARLY_MINOR_GC = '--scavenger-max-new-space-capacity-mb=8'
 
+/** By default, the functions that run once per turn or per instance are not fully optimized after 30,000 commands. */
+const EARLY_TIERS = [
+  '--no-profile-guided-optimization',
+  '--minimum-invocations-after-ic-update=100',
+  '--invocation-count-for-maglev=150',
+  '--invocation-count-for-turbofan=1000',
+]
+
 /** How often the heap size is checked, and how long after startup the bytecode budget is lowered. */
 const CHECK_INTERVAL_MS = 10_000
 
 /**
  * The amount of bytecode that a function runs before it may be optimized: less than half of V8's default. Of the
- * supported versions only Node.js 20 has this flag; later ones gain nothing from its equivalent.
+ * supported versions only Node.js 20 has this flag.
  *
  * It is not set at startup, because the first few thousand commands would use 25 % more CPU.
  */
@@ -41,7 +50,11 @@ const BYTECODE_BUDGET = 30_000
  */
 export function tuneV8(checkIntervalMs = CHECK_INTERVAL_MS): void {
   for (const flag of KEPT) setFlagsFromString(flag)
-  if (process.versions.node.startsWith('24.')) setFlagsFromString(EARLY_MINOR_GC)
+  if (NODE_MAJOR === 24) setFlagsFromString(EARLY_MINOR_GC)
+  if (NODE_MAJOR >= 24) for (const flag of EARLY_TIERS) setFlagsFromString(flag)
+  // The first detached buffer discards all code that uses typed arrays. The engine detaches one whenever it grows.
+  const detached = new ArrayBuffer(1)
+  structuredClone(detached, { transfer: [detached] })
   const check = () => {
     const { used_heap_size: own, external_memory: external } = getHeapStatistics()
     setFlagsFromString(`--heap-growing-percent=${growth(own)}`)
@@ -50,8 +63,22 @@ export function tuneV8(checkIntervalMs = CHECK_INTERVAL_MS): void {
   }
   check()
   setInterval(check, checkIntervalMs).unref()
-  if (!process.versions.node.startsWith('20.')) return
+  if (NODE_MAJOR !== 20) return
   setTimeout(() => setFlagsFromString(`--interrupt-budget=${BYTECODE_BUDGET}`), checkIntervalMs).unref()
+}
+
+/**
+ * Returns the free pages of the heap to the system, and keeps the young generation small until `until` is aborted. It
+ * pauses the process, and in spite of {@link KEPT} it discards the code that uses shapes without a live object
+ * (findings/v8-forced-gc-drops-retained-maps.sh). So call it while requests are in flight, and more will follow.
+ */
+export function shrinkHeap(until: AbortSignal): void {
+  const oldBytes = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'old_space')?.space_used_size ?? 0
+  // Older versions recompile too slowly, and a heap with much data would pause the replica for too long.
+  if (NODE_MAJOR < 24 || oldBytes > SMALL_HEAP_BYTES / 2) return
+  exposedGc()({ type: 'major', execution: 'sync', flavor: 'last-resort' })
+  setFlagsFromString('--semi-space-growth-factor=1')
+  until.addEventListener('abort', () => setFlagsFromString('--semi-space-growth-factor=2'))
 }
 
 /** Garbage is collected at once if the heap and the arrays take more than this share of the memory. */
@@ -66,12 +93,16 @@ const GROWTH_SHARE = 1 / 32
  * chance to check, so an idle replica does no work for it.
  */
 export function boundGarbage(availableBytes: number): void {
+  let collect: NodeJS.GCFunction | undefined
   let lowestBytes = 0
   new PerformanceObserver(() => {
     const bytes = heldBytes()
     lowestBytes = Math.min(lowestBytes, bytes)
     if (bytes < FULL_SHARE * availableBytes || bytes - lowestBytes < GROWTH_SHARE * availableBytes) return
-    collectGarbage()
+    collect ??= exposedGc()
+    collect()
+    // Dead arrays are freed in the background, and the next collection waits for that.
+    collect({ type: 'minor' })
     lowestBytes = heldBytes()
   }).observe({ entryTypes: ['gc'] })
 }
@@ -81,15 +112,9 @@ function heldBytes(): number {
   return heap + external
 }
 
-let collect: NodeJS.GCFunction | undefined
-
-/** Runs a major GC, which pauses the process for tens of ms. */
-export function collectGarbage(): void {
-  if (collect === undefined) setFlagsFromString('--expose-gc')
-  collect ??= runInNewContext('gc') as NodeJS.GCFunction
-  collect()
-  // Dead arrays are freed in the background, and the next collection waits for that.
-  collect({ type: 'minor' })
+function exposedGc(): NodeJS.GCFunction {
+  setFlagsFromString('--expose-gc')
+  return runInNewContext('gc')
 }
 
 /** The percentage by which a heap of this size may grow; 0 leaves it to V8. */

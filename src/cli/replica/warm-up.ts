@@ -15,6 +15,7 @@ import { RespWriter } from '../../store/encoding/resp-writer.ts'
 import { freePortRange } from '../base/ports.ts'
 import { defined } from '../base/settings.ts'
 import { untilAborted } from '../base/stop.ts'
+import { shrinkHeap } from './v8.ts'
 
 const HOST = '127.0.0.1'
 const REPLICAS = 3
@@ -33,6 +34,9 @@ export const WARM_UP_DESCRIPTORS = 2 * CONNECTIONS + 24 * REPLICAS
  * optimized last.
  */
 const WRITES = 10_000
+
+/** The heap is shrunk after this share of the writes or of the time. The rest recompiles what that has discarded. */
+const SHRINK_SHARE = 0.8
 
 /** Keys per connection: a few writes create a key, and most overwrite one. */
 const KEYS = 50
@@ -64,6 +68,7 @@ export async function warmUp(
   hasRedis = false,
 ): Promise<void> {
   const timer = setTimeout(() => finished.abort(), ms)
+  let shrinkMs: number | null = performance.now() + SHRINK_SHARE * ms
   const secret = randomUUID()
   const options = {
     secret,
@@ -96,6 +101,9 @@ export async function warmUp(
       let writes = 0
       const wrote = () => {
         if (++writes === WRITES) finished.abort()
+        if (shrinkMs === null || (writes < SHRINK_SHARE * WRITES && performance.now() < shrinkMs)) return
+        shrinkMs = null
+        setImmediate(() => finished.signal.aborted || shrinkHeap(finished.signal))
       }
       const loads = Array.from({ length: CONNECTIONS }, (_, connection) => {
         const [id, kind] = [connection % REPLICAS, Math.floor(connection / REPLICAS) % KINDS]

@@ -22,6 +22,26 @@ test('this version of Node.js knows them, and they keep no process running', () 
   assert.is(status, 0)
 })
 
+test('from Node.js 24 on, the heap stays small after it is shrunk, until the warm-up has ended', () => {
+  const file = new URL('../../../src/cli/replica/v8.ts', import.meta.url).href
+  const code = `
+    const { shrinkHeap } = await import(${JSON.stringify(file)})
+    const { getHeapSpaceStatistics } = await import('node:v8')
+    const grows = () => {
+      const recent = []
+      for (let i = 0; i < 1e6; i++) recent[i % 50_000] = [{ i }]
+      return getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space').space_size > 8 << 20
+    }
+    const [warmUp, seen] = [new AbortController(), [grows()]]
+    shrinkHeap(warmUp.signal)
+    seen.push(grows())
+    warmUp.abort()
+    console.log(JSON.stringify([...seen, grows()]))`
+  const args = [...process.execArgv, '--input-type=module', '--eval', code]
+  const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8', timeout: 60_000 })
+  assert.equal([stderr, stdout.trim()], ['', `[true,${Number.parseInt(process.versions.node, 10) < 24},true]`])
+})
+
 test('short-lived arrays are freed early by minor GCs, however much data there is', () => {
   const file = new URL('../../../src/cli/replica/v8.ts', import.meta.url).href
   const code = `

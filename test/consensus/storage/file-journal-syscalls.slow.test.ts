@@ -4,6 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FileJournal } from '../../../src/consensus/storage/file-journal.ts'
 import { requiring } from '../../support/requirements.ts'
+import { until, watchDurable } from './compliance.ts'
 import { testValue, withDirectory } from './processes.ts'
 
 const test = suite('the system calls of the journal in files')
@@ -32,15 +33,19 @@ withStrace('a group is one write, which waits for the disk, and nothing is flush
   }),
 )
 
-withStrace('segments are filled in small pieces, by which Linux counts later writes, and synced before their use', () =>
-  withDirectory(async (directory, start) => {
-    const [path, log] = [join(directory, 'journal'), join(directory, 'strace')]
-    const child = start(['groups', path, '1'], ['strace', '-f', '-y', '-s', '0', '-e', CALLS.join(), '-o', log])
-    assert.is(await child.exited(), 0, child.errors.join('\n'))
-    const calls = (await readFile(log, 'utf8')).split('\n').filter((line) => line.includes('.unfinished-1>'))
-    const isPiece = (line: string) => / pwrite64\(.*, 16384, /.test(line)
-    assert.is(calls.filter(isPiece).length, 256)
-    assert.match(calls[calls.findLastIndex(isPiece) + 1] as string, ' fsync(')
+withStrace('Linux does not count a small write as a MiB, even with large folios', () =>
+  withDirectory(async (directory) => {
+    const counted = async () => Number(/^write_bytes: (\d+)/m.exec(await readFile('/proc/self/io', 'latin1'))?.[1])
+    const journal = await FileJournal.open(directory)
+    const { reports } = watchDurable(journal)
+    const before = await counted()
+    for (let number = 1; number <= 300; number++) {
+      journal.append(new Uint8Array(8000))
+      await until(() => reports.at(-1) === number)
+    }
+    await journal.close()
+    const bytesPerWrite = ((await counted()) - before) / 300
+    assert.ok(bytesPerWrite < 128 << 10, `${bytesPerWrite} bytes`)
   }),
 )
 

@@ -67,8 +67,8 @@ export const TRUNCATION: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/protocol/floor.ts',
-        from: '  const own = Math.min(floor[row] as number, durably.set.prefix(row))\n',
-        to: '  const own = Math.max(floor[row] as number, durably.set.prefix(row))\n  if (own > 0) return own\n',
+        from: '  let limit = Math.min(floor[row] as number, durably.set.prefix(row))\n',
+        to: '  let limit = Math.max(floor[row] as number, durably.set.prefix(row))\n  if (limit > 0) return limit\n',
       },
     ],
     detector: { by: 'simulator' },
