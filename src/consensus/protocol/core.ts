@@ -324,12 +324,13 @@ export class Core extends Context {
     if (!this.bootstrapped) return
     if (message.type === MessageType.probe) return onProbe(this, from, message)
     if (message.type === MessageType.probeOk) return onProbeOk(this, from, message)
+    const outOfRange = whyOutOfRange(this, from, message)
+    if (outOfRange !== null) return void this.counts.drops[outOfRange]++
     // The message is resent or requested again, as if it were lost.
     if (peer.outageMs > 0 && message.type === MessageType.preAccept) return
     if (this.openBatches?.isFull(message.row) === true && hasBatch(message)) return void this.counts.deferred++
-    const outOfRange = whyOutOfRange(this, from, message)
-    if (outOfRange !== null) this.counts.drops[outOfRange]++
-    else (HANDLERS[message.type] as Handler<InstanceMessage>)(this, from, message)
+    const handle = HANDLERS[message.type] as Handler<InstanceMessage>
+    handle(this, from, message)
   }
 
   /**

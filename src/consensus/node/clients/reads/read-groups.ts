@@ -1,5 +1,4 @@
 import { EpaxosError, ErrorCode } from '../../../base/errors.ts'
-import { Slab } from '../../../base/slab.ts'
 import type { Vector } from '../../../engine/engine.ts'
 import type { KeyHash } from '../../../engine/footprint.ts'
 import { GroupReader } from '../../../execution/group-reader.ts'
@@ -117,7 +116,6 @@ export class StateRead implements OwnedRead {
 /** The waiting groups of one kind, in arrival order. */
 export class ReadQueue {
   readonly groups = new Set<ReadGroup>()
-  readonly #slab = new Slab()
   readonly #name: string
   readonly #max: number
   #count = 0
@@ -134,7 +132,7 @@ export class ReadQueue {
       throw new EpaxosError(ErrorCode.busy, `too many ${this.#name} are waiting`)
     }
     const group = {
-      bytes: this.#slab.copy(bytes),
+      bytes: bytes.slice(),
       sinceMs,
       respond,
       requester,
