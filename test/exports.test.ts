@@ -102,7 +102,7 @@ test('epaxos/consensus loads no module of the store, the server or Lua', async (
 test('the declarations do not show how the store is implemented', () => {
   const paths = readdirSync(join(ROOT, 'dist/store'), { recursive: true, encoding: 'utf8' })
   const declarations = paths.filter((path) => path.endsWith('.d.ts'))
-  assert.ok(declarations.includes('replica.d.ts'))
+  assert.ok(declarations.includes(join('key-value', 'machine.d.ts')))
   assert.equal(
     declarations.filter((path) => /^(keyspace|scripting|users)\b|profiler|json-calls/.test(path)),
     [],

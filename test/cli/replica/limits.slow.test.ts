@@ -68,7 +68,7 @@ test('too few descriptors are refused with 2 and a plain message, even if the bi
     // Node.js 22 and newer need more descriptors for their own start than these commands need to load.
     for (const command of NODE_VERSION < 22 ? [['put', 'k', 'v'], ['cluster'], ['status']] : []) {
       const { code, stderr } = await limited(`-n ${MIN_DESCRIPTORS}`, command).exited()
-      assert.is(code, 2)
+      assert.is(code, 2, `${command}: ${stderr}`)
       assert.match(stderr, /^epaxos: .*ulimit -n[^\n]*\n$/m)
     }
   }))

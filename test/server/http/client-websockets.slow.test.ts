@@ -120,7 +120,9 @@ test('the responses of one turn are sent as one frame', async () => {
   const requests = Array.from({ length: 12 }, (_, i) => encodeRequest(i, encodeGroup([putCommand(`k${i}`, 'x')])))
   rawClient.socket.send(frame(requests))
   await until(() => rawClient.responses.length === requests.length, 'all responses')
-  assert.is(rawClient.frames.length, 3)
+  // A further welcome may arrive at any time, when the replica learns the URL of a peer.
+  const counts = rawClient.frames.map((all) => all.filter(({ type }) => type === ClientMessageType.response).length)
+  assert.equal(counts.filter(Boolean), [requests.length])
   assert.equal(
     rawClient.responses.map(({ id }) => id),
     requests.map((_, i) => i),

@@ -44,8 +44,8 @@ test('after Math.random() has stopped the cluster, a new one starts from the sta
   withFolder(async (folder) => {
     const [old, restored, file] = [join(folder, 'old'), join(folder, 'new'), join(folder, 'last.backup')]
     await withCluster(old, tickets(Math.random), async ([first], failures) => {
-      await first?.call('draw', 'ticket')
       await first?.call('set', 'seats', 7)
+      await first?.call('draw', 'ticket')
       await until(() => failures.length >= 2, 'two replicas stop')
       assert.match(failures[0]?.message ?? '', 'docs/backup.md#replicas-have-diverged')
     })
