@@ -413,12 +413,14 @@ export class SimulatedClient {
 
   /**
    * After a session has expired, reads succeed as usual and writes are not applied. A write that joins an instance from
-   * before the expiry gets its result again.
+   * before the expiry gets its result again. That may be the instance that applied it, at a replica that lags;
+   * `Record` detects a second application.
    */
   #repeated({ input, onlyReads, output }: Recorded, session: ClientSession, { status, result }: ResultReader): void {
     const isAsEver = status === (onlyReads ? Status.applied : Status.expired)
     const isGone = !onlyReads && status === Status.gone && this.#world.sweeps.has('resultsDropped', session.name)
-    const isJoined = !onlyReads && status === Status.kept && this.#world.workload.output(input, result) === output
+    const hasResult = status === Status.kept || status === Status.applied
+    const isJoined = !onlyReads && hasResult && this.#world.workload.output(input, result) === output
     if (isAsEver || isGone || isJoined || this.#isOverLimit(status)) return
     throw new Violation('Sessions', `status ${status} after its end`)
   }
