@@ -24,6 +24,8 @@ export class ListMachine implements StateMachine {
   #lists = new Map<string, string[]>()
   #isLater = false
   #sum = 0
+  /** Null after a change. Every heartbeat asks for the hash, which reads the whole state. */
+  #hash: string | null = null
 
   get lists(): ReadonlyMap<string, readonly string[]> {
     return this.#lists
@@ -31,6 +33,7 @@ export class ListMachine implements StateMachine {
 
   useVersion({ machine }: ClusterVersion): void {
     this.#isLater = machine > 0
+    this.#hash = null
   }
 
   footprint(
@@ -53,12 +56,14 @@ export class ListMachine implements StateMachine {
     const list = this.#lists.get(key) ?? []
     if (verb === 'r') return result.text(list.join(','))
     this.#lists.set(key, list)
+    this.#hash = null
     this.#addToSum(key, list.length, value)
     result.text(String(list.push(value)))
   }
 
   stateHash(): string {
-    return hashChunks(this.snapshot())
+    this.#hash ??= hashChunks(this.snapshot())
+    return this.#hash
   }
 
   stateSum(): number {
@@ -82,6 +87,7 @@ export class ListMachine implements StateMachine {
   releaseState(): Iterable<unknown> {
     this.#lists = new Map()
     this.#sum = 0
+    this.#hash = null
     return []
   }
 
@@ -95,6 +101,7 @@ export class ListMachine implements StateMachine {
       .map((line) => line.split(' '))
     this.#lists = new Map(lines.map(([key, ...list]) => [key as string, list]))
     this.#sum = 0
+    this.#hash = null
     for (const [key, list] of this.#lists)
       for (const [index, value] of list.entries()) this.#addToSum(key, index, value)
   }
