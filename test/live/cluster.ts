@@ -188,7 +188,8 @@ export function allReadyAt(urls: readonly string[]): Promise<void> {
 /** Waits until the replicas have executed the same instances, and none is pending. */
 export function convergedAt(urls: readonly string[], limitMs: number): Promise<void> {
   const areEqual = async () => {
-    const statuses = await Promise.all(urls.map(statusAt))
+    // A replica closes its connections after an outage. A busy test causes one, if it relays the links.
+    const statuses = await Promise.all(urls.map(statusAt)).catch(() => [])
     const views = statuses.map(({ executed, stateHash }) => JSON.stringify([executed, stateHash]))
     return new Set(views).size === 1 && statuses.every((s) => s.oldestUncommittedMs === 0)
   }
