@@ -28,6 +28,10 @@ const first = release(FIRST)
 /** A cluster, and the receipts of its clients. */
 class Books {
   readonly #totals = new Map(ACCOUNTS.map((account) => [account, 0]))
+  /** The prices at which each order has been acknowledged. */
+  readonly #prices = new Map<Order, Set<number>>()
+  /** A replica that catches up from a checkpoint cannot tell whether its open calls were applied. */
+  readonly #unknown: { readonly account: string; readonly order: Order }[] = []
   readonly #cluster: Cluster
   readonly #random: Random
 
@@ -38,7 +42,15 @@ class Books {
 
   async charge(id: number, order: Order): Promise<number> {
     const account = this.#random.pick(ACCOUNTS)
-    const price = await charge(this.#cluster, id, order, account)
+    const price = await charge(this.#cluster, id, order, account).catch((error) =>
+      /while this replica was lagging/.test(error.message) ? null : Promise.reject(error),
+    )
+    if (price === null) {
+      volume('unknown outcomes during random releases', 1)
+      this.#unknown.push({ account, order })
+      return this.charge(id, order)
+    }
+    this.#prices.set(order, (this.#prices.get(order) ?? new Set<number>()).add(price))
     this.#totals.set(account, (this.#totals.get(account) as number) + price)
     volume('calls during random releases', 1)
     return price
@@ -53,8 +65,14 @@ class Books {
   }
 
   async audit(): Promise<void> {
-    for (const [account, total] of this.#totals)
-      assert.equal(await spent(this.#cluster, account), [total, total, total])
+    for (const [account, total] of this.#totals) {
+      let totals = [total]
+      for (const { order } of this.#unknown.filter((call) => call.account === account))
+        totals = [0, ...(this.#prices.get(order) ?? [])].flatMap((price) => totals.map((sum) => sum + price))
+      const actual = await spent(this.#cluster, account)
+      const expected = totals.find((sum) => sum === actual[0]) ?? total
+      assert.equal(actual, [expected, expected, expected])
+    }
   }
 }
 
