@@ -78,6 +78,7 @@ class SqliteCluster {
 
   /** Takes a checkpoint by means of a backup, and returns the path of that backup. */
   async checkpoint(id: number): Promise<string> {
+    await until(() => this.replica(id).notReady === null, 'the replica to catch up')
     const [backup, file] = [await this.replica(id).backup(), join(this.folder, 'backup')]
     await writeFile(file, backup.pieces).finally(() => backup.close())
     return file

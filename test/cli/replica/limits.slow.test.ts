@@ -43,8 +43,8 @@ async function endpoints(replicas: number, folder: string): Promise<Endpoint[]> 
   })
 }
 
-/** With fewer descriptors Node.js itself cannot load a file. */
-const MIN_DESCRIPTORS = NODE_VERSION < 22 ? 20 : 22
+/** With fewer descriptors Node.js itself may fail before it has loaded the first file. */
+const MIN_DESCRIPTORS = 24
 
 /** Behind `ulimit`s. */
 function limited(limits: string, args: readonly string[]): Cli {
@@ -59,7 +59,7 @@ test('the limits of this process are read', () => {
 test('too few descriptors are refused with 2 and a plain message, even if the binary could still load', () =>
   withFolder(async (folder) => {
     const [endpoint] = (await endpoints(1, folder)) as [Endpoint]
-    for (const limit of some('limits of descriptors', [MIN_DESCRIPTORS, 24, 28, 32, 40, 48, 56], 2)) {
+    for (const limit of some('limits of descriptors', [MIN_DESCRIPTORS, 28, 32, 40, 48, 56], 2)) {
       const { code, stdout, stderr } = await limited(`-n ${limit}`, endpoint.args).exited()
       assert.equal([code, stdout], [2, ''], `ulimit -n ${limit}: ${stderr}`)
       assert.match(stderr, /ulimit -n/)

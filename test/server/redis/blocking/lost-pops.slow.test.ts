@@ -127,6 +127,8 @@ test('an element is put back if its blocked client disconnects between the wake-
   const other = await serveRedis(replicas.replica(1), { host: '127.0.0.1', port: 0 })
   const producer = new Client(other.port)
   try {
+    // That replica may not know yet that an earlier test has lifted its memory limit.
+    await producer.untilReply('set room 1', /^\+OK$/)
     const release = await holdNextWrite(() => producer.write('rpush woken job\r\n'))
     worker.end()
     // Two round trips over the same loopback: the port has seen the end of the stream by then.
