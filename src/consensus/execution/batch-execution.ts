@@ -121,6 +121,8 @@ export interface ExecutionObserver {
 export interface ForwardListener {
   /** Returns where the results of the copy go; null if no client waits for them, or if the copy is not `next`. */
   beforeCopy(step: ChainStep, position: StepPosition): ResultWriter | null
+  /** Whether a client still waits for the group at this index of the copy whose results are wanted. */
+  hasWaiter(group: number): boolean
   /** Called when a copy whose results were wanted has executed. */
   afterCopy(reports: GroupReports): void
 }
@@ -133,6 +135,8 @@ export class BatchExecution {
   halted = 0
   observer: ExecutionObserver | null = null
   forwarder: ForwardListener | null = null
+  /** Whether a client still waits for the group at this index of the current batch, which this replica has proposed. */
+  hasWaiter: (group: number) => boolean = () => true
   readonly reads = new InstanceReads()
   readonly #machine: StateMachine
   readonly #sessions: SessionRegistry
@@ -375,7 +379,9 @@ export class BatchExecution {
   #applyRead(results: ResultWriter, reservedBytes: number): number {
     const { commandStart, commandEnd } = this.#group
     const [account, reads] = [this.#account, this.reads]
-    if (!account.mayRead) {
+    // Admission control cannot know the cost of reads. If it has admitted too many, their timeout ends the overload.
+    const hasWaiter = this.#isOwnCopy ? this.forwarder?.hasWaiter(this.#groupIndex) : this.hasWaiter(this.#groupIndex)
+    if (!account.mayRead || !hasWaiter) {
       results.add(Status.crowded, NOTHING)
       return 0
     }

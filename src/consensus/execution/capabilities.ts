@@ -31,6 +31,7 @@ const KEYSPACE: Shape<KeyspaceSupport> = {
   hashing: { hasKey: FLAG, setKey: METHOD },
   maintenance: { isDue: FLAG, step: METHOD },
   prefetch: METHOD,
+  returnedBytes: METHOD,
   describe: METHOD,
   footprintOfKey: METHOD,
 }

@@ -41,6 +41,8 @@ interface ExecutorOptions {
   batchOf(row: number, slot: number): Batch | null
   /** Whether a local instance has clients. If not, as in a replay, its reads are skipped. Default: true. */
   isAwaited?(slot: number): boolean
+  /** Whether a client still waits for a group of an awaited instance. If not, its reads are skipped. Default: true. */
+  hasWaiter?(slot: number, group: number): boolean
   /** Whether this process built the batch of a local instance from validated groups. Default: false. */
   isChecked?(slot: number, batch: Batch): boolean
   /**
@@ -131,6 +133,7 @@ export class Executor {
       this.#reconfigure(membership),
     )
     if (options.replyRoom !== undefined) this.#batch.reads.room = options.replyRoom
+    this.#batch.hasWaiter = (group) => options.hasWaiter?.((this.#current as CurrentInstance).slot, group) !== false
   }
 
   get executed(): ExecutedSet {

@@ -156,6 +156,7 @@ function keyspaceWithoutState(keyspace: KeyspaceSupport): KeyspaceSupport {
     hashing: { hasKey: hashing.hasKey, setKey: refuse },
     maintenance: { isDue: false, step: refuse },
     prefetch: refuse,
+    returnedBytes: () => 0,
     describe: keyspace.describe.bind(keyspace),
     footprintOfKey: keyspace.footprintOfKey.bind(keyspace),
   }

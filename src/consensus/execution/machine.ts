@@ -233,6 +233,11 @@ export interface KeyspaceSupport {
    * miss after another. Must not modify the state, and must not throw.
    */
   prefetch(bytes: Uint8Array, ranges: Int32Array, count: number): void
+  /**
+   * Estimates the size of the stored values that the valid write `bytes[start, end)` would return now; 0 if that is not
+   * cheap to know. Admission control counts it as work, because a proposed write cannot be skipped.
+   */
+  returnedBytes(bytes: Uint8Array, start: number, end: number): number
   /** Describes the valid command `bytes[start, end)` for logs. */
   describe(bytes: Uint8Array, start: number, end: number): CommandDescription
   /** Adds to `keys` the footprint of a read of one key. Diagnostics use it to find the instances that touch the key. */

@@ -13,6 +13,8 @@ export interface PreparedGroup {
   readonly writeCommands: number
   /** How many of those may modify the state. The others are declared as writes only to order them. */
   readonly changes: number
+  /** The size of the values that the writes would return in the current state, as far as that is cheap to know. */
+  readonly returnedBytes: number
   /** The session id, one character per byte; empty for none. */
   readonly session: string
   /** Request number of the first command; 0 without a session. */
@@ -48,7 +50,7 @@ export function prepareGroup(
     reader.openFromClient(group)
     if (reader.end !== group.length) throw malformed('invalid size')
     if (!CLIENT_KINDS.has(reader.kind)) throw malformed('invalid kind')
-    const [writeCommands, changes] = prepareCommands(group, reader, machine, keys, now)
+    const [writeCommands, changes, returnedBytes] = prepareCommands(group, reader, machine, keys, now)
     const session = reader.session()
     if (reader.hasSession && (writeCommands > 0 || reader.kind !== GroupKind.commands)) writeSessionKey(session, keys)
     if (keys.keys > MAX_GROUP_KEYS) {
@@ -59,6 +61,7 @@ export function prepareGroup(
       count: reader.count,
       writeCommands,
       changes,
+      returnedBytes,
       session,
       first: reader.first,
       acknowledged: reader.acknowledged,
@@ -75,19 +78,22 @@ function prepareCommands(
   machine: StateMachine,
   keys: FootprintBuilder,
   now: (() => number | null) | null,
-): readonly [writeCommands: number, changes: number] {
-  let [writeCommands, changes] = [0, 0]
+): readonly [writeCommands: number, changes: number, returnedBytes: number] {
+  let [writeCommands, changes, returnedBytes] = [0, 0, 0]
   while (reader.next()) {
     const { commandStart, commandEnd } = reader
     const { writes, unchanging, reading } = keys
     addFootprint(machine, group, commandStart, commandEnd, keys)
     if (now !== null) addTime(machine, group, commandStart, commandEnd, now)
     const onlyReads = keys.writes - writes === keys.reading - reading
-    if (!onlyReads) writeCommands++
+    if (!onlyReads) {
+      writeCommands++
+      returnedBytes += machine.keyspace?.returnedBytes(group, commandStart, commandEnd) ?? 0
+    }
     if (keys.writes - writes > keys.unchanging - unchanging) changes++
     writeU32(group, commandStart - 4, commandEnd - commandStart + (onlyReads ? ONLY_READS : 0))
   }
-  return [writeCommands, changes]
+  return [writeCommands, changes, returnedBytes]
 }
 
 const SESSION_KEY_PREFIX = new TextEncoder().encode('session:')

@@ -250,6 +250,11 @@ export class KeyValueMachine implements StateMachine {
   }
 
   /** @internal */
+  returnedBytes(bytes: Uint8Array, start: number, end: number): number {
+    return isList(bytes[start] as number) ? this.resultBytes(bytes, start, end) : 0
+  }
+
+  /** @internal */
   prefetch(bytes: Uint8Array, ranges: Int32Array, count: number): void {
     const { prefetched } = this.#state.keyspace
     prefetched.begin(bytes, count)

@@ -26,6 +26,7 @@ class Forwarding {
   constructor() {
     const results = new ResultWriter()
     this.replica.executor.respondThrough({
+      hasWaiter: () => true,
       beforeCopy: (_, position) => {
         if (position === 'next') return results
         this.#seen.push(position)

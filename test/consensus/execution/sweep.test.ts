@@ -165,6 +165,7 @@ test('while there are too many chosen names, only those are refused', () => {
     kind: GroupKind.commands,
     count: 1,
     writeCommands: 1,
+    returnedBytes: 0,
     changes: 1,
     session: '',
     first: 1,

@@ -126,6 +126,19 @@ for (const plan of WRITES) {
     }))
 }
 
+for (const [what, request] of [
+  ['reads in the log', 'lrange'],
+  ['small writes with large results', 'transaction'],
+] as const) {
+  test(`a replica is idle within a request timeout after a crowd with pipelines of ${what} has left`, () =>
+    withBusySites(1, async (cluster) => {
+      const plan = { ...LARGE, port: 'websocket', request, connections: 10, depth: 100 } as const
+      const { problems, recoveryMs } = await runWave(cluster, [plan])
+      assert.equal(problems, [])
+      assert.ok(recoveryMs <= 2000, `${recoveryMs} ms`)
+    }))
+}
+
 test('the streams of many connections leave the sessions of clients alone', () =>
   withBusySites(
     80,

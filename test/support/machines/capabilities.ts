@@ -9,6 +9,7 @@ export function keyspaceWith(members: Partial<KeyspaceSupport>): KeyspaceSupport
     maintenance: { isDue: false, step: () => {} },
     prefetch: () => {},
     describe: () => ({ name: undefined }),
+    returnedBytes: () => 0,
     footprintOfKey: (key, keys) => keys.read(key),
     ...members,
   }

@@ -188,6 +188,7 @@ export abstract class MemberParts implements LongCommandListener {
         return batch
       },
       isAwaited: (slot) => this.proposals.proposer.isRunning(slot),
+      hasWaiter: (slot, group) => this.proposals.proposer.hasWaiter(slot, group),
       isChecked: (slot, batch) => this.proposals.proposer.isOwn(slot, batch),
       onExecuted: (row, slot, results, change) => {
         const instance = this.core.peers.floorMs > 0 ? this.core.instance(row, slot) : undefined

@@ -187,6 +187,11 @@ export class Proposer {
     return this.#running.has(slot)
   }
 
+  /** Whether a client still waits for the group at this index of a running instance. */
+  hasWaiter(slot: number, group: number): boolean {
+    return this.#running.get(slot)?.entries[group]?.hasWaiter !== false
+  }
+
   /** Whether the batch of an own instance was built here, and so consists of validated groups. */
   isOwn(slot: number, batch: Batch): boolean {
     return this.#running.get(slot)?.batch.commands === batch.commands

@@ -75,7 +75,7 @@ export class BatchBuilder {
    * @param leads the group stays in the same batch as the next one
    */
   add(
-    { count, writeCommands, session }: PreparedGroup,
+    { count, writeCommands, returnedBytes, session }: PreparedGroup,
     bytes: number,
     allowance: GroupAllowance | null,
     leads = false,
@@ -85,7 +85,7 @@ export class BatchBuilder {
     const stream = allowance?.stream
     if (typeof stream === 'object') this.#keys.write(chainKey(stream.chain))
     else if (stream === 'session' && writeCommands === 0) writeSessionKey(session, this.#keys)
-    this.work += bytes + count * COMMAND_WORK
+    this.work += bytes + count * COMMAND_WORK + Math.min(returnedBytes, allowance?.reply ?? 0)
     const [writes, reads] = this.#keys.mark()
     this.#ends.push({ bytes: this.length, writes, reads, work: this.work, leads })
   }

@@ -149,6 +149,11 @@ export class Forwarder implements ForwardListener {
     return null
   }
 
+  hasWaiter(group: number): boolean {
+    // Which of the parts the copy holds is known only at its end.
+    return (this.#inFlight[0] as Forwarded).parts.some(({ entries }) => entries[group]?.hasWaiter)
+  }
+
   /** No copy of a batch in flight has taken effect or ever will, so the batches may join a new chain. */
   #restartChain(): void {
     this.#last = null

@@ -50,6 +50,11 @@ export class Entry {
     return this.remainder?.results.count ?? 0
   }
 
+  /** Whether a client can still get the results. A retry may have joined from another connection than the first. */
+  get hasWaiter(): boolean {
+    return this.waiters.length > 0 && (this.key !== null || this.requester.account?.isClosed !== true)
+  }
+
   /** The place of the next attempt. */
   get place(): StreamPlace | undefined {
     if (this.stream === null || this.stream.name === null) return undefined
