@@ -7,4 +7,8 @@
 import { register } from 'node:module'
 
 process.setSourceMapsEnabled(true)
+// Node.js 26 deprecates `register`, but Node.js 20 lacks its replacement. Tests expect nothing on stderr.
+const { noDeprecation } = process
+Reflect.set(process, 'noDeprecation', true)
 register('./typescript-hooks.mjs', import.meta.url)
+Reflect.set(process, 'noDeprecation', noDeprecation)
