@@ -66,6 +66,10 @@ const SILENT_CLIENT_MS = 32_000
 /** One message of up to this size per read of a socket needs no turn, so that small clients pass a crowd. */
 const SMALL_MESSAGE_BYTES = 512
 
+/** Requests that have waited longer for their turn are refused: a paused socket hides whether its client has left. */
+const MAX_DEFERRED_MS = 2000
+const OVERDUE = 'the request has waited too long for its turn'
+
 const OVER_LIMIT = new EpaxosError(ErrorCode.busy, 'too many requests or unread responses in flight for this client')
 
 export const CLIENT_SOCKET_OPTIONS: SocketOptions = {
@@ -116,7 +120,7 @@ class ClientConnection {
   /** The memory of an incomplete message, and the room that is reserved for its next chunks. */
   inputBytes = 0
   /** The messages that wait for a later iteration of the event loop, and their memory. They pause the socket. */
-  deferred: Uint8Array[] = []
+  deferred: { readonly bytes: Uint8Array; readonly sinceMs: number }[] = []
   deferredBytes = 0
   /** The bytes in the socket's own buffer, when they were last counted. */
   bufferedBytes = 0
@@ -267,7 +271,8 @@ export class ClientWebSockets {
     const passes = bytes.length <= SMALL_MESSAGE_BYTES && !connection.hasPassed
     connection.hasPassed = true
     if (connection.deferred.length === 0 && (passes || scheduler.isOpen)) return this.#handle(connection, bytes)
-    if (connection.deferred.push(bytes.slice()) === 1) scheduler.add(() => this.#handleDeferred(connection))
+    const message = { bytes: bytes.slice(), sinceMs: this.#runtime.now() }
+    if (connection.deferred.push(message) === 1) scheduler.add(() => this.#handleDeferred(connection))
     connection.deferredBytes += bytes.length + BUFFER_OVERHEAD_BYTES
     connection.socket?.pause?.()
     connection.count()
@@ -275,19 +280,22 @@ export class ClientWebSockets {
 
   /** Handles one message, and lets the next one wait for another turn. */
   #handleDeferred(connection: ClientConnection): void {
-    const bytes = connection.deferred.shift()
-    if (bytes === undefined) return
+    const message = connection.deferred.shift()
+    if (message === undefined) return
+    const { bytes, sinceMs } = message
     connection.deferredBytes -= bytes.length + BUFFER_OVERHEAD_BYTES
     if (connection.deferred.length > 0) this.#replica.budget.scheduler.add(() => this.#handleDeferred(connection))
     connection.count()
-    this.#handle(connection, bytes)
+    // A refusal is cheap only for a small message.
+    const isOverdue = bytes.length <= this.#replica.budget.smallBytes && this.#runtime.now() - sinceMs > MAX_DEFERRED_MS
+    this.#handle(connection, bytes, isOverdue)
     connection.resume()
   }
 
-  #handle(connection: ClientConnection, bytes: Uint8Array): void {
+  #handle(connection: ClientConnection, bytes: Uint8Array, isOverdue = false): void {
     const startMs = this.#runtime.now()
     try {
-      decodeFromClient(bytes, (message) => this.#onClientMessage(connection, message))
+      decodeFromClient(bytes, (message) => this.#onClientMessage(connection, message, isOverdue))
     } catch (error) {
       if (!(error instanceof EpaxosError)) throw error
       this.#drop(connection, error.message)
@@ -297,11 +305,13 @@ export class ClientWebSockets {
     this.#replica.budget.scheduler.spend(this.#runtime.now() - startMs)
   }
 
-  #onClientMessage(connection: ClientConnection, message: FromClient): void {
+  #onClientMessage(connection: ClientConnection, message: FromClient, isOverdue: boolean): void {
     if (connection.socket === null) return
     const { stage } = connection
-    if (message.type === ClientMessageType.request && stage === 'admitted') this.#onRequest(connection, message)
-    else if (message.type === ClientMessageType.hello && stage === 'challenged') {
+    if (message.type === ClientMessageType.request && stage === 'admitted') {
+      if (isOverdue) this.#enqueue(connection, encodeNotDone(message.id, 'refused', ErrorCode.busy, OVERDUE))
+      else this.#onRequest(connection, message)
+    } else if (message.type === ClientMessageType.hello && stage === 'challenged') {
       this.#greet(connection, message).catch((error) => {
         if (!(error instanceof EpaxosError)) throw error
         this.#refuse(connection, error.code, error.message)

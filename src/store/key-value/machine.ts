@@ -41,7 +41,7 @@ import type { ScriptTexts } from '../scripting/script-texts.ts'
 import type { Users } from '../users/users.ts'
 import { Applier } from './applier.ts'
 import { KeyExpiries } from './expiries.ts'
-import { resultBytes } from './result-bytes.ts'
+import { resultBytes, smallerBranchBytes } from './result-bytes.ts'
 import { captureState, readState, writeState } from './snapshot.ts'
 import { emptyState, liveBytesOf, releaseKeys, replaceState, type StoreState } from './state.ts'
 
@@ -251,7 +251,7 @@ export class KeyValueMachine implements StateMachine {
 
   /** @internal */
   returnedBytes(bytes: Uint8Array, start: number, end: number): number {
-    return isList(bytes[start] as number) ? this.resultBytes(bytes, start, end) : 0
+    return isList(bytes[start] as number) ? smallerBranchBytes(this.#state.keyspace, bytes, start, end) : 0
   }
 
   /** @internal */

@@ -34,6 +34,19 @@ export function resultBytes(keyspace: Keyspace, bytes: Uint8Array, start: number
   return sum
 }
 
+/** Like {@link resultBytes}, for the reads of a valid transaction or sequence, in the branch that returns less. */
+export function smallerBranchBytes(keyspace: Keyspace, bytes: Uint8Array, start: number, end: number): number {
+  const conditions = readU16(bytes, start + 2)
+  const firstOfElse = conditions + readU16(bytes, start + 4)
+  let [index, thenBytes, elseBytes] = [0, 0, 0]
+  for (const item of itemsOf(bytes, start, end)) {
+    const size = resultBytes(keyspace, bytes, item.keyStart - ITEM_HEADER_BYTES, item.end)
+    if (index++ < firstOfElse) thenBytes += size
+    else elseBytes += size
+  }
+  return conditions === 0 ? thenBytes : Math.min(thenBytes, elseBytes)
+}
+
 function stringBytes(keys: Keyspace, bytes: Uint8Array, start: number, end: number): number {
   const keyspace = keys.keyspaceFor(bytes, start, end)
   const entry = keyspace.find(bytes, start, end)

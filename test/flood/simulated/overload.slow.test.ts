@@ -1,7 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import type { ClientSocket } from '../../../src/server/redis/connection/connection.ts'
 import { RedisPort } from '../../../src/server/redis/server.ts'
+import { transactionCommand } from '../../../src/store/encoding/commands.ts'
 import { runtimeOf } from '../../simulator/applications/runtime.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { SiteConnection } from '../../support/sites/site-connection.ts'
@@ -138,6 +140,32 @@ for (const [what, request] of [
       assert.ok(recoveryMs <= 2000, `${recoveryMs} ms`)
     }))
 }
+
+test('a request that has waited too long for its turn is refused, and the library applies it once', () =>
+  withBusySites(1, async ({ sites: [site], sleep }) => {
+    const client = await site.library()
+    const key = 'k'.repeat(600)
+    await client.increment(key)
+    for (let i = 0; i < 150; i++) site.runner.budget.scheduler.add(() => site.process.works(20))
+    const crowd = new SimulatedCrowd(site, { ...LARGE, port: 'websocket', request: 'put', size: 1000, connections: 1 })
+    assert.is(await client.increment(key), 2)
+    await sleep(2000)
+    assert.equal([crowd.errors, crowd.successes > 0], [1, true])
+    crowd.close()
+    await client.close()
+  }))
+
+test('across regions, a burst of transactions is not charged for a large read in the branch that they skip', () =>
+  withBusySites(80, async ({ sites: [site] }) => {
+    const command = transactionCommand({
+      if: [{ key: 'k0', equals: 'x' }],
+      then: [{ put: 'k1', value: 'x' }],
+      else: [{ get: 'read/1000000' }],
+    })
+    const submit = () => new Promise((resolve) => site.runner.requests.submit(encodeGroup([command]), resolve))
+    const { instances } = await site.cost(() => Promise.all(Array.from({ length: 200 }, submit)))
+    assert.is(instances, 1)
+  }))
 
 test('the streams of many connections leave the sessions of clients alone', () =>
   withBusySites(

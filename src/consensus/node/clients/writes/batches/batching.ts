@@ -6,6 +6,7 @@ import { chainKey } from '../../../../execution/chains.ts'
 import { appendAllowance, MAX_ALLOWANCE_BYTES } from '../../../../execution/group-allowance.ts'
 import { assignSessionName, GROUP_KIND_AT, GroupKind, type NameParts } from '../../../../execution/groups.ts'
 import { type PreparedGroup, prepareGroup, writeSessionKey } from '../../../../execution/prepare-group.ts'
+import { MAX_INSTANCE_RESULT_BYTES } from '../../../../execution/results.ts'
 import type { Batch } from '../../../../protocol/messages.ts'
 import type { PartOptions } from '../../../base/turn-part.ts'
 
@@ -13,6 +14,9 @@ import type { PartOptions } from '../../../base/turn-part.ts'
 const BATCH_BYTES = 1 << 20
 const BATCH_KEYS = MAX_FOOTPRINT_KEYS >>> 4
 const BATCH_WORK = 8 << 20
+
+/** The work of a byte that a write returns. A batch is then full when the results of more writes would not fit. */
+const RESULT_WORK = BATCH_WORK / MAX_INSTANCE_RESULT_BYTES
 
 export function isFullBatch(bytes: number, keys: number, work: number): boolean {
   return bytes > BATCH_BYTES || keys > BATCH_KEYS || work > BATCH_WORK
@@ -28,7 +32,7 @@ export class BatchBuilder {
   readonly #slab = new Slab()
   /** The size of the batch in bytes. */
   length = 0
-  /** The execution cost of the batch, as `Budget` counts it. */
+  /** The estimated cost of executing the batch, in the units of `Budget`. */
   work = 0
   readonly #options: BatchBuilderOptions
   #opened = 0
@@ -85,7 +89,7 @@ export class BatchBuilder {
     const stream = allowance?.stream
     if (typeof stream === 'object') this.#keys.write(chainKey(stream.chain))
     else if (stream === 'session' && writeCommands === 0) writeSessionKey(session, this.#keys)
-    this.work += bytes + count * COMMAND_WORK + Math.min(returnedBytes, allowance?.reply ?? 0)
+    this.work += bytes + count * COMMAND_WORK + Math.floor(RESULT_WORK * Math.min(returnedBytes, allowance?.reply ?? 0))
     const [writes, reads] = this.#keys.mark()
     this.#ends.push({ bytes: this.length, writes, reads, work: this.work, leads })
   }

@@ -50,9 +50,9 @@ export class Entry {
     return this.remainder?.results.count ?? 0
   }
 
-  /** Whether a client can still get the results. A retry may have joined from another connection than the first. */
+  /** Whether a client can still get the results. If the entry has a key, a retry may join it at any time. */
   get hasWaiter(): boolean {
-    return this.waiters.length > 0 && (this.key !== null || this.requester.account?.isClosed !== true)
+    return this.key !== null || (this.waiters.length > 0 && this.requester.account?.isClosed !== true)
   }
 
   /** The place of the next attempt. */
