@@ -116,8 +116,8 @@ test('no request is served before the secret is proved', async () => {
 
 test('the responses of one turn are sent as one frame', async () => {
   const rawClient = await RawClient.admitted(replicas.url(0))
-  // A turn checks its time limit after 32 commands and responses, so a slow machine could split more into two turns.
-  const requests = Array.from({ length: 12 }, (_, i) => encodeRequest(i, encodeGroup([putCommand(`k${i}`, 'x')])))
+  // A turn checks its time limit after the work of 11 puts and their responses, so a slow machine could split more.
+  const requests = Array.from({ length: 6 }, (_, i) => encodeRequest(i, encodeGroup([putCommand(`k${i}`, 'x')])))
   rawClient.socket.send(frame(requests))
   await until(() => rawClient.responses.length === requests.length, 'all responses')
   // A further welcome may arrive at any time, when the replica learns the URL of a peer.
