@@ -76,6 +76,7 @@ export class Socket extends EventEmitter {
   }
 
   write(bytes: Uint8Array | string): void {
+    if (bytes.length === 0 && !this.#isReset) return
     this.#output.push(typeof bytes === 'string' ? Buffer.from(bytes) : bytes)
     this.writableLength += bytes.length
     if (this.#output.length === 1) this.#transmit()
@@ -101,7 +102,7 @@ export class Socket extends EventEmitter {
 
   #poll(): void {
     this.#isDue = false
-    if (this.#isReset && (!this.#isPaused || this.writableLength > 0)) this.destroy()
+    if (this.#isReset && (!this.#isPaused || this.#output.length > 0)) this.destroy()
     if (this.writableLength > 0 && !this.destroyed) {
       this.#transmit()
       if (this.writableLength === 0) this.emit('drain')

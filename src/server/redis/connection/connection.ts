@@ -63,6 +63,9 @@ export const CLOSE_MS = 1000
 /** A drain takes a connection for idle if it has had no request for this long. */
 const IDLE_MS = 50
 
+/** How often a paused socket is probed. */
+const PROBE_MS = 1000
+
 const NO_REPLY: Plan = alone(() => {})
 
 /** The byte stream of one client, which may be half open: TCP, TLS, or the simulator's. */
@@ -124,6 +127,7 @@ export class RedisConnection implements Wire {
   /** The size of the last reservation, including what was reserved for it before. */
   #wantedBytes = 0
   #isPaused = false
+  #probeTimer: Timer | null = null
   /** The stage of the replica's drain, and when replies were last sent during it, in ms. */
   #stage: DrainStage | null = null
   #repliedMs = 0
@@ -428,7 +432,19 @@ export class RedisConnection implements Wire {
     if (isPaused && !this.#isPaused) this.#socket.pause()
     if (!isPaused && this.#isPaused) this.#socket.resume()
     this.#isPaused = isPaused
+    if (isPaused) this.#probeWhilePaused()
     this.#count()
+  }
+
+  /** A paused socket notices a reset only in a write. Without TLS, an empty one is enough, and sends nothing. */
+  #probeWhilePaused(): void {
+    const probe = () => {
+      this.#probeTimer = null
+      if (!this.#isPaused || !this.#socket.writable) return
+      if (this.#socket.writableLength === 0) this.#socket.write('')
+      this.#probeWhilePaused()
+    }
+    this.#probeTimer ??= this.#runtime.after(PROBE_MS, probe).unref()
   }
 
   #mayReadAhead(): boolean {

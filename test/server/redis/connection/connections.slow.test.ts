@@ -1,5 +1,6 @@
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
+import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type RedisOptions, type RedisServer, serveRedis } from '../../../../src/server/redis/index.ts'
@@ -40,6 +41,26 @@ test.after.each(() => {
 test.after(async () => {
   await replicas.close()
   await Promise.all([...servers, guarded].map((server) => server.close()))
+})
+
+test('a connection that is reset while it is paused is released before its turn', async () => {
+  const { budget } = storeRequestsOf(replicas.replica(0))
+  const { scheduler } = budget
+  const { add } = scheduler
+  const holdsInput = () => budget.metrics.budgetUsedBytes > 1 << 20
+  Object.assign(scheduler, { isOpen: false, add: () => {} })
+  try {
+    const socket = connect((servers[0] as RedisServer).port, '127.0.0.1').on('error', () => {})
+    socket.write(Buffer.alloc(6 << 20, 'ping\r\n'))
+    await until(holdsInput, 'the input to pile up')
+    // The paused socket fills its own buffer, and survives a probe.
+    await pause(1500)
+    assert.ok(holdsInput())
+    socket.resetAndDestroy()
+    await until(() => !holdsInput(), 'the release of the input')
+  } finally {
+    Object.assign(scheduler, { isOpen: true, add })
+  }
 })
 
 test('replies in order to a long pipeline of mixed writes and reads', async () => {
