@@ -51,7 +51,6 @@ const BYTECODE_BUDGET = 30_000
 export function tuneV8(checkIntervalMs = CHECK_INTERVAL_MS): void {
   for (const flag of KEPT) setFlagsFromString(flag)
   if (NODE_MAJOR === 24) setFlagsFromString(EARLY_MINOR_GC)
-  if (NODE_MAJOR >= 24) for (const flag of EARLY_TIERS) setFlagsFromString(flag)
   // The first detached buffer discards all code that uses typed arrays. The engine detaches one whenever it grows.
   const detached = new ArrayBuffer(1)
   structuredClone(detached, { transfer: [detached] })
@@ -65,6 +64,14 @@ export function tuneV8(checkIntervalMs = CHECK_INTERVAL_MS): void {
   setInterval(check, checkIntervalMs).unref()
   if (NODE_MAJOR !== 20) return
   setTimeout(() => setFlagsFromString(`--interrupt-budget=${BYTECODE_BUDGET}`), checkIntervalMs).unref()
+}
+
+/**
+ * Makes V8 optimize sooner, so that a warm-up restores the code that {@link shrinkHeap} discards. Without a warm-up,
+ * the extra compilation competes with the first clients, and takes about 15 % off their throughput.
+ */
+export function optimizeEarly(): void {
+  if (NODE_MAJOR >= 24) for (const flag of EARLY_TIERS) setFlagsFromString(flag)
 }
 
 /**

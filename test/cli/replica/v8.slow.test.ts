@@ -12,7 +12,11 @@ test('a small heap may grow by about 80 MiB, a large one as V8 decides', () => {
 
 test('this version of Node.js knows them, and they keep no process running', () => {
   const file = new URL('../../../src/cli/replica/v8.ts', import.meta.url).href
-  const code = `const { tuneV8 } = await import(${JSON.stringify(file)}); tuneV8(1); setTimeout(() => {}, 100)`
+  const code = `
+    const { optimizeEarly, tuneV8 } = await import(${JSON.stringify(file)})
+    tuneV8(1)
+    optimizeEarly()
+    setTimeout(() => {}, 100)`
   const { status, stderr } = spawnSync(process.execPath, [...process.execArgv, '--input-type=module', '--eval', code], {
     encoding: 'utf8',
     timeout: 30_000,
