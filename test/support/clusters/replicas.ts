@@ -17,6 +17,7 @@ export interface ReplicasOptions {
   /** Opens only these; all by default. */
   readonly open?: readonly number[]
   readonly durability?: 'memory' | 'fsync'
+  readonly forwarding?: boolean
   readonly secret?: string
   readonly allowedOrigins?: readonly string[]
   /** The default is long enough that no request times out, however busy the machine is. */
@@ -102,6 +103,7 @@ export class Replicas {
       requestTimeoutMs,
       ordered: this.#options.ordered ?? false,
       ...this.#options.commandLimits,
+      forwarding: this.#options.forwarding ?? true,
       ...(availableMemoryBytes === undefined ? {} : { availableMemoryBytes }),
       server: runningServer().kind,
       engine: (process.env.EPAXOS_TEST_ENGINE ?? 'wasm') as EngineKind,

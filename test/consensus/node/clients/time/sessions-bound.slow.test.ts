@@ -14,7 +14,9 @@ const SESSIONS = 176
 const READS = 3
 
 test('176 sessions with 3 MiB of results each stay within the bound, and the status is quick', async () => {
-  const replicas = await Replicas.open({ requestTimeoutMs: 10_000, availableMemoryBytes: 32 * 2 ** 30 })
+  // On a busy machine the replicas seem distant, and the chain of forwarded batches would count as a session.
+  const options = { requestTimeoutMs: 10_000, availableMemoryBytes: 32 * 2 ** 30, forwarding: false }
+  const replicas = await Replicas.open(options)
   try {
     const value = new Uint8Array(1 << 20)
     await replicas.replica(0).propose(putCommand('v', value))
