@@ -110,8 +110,7 @@ for (const [i, ordered] of ORDERS.entries()) {
       const password = await namespace.run('kubectl exec epaxos-0 -- epaxos users add counter --roles write:count')
       const options = { user: 'counter', password, tls: { ca: await namespace.run('cat certs/ca.crt') } }
       const counting = namespace.runClient(`const options = ${JSON.stringify(options)}${COUNTER}`)
-      counting.catch(() => {})
-      await namespace.until('kubectl exec epaxos-0 -- epaxos get count', /\d/)
+      await Promise.race([counting, namespace.until('kubectl exec epaxos-0 -- epaxos get count', /\d/)])
       let size = 3
       for (const name of names) {
         console.log(`${new Date().toISOString()} seed ${seed}, ${namespace.name}: ${name}`)

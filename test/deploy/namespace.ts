@@ -60,6 +60,7 @@ export class Namespace {
         await namespace.run(`kubectl label namespace ${name} pod-security.kubernetes.io/enforce=restricted`)
         await namespace.follow('secret')
         await namespace.until('kubectl apply --filename tools.yaml', /pod/)
+        await namespace.run('kubectl wait pod tools --for condition=Ready --timeout 3m')
         await body(namespace)
       } catch (error) {
         const logs = 'kubectl get pods; kubectl logs --selector app.kubernetes.io/name --prefix --tail 25'
