@@ -43,11 +43,12 @@ export const PARTS: readonly Part[] = [
         'copies',
         'examples-sqlite',
         'final-backup',
-        'long-commands',
         'maelstrom',
         'one-line',
         'nat.campaign',
       ]),
+      // It runs alone: a replica takes a command that gets too little CPU for a process pause, and drops its clients.
+      tests(['--tiers', 'campaign', 'long-commands']),
       tests(['clocks-apart', '--timeout', '2400'], { EPAXOS_VOLUME: '100' }),
     ],
   },
