@@ -9,8 +9,8 @@ const PORT = 'server/redis/connection/pipeline.ts'
 
 const RESENDS_TEST = 'consensus/node/clients/writes/resends.test.ts'
 
-function simulated(name: string, scenario: keyof typeof STREAMS, patch: Patch): Mutant {
-  return { name, patches: [patch], detector: { by: 'simulator', scenario } }
+function simulated(name: string, scenario: keyof typeof STREAMS, ...patches: Patch[]): Mutant {
+  return { name, patches, detector: { by: 'simulator', scenario } }
 }
 
 function tested(name: string, file: string, patch: Patch): Mutant {
@@ -49,13 +49,19 @@ export const STREAM_RULES: readonly Mutant[] = [
     from: 'account.reserveRead(needed)',
     to: 'account.reserveRead(this.#results === null ? 0 : needed)',
   }),
-  simulated('stream: a replica resends a group that is in flight', 'halts', {
-    file: RESENDS,
-    from: 'stream.entries[stream.sent]?.isParked === true',
-    // Without the credit as a bound, the same part would be resent for ever.
-    to: 'stream.entries[stream.sent]?.[stream.credit.bytes > 0 ? "remainder" : "isParked"]',
-  }),
-  simulated('stream: the library renumbers a command that may have run', 'overload', {
+  simulated(
+    'stream: a replica resends a group that is in flight',
+    'halts',
+    {
+      file: RESENDS,
+      from: 'stream.entries[stream.sent]?.isParked === true',
+      // Without the credit as a bound, the same part would be resent for ever.
+      to: 'stream.entries[stream.sent]?.[stream.credit.bytes > 0 ? "remainder" : "isParked"]',
+    },
+    // The accounts stay correct, so that the simulator has to find the effect on clients.
+    { file: RESENDS, from: '\n    this.#unpark(entry)', to: '\n    if (entry.isParked) this.#unpark(entry)' },
+  ),
+  tested('stream: the library renumbers a command that may have run', 'client/stream.test.ts', {
     file: 'client/stream.ts',
     from: 'if (end >= this.#unusedFrom) group.first = end',
     to: 'if (end > 0) group.first = end',

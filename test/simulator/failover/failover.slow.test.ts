@@ -15,6 +15,8 @@ const OUTAGES: Readonly<Record<string, Partial<Outage> & Pick<Outage, 'faults'>>
   'a freeze': { faults: { 1: 'freeze' } },
   'a restart': { faults: { 1: 'crash' } },
   'a suspended machine': { faults: { 1: 'suspension' }, isAcrossRegions: true },
+  // This is shorter than the guarantee requires, so that only the detection of pauses withdraws the writes.
+  'a brief suspension': { faults: { 1: 'suspension' }, isAcrossRegions: true, durationMs: 1200 },
   'a thrifty proposal has waited in a link': { faults: { 1: 'silent cut, then a crash' }, isThrifty: true },
   'a forwarded batch has waited in a link': { faults: { 1: 'silent cut' }, isAcrossRegions: true },
   'a cut under full forwarding': { faults: { 1: 'silent cut' }, isAcrossRegions: true, isFullForwarding: true },
