@@ -28,7 +28,7 @@ const MAX_GROUP_WORK = 8 << 20
 /** After a read that costs more than this, the groups that wait behind it get a trial. */
 const LARGE_READ_WORK = 2 << 20
 
-/** The response to a group whose client has left while it waited for the memory budget. */
+/** The response to a group whose client has left while it waited. */
 export const GONE = { outcome: 'refused', code: ErrorCode.closed, message: 'the client has disconnected' } as const
 
 /** A read that was submitted to the core. */

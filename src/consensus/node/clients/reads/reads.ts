@@ -10,6 +10,7 @@ import type { Core } from '../../../protocol/core.ts'
 import type { ExecutedSet } from '../../../protocol/executed.ts'
 import { ANY_REQUESTER, type Requester, type Respond } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import { Throttle } from '../../flow/scheduler.ts'
 import type { UnexecutedGroup } from '../writes/proposals.ts'
 import {
   AppliedReads,
@@ -92,6 +93,7 @@ export class Reads implements TurnPart {
   readonly #readyQueries: ReadGroup[] = []
   /** The group of queries that is partly executed; null if there is none. */
   #currentQueries: ReadGroup | null = null
+  readonly #queryThrottle: Throttle
   readonly #queryReader = new GroupReader()
   readonly #queryResults: ResultWriter
   readonly #queryMachine: Pick<StateMachine, 'apply'> = {
@@ -103,6 +105,7 @@ export class Reads implements TurnPart {
   constructor(options: ReadsOptions) {
     this.#options = options
     this.#applied = new AppliedReads(options)
+    this.#queryThrottle = new Throttle(options.memoryBudget.scheduler, options.arm)
     this.#queryResults = new ResultWriter(options.maxAllowances.exceeded)
   }
 
@@ -327,11 +330,14 @@ export class Reads implements TurnPart {
 
   /** Executes queries for a time slice at the end of a turn. Their responses are sent with the next turn. */
   background(): void {
-    if (this.#readyQueries.length === 0) return
+    if (this.#readyQueries.length === 0 || this.#queryThrottle.isPaused) return
     const { clock, arm } = this.#options
     const endMs = clock.now() + QUERIES_MS
     while (this.#readyQueries.length > 0 && this.#continueQueries(this.#readyQueries[0] as ReadGroup, endMs)) {
       this.#readyQueries.shift()
+      if (clock.now() < endMs) continue
+      this.#queryThrottle.pauseIfScarce()
+      break
     }
     arm()
   }
@@ -343,6 +349,8 @@ export class Reads implements TurnPart {
     const allowance = maxAllowances.of(requester)
     const [reader, results] = [this.#queryReader, this.#queryResults]
     if (this.#currentQueries !== group) {
+      if (group.open && requester.account?.isClosed === true) this.#refuse(group, GONE.code, GONE.message)
+      if (!group.open) return true
       this.#currentQueries = group
       reader.reopen(bytes, 0)
       results.take()
@@ -400,7 +408,8 @@ export class Reads implements TurnPart {
     // While the disk is full there are no turns.
     this.background()
     for (const group of this.#queries.groups) {
-      if (group.left === 0) continue
+      // A paused queue hardly moves, so its groups time out although they are ready, unless they have a reservation.
+      if (group.left === 0 && !(this.#queryThrottle.isPaused && group.room === null)) continue
       if (nowMs - group.sinceMs < requestTimeoutMs) break
       this.#refuse(group, ErrorCode.timeout, 'timed out waiting for the replica to catch up')
     }

@@ -8,6 +8,7 @@ import type { MaxAllowances } from '../../../base/max-allowances.ts'
 import { type GroupResponse, refusalBy } from '../../../base/requests.ts'
 import type { MemoryBudget } from '../../../flow/memory-budget.ts'
 import { less } from '../../../flow/miscounts.ts'
+import { Throttle } from '../../../flow/scheduler.ts'
 import { type Entry, OpenStream } from './entry.ts'
 import { Remainder } from './remainder.ts'
 
@@ -45,11 +46,12 @@ export class Resends {
    * admitted before the next. They take turns in the order of {@link #stalled}.
    */
   #expensive: Entry | null = null
-  /** Whether the next expensive attempt waits, because time is scarce. */
-  #isResting = false
+  /** Delays the next expensive attempt. */
+  readonly #throttle: Throttle
 
   constructor(options: ResendsOptions) {
     this.#options = options
+    this.#throttle = new Throttle(options.memoryBudget.scheduler)
   }
 
   get hasWork(): boolean {
@@ -182,7 +184,7 @@ export class Resends {
 
   #attempt(stream: OpenStream, entry: Entry): boolean {
     const remainder = entry.remainder as Remainder
-    if (remainder.isExpensive && (this.#expensive !== null || this.#isResting)) return false
+    if (remainder.isExpensive && (this.#expensive !== null || this.#throttle.isPaused)) return false
     const paid = Math.max(remainder.countWithin(stream.credit.bytes), stream.sent === 0 ? 1 : 0)
     // The commands behind a move must not spend what it is granted.
     const count = remainder.isMove ? Math.min(paid, 1) : paid
@@ -199,12 +201,7 @@ export class Resends {
 
   #endExpensive(): void {
     this.#expensive = null
-    const { scheduler } = this.#options.memoryBudget
-    this.#isResting = scheduler.isScarce
-    if (!this.#isResting) return
-    scheduler.addFirst(() => {
-      this.#isResting = false
-    })
+    this.#throttle.pauseIfScarce()
   }
 
   /** Whether the command before the next one of a group has run, is abandoned, or is in the group before it. */
