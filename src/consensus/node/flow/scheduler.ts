@@ -128,7 +128,7 @@ export class Scheduler {
 }
 
 /** Gives replication priority over a queue of bulk work that runs in the replica's own turns. */
-export class Throttle {
+export class BulkThrottle {
   /** Whether the queue must wait. */
   isPaused = false
   readonly #scheduler: Scheduler

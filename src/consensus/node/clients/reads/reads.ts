@@ -10,7 +10,7 @@ import type { Core } from '../../../protocol/core.ts'
 import type { ExecutedSet } from '../../../protocol/executed.ts'
 import { ANY_REQUESTER, type Requester, type Respond } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
-import { Throttle } from '../../flow/scheduler.ts'
+import { BulkThrottle } from '../../flow/scheduler.ts'
 import type { UnexecutedGroup } from '../writes/proposals.ts'
 import {
   AppliedReads,
@@ -93,7 +93,7 @@ export class Reads implements TurnPart {
   readonly #readyQueries: ReadGroup[] = []
   /** The group of queries that is partly executed; null if there is none. */
   #currentQueries: ReadGroup | null = null
-  readonly #queryThrottle: Throttle
+  readonly #queryThrottle: BulkThrottle
   readonly #queryReader = new GroupReader()
   readonly #queryResults: ResultWriter
   readonly #queryMachine: Pick<StateMachine, 'apply'> = {
@@ -105,7 +105,7 @@ export class Reads implements TurnPart {
   constructor(options: ReadsOptions) {
     this.#options = options
     this.#applied = new AppliedReads(options)
-    this.#queryThrottle = new Throttle(options.memoryBudget.scheduler, options.arm)
+    this.#queryThrottle = new BulkThrottle(options.memoryBudget.scheduler, options.arm)
     this.#queryResults = new ResultWriter(options.maxAllowances.exceeded)
   }
 

@@ -13,7 +13,7 @@ import { contains, type Executed, has, type SlotRange, united } from '../../../p
 import type { Respond } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
 import type { Room } from '../../flow/memory-budget.ts'
-import { Throttle } from '../../flow/scheduler.ts'
+import { BulkThrottle } from '../../flow/scheduler.ts'
 import { ChangeLog, copyChanges } from './change-log.ts'
 
 /** The size limit of the change log. At 50,000 small writes per second, it covers a few seconds. */
@@ -105,13 +105,13 @@ export class Watches implements TurnPart {
   #others: ChangeListener | null = null
   /** The reservation for the next large response, while the memory budget is short. */
   #room: Room | null = null
-  readonly #throttle: Throttle
+  readonly #throttle: BulkThrottle
   readonly #out = new ChunkWriter()
   readonly #results = new ResultWriter()
 
   constructor(options: WatchesOptions) {
     this.#options = options
-    this.#throttle = new Throttle(options.memoryBudget.scheduler, () => this.#reschedule())
+    this.#throttle = new BulkThrottle(options.memoryBudget.scheduler, () => this.#reschedule())
   }
 
   /** The capability of the machine. Without it, no request is accepted and no log is started. */

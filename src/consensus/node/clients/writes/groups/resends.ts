@@ -8,7 +8,7 @@ import type { MaxAllowances } from '../../../base/max-allowances.ts'
 import { type GroupResponse, refusalBy } from '../../../base/requests.ts'
 import type { MemoryBudget } from '../../../flow/memory-budget.ts'
 import { less } from '../../../flow/miscounts.ts'
-import { Throttle } from '../../../flow/scheduler.ts'
+import { BulkThrottle } from '../../../flow/scheduler.ts'
 import { type Entry, OpenStream } from './entry.ts'
 import { Remainder } from './remainder.ts'
 
@@ -47,11 +47,11 @@ export class Resends {
    */
   #expensive: Entry | null = null
   /** Delays the next expensive attempt. */
-  readonly #throttle: Throttle
+  readonly #throttle: BulkThrottle
 
   constructor(options: ResendsOptions) {
     this.#options = options
-    this.#throttle = new Throttle(options.memoryBudget.scheduler)
+    this.#throttle = new BulkThrottle(options.memoryBudget.scheduler)
   }
 
   get hasWork(): boolean {
