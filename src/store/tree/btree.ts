@@ -1,5 +1,5 @@
 import { hashed, hashKey } from '../../consensus/engine/footprint.ts'
-import { copyBytes, latin1 } from '../../consensus/execution/bytes.ts'
+import { latin1 } from '../../consensus/execution/bytes.ts'
 import { scratch } from '../base/spans.ts'
 import { afterEntry, afterLength, readLength } from './entries.ts'
 import { FrozenLeaves, type Retained } from './frozen-leaves.ts'
@@ -18,7 +18,7 @@ import {
   SLOT_BYTES,
   separatorBetween,
 } from './nodes.ts'
-import { addFirst, addLast, addUnordered, listLane, removeFirst, removeLast } from './sums.ts'
+import { addFirst, addLast, addUnordered, listLane, removeFirst, removeLast, replaceAt } from './sums.ts'
 
 const MAX_CHILDREN = 32
 
@@ -173,14 +173,20 @@ export class BTree {
     const used = found.used + size + SLOT_BYTES
     if (used > MAX_LEAF_BYTES || found.count === MAX_LEAF_ENTRIES) return this.#overflow(bytes, start, end)
     if (this.root.count === 0) this.root = new Leaf(this.#allocate(used, 1), clock.now)
-    const leaf = this.#ownPath()
-    if (leaf.free < size + SLOT_BYTES) {
+    this.#store(this.#ownPath(), bytes, start, end)
+    hashKey(bytes, start, end)
+    this.#account(1, size, hashed.lo | 0, hashed.hi | 0)
+  }
+
+  /** Makes room for an entry in the cursor's leaf, and stores it there. */
+  #store(leaf: Leaf, bytes: Uint8Array, start: number, end: number): void {
+    const needed = end - start + SLOT_BYTES
+    if (leaf.free < needed) {
+      const used = leaf.used + needed
       const hasRoom = leaf.bytes.length >= used + Math.min(used >>> 4, 4 * leaf.count)
       leaf.moveTo(hasRoom ? leaf.bytes : this.#allocate(used, leaf.count), this.isKeyed)
     }
     leaf.insert(cursor.index, bytes, start, end)
-    hashKey(bytes, start, end)
-    this.#account(1, size, hashed.lo | 0, hashed.hi | 0)
   }
 
   /** Removes the entry at the cursor. */
@@ -192,20 +198,45 @@ export class BTree {
     hashKey(leaf.bytes, start, end)
     leaf.remove(cursor.index, end - start)
     this.#account(-1, start - end, hashed.lo | 0, hashed.hi | 0)
+    this.#trim(leaf)
+  }
+
+  /** Frees the memory of the cursor's leaf if most of it is unused. */
+  #trim(leaf: Leaf): void {
     const { length } = leaf.bytes
     if (3 * leaf.used >= length || length <= SMALL_LEAF_BYTES || this.#isTransient) return
     this.#replaceLeaf([partOf(leaf, 0, leaf.count, this.isKeyed)])
   }
 
-  /** Replaces the entry at the cursor by `bytes[start, end)`, which has the same size and the same key. */
-  overwrite(bytes: Uint8Array, start: number, end: number): void {
-    const leaf = this.#ownPath()
-    const at = leaf.startOf(cursor.index)
-    hashKey(leaf.bytes, at, at + end - start)
+  /**
+   * Replaces the entry at the cursor by `bytes[start, end)`. With keys, that has the same key and the same size. In a
+   * list, no other entry is hashed again if the new one fits into the leaf.
+   */
+  overwrite(found: Leaf, bytes: Uint8Array, start: number, end: number): void {
+    const { index, rank } = cursor
+    const at = found.startOf(index)
+    const size = afterEntry(found.bytes, at, this.isKeyed) - at
+    const growth = end - start - size
+    if (growth !== 0 && found.used + Math.max(growth, 0) > MAX_LEAF_BYTES) {
+      this.remove(found)
+      return this.insert(this.seek(rank), bytes, start, end)
+    }
+    hashKey(found.bytes, at, at + size)
     const { lo, hi } = hashed
-    copyBytes(bytes, start, end, leaf.bytes, at)
+    const leaf = this.#ownPath()
+    if (growth <= 0) leaf.overwrite(index, size, bytes, start, end)
+    else {
+      const totals = { count: leaf.count, size: leaf.size }
+      leaf.remove(index, size)
+      leaf.count--
+      leaf.size -= size
+      this.#store(leaf, bytes, start, end)
+      Object.assign(leaf, totals)
+    }
     hashKey(bytes, start, end)
-    this.#account(0, 0, (hashed.lo - lo) | 0, (hashed.hi - hi) | 0)
+    if (this.isKeyed) this.#account(0, 0, (hashed.lo - lo) | 0, (hashed.hi - hi) | 0)
+    else this.#account(0, growth, listLane(hashed.lo) - listLane(lo), listLane(hashed.hi) - listLane(hi))
+    if (growth < 0) this.#trim(leaf)
   }
 
   /** Inserts all entries of a leaf at the cursor. The tree takes the leaf over. */
@@ -320,8 +351,9 @@ export class BTree {
     const isFirst = change !== 0 && cursor.rank === 0
     const isLast = change !== 0 && cursor.rank === this.root.count + Math.min(change, 0)
     let node = this.root
-    for (let depth = 0; ; depth++) {
+    for (let depth = 0, { rank } = cursor; ; depth++) {
       if (isKeyed) addUnordered(node, change < 0 ? -lo | 0 : lo, change < 0 ? -hi | 0 : hi)
+      else if (change === 0) replaceAt(node, rank, lo, hi)
       else if (isFirst && change > 0) addFirst(node, listLane(lo), listLane(hi))
       else if (isFirst) removeFirst(node, listLane(lo), listLane(hi))
       else if (isLast && change > 0) addLast(node, listLane(lo), listLane(hi))
@@ -331,9 +363,10 @@ export class BTree {
       if (node instanceof Leaf) break
       const child = path[depth] as number
       node.counts[child] = (node.counts[child] as number) + change
+      if (change === 0 && !isKeyed) for (let before = 0; before < child; before++) rank -= node.counts[before] as number
       node = node.children[child] as Node
     }
-    if (!isKeyed && !isFirst && !isLast) refreshPath(this.root, 0)
+    if (!isKeyed && change !== 0 && !isFirst && !isLast) refreshPath(this.root, 0)
   }
 
   /** A leaf that is put back may reach beyond the next separator, which was chosen while the leaf was absent. */

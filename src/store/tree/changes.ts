@@ -56,8 +56,7 @@ export class Overwrite implements Change {
 
   rollBack(): void {
     const { bytes, start, end } = this.#previous
-    this.#tree.seek(this.#rank)
-    this.#tree.overwrite(bytes, start, end)
+    this.#tree.overwrite(this.#tree.seek(this.#rank), bytes, start, end)
   }
 
   commit(): void {}

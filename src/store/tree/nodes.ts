@@ -92,6 +92,12 @@ export class Leaf {
     if (index + 1 < count) bytes.copyWithin(SLOT_BYTES * index, SLOT_BYTES * (index + 1), SLOT_BYTES * count)
   }
 
+  /** Replaces an entry of `size` bytes by one that is no larger. The caller then updates the size and the sum. */
+  overwrite(index: number, size: number, source: Uint8Array, start: number, end: number): void {
+    this.#isPacked &&= end - start === size
+    copyBytes(source, start, end, this.bytes, this.startOf(index))
+  }
+
   /** Writes the entries with the indexes `[from, to)` one after the other, and returns where they end. */
   pack(from: number, to: number, isKeyed: boolean, target: Uint8Array, at: number): number {
     const { bytes } = this

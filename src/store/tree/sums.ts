@@ -95,6 +95,12 @@ export function addLast(sum: Sum, lo: number, hi: number): void {
   sum.hi = plus(sum.hi, shifted(hi, POWERS_HI, sum.count))
 }
 
+/** Replaces the entry of a list at a rank. The lanes are those of the new entry minus those of the old one. */
+export function replaceAt(sum: Sum, rank: number, lo: number, hi: number): void {
+  sum.lo = plus(sum.lo, shifted(minus(lo, 0), POWERS_LO, rank))
+  sum.hi = plus(sum.hi, shifted(minus(hi, 0), POWERS_HI, rank))
+}
+
 /** Removes the last entry of a list, which `sum.count` still includes. */
 export function removeLast(sum: Sum, lo: number, hi: number): void {
   sum.lo = minus(sum.lo, shifted(lo, POWERS_LO, sum.count - 1))

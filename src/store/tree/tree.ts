@@ -8,8 +8,13 @@ import { type Leaf, MAX_LEAF_BYTES, MAX_LEAF_ENTRIES } from './nodes.ts'
 
 /** The cost of one comparison in a search, without its bytes, in ns. */
 const COMPARISON_WORK = 15
+/** The further cost of a change in a large keyed tree and of its rollback, which miss the CPU's caches, in ns. */
+const LARGE_TREE_WORK = 500
+const LARGE_TREE_ENTRIES = 16_384
 /** The cost of hashing one entry again after a change in the middle of a list, and after its rollback, in ns. */
 const REHASH_WORK = 60
+/** The further cost of an element that shrinks, whose leaf is packed again now and then, also in a rollback, in ns. */
+const SHRINK_WORK = 1000
 /** The cost of removing one entry with its whole leaf, without its bytes, in ns. */
 const UNLINK_WORK = 10
 /** The memory of an entry besides its key and its value; also the most that its two lengths take. */
@@ -180,10 +185,11 @@ export class Tree {
     return this.#nodes.seekKey(key, 0, key.length)
   }
 
-  /** Charges for a change at the cursor. */
-  #charge(size: number, isAtEnd: boolean): void {
+  /** Charges for a change at the cursor. In a list, it moves other entries unless it replaces one, or is at an end. */
+  #charge(size: number, keepsOthers: boolean): void {
     meter.write(size)
-    if (!isAtEnd && !this.#nodes.isKeyed) this.#chargeRehashing(1)
+    if (!keepsOthers && !this.#nodes.isKeyed) this.#chargeRehashing(1)
+    if (this.#nodes.isKeyed && this.count > LARGE_TREE_ENTRIES) meter.spend(LARGE_TREE_WORK)
   }
 
   #chargeRehashing(times: number): void {
@@ -217,13 +223,15 @@ export class Tree {
     const { rank } = cursor
     const start = leaf.startOf(cursor.index)
     const size = afterEntry(leaf.bytes, start, nodes.isKeyed) - start
-    if (size !== entry.end - entry.start) {
+    // BullMQ and bull clean a list by replacing each element with an empty marker.
+    if (nodes.isKeyed ? size !== entry.end - entry.start : size < entry.end - entry.start) {
       this.#remove(leaf)
       return this.insert(rank, entry)
     }
-    this.#charge(2 * size, false)
+    this.#charge(2 * size, true)
+    if (size > entry.end - entry.start) meter.spend(SHRINK_WORK)
     const saved = this.#saved(leaf)
-    nodes.overwrite(entry.bytes, entry.start, entry.end)
+    nodes.overwrite(leaf, entry.bytes, entry.start, entry.end)
     if (saved !== null) this.#log?.add(new Overwrite(nodes, rank, saved))
   }
 

@@ -147,6 +147,25 @@ test('a leaf that a rollback puts back is found, although its neighbours were sp
   assertHolds(nodes, items, 'after the rollback')
 })
 
+test('a list keeps its sum and frees its memory when its elements shrink, and a rollback restores them', () => {
+  const random = new Random(freshSeed())
+  const valueOfSize = (max: number): Item => ['', `${random.below(10)}`.repeat(random.below(max + 1))]
+  const items = Array.from({ length: 20_000 }, () => valueOfSize(random.chance(0.002) ? 100_000 : 40))
+  const [nodes, log] = [treeOf(items, false), new UndoLog()]
+  for (const isDone of [false, true]) {
+    const shrunk = items.map(([, value]) => valueOfSize(value.length >>> 3))
+    log.begin()
+    for (let step = 0; step < items.length; step++) {
+      const rank = (step * 7919) % items.length
+      new Tree(nodes, log).splice(rank, rank + 1, [encoded(shrunk[rank] as Item, false)])
+    }
+    assertHolds(nodes, shrunk, 'after the changes')
+    log.end(isDone)
+    assertHolds(nodes, isDone ? shrunk : items, 'at the end')
+  }
+  for (const { bytes, used } of leavesOf(nodes)) assert.ok(bytes.length <= Math.max(3 * used, 256))
+})
+
 test('a leaf is copied only while a snapshot still needs it', () => {
   const nodes = treeOf(new Array(1000).fill(['', 'element']), false)
   const set = (rank: number) => new Tree(nodes, null).splice(rank, rank + 1, [entryOf(null, utf8('changed'))])
