@@ -74,6 +74,7 @@ const NEXT = '143'
 const PUSH_CLOSURE = '33'
 /** os.execute becomes the C function behind every host function. The upvalue of its closure selects which one. */
 const HOST_FUNCTION = '392'
+const POWER = '153'
 const SBRK = '317'
 const STACK_POINTER = 'global$0'
 /** Where `sbrk` keeps the end of the heap. */
@@ -95,6 +96,8 @@ const FRAME_BYTES = 256
 const JUMP_STEPS = 1000
 /** The cost of a call to the host. */
 const HOST_STEPS = 15
+/** The cost of `^`, which is slow although it has no loop. */
+const POWER_STEPS = 20
 /** A step pays for 2⁶ copied bytes. */
 const COPY_SHIFT = 6
 
@@ -317,6 +320,9 @@ function replaceFunctions() {
   const replace = (name, body) => binaryen.Function.setBody(module.getFunction(name), body)
   // Bytecode is unsafe, so it is parsed as text.
   replace(PARSE_BYTECODE, module.call(PARSE_TEXT, [0, 1, 2, 3].map(arg), i32))
+
+  const power = binaryen.Function.getBody(module.getFunction(POWER))
+  replace(POWER, module.block(null, [pay(int(POWER_STEPS)), power], f64))
 
   module.addFunctionImport('refill', 'host', 'refill', i32, i32)
 

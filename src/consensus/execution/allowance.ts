@@ -44,7 +44,7 @@ export interface CommandLimits {
 }
 
 export const COMMAND_LIMITS: CommandLimits = {
-  maxCommandWorkMs: 2000,
+  maxCommandWorkMs: 325,
   maxCommandMemoryBytes: 128 << 20,
   maxReplyBytes: 32 << 20,
 }

@@ -114,10 +114,10 @@ export class ReusedAllowance implements GroupAllowance {
 }
 
 /** A group may start another write until its writes have done this fraction of the work that one of them may do. */
-const WORK_SHARE = 1 / 8
+const WORK_SHARE = 3 / 4
 
 /** The fraction that a write gets in a trial. That much is wasted on a write that needs more, and is resent. */
-const TRIAL_SHARE = 1 / 32
+const TRIAL_SHARE = 1 / 5
 
 /** A write with up to this much work, in ns, delays other clients less than its second attempt would. */
 const MIN_TRIAL_WORK = 100_000

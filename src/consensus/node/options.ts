@@ -87,7 +87,7 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
   readonly requestTimeoutMs?: number
   /**
    * The work in ms that one command may do, if this replica accepts it and the machine observes `result.allowance`.
-   * Work is estimated, not measured. A command that needs more fails with `too_large`. Default 2000.
+   * Work is estimated, not measured. A command that needs more fails with `too_large`. Default 325.
    */
   readonly maxCommandWorkMs?: number
   /** Like {@link maxCommandWorkMs}, for the transient memory in bytes. Default 134,217,728 (128 MiB). */

@@ -105,7 +105,7 @@ export const CLIENTS: readonly Scenario[] = [
       keys: { pools: [3], transactions: 0.3 },
       limits: [
         {
-          commandLimits: { maxCommandWorkMs: 0.012, maxCommandMemoryBytes: 1 << 20, maxReplyBytes: 64 },
+          commandLimits: { maxCommandWorkMs: 0.003, maxCommandMemoryBytes: 1 << 20, maxReplyBytes: 64 },
           memoryLimitBytes: 1e6,
         },
       ],

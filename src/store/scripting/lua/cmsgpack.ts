@@ -41,7 +41,7 @@ function pack(stack: LuaStack): number {
 /** Writes and pops the top value. */
 function packValue(stack: LuaStack, depth: number): void {
   const { output } = stack
-  stack.memory.spend(VALUE_WORK)
+  stack.memory.spend(2 * VALUE_WORK)
   const type = stack.type(-1)
   if (type === Type.string) {
     const length = stack.length(-1)

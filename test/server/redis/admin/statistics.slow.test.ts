@@ -52,7 +52,7 @@ test('each command of a group that halts keeps its own profile', async () => {
   const keys = Array.from({ length: 20 }, (_, at) => `bits${at}`)
   const halts = () => ports.replicas.replica(0).metrics().resends.work ?? 0
   const before = halts()
-  await pipeline(...keys.flatMap((key) => [`strlen ${key}`, `setbit ${key} 2000000 1`, `exists ${key} ${key}`]))
+  await pipeline(...keys.flatMap((key) => [`strlen ${key}`, `setbit ${key} 6000000 1`, `exists ${key} ${key}`]))
   assert.ok(halts() > before)
   assert.match(await field('cmdstat_setbit'), /^calls=20,usec=[1-9]/)
   assert.equal([await field('keyspace_hits'), await field('keyspace_misses')], ['40', '20'])

@@ -10,7 +10,7 @@ import { LocalClient } from '../local-client.ts'
 const test = suite('commands that would cost too much')
 
 const LONG = 'm'.repeat(1_000_000)
-/** A twentieth of the default work keeps the test short. */
+/** A third of the default work keeps the test short. */
 const ALLOWANCE = { ...DEFAULT_ALLOWANCE, work: 100e6, reply: 4 << 20 }
 const WORK = /^exceeded (work|memory)$/
 const REPLY = /^exceeded reply$/

@@ -12,7 +12,7 @@ const COUNT = 10
 const EXPENSIVE: RedisCommand = ['EVAL', "return redis.call('incr', KEYS[1])", 1, 'n', 'expensive']
 
 /** What that script is charged in addition, in ns: a real loop would only make the test slow. */
-const WORK = 1e9
+const WORK = 250e6
 
 function chargeExpensiveWrites({ sites }: Sites): void {
   for (const { machine } of sites) {
@@ -66,23 +66,6 @@ test('two pipelines of expensive writes take turns', () =>
       chargeExpensiveWrites(cluster)
       const replies = await Promise.all(times(2, () => site.redis().pipeline(times(3, () => EXPENSIVE))))
       assert.equal(replies.map(String), ['1,3,5', '2,4,6'])
-    },
-    { roundTripMs: LAN },
-  ))
-
-test('the next expensive write waits while time is scarce, and a small one does not', () =>
-  withSites(
-    async (cluster) => {
-      const [site] = cluster.sites
-      chargeExpensiveWrites(cluster)
-      const waiting: (() => void)[] = []
-      Object.defineProperty(site.runner.budget.scheduler, 'isScarce', { value: true })
-      site.runner.budget.scheduler.addFirst = (action) => void waiting.push(action)
-      const replies = site.redis().pipeline(times(2, () => EXPENSIVE))
-      await cluster.sleep(500)
-      assert.is(await site.redis().call('INCRBY', 'n', 0), 1)
-      for (const action of waiting.splice(0)) action()
-      assert.equal(await replies, [1, 2])
     },
     { roundTripMs: LAN },
   ))

@@ -19,7 +19,7 @@ const test = suite('the effect of scripts')
 
 /** By the format version: a digest of Lua, and of all that some thousand scripts did. */
 const KNOWN: Readonly<Record<number, string>> = {
-  12: 'b29adb44d817d7bbf171998315db5a0a',
+  12: '1c2e6e9da76ac643b7bdcddf037a7968',
 }
 
 const CHANGED =

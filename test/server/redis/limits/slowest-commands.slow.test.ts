@@ -1,0 +1,69 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { MAX_KEPT_ARGUMENTS } from '../../../../src/server/redis/resp/parser.ts'
+import { DEFAULT_ALLOWANCE, MeteredStore } from '../../../support/machines/metered.ts'
+import { assertWithin } from '../../../support/time-limits.ts'
+import { LocalClient } from '../local-client.ts'
+
+/** A command that blocks its replica for as long as an outage makes a proxy move the clients, who then resend it. */
+const test = suite('the slowest commands that the default limits allow')
+
+/** Half of the time after which a busy replica counts as down. */
+const MAX_CPU_MS = 1250
+
+/** These loops take the most CPU time for their counted work. `n` visits the integers in a scattered order. */
+const LOOPS = {
+  powers: 'x = i ^ x ^ x ^ x ^ x ^ x ^ x % 1',
+  'new strings': "t['k' .. i] = i",
+  'cmsgpack.pack': "t['k' .. i % 100] = {i / 7, 'a'} cmsgpack.pack(t)",
+  'a large table': 't[n] = i x = t[n * 31 % 1000003]',
+  INCR: "redis.call('incr', 'k')",
+  SADD: "redis.call('sadd', 'k', n)",
+  ZADD: "redis.call('zadd', 'k', n, i)",
+  HSETEX: "redis.call('hsetex', 'k', 'px', 1e6 + n, 'fields', 1, i, i)",
+}
+
+function loop(body: string, turns: number): string[] {
+  return ['eval', `local t, x = {}, 0.5 for i = 1, ${turns} do local n = i * 7919 % 1000003 ${body} end`, '1', 'k']
+}
+
+/** Runs a command with the default limits. Returns the start of its reply, or which resource it exceeded. */
+function measure(what: string, command: readonly string[], store = new MeteredStore()): string {
+  store.allowance = DEFAULT_ALLOWANCE
+  const before = process.cpuUsage()
+  try {
+    return String(new LocalClient(store).ask(command).subarray(0, 20))
+  } catch (error) {
+    return (error as Error).message
+  } finally {
+    const { user, system } = process.cpuUsage(before)
+    const cpuMs = Math.round((user + system) / 1000)
+    console.log(`${what}: ${cpuMs} ms of CPU time`)
+    assertWithin(cpuMs, MAX_CPU_MS, `CPU time of ${what}`)
+  }
+}
+
+for (const [what, body] of Object.entries(LOOPS)) {
+  test(`an endless script is stopped and rolled back in time: ${what}`, () => {
+    assert.is(measure(what, loop(body, 1e15)), 'exceeded work')
+  })
+}
+
+test('a script that needs seconds of CPU time is refused', () => {
+  assert.is(measure('300,000 calls of SADD', loop(LOOPS.SADD, 300_000)), 'exceeded work')
+})
+
+test('the largest request fits', () => {
+  const members = Array.from({ length: MAX_KEPT_ARGUMENTS - 2 }, (_, at) =>
+    `${(at * 7919) % 1_000_003}`.padEnd(28, 'm'),
+  )
+  assert.is(measure('the largest SADD', ['sadd', 'k', ...members]), `:${members.length}\r\n`)
+})
+
+test('the largest reply fits', () => {
+  const store = new MeteredStore()
+  new LocalClient(store).ask(loop("redis.call('rpush', 'k', ('m'):rep(1000))", 33_000))
+  assert.match(measure('the largest LRANGE', ['lrange', 'k', '0', '-1'], store), '*33000\r\n')
+})
+
+test.run()
