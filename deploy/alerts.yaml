@@ -20,6 +20,14 @@ groups:
         annotations:
           summary: >-
             {{ $labels.instance }} is not serving clients: see its /readyz for the reason
+      - alert: EpaxosMemberLagging
+        expr: avg_over_time(epaxos_lagging[10m]) > 0.2
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            {{ $labels.instance }} does not keep up with the other members: give it more CPU
       - alert: EpaxosMemberDown
         expr: max by (job, peer) (epaxos_peer_up) == 0
         for: 2m

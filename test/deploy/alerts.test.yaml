@@ -9,6 +9,10 @@ tests:
         values: 1x10
       - series: epaxos_ready{job="e",instance="b"}
         values: 1 1 0x8
+      - series: epaxos_lagging{job="e",instance="a"}
+        values: 0 1 0x8
+      - series: epaxos_lagging{job="e",instance="b"}
+        values: 0 0 1x8
       - series: epaxos_peer_up{job="e",instance="a",peer="1"}
         values: 1 0x9
       - series: epaxos_peer_up{job="e",instance="b",peer="1"}
@@ -43,6 +47,8 @@ tests:
         eval_time: 9m
         exp_samples:
           - labels: '{alertname="EpaxosNotReady", instance="b"}'
+            value: 1
+          - labels: '{alertname="EpaxosMemberLagging", instance="b"}'
             value: 1
           - labels: '{alertname="EpaxosMemberDown", peer="1"}'
             value: 1

@@ -132,6 +132,11 @@ export class LiveCluster {
     this.#running[id]?.process.kill(signal)
   }
 
+  /** Returns the process of a replica that has not been stopped. */
+  process(id: number): Cli {
+    return this.#running[id] as Cli
+  }
+
   /** Ends a replica, if it runs, and waits until it is gone. */
   async stop(id: number, signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
     const cli = this.#running[id]
@@ -170,7 +175,7 @@ export async function statusAt(url: string): Promise<Status> {
   return (await response.json()) as Status
 }
 
-async function isReadyAt(url: string): Promise<boolean> {
+export async function isReadyAt(url: string): Promise<boolean> {
   try {
     return (await fetch(`${url}/readyz`)).status === 200
   } catch {

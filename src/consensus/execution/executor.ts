@@ -99,6 +99,8 @@ export class Executor {
   atPoint = false
   /** No further component starts, because the checkpoint in progress retains too much of what commands replace. */
   waitsForCheckpoint = false
+  /** No further component starts, because no quorum has responded since the process was paused. */
+  waitsForQuorum = false
   readonly sessions: SessionRegistry
   /** Whether the epoch is closed: instances that have not executed yet never will (protocol.md §11). */
   closed = false
@@ -160,8 +162,13 @@ export class Executor {
     return (this.#fresh || this.#at < this.#words) && !this.#isHeld
   }
 
+  /** Whether instances may be waiting for time to execute, rather than for their commits or dependencies. */
+  get isBehind(): boolean {
+    return this.pending || this.waitsForCheckpoint || this.waitsForQuorum
+  }
+
   get #isHeld(): boolean {
-    return this.paused || this.atPoint || this.waitsForCheckpoint || this.closed
+    return this.paused || this.atPoint || this.waitsForCheckpoint || this.waitsForQuorum || this.closed
   }
 
   /**
@@ -194,13 +201,13 @@ export class Executor {
     if (this.#options.engine.pending > 0) this.#fresh = true
   }
 
-  /** Executes the executable instances until the budget is spent. Returns the number of instances that finished. */
-  run(budget: Budget = UNLIMITED): number {
+  /** Executes up to `max` instances, until the budget is spent. Returns the number of instances that finished. */
+  run(budget: Budget = UNLIMITED, max = Number.POSITIVE_INFINITY): number {
     assert(!this.#running, 'run() must not be re-entered, or called after the state machine threw')
     this.#running = true
     if (this.#members === 0 && this.#at === this.#words) this.#takeOrder()
     let instances = 0
-    while ((this.#current !== null || this.#begin(budget)) && this.#resume(budget)) instances++
+    while (instances < max && (this.#current !== null || this.#begin(budget)) && this.#resume(budget)) instances++
     if (this.#hasApplied) endBatch(this.#options.machine)
     this.#hasApplied = false
     this.#running = false

@@ -21,6 +21,7 @@ const READ_WAITS = 'Keys of quorum and token reads that waited for an instance t
  */
 export const METRICS = {
   ready: gauge('epaxos_ready', 'Whether the replica is ready to serve clients (1 or 0).'),
+  lagging: gauge('epaxos_lagging', 'Whether execution does not keep up with a majority of the members (1 or 0).'),
   epoch: gauge('epaxos_epoch', 'Current epoch. Each membership change, cluster upgrade or rollover starts a new one.'),
   format: gauge(
     'epaxos_cluster_format_version',

@@ -49,5 +49,8 @@ export const MAX_TRANSFER_MS = 30_000
  */
 export const OUTAGE_MS = 1000
 
-/** A silence of this length is an outage too, even if the failure timeout has grown beyond it. */
+/**
+ * A silence of this length is an outage too, even if the failure timeout has grown beyond it, and so is a pause of the
+ * member's own process. It is just below the time in which a proxy gives up on a replica (docs/failover.md).
+ */
 export const OUTAGE_SILENCE_MS = 2500

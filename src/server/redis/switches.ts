@@ -1,3 +1,4 @@
+import { OUTAGE_SILENCE_MS } from '../../consensus/node/base/requests.ts'
 import type { Port } from './planning/call.ts'
 import { SWITCHED } from './pubsub/channels.ts'
 import { partsOf } from './resp/address.ts'
@@ -5,12 +6,13 @@ import type { RedisSession } from './state/session.ts'
 
 /**
  * Publishes Sentinel's `+switch-master` when a replica is down, drains, or stops accepting writes while others accept
- * them, so that its clients fail over.
+ * them, so that its clients fail over. A replica that is down may only be paused, and would complete the writes that
+ * its clients have abandoned. So its clients are moved only when the pause has become an outage.
  */
 export class MasterSwitches {
   readonly #port: Port
-  /** The ids of the replicas that accepted writes at the last check; null while there are no subscribers. */
-  #up: ReadonlySet<number> | null = null
+  /** When each replica that clients may be using last accepted writes, in ms, by id. */
+  readonly #acceptedMs = new Map<number, number>()
 
   constructor(port: Port) {
     this.#port = port
@@ -18,17 +20,24 @@ export class MasterSwitches {
 
   /** Call this after each turn of the replica, in which links may have changed, and after client input. */
   refresh(): void {
-    const { channels, replica } = this.#port
+    const { channels, replica, runtime } = this.#port
     if (!channels.hasSwitchSubscribers) {
-      this.#up = null
+      if (this.#acceptedMs.size > 0) this.#acceptedMs.clear()
       return
     }
     // Check again later: during a membership change, no replica is ready for a moment.
     if (replica.notReady !== null) return
     const { others, master } = this.#port
-    const masters = new Set(replica.forWrites.filter((id) => id === replica.id || others.includes(id)))
-    for (const id of this.#up ?? []) if (!masters.has(id) && master !== null) this.#publishSwitch(id, master)
-    this.#up = masters
+    const nowMs = runtime.now()
+    const masters = replica.forWrites.filter((id) => id === replica.id || others.includes(id))
+    for (const id of masters) this.#acceptedMs.set(id, nowMs)
+    for (const [id, acceptedMs] of this.#acceptedMs) {
+      if (masters.includes(id)) continue
+      const isDown = replica.members().members.some((member) => member.id === id && !member.up)
+      if (isDown && nowMs - acceptedMs <= OUTAGE_SILENCE_MS) continue
+      this.#acceptedMs.delete(id)
+      if (master !== null) this.#publishSwitch(id, master)
+    }
   }
 
   /** @param from the id of the replica that clients should leave; `to` is that of another one */

@@ -84,6 +84,7 @@ gauge epaxos_info cluster durability engine format id server version
 gauge epaxos_journal_bytes
 gauge epaxos_journal_file_bytes
 gauge epaxos_journal_write_seconds
+gauge epaxos_lagging
 gauge epaxos_memory_full
 gauge epaxos_memory_limit_bytes
 gauge epaxos_memory_own_limit_bytes

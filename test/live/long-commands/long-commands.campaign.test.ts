@@ -1,23 +1,15 @@
 import { once } from 'node:events'
 import { connect as connectTcp } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
 import { Client } from '../../server/redis/compatibility/conversation.ts'
-import { programLine } from '../../support/program.ts'
 import { SLOW_KEY } from '../../support/store/slow-store.ts'
-import { LiveCluster, type LiveOptions, until } from '../cluster.ts'
+import { LiveCluster } from '../cluster.ts'
+import { slowReplicas } from './slow-replicas.ts'
 
 const test = suite('live cluster, long commands')
-
-const REPLICA = await programLine(fileURLToPath(new URL('./replica.ts', import.meta.url)))
-
-/** Replicas whose long commands report `workMs` of work, and take the time given for each. */
-function slowReplicas(workMs: number, takesMs: readonly number[]): LiveOptions {
-  return { program: (id) => [process.execPath, ...REPLICA, `${workMs}`, `${takesMs[id]}`] }
-}
 
 /** Runs `body` while clients of every kind use every replica, and asserts that none of their requests fails. */
 async function whileServing(cluster: LiveCluster, body: () => Promise<void>, clientOptions = {}): Promise<void> {
@@ -69,7 +61,7 @@ async function ask(cluster: LiveCluster, id: number, command: string): Promise<s
 }
 
 test('no client fails during long writes and a long read, and a restart replays them', () =>
-  LiveCluster.use(slowReplicas(1900, [2000, 2800, 3200]), async (cluster) => {
+  LiveCluster.use(slowReplicas(200, [1200, 1600, 2000]), async (cluster) => {
     await whileServing(cluster, async () => {
       const replies = await Promise.all([0, 1].map((id) => ask(cluster, id, `incr ${SLOW_KEY}`)))
       assert.equal(replies.sort(), [':1', ':2'])
@@ -86,21 +78,8 @@ test('no client fails during a script that uses its whole allowance', () =>
     const runScript = async () => {
       assert.match(await ask(cluster, 0, 'eval "while true do end" 1 k'), /^-ERR .*--max-command-work-ms/)
     }
-    // On a busy machine, the script takes several times 2 s. The test above has the default timeouts of clients.
+    // On a busy machine, the script takes seconds. The test above has the default timeouts of clients.
     return whileServing(cluster, runScript, { silenceMs: 20_000, requestTimeoutMs: 30_000 })
-  }))
-
-test('a SIGSTOP during a command counts once it is longer than ten times the work', () =>
-  LiveCluster.use(slowReplicas(150, [1200, 0, 0]), async (cluster) => {
-    assert.is(await ask(cluster, 0, `incr ${SLOW_KEY}`), ':1')
-    const client = new Client(cluster.redisPort(0))
-    client.write(`incr ${SLOW_KEY}\r\n`)
-    await pause(600)
-    cluster.signal(0, 'SIGSTOP')
-    await pause(2500)
-    cluster.signal(0, 'SIGCONT')
-    await until('the replica hangs up', async () => client.isClosed)
-    assert.is(client.received, '')
   }))
 
 test('the first long pipeline at a cold replica completes, as that of redis-cli --pipe', () =>

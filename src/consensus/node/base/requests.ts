@@ -109,6 +109,11 @@ export interface Stream {
   close(): void
 }
 
+export { OUTAGE_SILENCE_MS } from '../../protocol/timing.ts'
+
+/** Why a replica is not ready from the end of a long pause, or a long command, until it has begun the outage. */
+export const PAUSED = 'the process was paused or busy'
+
 export const ANY_REQUESTER: Requester = { acceptsLargeReplies: false }
 
 /** The requester of internal commands. */
@@ -363,8 +368,8 @@ export interface Requests {
   onTurn(listener: () => void): () => void
 
   /**
-   * Calls `listener` when clients may have failed over (protocol.md §8, Outages): the process was paused, or the
-   * replica has been cut off from every quorum, or from its disk, for a second. Directly afterwards, the open writes
+   * Calls `listener` when clients may have failed over (protocol.md §8, Outages): the process was paused or busy, or
+   * the replica lags, or is cut off from every quorum or from its disk. Directly afterwards, the open writes
    * of remote clients end as unknown. The listener must not throw. Returns a function that unsubscribes.
    */
   onOutage(listener: () => void): () => void

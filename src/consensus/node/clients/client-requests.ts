@@ -22,7 +22,7 @@ import {
   type Stream,
 } from '../base/requests.ts'
 import { probedLate } from './reads/read-groups.ts'
-import type { Freshness } from './reads/readiness.ts'
+import { type Freshness, isOnlyBehind } from './reads/readiness.ts'
 import type { Reads } from './reads/reads.ts'
 import type { StaleReads } from './reads/stale-reads.ts'
 import type { AgreedTime } from './time/agreed-time.ts'
@@ -116,7 +116,9 @@ export class ClientRequests {
     const counted = this.responses.counted(respond)
     const isWatching = isWatch(group)
     const reason = this.#whyNot(isWatching ? 'linearizable' : consistency)
-    if (reason !== null) return counted({ outcome: 'refused', code: ErrorCode.notReady, message: reason })
+    // A put-back must not wait for a replica that may never catch up.
+    if (reason !== null && !(requester.origin === 'replica' && isOnlyBehind(reason)))
+      return counted({ outcome: 'refused', code: ErrorCode.notReady, message: reason })
     const serving = this.#serving as ServingParts
     const isQuery = !isWatching && startsWithQuery(group, serving.options.machine)
     // A stale read usually responds before this call returns.

@@ -313,6 +313,7 @@ export class EpochRunner {
     const member: Member = new Member({
       ...this.#options,
       time: keepsTime ? previous.time : undefined,
+      lagHistory: previous?.lag.history,
       transport: this.#links.ofMember,
       engine,
       startNonce,

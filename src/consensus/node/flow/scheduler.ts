@@ -126,27 +126,3 @@ export class Scheduler {
     if (this.#waiting.size > 0 || (this.#first.size > 0 && !this.#isResting)) this.#schedule()
   }
 }
-
-/** Gives replication priority over a queue of bulk work that runs in the replica's own turns. */
-export class BulkThrottle {
-  /** Whether the queue must wait. */
-  isPaused = false
-  readonly #scheduler: Scheduler
-  readonly #onResumed: (() => void) | undefined
-
-  constructor(scheduler: Scheduler, onResumed?: () => void) {
-    this.#scheduler = scheduler
-    this.#onResumed = onResumed
-  }
-
-  /** Call this when the queue has had its share of a turn. It then waits for the next slice, if time is scarce. */
-  pauseIfScarce(): void {
-    this.isPaused = this.#scheduler.isScarce
-    if (this.isPaused) this.#scheduler.addFirst(this.#resume)
-  }
-
-  readonly #resume = (): void => {
-    this.isPaused = false
-    this.#onResumed?.()
-  }
-}

@@ -3,6 +3,8 @@ import { OUTAGE_MS, OUTAGE_SILENCE_MS } from '../../protocol/timing.ts'
 import type { TurnPart } from '../base/turn-part.ts'
 import type { Proposals } from '../clients/writes/proposals.ts'
 
+const CUT_OFF = 'the replica was cut off from its peers or its disk during the request'
+
 interface CutOffOptions {
   readonly core: Core
   readonly proposals: Pick<Proposals, 'proposer' | 'abandonRemote'>
@@ -36,7 +38,7 @@ export class CutOff implements TurnPart {
     if (this.#state === 'starting') return
     if (this.#state === 'serving') onOutage()
     this.#state = 'cut off'
-    proposals.abandonRemote()
+    proposals.abandonRemote(CUT_OFF)
   }
 
   discount(ms: number): void {

@@ -6,7 +6,7 @@ const MAX_SLOWDOWN = 10
 
 const WORK_PER_MS = 1e6
 
-/** CPU time explains a gap between two turns only up to this many ms: the default allowance of a command. */
+/** CPU time explains a gap between two turns only up to this many ms. */
 const MAX_CPU_MS = 2000
 
 /** The CPU time is examined after a gap of this many ms. An idle replica has shorter gaps. */
@@ -102,14 +102,7 @@ export class LongCommands {
     this.#sample(nowMs)
   }
 
-  /** The time since the last activity that no work explains, in ms. */
-  pausedMs(nowMs: number): number {
-    const gapMs = nowMs - this.awakeMs
-    const byCpuMs = gapMs < LONG_GAP_MS ? 0 : Math.min(gapMs - this.#idleMs, this.#cpuCreditMs)
-    return gapMs - Math.max(this.#explainedMs, byCpuMs)
-  }
-
-  /** Called before each activity. Discounts the gap as far as CPU time explains it, and returns {@link pausedMs}. */
+  /** Called before each activity. Discounts the gap as far as CPU time explains it, and returns the rest, in ms. */
   wake(nowMs: number): number {
     const gapMs = nowMs - this.awakeMs
     const creditMs = gapMs < LONG_GAP_MS ? 0 : this.#cpuCreditMs - this.#explainedMs
@@ -120,6 +113,11 @@ export class LongCommands {
     this.#hasExecuted = false
     if (nowMs - this.#sampledMs >= SAMPLE_MS) this.#sample(nowMs)
     return pausedMs
+  }
+
+  /** Discounts a pause that was too short to be an outage, so that the requests in progress can complete. */
+  discountPause(ms: number): void {
+    this.#options.discount(ms - Math.min(COUNTED_SHARE * ms, MAX_COUNTED_MS))
   }
 
   #sample(nowMs: number): void {

@@ -27,6 +27,7 @@ import type { MemoryLimit } from '../clients/writes/groups/memory-limit.ts'
 import type { MemoryBudget } from '../flow/memory-budget.ts'
 import type { BootstrapRules } from '../identity/bootstrap-guard.ts'
 import type { InstanceObservers } from './instance-observers.ts'
+import type { LagHistory } from './lag-watch.ts'
 import type { NoticeExchange } from './notice-exchange.ts'
 import type { Space } from './space.ts'
 
@@ -102,6 +103,8 @@ export interface MemberOptions {
   readonly shares?: ClusterShares
   /** The memory budget for clients, which outlives the epoch; by default a new one. */
   readonly memoryBudget?: MemoryBudget
+  /** See `LagWatch.history`, which outlives the epoch. */
+  readonly lagHistory?: LagHistory | undefined
   readonly listener: MemberListener
   /** The observers of this member's instances, if any. */
   readonly observers?: InstanceObservers

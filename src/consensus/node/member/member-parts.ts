@@ -1,4 +1,5 @@
 import { createHmac } from 'node:crypto'
+import { ErrorCode } from '../../base/errors.ts'
 import { EVERYTHING } from '../../engine/footprint.ts'
 import type { LongCommandListener } from '../../execution/batch-execution.ts'
 import { Executor } from '../../execution/executor.ts'
@@ -18,7 +19,7 @@ import type { PoisonDetector } from '../checkpoints/poison.ts'
 import { batchReader } from '../checkpoints/restore.ts'
 import { turnBudget } from '../checkpoints/slices.ts'
 import { CHECKPOINT_LIMITS } from '../checkpoints/write-checkpoint.ts'
-import { Freshness, Readiness } from '../clients/reads/readiness.ts'
+import { Freshness, LAGGING, Readiness } from '../clients/reads/readiness.ts'
 import { Reads } from '../clients/reads/reads.ts'
 import { StaleReads } from '../clients/reads/stale-reads.ts'
 import { AgreedTime } from '../clients/time/agreed-time.ts'
@@ -34,6 +35,7 @@ import { MemoryBudget } from '../flow/memory-budget.ts'
 import { Handshakes } from '../identity/handshakes.ts'
 import { Incarnations } from '../identity/incarnations.ts'
 import { BacklogMemory, backlogBytes, isFar } from './backlog.ts'
+import { CATCHING_UP, LagWatch } from './lag-watch.ts'
 import { BEHIND_BYTES, type MemberOptions, WINDOW } from './member-options.ts'
 import { DropCounter, JournalWriter, PeerFrames } from './outgoing.ts'
 import { Recorder } from './recorder.ts'
@@ -64,6 +66,7 @@ export abstract class MemberParts implements LongCommandListener {
   readonly freshness: Freshness
   readonly time: AgreedTime
   readonly timeHold: TimeHold
+  readonly lag: LagWatch
   readonly readiness: Readiness
   readonly sweeper: Sweeper
   /** Null if no checkpoints are kept. */
@@ -162,7 +165,7 @@ export abstract class MemberParts implements LongCommandListener {
       peers: this.core.peers,
       engine,
       executed: this.core.executed,
-      isExecutionBehind: () => this.executor.pending || this.executor.waitsForCheckpoint,
+      isExecutionBehind: () => this.executor.isBehind,
       isEnabled: options.forwarding ?? true,
       acceptsWrites: () => this.core.refuses(row) === Refuses.nothing && !this.core.isDiskHung,
     })
@@ -284,8 +287,20 @@ export abstract class MemberParts implements LongCommandListener {
     })
     this.timeHold = new TimeHold({ ...parts, time: this.time })
     this.freshness = new Freshness(this.core)
+    this.lag = new LagWatch({
+      ...parts,
+      history: options.lagHistory,
+      isReady: () => this.notReady === null,
+      onLag: (wasReady) => {
+        if (!wasReady) return this.readiness.restart()
+        this.giveUpClients(LAGGING)
+        for (const part of [this.reads, this.watches]) part.abandon(ErrorCode.timeout, LAGGING)
+      },
+      askToYield: () => options.notices.broadcast(CATCHING_UP),
+    })
     this.readiness = new Readiness({
       ...parts,
+      lag: this.lag,
       proposals: this.proposals,
       drawHashKey: () => createHmac('sha256', options.startNonce).update('hash key').digest(),
       suspended: () => this.suspended || this.executor.paused || this.core.isOutvoted,
@@ -386,6 +401,14 @@ export abstract class MemberParts implements LongCommandListener {
   beginOutage(): void {
     this.readiness.restart()
     this.options.onOutage?.()
+  }
+
+  /** Begins an outage, and withdraws the writes of the clients that may fail over (protocol.md §8, Outages). */
+  giveUpClients(message: string): void {
+    this.beginOutage()
+    this.proposals.proposer.withdraw()
+    this.proposals.abandonRemote(message)
+    this.timeHold.abandon(ErrorCode.notReady, message)
   }
 
   /** Returns the id of a chain that no replica has used before. */

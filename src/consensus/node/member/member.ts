@@ -16,7 +16,7 @@ import {
 import type { MemberRecord } from '../../protocol/records.ts'
 import { BackupEncoder, type BackupInfo, backupSize } from '../../storage/backup-file.ts'
 import type { CheckpointReader } from '../../storage/checkpoints.ts'
-import type { Backup } from '../base/requests.ts'
+import { type Backup, PAUSED } from '../base/requests.ts'
 import type { TurnPart } from '../base/turn-part.ts'
 import type { Checkpointer } from '../checkpoints/checkpointer.ts'
 import { PoisonDetector } from '../checkpoints/poison.ts'
@@ -28,11 +28,12 @@ import { type Backlog, backlogBytes } from './backlog.ts'
 import { CutOff } from './cut-off.ts'
 import { EpochEnd, type InFlight, superseded } from './epoch-end.ts'
 import { IdleWork } from './idle-work.ts'
+import { CATCHING_UP, YIELD_MS } from './lag-watch.ts'
 import { WAS_BUSY } from './long-commands.ts'
 import type { MemberOptions } from './member-options.ts'
 import { MemberParts } from './member-parts.ts'
 import { type MemberMetrics, metricsOf } from './metrics.ts'
-import { STALL_MS, Turns } from './turns.ts'
+import { Turns } from './turns.ts'
 
 /** Provides copies of a member's state: backups, and checkpoints for learners. */
 export class StateCopies {
@@ -109,7 +110,7 @@ export class Member extends MemberParts implements ServingParts {
     const { handshakes, sweeper, expiries, frames, throttle, memoryLimit, space, checkpointer, catchUp } = this
     const isEnding = () => this.isFrozen || !options.epochs.isOpen
     const cutOff = new CutOff({ core: this.core, proposals, isEnding, onOutage: () => this.beginOutage() })
-    const requests = [cutOff, proposals, reads, watches, staleReads, timeHold, freshness, readiness]
+    const requests = [cutOff, this.lag, proposals, reads, watches, staleReads, timeHold, freshness, readiness]
     const idleWork = new IdleWork(options.machine)
     // The checkpointer must run after the other work of a turn.
     const others = [
@@ -161,11 +162,7 @@ export class Member extends MemberParts implements ServingParts {
     if (this.#notRunning !== null) return this.#notRunning
     if (this.core.isOutvoted) return OUTVOTED
     if (this.suspended) return 'the disk is full'
-    // No turn has handled the pause yet, and that turn would abandon any request accepted now.
-    const { longCommands } = this.#turns
-    const nowMs = this.options.clock.now()
-    if (nowMs - longCommands.awakeMs > STALL_MS && longCommands.pausedMs(nowMs) > STALL_MS)
-      return 'the process was paused'
+    if (this.#turns.pauses.isOutage(this.options.clock.now())) return PAUSED
     if (!this.options.epochs.isOpen) return CHANGING
     const { handshakes, readiness, executor, catchUp } = this
     const reason = this.incarnations.bootstrapped
@@ -361,7 +358,7 @@ export class Member extends MemberParts implements ServingParts {
     journal?.onDurable(
       (upTo) => {
         const nowMs = clock.now()
-        this.#turns.noticeStall(nowMs)
+        this.#turns.pauses.notice(nowMs)
         this.core.advance(nowMs)
         this.core.durable(upTo)
         this.#turns.react(nowMs)
@@ -429,7 +426,7 @@ export class Member extends MemberParts implements ServingParts {
     incarnations.onFrame(from)
     if (!this.isRunning || this.suspended || this.isFrozen) return true
     const nowMs = this.options.clock.now()
-    if (this.#turns.noticeStall(nowMs)) return true
+    if (this.#turns.pauses.notice(nowMs)) return true
     const { longCommands } = this.#turns
     if (longCommands.awaitsQuorum) longCommands.heard(from, nowMs)
     this.core.advance(nowMs)
@@ -462,8 +459,10 @@ export class Member extends MemberParts implements ServingParts {
   }
 
   #onNotice(from: number, bytes: Uint8Array, ageMs: number): void {
-    const { identity, onBroadcast } = this.options
+    const { identity, clock, onBroadcast } = this.options
     if (equalBytes(bytes, 0, bytes.length, WATCHED, 0, WATCHED.length)) return this.watches.keep()
+    const isCatchingUp = equalBytes(bytes, 0, bytes.length, CATCHING_UP, 0, CATCHING_UP.length)
+    if (isCatchingUp) return this.#turns.yieldUntil(clock.now() + YIELD_MS - ageMs)
     // The silence says nothing about the peer's usual turns, so it must not slow down the detection of its next one.
     const wasBusy = equalBytes(bytes, 0, bytes.length, WAS_BUSY, 0, WAS_BUSY.length)
     if (wasBusy) return this.core.peers.of(rowOf(identity.members, from)).suspicionTimeout.reset()

@@ -29,6 +29,7 @@ export function metricsOf(
     frames,
     transfers,
     steering,
+    lag,
     options,
   }: MemberParts,
   own: Pick<Metrics, 'ready' | 'replayMs'>,
@@ -47,6 +48,7 @@ export function metricsOf(
   )
   return {
     ...own,
+    lagging: Number(lag.isLagging),
     epoch: identity.members.epoch,
     format: identity.members.clusterVersion.format,
     machineVersion: identity.members.clusterVersion.machine,

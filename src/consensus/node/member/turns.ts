@@ -1,4 +1,3 @@
-import { ErrorCode } from '../../base/errors.ts'
 import type { Budget } from '../../execution/batch-execution.ts'
 import type { Core } from '../../protocol/core.ts'
 import type { Effects } from '../../protocol/effects.ts'
@@ -12,12 +11,13 @@ import { Lag } from '../flow/lag.ts'
 import type { EpochEnd } from './epoch-end.ts'
 import { LongCommands, WAS_BUSY } from './long-commands.ts'
 import type { MemberParts } from './member-parts.ts'
-
-/** A longer gap between two turns, apart from long work, means that the process was paused, as by SIGSTOP. */
-export const STALL_MS = 1000
+import { Pauses } from './pauses.ts'
 
 /** The most budgets that one turn gets. It then still ends well before peers suspect this replica. */
 const MAX_MERGED_BUDGETS = 8
+
+/** The longest pause of execution for a peer that is catching up. */
+const MAX_REST_MS = 200
 
 type WithMethod<Name extends keyof TurnPart> = TurnPart & Required<Pick<TurnPart, Name>>
 
@@ -31,6 +31,7 @@ export class Turns {
   /** Schedules the turns that are not triggered by input. */
   readonly pace: Pace
   readonly longCommands: LongCommands
+  readonly pauses: Pauses
   readonly #member: MemberParts
   readonly #clock: Clock
   readonly #epochEnd: EpochEnd
@@ -54,6 +55,12 @@ export class Turns {
   #spentMs: number | null = null
   /** A turn for the brief deadline of the core is scheduled. */
   #isBrief = false
+  /** A long stale read has kept execution from starting in its turn. */
+  #owesExecution = false
+  /** Until when this member yields, and the time of execution for which it has yet to rest, in ms. */
+  #yieldsUntilMs = 0
+  #owedRestMs = 0
+  #isResting = false
 
   constructor(member: MemberParts, epochEnd: EpochEnd, parts: readonly TurnPart[]) {
     const { core, options } = member
@@ -88,6 +95,7 @@ export class Turns {
       },
       arm: () => this.arm(),
     })
+    this.pauses = new Pauses(member, this.longCommands)
   }
 
   /** See `LongCommandListener`. During journal replay, nothing has a timeout yet. */
@@ -111,28 +119,21 @@ export class Turns {
     this.#member.core.start(this.#member.options.journal?.last ?? 0, nowMs)
   }
 
-  /**
-   * Detects a process pause. During the pause, the peers may have accepted a copy of this data directory instead
-   * (protocol.md §9), so their earlier messages no longer count: the links are reopened, and nothing that was decided
-   * before the pause is acknowledged. Returns whether there was a pause; queued frames are then ignored.
-   */
-  noticeStall(nowMs: number): boolean {
-    const { longCommands } = this
-    if (nowMs < longCommands.quietUntilMs || !this.#member.isRunning) {
-      longCommands.awakeMs = nowMs
-      return false
-    }
-    const stalledMs = longCommands.wake(nowMs)
-    if (stalledMs <= STALL_MS) return false
-    const { identity, transport, logger } = this.#member.options
-    logger.warn({ stalledMs: Math.round(stalledMs) }, 'process pause detected; reconnecting to peers')
-    this.#member.beginOutage()
-    this.#member.proposals.proposer.withdraw()
-    for (const part of this.#parts)
-      part.abandon?.(ErrorCode.timeout, 'the process of the replica was paused during the request')
-    this.#member.time.abandon()
-    for (const { id } of identity.members.members) if (id !== identity.id) transport.drop(id)
-    return true
+  /** Rests as long as its own instances take to execute, until `untilMs`, so that a peer catches up (`LagWatch`). */
+  yieldUntil(untilMs: number): void {
+    this.#yieldsUntilMs = Math.max(this.#yieldsUntilMs, untilMs)
+  }
+
+  /** Pauses execution after a slice of this length. Clients and admission control then see a slower machine. */
+  #rest(tookMs: number): void {
+    this.#owedRestMs += tookMs
+    if (this.#owedRestMs < TURN_MS) return
+    this.#isResting = true
+    this.#clock.after(Math.min(this.#owedRestMs, MAX_REST_MS), () => {
+      this.#isResting = false
+      this.arm()
+    })
+    this.#owedRestMs = 0
   }
 
   /** Schedules a turn after the event loop has processed pending I/O. */
@@ -181,7 +182,8 @@ export class Turns {
     const member = this.#member
     if (this.#turning || !member.isRunning) return
     const nowMs = this.#clock.now()
-    this.noticeStall(nowMs)
+    if (this.pauses.notice(nowMs) && !member.isRunning) return
+    if (member.executor.waitsForQuorum) this.pauses.resumeIfConfirmed()
     if (this.longCommands.waitsUntilMs > 0) this.longCommands.discountSilence(nowMs)
     const { proposals, staleReads } = member
     this.#turning = true
@@ -190,7 +192,7 @@ export class Turns {
     try {
       // Deliver results even on a full disk, and before executing more: they occupy memory until they are delivered.
       if (proposals.responses.pending) proposals.responses.run(this.#budget)
-      if (staleReads.hasWork && !this.longCommands.isYielding) staleReads.run()
+      if (staleReads.hasWork && !this.longCommands.isYielding) this.#serveStaleReads()
       if (!member.suspended && !member.isFrozen) this.#takePart(nowMs)
       if (proposals.responses.pending) this.arm()
     } catch (error) {
@@ -199,6 +201,13 @@ export class Turns {
     this.#turning = false
     this.#spentMs = this.#budget.spent ? this.#clock.now() : null
     this.#accepts.turned(nowMs)
+  }
+
+  /** Leaves the turn after a long read to execution. A series of such reads would otherwise make the member lag. */
+  #serveStaleReads(): void {
+    if (this.#owesExecution) this.arm()
+    else this.#member.staleReads.run()
+    this.#owesExecution = this.longCommands.isYielding
   }
 
   /**
@@ -226,7 +235,7 @@ export class Turns {
     this.turned()
     frames.send()
     for (const part of this.#backgroundParts) if (part.hasWork !== false) part.background()
-    if (executor.pending || (reads.hasWork && reads.pending)) this.arm()
+    if ((executor.pending && !this.#isResting) || (reads.hasWork && reads.pending)) this.arm()
     this.#armForBrief(this.#clock.now())
     if (executor.closed) this.#epochEnd.beginIfDue()
     if (this.pace.alarmMs !== null) this.pace.adjust()
@@ -261,7 +270,7 @@ export class Turns {
     }
     executor.recheck()
     let instances = 0
-    while (executor.pending && !this.#budget.spent && !this.longCommands.isYielding) {
+    while (executor.pending && !this.#budget.spent && !this.longCommands.isYielding && !this.#isResting) {
       instances += this.#runExecutor()
       if (proposals.responses.pending) proposals.responses.run(this.#budget)
     }
@@ -270,13 +279,17 @@ export class Turns {
 
   /** Executes one slice, and reports its time. Returns the number of executed instances. */
   #runExecutor(): number {
-    const { executor, checkpointer } = this.#member
+    const { core, executor, checkpointer, proposals } = this.#member
     const startMs = this.#clock.now()
+    const running = startMs < this.#yieldsUntilMs ? proposals.proposer.running : 0
     this.longCommands.beforeExecution()
     const instances = executor.run(this.#budget)
     const tookMs = this.#clock.now() - startMs
     this.longCommands.afterExecution(tookMs)
     checkpointer?.executed(tookMs)
+    // A member that only follows must not rest, or it could fall behind too.
+    if (running > 0 && (proposals.proposer.running < running || executor.unfinished?.row === core.id))
+      this.#rest(tookMs)
     return instances
   }
 
@@ -291,7 +304,7 @@ export class Turns {
   poll(): void {
     const nowMs = this.#clock.now()
     const { core, drops, reads } = this.#member
-    this.noticeStall(nowMs)
+    this.pauses.notice(nowMs)
     this.longCommands.discountSilence(nowMs)
     try {
       for (const part of this.#parts) part.poll?.(nowMs)

@@ -1,8 +1,14 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { COMMAND_LIMITS } from '../../../../src/consensus/execution/allowance.ts'
 import { encodeGroup } from '../../../../src/consensus/execution/groups.ts'
 import { onlyResult } from '../../../../src/consensus/execution/results.ts'
-import type { ReadMode } from '../../../../src/consensus/node/base/requests.ts'
+import {
+  ANY_REQUESTER,
+  type ReadMode,
+  type Requester,
+  type Respond,
+} from '../../../../src/consensus/node/base/requests.ts'
 import { getCommand, putCommand } from '../../../../src/store/encoding/commands.ts'
 import { setCommand } from '../../../../src/store/encoding/string-commands.ts'
 import type { SimulatedProcess } from '../../../simulator/cluster/process.ts'
@@ -12,8 +18,13 @@ import { type PausableCluster, withPausableCluster } from '../pausable-cluster.t
 const test = suite('a long command')
 
 const WORK_MS = 1900
+const RAISED_LIMIT = { runner: { commandLimits: { ...COMMAND_LIMITS, maxCommandWorkMs: 2000 } } }
 const REQUEST_TIMEOUT_MS = 2000
-const PAUSED = 'process pause detected; reconnecting to peers'
+const PAUSE = 'process pause detected'
+const OUTAGE = 'process was paused or busy; disconnecting clients and peers'
+const WAS_BUSY = '0: unknown: the replica was paused or busy during the request'
+
+const APPLICATION: Requester = { ...ANY_REQUESTER, origin: 'application' }
 
 /** Sends requests, and collects what goes wrong. */
 class Clients {
@@ -25,16 +36,15 @@ class Clients {
     this.#cluster = cluster
   }
 
-  send(id: number, command: Uint8Array, mode: ReadMode = 'log'): void {
+  send(id: number, command: Uint8Array, mode: ReadMode = 'log', requester = ANY_REQUESTER): void {
     const { members, processes } = this.#cluster
     this.open++
-    processes[id]?.run(() =>
-      members[id]?.requests.read(encodeGroup([command]), mode, (response) => {
-        this.open--
-        if (response.outcome === 'done') onlyResult(response.results)
-        else this.failures.push(`${id}: ${response.outcome}: ${response.message}`)
-      }),
-    )
+    const respond: Respond = (response) => {
+      this.open--
+      if (response.outcome === 'done') onlyResult(response.results)
+      else this.failures.push(`${id}: ${response.outcome}: ${response.message}`)
+    }
+    processes[id]?.run(() => members[id]?.requests.read(encodeGroup([command]), mode, respond, '', requester))
   }
 
   /** Keeps a replica busy with long commands, one after the other, until the returned function is called. */
@@ -77,6 +87,7 @@ function withCluster(
     (id, process) => new SlowStore(workMs, () => process.blocks(takesMs[id] as number, cpuMs)),
     REQUEST_TIMEOUT_MS,
     (cluster) => body(new Clients(cluster), cluster),
+    RAISED_LIMIT,
   )
 }
 
@@ -85,13 +96,13 @@ function assertAllServed({ failures, open }: Clients, { warnings }: PausableClus
 }
 
 function pausesIn(warnings: readonly string[]): string[] {
-  return warnings.filter((warning) => warning.endsWith(PAUSED))
+  return warnings.filter((warning) => warning.endsWith(PAUSE) || warning.endsWith(OUTAGE))
 }
 
 for (const takesMs of [
-  [2500, 2500, 2500],
-  [2000, 4500, 4500],
-  [4500, 2000, 3000],
+  [2400, 2400, 2400],
+  [200, 2400, 2400],
+  [2400, 1500, 2000],
 ]) {
   test(`fails no request if the replicas take ${takesMs.join(', ')} ms for it, twice in a row`, () =>
     withCluster(takesMs, async (clients, cluster) => {
@@ -104,7 +115,7 @@ for (const takesMs of [
 
 for (const mode of ['log', 'linearizable', 'stale'] as const) {
   test(`fails no request if it is a ${mode} read, whose replica has a write in flight each time`, () =>
-    withCluster([2800, 0, 0], async (clients, cluster) => {
+    withCluster([2200, 0, 0], async (clients, cluster) => {
       for (let round = 0; round < 3; round++) {
         clients.send(0, getCommand(SLOW_KEY), mode)
         await cluster.wait(mode === 'stale' ? 0 : 6)
@@ -118,7 +129,7 @@ for (const mode of ['log', 'linearizable', 'stale'] as const) {
 for (const workMs of [0, 11]) {
   test(`fails no request if it reports ${workMs} ms of work, but uses the CPU for 600 ms on a busy machine`, () =>
     withCluster(
-      [1800, 1200, 3000],
+      [1800, 1200, 2400],
       async (clients, cluster) => {
         clients.send(0, putCommand(SLOW_KEY, 'v'))
         await clients.work(3500)
@@ -145,7 +156,7 @@ test('does not hide a pause of 30 s, however much CPU time it uses', () =>
     async (clients, { wait, warnings }) => {
       clients.send(0, putCommand(SLOW_KEY, 'v'))
       await wait(32_000)
-      assert.equal(pausesIn(warnings), [`0: ${PAUSED}`])
+      assert.equal(pausesIn(warnings), [`0: ${OUTAGE}`])
     },
     { workMs: WORK_MS, cpuMs: 10_000 },
   ))
@@ -159,12 +170,47 @@ test('starts on all replicas at the same time', () =>
   }))
 
 test('does not hide a pause of more than ten times its work', () =>
-  withCluster([10 * WORK_MS + 1100, 2000, 2000], async (clients, { wait, warnings }) => {
-    clients.send(0, putCommand(SLOW_KEY, 'v'))
-    await wait(10 * WORK_MS + 2000)
-    assert.equal(clients.failures, ['0: unknown: the process of the replica was paused during the request'])
-    assert.equal(pausesIn(warnings), [`0: ${PAUSED}`])
-  }))
+  withCluster(
+    [2100, 100, 100],
+    async (clients, { wait, warnings }) => {
+      clients.send(0, putCommand(SLOW_KEY, 'v'))
+      await wait(3000)
+      assert.equal([clients.failures, pausesIn(warnings)], [[], [`0: ${PAUSE}`]])
+    },
+    { workMs: 100, cpuMs: 100 },
+  ))
+
+for (const mode of ['log', 'linearizable', 'stale'] as const) {
+  test(`is an outage above the threshold, but gets its response first, if it is a ${mode} read`, () =>
+    withCluster([2600, 0, 0], async (clients, { wait, members, warnings }) => {
+      const openAtOutages: number[] = []
+      members[0]?.onOutage(() => openAtOutages.push(clients.open))
+      clients.send(0, getCommand(SLOW_KEY), mode)
+      await wait(4000)
+      assert.equal([openAtOutages, clients.failures, pausesIn(warnings)], [[0], [], [`0: ${OUTAGE}`]])
+      assert.is(members[0]?.notReady, null)
+    }))
+}
+
+for (const takesMs of [
+  [4500, 4500, 4500],
+  [4500, 2000, 3000],
+]) {
+  test(`fails only the other writes of remote clients if the replicas take ${takesMs.join(', ')} ms for it`, () =>
+    withCluster(takesMs, async (clients, { wait, members }) => {
+      const openAtOutages: number[] = []
+      members[0]?.onOutage(() => openAtOutages.push(clients.open))
+      clients.send(0, putCommand(SLOW_KEY, 'v'))
+      // The command exceeds its first allowance, so it starts after a second round trip.
+      await wait(16)
+      clients.send(0, putCommand('remote', 'v'))
+      clients.send(0, putCommand('embedded', 'v'), 'log', APPLICATION)
+      clients.send(0, getCommand('embedded'), 'linearizable', APPLICATION)
+      await wait(7000)
+      assert.equal([openAtOutages, clients.failures, clients.open], [[3], [WAS_BUSY], 0])
+      for (const { notReady } of members) assert.is(notReady, null)
+    }))
+}
 
 test('does not hide a pause that follows it, or precedes it', () =>
   withCluster([2000, 2000, 2000], async (clients, { wait, warnings, processes }) => {
@@ -179,7 +225,7 @@ test('does not hide a pause that follows it, or precedes it', () =>
     await wait(1500)
     processes[2]?.resume()
     await wait(2500)
-    assert.equal(pausesIn(warnings), [`1: ${PAUSED}`, `2: ${PAUSED}`])
+    assert.equal(pausesIn(warnings), [`1: ${PAUSE}`, `2: ${OUTAGE}`])
   }))
 
 const CUT_OFF = '0: unknown: the replica was cut off from its peers or its disk during the request'
@@ -256,16 +302,16 @@ test('a request that cannot complete times out, although the long writes of othe
     await wait(3000)
   }))
 
-test('may be one of 60 reads of 100 ms that an application makes without yielding', () =>
+test('may be one of 22 reads of 100 ms that an application makes without yielding', () =>
   withCluster(
     [100, 0, 0],
     async (clients, cluster) => {
       const [member] = cluster.members
       clients.send(0, putCommand('k', 'v'))
       cluster.processes[0]?.run(() => {
-        for (let i = 0; i < 60; i++) member?.member.staleReads.read(getCommand(SLOW_KEY))
+        for (let i = 0; i < 22; i++) member?.member.staleReads.read(getCommand(SLOW_KEY))
       })
-      await cluster.wait(7000)
+      await cluster.wait(3500)
       assertAllServed(clients, cluster)
       assert.is(member?.member.core.counts.falseSuspicions, 0)
     },
@@ -297,8 +343,10 @@ test('fails no request at a replica that serves long reads while its peers still
       await cluster.wait(6000)
       stop()
       await cluster.wait(1000)
-      assertAllServed(clients, cluster)
+      assert.equal([clients.failures, clients.open], [[], 0])
+      assert.equal(pausesIn(cluster.warnings).sort(), [`1: ${OUTAGE}`, `2: ${OUTAGE}`])
     },
+    RAISED_LIMIT,
   )
 })
 

@@ -88,7 +88,16 @@ export class Freshness implements TurnPart {
 /** Each row waits this much longer than the previous one before it proposes a hash key, to avoid conflicts. */
 const HASH_KEY_STAGGER_MS = 100
 
+export const LAGGING = 'lagging: execution does not keep up with a majority of the members'
+const CATCHING_UP = 'catching up'
+
+/** Whether a replica that is not ready for this reason can still propose and execute, although slowly. */
+export function isOnlyBehind(reason: string): boolean {
+  return reason.startsWith(LAGGING) || reason.startsWith(CATCHING_UP)
+}
+
 interface ReadinessOptions extends PartOptions {
+  readonly lag: { readonly isLagging: boolean }
   readonly proposals: Pick<Proposals, 'submitEmpty' | 'submitAlone'>
   /** Returns at least 8 bytes that no client can guess. */
   readonly drawHashKey: () => Buffer
@@ -141,11 +150,12 @@ export class Readiness implements TurnPart {
 
   /** Why the replica is not ready; null if it is ready. */
   get reason(): string | null {
-    const { core } = this.#options
+    const { core, lag } = this.#options
     if (core.isDiskHung) return 'the disk is unresponsive'
     if (!core.hasQuorum) return 'no quorum of replicas is connected'
     if (this.#stage === 'done') return null
-    return this.#decided ? 'catching up' : 'recovering commands from before the restart'
+    if (!this.#decided) return 'recovering commands from before the restart'
+    return lag.isLagging ? LAGGING : CATCHING_UP
   }
 
   get dueMs(): number {
@@ -154,9 +164,9 @@ export class Readiness implements TurnPart {
 
   /** Starts the readiness check once its preconditions hold. */
   poll(): void {
-    const { core, clock, suspended, arm } = this.#options
+    const { core, clock, lag, suspended, arm } = this.#options
     if (this.#stage === 'waits') this.#write()
-    if (this.#stage !== 'begins' || suspended() || !core.bootstrapped) return
+    if (this.#stage !== 'begins' || suspended() || lag.isLagging || !core.bootstrapped) return
     if (core.isDiskHung || !core.hasQuorum || !this.#decided) return
     this.#stage = 'reads'
     this.#read = new ReadOfAll(() => {

@@ -10,7 +10,6 @@ import type { Core } from '../../../protocol/core.ts'
 import type { ExecutedSet } from '../../../protocol/executed.ts'
 import { ANY_REQUESTER, type Requester, type Respond } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
-import { BulkThrottle } from '../../flow/scheduler.ts'
 import type { UnexecutedGroup } from '../writes/proposals.ts'
 import {
   AppliedReads,
@@ -93,7 +92,6 @@ export class Reads implements TurnPart {
   readonly #readyQueries: ReadGroup[] = []
   /** The group of queries that is partly executed; null if there is none. */
   #currentQueries: ReadGroup | null = null
-  readonly #queryThrottle: BulkThrottle
   readonly #queryReader = new GroupReader()
   readonly #queryResults: ResultWriter
   readonly #queryMachine: Pick<StateMachine, 'apply'> = {
@@ -105,7 +103,6 @@ export class Reads implements TurnPart {
   constructor(options: ReadsOptions) {
     this.#options = options
     this.#applied = new AppliedReads(options)
-    this.#queryThrottle = new BulkThrottle(options.memoryBudget.scheduler, options.arm)
     this.#queryResults = new ResultWriter(options.maxAllowances.exceeded)
   }
 
@@ -330,14 +327,12 @@ export class Reads implements TurnPart {
 
   /** Executes queries for a time slice at the end of a turn. Their responses are sent with the next turn. */
   background(): void {
-    if (this.#readyQueries.length === 0 || this.#queryThrottle.isPaused) return
+    if (this.#readyQueries.length === 0) return
     const { clock, arm } = this.#options
     const endMs = clock.now() + QUERIES_MS
     while (this.#readyQueries.length > 0 && this.#continueQueries(this.#readyQueries[0] as ReadGroup, endMs)) {
       this.#readyQueries.shift()
-      if (clock.now() < endMs) continue
-      this.#queryThrottle.pauseIfScarce()
-      break
+      if (clock.now() >= endMs) break
     }
     arm()
   }
@@ -408,8 +403,7 @@ export class Reads implements TurnPart {
     // While the disk is full there are no turns.
     this.background()
     for (const group of this.#queries.groups) {
-      // A paused queue hardly moves, so its groups time out although they are ready, unless they have a reservation.
-      if (group.left === 0 && !(this.#queryThrottle.isPaused && group.room === null)) continue
+      if (group.left === 0) continue
       if (nowMs - group.sinceMs < requestTimeoutMs) break
       this.#refuse(group, ErrorCode.timeout, 'timed out waiting for the replica to catch up')
     }

@@ -13,7 +13,6 @@ import { contains, type Executed, has, type SlotRange, united } from '../../../p
 import type { Respond } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
 import type { Room } from '../../flow/memory-budget.ts'
-import { BulkThrottle } from '../../flow/scheduler.ts'
 import { ChangeLog, copyChanges } from './change-log.ts'
 
 /** The size limit of the change log. At 50,000 small writes per second, it covers a few seconds. */
@@ -105,13 +104,11 @@ export class Watches implements TurnPart {
   #others: ChangeListener | null = null
   /** The reservation for the next large response, while the memory budget is short. */
   #room: Room | null = null
-  readonly #throttle: BulkThrottle
   readonly #out = new ChunkWriter()
   readonly #results = new ResultWriter()
 
   constructor(options: WatchesOptions) {
     this.#options = options
-    this.#throttle = new BulkThrottle(options.memoryBudget.scheduler, () => this.#reschedule())
   }
 
   /** The capability of the machine. Without it, no request is accepted and no log is started. */
@@ -187,7 +184,7 @@ export class Watches implements TurnPart {
       this.#broadcastMs = nowMs
       this.#options.broadcast()
     }
-    if (this.#throttle.isPaused || (log.end === this.#checkedAt && nowMs < this.dueMs)) return
+    if (log.end === this.#checkedAt && nowMs < this.dueMs) return
     const { clock } = this.#options
     const endMs = clock.now() + SLICE_MS
     const isNews = log.end !== this.#checkedAt
@@ -200,10 +197,7 @@ export class Watches implements TurnPart {
       // Move the request to the end, so that the others come first in the next turn.
       this.#waiting.delete(waiting)
       if (!this.#check(waiting, log, nowMs, endMs)) this.#waiting.add(waiting)
-      if (clock.now() < endMs) continue
-      // Only discarded responses cause a pause, because watchers that fall behind the log must list all keys.
-      if (waiting.lacksRoom) this.#throttle.pauseIfScarce()
-      return this.#reschedule()
+      if (clock.now() >= endMs) return this.#reschedule()
     }
     if (this.#room?.isWaiting === false) this.#releaseRoom()
     for (const waiting of this.#waiting)

@@ -288,10 +288,18 @@ export class Proposals implements TurnPart {
     this.responses.joinable.clear()
   }
 
+  /** Responds to all that has executed. Remote clients also get the results of their partly executed groups. */
+  respondToExecuted(): void {
+    for (const entry of this.#resends.parked) {
+      if (entry.completed > 0 && entry.requester.origin === undefined) this.#resends.giveUp(entry, BUSY)
+    }
+    this.responses.run(UNLIMITED)
+  }
+
   /** Reports the open requests of remote clients as unknown, because those may have failed over. */
-  abandonRemote(): void {
+  abandonRemote(message: string): void {
     for (const entry of [...this.proposer.entries(), ...this.#resends.parked]) {
-      if (entry.requester.origin === undefined) reportUnknown(entry, ErrorCode.timeout, CUT_OFF)
+      if (entry.requester.origin === undefined) reportUnknown(entry, ErrorCode.timeout, message)
     }
   }
 
@@ -330,8 +338,6 @@ export class Proposals implements TurnPart {
     return this.responses.joinable.has(`${group.session()}:${group.first}:${group.count}`)
   }
 }
-
-const CUT_OFF = 'the replica was cut off from its peers or its disk during the request'
 
 const CLOSED = { outcome: 'refused', code: ErrorCode.notReady, message: 'the cluster membership has changed' } as const
 

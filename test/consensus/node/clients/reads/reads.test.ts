@@ -9,11 +9,12 @@ import type { StateMachine } from '../../../../../src/consensus/execution/machin
 import { ResultReader, Status } from '../../../../../src/consensus/execution/results.ts'
 import { realClock } from '../../../../../src/consensus/node/base/clock.ts'
 import { MaxAllowances } from '../../../../../src/consensus/node/base/max-allowances.ts'
-import type { Respond } from '../../../../../src/consensus/node/base/requests.ts'
+import { ANY_REQUESTER, type Respond } from '../../../../../src/consensus/node/base/requests.ts'
 import type { OwnedRead } from '../../../../../src/consensus/node/clients/reads/read-groups.ts'
 import { Reads } from '../../../../../src/consensus/node/clients/reads/reads.ts'
 import { MemoryBudget } from '../../../../../src/consensus/node/flow/memory-budget.ts'
 import { getCommand } from '../../../../../src/store/encoding/commands.ts'
+import { sizesCommand } from '../../../../../src/store/encoding/queries.ts'
 import { KeyValueMachine } from '../../../../../src/store/key-value/machine.ts'
 import { MeteredMachine, type Needs, needing } from '../../../../support/machines/metered-machine.ts'
 import { suite } from '../../../../support/suite.ts'
@@ -158,6 +159,19 @@ test('a small read does not wait for all the expensive reads before it', () => {
   for (const read of opened.asked) read.finished()
   opened.reads.run(UNLIMITED)
   assert.equal([served.indexOf('small'), served.length], [1, 11])
+})
+
+test('the query of a client that has disconnected is not evaluated', () => {
+  const { reads } = openReads()
+  const budget = new MemoryBudget({ clock: realClock, requestTimeoutMs: 1e9 })
+  const accounts = [budget.open(), budget.open()]
+  const outcomes: string[] = []
+  const respond: Respond = (response) => void outcomes.push(response.outcome === 'done' ? 'done' : response.code)
+  for (const account of accounts)
+    reads.query(encodeGroup([sizesCommand()]), 'stale', respond, { ...ANY_REQUESTER, account })
+  accounts[0]?.close()
+  for (const _ of accounts) reads.background()
+  assert.equal(outcomes, ['closed', 'done'])
 })
 
 test.run()

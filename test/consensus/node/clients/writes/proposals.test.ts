@@ -372,7 +372,7 @@ test('after a cut, a no-op is proposed again without the groups of remote client
   submit('put-back', REPLICA_ITSELF)
   client.propose()
   assert.equal(again(), ['remote', 'embedded', 'put-back'], 'a client that has only disconnected is served')
-  proposals.abandonRemote()
+  proposals.abandonRemote('cut off')
   assert.equal(again(), ['embedded', 'put-back'])
   proposals.poll(TIMEOUT_MS)
   assert.equal(again(), ['put-back'])

@@ -8,7 +8,6 @@ import type { MaxAllowances } from '../../../base/max-allowances.ts'
 import { type GroupResponse, refusalBy } from '../../../base/requests.ts'
 import type { MemoryBudget } from '../../../flow/memory-budget.ts'
 import { less } from '../../../flow/miscounts.ts'
-import { BulkThrottle } from '../../../flow/scheduler.ts'
 import { type Entry, OpenStream } from './entry.ts'
 import { Remainder } from './remainder.ts'
 
@@ -46,12 +45,9 @@ export class Resends {
    * admitted before the next. They take turns in the order of {@link #stalled}.
    */
   #expensive: Entry | null = null
-  /** Delays the next expensive attempt. */
-  readonly #throttle: BulkThrottle
 
   constructor(options: ResendsOptions) {
     this.#options = options
-    this.#throttle = new BulkThrottle(options.memoryBudget.scheduler)
   }
 
   get hasWork(): boolean {
@@ -106,7 +102,7 @@ export class Resends {
     { growth, halt }: { readonly growth: number; readonly halt: Halt | undefined },
     nowMs: number,
   ): void {
-    if (entry === this.#expensive) this.#endExpensive()
+    if (entry === this.#expensive) this.#expensive = null
     const isFirst = entry.remainder === null
     entry.remainder ??= new Remainder(new Uint8Array(group))
     entry.stream ??= streamOfOne(entry, group.length)
@@ -184,7 +180,7 @@ export class Resends {
 
   #attempt(stream: OpenStream, entry: Entry): boolean {
     const remainder = entry.remainder as Remainder
-    if (remainder.isExpensive && (this.#expensive !== null || this.#throttle.isPaused)) return false
+    if (remainder.isExpensive && this.#expensive !== null) return false
     const paid = Math.max(remainder.countWithin(stream.credit.bytes), stream.sent === 0 ? 1 : 0)
     // The commands behind a move must not spend what it is granted.
     const count = remainder.isMove ? Math.min(paid, 1) : paid
@@ -197,11 +193,6 @@ export class Resends {
     entry.deadlineMs = Math.max(entry.deadlineMs, stream.deadlineMs)
     if (count === remainder.count) stream.sent++
     return true
-  }
-
-  #endExpensive(): void {
-    this.#expensive = null
-    this.#throttle.pauseIfScarce()
   }
 
   /** Whether the command before the next one of a group has run, is abandoned, or is in the group before it. */

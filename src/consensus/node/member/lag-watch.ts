@@ -1,0 +1,132 @@
+import type { Vector } from '../../engine/engine.ts'
+import type { Executor } from '../../execution/executor.ts'
+import type { Core } from '../../protocol/core.ts'
+import { Refuses } from '../../protocol/messages.ts'
+import type { TurnPart } from '../base/turn-part.ts'
+
+/** A ready member that is this far behind gives up its clients. Any other must be within {@link CAUGHT_UP_MS}. */
+const LAG_MS = 2000
+const CAUGHT_UP_MS = 500
+
+/** After giving up its clients, a member must keep up for this long. The time doubles with each relapse. */
+const FIRST_PROBATION_MS = 5000
+const MAX_PROBATION_MS = 80_000
+
+/** A member that has not been behind for this long has no probation. */
+const RELAPSE_MS = 300_000
+
+/** The notice by which a member asks its peers to yield, and how long one is valid. */
+export const CATCHING_UP: Uint8Array = Uint8Array.of(0x43)
+export const YIELD_MS = 1000
+
+/** A member asks for at most this much time, and regains a share of the time in which it is ready. */
+const MAX_CREDIT_MS = 60_000
+const CREDIT_SHARE = 0.1
+
+/** What a process remembers across epochs, in ms. */
+export interface LagHistory {
+  probationMs: number
+  /** When the member was last behind. */
+  behindMs: number
+  creditMs: number
+}
+
+interface LagWatchOptions {
+  readonly core: Pick<Core, 'executed' | 'peers' | 'quorums'>
+  readonly executor: Pick<Executor, 'isBehind'>
+  readonly history?: LagHistory | undefined
+  readonly isReady: () => boolean
+  /** Called when the member begins to lag. */
+  readonly onLag: (wasReady: boolean) => void
+  /** Broadcasts {@link CATCHING_UP}. */
+  readonly askToYield: () => void
+}
+
+/**
+ * Detects that a member executes more slowly than a majority of the members (protocol.md §8, Outages). It notes how
+ * many instances the majority has executed, and measures how long it takes to get that far. Members are compared by
+ * that one number, so those that lag are a minority. A measurement ends when nothing is left to execute: a member that
+ * waits for its links is not slow.
+ */
+export class LagWatch implements TurnPart {
+  isLagging = false
+  readonly history: LagHistory
+  readonly #options: LagWatchOptions
+  /** The instances to reach, and since when, in ms; null between two measurements. */
+  #goal: { readonly instances: number; readonly sinceMs: number } | null = null
+  /** The result of the last measurement, in ms, and whether the lag had stopped growing. */
+  #lastMs = 0
+  #keepsPace = false
+  #polledMs = 0
+  #askedMs = Number.NEGATIVE_INFINITY
+
+  constructor(options: LagWatchOptions) {
+    this.#options = options
+    this.history = options.history ?? { probationMs: 0, behindMs: Number.NEGATIVE_INFINITY, creditMs: MAX_CREDIT_MS }
+  }
+
+  poll(nowMs: number): void {
+    const { history } = this
+    const passedMs = Math.min(nowMs - this.#polledMs, YIELD_MS)
+    this.#polledMs = nowMs
+    if (!this.isLagging) history.creditMs = Math.min(history.creditMs + CREDIT_SHARE * passedMs, MAX_CREDIT_MS)
+    if (!this.isLagging && this.#goal === null && !this.#options.executor.isBehind) return
+    const instances = this.#executedByMajority
+    if (instances === undefined) {
+      // Without a majority of others to serve the clients, the readiness check decides alone.
+      this.isLagging = false
+      this.#goal = null
+      return
+    }
+    const lagMs = this.#measure(instances, nowMs)
+    if (!this.isLagging && lagMs > CAUGHT_UP_MS) this.#beginIfDue(lagMs, nowMs)
+    if (!this.isLagging) return
+    if (Math.max(lagMs, this.#lastMs) <= CAUGHT_UP_MS) {
+      this.isLagging = nowMs < history.behindMs + history.probationMs
+      return
+    }
+    history.behindMs = nowMs
+    // Yielding cannot cure a member that falls ever further behind, and would only slow the others.
+    if (!this.#keepsPace || history.creditMs <= 0) return
+    history.creditMs -= passedMs
+    if (nowMs < this.#askedMs + YIELD_MS / 4) return
+    this.#askedMs = nowMs
+    this.#options.askToYield()
+  }
+
+  /** The instances that a majority of ready members, without this one, has executed; undefined if there is none. */
+  get #executedByMajority(): number | undefined {
+    const { peers, quorums } = this.#options.core
+    const ready = peers.others.filter(({ alive, refuses }) => alive && refuses !== Refuses.everything)
+    return ready.map(({ executed }) => sumOf(executed)).sort((a, b) => b - a)[quorums.slow - 1]
+  }
+
+  /** Ends the measurement if it is complete, and starts the next. Returns the age of the current one, in ms. */
+  #measure(instances: number, nowMs: number): number {
+    const { core, executor } = this.#options
+    const goal = this.#goal
+    if (goal !== null && executor.isBehind && sumOf(core.executed.vector) < goal.instances) return nowMs - goal.sinceMs
+    const tookMs = goal === null ? 0 : nowMs - goal.sinceMs
+    this.#keepsPace = tookMs <= this.#lastMs
+    this.#lastMs = tookMs
+    this.#goal = executor.isBehind ? { instances, sinceMs: nowMs } : null
+    return 0
+  }
+
+  #beginIfDue(lagMs: number, nowMs: number): void {
+    const { history } = this
+    const wasReady = this.#options.isReady()
+    if (wasReady && lagMs <= LAG_MS) return
+    if (nowMs > history.behindMs + RELAPSE_MS) history.probationMs = 0
+    if (wasReady) history.probationMs = Math.min(2 * history.probationMs || FIRST_PROBATION_MS, MAX_PROBATION_MS)
+    // A member that returns after a restart or an outage is not known to be slow.
+    this.#keepsPace = history.probationMs === 0
+    if (this.#keepsPace) this.#lastMs = Number.POSITIVE_INFINITY
+    this.isLagging = true
+    this.#options.onLag(wasReady)
+  }
+}
+
+function sumOf(slots: Vector): number {
+  return slots.reduce((sum, slot) => sum + slot, 0)
+}
