@@ -87,6 +87,8 @@ ${ReplicaExit.internal}, and a port that is already in use causes exit code ${Re
       replay_mismatch:
         'Start the release and the Node version that last ran on this directory: see [Releases](releases.md).',
       outdated: 'Start the replica with the new binary: the cluster has been upgraded (`epaxos upgrade`).',
+      unfinished_drain:
+        'Check the queues that the log names for lost jobs. Raise `--drain-timeout-ms`, and keep a majority running.',
       removed: 'Nothing. To reuse the host, empty the data directory and join as a new member.',
       contradiction:
         'Keep the directory and the log, and report a bug. ' +

@@ -43,6 +43,8 @@ export const ReplicaExit = {
   refusedByPeers: 5,
   /** The replica's state contradicts that of its peers. */
   contradiction: 6,
+  /** The replica was asked to stop, and its drain has ended before it had put back all undelivered pops. */
+  unfinishedDrain: 7,
 } as const
 
 /** The HTTP status of a request whose outcome is unknown, whatever the error code. */
@@ -67,6 +69,7 @@ export const ERROR_MAPPINGS: { readonly [code in ErrorCode]: ErrorMapping } = {
   malformed: { status: 400, command: usage, replica: internal },
   refused_by_peers: { status: 500, command: refused, replica: refusedByPeers },
   contradiction: { status: 500, command: refused, replica: contradiction },
+  unfinished_drain: { status: 500, command: refused, replica: ReplicaExit.unfinishedDrain },
   replay_mismatch: { status: 500, command: refused, replica: directory },
   bad_command: { status: 400, command: usage, replica: internal },
   command_failed: { status: 409, command: unmet, replica: internal },

@@ -122,7 +122,7 @@ withPorts('the pop of a client that has gone is put back before the drain ends',
   await until(() => ports.replicas.replica(0).metrics().waiting > 0, 'the pop to be in flight')
   killer.write(`client kill id ${id}\r\n`)
   await closed(client)
-  await runStage(ports, 'all')
+  for (const stage of ['all', 'put-backs'] as const) await runStage(ports, stage)
   await ports.replicas.stop(0)
   assert.is(await ports.client(1).ask('llen queue'), client.received === '' ? ':1' : ':0')
 })
@@ -139,7 +139,12 @@ test('a moment without a successor does not cut the wait for workers short', asy
   const drain = new Drain()
   let polls = 0
   drain.ports.add({ beginDrain: (stage) => () => stage !== 'workers' || ++polls === 5 })
-  await drain.run(HOUR_MS, realClock, () => polls !== 2)
+  await drain.run(
+    HOUR_MS,
+    realClock,
+    () => polls !== 2,
+    () => true,
+  )
   assert.is(polls, 5)
 })
 

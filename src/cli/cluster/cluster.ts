@@ -41,12 +41,14 @@ export async function runCluster(given: ParsedInput<typeof cluster.flags>): Prom
   const stop = AbortSignal.any([asked, finished.signal])
   const members = membersOf(plan)
   let worst: number = Exit.done
+  let worstAtStop: number = Exit.done
   let wasReady = false
   /** Ids of members that were removed or permanently rejected by their peers. */
   const out = new Set<number>()
   const environment = childEnvironment(common.secretFile === undefined ? secret : undefined)
   const needsSecret = secret !== undefined && common.secretFile === undefined
   const children = new Children(members, environment, (member, child) => {
+    if (child.exitCode === ReplicaExit.unfinishedDrain) worstAtStop = child.exitCode
     if (stop.aborted) return
     worst = Math.max(worst, child.exitCode ?? Exit.failed)
     if (child.exitCode === ReplicaExit.refusedByPeers) out.add(member.id)
@@ -75,7 +77,7 @@ export async function runCluster(given: ParsedInput<typeof cluster.flags>): Prom
   finished.abort()
   const isClean = await children.stop(common.drainTimeoutMs + common.requestTimeoutMs)
   if (!isClean) printLine('some replicas did not stop in time and were killed')
-  if (wasStopped) return isClean ? Exit.done : Exit.failed
+  if (wasStopped) return isClean ? worstAtStop : Exit.failed
   return worst
 }
 

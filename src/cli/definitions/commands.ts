@@ -168,7 +168,7 @@ export const replica = {
     'Exit codes: 0 stopped, 2 usage or configuration error, 3 data directory is locked, belongs to another replica',
     'or has a newer format, 4 storage failure, 5 removed from the cluster, started on a stale copy of its disk',
     '(reported by more than f peers), or started on an empty disk with --exit-if-refused, 6 state diverges from the',
-    'other replicas.',
+    'other replicas, 7 stopped before undelivered pops were put back.',
     '',
     'Bootstrapping a cluster requires all initial members: no replica serves requests until each has durably',
     'recorded all the others. After that, any majority is enough. /readyz requires a majority, so do not wait for it',

@@ -14,7 +14,7 @@ import { KeyValueStore } from '../../embedded/key-value-store.ts'
 import { Replica } from '../../embedded/replica.ts'
 import { serveClients } from '../../server/http/server.ts'
 import { ReplicaExit, replicaExit } from '../../server/outcomes.ts'
-import { serveRedis } from '../../server/redis/index.ts'
+import { type RedisServer, serveRedis } from '../../server/redis/index.ts'
 import { configurationError, defined, type ParsedInput, readSecret, secretPath, tlsOf } from '../base/settings.ts'
 import { endBy, Shutdown, STOP_GRACE_MS } from '../base/stop.ts'
 import type { replica as description } from '../definitions/commands.ts'
@@ -42,8 +42,10 @@ export async function runReplica(given: ParsedInput<typeof description.flags>): 
       return ReplicaExit.stopped
     const replica = await Replica.create(options)
     if (options.tls !== undefined || options.secret instanceof SecretFile) hangUp = () => void reload(replica, logger)
-    await serve(replica, given, { ...options, ...shares }, shutdown)
+    const unfinished = await serve(replica, given, { ...options, ...shares }, shutdown)
     if (shutdown.failure !== null) throw shutdown.failure
+    if (unfinished > 0)
+      throw new EpaxosError(ErrorCode.unfinishedDrain, `stopped with ${unfinished} unfinished put-back(s)`)
     logger.info({}, 'stopped')
     return ReplicaExit.stopped
   } catch (error) {
@@ -83,16 +85,20 @@ async function reload(replica: Replica, logger: Logger): Promise<void> {
   }
 }
 
-/** Opens the client ports before the journal is replayed, so that they can report why the replica is not ready. */
+/**
+ * Opens the client ports before the journal is replayed, so that they can report why the replica is not ready. Resolves
+ * with `RedisServer.unfinishedPutBacks` when the replica has stopped.
+ */
 async function serve(
   replica: Replica,
   given: ParsedInput<typeof description.flags>,
   options: ReplicaOptions & Shares & { readonly logger: Logger },
   shutdown: Shutdown,
-): Promise<void> {
+): Promise<number> {
   const { client, redis, redisMasterName: masterName, allowedOrigins, openPaths, drainTimeoutMs } = given.settings
   const { logger, secret = null, warmUpMs } = options
   const servers: { close(): Promise<void> }[] = []
+  let redisServer: RedisServer | undefined
   const warmUpControl = new AbortController()
   let warmingUp: Promise<void> | null = null
   try {
@@ -110,7 +116,8 @@ async function serve(
     if (redis !== undefined) {
       const advertise = advertisedRedis(parseAddress(redis), given.settings)
       const address = { ...parseAddress(redis), ...(advertise && { advertise }) }
-      servers.push(await serveRedis(replica, { ...address, ...common, masterName }))
+      redisServer = await serveRedis(replica, { ...address, ...common, masterName })
+      servers.push(redisServer)
     }
     if (await shutdown.after(replica.start())) {
       const at = { client: requestsOf(replica).clientUrl, ...(redis !== undefined && { redis }) }
@@ -132,6 +139,7 @@ async function serve(
     await Promise.all([warmingUp, ...servers.map((server) => server.close())])
     clearTimeout(limit)
   }
+  return redisServer?.unfinishedPutBacks ?? 0
 }
 
 /** Terminates the process when shutdown times out; a hung disk would otherwise block it forever. */

@@ -31,6 +31,8 @@ export const ErrorCode = {
   refusedByPeers: 'refused_by_peers',
   /** The state of the peers, or an instance that they committed, contradicts this replica. The replica stops. */
   contradiction: 'contradiction',
+  /** The replica has stopped before it could put back popped elements that no client has received. */
+  unfinishedDrain: 'unfinished_drain',
   /** The state machine replays the journal to another state than before. The replica does not start. */
   replayMismatch: 'replay_mismatch',
   /** The state machine cannot parse the command. */

@@ -16,6 +16,7 @@ import { warn } from './base/logger.ts'
 import type { Backup, ChangeRequest, Members, QuickStatus, Status } from './base/requests.ts'
 import type { Security } from './base/security.ts'
 import { ClientUrls } from './client-urls.ts'
+import { LAGGING } from './clients/reads/readiness.ts'
 import { MEMORY_FULL } from './clients/writes/groups/memory-limit.ts'
 import { NEARLY_FULL } from './clients/writes/groups/write-limits.ts'
 import type { Disk } from './disk.ts'
@@ -342,7 +343,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
     }
   }
 
-  #warningsOf({ nearlyFull, full, memoryFull }: Metrics): string[] {
+  #warningsOf({ nearlyFull, full, memoryFull, lagging }: Metrics): string[] {
     const isReadOnly = this.#runner.members?.isReadOnly === true
     const refusesWrites = nearlyFull === 1 && full === 0
     const warnings = [...this.#runner.stateWarnings, ...this.#security.warnings, ...(isReadOnly ? [READ_ONLY] : [])]
@@ -350,6 +351,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
     const majorOf = (id: number) => (id === this.id ? NODE_MAJOR : this.#nodeMajors.get(id))
     warnings.push(...timeWarnings, ...nodeWarnings(this.#runner.members, majorOf))
     if (changeWarning !== null) warnings.push(changeWarning)
+    if (lagging === 1) warnings.push(LAGGING)
     if (memoryFull === 1) warnings.push(MEMORY_FULL)
     return [...warnings, ...(refusesWrites ? [NEARLY_FULL] : []), ...this.#upgradeWarnings]
   }
@@ -386,8 +388,9 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
 
   /**
    * Moves the clients of `serveClients` and `serveRedis` to other replicas, and cannot be undone: call {@link close}
-   * next. Resolves when they have left, or after `timeoutMs` (default 15,000). It does not wait if no other member can
-   * take them. Rejects with an `EpaxosError` with code `configuration` unless `timeoutMs` is 0 or more.
+   * next. Resolves when they have left and their undelivered pops are put back, or after `timeoutMs` (default
+   * 15,000). It does not wait for clients that no other member can take.
+   * Rejects with an `EpaxosError` with code `configuration` unless `timeoutMs` is 0 or more.
    */
   async drain(timeoutMs: number = DRAIN_TIMEOUT_MS): Promise<void> {
     if (typeof timeoutMs !== 'number' || !(timeoutMs >= 0))
@@ -395,13 +398,15 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
     const runner = this.#runner
     /** The last epoch in which another member could take the clients. */
     let epoch: number | undefined
-    await runner.drain.run(timeoutMs, this.#clock, () => {
+    const mayMoveClients = () => {
       const hasSuccessor = this.notReady === null && !runner.forWrites.includes(runner.id)
       if (hasSuccessor) epoch = runner.members?.epoch
       if (hasSuccessor || epoch === undefined || runner.isLeaving) return hasSuccessor
       // No member is ready during a membership change, which is no reason to interrupt the running jobs.
       return epoch !== runner.members?.epoch || !runner.member.options.epochs.isOpen
-    })
+    }
+    const isMember = () => this.#failure === null && this.#closing === null && !runner.isLeaving
+    await runner.drain.run(timeoutMs, this.#clock, mayMoveClients, isMember)
   }
 
   /** Stops accepting commands, waits up to the request timeout for those in flight, syncs the journal and closes. */

@@ -72,6 +72,11 @@ export interface RedisOptions {
 
 export interface RedisServer {
   readonly port: number
+  /**
+   * After {@link close}: the number of pops that no client has received, and that may not have been put back. The log
+   * names their keys. It is 0 unless the drain was skipped, or has reached its time limit.
+   */
+  readonly unfinishedPutBacks: number
   /** Closes the port and every connection. Drain and close the replica first, so that no command fails. */
   close(): Promise<void>
 }
@@ -126,6 +131,7 @@ export class RedisPort implements Port, RedisServer {
   readonly masterName: string
   readonly listeners: Subscribers
   port: number
+  unfinishedPutBacks = 0
   readonly #advertise: string | undefined
   readonly #notices: Notices
   readonly #keyspace: KeyspaceEvents
@@ -265,7 +271,8 @@ export class RedisPort implements Port, RedisServer {
     if (stage === 'idle') this.#server.close()
     // A worker that returns during its stage has no other replica to go to, and is served until the next stage.
     const connections = [...this.#connections.values()]
-    return () => connections.filter((connection) => !connection.drain(stage)).length === 0 && this.putBacks.isIdle
+    const haveEnded = () => connections.filter((connection) => !connection.drain(stage)).length === 0
+    return stage === 'put-backs' ? () => haveEnded() && this.putBacks.isIdle : haveEnded
   }
 
   async close(): Promise<void> {
@@ -273,13 +280,13 @@ export class RedisPort implements Port, RedisServer {
     this.#endOutages()
     this.#notices.close()
     this.#keyspace.close()
-    this.putBacks.close()
     this.#endFlush()
     this.#flush()
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()))
     for (const connection of this.#connections.values()) connection.leave(CLOSE_MS)
     this.#endHandshakes()
     await closed
+    this.unfinishedPutBacks = this.putBacks.close()
     this.#unauthenticated.close()
     this.#handshaking.close()
   }

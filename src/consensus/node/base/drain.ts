@@ -20,8 +20,9 @@ const ALONE_POLLS = 8
  * - `idle`: close idle connections, whose clients usually notice that before their next request.
  * - `busy`: close each connection between two requests.
  * - `all`: close each connection once its commands in progress have their replies.
+ * - `put-backs`: put back what was popped for clients that have left. Without that, acknowledged jobs would be lost.
  */
-export type DrainStage = 'announce' | 'workers' | 'idle' | 'busy' | 'all'
+export type DrainStage = 'announce' | 'workers' | 'idle' | 'busy' | 'all' | 'put-backs'
 
 /** A stage takes at most `maxMs`, and leaves `restMs` of the time limit to the later ones. */
 const STAGES: readonly { stage: DrainStage; maxMs?: number; restMs: number }[] = [
@@ -42,10 +43,14 @@ export class Drain {
   readonly ports: Set<DrainingPort> = new Set()
   hasBegun = false
 
-  /** @param hasSuccessor whether another member can take the clients; if not, only the last stage gets any time */
-  async run(timeoutMs: number, clock: Clock, hasSuccessor: () => boolean): Promise<void> {
+  /**
+   * @param hasSuccessor whether another member can take the clients; if not, the stages before `all` get no time
+   * @param isMember whether the replica is still running as a member, so that its put-backs can finish
+   */
+  async run(timeoutMs: number, clock: Clock, hasSuccessor: () => boolean, isMember: () => boolean): Promise<void> {
     this.hasBegun = true
-    let endMs = clock.now() + timeoutMs
+    const limitMs = clock.now() + timeoutMs
+    let endMs = limitMs
     let alone = 0
     for (const { stage, maxMs = timeoutMs, restMs } of STAGES) {
       const stageEndMs = clock.now() + maxMs
@@ -57,5 +62,7 @@ export class Drain {
         await pause(clock, POLL_MS)
       }
     }
+    const polls = [...this.ports].map((port) => port.beginDrain('put-backs'))
+    while (!polls.every((poll) => poll()) && isMember() && clock.now() < limitMs) await pause(clock, POLL_MS)
   }
 }

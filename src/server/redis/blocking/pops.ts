@@ -16,8 +16,7 @@ import { textsOf } from '../resp/reply-texts.ts'
 export function inverseOf(pop: Uint8Array, result: Uint8Array): Uint8Array[] {
   const texts = result[0] === ResultOutcome.done ? textsOf(result.subarray(1)) : []
   if (texts.length === 0) return []
-  const keyEnd = ITEM_HEADER_BYTES + readU16(pop, 2)
-  const { definition, keys, args } = readDataCommand(pop, ITEM_HEADER_BYTES, keyEnd, pop.length) as DataCommand
+  const { definition, keys, args } = decode(pop)
   const { from, namesKey } = definition.pops as Pop
   const named = namesKey ? texts.shift() : undefined
   const key = keys.find((one) => named?.equals(shown(one)) ?? true) as Uint8Array
@@ -28,6 +27,16 @@ export function inverseOf(pop: Uint8Array, result: Uint8Array): Uint8Array[] {
   if (from !== 'scores') return inChunks(texts, 1).map((chunk) => dataCommand(push, [key], chunk))
   // A member that was added again in the meantime keeps its newer score.
   return inChunks(texts, 2).map((chunk) => dataCommand('zadd', [key], ['NX', ...chunk]))
+}
+
+/** The keys of a pop or of its inverse, as clients name them. */
+export function keysOf(command: Uint8Array): string[] {
+  return decode(command).keys.map((key) => Buffer.from(shown(key)).toString())
+}
+
+function decode(command: Uint8Array): DataCommand {
+  const keyEnd = ITEM_HEADER_BYTES + readU16(command, 2)
+  return readDataCommand(command, ITEM_HEADER_BYTES, keyEnd, command.length) as DataCommand
 }
 
 /** Splits after a multiple of `stride` texts: a single command for the largest reply would not fit into a group. */

@@ -3,10 +3,10 @@ import { latin1 } from '../../../consensus/execution/bytes.ts'
 import { encodeGroup, encodeOpen } from '../../../consensus/execution/groups.ts'
 import { onlyResult, ResultReader, Status } from '../../../consensus/execution/results.ts'
 import type { Logger } from '../../../consensus/node/base/logger.ts'
-import type { GroupResponse, Requester } from '../../../consensus/node/base/requests.ts'
+import { type GroupResponse, type Requester, whenSettled } from '../../../consensus/node/base/requests.ts'
 import { ResultOutcome } from '../../../store/encoding/command-results.ts'
 import type { StoreRequests } from '../../../store/requests.ts'
-import { inverseOf } from './pops.ts'
+import { inverseOf, keysOf } from './pops.ts'
 
 /** The delay before a request that was refused, or whose outcome is unknown, is sent again. */
 const RETRY_MS = 100
@@ -14,6 +14,9 @@ const RETRY_MS = 100
 /** A batch is closed when it reaches one of these limits. */
 const MAX_BATCH_COMMANDS = 1024
 const MAX_BATCH_BYTES = 1 << 20
+
+/** The log names at most this many keys. */
+const MAX_LOGGED_KEYS = 100
 
 /** The memory limit does not apply: a producer may have taken the room that the pop has freed. */
 const RESTORER: Requester = { acceptsLargeReplies: false, origin: 'replica', credit: 'unlimited' }
@@ -26,6 +29,11 @@ interface Batch {
   mayBeApplied: boolean
 }
 
+/** A group in flight whose results no client gets. */
+interface ExpectedGroup {
+  readonly pops: readonly Uint8Array[]
+}
+
 /**
  * Puts back popped elements that no client has received. One batch is in flight at a time, and is retried until it is
  * applied. It belongs to a session that the cluster has named, so no retry is applied twice, however late it comes.
@@ -33,8 +41,8 @@ interface Batch {
  * The commands go to the replica directly: the user who popped may have lost its roles in the meantime.
  */
 export class PutBacks {
-  /** The number of groups in flight whose pops will be added if they execute. */
-  expected = 0
+  /** The groups whose pops will be added if they execute. */
+  readonly #expected = new Set<ExpectedGroup>()
   readonly #replica: Pick<StoreRequests, 'submit'>
   readonly #runtime: Runtime
   readonly #logger: Logger
@@ -54,28 +62,50 @@ export class PutBacks {
   }
 
   get isIdle(): boolean {
-    return !this.#isActive && this.expected === 0
+    return this.#expected.size + this.#stack.length === 0 && this.#batch === null
+  }
+
+  /** Notes a group until {@link ended}. The session opens meanwhile, because each step is slow on a lagging replica. */
+  expect(group: ExpectedGroup): void {
+    this.#expected.add(group)
+    this.#start()
+  }
+
+  ended(group: ExpectedGroup): void {
+    this.#expected.delete(group)
   }
 
   /** Takes a pop whose reply is certainly never sent, and its result. Pops must be added in their execution order. */
   add(pop: Uint8Array, result: Uint8Array): void {
     this.#stack.push(...inverseOf(pop, result).reverse())
-    if (this.#isActive || this.#stack.length === 0) return
+    this.#start()
+  }
+
+  #start(): void {
+    if (this.#isActive || this.isIdle) return
     this.#isActive = true
     this.#runtime.soon(() => this.#send())
   }
 
-  /** Stops retrying, and logs what may be lost. */
-  close(): void {
+  /** Stops retrying, and logs what may be lost. Returns the number of those commands. */
+  close(): number {
     this.#isClosed = true
     this.#timer?.cancel()
-    this.#warn(this.#stack.length + (this.#batch?.commands.length ?? 0), 'the replica is shutting down')
+    const pops = [...this.#expected].flatMap(({ pops }) => pops)
+    const commands = [...(this.#batch?.commands ?? []), ...this.#stack, ...pops]
+    this.#report('error', commands, 'the replica is shutting down')
+    return commands.length
   }
 
   #send(): void {
-    this.#isActive = !this.#isClosed && (this.#batch !== null || this.#stack.length > 0)
+    const hasWork = this.#session === null ? !this.isIdle : this.#batch !== null || this.#stack.length > 0
+    this.#isActive = hasWork && !this.#isClosed
     if (!this.#isActive) return
-    if (this.#session === null) return this.#replica.submit(encodeOpen(), (response) => this.#onOpened(response))
+    if (this.#session === null) {
+      // On a lagging replica, every attempt would time out.
+      const respond = (response: GroupResponse) => whenSettled(response, (last) => this.#onOpened(last))
+      return this.#replica.submit(encodeOpen(), respond, RESTORER)
+    }
     const batch = this.#batch ?? this.#nextBatch(this.#session.name, this.#session.acknowledged)
     this.#batch = batch
     this.#replica.submit(batch.group, (response) => this.#onResponse(batch, response), RESTORER)
@@ -108,20 +138,21 @@ export class PutBacks {
   /** Ends the batch; returns false if it has to be sent again. */
   #settle({ commands, mayBeApplied }: Batch, results: ResultReader): boolean {
     const expired: Uint8Array[] = []
-    let failed = 0
+    const failed: Uint8Array[] = []
     for (const command of commands) {
       results.next()
       const { status, result } = results
       if (status === Status.refused || status === Status.deferred) return false
       if (status === Status.expired) expired.push(command)
-      else if (result.length > 0 && (result[0] !== ResultOutcome.done || latin1(result, 1, 2) === '-')) failed++
+      else if (result.length > 0 && (result[0] !== ResultOutcome.done || latin1(result, 1, 2) === '-'))
+        failed.push(command)
     }
     this.#batch = null
-    this.#warn(failed, 'the key holds another type now')
+    this.#report('warn', failed, 'the key holds another type now')
     if (expired.length > 0) this.#session = null
     else if (this.#session !== null) this.#session.acknowledged += commands.length
     // A new session would not know whether an earlier attempt was applied.
-    if (mayBeApplied) this.#warn(expired.length, 'the session expired while the outcome was unknown')
+    if (mayBeApplied) this.#report('warn', expired, 'the session expired while the outcome was unknown')
     else this.#stack.push(...expired.reverse())
     return true
   }
@@ -130,8 +161,10 @@ export class PutBacks {
     if (!this.#isClosed) this.#timer = this.#runtime.after(RETRY_MS, () => this.#send()).unref()
   }
 
-  #warn(commands: number, reason: string): void {
-    if (commands > 0)
-      this.#logger.warn({ commands, reason }, 'failed to requeue undelivered popped elements; they may be lost')
+  #report(level: 'warn' | 'error', commands: readonly Uint8Array[], reason: string): void {
+    if (commands.length === 0) return
+    const keys = [...new Set(commands.flatMap(keysOf))].slice(0, MAX_LOGGED_KEYS)
+    const message = 'failed to requeue undelivered popped elements; they may be lost'
+    this.#logger[level]({ commands: commands.length, keys, reason }, message)
   }
 }

@@ -148,7 +148,10 @@ class Wait implements BlockedClient {
       failed: () => this.#leave(),
       more: (bytes, [result]) => {
         // A blocked client that has ended its side gets no reply, as in Redis: it has most likely closed the socket.
-        if (this.#hasWaited && this.#why === 'gone' && this.#attempt.isPop) {
+        // On a slow replica, that can happen after the command's own timeout has ended the wait.
+        const isGone = this.#why === 'gone' || this.#call.session.hasEnded
+        if (this.#hasWaited && isGone && this.#attempt.isPop) {
+          this.#why = 'gone'
           this.#call.port.putBacks.add(this.#attempt.operations[0] as Uint8Array, bytes)
           return this.#ending
         }

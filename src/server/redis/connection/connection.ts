@@ -5,6 +5,7 @@ import { ErrorCode } from '../../../consensus/base/errors.ts'
 import type { Runtime, Timer } from '../../../consensus/base/runtime.ts'
 import { plainHost } from '../../../consensus/node/base/addresses.ts'
 import type { DrainStage } from '../../../consensus/node/base/drain.ts'
+import { PAUSED } from '../../../consensus/node/base/requests.ts'
 import { type Account, type MemoryBudget, TLS_BYTES } from '../../../consensus/node/flow/memory-budget.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { CallContext, Port } from '../planning/call.ts'
@@ -272,10 +273,15 @@ export class RedisConnection implements Wire {
     closeGracefully(this.#socket, timeoutMs, this.#runtime)
   }
 
-  /** Closes the connection without further replies. No waiting input runs, and what open pops remove is put back. */
+  /** Closes the connection after the replies that it has begun. No waiting input runs, and open pops are put back. */
   hangUp(): void {
+    this.#guard(() => {
+      // A client that gets no reply to its long command would resend it for ever.
+      while (this.#unwritten !== null && this.#pipeline.first?.group.hasPops === false && this.#reserve(STEP_BYTES))
+        this.#write(this.#unwritten)
+    })
     this.flush()
-    this.leave(CLOSE_MS)
+    this.leave()
     this.session.endWait?.('gone')
     this.#guard(() => this.#pipeline.abort())
   }
@@ -283,6 +289,7 @@ export class RedisConnection implements Wire {
   /** Closes the connection if this stage of a drain allows it now. Returns whether the stage need not wait for it. */
   drain(stage: DrainStage): boolean {
     const { session } = this
+    if (stage === 'put-backs') return !this.#pipeline.awaitsPop
     if (!this.#socket.writable) return true
     this.#stage = stage
     session.isDismissed = true
@@ -567,6 +574,9 @@ export class RedisConnection implements Wire {
       response?.outcome === 'refused' ? response.code === ErrorCode.timeout : response?.outcome === 'unknown'
     // Clients recover from a closed connection, whereas an error that they do not know ends some workers.
     if (isLost && this.#options.port.replica.notReady !== null) return this.hangUp()
+    // After a long pause, the client may have failed over: its input is discarded, and its pops are put back.
+    if (response?.outcome === 'refused' && response.message === PAUSED) return this.hangUp()
+    if (group.hasPops && this.#options.port.replica.notReady === PAUSED) return this.hangUp()
     this.#pipeline.beginReplies(flight)
     this.#write(group.reply(response, this.#options.out, this.#recorder))
   }

@@ -53,14 +53,14 @@ export class UndeliveredPops {
     if (!flight.group.hasPops) return
     flight.response &&= retained(flight.response)
     this.#flights.push(flight)
-    this.#putBacks.expected++
+    this.#putBacks.expect(flight.group)
   }
 
   /** Call this whenever a flight may have ended. */
   putBackIfEnded(): void {
     if (this.#flights.some(({ finalResponse }) => finalResponse === undefined)) return
     for (const { group, finalResponse } of this.#flights.splice(0)) {
-      this.#putBacks.expected--
+      this.#putBacks.ended(group)
       if (finalResponse?.outcome === 'done') group.putBack(finalResponse.results, this.#putBacks)
     }
   }

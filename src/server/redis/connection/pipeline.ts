@@ -87,6 +87,11 @@ export class Pipeline {
     return !this.#signal.aborted && (this.#flights.length > 0 || !this.backlog.isEmpty)
   }
 
+  /** Whether a pop is in flight, whose result may have to be put back. */
+  get awaitsPop(): boolean {
+    return this.#flights.some(({ group, response }) => group.hasPops && response === undefined)
+  }
+
   /** The memory of the planned commands, and of their results, in bytes. */
   get heldBytes(): number {
     return this.backlog.heldBytes + this.#groupBytes + this.#resultBytes

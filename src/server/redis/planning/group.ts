@@ -57,6 +57,7 @@ export class PlanGroup {
   needsLog = false
   /** Whether a plan {@link Plan.holdsWrites}. */
   holdsWrites = false
+  hasPops = false
   /** Whether the group repeats reads. The first of them is not repeated again. */
   isRepeat = false
   /** The principal that submits the group; null while no command needs the replica. */
@@ -87,8 +88,9 @@ export class PlanGroup {
     return this.#isLong
   }
 
-  get hasPops(): boolean {
-    return this.plans.some(({ isPop }) => isPop)
+  /** The store commands of the plans that pop. */
+  get pops(): Uint8Array[] {
+    return this.plans.flatMap((plan) => (plan.isPop && commandOf(plan)) || [])
   }
 
   /** The size of the store commands. */
@@ -147,6 +149,7 @@ export class PlanGroup {
       this.needsLog ||= !plan.reads || plan.needsLog === true || plan.operations.length > 1
     }
     this.plans.push(plan)
+    this.hasPops ||= plan.isPop === true
     this.#isLong ||= plan.isLong === true
     return true
   }

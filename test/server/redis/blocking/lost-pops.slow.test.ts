@@ -120,27 +120,35 @@ test('a pop is put back if its connection is closed while the replies behind it 
   await admin.untilReply('lrange computed 0 -1', /^\*1 \$1 a$/)
 })
 
-test('an element is put back if its blocked client disconnects between the wake-up and the pop', async () => {
-  const [worker, admin] = [connect(), connect()]
-  worker.write('blpop woken 0\r\n')
-  await admin.untilReply('info clients', /blocked_clients:1/)
-  const other = await serveRedis(replicas.replica(1), { host: '127.0.0.1', port: 0 })
-  const producer = new Client(other.port)
-  try {
-    // That replica may not know yet that an earlier test has lifted its memory limit.
-    await producer.untilReply('set room 1', /^\+OK$/)
-    const release = await holdNextWrite(() => producer.write('rpush woken job\r\n'))
-    worker.end()
-    // Two round trips over the same loopback: the port has seen the end of the stream by then.
-    for (let i = 0; i < 2; i++) await admin.ask('ping')
-    release()
-    await until(() => worker.isClosed, 'the end of the connection')
-    assert.is(worker.received, '')
-    await admin.untilReply('lrange woken 0 -1', /^\*1 \$3 job$/)
-  } finally {
-    producer.close()
-    await other.close()
-  }
-})
+for (const [when, endsWait] of [
+  ['between the wake-up and the pop', false],
+  ['during the pop, after its wait has timed out', true],
+] as const) {
+  test(`an element is put back if its blocked client disconnects ${when}`, async () => {
+    const [worker, admin] = [connect(), connect()]
+    const id = (await worker.ask('client id')).slice(1)
+    await admin.ask('del woken')
+    worker.write('blpop woken 0\r\n')
+    await admin.untilReply('info clients', /blocked_clients:1/)
+    const other = await serveRedis(replicas.replica(1), { host: '127.0.0.1', port: 0 })
+    const producer = new Client(other.port)
+    try {
+      // That replica may not know yet that an earlier test has lifted its memory limit.
+      await producer.untilReply('set room 1', /^\+OK$/)
+      const release = await holdNextWrite(() => producer.write('rpush woken job\r\n'))
+      if (endsWait) assert.is(await admin.ask(`client unblock ${id} timeout`), ':1')
+      worker.end()
+      // Two round trips over the same loopback: the port has seen the end of the stream by then.
+      for (let i = 0; i < 2; i++) await admin.ask('ping')
+      release()
+      await until(() => worker.isClosed, 'the end of the connection')
+      assert.is(worker.received, '')
+      await admin.untilReply('lrange woken 0 -1', /^\*1 \$3 job$/)
+    } finally {
+      producer.close()
+      await other.close()
+    }
+  })
+}
 
 test.run()

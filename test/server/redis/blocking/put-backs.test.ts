@@ -171,7 +171,7 @@ test('a put-back that fails is logged and does not hold up later ones', () => {
   cluster.lose(LPOP)
   cluster.apply(putCommand('q', 'text'))
   cluster.settle()
-  assert.equal(cluster.warnings, [{ commands: 1, reason: 'the key holds another type now' }])
+  assert.equal(cluster.warnings, [{ commands: 1, keys: ['q'], reason: 'the key holds another type now' }])
   cluster.apply(deleteCommand('q'))
   cluster.ask('rpush', 'q', 'b')
   cluster.lose(LPOP)
