@@ -24,10 +24,10 @@ export const APPLICATIONS: readonly Mutant[] = [
   }),
   mutant('application: a pop is put back although its reply is sent', 'queues', {
     file: 'server/redis/connection/connection.ts',
-    from: "    if (response?.outcome === 'refused' &&",
+    from: '    this.#pipeline.beginReplies(flight)',
     to:
       "    if (response?.outcome === 'done') group.putBack(response.results, this.#options.port.putBacks)\n" +
-      "    if (response?.outcome === 'refused' &&",
+      '    this.#pipeline.beginReplies(flight)',
   }),
   mutant('application: the reads of a pipeline take effect in any order', 'reads', {
     file: 'server/redis/planning/group.ts',

@@ -2,24 +2,54 @@ import type { Mutant } from '../mutant.ts'
 
 const [MEMBER, WRITES] = ['consensus/node/member', 'consensus/node/clients/writes']
 
-function mutant(name: string, file: string, from: string, to = ''): Mutant {
-  return {
-    name,
-    patches: [{ file, from, to }],
-    detector: { by: 'test', file: 'simulator/failover/failover.slow.test.ts' },
-  }
+const FAILOVER_TEST = 'simulator/failover/failover.slow.test.ts'
+
+function mutant(name: string, file: string, from: string, to = '', test = FAILOVER_TEST): Mutant {
+  return { name, patches: [{ file, from, to }], detector: { by: 'test', file: test } }
 }
 
-/** Defects by which an abandoned write returns (protocol.md §8, Outages). */
+/**
+ * Defects by which an abandoned write returns, or a replica keeps clients that it cannot serve
+ * (protocol.md §8, Outages).
+ */
 export const OUTAGES: readonly Mutant[] = [
-  mutant('outage: a replica is ready before it has caught up', `${MEMBER}/member-parts.ts`, 'this.readiness.restart()'),
-  mutant('outage: remote clients are awaited until their timeout', `${MEMBER}/cut-off.ts`, 'proposals.abandonRemote()'),
+  mutant(
+    'outage: a replica is ready before it has caught up',
+    `${MEMBER}/member-parts.ts`,
+    'this.readiness.restart()\n    this.options.onOutage',
+    'this.options.onOutage',
+  ),
+  mutant(
+    'outage: remote clients are awaited until their timeout',
+    `${MEMBER}/cut-off.ts`,
+    'proposals.abandonRemote(CUT_OFF)',
+  ),
   mutant('outage: a PreAccept is resent after a cut', `${MEMBER}/cut-off.ts`, 'proposals.proposer.withdraw()'),
   mutant(
     'outage: a PreAccept is resent after a pause',
-    `${MEMBER}/turns.ts`,
-    'this.#member.proposals.proposer.withdraw()',
+    `${MEMBER}/member-parts.ts`,
+    'this.proposals.proposer.withdraw()',
   ),
+  mutant(
+    'outage: execution does not wait for a probe after a short pause',
+    'consensus/execution/executor.ts',
+    'this.waitsForQuorum || this.closed',
+    'this.closed',
+    'consensus/node/member/pauses.test.ts',
+  ),
+  mutant(
+    'outage: a busy gap is no outage',
+    `${MEMBER}/pauses.ts`,
+    'const isOutage = gapMs > OUTAGE_SILENCE_MS',
+    'const isOutage = gapMs - member.options.clock.cpu() > OUTAGE_SILENCE_MS',
+  ),
+  mutant(
+    'outage: the wall clock is ignored',
+    `${MEMBER}/pauses.ts`,
+    'aheadMs > this.#aheadMs ? aheadMs - this.#aheadMs : 0',
+    '0',
+  ),
+  mutant('outage: lag is no outage', `${MEMBER}/member-parts.ts`, 'this.giveUpClients(LAGGING)'),
   mutant('outage: a free batch keeps its abandoned groups', `${WRITES}/proposer.ts`, 'this.#awaited(taken)', 'taken'),
   mutant(
     'outage: a held batch keeps its abandoned groups',

@@ -203,8 +203,9 @@ export class SimulatedProcess implements Clock {
     this.#time.after(worksMs + this.#options.turnMs, () => this.run(action))
   }
 
+  /** A timer that is set after a long command starts at the end of that command. */
   after(ms: number, action: () => void): void {
-    this.#timer(ms / this.#rate, action)
+    this.#timer(this.blockedMs + ms / this.#rate, action)
   }
 
   /** Timers follow the monotonic clock: they stand still during a sleep. */

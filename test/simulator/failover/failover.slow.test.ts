@@ -1,22 +1,39 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { OUTAGE_SILENCE_MS } from '../../../src/consensus/protocol/timing.ts'
 import { KeyValueStore } from '../../../src/index.ts'
 import { testCluster } from '../../../src/testing/index.ts'
 import { freshSeed } from '../../support/random.ts'
 import { rounds } from '../../support/volumes.ts'
 import { checkOutage, type Outage, SHORTEST_MS } from './failover.ts'
+import { MIN_SLOW_MS } from './faults.ts'
 
 const test = suite('no write returns from the past')
 
 const LAN = { replicas: 3, durationMs: SHORTEST_MS, isAcrossRegions: false, isThrifty: false, requestTimeoutMs: 20_000 }
+
+/** The gap of an idle replica begins at its last heartbeat, so the margin below the threshold is the larger one. */
+const [BELOW_MS, ABOVE_MS] = [OUTAGE_SILENCE_MS - 300, OUTAGE_SILENCE_MS + 50]
 
 const OUTAGES: Readonly<Record<string, Partial<Outage> & Pick<Outage, 'faults'>>> = {
   'a cut': { faults: { 1: 'cut' } },
   'a freeze': { faults: { 1: 'freeze' } },
   'a restart': { faults: { 1: 'crash' } },
   'a suspended machine': { faults: { 1: 'suspension' }, isAcrossRegions: true },
-  // This is shorter than the guarantee requires, so that only the detection of pauses withdraws the writes.
-  'a brief suspension': { faults: { 1: 'suspension' }, isAcrossRegions: true, durationMs: 1200 },
+  'a suspension just above the threshold': { faults: { 1: 'suspension' }, isAcrossRegions: true, durationMs: ABOVE_MS },
+  'a suspension just below the threshold': { faults: { 1: 'suspension' }, isAcrossRegions: true, durationMs: BELOW_MS },
+  'a suspension that stops the monotonic clock': { faults: { 1: 'sleep' }, isAcrossRegions: true },
+  'a brief suspension that stops the monotonic clock': { faults: { 1: 'sleep' }, durationMs: BELOW_MS },
+  'a computation': { faults: { 1: 'busy' }, isAcrossRegions: true },
+  'a brief computation': { faults: { 1: 'busy' }, durationMs: BELOW_MS },
+  'a long command': { faults: { 1: 'long command' }, isAcrossRegions: true },
+  'a member was slow': { faults: { 1: 'slow' }, durationMs: 2 * MIN_SLOW_MS },
+  'the target and a forwarder were slow': {
+    replicas: 5,
+    faults: { 0: 'slow', 1: 'slow' },
+    isAcrossRegions: true,
+    durationMs: MIN_SLOW_MS,
+  },
   'a thrifty proposal has waited in a link': { faults: { 1: 'silent cut, then a crash' }, isThrifty: true },
   'a forwarded batch has waited in a link': { faults: { 1: 'silent cut' }, isAcrossRegions: true },
   'a cut under full forwarding': { faults: { 1: 'silent cut' }, isAcrossRegions: true, isFullForwarding: true },

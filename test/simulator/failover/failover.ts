@@ -2,6 +2,7 @@
  * Clients without a session give up on their replica, and overwrite their keys elsewhere. No abandoned value may return
  * when that replica does (protocol.md §8, Outages). Such a history would be linearizable, so no other check objects.
  */
+import { COMMAND_WORK } from '../../../src/consensus/execution/batch-execution.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import {
   ANY_REQUESTER,
@@ -9,6 +10,7 @@ import {
   type Requester,
   whenSettled,
 } from '../../../src/consensus/node/base/requests.ts'
+import { OUTAGE_SILENCE_MS } from '../../../src/consensus/protocol/timing.ts'
 import { get } from '../../../src/store/encoding/calls.ts'
 import { incrementCommand, putCommand } from '../../../src/store/encoding/commands.ts'
 import { SILENCE_MS } from '../../../src/testing/memory/memory-link.ts'
@@ -19,16 +21,15 @@ import { quietOptions } from '../cluster/quiet.ts'
 import type { SimulatedReplica } from '../cluster/simulated-replica.ts'
 import { World } from '../cluster/world.ts'
 import { stream } from '../options.ts'
-
-/** A `silent cut` keeps the messages in its links. A `suspension` stops a whole machine: the process and its links. */
-const FAULTS = ['freeze', 'suspension', 'cut', 'silent cut', 'crash', 'silent cut, then a crash'] as const
-type Fault = (typeof FAULTS)[number]
+import { FAULTS, type Fault, inject, MIN_SLOW_MS } from './faults.ts'
+import { ReadinessWatch } from './readiness-watch.ts'
 
 export interface Outage {
   readonly seed: number
   readonly replicas: number
   /** The replicas that fail together. Across regions, replica 0 is the target of forwarded batches. */
   readonly faults: Readonly<Record<number, Fault>>
+  /** A pause below `OUTAGE_SILENCE_MS` is no outage: the clients wait, and none of their requests may fail. */
   readonly durationMs: number
   /** Whether the replicas are distant, and half of the clients also write one contended key. */
   readonly isAcrossRegions: boolean
@@ -49,11 +50,12 @@ export function drawOutage(seed: number): Outage {
   const random = stream(seed, 'outage')
   const replicas = random.pick([3, 5])
   const victims = [random.below(replicas), ...(replicas === 5 && random.chance(0.5) ? [0] : [])]
+  const faults = Object.fromEntries(victims.map((id) => [id, random.pick(FAULTS)]))
   return {
     seed,
     replicas,
-    faults: Object.fromEntries(victims.map((id) => [id, random.pick(FAULTS)])),
-    durationMs: random.pick([SHORTEST_MS, SHORTEST_MS, 5000]),
+    faults,
+    durationMs: Object.values(faults).includes('slow') ? MIN_SLOW_MS : random.pick([SHORTEST_MS, SHORTEST_MS, 5000]),
     isAcrossRegions: random.chance(0.5),
     isThrifty: random.chance(0.3),
     requestTimeoutMs: random.pick([500, 2000, 20_000]),
@@ -80,47 +82,30 @@ export async function checkOutage(outage: Outage): Promise<number> {
   // These writes have left their replicas, and have mostly not arrived, when the outage begins.
   for (const victim of victims) for (const mayContend of [false, true]) clients.start(victim, mayContend)
   await world.run(0.2)
-  const ends = victims.map((victim) => inject(world, victim, outage.faults[victim.id] as Fault))
+  const readiness = new ReadinessWatch(world, outage)
+  const ends = victims.map((victim) => inject(world, victim, outage, random))
   clients.writesLeft = 3
   await world.run(outage.durationMs)
   world.network.healAll()
   for (const end of ends) end()
   await world.run(3000)
   await rest()
-  const problem = clients.problem()
+  const problem = clients.problem() ?? readiness.problem()
   if (problem !== null) throw new Violation('Failover', `${problem}: ${JSON.stringify(outage)}`)
   return forwarded
 }
 
-function worldOf({ seed, replicas, isAcrossRegions, isFullForwarding, isThrifty, requestTimeoutMs }: Outage): World {
+function worldOf(outage: Outage): World {
+  const { seed, replicas, faults, isAcrossRegions, isFullForwarding, isThrifty, requestTimeoutMs } = outage
   const quiet = quietOptions(replicas, { requestTimeoutMs })
   const checkpoints = { ...quiet.checkpoints, minBytes: 1 << 20, minInstances: 2000 }
   const delayMs = (from: number, to: number) => (from === 0 || to === 0 ? 15 : 25)
   const distant = { delayMs, fate: (from: number, to: number) => [delayMs(from, to)] }
   const options = { ...quiet, seed, machine: 'kv', checkpoints, thrifty: isThrifty ? 1 : null } as const
   const forced = isFullForwarding === true && { fullForwardingMs: 60_000 }
-  return new World({ ...options, ...forced }, wasmEngine, {}, isAcrossRegions ? distant : {})
-}
-
-/** Starts a fault, and returns what ends it once the network has healed. */
-function inject({ network, replicas, time }: World, victim: SimulatedReplica, fault: Fault): () => void {
-  if (fault === 'crash') {
-    victim.crash()
-    return () => victim.start()
-  }
-  for (const { id } of fault === 'freeze' ? [] : replicas) {
-    network.cut(victim.id, id, fault === 'cut' ? 'closed' : 'silent')
-    network.cut(id, victim.id, fault === 'cut' ? 'closed' : 'silent')
-  }
-  if (fault === 'freeze' || fault === 'suspension') {
-    victim.run?.process.pause()
-    return () => victim.run?.process.resume()
-  }
-  return () => {
-    if (fault !== 'silent cut, then a crash') return
-    victim.crash()
-    time.after(1500, () => victim.start())
-  }
+  // The commands of a slow member report no work, so only a small budget keeps its turns short.
+  const sliced = Object.values(faults).includes('slow') && { workPerTurn: COMMAND_WORK }
+  return new World({ ...options, ...forced, ...sliced }, wasmEngine, {}, isAcrossRegions ? distant : {})
 }
 
 interface Attempt {
@@ -153,10 +138,16 @@ class Clients {
     }
   }
 
+  get #isBrief(): boolean {
+    return this.#outage.durationMs < OUTAGE_SILENCE_MS
+  }
+
   start(home: SimulatedReplica, mayContend: boolean): void {
     const key = `key ${this.#clients++}`
     const [{ time }, random] = [this.#world, this.#random]
     const hot = mayContend && this.#outage.isAcrossRegions ? [incrementCommand('hot')] : []
+    // A proxy moves no client in a brief pause, and those of a slow replica only when that hangs up.
+    const isPatient = this.#isBrief || this.#outage.faults[home.id] === 'slow'
     const timeoutMs = random.pick([300, 1000])
     let [replica, last] = [home, Number.POSITIVE_INFINITY]
     const write = (value: number): void => {
@@ -175,7 +166,7 @@ class Clients {
       const isHealthy = () => this.#survivors.includes(replica) || this.writesLeft === Number.POSITIVE_INFINITY
       // Giving up on a healthy replica is outside the guarantee.
       const giveUp = () => (hasEnded || !isHealthy() ? end(false) : time.after(timeoutMs, giveUp))
-      time.after(timeoutMs, giveUp)
+      if (!isPatient) time.after(timeoutMs, giveUp)
       this.#submit(replica, commands, ANY_REQUESTER, end)
     }
     write(1)
@@ -210,6 +201,7 @@ class Clients {
     }
     for (const [at, { outcome, isFollowed }] of this.#attempts.entries()) {
       const count = this.#read(`attempt ${at}`)
+      if (this.#isBrief && outcome !== 'done') return `attempt ${at} has the outcome ${outcome} after a brief pause`
       // A pop can be put back only if its replica learns the outcome.
       const allowed = outcome === 'done' ? [1] : outcome === 'refused' ? [0] : isFollowed() ? [] : [0, 1]
       if (!allowed.includes(count)) return `attempt ${at} has the outcome ${outcome}, and was applied ${count} times`

@@ -309,6 +309,8 @@ export class RunWatch {
 }
 
 const LOGGED = new Map([
+  ['process pause detected', 'pauses below the outage threshold'],
+  ['process was paused or busy; disconnecting clients and peers', 'outages after a pause'],
   ['joining: checkpoint loaded; replicating later writes', 'learners that replicate the state'],
   ['joined the cluster; state is up to date', 'learners that join with the replicated state'],
   ['replayed the journal up to the last membership change', 'restarts that execute the epoch before once more'],

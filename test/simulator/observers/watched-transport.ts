@@ -114,8 +114,14 @@ export class WatchedTransport implements Transport {
   }
 
   #send(method: 'send' | 'sendBulk', peer: number, bytes: Uint8Array): boolean {
-    const { inner, split, watch } = this.#options
+    const { inner, process, split, watch } = this.#options
     if (watch.isMuted()) return false
+    if (process.blockedMs > 0 && process.paused) {
+      // What follows a long command leaves when that has ended.
+      const kept = bytes.slice()
+      process.run(() => this.#send(method, peer, kept))
+      return true
+    }
     const messages = this.#messagesOf(bytes)
     let taken = true
     for (const part of split ? partsOf(bytes) : [bytes]) taken = inner[method](peer, part) && taken
