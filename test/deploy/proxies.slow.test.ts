@@ -105,7 +105,7 @@ const withHaproxy = requiring(test, 'haproxy')
 withHaproxy(
   'haproxy: Redis clients use the first replica that accepts writes, and failing back cuts no connection',
   () =>
-    withRedisProxy('rise 20', 'rise 2', async ({ port, routeTo }) => {
+    withRedisProxy('rise 40', 'rise 2', async ({ port, routeTo }) => {
       await routeTo(0, 1, 2)
       await routeTo(1, 2)
       const client = new Client(port)
@@ -117,7 +117,7 @@ withHaproxy(
 )
 
 withHaproxy('haproxy: a replica that has just returned gets Redis clients only if no other one accepts writes', () =>
-  withRedisProxy('rise 20', 'rise 2000', async ({ routeTo }) => {
+  withRedisProxy('rise 40', 'rise 4000', async ({ routeTo }) => {
     await routeTo(1, 2)
     await routeTo(0)
     await routeTo(2, 0)
