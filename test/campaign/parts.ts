@@ -95,7 +95,7 @@ export const PARTS: readonly Part[] = [
   },
   {
     name: 'failover',
-    summary: 'the recipes of docs/failover.md, with real clients and workers under five events, beside Redis',
+    summary: 'the recipes of docs/failover.md, with real clients and workers under eight events, beside Redis',
     steps: [{ program: 'test/failover/main.ts', args: [] }],
   },
   onEngine('docker', 'TEST_DOCKER_HOST', 'the image and the Compose file, on Docker'),

@@ -20,15 +20,15 @@ export class Application {
   #version = ''
   #stopped = false
 
-  /** Starts the program in `folder`, and writes its output to a file in `logs`. */
-  constructor(recipe: Recipe, folder: string, logs: string) {
+  /** Starts the program in `folder`, and writes its output to a file in `logs`. `ca` is that of the cluster. */
+  constructor(recipe: Recipe, folder: string, logs: string, ca: string) {
     const { via, client, source } = recipe
     this.recipe = recipe
     this.key = `${via}-${client.name}`
     const file = `${via}-${client.file}`
     writeFileSync(join(folder, file), source)
     const start = (ROLE: string) => {
-      const options = { cwd: folder, env: { PASSWORD, KEY: this.key, ROLE } }
+      const options = { cwd: folder, env: { PASSWORD, KEY: this.key, ROLE, CA: ca } }
       const cli = new Cli([file], options, client.interpreter)
       for (const output of [cli.process.stdout, cli.process.stderr]) {
         createInterface(output as Readable).on('line', (line) => {

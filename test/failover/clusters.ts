@@ -1,29 +1,37 @@
 /** The two systems under test, on the machines of network.ts. Both serve Sentinel queries on port 6400. */
-import { execFile } from 'node:child_process'
-import { mkdirSync, writeFileSync } from 'node:fs'
+import { execFile, execFileSync } from 'node:child_process'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import http from 'node:http'
+import https from 'node:https'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { allReadyAt, until } from '../live/cluster.ts'
+import { until } from '../live/cluster.ts'
 import { redisBinary } from '../server/redis/real-redis.ts'
 import { Cli, PROGRAM } from '../support/cli.ts'
 import { HOSTS, on } from './network.ts'
+import { ROOT } from './recipes.ts'
 
 export const PASSWORD = 'known-to-this-test-only'
 
-/** Resolves with the lines of the reply; with none if the server is down. */
-export async function ask(host: string, port: number, command: string): Promise<string[]> {
-  const args = ['-h', host, '-p', `${port}`, '-a', PASSWORD, ...command.split(' ')]
-  const { stdout } = await promisify(execFile)('redis-cli', args).catch(() => ({ stdout: '' }))
-  return stdout.split(/\r?\n/).filter((line) => line !== '')
+interface Restart {
+  readonly host: string
+  /** The exit codes of the machine's processes. */
+  readonly codes: readonly (number | null)[]
+  /** The time from the new start until all machines were ready. */
+  readonly readyMs: number
 }
 
 export abstract class Cluster {
   /** Every process that was started, with its machine. */
   readonly processes: { readonly host: string; readonly cli: Cli }[] = []
+  readonly restarts: Restart[] = []
+  /** The file of the CA certificate; empty if the servers have no TLS. */
+  readonly ca: string
   protected readonly folder: string
 
-  constructor(folder: string) {
+  constructor(folder: string, ca = '') {
     this.folder = folder
+    this.ca = ca
   }
 
   abstract start(host: string): void
@@ -33,9 +41,17 @@ export abstract class Cluster {
   /** Resolves with the number of connections that write at another machine than the first. */
   abstract writersElsewhere(): Promise<number>
 
+  /** Resolves with the lines of the reply; with none if the server is down. */
+  async ask(host: string, port: number, command: string): Promise<string[]> {
+    const tls = this.ca === '' ? [] : ['--tls', '--cacert', this.ca]
+    const args = ['-h', host, '-p', `${port}`, '-a', PASSWORD, ...tls, ...command.split(' ')]
+    const { stdout } = await promisify(execFile)('redis-cli', args).catch(() => ({ stdout: '' }))
+    return stdout.split(/\r?\n/).filter((line) => line !== '')
+  }
+
   /** Reads a list at the master. */
   async list(key: string): Promise<number[]> {
-    return (await ask(...(await this.master()), `lrange ${key} 0 -1`)).map(Number)
+    return (await this.ask(...(await this.master()), `lrange ${key} 0 -1`)).map(Number)
   }
 
   signal(host: string, signal: NodeJS.Signals): void {
@@ -43,7 +59,7 @@ export abstract class Cluster {
   }
 
   protected async master(sentinel: string = HOSTS[1]): Promise<[string, number]> {
-    const [host = '', port] = await ask(sentinel, 6400, 'sentinel get-master-addr-by-name mymaster')
+    const [host = '', port] = await this.ask(sentinel, 6400, 'sentinel get-master-addr-by-name mymaster')
     return [host, Number(port)]
   }
 
@@ -52,9 +68,11 @@ export abstract class Cluster {
   }
 
   protected async restart(host: string): Promise<void> {
-    await Promise.all(this.#at(host).map((cli) => cli.kill('SIGTERM')))
+    const exits = await Promise.all(this.#at(host).map((cli) => cli.kill('SIGTERM')))
+    const startMs = performance.now()
     this.start(host)
     await this.ready()
+    this.restarts.push({ host, codes: exits.map(({ code }) => code), readyMs: performance.now() - startMs })
   }
 
   #at(host: string): Cli[] {
@@ -64,15 +82,41 @@ export abstract class Cluster {
 
 /** Three replicas with default settings. */
 export class EpaxosCluster extends Cluster {
+  constructor(folder: string, hasTls: boolean) {
+    super(folder, hasTls ? join(folder, 'ca.crt') : '')
+    if (hasTls) execFileSync(process.execPath, [PROGRAM, 'certs', folder, ...HOSTS])
+  }
+
   start(host: string): void {
     const peers = HOSTS.map((peer) => `${peer}:7100`)
     const flags = `--id ${peers.indexOf(`${host}:7100`)} --peers ${peers} --client ${host}:7000 --redis ${host}:6400`
-    const line = [process.execPath, PROGRAM, 'replica', ...flags.split(' '), '--data', join(this.folder, host)]
+    const path = join(this.folder, host)
+    const line = [process.execPath, PROGRAM, 'replica', ...flags.split(' '), '--data', path]
+    if (this.ca !== '') line.push('--tls-ca', this.ca, '--tls-cert', `${path}.crt`, '--tls-key', `${path}.key`)
     this.spawn(host, line, { EPAXOS_SECRET: PASSWORD })
   }
 
-  ready(): Promise<void> {
-    return allReadyAt(HOSTS.map((host) => `http://${host}:7000`))
+  /** Starts HAProxy with deploy/haproxy.cfg. For TLS, it adds the settings that the comments of that file give. */
+  startProxy(): void {
+    const plain = readFileSync(join(ROOT, 'deploy/haproxy.cfg'), 'utf8')
+    const secure = plain.replace(/, add: (.*)\n(.*)/g, '\n$2 $1').replaceAll('/etc/epaxos/ca.crt', this.ca)
+    const file = join(this.folder, 'haproxy.cfg')
+    writeFileSync(file, this.ca === '' ? plain : secure)
+    this.processes.push({ host: 'haproxy', cli: new Cli(['-db', '-f', file], {}, ['haproxy']) })
+  }
+
+  /** Resolves with whether a replica is ready; with null if it does not respond. */
+  isReady(host: string): Promise<boolean | null> {
+    const [{ get }, tls] = this.ca === '' ? [http, {}] : [https, { ca: readFileSync(this.ca) }]
+    return new Promise((resolve) => {
+      const request = get({ host, port: 7000, path: '/readyz', agent: false, ...tls })
+      request.on('response', (response) => resolve(response.resume().statusCode === 200))
+      request.on('error', () => resolve(null))
+    })
+  }
+
+  async ready(): Promise<void> {
+    for (const host of HOSTS) await until(`${host} is ready`, async () => (await this.isReady(host)) === true)
   }
 
   /** Each replica is stopped as soon as the previous one is ready, which is before HAProxy has noticed that. */
@@ -81,7 +125,7 @@ export class EpaxosCluster extends Cluster {
   }
 
   async writersElsewhere(): Promise<number> {
-    const clients = await Promise.all(HOSTS.slice(1).map((host) => ask(host, 6400, 'client list')))
+    const clients = await Promise.all(HOSTS.slice(1).map((host) => this.ask(host, 6400, 'client list')))
     const own = clients.flatMap((lines, i) => lines.filter((line) => line.endsWith(`replica=${i + 1}`)))
     return own.filter((line) => /cmd=(.push|eval|exec)/.test(line)).length
   }
@@ -112,9 +156,9 @@ export class RedisCluster extends Cluster {
   ready(): Promise<void> {
     return until('Redis has a primary and two replicas, which all Sentinels know', async () => {
       const [primary, port] = await this.master()
-      if (`${await ask(primary, port, 'info replication')}`.match(/state=online/g)?.length !== 2) return false
+      if (`${await this.ask(primary, port, 'info replication')}`.match(/state=online/g)?.length !== 2) return false
       const known = `status=ok,address=${primary}:${port},slaves=2,sentinels=3`
-      for (const host of HOSTS) if (!`${await ask(host, 6400, 'info sentinel')}`.includes(known)) return false
+      for (const host of HOSTS) if (!`${await this.ask(host, 6400, 'info sentinel')}`.includes(known)) return false
       return true
     })
   }
@@ -123,7 +167,10 @@ export class RedisCluster extends Cluster {
   async rollingRestart(): Promise<void> {
     const [primary, ...replicas] = HOSTS
     for (const host of replicas) await this.restart(host)
-    await until('a failover starts', async () => `${await ask(HOSTS[1], 6400, 'sentinel failover mymaster')}` === 'OK')
+    await until(
+      'a failover starts',
+      async () => `${await this.ask(HOSTS[1], 6400, 'sentinel failover mymaster')}` === 'OK',
+    )
     for (const host of HOSTS) await until('the failover ends', async () => (await this.master(host))[0] !== primary)
     await this.restart(primary)
   }

@@ -10,31 +10,33 @@ import { Cli, withFolder } from '../support/cli.ts'
 import { installPackages } from '../support/npm.ts'
 import { IN_PID_NAMESPACE, isAvailable } from '../support/requirements.ts'
 import { EVENTS } from './events.ts'
-import { type Outcome, violationsOf } from './outcome.ts'
+import { type Trial, violationsOf } from './outcome.ts'
 import { CLIENTS_ROOT, PAGE } from './recipes.ts'
-import { tablesOf } from './table.ts'
+import { SCENARIOS } from './scenarios.ts'
+import { scenarioTableOf, tablesOf } from './table.ts'
 
 const SYSTEMS = ['epaxos', 'Redis']
 const REQUIREMENTS = ['network namespaces', 'process namespaces', 'nft', 'haproxy', 'Redis 8', 'redis-cli']
+const DELAY_PROGRAMS = ['vde_switch', 'wirefilter']
 
 const { values } = parseArgs({ options: { only: { type: 'string' }, write: { type: 'boolean' } } })
 const isSelected = (system: string, event: string) => new RegExp(values.only ?? '').test(`${system} ${event}`)
 if (values.write && values.only !== undefined) throw new Error('invalid options: --write must run without --only')
-const missing = REQUIREMENTS.filter((requirement) => !isAvailable(requirement))
+const missing = [...REQUIREMENTS, ...DELAY_PROGRAMS].filter((requirement) => !isAvailable(requirement))
 if (!existsSync(CLIENTS_ROOT)) missing.push('.ci/clients')
 if (missing.length > 0) throw new Error(`${missing.join(', ')} not found: see test/failover/README.md`)
 installPackages('test/server/redis/applications')
 
-const outcomes: Outcome[] = []
 const failures: string[] = []
-for (const event of Object.keys(EVENTS)) {
-  const trials = SYSTEMS.filter((system) => isSelected(system, event)).map((system) => runTrial(system, event))
-  outcomes.push(...(await Promise.all(trials)).flat())
+const comparisons = await runTrials(SYSTEMS, Object.keys(EVENTS))
+const scenarios = await runTrials(['epaxos'], Object.keys(SCENARIOS))
+if (comparisons.length + scenarios.length === 0) failures.push('no trial has completed')
+for (const { event, outcomes, violations } of [...comparisons, ...scenarios]) {
+  failures.push(...outcomes.flatMap(violationsOf), ...violations.map((text) => `${event}: ${text}`))
 }
-if (outcomes.length === 0) failures.push('no trial has completed')
-failures.push(...outcomes.flatMap(violationsOf))
 
-const results = `\n${tablesOf(outcomes)}\n\n${origin()}\n`
+const parts = [tablesOf(comparisons.flatMap(({ outcomes }) => outcomes)), scenarioTableOf(scenarios), origin()]
+const results = `\n${parts.filter((part) => part !== '').join('\n\n')}\n`
 console.log(results)
 if (values.write) {
   const between = /(?<=<!-- results -->).*(?=<!-- end of results -->)/s
@@ -43,15 +45,25 @@ if (values.write) {
 for (const failure of failures) console.log(`FAILED  ${failure}`)
 if (failures.length > 0) process.exitCode = 1
 
-function runTrial(system: string, event: string): Promise<Outcome[]> {
+/** Runs one event at a time, with its systems side by side. */
+async function runTrials(systems: readonly string[], events: readonly string[]): Promise<Trial[]> {
+  const trials: (Trial | null)[] = []
+  for (const event of events) {
+    const selected = systems.filter((system) => isSelected(system, event))
+    trials.push(...(await Promise.all(selected.map((system) => runTrial(system, event)))))
+  }
+  return trials.filter((trial) => trial !== null)
+}
+
+function runTrial(system: string, event: string): Promise<Trial | null> {
   return withFolder(async (folder) => {
     const startMs = performance.now()
     const line = [process.execPath, ...process.execArgv, join(import.meta.dirname, 'trial.ts'), system, event, folder]
     const { code, stdout, stderr } = await new Cli(line, {}, [...IN_PID_NAMESPACE, '--net']).exited()
     console.log(`${system}, ${event}: ${((performance.now() - startMs) / 1000).toFixed(0)} s`)
-    if (code === 0) return JSON.parse(stdout) as Outcome[]
+    if (code === 0) return JSON.parse(stdout) as Trial
     failures.push(`${system}, ${event}: ${stderr}`)
-    return []
+    return null
   })
 }
 

@@ -1,5 +1,5 @@
 /** Three machines with the addresses that the docs use. The caller must have its own network and mount namespaces. */
-import { execFileSync } from 'node:child_process'
+import { execFileSync, spawn } from 'node:child_process'
 
 export const HOSTS = ['10.0.0.1', '10.0.0.2', '10.0.0.3'] as const
 
@@ -25,6 +25,29 @@ export function createNetwork(): void {
     run(APPLICATION_HOST, `ip netns add ${host}`)
     run(APPLICATION_HOST, `ip link add port${i} up master lan type veth peer name lan netns ${host}`)
     configure(host)
+  }
+}
+
+/**
+ * Moves the machines after the first to the given round trips from the application, in ascending order. They lie on one
+ * path, so the round trip between two of them is the difference. The delay is from VDE, as not every kernel has netem.
+ */
+export function addDistances(roundTripsMs: readonly number[]): void {
+  for (const [i, roundTripMs] of roundTripsMs.entries()) {
+    const [site, near, far, hub] = [`site${i + 1}`, `near${i}`, `far${i}`, `/run/hub${i}`]
+    run(
+      APPLICATION_HOST,
+      `ip link add ${site} up type bridge`,
+      `ip tuntap add ${near} mode tap`,
+      `ip tuntap add ${far} mode tap`,
+      `ip link set ${near} up master ${i === 0 ? 'lan' : `site${i}`}`,
+      `ip link set ${far} up master ${site}`,
+      `ip link set port${i + 1} master ${site}`,
+    )
+    execFileSync('vde_switch', ['--daemon', '--hub', '--tap', far, '--sock', hub], { stdio: 'ignore' })
+    const delayMs = (roundTripMs - (roundTripsMs[i - 1] ?? 0)) / 2
+    // The filter exits when its standard input ends.
+    spawn('wirefilter', ['-v', `${hub}:tap://${near}`, '-d', `${delayMs}`], { stdio: ['pipe', 'ignore', 'inherit'] })
   }
 }
 

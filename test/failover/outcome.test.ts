@@ -1,6 +1,15 @@
 import * as assert from 'uvu/assert'
 import { suite } from '../support/suite.ts'
-import { anomaliesOf, longestPauseMs, OUTAGE_MS, type Outcome, PLANNED, violationsOf } from './outcome.ts'
+import {
+  anomaliesOf,
+  longestPauseMs,
+  OUTAGE_MS,
+  type Outcome,
+  PLANNED,
+  SATURATED,
+  SLOW,
+  violationsOf,
+} from './outcome.ts'
 import { CLIENTS, readRecipes } from './recipes.ts'
 
 const test = suite('the checks of the failover recipes')
@@ -16,15 +25,26 @@ test('the pause of a client that never resumes lasts until the end', () => {
   assert.is(longestPauseMs([0, 110, 120, 900], 100, 500), 380)
 })
 
-test('each broken promise is a violation', () => {
+function count(change: Partial<Outcome>): number {
   const names = { system: 'epaxos', event: PLANNED, via: 'HAProxy', client: 'RQ', version: '2' }
-  const count = (change: Partial<Outcome>) =>
-    violationsOf({ ...names, pauseMs: 0, errors: 0, exits: 0, lost: 0, twice: 0, late: 0, ...change }).length
+  return violationsOf({ ...names, pauseMs: 0, errors: 0, exits: 0, lost: 0, twice: 0, late: 0, ...change }).length
+}
+
+test('each broken promise is a violation', () => {
   assert.equal(
     [{ lost: 1 }, { twice: 1 }, { late: 1 }, { exits: 1 }, { pauseMs: OUTAGE_MS }].map(count),
     [1, 1, 1, 1, 1],
   )
-  assert.equal([{}, { event: 'kill', lost: 1 }, { event: 'kill', lost: 1, client: 'BullMQ' }].map(count), [0, 0, 1])
+  assert.equal([{}, { event: 'kill', pauseMs: 11_000 }, { event: SLOW, pauseMs: 11_000 }].map(count), [0, 0, 1])
+})
+
+test('a queue may lose only the one job that is being delivered, and none that the replica can put back', () => {
+  const events = ['kill', 'freeze', 'lost machine', 'cut from peers', SLOW, PLANNED, SATURATED]
+  const violations = (client: string, lost: number) => events.map((event) => count({ event, client, lost }))
+  assert.equal(violations('Sidekiq', 1), [0, 0, 0, 1, 1, 1, 1])
+  for (const client of ['Celery', 'RQ']) assert.equal(violations(client, 1), [0, 0, 0, 0, 0, 1, 1])
+  assert.equal(violations('RQ', 2), [1, 1, 1, 1, 1, 1, 1])
+  assert.equal(violations('BullMQ', 1), [1, 1, 1, 1, 1, 1, 1])
 })
 
 test('the page gives every client a recipe for HAProxy', () => {

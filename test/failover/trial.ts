@@ -1,19 +1,19 @@
 /**
- * Runs all recipes through one event, and prints their outcomes as JSON: `trial.ts SYSTEM EVENT FOLDER`. main.ts starts
- * it in its own namespaces, so its network, mounts and processes end with it.
+ * Runs the recipes through one event, and prints a `Trial` as JSON: `trial.ts SYSTEM EVENT FOLDER`. main.ts starts it
+ * in its own namespaces, so its network, mounts and processes end with it.
  */
 import { execFileSync } from 'node:child_process'
 import { cpSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { until } from '../live/cluster.ts'
-import { Cli } from '../support/cli.ts'
 import { Application } from './application.ts'
-import { ask, EpaxosCluster, RedisCluster } from './clusters.ts'
+import { EpaxosCluster, RedisCluster } from './clusters.ts'
 import { EVENTS } from './events.ts'
-import { createNetwork, HOSTS } from './network.ts'
-import { LOSING } from './outcome.ts'
-import { CLIENTS_ROOT, ROOT, readRecipes } from './recipes.ts'
+import { addDistances, createNetwork, HOSTS } from './network.ts'
+import { LOSING, type Trial } from './outcome.ts'
+import { CLIENTS_ROOT, type Recipe, ROOT, readRecipes } from './recipes.ts'
+import { SCENARIOS } from './scenarios.ts'
 
 /** How long the clients continue after the event. TCP resends data about 26 s after a partition has begun. */
 const AFTERMATH_MS = 10_000
@@ -25,6 +25,7 @@ const STALLED_MS = 70_000
 const IDLE_MS = 8000
 
 const [system = '', event = '', folder = ''] = process.argv.slice(2)
+const scenario = SCENARIOS[event]
 const logs = join(ROOT, 'build/failover', `${system}-${event.replaceAll(' ', '-')}`)
 rmSync(logs, { recursive: true, force: true })
 mkdirSync(logs, { recursive: true })
@@ -35,8 +36,10 @@ for (const [target, source] of Object.entries({ mnt: folder, dev: '/dev', proc: 
   execFileSync('mount', ['--rbind', source, join(CLIENTS_ROOT, target)])
 }
 createNetwork()
+addDistances(scenario?.roundTripsMs ?? [])
 
-const cluster = system === 'epaxos' ? new EpaxosCluster(folder) : new RedisCluster(folder)
+const epaxos = system === 'epaxos' ? new EpaxosCluster(folder, scenario?.hasTls ?? false) : null
+const cluster = epaxos ?? new RedisCluster(folder)
 process.on('exit', () => {
   for (const { host, cli } of cluster.processes) {
     writeFileSync(join(logs, `${host}.log`), cli.stdout + cli.stderr, { flag: 'a' })
@@ -44,15 +47,15 @@ process.on('exit', () => {
 })
 for (const host of HOSTS) cluster.start(host)
 await cluster.ready()
-if (system === 'epaxos') {
-  const proxy = new Cli(['-db', '-f', join(ROOT, 'deploy/haproxy.cfg')], {}, ['haproxy'])
-  cluster.processes.push({ host: 'haproxy', cli: proxy })
-}
+epaxos?.startProxy()
+
+const takesPart = ({ via, client }: Recipe) =>
+  scenario?.recipes.includes(`${client.name} with ${via}`) ?? (epaxos !== null || via === 'Sentinel')
 
 // The applications start one at a time, because a burst of CPU load could make a client leave the first machine.
 const applications: Application[] = []
-for (const recipe of readRecipes().filter(({ via }) => system === 'epaxos' || via === 'Sentinel')) {
-  const application = new Application(recipe, folder, logs)
+for (const recipe of readRecipes().filter(takesPart)) {
+  const application = new Application(recipe, folder, logs, cluster.ca)
   applications.push(application)
   await until(`${application.key} starts`, async () => application.exits > 0 || application.idleMs < 1000)
   if (application.exits > 0) throw new Error(`failed to start ${application.key}: see ${logs}`)
@@ -62,9 +65,11 @@ if ((await cluster.writersElsewhere()) > 0) throw new Error('a client does not u
 
 const fromMs = performance.now()
 await EVENTS[event]?.(cluster)
+const findings = epaxos && (await scenario?.run(epaxos))
 await Promise.all([cluster.ready(), pause(AFTERMATH_MS)])
-if (system === 'epaxos') {
-  await until('HAProxy fails back', async () => /^0+$/.test(`${await ask('127.0.0.1', 6400, 'sentinel myid')}`))
+if (epaxos !== null) {
+  const activeId = () => cluster.ask('127.0.0.1', 6400, 'sentinel myid')
+  await until('HAProxy fails back', async () => /^0+$/.test(`${await activeId()}`))
   await pause(FAILED_BACK_MS)
 }
 const toMs = performance.now()
@@ -75,5 +80,11 @@ const isSettled = ({ backlog, idleMs, recipe }: Application) =>
   (idleMs > IDLE_MS && (LOSING.includes(recipe.client.name) || performance.now() > fromMs + STALLED_MS))
 await until('the queues are empty', async () => applications.every(isSettled))
 const outcomes = await Promise.all(applications.map((application) => application.outcome(cluster, fromMs, toMs)))
-console.log(JSON.stringify(outcomes.map((outcome) => ({ system, event, ...outcome }))))
+const trial: Trial = {
+  event,
+  outcomes: outcomes.map((outcome) => ({ system, event, ...outcome })),
+  notes: findings?.notes ?? [],
+  violations: findings?.violations ?? [],
+}
+console.log(JSON.stringify(trial))
 process.exit()

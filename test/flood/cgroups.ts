@@ -1,4 +1,4 @@
-/** Real cgroups for the replicas of a flood. They are children of the cgroup of this process. */
+/** Real cgroups for replicas. They are children of the cgroup of this process. */
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
 
 /** The default period of a CPU quota. */
@@ -18,7 +18,8 @@ export class Cgroup {
 
   /** Returns null if this process may not set the CPU quota of a child cgroup. */
   static withCores(name: string, cores: number): Cgroup | null {
-    return Cgroup.#create(name, 'cpu', { 'cpu.cfs_quota_us': cores * PERIOD_US }, { 'cpu.max': cores * PERIOD_US })
+    const quotaUs = Math.round(cores * PERIOD_US)
+    return Cgroup.#create(name, 'cpu', { 'cpu.cfs_quota_us': quotaUs }, { 'cpu.max': quotaUs })
   }
 
   static #create(name: string, controller: string, v1Settings: Settings, v2Settings: Settings): Cgroup | null {
@@ -51,6 +52,11 @@ export class Cgroup {
 
   add(pid: number): void {
     writeFileSync(`${this.#folder}/cgroup.procs`, `${pid}`)
+  }
+
+  /** Moves a process back to the cgroup of this process. */
+  release(pid: number): void {
+    writeFileSync(`${this.#folder}/../cgroup.procs`, `${pid}`)
   }
 
   /** Its processes must have ended. */

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
 
-export const { PASSWORD: password, KEY: key, ROLE: role } = process.env
+export const { PASSWORD: password, KEY: key, ROLE: role, CA: ca } = process.env
 
 /** Calls `write` with 1, 2, 3 and so on, one call at a time. A call that fails is not repeated. */
 export async function writeForever(library, write) {
