@@ -74,7 +74,7 @@ export interface RedisServer {
   readonly port: number
   /**
    * After {@link close}: the number of pops that no client has received, and that may not have been put back. The log
-   * names their keys. It is 0 unless the drain was skipped, or has reached its time limit.
+   * names their keys. It is 0 after a drain that has finished.
    */
   readonly unfinishedPutBacks: number
   /** Closes the port and every connection. Drain and close the replica first, so that no command fails. */

@@ -43,12 +43,12 @@ for (const [what, command, reply] of [
     }))
 }
 
-test('a long write gets its reply although the rest of its pipeline does not run', () =>
+test('a long write gets its reply behind a pop, and although the rest of its pipeline does not run', () =>
   LiveCluster.use(BUSY, async (cluster) => {
     const client = await connected(cluster, 0)
-    client.write(`set k first\r\nincr ${SLOW_KEY}\r\nset k last\r\n`)
+    client.write(`set k first\r\nlpop empty\r\nincr ${SLOW_KEY}\r\nset k last\r\n`)
     await until('replica 0 hangs up', async () => client.isClosed)
-    assert.equal([client.received, await valueAfterOutage(cluster, 'k')], ['+OK :1', 'first'])
+    assert.equal([client.received, await valueAfterOutage(cluster, 'k')], ['+OK $-1 :1', 'first'])
   }))
 
 test('a long write over HTTP gets its response', () =>

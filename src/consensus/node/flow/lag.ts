@@ -12,7 +12,7 @@ export class Lag {
   #executedMs = 0
   #untilMs = 0
 
-  /** Returns whether the member lags. Call it at short intervals while instances are open. */
+  /** Returns whether the member is behind. Call it at short intervals while instances are open. */
   check(core: Pick<Core, 'durableNumber' | 'nextNumber' | 'counts'>, isExecuting: boolean, nowMs: number): boolean {
     if (core.durableNumber >= this.#number) [this.#number, this.#journalMs] = [core.nextNumber - 1, nowMs]
     if (nowMs - this.#journalMs > LAG_MS || core.counts.deferred > this.#deferred) this.#untilMs = nowMs + 2 * LAG_MS

@@ -24,11 +24,11 @@ export interface LoopClock {
 }
 
 /**
- * Lets the bulk work of the clients of all ports take turns: long pipelines, large replies and expensive commands. A
- * crowd would otherwise make one iteration of the event loop last for seconds, in which no peer is heard.
+ * Lets the bulk work of the clients of all ports take turns: long pipelines and large replies. A crowd
+ * would otherwise make one iteration of the event loop last for seconds, in which no peer is heard.
  *
- * Replication has priority. Peers do not wait for a member outside their quorum, and one that lags cannot serve even a
- * small request. So while it lags, bulk work gets only the time that the event loop has to spare.
+ * Replication has priority. Peers do not wait for a member outside their quorum, and one that lags gives up all its
+ * clients. So while it is behind, bulk work gets only the time that the event loop has to spare.
  */
 export class Scheduler {
   /** Whether a client may do bulk work now. It must then {@link spend} the time. */
@@ -44,7 +44,7 @@ export class Scheduler {
   #accepted: number | undefined
   /** When the last slice began, in ms. */
   #sliceMs = 0
-  /** The start of the current window, and the idle time until then; null unless the replica lags. */
+  /** The start of the current window, and the idle time until then; null unless the replica is behind. */
   #window: { readonly startMs: number; readonly idleMs: number } | null = null
   #scarceUntilMs = 0
 
@@ -52,12 +52,12 @@ export class Scheduler {
     this.#clock = clock
   }
 
-  /** Whether the replica lags, and its event loop is saturated. */
+  /** Whether the replica is behind, and its event loop is saturated. */
   get isScarce(): boolean {
     return this.#scarceUntilMs > 0 && this.#clock.now() < this.#scarceUntilMs
   }
 
-  /** Call this at short intervals while the replica lags, and once afterwards. */
+  /** Call this at short intervals while the replica is behind, and once afterwards. */
   update(isLagging: boolean): void {
     const [clock, last] = [this.#clock, this.#window]
     if (isLagging && last !== null && clock.now() < last.startMs + WINDOW_MS) return

@@ -53,7 +53,7 @@ export class LagWatch implements TurnPart {
   readonly history: LagHistory
   readonly #options: LagWatchOptions
   /** The instances to reach, and since when, in ms; null between two measurements. */
-  #goal: { readonly instances: number; readonly sinceMs: number } | null = null
+  #goal: { readonly instances: number; sinceMs: number; hasGap: boolean } | null = null
   /** The result of the last measurement, in ms, and whether the lag had stopped growing. */
   #lastMs = 0
   #keepsPace = false
@@ -68,6 +68,11 @@ export class LagWatch implements TurnPart {
   poll(nowMs: number): void {
     const { history } = this
     const passedMs = Math.min(nowMs - this.#polledMs, YIELD_MS)
+    // One gap of the event loop is left to the threshold for pauses. A series of them is lag.
+    if (this.#goal?.hasGap === false && nowMs - this.#polledMs > CAUGHT_UP_MS) {
+      this.#goal.sinceMs += nowMs - this.#polledMs
+      this.#goal.hasGap = true
+    }
     this.#polledMs = nowMs
     if (!this.isLagging) history.creditMs = Math.min(history.creditMs + CREDIT_SHARE * passedMs, MAX_CREDIT_MS)
     if (!this.isLagging && this.#goal === null && !this.#options.executor.isBehind) return
@@ -109,7 +114,7 @@ export class LagWatch implements TurnPart {
     const tookMs = goal === null ? 0 : nowMs - goal.sinceMs
     this.#keepsPace = tookMs <= this.#lastMs
     this.#lastMs = tookMs
-    this.#goal = executor.isBehind ? { instances, sinceMs: nowMs } : null
+    this.#goal = executor.isBehind ? { instances, sinceMs: nowMs, hasGap: false } : null
     return 0
   }
 

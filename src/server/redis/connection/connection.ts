@@ -277,7 +277,7 @@ export class RedisConnection implements Wire {
   hangUp(): void {
     this.#guard(() => {
       // A client that gets no reply to its long command would resend it for ever.
-      while (this.#unwritten !== null && this.#pipeline.first?.group.hasPops === false && this.#reserve(STEP_BYTES))
+      while (this.#unwritten !== null && this.#pipeline.first?.group.onlyPops === false && this.#reserve(STEP_BYTES))
         this.#write(this.#unwritten)
     })
     this.flush()
@@ -576,7 +576,7 @@ export class RedisConnection implements Wire {
     if (isLost && this.#options.port.replica.notReady !== null) return this.hangUp()
     // After a long pause, the client may have failed over: its input is discarded, and its pops are put back.
     if (response?.outcome === 'refused' && response.message === PAUSED) return this.hangUp()
-    if (group.hasPops && this.#options.port.replica.notReady === PAUSED) return this.hangUp()
+    if (group.onlyPops && this.#options.port.replica.notReady === PAUSED) return this.hangUp()
     this.#pipeline.beginReplies(flight)
     this.#write(group.reply(response, this.#options.out, this.#recorder))
   }

@@ -88,6 +88,11 @@ export class PlanGroup {
     return this.#isLong
   }
 
+  /** Whether a put-back undoes the whole group, so that its client can safely send it again. */
+  get onlyPops(): boolean {
+    return this.hasPops && this.plans.every(({ isPop }) => isPop)
+  }
+
   /** The store commands of the plans that pop. */
   get pops(): Uint8Array[] {
     return this.plans.flatMap((plan) => (plan.isPop && commandOf(plan)) || [])

@@ -136,6 +136,22 @@ function assertNoLag({ hasLagged, hangUps, failures }: Members): void {
   assert.equal({ hasLagged, hangUps, failures }, { hasLagged: [false, false, false], hangUps: [0, 0, 0], failures: [] })
 }
 
+test('a pause below the threshold is not lag, also if the member was a little behind before it', () =>
+  withMembers(async (members, { processes, wait }) => {
+    members.stream(1.4 * COMMAND_MS)
+    for (const [runMs, pauseMs] of [
+      [500, 400],
+      [150, 2000],
+    ] as const) {
+      await wait(runMs)
+      processes[2]?.hold()
+      await wait(pauseMs)
+      processes[2]?.release()
+    }
+    await wait(8000)
+    assertNoLag(members)
+  }))
+
 const FAR = [
   [0, 20, 900],
   [20, 0, 900],
