@@ -3,6 +3,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, connect } from '../../../src/client/index.ts'
+import { OUTAGE_SILENCE_MS } from '../../../src/consensus/protocol/timing.ts'
 import { TcpProxy } from '../../support/tcp-proxy.ts'
 import { LiveCluster, until } from '../cluster.ts'
 
@@ -77,7 +78,7 @@ const SITUATIONS = {
   },
   async paused(cluster: LiveCluster) {
     cluster.signal(0, 'SIGSTOP')
-    await pause(2000)
+    await pause(OUTAGE_SILENCE_MS + 500)
     cluster.signal(0, 'SIGCONT')
   },
   async removed(cluster: LiveCluster) {

@@ -12,7 +12,7 @@ const test = sideBySide('abandoned writes', 2)
 /** The replica that fails. Across regions it is the farthest, so it forwards the writes of contended keys. */
 const FAILING = 2
 
-/** The guarantee holds for outages of at least 3 s. */
+/** The guarantee holds for outages of more than 2.5 s. */
 const OUTAGE_MS = 3200
 
 /** So many connections wait to be accepted that the replica is ready again before it has seen them all. */

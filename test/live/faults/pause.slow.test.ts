@@ -26,7 +26,7 @@ test('a replica that was paused and resumes never serves an outdated read (scena
   LiveCluster.use({}, async (cluster) => {
     const read = async (consistency: string): Promise<Read> => {
       const response = await fetch(`${cluster.url(0)}/kv/k?consistency=${consistency}`).catch(() => null)
-      // After a pause of more than a second, the replica closes the connection instead of refusing the read.
+      // After a pause of more than 2.5 s, the replica closes the connection instead of refusing the read.
       if (response === null) return { status: 503, value: Number.NaN, age: null }
       const age = response.headers.get('epaxos-age-ms')
       return { status: response.status, value: Number(await response.text()), age }
