@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { VirtualCluster } from '../../../../../bench/harness/virtual-cluster.ts'
 import { encodeGroup } from '../../../../../src/consensus/execution/groups.ts'
 import { onlyResult } from '../../../../../src/consensus/execution/results.ts'
-import type { Consistency, Respond } from '../../../../../src/consensus/node/base/requests.ts'
+import { ANY_REQUESTER, type Consistency, type Respond } from '../../../../../src/consensus/node/base/requests.ts'
 import { Expiries, NO_EXPIRIES } from '../../../../../src/consensus/node/clients/time/expiries.ts'
 import { ResultOutcome, readResult } from '../../../../../src/store/encoding/command-results.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../../../src/store/encoding/commands.ts'
@@ -189,12 +189,13 @@ test('a lock that expires never has two holders while the clock of a replica jum
   const knowing = new Set<unknown>()
   const take = (replica: (typeof replicas)[0]) => {
     const sentMs = time.now
-    replica.submit(lock, (response) => {
+    const respond: Respond = (response) => {
       if (time.now < endMs) time.after(3, () => take(replica), true)
       // After a start, a replica may receive the wrong clock first; then it does not know the agreed time yet, and
-      // refuses. The replica whose clock jumps does so repeatedly.
+      // refuses. The replica whose clock jumps does so repeatedly, and takes each forward step for a suspension.
       if (response.outcome !== 'done') {
-        assert.is(response.code, 'clock')
+        assert.is(response.outcome, 'refused')
+        if (replica !== replicas[2] || response.code !== 'not_ready') assert.is(response.code, 'clock')
         assert.ok(replica === replicas[2] || !knowing.has(replica), 'the time is known for good')
         return
       }
@@ -202,7 +203,10 @@ test('a lock that expires never has two holders while the clock of a replica jum
       if (readResult(onlyResult(response.results)).outcome === ResultOutcome.done) {
         holders.push({ sentMs, respondedMs: time.now })
       }
-    })
+    }
+    replica.process.run(() =>
+      replica.member.requests.submit(lock, respond, { ...ANY_REQUESTER, origin: 'application' }),
+    )
   }
   const jump = (to: number) => {
     const jumping = replicas[2] as (typeof replicas)[0]
