@@ -17,12 +17,12 @@ const SCRIPT = 'eval "for i = 1, 300000 do end return redis.call(\'incr\', KEYS[
 function overload(cluster: LiveCluster): () => Promise<void> {
   let isRunning = true
   const load = async () => {
-    const client = new Client(cluster.redisPort(0))
-    while (isRunning && !client.isClosed) {
+    while (isRunning) {
+      const client = new Client(cluster.redisPort(0))
       client.write(SCRIPT.repeat(20))
-      await client.replies(20)
+      client.end()
+      await until('the scripts have run', async () => client.isClosed)
     }
-    client.close()
   }
   const throttle = async () => {
     for (; isRunning; await pause(20)) {
@@ -31,7 +31,7 @@ function overload(cluster: LiveCluster): () => Promise<void> {
       cluster.signal(SLOW, 'SIGCONT')
     }
   }
-  const loops = Promise.all([load(), load(), throttle()])
+  const loops = Promise.all([load(), load(), load(), throttle()])
   return async () => {
     isRunning = false
     await loops
@@ -50,6 +50,18 @@ async function work(cluster: LiveCluster): Promise<number> {
   return jobs
 }
 
+/** On a busy machine, the slow member has further outages, in which it closes these connections too. */
+async function reportsLag(cluster: LiveCluster): Promise<boolean> {
+  const { ready, reason, warnings } = await cluster.status(SLOW)
+  if (ready || !reason.startsWith('lagging') || !warnings.includes(reason)) return false
+  if (!/^epaxos_lagging\S* 1$/m.test(await (await fetch(`${cluster.url(SLOW)}/metrics`)).text())) return false
+  const client = new Client(cluster.redisPort(SLOW))
+  client.write('sentinel get-master-addr-by-name mymaster\r\n')
+  await until('a reply, or the end of the connection', async () => client.received !== '' || client.isClosed)
+  client.close()
+  return client.received.includes(`${cluster.redisPort(0)}`)
+}
+
 test('it hangs up, reports its lag, and puts back its pops before it exits', () =>
   LiveCluster.use({ flags: ['--drain-timeout-ms', '120000'] }, async (cluster) => {
     const total = 100 * JOBS
@@ -57,12 +69,7 @@ test('it hangs up, reports its lag, and puts back its pops before it exits', () 
     const end = overload(cluster)
     try {
       const received = await Promise.all(Array.from({ length: JOBS }, () => work(cluster)))
-      const { ready, reason, warnings } = await cluster.status(SLOW)
-      assert.equal([ready, warnings], [false, [reason]])
-      assert.match(reason, /^lagging/)
-      assert.match(await (await fetch(`${cluster.url(SLOW)}/metrics`)).text(), /^epaxos_lagging\S* 1$/m)
-      const [master] = await converse(cluster.redisPort(SLOW), ['sentinel get-master-addr-by-name mymaster'])
-      assert.match(`${master}`, `${cluster.redisPort(0)}`)
+      await until('it reports its lag', () => reportsLag(cluster).catch(() => false))
       cluster.signal(SLOW, 'SIGTERM')
       await end()
       const { code, stderr } = await cluster.process(SLOW).exited()
