@@ -2,7 +2,7 @@ import { isUtf8 } from 'node:buffer'
 import { readFileSync } from 'node:fs'
 import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import type { TlsFiles } from '../../consensus/tls/credentials.ts'
-import { secretLines, whyNotSecret } from '../../consensus/tls/secrets.ts'
+import { secretLines, whyNotSecret, whyNotSecretFile } from '../../consensus/tls/secrets.ts'
 import { repeatedName } from '../../server/json.ts'
 
 /**
@@ -300,7 +300,7 @@ function isOfService(name: string, value: string): boolean {
 
 /** The shared secret: from a file, or from the variable `EPAXOS_SECRET`; never from a flag. */
 export const secretFlags = {
-  secretFile: text('FILE', 'file with the cluster secret, or several lines during a rotation; or set EPAXOS_SECRET'),
+  secretFile: text('FILE', 'file with the cluster secret, or two lines during a rotation; or set EPAXOS_SECRET'),
   secret: secretText('the secret itself'),
 }
 
@@ -332,8 +332,9 @@ export function secretPath({ settings, origins }: GivenSecret): string | undefin
 export function readSecret(given: GivenSecret): string | undefined {
   const path = secretPath(given)
   const written = given.origins.get(path === undefined ? 'secret' : 'secretFile')?.written ?? ''
-  const secret = path === undefined ? given.settings.secret : secretLines(readText(path, written))[0]
-  const why = secret === undefined ? null : whyNotSecret(secret)
+  const lines = path === undefined ? [] : secretLines(readText(path, written))
+  const [secret = given.settings.secret] = lines
+  const why = secret === undefined ? null : (whyNotSecretFile(lines) ?? whyNotSecret(secret))
   if (why !== null) throw configurationError(`${written}: ${why}`)
   return secret
 }

@@ -17,8 +17,8 @@ export function acceptedSecrets(secrets: Secrets): readonly Uint8Array[] {
 }
 
 /**
- * A file with one cluster secret per line: the first is presented, and all are accepted. Pass the same object as the
- * `secret` of a replica and of its servers. The replica reloads it together with its certificate.
+ * A file with one cluster secret, or two lines with one each: the first is presented, and both are accepted. Pass the
+ * same object as the `secret` of a replica and of its servers. The replica reloads it together with its certificate.
  */
 export class SecretFile {
   readonly #path: string
@@ -72,6 +72,8 @@ export class SecretFile {
 
   async #use(text: string): Promise<void> {
     const lines = secretLines(text)
+    const whyNot = whyNotSecretFile(lines)
+    if (whyNot !== null) throw new Error(whyNot)
     const fingerprints: string[] = []
     for (const [i, line] of lines.entries()) {
       const why = whyNotSecret(line) ?? whyGuessable(line)
@@ -88,6 +90,13 @@ export class SecretFile {
 /** Splits the text of a secret file into at least one line. */
 export function secretLines(text: string): string[] {
   return text.replace(/\r?\n$/, '').split(/\r?\n/)
+}
+
+/** Returns why the lines are those of another kind of file, in which some are public; null if they may be secrets. */
+export function whyNotSecretFile(lines: readonly string[]): string | null {
+  const remedy = 'generate a secret with openssl rand -hex 32'
+  if (lines.some((line) => line.startsWith('-----'))) return `a PEM file is not a secret: ${remedy}`
+  return lines.length > 2 ? `it has ${lines.length} lines, but must hold one secret, or two during a rotation` : null
 }
 
 /** Returns why HTTP would not carry the secret unchanged; null if it would. */

@@ -253,6 +253,8 @@ test('the first line of a secret file is presented, and only its end is left out
   refused(() => secretOf(''), /^--secret-file: the secret is empty$/)
   refused(() => secretOf('\n'), /^--secret-file: the secret is empty$/)
   assert.is(secretOf('one\ntwo'), 'one')
+  refused(() => secretOf('one\ntwo\nthree'), /^--secret-file: it has 3 lines/)
+  refused(() => secretOf('-----BEGIN PUBLIC KEY-----\n'), /^--secret-file: a PEM file is not a secret/)
   refused(() => secretOf('nul\0'), /^--secret-file: the secret must be one line/)
   refused(() => secretOf(Buffer.from([0x61, 0xff, 0x62])), /^--secret-file: .* is not UTF-8$/)
   refused(() => readSecret(read([], { EPAXOS_SECRET: 'a secret ' })), /^EPAXOS_SECRET: the secret starts or ends/)
