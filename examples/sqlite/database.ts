@@ -39,10 +39,23 @@ export function transaction(db: DatabaseSync, run: () => object[]): { rows?: obj
     return { rows }
   } catch (error) {
     if (db.isTransaction) db.exec('ROLLBACK')
-    const { errcode = 0, message } = error as Error & { errcode?: number }
-    if (error instanceof Refusal || DETERMINISTIC_ERRORS.includes(errcode % 256)) return { error: message }
+    const { code, errcode = 0, message } = error as Error & { code?: string; errcode?: number }
+    // With this code, node:sqlite itself refuses a statement: an empty one, or one with both `:name` and `@name`.
+    const isRefused = error instanceof Refusal || code === 'ERR_INVALID_STATE'
+    if (isRefused || DETERMINISTIC_ERRORS.includes(errcode % 256)) return { error: message }
     throw error
   }
+}
+
+/** Runs a statement. It ignores parameters that the statement does not have, and refuses to run without one it has. */
+export function execute(db: DatabaseSync, sql: string, parameters: Record<string, SQLInputValue>): object[] {
+  const statement = db.prepare(sql)
+  statement.setAllowUnknownNamedParameters(true)
+  // `iterate` binds without running. In the expanded SQL, each parameter that is still unbound then adds a NULL.
+  statement.iterate(Object.fromEntries(Object.keys(parameters).map((key) => [key, 0])))
+  const nulls = (text: string) => text.split('NULL').length
+  if (nulls(statement.expandedSQL) > nulls(statement.sourceSQL)) throw new Refusal(`missing parameter of ${sql}`)
+  return statement.all(parameters)
 }
 
 const dates = new DatabaseSync(':memory:', { readBigInts: true })

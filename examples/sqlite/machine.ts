@@ -1,7 +1,7 @@
 // A SQLite database as a state machine. A command is the name of a statement with its parameters, in JSON.
 import { DatabaseSync } from 'node:sqlite'
 import type { StateMachine } from 'epaxos/consensus'
-import { open, Refusal, transaction } from './database.ts'
+import { execute, open, Refusal, transaction } from './database.ts'
 
 export interface Version {
   /** The SQL that runs once, in one transaction, when the cluster reaches this version. */
@@ -56,11 +56,11 @@ export function sqliteMachine(versions: readonly Version[]): StateMachine & { is
 
   const isRead = (name: string) => /^\s*SELECT\b/i.test(statements.get(name) ?? '')
 
-  function bind(name: string, given: Record<string, unknown>) {
+  function check(name: string, given: object | null) {
     const sql = statements.get(name)
     if (sql === undefined) throw new Refusal(`statement ${name} not found in version ${version}`)
-    const keys = [...sql.matchAll(/'[^']*'|--.*|:(\w+)/g)].flatMap(([, key]) => key ?? [])
-    return { sql, parameters: Object.fromEntries(keys.map((key) => [key, toSql(key, given?.[key])])) }
+    const parameters = Object.entries(given ?? {}).map(([key, value]) => [key, toSql(key, value)])
+    return { sql, parameters: Object.fromEntries(parameters) }
   }
 
   return {
@@ -69,7 +69,7 @@ export function sqliteMachine(versions: readonly Version[]): StateMachine & { is
     // An invalid command throws here, and never reaches the log. With one key, all writes execute in the same order.
     footprint(bytes, start, end, keys) {
       const [name, given] = JSON.parse(new TextDecoder().decode(bytes.subarray(start, end)))
-      bind(name, given)
+      check(name, given)
       if (isRead(name)) keys.read('database')
       else keys.write('database')
     },
@@ -77,8 +77,8 @@ export function sqliteMachine(versions: readonly Version[]): StateMachine & { is
     apply(bytes, start, end, result) {
       const [name, given] = JSON.parse(new TextDecoder().decode(bytes.subarray(start, end)))
       const outcome = transaction(db, () => {
-        const { sql, parameters } = bind(name, given)
-        return db.prepare(sql).all(parameters)
+        const { sql, parameters } = check(name, given)
+        return execute(db, sql, parameters)
       })
       if (name === 'retryMigration') migrate()
       result.text(JSON.stringify(outcome, toJson))

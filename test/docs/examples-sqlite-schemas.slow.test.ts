@@ -164,6 +164,27 @@ test('a new member takes the schema from the snapshot, not from its own release'
     await cluster.expect('sum', [{ sum: 10 }])
   }))
 
+test('SQLite decides what is a parameter, and no statement stops a replica', () => {
+  const statements = {
+    inComment: 'INSERT INTO t VALUES (:n) /* not :other */',
+    afterApostrophe: `INSERT INTO t /* the customer's */ VALUES (:n + length(''))`,
+    inName: 'INSERT INTO t SELECT :n AS ":other"',
+    otherPrefix: 'INSERT INTO t VALUES (@n)',
+    anonymous: 'INSERT INTO t VALUES (?)',
+    twoPrefixes: 'INSERT INTO t VALUES (:n + @n)',
+    empty: '-- nothing',
+    all: 'SELECT group_concat(quote(n)) AS n FROM t',
+  }
+  return withCluster([{ migration: 'CREATE TABLE t (n DEFAULT NULL)', statements }], async (cluster) => {
+    for (const [n, name] of ['inComment', 'afterApostrophe', 'inName', 'otherPrefix'].entries())
+      assert.equal(await cluster.call(0, name, { n, other: 9 }), { rows: [] }, name)
+    assert.equal(await cluster.call(0, 'inComment', { n: null }), { rows: [] })
+    assert.match((await cluster.call(0, 'inComment', { other: 9 })).error ?? '', 'missing parameter')
+    for (const name of ['anonymous', 'twoPrefixes', 'empty']) assert.ok((await cluster.call(0, name, { n: 9 })).error)
+    await cluster.expect('all', [{ n: '0,1,2,3,NULL' }])
+  })
+})
+
 test('a migration runs once, at the upgrade, and its release can be rolled back until then', () =>
   withCluster([FIRST], async (cluster) => {
     cluster.versions = [FIRST, BONUS]
