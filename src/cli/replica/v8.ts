@@ -1,7 +1,7 @@
 import { PerformanceObserver } from 'node:perf_hooks'
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import { NODE_MAJOR } from '../../consensus/node/identity/node-versions.ts'
+import { NODE_MAJOR } from '../../consensus/node/identity/runtimes.ts'
 
 /**
  * Every batch is an off-heap array. V8 counts these as heap growth and runs several major GCs per second, although a

@@ -22,7 +22,7 @@ import { closeDisk, type Disk } from './disk.ts'
 import { EpochRunner } from './epochs/epoch-runner.ts'
 import type { EpochRunnerOptions } from './epochs/epoch-runner-options.ts'
 import { asMember, firstOf } from './identity/bootstrap-guard.ts'
-import { NODE_MAJOR } from './identity/node-versions.ts'
+import { RUNTIME } from './identity/runtimes.ts'
 import {
   assertOptionNames,
   assertSecretIfExposed,
@@ -169,7 +169,7 @@ function identityOf({ options, self, disk, platform }: ReplicaParts): Identity {
   const incarnation = disk?.directory.incarnation ?? platform.randomBytes(INCARNATION_BYTES)
   const origin = disk?.directory.origin ?? null
   const address = formatAddress(self.address)
-  const named = { cluster, members, id, incarnation, address, clientUrl, known, autoUpgrade, nodeMajor: NODE_MAJOR }
+  const named = { cluster, members, id, incarnation, address, clientUrl, known, autoUpgrade, runtime: RUNTIME }
   const own = { ...named, ...(machine.versioning !== undefined && { names: machine.versioning.names }) }
   if (disk === null) return { ...own, durable: false }
   return { ...own, ...(origin !== null && { origin }) }

@@ -22,7 +22,7 @@ import { NEARLY_FULL } from './clients/writes/groups/write-limits.ts'
 import type { Disk } from './disk.ts'
 import { checkedChange } from './epochs/changes.ts'
 import type { EpochRunner } from './epochs/epoch-runner.ts'
-import { NODE_MAJOR, nodeWarnings } from './identity/node-versions.ts'
+import { RUNTIME, runtimeWarnings } from './identity/runtimes.ts'
 import { askReplica, LocalCalls } from './local-calls.ts'
 import type { ReplicaOptions, ResolvedOptions } from './options.ts'
 import { ReadinessLog } from './readiness-log.ts'
@@ -54,8 +54,8 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
   readonly #server: ChosenServer
   readonly #security: Security
   readonly #urls: ClientUrls
-  /** The major version of Node that each peer has last announced, by id. */
-  readonly #nodeMajors = new Map<number, number | undefined>()
+  /** The runtime that each peer has last announced, by id. */
+  readonly #runtimes = new Map<number, string | undefined>()
   readonly #readinessLog: ReadinessLog
   /** The last observed value of {@link notReady}. */
   #reason: string | null | undefined
@@ -98,8 +98,8 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
     this.#urls = new ClientUrls(() => this.id, options.clientUrl)
     let loggedWarning: string | null = null
     this.#runner = createRunner(parts, {
-      linked: (peer, { clientUrl, nodeMajor }) => {
-        this.#nodeMajors.set(peer, nodeMajor)
+      linked: (peer, { clientUrl, runtime }) => {
+        this.#runtimes.set(peer, runtime)
         this.#urls.learn(peer, whyNotAdvertised(clientUrl) === null ? clientUrl : '')
         const warning = this.#runner.changeWarning
         if (warning !== null && warning !== loggedWarning) options.logger.warn({}, warning)
@@ -348,8 +348,8 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
     const refusesWrites = nearlyFull === 1 && full === 0
     const warnings = [...this.#runner.stateWarnings, ...this.#security.warnings, ...(isReadOnly ? [READ_ONLY] : [])]
     const { changeWarning, timeWarnings } = this.#runner
-    const majorOf = (id: number) => (id === this.id ? NODE_MAJOR : this.#nodeMajors.get(id))
-    warnings.push(...timeWarnings, ...nodeWarnings(this.#runner.members, majorOf))
+    const runtimeOf = (id: number) => (id === this.id ? RUNTIME : this.#runtimes.get(id))
+    warnings.push(...timeWarnings, ...runtimeWarnings(this.#runner.members, runtimeOf))
     if (changeWarning !== null) warnings.push(changeWarning)
     if (lagging === 1) warnings.push(LAGGING)
     if (memoryFull === 1) warnings.push(MEMORY_FULL)

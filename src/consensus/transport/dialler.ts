@@ -297,7 +297,7 @@ export class Dialler {
       address,
       clientUrl,
       known,
-      ...(welcome.nodeMajor !== undefined && { nodeMajor: welcome.nodeMajor }),
+      ...(welcome.runtime !== undefined && { runtime: welcome.runtime }),
     })
   }
 

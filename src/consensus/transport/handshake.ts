@@ -204,10 +204,12 @@ function writtenClaim(claim: Claim): Fields {
     knownFormat: known.format,
     knownMachine: known.machine,
     risesByItself: autoUpgrade,
-    nodeMajor: claim.nodeMajor,
+    runtime: claim.runtime,
     ...(claim.names !== undefined && { names: claim.names }),
   }
 }
+
+const MAX_RUNTIME_BYTES = 64
 
 const PROOF = ',"proof":'
 
@@ -284,7 +286,7 @@ function readParts(fields: Fields): Claim {
     journal: integer(fields, 'journal'),
     clusterId: readClusterId(fields),
     bootstrapped: flag(fields, 'founded'),
-    ...(fields.nodeMajor === undefined ? {} : { nodeMajor: integer(fields, 'nodeMajor') }),
+    ...(fields.runtime === undefined ? {} : { runtime: short(fields, 'runtime', MAX_RUNTIME_BYTES) }),
     ...(fields.names === undefined ? {} : { names: readNames(fields.names) }),
   }
 }

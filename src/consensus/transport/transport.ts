@@ -29,8 +29,8 @@ export interface Identity {
   readonly known?: ClusterVersion
   /** The commands of the replica's state machine: see `Versioning.names`. */
   readonly names?: Readonly<Record<string, number>>
-  /** The major version of Node that runs the replica. It serves only to warn the operator. */
-  readonly nodeMajor?: number
+  /** The major version of Node that runs the replica, and its platform. It serves only to warn the operator. */
+  readonly runtime?: string
   /** False if the cluster is upgraded only on an operator's request. Defaults to true. */
   readonly autoUpgrade?: boolean
   /** False for durability "memory", where the membership can never change. Defaults to true. */

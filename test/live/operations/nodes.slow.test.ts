@@ -1,4 +1,5 @@
 import { spawnSync } from 'node:child_process'
+import { arch, platform } from 'node:process'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
@@ -58,14 +59,15 @@ requiring(test, 'three versions of Node')('the status warns until all members ru
       const statuses = await Promise.all(cluster.ids.map((id) => cluster.status(id)))
       return statuses.every(({ warnings }) => isExpected(warnings.join()))
     }
-    const mixed = `different major versions of Node (${to} on replica 0, ${to} on replica 1, ${from} on replica 2)`
+    const runtimes = [to, to, from].map((major, id) => `Node ${major} for ${platform}-${arch} on replica ${id}`)
+    const mixed = `differ in their platform or major version of Node (${runtimes.join(', ')})`
     await until(
       allWarn((warnings) => warnings.includes(mixed)),
       'a warning at every member',
     )
     await cluster.stop(2)
     const { stdout } = await runCli(['status', '--url', cluster.url(0)])
-    assert.match(stdout, `1  warning: the members run ${mixed}`, 'a member that is down still counts')
+    assert.match(stdout, `1  warning: the members ${mixed}`, 'a member that is down still counts')
     nodes[2] = newer
     cluster.start(2)
     await cluster.allReady()

@@ -1,0 +1,22 @@
+import type { Membership } from '../../protocol/membership.ts'
+
+/** The major version of Node that runs this process. Bun and Deno report the version that they emulate. */
+export const NODE_MAJOR = Number.parseInt(process.versions.node, 10)
+
+/** What the results of built-in functions depend on. `Math.cos` differs between x64 and arm64, for example. */
+export const RUNTIME = `Node ${NODE_MAJOR} for ${process.platform}-${process.arch}`
+
+/**
+ * Returns a status warning if the members differ in their {@link RUNTIME}.
+ *
+ * @param runtimeOf returns that of the member with this id; undefined if it is unknown
+ */
+export function runtimeWarnings(members: Membership | null, runtimeOf: (id: number) => string | undefined): string[] {
+  const ids = (members?.members ?? []).map(({ id }) => id).filter((id) => runtimeOf(id) !== undefined)
+  if (new Set(ids.map(runtimeOf)).size <= 1) return []
+  const runtimes = ids.map((id) => `${runtimeOf(id)} on replica ${id}`).join(', ')
+  return [
+    `the members differ in their platform or major version of Node (${runtimes}), so custom commands may have ` +
+      'different effects: see docs/upgrade.md#upgrade-node',
+  ]
+}
