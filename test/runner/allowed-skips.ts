@@ -7,6 +7,16 @@ const ALLOWED = [
     applies: NODE_VERSION !== 20,
     reason: 'on Debian 12 it loads only on Node 20, where the gate runs these tests',
   },
+  {
+    requirement: 'Linux',
+    applies: process.platform !== 'linux',
+    reason: 'these tests imitate other platforms with the means of Linux',
+  },
+  {
+    requirement: 'removal of open files',
+    applies: process.platform === 'win32',
+    reason: 'on Windows, a data directory that is in use cannot be removed or renamed',
+  },
 ]
 
 /** Returns why a requirement may be missing in CI; null if it must be available. */

@@ -30,6 +30,9 @@ export const NAT_CHAIN = 'add table ip nat; add chain ip nat output { type nat h
 /** Requirements that are more than a program on `PATH`. */
 const PROBES: Readonly<Record<string, () => boolean>> = {
   '/proc': () => existsSync('/proc/self/stat'),
+  Linux: () => process.platform === 'linux',
+  'removal of open files': () => process.platform !== 'win32',
+  Wine: () => existsSync(join(import.meta.dirname, '../../.ci/wine/installed')),
   // The tests of test/deploy change an engine, so they never use the one that the environment happens to select.
   TEST_DOCKER_HOST: () => Boolean(process.env.TEST_DOCKER_HOST),
   TEST_KUBECONFIG: () => Boolean(process.env.TEST_KUBECONFIG),

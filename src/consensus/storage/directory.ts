@@ -38,6 +38,12 @@ const NEW_JOURNAL = '.new-journal'
 /** Marks a directory that is being restored. While it exists, no replica starts there, and a restore may be retried. */
 const RESTORING = 'restoring'
 
+/** What Linux, file servers, macOS and Windows put into a new volume, or into a directory that the user has opened. */
+const OF_SYSTEM = [
+  ...['lost+found', '.snapshot', '.zfs', '.DS_Store', '._.DS_Store', '.fseventsd', '.Spotlight-V100', '.Trashes'],
+  ...['.TemporaryItems', 'desktop.ini', 'Thumbs.db', '$RECYCLE.BIN', 'System Volume Information'],
+]
+
 const REMOVE = { recursive: true, force: true } as const
 
 /** The owner of a data directory, and the versions that a binary must support to open it. */
@@ -250,15 +256,18 @@ export function isCreated(path: string): boolean {
   return existsSync(join(path, IDENTITY_FILE)) && !existsSync(join(path, RESTORING))
 }
 
+/** Whether an entry leaves a directory as good as empty. */
+function holdsNoData(name: string): boolean {
+  return name === LOCK_DIRECTORY || name.startsWith(PREPARED_LOCK_DIRECTORY) || OF_SYSTEM.includes(name)
+}
+
 /** Checks, before anything is written, that a directory without an identity only holds files of ours. */
 async function refuseForeign(path: string): Promise<void> {
   const names = await readdir(path)
   if (names.includes(RESTORING)) throw foreign(path, 'holds an incomplete restore: run epaxos restore again')
   if (names.includes(IDENTITY_FILE)) return
   const ours = (name: string) =>
-    [LOCK_DIRECTORY, JOURNAL, NEW_JOURNAL, 'lost+found'].includes(name) ||
-    name.startsWith(PREPARED_LOCK_DIRECTORY) ||
-    name.startsWith(UNFINISHED)
+    holdsNoData(name) || [JOURNAL, NEW_JOURNAL].includes(name) || name.startsWith(UNFINISHED)
   const other = names.find((name) => !ours(name))
   if (other !== undefined) throw foreign(path, `is not empty and does not belong to a replica: it contains ${other}`)
 }
@@ -308,10 +317,7 @@ function isAddresses(value: unknown, replicas: unknown): boolean {
 
 /** Checks, before anything is written, that the directory is unused, or holds only an unfinished restore. */
 async function refuseUsed(path: string): Promise<void> {
-  const isEmpty = (name: string) =>
-    [LOCK_DIRECTORY, 'lost+found'].includes(name) ||
-    name.startsWith(PREPARED_LOCK_DIRECTORY) ||
-    name.startsWith(UNFINISHED + RESTORING)
+  const isEmpty = (name: string) => holdsNoData(name) || name.startsWith(UNFINISHED + RESTORING)
   const names = await readdir(path)
   const used = names.find((name) => !isEmpty(name))
   if (used === undefined || names.includes(RESTORING)) return

@@ -1,8 +1,10 @@
 import { closeSync, existsSync, openSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
-import { constants, devNull } from 'node:os'
+import { devNull } from 'node:os'
 import { join } from 'node:path'
+import { promisify } from 'node:util'
 import type { open, RootDatabase } from 'lmdb'
 import { EpaxosError, ErrorCode } from '../base/errors.ts'
+import { needsFlush } from './files.ts'
 import { sizesOf } from './space.ts'
 
 /** The address space for a data file, which LMDB maps as a whole. Only written pages use memory and disk. */
@@ -56,9 +58,8 @@ export async function loadLmdb(): Promise<void> {
 
 /**
  * Opens an LMDB environment with numeric keys and binary values in an existing directory. The writes of one turn of the
- * event loop form one transaction with one sync; the promise of a write resolves when the data and the meta page are on
- * disk. lmdb keeps a pointer to the value until then. Throws the file system's error if there is no space for the
- * files. {@link loadLmdb} must have resolved.
+ * event loop form one transaction with one sync; see {@link committed}. lmdb keeps a pointer to each value until then.
+ * Throws the file system's error if there is no space for the files. {@link loadLmdb} must have resolved.
  */
 export function openEnvironment(path: string): RootDatabase<Uint8Array, number> {
   if (lmdb === undefined) throw new Error('lmdb is not loaded')
@@ -74,6 +75,16 @@ export function openEnvironment(path: string): RootDatabase<Uint8Array, number> 
     eventTurnBatching: false,
     ...ONE_TRANSACTION_PER_TURN,
   })
+}
+
+/**
+ * Resolves when the writes of a transaction are durable. LMDB flushes the data, but only writes the meta page
+ * synchronously. On macOS that leaves the page in the disk's cache, and a power loss would roll the transaction back.
+ */
+export async function committed(environment: RootDatabase<Uint8Array, number>, writes: Promise<boolean>[]) {
+  await Promise.all(writes)
+  // This method of lmdb is missing from its types.
+  if (needsFlush()) await promisify(Reflect.get(environment, 'sync')).call(environment)
 }
 
 /** LMDB also crashes the process if it runs out of file descriptors. */
@@ -121,7 +132,7 @@ export function assertFreeSpace(path: string, bytes: number): void {
     // The disk space monitor reports problems with the directory.
   }
   if (free >= 2 * bytes + TREE_BYTES) return
-  throw Object.assign(new Error('not enough space left on the device'), { errno: -constants.errno.ENOSPC })
+  throw Object.assign(new Error('not enough space left on the device'), { code: 'ENOSPC' })
 }
 
 /** lmdb rejects a commit with a general error. It carries a promise whose rejection has the reason. */

@@ -1,9 +1,8 @@
 import { dirname, resolve } from 'node:path'
-import { platform } from 'node:process'
 import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { isOutOfDescriptors } from '../system/limits.ts'
 import { readable, storageError } from './environment.ts'
-import { makeDirectory, syncDirectory } from './files.ts'
+import { makeDirectory, needsFlush, syncDirectory } from './files.ts'
 import type { Journal, JournalKind } from './journal.ts'
 import { type Numbered, readSegments, removeOthers, Segment } from './segment.ts'
 import { frameBytes, type JournalGroup, UNIT_BYTES } from './segment-format.ts'
@@ -296,7 +295,7 @@ export class FileJournal extends DiskJournal {
    */
   static async open(directory: string, options: FileJournalOptions = {}): Promise<FileJournal> {
     const path = resolve(directory)
-    const { isFlushed = platform !== 'linux' } = options
+    const { isFlushed = needsFlush() } = options
     try {
       makeDirectory(path)
       const segmentBytes = options.segmentBytes ?? (await segmentBytesFor(path))

@@ -38,8 +38,17 @@ export async function sync(handle: FileHandle): Promise<void> {
   })
 }
 
-/** Makes the names in a directory durable: a created or renamed file is not durable until its directory is synced. */
+/** Whether the disk's cache must be flushed after a synchronous write. Only Linux makes such a write durable. */
+export function needsFlush(): boolean {
+  return process.platform !== 'linux'
+}
+
+/**
+ * Makes the names in a directory durable: a created or renamed file is not durable until its directory is synced.
+ * Windows refuses that call. NTFS logs changes of names in order, and writes that log when a file is flushed.
+ */
 export async function syncDirectory(directory: string): Promise<void> {
+  if (process.platform === 'win32') return
   const handle = await open(directory, 'r')
   try {
     await sync(handle)

@@ -11,6 +11,7 @@ import { checkDataFile } from './datafile.ts'
 import {
   assertFreeSpace,
   checkAddressSpace,
+  committed,
   loadLmdb,
   openEnvironment,
   owned,
@@ -148,7 +149,8 @@ class Environment implements RecordFile {
         records.reduce((sum, { record }) => sum + record.length, 0),
       )
       // All writes of one turn form one transaction.
-      await Promise.all(records.map(({ key, record }) => this.#records.put(key, record)))
+      const writes = records.map(({ key, record }) => this.#records.put(key, record))
+      await committed(this.#records, writes)
     } catch (error) {
       throw storageError(`failed to write checkpoint ${this.#path}`, await reasonOf(error))
     }

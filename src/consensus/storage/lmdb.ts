@@ -7,6 +7,7 @@ import { checkDataFile, replaceRefusedMeta, writeMetaAgain } from './datafile.ts
 import {
   assertFreeSpace,
   checkAddressSpace,
+  committed,
   loadLmdb,
   openEnvironment,
   owned,
@@ -183,7 +184,7 @@ export class LmdbJournal extends DiskJournal {
       writes.push(put(CUT_KEY, bytes, 0))
     }
     try {
-      await Promise.all(writes)
+      await committed(this.#environment, writes)
     } catch (error) {
       throw await this.#failed(error, checkSpace)
     }

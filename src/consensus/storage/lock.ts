@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { existsSync } from 'node:fs'
+import { closeSync, constants, existsSync, openSync } from 'node:fs'
 import { link, mkdir, mkdtemp, open, readdir, rename, rm, stat, symlink, unlink, writeFile } from 'node:fs/promises'
 import { connect, createServer, type Server } from 'node:net'
 import { tmpdir } from 'node:os'
@@ -23,6 +23,12 @@ const DESCRIPTORS = '/proc/self/fd'
 /** A round of acquiring fails only if another process made progress: this many failures in a row do not happen. */
 const MAX_ROUNDS = 100
 
+/**
+ * The flags with which `open` takes an exclusive lock without waiting: UV_FS_O_EXLOCK, and O_EXLOCK with O_NONBLOCK.
+ * Node passes them on, but has no names for them.
+ */
+const LOCKING_OPEN: Partial<Record<NodeJS.Platform, number>> = { win32: 0x1000_0000, darwin: 0x20 | 0x4 }
+
 const NOT_ON_BUN = [
   ErrorCode.unsupportedPlatform,
   'this version of Bun cannot detect whether another process uses a data directory: use Bun 1.5 or later, or Node.js',
@@ -31,10 +37,12 @@ const NOT_ON_BUN = [
 /**
  * An exclusive lock on a directory, held for as long as this process lives.
  *
- * Node has no file locks. A pid file cannot be trusted: pids are reused, and differ between containers. But the kernel
- * knows exactly whether a process is listening on a Unix socket: connecting succeeds while that process lives, even if
- * it is stopped, and is refused once it is dead, including after kill -9 or a reboot. So the lock is a socket file that
- * the process listens on. It works across containers that share the directory, and within one process.
+ * On Windows and macOS, the holder keeps the file `lock/0` open with {@link LOCKING_OPEN}.
+ *
+ * On Linux, Node has no file locks. A pid file cannot be trusted: pids are reused, and differ between containers. But
+ * the kernel knows exactly whether a process is listening on a Unix socket: connecting succeeds while that process
+ * lives, even if it is stopped, and is refused once it is dead, including after kill -9 or a reboot. So the lock is a
+ * socket file that the process listens on. It works across containers that share the directory, and within one process.
  *
  * Taking over a dead lock must not race. Lock files are numbered generations, `lock/1`, `lock/2`, …. A process claims a
  * number with link(2) of a socket that is already listening. Exactly one process gets the number, and the socket is
@@ -49,21 +57,24 @@ const NOT_ON_BUN = [
  * link succeeds because an earlier g + 1 was removed, then g was removed before. The lock directory is created by a
  * rename, and already contains a dead generation 0.
  *
- * Limits: it does not see processes on other machines (network file systems), and it refuses directories on file
- * systems without sockets and hard links. Bun 1.3 reports every failed connection to a socket file as ENOENT, so a
- * replica with a data directory does not run there.
+ * Limits: it does not see processes on other machines (network file systems), or those that reach the directory through
+ * another file system. A new holder checks that its own lock is visible, and otherwise refuses the directory: on many
+ * FUSE file systems, a hard link to a socket is dead. Bun 1.3 reports every failed connection to a socket file as
+ * ENOENT, so a replica with a data directory does not run there.
  */
 export class DirectoryLock {
-  readonly #server: Server
+  readonly #unlock: Unlock
+  #released: Promise<unknown> | null = null
 
-  private constructor(server: Server) {
-    this.#server = server
+  private constructor(unlock: Unlock) {
+    this.#unlock = unlock
   }
 
   /** @throws EpaxosError `locked` if another process holds it, `storage` if the directory cannot be locked */
   static async acquire(directory: string): Promise<DirectoryLock> {
     const path = resolve(directory)
     try {
+      if (process.platform in LOCKING_OPEN) return new DirectoryLock(await acquireByOpen(path))
       await makeLockDirectory(path)
       return new DirectoryLock(
         await withShortPath(join(path, LOCK_DIRECTORY), (lockDirectory) => acquireIn(lockDirectory, path)),
@@ -77,53 +88,92 @@ export class DirectoryLock {
   }
 
   async release(): Promise<void> {
-    await new Promise((done) => this.#server.close(done))
+    this.#released ??= this.#unlock()
+    await this.#released
   }
 }
+
+type Unlock = () => Promise<unknown>
 
 /** Whether a process that is running holds the lock of the directory. */
 export async function isLocked(directory: string): Promise<boolean> {
   const lockDirectory = join(resolve(directory), LOCK_DIRECTORY)
   const numbers = await generations(lockDirectory).catch(() => [])
   if (numbers.length === 0) return false
+  if (process.platform in LOCKING_OPEN) return !canOpenLocked(join(lockDirectory, '0'))
   const holder = withShortPath(lockDirectory, (short) => holderOf(join(short, `${Math.max(...numbers)}`)))
   // Without permission to connect to the socket, assume that the lock is held.
   return (await holder.catch(() => 'alive')) === 'alive'
 }
 
-async function acquireIn(lockDirectory: string, path: string): Promise<Server> {
+function inUse(path: string): EpaxosError {
+  const by = 'by another process, or by another replica in this process'
+  return new EpaxosError(ErrorCode.locked, `${path} is in use ${by}: stop it, or choose another directory`)
+}
+
+function ineffective(): Error {
+  return new Error('its file system does not support the lock: choose a directory on a local disk, without FUSE')
+}
+
+async function acquireByOpen(path: string): Promise<Unlock> {
+  const file = join(path, LOCK_DIRECTORY, '0')
+  await succeeds(mkdir(join(path, LOCK_DIRECTORY), { mode: 0o700 }), 'EEXIST')
+  let descriptor: number
+  try {
+    descriptor = openLocked(file, constants.O_CREAT)
+  } catch (error) {
+    throw ['EBUSY', 'EAGAIN'].includes((error as NodeJS.ErrnoException).code ?? '') ? inUse(path) : error
+  }
+  if (!canOpenLocked(file)) return async () => closeSync(descriptor)
+  closeSync(descriptor)
+  throw ineffective()
+}
+
+function openLocked(file: string, flags = 0): number {
+  return openSync(file, constants.O_RDONLY | flags | (LOCKING_OPEN[process.platform] as number), 0o600)
+}
+
+/** Whether the lock of the file is free. It holds the lock for a moment; a missing file is free. */
+function canOpenLocked(file: string): boolean {
+  try {
+    closeSync(openLocked(file))
+    return true
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === 'ENOENT'
+  }
+}
+
+async function acquireIn(lockDirectory: string, path: string): Promise<Unlock> {
   for (let round = 0; round < MAX_ROUNDS; round++) {
     const current = Math.max(...(await generations(lockDirectory)))
     const holder = await holderOf(join(lockDirectory, `${current}`))
-    if (holder === 'alive')
-      throw new EpaxosError(
-        ErrorCode.locked,
-        `${path} is in use by another process, or by another replica in this process: ` +
-          'stop it, or choose another directory',
-      )
-    const server = holder === 'dead' ? await takeOver(lockDirectory, current) : null
-    if (server) return server
+    if (holder === 'alive') throw inUse(path)
+    const unlock = holder === 'dead' ? await takeOver(lockDirectory, current) : null
+    if (unlock) return unlock
   }
   throw new EpaxosError(ErrorCode.locked, `too many processes are trying to lock ${path} at once`)
 }
 
 /** Steps 2 to 4; null if another process was faster. */
-async function takeOver(lockDirectory: string, current: number): Promise<Server | null> {
+async function takeOver(lockDirectory: string, current: number): Promise<Unlock | null> {
   const starting = join(lockDirectory, `${STARTING}${randomBytes(6).toString('hex')}`)
   const server = await listen(starting)
+  const unlock = () => new Promise((done) => server.close(done))
   const own = join(lockDirectory, `${current + 1}`)
   const linked = await succeeds(link(starting, own), 'EEXIST', 'ENOENT')
   await succeeds(unlink(starting), 'ENOENT')
+  const isDead = linked && (await holderOf(own)) === 'dead'
   if (linked) {
     await syncDirectory(lockDirectory)
-    const isNext = await succeeds(stat(join(lockDirectory, `${current}`)), 'ENOENT')
+    const isNext = !isDead && (await succeeds(stat(join(lockDirectory, `${current}`)), 'ENOENT'))
     if (isNext && Math.max(...(await generations(lockDirectory))) === current + 1) {
       await removeLower(lockDirectory, current)
-      return server
+      return unlock
     }
     await succeeds(unlink(own), 'ENOENT')
   }
-  await new Promise((done) => server.close(done))
+  await unlock()
+  if (isDead) throw ineffective()
   return null
 }
 

@@ -8,8 +8,8 @@ import {
   readSync,
   writev,
 } from 'node:fs'
-import { type FileHandle, open, rename, unlink } from 'node:fs/promises'
-import { constants, devNull } from 'node:os'
+import { type FileHandle, open, rename, stat, unlink } from 'node:fs/promises'
+import { devNull } from 'node:os'
 import { join } from 'node:path'
 import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import { isOutOfDescriptors } from '../system/limits.ts'
@@ -234,7 +234,7 @@ export class Segment implements SegmentHeader {
     this.#isFlushed = isFlushed
     keepSpare()
     this.#handle = await open(path, SYNCHRONOUS)
-    this.#file = openFile(this.path, await this.#handle.stat({ bigint: true }))
+    this.#file = openFile(this.path, await stat(path, { bigint: true }))
   }
 
   /**
@@ -368,7 +368,7 @@ function openToRead(path: string): number {
 
 /** A short write counts as ENOSPC. If it had another cause, the retry reports it. */
 function cutShort(written: number, bytes: number): Error {
-  return Object.assign(new Error(`only ${written} of ${bytes} bytes were written`), { errno: -constants.errno.ENOSPC })
+  return Object.assign(new Error(`only ${written} of ${bytes} bytes were written`), { code: 'ENOSPC' })
 }
 
 function corrupt(path: string, why: string): EpaxosError {

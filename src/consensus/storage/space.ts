@@ -34,16 +34,15 @@ export interface RequiredFiles {
   readonly others: readonly string[]
 }
 
-/** Keyed by errno, because Node has neither a code nor a message for EDQUOT. */
-const NO_SPACE = new Map([
-  [constants.errno.ENOSPC, 'no space or no inodes are left on the device'],
-  [constants.errno.EDQUOT, 'the disk quota is exceeded'],
-])
+/** LMDB reports the system's number as `code`. On Windows that is ERROR_DISK_FULL. */
+const NO_SPACE: readonly unknown[] = ['ENOSPC', process.platform === 'win32' ? 112 : constants.errno.ENOSPC]
 
 /** Returns the reason if a file system or LMDB error means that there is no space; otherwise null. */
 export function whyNoSpace(error: unknown): string | null {
-  const { errno, code } = (error ?? {}) as { errno?: number; code?: unknown }
-  return NO_SPACE.get(errno === undefined ? Number(code) : -errno) ?? null
+  const { errno = 0, code = -errno } = (error ?? {}) as { errno?: number; code?: unknown }
+  if (NO_SPACE.includes(code)) return 'no space or no inodes are left on the device'
+  // Node has neither a code nor a message for EDQUOT.
+  return [code, -errno].includes(constants.errno.EDQUOT) ? 'the disk quota is exceeded' : null
 }
 
 /** Monitors the free space under a directory, and checks that the directory has not been removed or replaced. */
@@ -101,7 +100,7 @@ export class DiskSpace {
   }
 }
 
-/** @param stats the status of the opened file */
+/** @param stats from `stat`, not from `fstat`: on Windows, some versions of Node report two different devices */
 export function openFile(path: string, { dev, ino }: { readonly dev: bigint; readonly ino: bigint }): OpenFile {
   return { path, inode: `${dev} ${ino}` }
 }

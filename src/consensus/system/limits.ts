@@ -12,9 +12,9 @@ const MIN_UNAUTHENTICATED = 8
  */
 export const DESCRIPTORS_TO_LOAD = 128
 
-/** The maximum number of open files and sockets. Reads a file, and needs a descriptor for that. */
+/** The maximum number of open files and sockets. Finding it needs a free descriptor. */
 export function descriptorLimit(): number {
-  return procLimit('Max open files') ?? reportedDescriptors()
+  return procLimit('Max open files') ?? descriptorsOfShell()
 }
 
 /**
@@ -67,9 +67,12 @@ function readProc(file: string): string {
   }
 }
 
-function reportedDescriptors(): number {
+let limitOfShell: number | undefined
+
+/** Asks a shell, once. Node's diagnostic report has the limit too, but blocks on a reverse lookup for each socket. */
+function descriptorsOfShell(): number {
   if (process.platform === 'win32') return Number.POSITIVE_INFINITY
-  const { userLimits } = process.report.getReport() as { userLimits?: { open_files?: { soft?: number | string } } }
-  const soft = Number(userLimits?.open_files?.soft)
-  return Number.isNaN(soft) ? Number.POSITIVE_INFINITY : soft
+  const { spawnSync } = process.getBuiltinModule('node:child_process')
+  limitOfShell ??= Number(spawnSync('/bin/sh', ['-c', 'ulimit -n']).stdout) || Number.POSITIVE_INFINITY
+  return limitOfShell
 }

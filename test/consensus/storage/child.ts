@@ -360,5 +360,7 @@ async function readCheckpoint(directory: string, sample: Record<string, Uint8Arr
   }
 }
 
+// A test may have the product take the branches of another platform, once lmdb has chosen its binary.
+if (process.env.PLATFORM) Object.defineProperty(process, 'platform', { value: process.env.PLATFORM })
 const [verb = '', directory = '', argument = ''] = process.argv.slice(2)
 await verbs[verb]?.(directory, argument)

@@ -2,12 +2,13 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { createJournal } from '../../../src/consensus/storage/directory.ts'
 import { FileJournal } from '../../../src/consensus/storage/file-journal.ts'
 import { requiring } from '../../support/requirements.ts'
 import { until, watchDurable } from './compliance.ts'
 import { testValue, withDirectory } from './processes.ts'
 
-const test = suite('the system calls of the journal in files')
+const test = suite('the system calls of the journals')
 
 const SYNCS = ['fsync', 'fdatasync', 'msync', 'sync_file_range']
 const CALLS = ['openat', 'pwritev', 'pwrite64', ...SYNCS]
@@ -30,6 +31,23 @@ withStrace('a group is one write, which waits for the disk, and nothing is flush
     assert.equal(SYNCS.flatMap(named), [], calls.join('\n'))
     // The end of what was found is written once more, before anything rests on it.
     assert.ok(named('pwrite64').every((i) => i < (writes[0] as number)))
+  }),
+)
+
+withStrace('on macOS, where a synchronous write is not durable, LMDB flushes each meta page before it continues', () =>
+  withDirectory(async (directory, start) => {
+    const [path, log] = [join(directory, 'journal'), join(directory, 'strace')]
+    await createJournal(path, 'lmdb')
+    const strace = ['strace', '-f', '-y', '-s', '0', '-e', 'pwrite64,fdatasync', '-o', log]
+    const child = start(['groups', path, '5'], ['env', 'PLATFORM=darwin', ...strace])
+    assert.is(await child.exited(), 0, child.errors.join('\n'))
+    const lines = (await readFile(log, 'utf8')).split('\n').filter((line) => line.includes('data.mdb'))
+    // LMDB writes a meta page with less than 1,000 bytes, and other pages whole.
+    const calls = lines.map((line) =>
+      line.includes('fdatasync') ? 'flush' : /, \d{1,3}, /.test(line) ? 'meta' : 'data',
+    )
+    assert.ok(calls.filter((call) => call === 'meta').length >= 5, lines.join('\n'))
+    assert.not.match(calls.join(), /meta(?!,flush)/)
   }),
 )
 

@@ -6,6 +6,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FileJournal } from '../../../src/consensus/storage/file-journal.ts'
 import { readValues } from '../../../src/consensus/storage/segment.ts'
+import { canRun } from '../../support/requirements.ts'
 import { journalCompliance, until, watchDurable } from './compliance.ts'
 import { testValue, withDirectory } from './processes.ts'
 
@@ -27,7 +28,7 @@ for (const [name, options] of LAYOUTS) {
         remove: () => rm(directory, { recursive: true, force: true }),
       }
     },
-    { breaks: 'segmentBytes' in options },
+    { breaks: 'segmentBytes' in options && canRun('a disk that fails', 'removal of open files') },
   )
 }
 

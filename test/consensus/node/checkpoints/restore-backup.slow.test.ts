@@ -1,5 +1,4 @@
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { constants } from 'node:os'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -150,7 +149,7 @@ test('an incomplete restore is refused by a replica, and can be repeated', () =>
     })
     const owner = { cluster: 'local', id: 0, replicas: 1, formatVersion: FORMAT_VERSION }
     const stopped = DataDirectory.restore(data, owner, 'a'.repeat(64), 0, async () => {
-      throw Object.assign(new Error('no space'), { errno: -constants.errno.ENOSPC })
+      throw Object.assign(new Error('no space'), { code: 'ENOSPC' })
     })
     assert.is(await codeOf(stopped), 'disk_full')
     const start = await withReplica(data, async () => {}).catch((error: EpaxosError) => error)

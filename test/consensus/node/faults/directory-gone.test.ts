@@ -6,9 +6,11 @@ import { DEFAULT_JOURNAL, type JournalKind } from '../../../../src/consensus/sto
 import { Replica } from '../../../../src/embedded/replica.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
 import { freePorts } from '../../../support/ports.ts'
+import { requiring } from '../../../support/requirements.ts'
 import { sideBySide } from '../../../support/side-by-side.ts'
 
-const test = sideBySide('a replica that loses its data directory', 8)
+const suite = sideBySide('a replica that loses its data directory', 8)
+const test = requiring(suite, 'removal of open files')
 
 const LOSSES: readonly [what: string, lose: (data: string) => Promise<void>, journal?: JournalKind][] = [
   ['the directory', (data) => rm(data, { recursive: true })],
@@ -62,4 +64,4 @@ test('also stops while it waits for a cluster: a disk that was mounted late hide
   await rm(folder, { recursive: true })
 })
 
-test.run()
+suite.run()
