@@ -40,6 +40,8 @@ if (!existsSync(engine) || !readFileSync(engine, 'utf8').includes(hashOf(['assem
 }
 await step('program', 'cli/main.js', buildProgram)
 await step('library', 'index.js', buildLibrary)
+// `npm start` replaces its shell with `exec`, so that the cluster receives npm's signals. cmd.exe lacks that command.
+if (process.platform === 'win32') writeFileSync(join(root, 'node_modules/.bin/exec.cmd'), '@%*\r\n')
 
 /** Runs `make` in a copy of dist/, unless its result exists and was built from the same sources. */
 async function step(name, result, make) {

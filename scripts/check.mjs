@@ -3,6 +3,7 @@ import { spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { NPM } from './npm.mjs'
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..')
 const modules = join(root, 'node_modules')
@@ -39,8 +40,8 @@ const checks = [
   { name: 'the package and its types resolve', command: process.execPath, args: ['scripts/package.mjs'] },
   {
     name: 'lockfile matches package.json',
-    command: 'npm',
-    args: ['ls', '--package-lock-only', '--all', '--silent'],
+    command: NPM[0],
+    args: [...NPM.slice(1), 'ls', '--package-lock-only', '--all', '--silent'],
   },
 ]
 

@@ -8,12 +8,13 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node
 import { tmpdir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { NPM } from './npm.mjs'
 
 const modules = join(dirname(fileURLToPath(import.meta.url)), '../node_modules')
 const folder = resolve(process.argv[2] ?? join(modules, '..'))
 const place = mkdtempSync(join(tmpdir(), 'epaxos-package-'))
 try {
-  run('npm', 'pack', '--silent', '--pack-destination', place)
+  run(...NPM, 'pack', '--silent', '--pack-destination', place)
   const [name] = readdirSync(place)
   const tarball = join(place, name)
   run(process.execPath, join(modules, 'publint/src/cli.js'), 'run', tarball, '--strict')

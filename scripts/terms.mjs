@@ -6,7 +6,7 @@
  */
 import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
-import { dirname, join, relative } from 'node:path'
+import { dirname, join, relative, sep } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
 /**
@@ -62,7 +62,8 @@ const files = given.length > 0 ? given : tracked().map((path) => join(root, path
 if (files.length === 0) throw new Error('no file to check')
 
 for (const file of files) {
-  const replacements = REPLACEMENTS.filter(({ folders }) => folders?.test(relative(root, file)) ?? true)
+  const path = relative(root, file).replaceAll(sep, '/')
+  const replacements = REPLACEMENTS.filter(({ folders }) => folders?.test(path) ?? true)
   for (const [i, line] of readFileSync(file, 'utf8').split('\n').entries()) {
     if (line.includes('terms-ignore:')) continue
     const words = line.replaceAll(/(?<=[a-z\d])(?=[A-Z])/g, ' ').toLowerCase()

@@ -1,7 +1,7 @@
 /** Bundles each TypeScript program into one module, cached in build/typescript; see typescript.mjs. */
 import { createHash } from 'node:crypto'
 import { mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs'
-import { dirname, extname, join, relative } from 'node:path'
+import { dirname, extname, join, relative, sep } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 
 const root = fileURLToPath(new URL('..', import.meta.url))
@@ -88,7 +88,7 @@ async function bundle(paths) {
   })
   let whole = ''
   for (const { path, text } of outputFiles) {
-    const { entryPoint } = metafile.outputs[relative(root, path)]
+    const { entryPoint } = metafile.outputs[relative(root, path).replaceAll(sep, '/')]
     const sources = [...MAKERS, ...sourcesOf(entryPoint, metafile)].map((source) => join(root, source))
     const stamps = sources.map((source) => [source, stampOf(source)])
     whole = `${text}${SOURCES}${JSON.stringify(stamps)}`

@@ -144,7 +144,7 @@ export class LiveCluster {
     if (!cli || cli.ended) return
     cli.process.kill(signal)
     // A stopped process does not end before it continues.
-    cli.process.kill('SIGCONT')
+    if (process.platform !== 'win32') cli.process.kill('SIGCONT')
     await cli.exited()
     if (cli.stderr.includes(MISCOUNT)) throw new Error(`replica ${id} has miscounted:\n${cli.stderr}`)
   }

@@ -16,6 +16,9 @@ const FILE_MAIN = fileURLToPath(new URL('file-main.ts', import.meta.url))
 /** A process that a test file started (the compiler, for instance) may take this long to exit after it. */
 const GRACE_MS = 5000
 
+/** Windows has no process groups. There, the children of a Node.js process end with it. */
+const HAS_GROUPS = process.platform !== 'win32'
+
 export interface FileRun {
   readonly file: string
   readonly events: readonly TestEvent[]
@@ -43,7 +46,7 @@ export async function runFile(file: string, timeoutMs: number): Promise<FileRun>
   const startedAt = performance.now()
   const child = spawn(process.execPath, await programOf(file), {
     stdio: ['ignore', 'pipe', 'pipe', 'pipe'],
-    detached: true,
+    detached: HAS_GROUPS,
     env: environmentOf(file),
   })
   const group = child.pid as number
@@ -104,7 +107,7 @@ async function endGroup(group: number): Promise<string[]> {
 }
 
 function killGroup(group: number): void {
-  for (const target of [-group, ...processesOf(group).map(({ pid }) => pid)]) {
+  for (const target of [HAS_GROUPS ? -group : group, ...processesOf(group).map(({ pid }) => pid)]) {
     try {
       process.kill(target, 'SIGKILL')
     } catch {

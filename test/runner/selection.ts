@@ -1,5 +1,5 @@
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { join, relative } from 'node:path'
+import { join, relative, sep } from 'node:path'
 
 /** Milliseconds by file, from the last runs of a whole tier on this machine. */
 const DURATIONS_FILE = 'build/test-durations.json'
@@ -21,11 +21,11 @@ export interface Selection {
   readonly containing: RegExp | undefined
 }
 
-/** Returns the selected test files of all tiers, relative to the working directory. */
+/** Returns the selected test files of all tiers, relative to the working directory and with forward slashes. */
 export function findTests({ folder, words, containing }: Selection): string[] {
   return readdirSync(folder, { recursive: true, encoding: 'utf8' })
     .filter((path) => path.endsWith('.test.ts') && !path.includes('node_modules'))
-    .map((path) => relative(process.cwd(), join(folder, path)))
+    .map((path) => relative(process.cwd(), join(folder, path)).replaceAll(sep, '/'))
     .filter((path) => words.length === 0 || words.some((word) => path.includes(word)))
     .filter((path) => containing?.test(readFileSync(path, 'utf8')) ?? true)
     .sort()

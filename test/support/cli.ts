@@ -1,5 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { type ChildProcess, spawn } from 'node:child_process'
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -107,9 +107,10 @@ export class Cli {
     return { code: this.process.exitCode, stdout: this.stdout, stderr: this.stderr }
   }
 
-  /** Signals the process and, if it has a group of its own, the whole group. */
+  /** Signals the process and, if it has a group of its own, the whole group. Windows can only kill them. */
   signalGroup(signal: NodeJS.Signals): void {
-    process.kill(-this.pid, signal)
+    if (process.platform === 'win32') spawnSync('taskkill', ['/t', '/f', '/pid', `${this.pid}`])
+    else process.kill(-this.pid, signal)
   }
 
   async kill(signal: NodeJS.Signals = 'SIGKILL'): Promise<CliResult> {
