@@ -102,6 +102,11 @@ export const PARTS: readonly Part[] = [
   onEngine('kubernetes', 'TEST_KUBECONFIG', 'the Helm chart and the operations of docs/kubernetes.md'),
   onEngine('systemd', 'TEST_SYSTEMD_PID', 'the unit, on systemd'),
   {
+    name: 'platforms',
+    summary: 'the README and the fast tier under Wine, a Windows member, and a data directory on FUSE',
+    steps: [tests(['--tiers', 'campaign', 'test/platforms/', '--timeout', '3600'])],
+  },
+  {
     name: 'runtimes',
     summary: 'the package on Bun, Deno and workerd, and bundled by webpack',
     steps: [tests(['--tiers', 'campaign', 'test/runtimes/'])],
