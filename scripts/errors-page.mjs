@@ -79,7 +79,7 @@ ${ReplicaExit.internal}, and a port that is already in use causes exit code ${Re
       unsupported_platform:
         'Follow the message; see [runtimes](embed.md#supported-runtimes). Without uWebSockets.js, use `--server node`.',
       locked: 'Stop the other process, or wait until it exits.',
-      foreign_directory: 'Check `--data`. `epaxos inspect DIR` shows which replica the directory belongs to.',
+      foreign_directory: 'Check `--data`. `epaxos inspect DIR` shows its replica, and the backup that it came from.',
       disk_full: 'Free space, then restart the replica.',
       storage: 'Repair the disk, then restart the replica. If its data is lost, replace the member.',
       corrupt: 'Replace the member: see [members.md](members.md#a-lost-disk).',

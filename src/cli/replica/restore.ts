@@ -1,24 +1,41 @@
+import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import type { Logger } from '../../consensus/node/base/logger.ts'
 import { restoreBackup } from '../../consensus/node/checkpoints/restore-backup.ts'
 import { closeDisk, openDisk } from '../../consensus/node/disk.ts'
 import { type ReplicaOptions, resolveOptions } from '../../consensus/node/options.ts'
 import { ownerOf, selfByOptions } from '../../consensus/node/self.ts'
-import { DataDirectory, isCreated, type Owner } from '../../consensus/storage/directory.ts'
+import { BackupFile } from '../../consensus/storage/backup-file.ts'
+import { DataDirectory, isCreated, type Owner, readIdentity } from '../../consensus/storage/directory.ts'
 import { KeyValueStore } from '../../embedded/key-value-store.ts'
 import { configurationError } from '../base/settings.ts'
 
-/** Restores the backup if the replica would otherwise bootstrap an empty cluster. Rejects like `restoreBackup`. */
+/**
+ * Ensures that a replica that may bootstrap starts from the backup. Rejects like `restoreBackup`, or with
+ * `foreign_directory` if the data directory has other state.
+ */
 export async function restoreAtBootstrap(file: string, given: ReplicaOptions, logger: Logger): Promise<void> {
   const options = resolveOptions(given)
   const { id, peers, data, cluster, journal, bootstrap, known } = options
   if (data === null) throw configurationError('--restore requires --durability fsync')
   if (id === null || !bootstrap) return logger.info({ file }, 'ignoring --restore: this replica does not bootstrap')
-  if (isCreated(data) && !(await discardIfNew(data, ownerOf(options, selfByOptions(options, known)))))
-    return logger.info({ file }, 'ignoring --restore: the data directory has state')
+  if (isCreated(data) && !(await discardIfNew(data, ownerOf(options, selfByOptions(options, known))))) {
+    await assertRestoredFrom(file, data)
+    return logger.info({ file }, 'ignoring --restore: the data directory was already restored from this backup')
+  }
   logger.info({ file }, 'restoring a backup')
   const machine = new KeyValueStore()
   const { about, digest } = await restoreBackup({ file, data, id, replicas: peers.length, cluster, journal, machine })
   logger.info({ file, takenAt: about.takenAt, digest }, 'backup restored')
+}
+
+/** A member that joined later has no origin, so it is refused too: its cluster may come from any backup. */
+async function assertRestoredFrom(file: string, data: string): Promise<void> {
+  const backup = await BackupFile.open(file)
+  await backup.close()
+  if ((await readIdentity(data))?.origin === backup.digest) return
+  const what = `data directory ${data} has state that was not restored from ${file}`
+  const remedy = 'restore into an empty directory, or keep that state with --no-bootstrap'
+  throw new EpaxosError(ErrorCode.foreignDirectory, `${what}: ${remedy}`)
 }
 
 /** A replica that has only waited to be added leaves a directory without state. Resolves with whether this is one. */

@@ -2,7 +2,7 @@
 export const ErrorCode = {
   /** A flag, environment variable, configuration file or option is invalid. */
   configuration: 'configuration',
-  /** The data directory belongs to another cluster or replica, or has an incompatible format. */
+  /** The data directory belongs to another cluster, replica or backup, or has an incompatible format. */
   foreignDirectory: 'foreign_directory',
   /** The target file or directory already exists and is not empty. It was left unchanged. */
   exists: 'exists',

@@ -1,4 +1,4 @@
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { allReadyAt } from '../../live/cluster.ts'
@@ -9,9 +9,10 @@ import { until } from '../../support/until.ts'
 
 const test = suite('epaxos replica --restore')
 
-test('it restores a backup from standard output exactly when the replica would bootstrap', () =>
+test('a replica that may bootstrap restores a backup from standard output, and refuses any other state', () =>
   withFolder(async (cwd) => {
-    const [peer, client] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`) as [string, string]
+    const addresses = (await freePorts(4)).map((port) => `127.0.0.1:${port}`)
+    const [peer = '', client = '', newPeer = '', newClient = ''] = addresses
     const url = `http://${client}`
     const options = { cwd, env: { EPAXOS_DATA: 'data', EPAXOS_CLIENT: client, EPAXOS_URL: url } }
     const member = ['--id', '0', '--peers', peer]
@@ -20,13 +21,19 @@ test('it restores a backup from standard output exactly when the replica would b
       new Cli([`"$0" "$1" backup - ${words}`, process.execPath, PROGRAM], options, ['sh', '-c']).exited()
     const loseDisk = () => rmSync(join(cwd, 'data'), { recursive: true })
     /** Starts the replica, and resolves with the value that it has. It leaves the value `later`. */
-    const valueWith = async (file: string) => {
-      const replica = new Cli(['replica', ...member, '--restore', file], options)
+    const valueWith = async (file: string, ...flags: string[]) => {
+      const replica = new Cli(['replica', ...member, '--restore', file, ...flags], options)
       await allReadyAt([url])
       const value = await (await fetch(`${url}/kv/key`)).text()
       await put('later')
       await replica.kill()
       return value
+    }
+    const assertRefused = async (file: string, code: string) => {
+      const replica = new Cli(['replica', ...member, '--restore', file], options)
+      await until(() => replica.ended || replica.stderr.includes('"started"'), 'the replica to exit or start')
+      assert.match(replica.stderr, `"code":"${code}"`)
+      assert.is((await replica.exited()).code, 3)
     }
 
     const first = new Cli(['replica', ...member], options)
@@ -39,6 +46,7 @@ test('it restores a backup from standard output exactly when the replica would b
     await first.kill()
     const survivor = await runCli(['restore', 'last', '--from-survivor', 'data'], options)
     assert.is(survivor.code, 0, `EPAXOS_DATA must not count as --data: ${survivor.stderr}`)
+    await assertRefused('whole', 'foreign_directory')
 
     loseDisk()
     writeFileSync(join(cwd, 'truncated'), readFileSync(join(cwd, 'whole')).subarray(0, -1))
@@ -54,14 +62,29 @@ test('it restores a backup from standard output exactly when the replica would b
       await replica.kill()
     }
     assert.is(await valueWith('whole'), 'saved', 'a directory in which a replica has only waited has no state')
-    assert.is(await valueWith('absent'), 'later', 'existing state is kept')
+    await assertRefused('last', 'foreign_directory')
+    await assertRefused('absent', 'not_a_backup')
+    assert.is(await valueWith('whole'), 'later', 'a restart keeps the writes since the restore')
 
     writeFileSync(join(cwd, 'data/restoring'), '')
-    assert.is(await valueWith('whole'), 'saved', 'a restore that was interrupted at its last step starts over')
+    assert.is(await valueWith('last'), 'saved', 'a restore that was interrupted at its last step starts over')
     loseDisk()
     mkdirSync(join(cwd, 'data'))
     writeFileSync(join(cwd, 'data/.unfinished-restoring-0123456789ab'), '')
     assert.is(await valueWith('last'), 'saved', 'so does one that was interrupted at its first step')
+
+    const old = new Cli(['replica', ...member, '--restore', 'last'], options)
+    const learnerFlags = ['--join', newPeer, '--client', newClient, '--data', 'joined', '--restore', 'last']
+    const learner = new Cli(['replica', ...learnerFlags], options)
+    await allReadyAt([url])
+    const replaced = await runCli(['members', 'replace', '0', newPeer], options)
+    assert.is(replaced.code, 0, replaced.stderr)
+    await allReadyAt([`http://${newClient}`])
+    await Promise.all([old.kill(), learner.kill()])
+    loseDisk()
+    renameSync(join(cwd, 'joined'), join(cwd, 'data'))
+    await assertRefused('last', 'foreign_directory')
+    assert.is(await valueWith('absent', '--no-bootstrap'), 'later', 'a replacement restarts, and needs no file')
   }))
 
 test.run()
