@@ -3,6 +3,7 @@ import type { Status } from '../../consensus/node/base/requests.ts'
 import { CommandExit } from '../../server/outcomes.ts'
 import { ask, clientFlags, jsonOf, reported, type Target, targetOf } from '../base/http.ts'
 import { aligned, cut, printed } from '../base/output.ts'
+import { printError } from '../base/print-error.ts'
 import type { ParsedInput } from '../base/settings.ts'
 import { toggle } from '../base/settings.ts'
 
@@ -10,15 +11,17 @@ const statusFlags = {
   ...clientFlags,
   learn: toggle('also query the other replicas, at their advertised URLs', true),
   json: toggle("print a JSON array with each replica's status or error"),
+  check: toggle('fail unless every queried replica is a member, is ready, and sees all members'),
 } as const
 
 export const status = {
   name: 'status',
   summary: 'Prints the status of all replicas.',
   flags: statusFlags,
-  notes: 'Exit codes: 0 success, 2 usage error, 4 replica unreachable.',
+  notes: 'Exit codes: 0 success, 1 --check failed, 2 usage error, 4 replica unreachable.',
   examples: [
     ['epaxos status', 'a table'],
+    ['epaxos status --check', 'before you stop a replica: exit with 1 if a member is down'],
     ['epaxos status --no-learn', 'only this replica: the secret is not sent to advertised URLs'],
     ['epaxos status --json --url http://127.0.0.1:7002', "each replica's response to GET /status"],
   ],
@@ -30,13 +33,23 @@ const OTHERS_TIMEOUT_MS = 3000
 export function runStatus(given: ParsedInput<typeof statusFlags>): Promise<number> {
   const target = targetOf(given)
   return reported(false, async () => {
-    printed(
-      given.settings,
-      given.settings.learn ? await fetchAllStatuses(target) : [await fetchStatus(target)],
-      statusTable,
-    )
-    return CommandExit.done
+    const reports = given.settings.learn ? await fetchAllStatuses(target) : [await fetchStatus(target)]
+    printed(given.settings, reports, statusTable)
+    const problems = given.settings.check ? reports.flatMap(problemsOf) : []
+    if (problems.length === 0) return CommandExit.done
+    printError(`status: check failed: ${problems.join('; ')}`)
+    return CommandExit.unmet
   })
+}
+
+/** Returns why this replica fails `--check`. Warnings do not count, because a rollout may be their remedy. */
+function problemsOf(report: Report): string[] {
+  if ('error' in report) return [`replica ${report.id} is down`]
+  const { id, ready, replicas } = report
+  if (!replicas.some((member) => member.id === id)) return ['a queried replica is not a member']
+  if (!ready) return [`replica ${id} is not ready`]
+  const unseen = replicas.filter(({ up }) => !up)
+  return unseen.length === 0 ? [] : [`replica ${id} does not see ${idsOf(unseen)}`]
 }
 
 /**

@@ -31,8 +31,8 @@ test('reports a replica of another cluster at an advertised address', async () =
   }
 })
 
-/** Serves fake replicas, and returns the output of `epaxos status` for the first one. */
-async function statusOf(fakes: readonly FakeRequests[], ...args: string[]): Promise<string> {
+/** Serves fake replicas, and runs `epaxos status` at the first one. */
+async function runStatus(fakes: readonly FakeRequests[], ...args: string[]): ReturnType<typeof runCli> {
   const servers = await Promise.all(fakes.map((fake) => serveClients(fake, { host: '127.0.0.1', port: 0 })))
   const urls = servers.map(({ port }) => `http://127.0.0.1:${port}`)
   for (const fake of fakes) {
@@ -40,12 +40,16 @@ async function statusOf(fakes: readonly FakeRequests[], ...args: string[]): Prom
     fake.present = fake.present.map((member) => ({ ...member, client: urlOf(member.id) || member.client }))
   }
   try {
-    const { code, stdout, stderr } = await runCli(['status', ...args, '--url', urls[0] as string])
-    assert.equal([code, stderr], [0, ''])
-    return stdout
+    return await runCli(['status', ...args, '--url', urls[0] as string])
   } finally {
     await Promise.all(servers.map((server) => server.close()))
   }
+}
+
+async function statusOf(fakes: readonly FakeRequests[], ...args: string[]): Promise<string> {
+  const { code, stdout, stderr } = await runStatus(fakes, ...args)
+  assert.equal([code, stderr], [0, ''])
+  return stdout
 }
 
 function fakeOf(id: number | null, epoch: number, members: readonly number[]): FakeRequests {
@@ -113,6 +117,21 @@ test('the table fits 100 columns however long the URLs are, and problems are lis
   assert.equal(cells(table.join('\n'), 'id', 'ready')[8], ['8', 'down'])
   assert.is(rest[9], `1  not ready: ${why}`)
   assert.match(rest[10] ?? '', /^8 {2}down: /)
+})
+
+test('--check fails unless every member responds, is ready and sees all others', async () => {
+  const healthy = (...ids: number[]) => ids.map((id) => fakeOf(id, 0, [0, 1, 2]))
+  assert.is(cells(await statusOf(healthy(0, 1, 2), '--check'), 'id').length, 3)
+  const notReady = Object.assign(fakeOf(2, 0, [0, 1, 2]), { notReady: 'catching up' })
+  for (const [fakes, why] of [
+    [healthy(0), 'replica 1 is down; replica 2 is down'],
+    [[...healthy(0, 1), notReady], 'replica 2 is not ready'],
+    [[...healthy(0, 1), fakeOf(2, 0, [0, 9, 2])], 'replica 2 does not see 9'],
+    [[fakeOf(null, 0, [])], 'a queried replica is not a member'],
+  ] as const) {
+    const { code, stderr } = await runStatus(fakes, '--check')
+    assert.equal([code, stderr], [1, `epaxos: status: check failed: ${why}\n`])
+  }
 })
 
 test('it shows the used share of the memory limit, or that no limit applies', async () => {
