@@ -1,3 +1,5 @@
+import { createSocket } from 'node:dgram'
+import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
@@ -132,6 +134,61 @@ withHaproxy('haproxy: a silent Redis connection outlasts the client and server t
     await pause(1500)
     assert.is(await replicaOf(client), 0)
     client.close()
+  }),
+)
+
+/** Responds to a DNS query with one IPv4 address; if that is null, with the error that the name does not exist. */
+function dnsResponse(query: Buffer, address: string | null): Buffer {
+  const question = query.subarray(12, query.indexOf(0, 12) + 5)
+  const isFound = address !== null && question.at(-3) === 1
+  const header = [0x85, address === null ? 0x83 : 0x80, 0, 1, 0, Number(isFound), 0, 0, 0, 0]
+  const record = isFound ? [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 1, 0, 4, ...address.split('.').map(Number)] : []
+  return Buffer.from([...query.subarray(0, 2), ...header, ...question, ...record])
+}
+
+withHaproxy('haproxy: it follows a name to a new address, and keeps that if DNS then fails', () =>
+  withFolder(async (folder) => {
+    let address: string | null = null
+    let queries = 0
+    const dns = createSocket('udp4', (query, sender) => {
+      queries++
+      dns.send(dnsResponse(query, address), sender.port, sender.address)
+    })
+    await once(dns.bind(0, '127.0.0.1'), 'listening')
+    const fake = new FakeRequests(0)
+    const moved = { host: '127.0.0.2', port: 0 }
+    const [server, redis] = await Promise.all([serveClients(fake, moved), serveRedis(fake, moved)])
+    const [httpPort = 0, port = 0] = await freePorts(2)
+    const shorterDefaults = 'timeout resolve 100ms\nhold nx 1ms'
+    // At its start, HAProxy gets the old address from /etc/hosts. Only the entry `a-returning` can get Redis clients.
+    const text = placed('haproxy.cfg', [server, server, server], httpPort, port)
+      .replace(/(server [a-c]) 127.0.0.1/g, '$1 localhost')
+      .replaceAll('10.0.0.1:6400', `localhost:${redis.port} port ${server.port}`)
+      .replace(/.*10\.0\.0\.\d:6400.*/g, '')
+      .replace('rise 40', 'rise 4000 port 1')
+      .replace('parse-resolv-conf', `nameserver test 127.0.0.1:${dns.address().port}\n${shorterDefaults}`)
+    const path = join(folder, 'haproxy.cfg')
+    writeFileSync(path, text)
+    const proxy = new Cli(['-db', '-f', path], {}, ['haproxy'])
+    const serves = async () => {
+      assert.not(proxy.ended, proxy.stderr)
+      const client = new Client(port)
+      const id = await replicaOf(client)
+      client.close()
+      return id === 0 && (await ask(`http://127.0.0.1:${httpPort}`, 'GET', '/livez')).status === 200
+    }
+    try {
+      address = moved.host
+      await until(serves, 'both ports to reach the new address')
+      address = null
+      const before = queries
+      await until(() => queries > before + 8, 'several failed lookups')
+      assert.ok(await serves())
+    } finally {
+      await proxy.kill()
+      dns.close()
+      await Promise.all([server.close(), redis.close()])
+    }
   }),
 )
 
