@@ -3,6 +3,9 @@
 image: null
 replicas: null
 imagePullSecrets: []
+# The name of the StatefulSet, which starts the other names. The default is the name of the release, followed in a
+# dependency by the chart's name or alias. A name of more than 52 characters is shortened. Never change it.
+fullnameOverride: ""
 
 # The number of pods that bootstrap the cluster. Later pods wait for `epaxos members add`. Never change it.
 initialMembers: 3
@@ -20,7 +23,11 @@ restore:
   file: ""
 # After a majority is lost: the pod from whose volume a Job creates that file. It requires 0 replicas.
 survivor: ""
+# The instances that this Job leaves out, as strings, such as "1.17".
+survivorSkip: []
 
+# IPv4 or IPv6: the family of both Services. On a dual-stack cluster, IPv4 works only if it is the primary family.
+ipFamily: IPv4
 # The port for Redis clients. 0 disables it.
 redisPort: 6379
 # Whether the pods have the prometheus.io annotations, and serve /metrics without authentication.
@@ -37,6 +44,26 @@ storage:
   size: 10Gi
   # Empty selects the default storage class.
   className: ""
+
+# Any UID works. Set the three IDs to null where the platform assigns them.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+serviceAccountName: ""
+podLabels: {}
+podAnnotations: {}
+# This is merged into the default, which prefers a different zone and node for each pod.
+affinity: {}
+# Each constraint selects the pods of this cluster. Any constraint replaces the default ones of the scheduler.
+topologySpreadConstraints: []
 
 # The time limit for moving clients away from a pod that stops. Its grace period is 20 s longer.
 drainSeconds: 15

@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process'
-import { readFileSync, writeFileSync } from 'node:fs'
+import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { parse, parseAllDocuments } from 'yaml'
@@ -66,16 +66,28 @@ requiring(test, 'docker-compose')('Compose gives each replica its own volume and
   assert.is(new Set(own).size, 9)
 })
 
-function helm(command: string, values: string, ...flags: string[]): string {
-  const args = [command, pathOf('chart'), '--set', `image=epaxos,${values}`, ...flags]
+function runHelm(...args: string[]): string {
   const { status, stdout, stderr } = spawnSync('helm', args, { encoding: 'utf8' })
   if (status !== 0) throw new Error(stdout + stderr)
   return stdout
 }
 
+function helm(command: string, values: string, ...flags: string[]): string {
+  return runHelm(command, pathOf('chart'), '--set', `image=epaxos,${values}`, ...flags)
+}
+
+/** Returns the rendered objects of one kind. */
+function objectsOf(text: string, kind: string): Yaml[] {
+  const objects = parseAllDocuments(text, { version: '1.1' }).map((document) => document.toJS())
+  return objects.filter((object) => object.kind === kind)
+}
+
+function templateOf(text: string, kind = 'StatefulSet'): Yaml {
+  return at(objectsOf(text, kind), 0, 'spec', 'template')
+}
+
 function podOf(values: string, ...flags: string[]): Yaml {
-  const objects = parseAllDocuments(helm('template', values, ...flags)).map((document) => document.toJS())
-  return objects.find(({ kind }) => kind === 'StatefulSet').spec.template.spec
+  return at(templateOf(helm('template', values, ...flags)), 'spec')
 }
 
 requiring(test, 'helm')('Helm accepts the chart, and refuses values that would lose the quorum or the backup', () => {
@@ -98,6 +110,82 @@ requiring(test, 'helm')('a pod has no liveness probe, has time to drain, and is 
   const stopSeconds = hookSeconds + 60 + requestTimeoutSeconds + STOP_GRACE_MS / 1000
   assert.ok(stopSeconds < Number(at(pod, 'terminationGracePeriodSeconds')))
 })
+
+requiring(test, 'helm')("pods prefer different zones and nodes, and keep the scheduler's default constraints", () => {
+  const pod = podOf('replicas=3')
+  assert.not.match(JSON.stringify(pod), /topologySpreadConstraints/)
+  const terms = at(pod, 'affinity', 'podAntiAffinity', 'preferredDuringSchedulingIgnoredDuringExecution') as Yaml[]
+  const keys = terms.map((term) => at(term, 'podAffinityTerm', 'topologyKey'))
+  assert.equal(keys, ['topology.kubernetes.io/zone', 'kubernetes.io/hostname'])
+})
+
+requiring(test, 'helm')('the usual pod settings reach the replicas, and the Job that needs their volume', () => {
+  const common = { nodeSelector: { pool: 'a' }, tolerations: [{ key: 'b' }], priorityClassName: 'c' }
+  const values = {
+    ...common,
+    podSecurityContext: { runAsUser: 2000, fsGroup: null },
+    podLabels: { team: 'd', 'app.kubernetes.io/name': 'other' },
+    podAnnotations: { note: 'e' },
+    affinity: { nodeAffinity: { f: 'g' } },
+    topologySpreadConstraints: [{ maxSkew: 1 }],
+  }
+  const survivor = 'replicas=0,restore.claim=c,restore.file=f,survivor=s,survivorSkip={1.10},prometheus=true'
+  const text = helm('template', survivor, '--set-json', JSON.stringify(values))
+  const [replica, job] = [templateOf(text), templateOf(text, 'Job')]
+  for (const pod of [at(replica, 'spec'), at(job, 'spec')]) {
+    for (const [key, value] of Object.entries(common)) assert.equal(at(pod, key), value)
+    const { runAsUser, runAsNonRoot, fsGroup } = at(pod, 'securityContext') as Record<string, Yaml>
+    assert.equal([runAsUser, runAsNonRoot, fsGroup], [2000, true, undefined])
+  }
+  assert.is(at(job, 'spec', 'containers', 0, 'args', 3), '--skip=1.10')
+  const selector = at(objectsOf(text, 'StatefulSet'), 0, 'spec', 'selector')
+  assert.equal(at(replica, 'metadata', 'labels'), { ...(at(selector, 'matchLabels') as object), team: 'd' })
+  assert.match(JSON.stringify(at(replica, 'metadata', 'annotations')), /"note":"e".*prometheus/)
+  assert.equal(Object.keys(at(replica, 'spec', 'affinity') as object), ['nodeAffinity', 'podAntiAffinity'])
+  assert.equal(at(replica, 'spec', 'topologySpreadConstraints'), [{ labelSelector: selector, maxSkew: 1 }])
+})
+
+requiring(test, 'helm')('with IPv6, both Services and all ports use it', () => {
+  const text = helm('template', 'replicas=3,ipFamily=IPv6')
+  for (const service of objectsOf(text, 'Service')) assert.equal(at(service, 'spec', 'ipFamilies'), ['IPv6'])
+  assert.equal(text.match(/\[::\]:\d+/g)?.sort(), ['[::]:6379', '[::]:7000', '[::]:7100'])
+})
+
+requiring(test, 'helm')('as a dependency, each alias has its own names and pods, also in a long release', () =>
+  withFolder(async (folder) => {
+    const aliases = ['jobs', 'userSessions', 'unused']
+    const dependencies = aliases.map((alias) => ({
+      name: 'epaxos',
+      version: '*',
+      alias,
+      condition: `${alias}.enabled`,
+    }))
+    const values = aliases.map((alias) => [alias, { image: 'epaxos', replicas: 3, enabled: alias !== 'unused' }])
+    writeFileSync(
+      join(folder, 'Chart.yaml'),
+      JSON.stringify({ apiVersion: 'v2', name: 'a', version: '1', dependencies }),
+    )
+    writeFileSync(join(folder, 'values.yaml'), JSON.stringify({ global: { a: 1 }, ...Object.fromEntries(values) }))
+    cpSync(pathOf('chart'), join(folder, 'charts/epaxos'), { recursive: true })
+    const namesIn = (release: string) =>
+      objectsOf(runHelm('template', release, folder), 'StatefulSet').map((set) => {
+        const name = at(set, 'metadata', 'name') as string
+        assert.is(at(set, 'spec', 'selector', 'matchLabels', 'app.kubernetes.io/instance'), name)
+        return name
+      })
+    assert.equal(namesIn('shop'), ['shop-jobs', 'shop-usersessions'])
+    assert.is(new Set(namesIn('x'.repeat(53))).size, 2)
+  }),
+)
+
+requiring(test, 'helm')(
+  'the longest release name fits into the labels of its pods, and an invalid one is refused',
+  () => {
+    const [set] = objectsOf(helm('template', 'replicas=3', '--name-template', 'x'.repeat(53)), 'StatefulSet')
+    assert.ok(`${at(set, 'metadata', 'name')}-0123456789`.length <= 63)
+    throws(() => helm('template', 'replicas=3', '--name-template', 'a.b'), /got a.b; set fullnameOverride/)
+  },
+)
 
 requiring(test, 'promtool')('Prometheus accepts its configuration and every query, and alerts when it should', () =>
   withFolder(async (folder) => {

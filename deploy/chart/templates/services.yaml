@@ -2,10 +2,11 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "epaxos.name" . | quote }}
   labels: {{- include "epaxos.labels" . | nindent 4 }}
 spec:
   clusterIP: None
+  ipFamilies: [{{ .Values.ipFamily }}]
   publishNotReadyAddresses: true
   selector: {{- include "epaxos.labels" . | nindent 4 }}
   ports:
@@ -18,9 +19,10 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-clients
+  name: {{ include "epaxos.name" . }}-clients
   labels: {{- include "epaxos.labels" . | nindent 4 }}
 spec:
+  ipFamilies: [{{ .Values.ipFamily }}]
   selector: {{- include "epaxos.labels" . | nindent 4 }}
   ports:
     - name: clients

@@ -1,16 +1,18 @@
-{{- $domain := printf "%s.%s.svc.%s" .Release.Name .Release.Namespace .Values.clusterDomain }}
+{{- $name := include "epaxos.name" . }}
+{{- $domain := printf "%s.%s.svc.%s" $name .Release.Namespace .Values.clusterDomain }}
 {{- $scheme := empty .Values.tlsSecretName | ternary "http" "https" }}
 {{- $peers := list }}
 {{- range until (int .Values.initialMembers) }}
-{{- $peers = printf "%s-%d.%s:7100" $.Release.Name . $domain | append $peers }}
+{{- $peers = printf "%s-%d.%s:7100" $name . $domain | append $peers }}
 {{- end }}
+{{- $labels := include "epaxos.labels" . | fromYaml }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ quote $name }}
   labels: {{- include "epaxos.labels" . | nindent 4 }}
 spec:
-  serviceName: {{ .Release.Name }}
+  serviceName: {{ quote $name }}
   replicas: {{ .Values.replicas }}
   # An ordered start would deadlock: a replica becomes ready only after it has connected to a peer.
   podManagementPolicy: Parallel
@@ -20,23 +22,19 @@ spec:
     matchLabels: {{- include "epaxos.labels" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "epaxos.labels" . | nindent 8 }}
-      {{- if .Values.prometheus }}
-      annotations:
-        prometheus.io/scrape: "true"
-        prometheus.io/scheme: {{ $scheme }}
-        prometheus.io/port: "7000"
-      {{- end }}
+      labels: {{ merge (dict) $labels .Values.podLabels | toJson }}
+      annotations: {{ merge (dict) .Values.podAnnotations (include "epaxos.annotations" . | fromYaml) | toJson }}
     spec:
       {{- include "epaxos.pod" . | nindent 6 }}
       # This covers the preStop hook, the drain, and the 12 s that a replica may take to close.
       terminationGracePeriodSeconds: {{ add .Values.drainSeconds 20 }}
+      affinity: {{ mergeOverwrite (include "epaxos.affinity" . | fromYaml) .Values.affinity | toJson }}
+      {{- with .Values.topologySpreadConstraints }}
       topologySpreadConstraints:
-        - topologyKey: kubernetes.io/hostname
-          maxSkew: 1
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: {{- include "epaxos.labels" . | nindent 14 }}
+        {{- range . }}
+        - {{ merge (deepCopy .) (dict "labelSelector" (dict "matchLabels" $labels)) | toJson }}
+        {{- end }}
+      {{- end }}
       containers:
         - name: replica
           {{- include "epaxos.container" . | nindent 10 }}
@@ -54,8 +52,8 @@ spec:
               [ "$(date +%s)" -lt {{ int64 .Values.bootstrapUntil }} ] || set -- "$@" --no-bootstrap
               exec epaxos replica "$@" --advertise "{{ $scheme }}://$host:7000"
           env:
-            {{- range $name, $value := mergeOverwrite (include "epaxos.env" . | fromYaml) .Values.env }}
-            - name: {{ $name }}
+            {{- range $variable, $value := mergeOverwrite (include "epaxos.env" . | fromYaml) .Values.env }}
+            - name: {{ $variable }}
               value: {{ quote $value }}
             {{- end }}
           ports:

@@ -4,7 +4,7 @@
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ .Release.Name }}-survivor
+  name: {{ include "epaxos.name" . }}-survivor
   labels: {{- include "epaxos.labels" . | nindent 4 }}
 spec:
   backoffLimit: 0
@@ -15,7 +15,13 @@ spec:
       containers:
         - name: backup
           {{- include "epaxos.container" . | nindent 10 }}
-          args: [restore, {{ include "epaxos.backup" . | quote }}, --from-survivor, /data/epaxos]
+          args:
+            - restore
+            - {{ include "epaxos.backup" . | quote }}
+            - --from-survivor=/data/epaxos
+            {{- range .Values.survivorSkip }}
+            - --skip={{ . }}
+            {{- end }}
           volumeMounts:
             - name: data
               mountPath: /data
