@@ -86,6 +86,7 @@ function sequence(random: Random, ordered: readonly Name[]): Name[] {
 
 async function assertMembers(namespace: Namespace, size: number): Promise<void> {
   await namespace.run('kubectl rollout status statefulset epaxos --timeout 2m')
+  await namespace.until('kubectl exec epaxos-0 -- epaxos status --check', /ready/)
   const { members } = JSON.parse(await namespace.run('kubectl exec epaxos-0 -- epaxos members --json')) as Members
   const pods = Array.from({ length: size }, (_, i) => `epaxos-${i}`)
   assert.equal(members.map(({ address }) => address.split('.')[0]).sort(), pods)
@@ -112,6 +113,7 @@ for (const [i, ordered] of ORDERS.entries()) {
       const counting = namespace.runClient(`const options = ${JSON.stringify(options)}${COUNTER}`)
       await Promise.race([counting, namespace.until('kubectl exec epaxos-0 -- epaxos get count', /\d/)])
       let size = 3
+      await assertMembers(namespace, size)
       for (const name of names) {
         console.log(`${new Date().toISOString()} seed ${seed}, ${namespace.name}: ${name}`)
         await OPERATIONS[name](namespace, size, random)

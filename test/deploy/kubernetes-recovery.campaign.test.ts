@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { requiring } from '../support/requirements.ts'
 import { sideBySide } from '../support/side-by-side.ts'
 import { rejects } from '../support/throws.ts'
-import { Namespace } from './namespace.ts'
+import { Namespace, ONE_POD } from './namespace.ts'
 
 const suite = sideBySide('failures and restores on Kubernetes')
 
@@ -17,7 +17,7 @@ const READY = 'status.containerStatuses[0].ready'
 
 /** Backs up a temporary release of one pod, after a client has filled it. */
 async function backUp(namespace: Namespace, fill: string): Promise<void> {
-  await namespace.follow('install', { 'replicas=3': 'replicas=1,initialMembers=1,minReadySeconds=0' })
+  await namespace.follow('install', ONE_POD)
   await namespace.runClient(`
     const db = await connect('http://epaxos-clients:7000', { secret: process.env.EPAXOS_SECRET.trim() })
     ${fill}
@@ -50,6 +50,9 @@ test('a truncated backup is fatal, a whole one restores, and pods that lose volu
   await loseVolumes(namespace, 'restored-2')
   await namespace.until('kubectl logs restored-2', /ignoring --restore.*its data directory is lost/s)
   assert.equal(await namespace.fields('restored', READY), ['true', 'true', 'false'])
+  await namespace.follow('replace', { 'epaxos-0': 'restored-0', 'epaxos-2.epaxos': 'restored-2.restored' })
+  await namespace.run('kubectl delete pod restored-2')
+  await namespace.until('kubectl exec restored-2 -- epaxos get greeting', /^hello$/)
   await loseVolumes(namespace, 'restored-0', 'restored-1')
   await pause(DNS_CACHE_MS + 10_000)
   assert.equal(await namespace.fields('restored', READY), ['false', 'false', 'false'])
@@ -66,6 +69,55 @@ test('no rollout starts while pod 0 is not ready, and a survivor restores a lost
   assert.match(await namespace.follow('survivor'), /Acknowledged writes that may be lost/)
   await namespace.follow('restore')
   assert.is(await namespace.run('kubectl exec restored-2 -- epaxos get greeting'), 'hello')
+})
+
+test('no rollout starts while all pods are ready, but a member has no pod', async (namespace) => {
+  await namespace.follow('install')
+  await namespace.run(`helm upgrade epaxos deploy/chart --reset-then-reuse-values --set replicas=2
+    kubectl wait pod epaxos-2 --for delete --timeout 2m
+    kubectl rollout status statefulset epaxos`)
+  for (const name of ['restart', 'upgrade']) await rejects(namespace.follow(name), /check failed.*replica 2 is down/)
+  assert.is(await namespace.run("kubectl get statefulset epaxos --output 'jsonpath={.metadata.generation}'"), '2')
+})
+
+test('scheduled backups restore, but not over the volumes of an earlier drill', async (namespace) => {
+  await namespace.follow('install', ONE_POD)
+  await namespace.follow('schedule')
+  await namespace.run("kubectl exec tools -- touch --date '8 days ago' /backups/hourly-0.backup")
+  for (const value of ['older', 'newer']) {
+    await namespace.run(`kubectl exec epaxos-0 -- epaxos put greeting ${value}
+      kubectl create job ${value} --from cronjob/epaxos-backup
+      kubectl wait job ${value} --for condition=Complete --timeout 3m`)
+  }
+  const files = (await namespace.run("kubectl exec tools -- sh -c 'cd /backups; ls hourly-*'")).split('\n')
+  assert.not(files.includes('hourly-0.backup'))
+  const [older, newer] = [files[0], files.at(-1)].map((file) => ({ ...ONE_POD, 'epaxos.backup': `${file}` }))
+  await namespace.follow('restore', older)
+  await namespace.run('helm uninstall restored --cascade foreground --wait')
+
+  await rejects(namespace.follow('restore', { ...newer, '--wait': '--wait --timeout 15s' }), /INSTALLATION FAILED/)
+  await namespace.until('kubectl logs restored-0', /"foreign_directory".*was not restored from/)
+  await namespace.follow('remove')
+  await namespace.follow('restore', newer)
+  await namespace.run('kubectl delete pod restored-0')
+  await namespace.until('kubectl exec restored-0 -- epaxos get greeting', /^newer$/)
+})
+
+test('a wrong FLUSHALL is undone, and the writes before and after it are kept', async (namespace) => {
+  await namespace.follow('install')
+  await namespace.run('kubectl exec epaxos-0 -- epaxos put before 1')
+  await namespace.runClient(`
+    const redis = (await import('node:net')).connect(6379, 'epaxos-clients')
+    const send = (line) => new Promise((resolve) => redis.once('data', resolve).write(line + '\\r\\n'))
+    await send('AUTH ' + process.env.EPAXOS_SECRET.trim())
+    await send('FLUSHALL')
+    redis.destroy()`)
+  assert.is(await namespace.run('kubectl exec epaxos-1 -- sh -c "epaxos put after 2 && epaxos keys"'), 'after')
+  const traces = await namespace.run('kubectl exec epaxos-1 -- epaxos explain before')
+  const [, instance] = /^(\d+\.\d+)\n.*\(every key\)/m.exec(traces) ?? []
+  await namespace.follow('survivor', { 'survivor=': `'survivorSkip={${instance}}',survivor=` })
+  await namespace.follow('restore', ONE_POD)
+  assert.is(await namespace.run('kubectl exec restored-0 -- epaxos keys'), 'after\nbefore')
 })
 
 test('a pod with a new IP address serves while the DNS of its peers is stale', async (namespace) => {

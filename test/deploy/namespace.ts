@@ -8,6 +8,9 @@ import { recipe, shell, untilOutput } from './shell.ts'
 /** Several releases must fit on a node with two cores. */
 const SMALL = { resources: { requests: { cpu: '50m', memory: '128Mi' } }, env: { EPAXOS_WARM_UP_MS: '0' } }
 
+/** The change to a recipe with which it installs a cluster of one member. */
+export const ONE_POD = { 'replicas=3': 'replicas=1,initialMembers=1,minReadySeconds=0' }
+
 /** Only an install gets the values of the test, so an upgrade must keep them by itself. */
 const HELM = 'helm() { [ "$1" != install ] || set -- "$@" --values values.json; command helm "$@"; }'
 
@@ -83,7 +86,7 @@ export class Namespace {
 
   run(script: string): Promise<string> {
     const env = { KUBECONFIG: join(this.#folder, 'config'), PATH: `${this.#folder}:${process.env.PATH}` }
-    return shell(`${HELM}\n${script.replaceAll('.default.svc', `.${this.name}.svc`)}`, { cwd: this.#folder, env })
+    return shell(`${HELM}\n${script.replace(/\.default\b/g, `.${this.name}`)}`, { cwd: this.#folder, env })
   }
 
   /** Runs a recipe of docs/kubernetes.md, after replacing each key of `changes` in it by its value. */

@@ -1,8 +1,9 @@
-"""A stand-in for CoreDNS: A records from the real Services and EndpointSlices.
+"""A stand-in for CoreDNS: A and AAAA records from the real Services and EndpointSlices.
 
 Records and denials are cached for 30 s, as by default in Kubernetes. Each pod name has a cache of its own, as if every
 pod ran on another node with a local cache.
 """
+import ipaddress
 import json
 import socket
 import struct
@@ -11,6 +12,8 @@ import threading
 import time
 
 CACHE_SECONDS = 30
+# The size of an address, by the type of its record: A and AAAA.
+ADDRESS_BYTES = {1: 4, 28: 16}
 objects = {}
 cache = {}
 
@@ -53,10 +56,12 @@ def respond(query, client):
         labels.append(query[at + 1:at + 1 + query[at]].decode())
         at += 1 + query[at]
     known = resolve('.'.join(labels).lower(), client)
-    addresses = known if query[at + 1:at + 3] == b'\0\1' else []
+    kind, = struct.unpack_from('>H', query, at + 1)
+    packed = [ipaddress.ip_address(address).packed for address in known]
+    addresses = [address for address in packed if len(address) == ADDRESS_BYTES.get(kind)]
     header = query[:2] + struct.pack('>5H', 0x8580 if known else 0x8583, 1, len(addresses), 0, 0)
-    record = struct.pack('>HHHIH', 0xc00c, 1, 1, 5, 4)
-    return header + query[12:at + 5] + b''.join(record + socket.inet_aton(address) for address in addresses)
+    found = [struct.pack('>HHHIH', 0xc00c, kind, 1, 5, len(address)) + address for address in addresses]
+    return header + query[12:at + 5] + b''.join(found)
 
 
 for path in '/api/v1/services', '/apis/discovery.k8s.io/v1/endpointslices':
