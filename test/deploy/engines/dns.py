@@ -19,8 +19,10 @@ cache = {}
 
 
 def watch(path):
+    # The API server ends a watch after 30 to 60 minutes. Without a version, the next one waits for its cache and fails.
+    command = ['kubectl', 'get', '--raw', path + '?watch=1&resourceVersion=0']
     while True:
-        for line in subprocess.Popen(['kubectl', 'get', '--raw', path + '?watch=1'], stdout=subprocess.PIPE).stdout:
+        for line in subprocess.Popen(command, stdout=subprocess.PIPE).stdout:
             event = json.loads(line)
             uid = event['object']['metadata'].get('uid')
             if event['type'] == 'DELETED':
