@@ -26,7 +26,7 @@ export async function moduleOf(path) {
   return kept
 }
 
-/** Builds the missing bundles of many programs, in a quarter of the time that it takes one by one. */
+/** Builds the missing bundles of many programs. The code that they share is built once, as chunks that they import. */
 export async function makeModules(paths) {
   const missing = paths.filter((path) => keptOf(path) !== null && read(keptOf(path)) === null)
   if (missing.length > 0) await bundle(missing)
@@ -80,14 +80,22 @@ async function compile(paths, options, texts = new Map()) {
 /** Returns the text of the last bundle. */
 async function bundle(paths) {
   const { outputFiles, metafile } = await compile(paths, {
+    splitting: paths.length > 1,
+    // The loader runs a bundle under the URL of its source, so a relative path would not find a chunk.
+    publicPath: pathToFileURL(folder).href,
     minifyWhitespace: true,
+    // Node.js prints the whole line that throws an uncaught error.
+    lineLimit: 200,
     metafile: true,
     sourcemap: 'inline',
     sourcesContent: false,
     sourceRoot: `${pathToFileURL(folder)}/`,
   })
+  const isChunk = ({ path }) => !paths.some((program) => path.endsWith(`${nameOf(program)}.js`))
+  // Chunks are named by their content, and must exist before a bundle that imports them does.
+  for (const { path, text } of outputFiles.filter(isChunk)) keep(path, text)
   let whole = ''
-  for (const { path, text } of outputFiles) {
+  for (const { path, text } of outputFiles.filter((file) => !isChunk(file))) {
     const { entryPoint } = metafile.outputs[relative(root, path)]
     const sources = [...MAKERS, ...sourcesOf(entryPoint, metafile)].map((source) => join(root, source))
     const stamps = sources.map((source) => [source, stampOf(source)])

@@ -1,3 +1,4 @@
+import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, connect } from '../../src/client/index.ts'
 import type { LeaseStore } from '../../src/client/lease.ts'
@@ -5,10 +6,9 @@ import { Leases } from '../../src/client/leases.ts'
 import type { ReadOptions } from '../../src/client/reads.ts'
 import type { Transaction } from '../../src/store/encoding/commands.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
-import { serverSuite } from '../support/servers.ts'
 import { until } from '../support/until.ts'
 
-const test = serverSuite('the handover of a lock')
+const test = suite('the handover of a lock')
 
 /** No key is renewed or expires during a test. */
 const OPTIONS = { ttlMs: 600_000 }

@@ -7,6 +7,7 @@ import { putCommand } from '../../src/store/encoding/commands.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
 import { rejects, throws } from '../support/throws.ts'
 import { until } from '../support/until.ts'
+import { reduced } from '../support/volumes.ts'
 
 const test = suite('the AbortSignal of a call of the client')
 let replicas: Replicas
@@ -159,7 +160,7 @@ for (const session of [true, 'named', false]) {
     const key = `order ${session}`
     const calls: Promise<string>[] = []
     // Each bit pattern selects what happens in one round, and which of its writes are aborted.
-    for (let round = 0; round < 64; round++) {
+    for (let round = 0; round < reduced(64, 24); round++) {
       const stop = new AbortController()
       if (round & 1 && session !== false) replica.break()
       for (let at = 0; at < 5; at++) {

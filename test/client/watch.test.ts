@@ -1,17 +1,17 @@
 import { Readable } from 'node:stream'
 import { setTimeout as pause } from 'node:timers/promises'
+import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Change, connect, type Watch } from '../../src/client/index.ts'
 import { isWatch } from '../../src/consensus/execution/watch.ts'
 import { storeRequestsOf } from '../../src/store/requests.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
 import { freePorts } from '../support/ports.ts'
-import { serverSuite } from '../support/servers.ts'
 import { rejects } from '../support/throws.ts'
 import { timeoutFor } from '../support/time-limits.ts'
 import { until } from '../support/until.ts'
 
-const test = serverSuite('watching')
+const test = suite('watching')
 
 const describe = ({ type, key, value }: Change) => `${type} ${key} ${value}`.trim()
 

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Step } from '../maelstrom/messages.ts'
 import { freshSeed, Random } from '../support/random.ts'
-import { volume } from '../support/volumes.ts'
+import { reduced, volume } from '../support/volumes.ts'
 import { check } from './checker.ts'
 import type { Operation } from './history.ts'
 import { settled, type TransactionOutput, transactionsOf } from './transactions.ts'
@@ -44,7 +44,7 @@ for (const kind of ['w', 'append'] as const) {
   test(`good histories are accepted, and rejected with one read altered (${kind})`, () => {
     const seed = freshSeed()
     const random = new Random(seed)
-    for (let n = 0; n < 40; n++) {
+    for (let n = 0; n < reduced(40, 8); n++) {
       const history = goodHistory(random, kind)
       assert.is(judge(history), true, `seed ${seed}, history ${n}`)
       const known = history.flatMap((op, i) => (op.output?.[0]?.[0] === 'r' ? [i] : []))

@@ -8,6 +8,8 @@
 import { writeSync } from 'node:fs'
 import { pathToFileURL } from 'node:url'
 import type { TestEvent } from '../support/events.ts'
+import { tierOf } from './selection.ts'
+import { useSteadyTime } from './steady-time.ts'
 
 /** uvu's result: errors, passed, skipped, total. */
 type SuiteRun = () => Promise<[string | true, number, number, number]>
@@ -26,6 +28,7 @@ const EVENTS_FD = 3
 const [, , file = '', module = file] = process.argv
 // This process may run without the loader, but TypeScript programs that a test starts need it.
 process.execArgv = ['--import', new URL('../../scripts/typescript.mjs', import.meta.url).href]
+if (tierOf(file) === 'fast') useSteadyTime()
 // Tests report volumes in tight loops, so those are summed and sent at the end.
 const volumes = new Map<string, number>()
 globalThis.EPAXOS_ON_TEST_EVENT = (event) => {

@@ -91,7 +91,7 @@ async function programOf(file: string): Promise<string[]> {
   const modules = [FILE_MAIN, resolve(file)].map((path) => moduleOf(path).catch(() => null))
   const [program, module] = (await Promise.all(modules)) as [string | null, string | null]
   if (program === null || module === null) return [...process.execArgv, FILE_MAIN, file]
-  return ['--enable-source-maps', program, file, module]
+  return [program, file, module]
 }
 
 /** Waits for the processes that are ending, kills the rest and returns their command lines. */

@@ -1,6 +1,7 @@
 /** The output of the test runner. */
 import { whyAllowed } from './allowed-skips.ts'
 import { eventsOf, type FileOutcome } from './outcome.ts'
+import { withSourcePositions } from './source-positions.ts'
 
 const SLOWEST_FILES = 10
 
@@ -11,7 +12,7 @@ export function hasFailed({ failed, problems }: FileOutcome): boolean {
 export function printFile(outcome: FileOutcome): void {
   const { file, problems, output, durationMs } = outcome
   console.log(`\n${file}: ${countsOf([outcome])}, ${seconds(durationMs)}`)
-  if (output.trim() !== '') console.log(output.trimEnd())
+  if (output.trim() !== '') console.log(withSourcePositions(output.trimEnd()))
   for (const { title, missing } of eventsOf(outcome, 'skipped')) {
     console.log(`  skipped${missing.length > 0 ? `, needs ${missing.join(' and ')}` : ''}: ${title}`)
   }

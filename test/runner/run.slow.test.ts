@@ -55,6 +55,12 @@ test('passes when all tests pass, and prints the sum of their volumes', async ()
   assert.match(output, /slowest files:\n +[\d.]+ s {2}\S+(one|two)\.test\.ts\n/)
 })
 
+test('prints stack traces with the positions in the sources', async () => {
+  const failing = `${HEAD}test('fails', () => {\n  throw new Error('here')\n})\ntest.run()`
+  const { output } = await run({ one: failing, two: failing })
+  for (const name of ['one', 'two']) assert.match(output, `${name}.test.ts:5:9`)
+})
+
 test('selects files by tier, by path and by content', async () => {
   const withTests = (count: number) => `${HEAD}for (let i = 0; i < ${count}; i++) test('a', () => {})\ntest.run()`
   const files = { quick: withTests(1), 'long.slow': withTests(2), 'long.campaign': withTests(4) }

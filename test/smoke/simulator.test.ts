@@ -5,14 +5,17 @@ import { failureText } from '../simulator/report.ts'
 import { runWith } from '../simulator/series.ts'
 import { withChanges, withStrings, withUpgrades } from '../simulator/variants.ts'
 import { wasmEngine } from '../support/clusters/engine-makers.ts'
-import { volume } from '../support/volumes.ts'
+import { reduced, volume } from '../support/volumes.ts'
 
 const test = suite('smoke test of the simulator')
 
 /** Virtual time during which faults are injected. */
 const DURATION_MS = 1500
 
-for (const seed of [1, 2, 3, 4, 5, 6]) {
+/** The shortest runs come first. The slow tier runs many more seeds. */
+const SEEDS = [4, 3, 2, 6, 5, 1].slice(0, reduced(6, 1))
+
+for (const seed of SEEDS) {
   test(`seed ${seed} violates no invariant`, async () => {
     const options = withUpgrades(withChanges(withStrings(drawOptions(seed, DURATION_MS))))
     const outcome = await runWith(options, [wasmEngine])

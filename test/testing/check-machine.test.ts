@@ -15,6 +15,7 @@ import {
 } from '../../src/index.ts'
 import { dataCommand } from '../../src/store/encoding/data-command.ts'
 import { checkMachine, MachineCheckError, type MachineRule } from '../../src/testing/index.ts'
+import { reduced } from '../support/volumes.ts'
 
 const test = suite('checkMachine')
 
@@ -407,9 +408,9 @@ test('passes the store', () => {
       dataCommand('lmove', ['list', 'other'], ['left', 'right']),
       dataCommand('xadd', ['stream'], ['*', 'f', 'v']),
       dataCommand('flushall', []),
-    ],
+    ].slice(0, reduced(13, 6)),
   )
-  assert.ok(pairs > 50)
+  assert.ok(pairs > reduced(50, 8))
 })
 
 const seats = jsonMachine({

@@ -22,12 +22,12 @@ import { members } from '../../support/clusters/members.ts'
 import { accessorsOf } from '../../support/formats/accessors.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
-import { volume } from '../../support/volumes.ts'
+import { reduced, volume } from '../../support/volumes.ts'
 import { batch, message, messageTypes, vector } from './samples.ts'
 
 const test = suite('peer messages')
 const seed = freshSeed()
-const ROUNDS = 200
+const ROUNDS = reduced(200, 36)
 
 function decoded(bytes: Uint8Array, replicas: number): AnyMessage[] {
   const messages: AnyMessage[] = []
@@ -100,7 +100,7 @@ test('a decoded batch is a copy that outlives the frame', () => {
 
 test('encoded messages stay as they are while others are encoded', () => {
   const random = new Random(seed)
-  const samples = Array.from({ length: 3000 }, () => message(random, random.pick(messageTypes)[1], 3))
+  const samples = Array.from({ length: reduced(3000, 1000) }, () => message(random, random.pick(messageTypes)[1], 3))
   const parts = samples.map(encodeMessage)
   for (const [i, part] of parts.entries()) assert.equal(decoded(part, 3), [samples[i]], `EPAXOS_SEED=${seed}`)
 })

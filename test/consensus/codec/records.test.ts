@@ -9,11 +9,12 @@ import { members } from '../../support/clusters/members.ts'
 import { accessorsOf } from '../../support/formats/accessors.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
-import { volume } from '../../support/volumes.ts'
+import { reduced, volume } from '../../support/volumes.ts'
 import { batch, record, recordTypes } from './samples.ts'
 
 const test = suite('journal records')
 const seed = freshSeed()
+const ROUNDS = reduced(100, 18)
 const FIRST = 12
 
 function decoded(value: Uint8Array, replicas: number): JournalRecord[] {
@@ -44,7 +45,7 @@ function valueWith(flatbuffer: Uint8Array): Uint8Array {
 for (const [name, type] of recordTypes) {
   test(`a ${name} record round-trips, among others and alone`, () => {
     const random = new Random(seed)
-    for (let round = 0; round < 100; round++) {
+    for (let round = 0; round < ROUNDS; round++) {
       const replicas = 1 + (round % 9)
       const others = Array.from({ length: random.below(5) }, () =>
         record(random, random.pick(recordTypes)[1], replicas),
@@ -72,7 +73,7 @@ function foreign(record: JournalRecord): Uint8Array {
 test('records are read in the layout of a builder, too', () => {
   const random = new Random(seed)
   for (const [name, type] of recordTypes) {
-    for (let round = 0; round < 100; round++) {
+    for (let round = 0; round < ROUNDS; round++) {
       const sample = record(random, type, 3)
       assert.equal(decoded(foreign(sample), 3), [sample], `${name}, EPAXOS_SEED=${seed}`)
     }

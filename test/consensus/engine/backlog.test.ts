@@ -6,6 +6,7 @@ import { loadEngine, MAX_FOOTPRINT_KEYS } from '../../../src/consensus/engine/in
 import { type EngineExports, engineImports, WasmEngine } from '../../../src/consensus/engine/wasm.ts'
 import { throws } from '../../support/throws.ts'
 import { assertWithin } from '../../support/time-limits.ts'
+import { reduced } from '../../support/volumes.ts'
 import { barrier, engines, read, write } from './engines.ts'
 
 const backlog = suite('engine: backlog')
@@ -79,7 +80,7 @@ const stories: Record<string, (engine: Engine, length: number) => number> = {
 }
 
 for (const { name, open } of engines) {
-  const length = name === 'wasm' ? LENGTH : 200
+  const length = name === 'wasm' ? LENGTH : reduced(200, 50)
   for (const [story, run] of Object.entries(stories)) {
     backlog(`${name}: ${story}, ${length} instances`, async () => {
       const engine = await open(3)

@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { throws } from '../../support/throws.ts'
+import { reduced } from '../../support/volumes.ts'
 import { barrier, engines, footprint, read, write } from './engines.ts'
 
 const dependencies = suite('engine: dependencies')
@@ -132,7 +133,8 @@ for (const { name, open } of engines) {
   test('many keys stay distinct while they are added and removed, even if their hashes collide', (engine) => {
     const lanes = (i: number): [number, number] =>
       i % 10 ? [Math.imul(i, 0x9e3779b1) >>> 0, i] : [((i << 15) | (i >>> 17)) >>> 0, i]
-    const count = 6000
+    // The reference engine takes quadratic time, and has no hash table of its own.
+    const count = name === 'wasm' ? 6000 : reduced(6000, 600)
     for (let i = 1; i <= count; i++) engine.commit(0, i, engine.dependencies(0, i, Uint32Array.of(1, ...lanes(i))))
     for (let i = 1; i <= count; i++) assert.is(engine.writers(...lanes(i))[0], i)
     engine.execute()

@@ -2,14 +2,14 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { loadEngine, ReferenceEngine } from '../../../src/consensus/engine/index.ts'
 import { freshSeed, Random } from '../../support/random.ts'
-import { rounds, volume } from '../../support/volumes.ts'
+import { reduced, rounds, volume } from '../../support/volumes.ts'
 import { Pair } from './pair.ts'
 import { Reborn } from './reborn.ts'
 import { drawShape, Schedule } from './schedule.ts'
 
 const differential = suite('engine: differential')
 
-const OPERATIONS = rounds(130_000)
+const OPERATIONS = rounds(reduced(130_000, 16_000))
 
 for (const [name, firstSeed] of [
   ['fixed', 20_251_121],

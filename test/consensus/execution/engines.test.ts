@@ -11,13 +11,14 @@ import { interferes } from '../../../src/testing/check/commands.ts'
 import { apply } from '../../support/machines/apply.ts'
 import { checkedKeyValueStore } from '../../support/machines/checked-machine.ts'
 import { freshSeed, Random } from '../../support/random.ts'
-import { volume } from '../../support/volumes.ts'
+import { reduced, volume } from '../../support/volumes.ts'
 import { batchOf, type Group } from './support.ts'
 
 const test = suite('execution with the real engines')
 
 const ROWS = 3
 const KEYS = 5
+const ROUNDS = reduced(40, 8)
 
 interface Instance {
   readonly row: number
@@ -141,7 +142,7 @@ test('replicas of either engine that learn one log in any order end in one state
   const random = new Random(seed)
   let instances = 0
   let cycles = 0
-  for (let round = 0; round < 40; round++) {
+  for (let round = 0; round < ROUNDS; round++) {
     const { log, requests } = randomLog(random, checkedKeyValueStore())
     const followers: Follower[] = []
     for (let row = 0; row < ROWS; row++) {
@@ -161,7 +162,7 @@ test('replicas of either engine that learn one log in any order end in one state
     instances += log.length
     cycles += first.executor.counts.cycles
   }
-  assert.ok(cycles > 100, `seed ${seed}: ${cycles} components larger than one`)
+  assert.ok(cycles > 2.5 * ROUNDS, `seed ${seed}: ${cycles} components larger than one`)
   volume('instances executed behind the real engines', instances * ROWS)
 })
 

@@ -10,7 +10,7 @@ import { getCommand, incrementCommand, putCommand } from '../../../src/store/enc
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { interferes } from '../../../src/testing/check/commands.ts'
 import { freshSeed, Random } from '../../support/random.ts'
-import { volume } from '../../support/volumes.ts'
+import { reduced, volume } from '../../support/volumes.ts'
 
 const test = suite('groups of commands')
 
@@ -163,7 +163,7 @@ test('mutated groups are refused with an error of this package, or well-formed, 
   const keys = new FootprintBuilder()
   const reader = new GroupReader()
   const empty = machine.stateHash()
-  const total = 100_000
+  const total = reduced(100_000, 5000)
   let refused = 0
   for (let i = 0; i < total; i++) {
     const group = mutate(randomGroup(random), random)

@@ -11,7 +11,7 @@ import {
   Status,
 } from '../../../src/consensus/execution/results.ts'
 import { freshSeed, Random } from '../../support/random.ts'
-import { volume } from '../../support/volumes.ts'
+import { reduced, volume } from '../../support/volumes.ts'
 import { inWords } from './support.ts'
 
 const test = suite('results')
@@ -110,7 +110,7 @@ test('the large results of an instance stay below a limit, however many groups i
 test('changed bytes are refused or read within their bounds', () => {
   const seed = freshSeed()
   const random = new Random(seed)
-  const total = 20_000
+  const total = reduced(20_000, 2000)
   let refused = 0
   for (let i = 0; i < total; i++) {
     const writer = new ResultWriter()

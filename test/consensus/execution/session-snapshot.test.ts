@@ -6,7 +6,7 @@ import { SessionRegistry } from '../../../src/consensus/execution/sessions.ts'
 import { partsOf, restore, snapshotOf } from '../../support/machines/sessions.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
-import { volume } from '../../support/volumes.ts'
+import { reduced, volume } from '../../support/volumes.ts'
 
 const test = suite('snapshot of the sessions')
 
@@ -39,7 +39,7 @@ test('holds the registry as of its start, whatever changes while it is read', ()
   const seed = freshSeed()
   const random = new Random(seed)
   let steps = 0
-  for (let round = 0; round < 300; round++) {
+  for (let round = 0; round < reduced(300, 20); round++) {
     const limits = {
       bytes: 20_000,
       numbers: 300 + random.below(2000),
@@ -76,6 +76,7 @@ test('holds the registry as of its start, whatever changes while it is read', ()
     assert.is(restored.hash(), registry.hash())
     assert.equal(restored.kept, registry.kept)
   }
+  assert.ok(steps > 0)
   volume('steps of snapshots of sessions', steps)
 })
 

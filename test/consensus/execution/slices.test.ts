@@ -15,7 +15,7 @@ import {
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { apply } from '../../support/machines/apply.ts'
 import { freshSeed, Random } from '../../support/random.ts'
-import { volume } from '../../support/volumes.ts'
+import { reduced, volume } from '../../support/volumes.ts'
 import { type Batch, batchOf, type Group, inWords, orderOfCommits, Replica } from './support.ts'
 
 const test = suite('execution in slices')
@@ -94,7 +94,7 @@ test('results, order and state do not depend on the slice size', () => {
   const seed = freshSeed()
   const random = new Random(seed)
   const machine = new KeyValueMachine()
-  const rounds = 300
+  const rounds = reduced(300, 30)
   for (let round = 0; round < rounds; round++) {
     const groups = () => Array.from({ length: random.below(5) }, () => randomGroup(random))
     const batches = Array.from({ length: 4 }, () => (random.chance(0.1) ? null : batchOf(machine, groups())))

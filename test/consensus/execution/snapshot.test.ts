@@ -12,6 +12,7 @@ import { ListMachine } from '../../simulator/workloads/list-machine.ts'
 import { wholeStateHash } from '../../support/machines/whole-state-hash.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
+import { reduced } from '../../support/volumes.ts'
 import { batchOf, type Group, orderOfCommits, Replica } from './support.ts'
 
 const test = suite('snapshot of an execution')
@@ -49,7 +50,7 @@ for (const { make, command, stopped } of MACHINES) {
   test(`holds the state as of its start: ${make().constructor.name}`, () => {
     const seed = freshSeed()
     const random = new Random(seed)
-    for (let round = 0; round < 30; round++) {
+    for (let round = 0; round < reduced(30, 4); round++) {
       const replica = new Replica(make())
       const run = (max: number) => {
         for (let i = random.below(max + 1); i > 0; i--) replica.run(...groupsOf(command, random))

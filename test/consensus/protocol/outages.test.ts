@@ -5,6 +5,7 @@ import { Cluster } from '../../support/clusters/cluster.ts'
 import { type EngineMaker, engineMakers } from '../../support/clusters/engine-makers.ts'
 import { batch } from '../../support/formats/batches.ts'
 import { Random } from '../../support/random.ts'
+import { reduced } from '../../support/volumes.ts'
 import { Story } from './story.ts'
 
 /** Disks that hang, links that break, and replicas that are down; the numbers are those of test/README.md. */
@@ -194,7 +195,7 @@ function commitsAfterCut(cluster: Cluster, heal: () => void): number {
 }
 
 each('22: instances that stalled in a long partition are retried at once when a link comes back', (maker) => {
-  for (let seed = 1; seed <= 20; seed++) {
+  for (let seed = 1; seed <= reduced(20, 3); seed++) {
     const cluster = new Cluster({ replicas: 3, makeEngine: maker.make, random: new Random(seed).next })
     for (const peer of [1, 2]) cluster.replica(0).core.linkDown(peer)
     const waited = commitsAfterCut(cluster, () => cluster.replica(0).core.linkUp(1))
@@ -203,7 +204,7 @@ each('22: instances that stalled in a long partition are retried at once when a 
 })
 
 each('22: stalled instances are also retried at once if the links stayed up but delivered nothing', (maker) => {
-  for (let seed = 1; seed <= 20; seed++) {
+  for (let seed = 1; seed <= reduced(20, 3); seed++) {
     const cluster = new Cluster({ replicas: 3, makeEngine: maker.make, random: new Random(seed).next })
     const waited = commitsAfterCut(cluster, () => assert.not(cluster.replica(0).core.hasQuorum))
     assert.ok(waited <= 150 + 100, `${waited} ms, of which a heartbeat may take 100`)

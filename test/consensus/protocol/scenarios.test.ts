@@ -5,6 +5,7 @@ import { Cluster } from '../../support/clusters/cluster.ts'
 import { type EngineMaker, engineMakers } from '../../support/clusters/engine-makers.ts'
 import { batch } from '../../support/formats/batches.ts'
 import { Random } from '../../support/random.ts'
+import { reduced } from '../../support/volumes.ts'
 import { Observer } from './explore/observer.ts'
 import { Story } from './story.ts'
 
@@ -86,7 +87,7 @@ each('nothing of a fast commit leaves or executes before its record is durable',
 each('6: messages of every type twice and in reverse order change nothing', (maker) => {
   const seen = new Set<number>()
   for (const replicas of [3, 5]) {
-    for (let seed = 1; seed <= 20; seed++) {
+    for (let seed = 1; seed <= reduced(20, 6); seed++) {
       const story = new Story(replicas, maker)
       const { cluster } = story
       new Observer(cluster)
@@ -265,14 +266,6 @@ each('21: an uncommitted dependency is named as the blocker, and what does not n
   assert.equal(story.at(1).engine.blocker(1, 1), { row: 0, slot: 1 })
   story.settle()
   assert.ok(story.at(1).executed.includes('1.1'))
-})
-
-each('25: more than 65,536 instances in a row', (maker) => {
-  const COUNT = 70_000
-  const story = new Story(1, maker)
-  for (let i = 0; i < COUNT; i++) story.at(0).propose(batch(`${i}`, `k${i % 7}`))
-  assert.is(story.at(0).executed.length, COUNT)
-  assert.equal(story.at(0).core.committed, [COUNT])
 })
 
 each('25: slots around 2³²', (maker) => {

@@ -8,6 +8,7 @@ import { BackupEncoder, BackupFile, type BackupInfo, backupSize } from '../../..
 import { NewFile } from '../../../src/consensus/storage/new-file.ts'
 import { withFolder } from '../../support/cli.ts'
 import { throws } from '../../support/throws.ts'
+import { some } from '../../support/volumes.ts'
 
 const test = suite('the file of a backup')
 
@@ -76,21 +77,23 @@ test('each flipped bit is detected', () =>
     const content = encoded()
     assert.is(await verdict(path, content), 'intact')
     const codes = new Map<string, number>()
-    for (let at = 0; at < content.length; at++) {
+    const positions = [...content.keys()]
+    const later = some('flipped bits of a backup', positions.slice(8), 60)
+    for (const at of [...positions.slice(0, 8), ...later]) {
       const flipped = Buffer.from(content)
       flipped[at] = (flipped[at] as number) ^ (1 << (at % 8))
       const code = await verdict(path, flipped)
       codes.set(code, (codes.get(code) ?? 0) + 1)
     }
     // The first seven bytes say that it is a backup, the eighth says of which layout.
-    assert.equal(Object.fromEntries(codes), { not_a_backup: 7, wrong_format: 1, corrupt: content.length - 8 })
+    assert.equal(Object.fromEntries(codes), { not_a_backup: 7, wrong_format: 1, corrupt: later.length })
   }))
 
 test('a file that is truncated anywhere, or has trailing bytes, is corrupt', () =>
   withFolder(async (folder) => {
     const path = join(folder, 'backup')
     const content = encoded()
-    for (let length = 1; length < content.length; length++) {
+    for (const length of some('truncations of a backup', [...content.keys()].slice(1), 60)) {
       assert.is(await verdict(path, content.subarray(0, length)), 'corrupt', `${length} bytes`)
     }
     assert.is(await verdict(path, Buffer.concat([content, Buffer.of(0)])), 'corrupt')

@@ -26,7 +26,7 @@ import type { Claim, Identity, Refusal } from '../../../src/consensus/transport/
 import { WebSocketTransport } from '../../../src/consensus/transport/websocket.ts'
 import { assertSameInFormat } from '../../support/formats/format-digest.ts'
 import { throws } from '../../support/throws.ts'
-import { volume } from '../../support/volumes.ts'
+import { reduced, volume } from '../../support/volumes.ts'
 import { claimOf, identityOf } from './observer.ts'
 
 const test = suite('handshake')
@@ -217,7 +217,7 @@ test('mutated texts are malformed or unproved, and never throw anything else', (
   }
   const texts = [helloText(own, 2, nonces, secret), welcomeText(own, 2, nonces, secret)].map(bytes)
   texts.push(bytes(refusalText('amnesiac', CLUSTER_ID, nonces, secret)))
-  const count = 20_000
+  const count = reduced(20_000, 1500)
   for (let i = 0; i < count; i++) {
     const original = texts[i % texts.length] as Uint8Array
     const mutated = original.slice(0, random(8) === 0 ? random(original.length) : original.length)

@@ -1,12 +1,13 @@
+import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
 import { MAX_PAGE_KEYS } from '../../../src/store/encoding/queries.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
-import { serverSuite } from '../../support/servers.ts'
 import { rejects } from '../../support/throws.ts'
+import { reduced } from '../../support/volumes.ts'
 import { ask, codeOf } from './ask.ts'
 
-const test = serverSuite('keys in order')
+const test = suite('keys in order')
 let replicas: Replicas
 const url = (id = 0) => replicas.url(id)
 
@@ -43,7 +44,7 @@ test('each page names the next one, at whichever replica, and all together hold 
 })
 
 test('a page includes a write that another replica has just acknowledged', async () => {
-  for (let i = 0; i < 50; i++) {
+  for (let i = 0; i < reduced(50, 9); i++) {
     await ask(url(i % 3), 'PUT', `/kv/fresh/${101 + i}`, 'x')
     assert.equal((await page(`?after=fresh/${100 + i}&limit=1`, (i + 1) % 3)).keys, [{ key: `fresh/${101 + i}` }])
   }

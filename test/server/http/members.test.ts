@@ -6,7 +6,6 @@ import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-ver
 import { type ClientServer, serveClients } from '../../../src/server/http/server.ts'
 import { FakeRequests, fakeMember } from '../../support/clusters/fake-requests.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
-import { serverSuite } from '../../support/servers.ts'
 import { until } from '../../support/until.ts'
 import { ask, codeOf, type HttpResponse } from './ask.ts'
 
@@ -161,7 +160,7 @@ test('changing members requires the secret', async () => {
 
 test.run()
 
-const real = serverSuite('members of a running cluster')
+const real = suite('members of a running cluster')
 
 real('are those that found it: epoch 0, where ids are positions', async () => {
   const replicas = await Replicas.open()

@@ -1,11 +1,11 @@
+import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeExpire } from '../../../src/consensus/execution/groups.ts'
 import { storeRequestsOf } from '../../../src/store/requests.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
-import { serverSuite } from '../../support/servers.ts'
 import { ask, codeOf } from './ask.ts'
 
-const test = serverSuite('HTTP sessions')
+const test = suite('HTTP sessions')
 let replicas: Replicas
 
 test.before(async () => {

@@ -1,15 +1,15 @@
 import { createServer, get, type IncomingMessage } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
+import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ContentType } from '../../../src/server/http/exchange.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
-import { serverSuite } from '../../support/servers.ts'
 import { HANG_MS, until } from '../../support/until.ts'
 import { ask, codeOf } from './ask.ts'
 import { replyOf } from './reply.ts'
 
-const test = serverSuite('watching over HTTP')
+const test = suite('watching over HTTP')
 let replicas: Replicas
 const url = (id = 0) => replicas.url(id)
 

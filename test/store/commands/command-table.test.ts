@@ -16,7 +16,7 @@ import { apply, footprint } from '../../support/machines/apply.ts'
 import { MeteredStore } from '../../support/machines/metered.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
-import { rounds } from '../../support/volumes.ts'
+import { reduced, rounds } from '../../support/volumes.ts'
 
 const test = suite('the command table')
 
@@ -123,7 +123,7 @@ test('a script and a client get the same errors and leave the same state, for an
   const definitions = DEFINITIONS.filter(({ name, flags }) => !flags.includes('internal') && !UNCOMPARED.test(name))
   const [client, script] = [new LocalClient(), new LocalClient()]
   const call = "local reply = redis.pcall(unpack(ARGV)) return type(reply) == 'table' and reply.err and reply or 0"
-  for (let i = 0; i < rounds(500); i++) {
+  for (let i = 0; i < rounds(reduced(500, 120)); i++) {
     if (i % 30 === 0) for (const one of [client, script]) one.say(`flushall; ${SETUP}`)
     const { name, arity } = random.pick(definitions)
     const count = Math.abs(arity) - 1 + (arity < 0 ? random.below(3) : 0)

@@ -28,7 +28,7 @@ import {
   setBitCommand,
   setRangeCommand,
 } from '../../support/store/data-commands.ts'
-import { volume } from '../../support/volumes.ts'
+import { reduced, volume } from '../../support/volumes.ts'
 import { encodeStep, randomStep } from '../support.ts'
 import { randomAction } from './string-model.ts'
 
@@ -122,7 +122,8 @@ test('an allowed command accesses only keys that the roles cover', () => {
   }
   const store = new KeyValueMachine(() => new WatchedKeyspace({ read: check(Role.read), write: check(Role.write) }))
   const result = new ResultBuffer()
-  for (let i = 0; i < 20_000; i++) {
+  const total = reduced(20_000, 3000)
+  for (let i = 0; i < total; i++) {
     const [command, prefixes] = random.chance(0.5)
       ? [randomAction(random, 1000).command, ['', 'a', 'ab', 'b', 'x', 'abcd']]
       : [encodeStep(randomStep(random, 9)), ['', 'key', 'key 1', 'key 2', 'key 3', 'key 4', 'key 5']]
@@ -137,7 +138,7 @@ test('an allowed command accesses only keys that the roles cover', () => {
     result.begin()
     store.apply(command, 0, command.length, result)
   }
-  for (const [name, count] of Object.entries(counts)) assert.ok(count > 1000, `${name}: ${count}`)
+  for (const [name, count] of Object.entries(counts)) assert.ok(count > total / 20, `${name}: ${count}`)
   volume('commands under random roles', counts.allowed + counts.refused)
 })
 

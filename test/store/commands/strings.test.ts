@@ -42,7 +42,7 @@ import {
   setBitCommand,
 } from '../../support/store/data-commands.ts'
 import { throws } from '../../support/throws.ts'
-import { volume } from '../../support/volumes.ts'
+import { reduced, volume } from '../../support/volumes.ts'
 import { type Entries, randomAction, text } from './string-model.ts'
 
 const test = suite('strings and TTLs')
@@ -78,7 +78,8 @@ test('random operations, alone, in sequences and in transactions, do what a plai
   let entries: Entries = new Map()
   const counts = { alone: 0, sequences: 0, undone: 0 }
   let latestMs = 1_800_000_000_000
-  for (let i = 0; i < 20_000; i++) {
+  const steps = reduced(20_000, 2000)
+  for (let i = 0; i < steps; i++) {
     const why = `seed ${seed}, step ${i}`
     latestMs += random.below(5)
     // Some commands come late.
@@ -118,13 +119,13 @@ test('random operations, alone, in sequences and in transactions, do what a plai
     machine = copy
   }
   for (const [name, count] of Object.entries(counts)) volume(`string operations: ${name}`, count)
-  assert.ok(Math.min(...Object.values(counts)) > 100, `seed ${seed}: ${JSON.stringify(counts)}`)
+  assert.ok(Math.min(...Object.values(counts)) > steps / 200, `seed ${seed}: ${JSON.stringify(counts)}`)
 })
 
 test('a snapshot holds the expiry times at its start; the same state has the same hash whatever its history', () => {
   const seed = freshSeed()
   const random = new Random(seed)
-  for (let round = 0; round < 30; round++) {
+  for (let round = 0; round < reduced(30, 4); round++) {
     const [machine, entries] = [new KeyValueMachine(), new Map() as Entries]
     const step = () => {
       const action = randomAction(random, 5000)

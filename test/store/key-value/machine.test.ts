@@ -20,7 +20,7 @@ import { apply, applyPart, applyWithin, footprint } from '../../support/machines
 import { checkedKeyValueStore } from '../../support/machines/checked-machine.ts'
 import { applyMetered } from '../../support/machines/metered.ts'
 import { freshSeed, Random } from '../../support/random.ts'
-import { rounds, volume } from '../../support/volumes.ts'
+import { reduced, rounds, volume } from '../../support/volumes.ts'
 import { encodeStep, Model, randomStep, type Step, text } from '../support.ts'
 
 const test = suite('key-value machine')
@@ -184,7 +184,7 @@ test('the effects of a command do not depend on its result budget, and the resul
   const full = new KeyValueMachine()
   const overBudget = new KeyValueMachine()
   let missing = 0
-  for (let i = 0; i < 10_000; i++) {
+  for (let i = 0; i < reduced(10_000, 2000); i++) {
     const command = encodeStep(randomStep(random, 12))
     const result = apply(full, command)
     const budget = random.below(result.length + 2) - 1
@@ -202,7 +202,7 @@ test('random commands give what a plain model gives, touch only their footprint,
   const random = new Random(seed)
   const model = new Model()
   let machine = checkedKeyValueStore()
-  const steps = rounds(10_000)
+  const steps = rounds(reduced(10_000, 3000))
   const seen = new Set<string>()
   for (let i = 0; i < steps; i++) {
     const step = randomStep(random, 12)
@@ -316,7 +316,7 @@ test('changed bytes are refused or are another command, and even unvalidated one
   const random = new Random(seed)
   const validated = checkedKeyValueStore()
   const unvalidated = new KeyValueMachine()
-  const total = 100_000
+  const total = reduced(100_000, 5000)
   let refused = 0
   for (let i = 0; i < total; i++) {
     const command = mutate(encodeStep(randomStep(random, 6)), random)

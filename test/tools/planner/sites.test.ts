@@ -4,6 +4,7 @@ import { positionsOf, type RegionTable, regionTable } from '../../../src/tools/p
 import { bestSites } from '../../../src/tools/planner/sites.ts'
 import { Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
+import { reduced } from '../../support/volumes.ts'
 
 const test = suite('the search for sites')
 
@@ -35,7 +36,7 @@ for (const [by, judge] of [
 ] as const) {
   test(`no choice is more than 1 % better than the best one, by ${by}`, () => {
     const random = new Random(1)
-    for (let i = 0; i < 20; i++) {
+    for (let i = 0; i < reduced(20, 3); i++) {
       const table = randomTable(random, REGIONS)
       const clients = [0, 3, 4, 8, 11].slice(0, 1 + random.below(5))
       const [best] = bestSites({ table, clients, replicas: 5, by, flushMs: 0 }, 3)

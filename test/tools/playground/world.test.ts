@@ -6,6 +6,7 @@ import { order, results, values } from '../../../src/tools/playground/chapters/c
 import { MAX_TEXT } from '../../../src/tools/playground/command.ts'
 import { MAX_COMMANDS, type PlaygroundRun } from '../../../src/tools/playground/run.ts'
 import { Random } from '../../support/random.ts'
+import { reduced } from '../../support/volumes.ts'
 import { act, begin, get, increment, propose, put, settle } from './worlds.ts'
 
 const test = suite('the playground')
@@ -104,7 +105,7 @@ test('whatever a reader does, the replicas agree in the end; the same actions gi
   const seed = Number(process.env.EPAXOS_SEED ?? Date.now() % 1e9)
   const random = new Random(seed)
   const run = await begin()
-  for (let round = 0; round < 15; round++) {
+  for (let round = 0; round < reduced(15, 2); round++) {
     run.replace([])
     for (let i = 0; i < 80; i++) run.do(anything(run, random))
     for (const { id, up } of run.world.replicas) if (!up) act(run, { kind: 'restart', replica: id })

@@ -3,11 +3,12 @@ import { RETAIN_MS } from '../../../../src/consensus/node/member/notice-exchange
 import { freshSeed, Random } from '../../../support/random.ts'
 import { suite } from '../../../support/suite.ts'
 import { throws } from '../../../support/throws.ts'
+import { reduced } from '../../../support/volumes.ts'
 import { NoticeWorld } from './notice-world.ts'
 
 const test = suite('the exchange of notices')
 
-const RUNS = 40
+const RUNS = reduced(40, 5)
 const STATES = ['open', 'open', 'silent', 'closed'] as const
 
 /** Every member broadcasts 20 notices, within two seconds. */

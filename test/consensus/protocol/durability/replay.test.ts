@@ -11,7 +11,7 @@ import { members } from '../../../support/clusters/members.ts'
 import { batch } from '../../../support/formats/batches.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
 import { throws } from '../../../support/throws.ts'
-import { volume } from '../../../support/volumes.ts'
+import { reduced, volume } from '../../../support/volumes.ts'
 
 const test = suite('replay')
 
@@ -121,7 +121,7 @@ function checkKept(core: Core, journal: Journal): void {
 for (const maker of engineMakers) {
   test(`a crash after any prefix of the journal loses nothing of it, and continues nothing (${maker.kind})`, () => {
     const fresh = freshSeed()
-    for (const seed of [1, 2, 3, 4, 5, 6, fresh, fresh + 1]) {
+    for (const seed of [fresh, 1, 2, 3, 4, 5, 6, fresh + 1].slice(0, reduced(8, 2))) {
       const { replicas } = someRun(seed, maker)
       for (const { id, journal } of replicas) {
         for (let length = 0; length <= journal.length; length += 1 + (seed % 3)) {

@@ -10,7 +10,7 @@ import { scriptCommand, TextForm } from '../../../../src/store/encoding/script-c
 import { apply } from '../../../support/machines/apply.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
 import { throws } from '../../../support/throws.ts'
-import { rounds } from '../../../support/volumes.ts'
+import { reduced, rounds } from '../../../support/volumes.ts'
 import { LocalClient } from '../local-client.ts'
 
 const test = suite('commands on collections, at the store')
@@ -54,7 +54,7 @@ test('any command from a custom client is refused or has a result: nothing throw
   const seed = freshSeed()
   const random = new Random(seed)
   let [store, done] = [new KeyValueStore(), 0]
-  const count = rounds(15_000)
+  const count = rounds(reduced(15_000, 1500))
   for (let i = 0; i < count; i++) {
     if (i % 50 === 0) {
       store = new KeyValueStore()

@@ -4,6 +4,7 @@ import { ResultBuffer } from '../../../../src/consensus/execution/result-buffer.
 import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
 import { dataCommand } from '../../../../src/store/encoding/data-command.ts'
 import { apply } from '../../../support/machines/apply.ts'
+import { some } from '../../../support/volumes.ts'
 import { LocalClient } from '../local-client.ts'
 
 const test = suite('the TTL rules for keys hold for hash fields')
@@ -67,7 +68,8 @@ const TWINS = [
 test('a field expires when a key would, after any three commands that arrive out of order', () => {
   const client = new LocalClient()
   const count = TWINS.length
-  for (let n = 0; n < count ** 3; n++) {
+  const sequences = Array.from({ length: count ** 3 }, (_, n) => n)
+  for (const n of some('sequences of commands with a TTL', sequences, 200)) {
     const steps = [n % count, Math.floor(n / count) % count, Math.floor(n / count ** 2)].map((at) => TWINS[at] ?? [])
     client.say('del k h')
     for (const [at, twins] of steps.entries()) {

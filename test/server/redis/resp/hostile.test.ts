@@ -6,7 +6,7 @@ import { type RedisServer, serveRedis } from '../../../../src/server/redis/index
 import { Replicas } from '../../../support/clusters/replicas.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
 import { until } from '../../../support/until.ts'
-import { volume } from '../../../support/volumes.ts'
+import { reduced, volume } from '../../../support/volumes.ts'
 import { Client } from '../compatibility/conversation.ts'
 
 const test = suite('Any command with any arguments')
@@ -65,7 +65,7 @@ test('gets exactly one reply, and does no harm', async () => {
   const all = names.filter((name) => !ENDS.includes(name))
   const withOne = all.filter((name) => !MANY.test(name))
   const [other, waker] = [new Client(server.port), new Client(server.port)]
-  for (let round = 0; round < 60; round++) {
+  for (let round = 0; round < reduced(60, 8); round++) {
     const client = new Client(server.port)
     if (random.chance(0.3)) await client.ask('hello 3')
     const id = (await client.ask('client id')).slice(1)

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { type Args, MAX_COMMAND_BYTES, Parser, RespProtocolError } from '../../../../src/server/redis/resp/parser.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
 import { throws } from '../../../support/throws.ts'
-import { volume } from '../../../support/volumes.ts'
+import { reduced, volume } from '../../../support/volumes.ts'
 
 const test = suite('The parser of commands')
 const seed = freshSeed()
@@ -44,7 +44,7 @@ function cut(bytes: Buffer, random: Random): Buffer[] {
 
 test('parses the same commands however the input is split, and does not modify it', () => {
   const random = new Random(seed)
-  for (let run = 0; run < 300; run++) {
+  for (let run = 0; run < reduced(300, 30); run++) {
     const commands = Array.from({ length: 1 + random.below(20) }, () =>
       Array.from({ length: 1 + random.below(5) }, () =>
         Buffer.from(Array.from({ length: random.below(random.pick([2, 20, 300])) }, () => random.below(256))),

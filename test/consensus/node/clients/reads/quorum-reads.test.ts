@@ -28,9 +28,11 @@ import { MemoryNetwork, MemoryTransport } from '../../../../../src/testing/memor
 import { wasmEngine } from '../../../../support/clusters/engine-makers.ts'
 import { memberAddress, members } from '../../../../support/clusters/members.ts'
 import { until } from '../../../../support/until.ts'
+import { reduced } from '../../../../support/volumes.ts'
 
 const test = suite('reads without the log')
 const REPLICAS = 3
+const READ_ROUNDS = reduced(50, 5)
 
 interface Opened {
   readonly member: EpochRunner
@@ -112,7 +114,7 @@ test('journal nothing and create no instance on any replica, and see every ackno
     const journals = await lastValues(opened)
     const instances = first.member.member.core.committed
     for (const { member } of opened) {
-      for (let round = 0; round < 50; round++) {
+      for (let round = 0; round < READ_ROUNDS; round++) {
         const responses = await Promise.all([
           read(member, [getCommand('k0'), getCommand('k1')], 'linearizable'),
           read(member, [getCommand('k2'), getCommand('k3'), getCommand('k2')], 'linearizable'),
@@ -120,7 +122,7 @@ test('journal nothing and create no instance on any replica, and see every ackno
         ])
         assert.equal(responses.map(valuesOf), [['16', '17'], ['18', '19', '18'], []])
       }
-      assert.is(member.member.reads.counts.complete, 150)
+      assert.is(member.member.reads.counts.complete, 3 * READ_ROUNDS)
     }
     assert.equal(await lastValues(opened), journals, 'no journal value was written')
     assert.equal(first.member.member.core.committed, instances, 'no instance was made')
