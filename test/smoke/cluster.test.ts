@@ -2,10 +2,11 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../src/client/index.ts'
 import { LiveCluster } from '../live/cluster.ts'
+import { reduced } from '../support/volumes.ts'
 
 const test = suite('smoke test of a real cluster')
 
-const INCREMENTS = 90
+const INCREMENTS = reduced(90, 30)
 
 test('each increment is applied exactly once although a replica is killed, and that replica catches up', () =>
   LiveCluster.use({ flags: ['--warm-up-ms', '0'] }, async (cluster) => {

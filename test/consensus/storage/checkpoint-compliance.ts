@@ -36,7 +36,7 @@ export interface Subject {
 }
 
 /** The contract of a checkpoint store, run for each implementation. */
-export function checkpointCompliance(name: string, create: () => Promise<Subject>): void {
+export function checkpointCompliance(name: string, create: () => Promise<Subject>, corruptions = 60): void {
   const checkpoints = suite(`checkpoints (${name})`)
 
   function test(title: string, body: (subject: Subject) => Promise<void>): void {
@@ -243,7 +243,7 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
     const seed = freshSeed()
     const random = new Random(seed)
     const outcomes = { found: 0, harmless: 0 }
-    for (let round = 0; round < 60; round++) {
+    for (let round = 0; round < corruptions; round++) {
       let store = await subject.open()
       const sample = { machine: bytes(random, 300_000), core: bytes(random, 5000) }
       await take(store, sample, header(round))

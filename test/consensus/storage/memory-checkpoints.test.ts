@@ -2,11 +2,12 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MemoryCheckpoints } from '../../../src/testing/memory/memory-checkpoints.ts'
 import { freshSeed, Random } from '../../support/random.ts'
-import { checkpointCompliance } from './checkpoint-compliance.ts'
+import { reduced } from '../../support/volumes.ts'
+import { checkpointCompliance, type Subject } from './checkpoint-compliance.ts'
 import { header, take } from './checkpoint-samples.ts'
 import { nextTurn, text } from './compliance.ts'
 
-checkpointCompliance('memory', async () => {
+async function create(): Promise<Subject> {
   let disk = new MemoryCheckpoints({ schedule: (written) => setImmediate(written) })
   return {
     open: async () => disk.open(),
@@ -20,7 +21,9 @@ checkpointCompliance('memory', async () => {
       disk = new MemoryCheckpoints()
     },
   }
-})
+}
+
+checkpointCompliance('memory', create, reduced(60, 12))
 
 const memory = suite('memory checkpoints')
 

@@ -244,7 +244,7 @@ test('a listener is notified of exactly the changed keys, after each change', ()
     heard.add(key)
     apply(machine, getCommand(key))
   }
-  for (let i = 0; i < 5000; i++) {
+  for (let i = 0; i < reduced(5000, 1500); i++) {
     if (i % 1000 === 500) machine.restore(chunks(machine))
     machine.watches.changed = i % 1000 < 900 ? listen : null
     const before = new Map(model.values)
@@ -341,7 +341,7 @@ test('prefetching commands in windows does not change their effects, whatever th
   const random = new Random(seed)
   const ahead = new KeyValueMachine()
   const plain = new KeyValueMachine()
-  for (let window = 0; window < 600; window++) {
+  for (let window = 0; window < reduced(600, 60); window++) {
     const commands = Array.from({ length: 1 + random.below(40) }, () => {
       const command = encodeStep(randomStep(random, 300))
       return random.chance(0.2) ? mutate(command, random) : command

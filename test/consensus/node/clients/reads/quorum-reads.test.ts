@@ -5,7 +5,6 @@ import { INCARNATION_BYTES, START_NONCE_BYTES } from '../../../../../src/consens
 import { FootprintBuilder } from '../../../../../src/consensus/engine/footprint.ts'
 import { encodeGroup } from '../../../../../src/consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../../../../src/consensus/execution/results.ts'
-import { realClock } from '../../../../../src/consensus/node/base/clock.ts'
 import { SILENT } from '../../../../../src/consensus/node/base/logger.ts'
 import type { GroupResponse, ReadMode } from '../../../../../src/consensus/node/base/requests.ts'
 import { WORK_PER_TURN } from '../../../../../src/consensus/node/checkpoints/slices.ts'
@@ -23,16 +22,24 @@ import {
   transactionCommand,
 } from '../../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../../src/store/key-value/machine.ts'
+import { DemandTime } from '../../../../../src/testing/cluster/demand-time.ts'
+import { ProcessClock } from '../../../../../src/testing/cluster/process-clock.ts'
 import { MemoryDisk } from '../../../../../src/testing/memory/memory-disk.ts'
 import { MemoryNetwork, MemoryTransport } from '../../../../../src/testing/memory/memory-links.ts'
 import { wasmEngine } from '../../../../support/clusters/engine-makers.ts'
 import { memberAddress, members } from '../../../../support/clusters/members.ts'
-import { until } from '../../../../support/until.ts'
 import { reduced } from '../../../../support/volumes.ts'
 
 const test = suite('reads without the log')
 const REPLICAS = 3
 const READ_ROUNDS = reduced(50, 5)
+
+/** Which reads wait for a write depends on the order of events, so the members run on virtual time. */
+const time = new DemandTime()
+
+async function until(condition: () => boolean, what: string): Promise<void> {
+  for (const endMs = time.now + 5000; !condition(); await time.pass(5)) assert.ok(time.now < endMs, what)
+}
 
 interface Opened {
   readonly member: EpochRunner
@@ -43,7 +50,8 @@ async function withMembers(
   requestTimeoutMs: number,
   body: (opened: readonly Opened[]) => Promise<void>,
 ): Promise<void> {
-  const network = new MemoryNetwork({ schedule: (ms, action) => setTimeout(action, ms) })
+  const release = time.hold()
+  const network = new MemoryNetwork({ schedule: (ms, action) => time.after(ms, action) })
   const opened = Array.from({ length: REPLICAS }, (_, id): Opened => {
     const identity = {
       cluster: 'reads',
@@ -53,7 +61,7 @@ async function withMembers(
       clientUrl: '',
       incarnation: new Uint8Array(randomBytes(INCARNATION_BYTES)),
     }
-    const journal = new MemoryDisk({ schedule: (written) => setTimeout(written, 1) }).open()
+    const journal = new MemoryDisk({ schedule: (written) => time.after(1, written) }).open()
     const member = new EpochRunner({
       startNonce: new Uint8Array(randomBytes(START_NONCE_BYTES)),
       identity,
@@ -61,7 +69,7 @@ async function withMembers(
       machine: new KeyValueMachine(),
       journal,
       transport: new MemoryTransport(network, { identity }),
-      clock: realClock,
+      clock: new ProcessClock(time, Math.random).clock,
       random: Math.random,
       logger: SILENT,
       requestTimeoutMs,
@@ -75,6 +83,7 @@ async function withMembers(
     await body(opened)
   } finally {
     await Promise.all(opened.map(({ member }) => member.close()))
+    release()
   }
 }
 
@@ -103,7 +112,7 @@ const REST_MS = DEFAULT_TIMING.lazyMs + 100
 
 /** The numbers of the last value of each journal, once nothing more is to be written. */
 async function lastValues(opened: readonly Opened[]): Promise<number[]> {
-  await new Promise((resolve) => setTimeout(resolve, REST_MS))
+  await time.pass(REST_MS)
   return opened.map(({ journal }) => journal.last)
 }
 
@@ -176,9 +185,9 @@ test('one key with a slow write does not delay the other keys of its group', () 
     await read(first.member, [putCommand('fast', '1')], 'log')
     beginSlowWrite(second)
     const gets = [getCommand('slow'), getCommand('fast')]
-    const askedMs = performance.now()
+    const askedMs = time.now
     assert.equal(valuesOf(await read(second.member, gets, 'linearizable')), ['crowded', '1'])
-    assert.ok(performance.now() - askedMs >= PARTIAL_AFTER_MS, 'it waits for all keys first')
+    assert.ok(time.now - askedMs >= PARTIAL_AFTER_MS, 'it waits for all keys first')
     assert.is(second.member.member.reads.counts.partial, 1)
   }))
 

@@ -2,6 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { SILENT } from '../../../../../src/consensus/node/base/logger.ts'
 import { AgreedTime } from '../../../../../src/consensus/node/clients/time/agreed-time.ts'
+import { reduced } from '../../../../support/volumes.ts'
 
 const test = suite('the agreed time')
 
@@ -147,12 +148,12 @@ test('is unknown while a majority is silent, or two reporting members contradict
   assert.equal(members.wrongBy, [0, 0, 0])
 })
 
-test('stays known for a day with one member down, while the other clocks do not drift apart', () => {
+test('stays known for hours with one member down, while the other clocks do not drift apart', () => {
   const members = new Members([0, 20, 10])
   members.run(1000)
   const [one, two, three] = members.all as [Machine, Machine, Machine]
   three.silent = true
-  for (let hour = 0; hour < 24; hour++) {
+  for (let hour = 0; hour < reduced(24, 2); hour++) {
     members.run(HOUR_MS, 900)
     assert.ok(one.time.now() !== null && two.time.now() !== null, `after ${hour + 1} hours`)
   }
