@@ -9,7 +9,7 @@ import * as assert from 'uvu/assert'
 import { blocksOf } from '../docs/page.ts'
 import { withFolder } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
-import { assertWithin } from '../support/time-limits.ts'
+import { assertWithin, references } from '../support/time-limits.ts'
 import { some } from '../support/volumes.ts'
 
 const test = suite('the package')
@@ -32,8 +32,8 @@ function example(): [program: string, output: string] {
   return [blocks[at]?.text as string, blocks[at + 1]?.text as string]
 }
 
-/** A reader who has pasted the example does not wait for longer. */
-const EXAMPLE_MS = 10_000
+/** A reader who has pasted the example does not wait for longer: about 10 s on a slow machine. */
+const EXAMPLE_MS = references(650)
 
 const MAX_INSTALLED_BYTES = 45 << 20
 

@@ -1,6 +1,7 @@
 /**
  * Limits on elapsed and CPU time. They hold only on an idle machine, so they are enforced only with
  * `EPAXOS_TIME_LIMITS=1`. The campaign sets it, and runs the test files that import this module one at a time.
+ * A limit in ms is a bound that timeouts give. A limit on speed is a ratio, such as a number of {@link references}.
  */
 import * as assert from 'uvu/assert'
 import { HANG_MS } from './until.ts'
@@ -26,12 +27,29 @@ export function timeoutFor(limitMs: number): number {
   return enforcesTimeLimits() ? limitMs : HANG_MS
 }
 
-/** The shortest time of ten runs, in ms: what else runs on the machine slows some of them, not all. */
+/** The shortest CPU time of ten runs, in ms: what else runs on the machine slows some of them, not all. */
 export function quickestMs(run: () => void): number {
   const times = Array.from({ length: 10 }, () => {
-    const before = performance.now()
+    const before = process.cpuUsage()
     run()
-    return performance.now() - before
+    const { user, system } = process.cpuUsage(before)
+    return (user + system) / 1000
   })
   return Math.min(...times)
+}
+
+/** Allocates, hashes and sorts, as the store does. It uses nothing of `src`, which therefore cannot slow it. */
+export function referenceWork(): void {
+  const entries = new Map<string, number>()
+  for (let i = 0; i < 20_000; i++) entries.set(`key${(i * 7919) % 1_000_003}`, i)
+  assert.is([...entries.keys()].sort().length, 20_000)
+}
+
+let referenceMs: number | undefined
+
+/** Returns a limit on speed: the CPU time that `count` runs of {@link referenceWork} take on this machine. */
+export function references(count: number): number {
+  if (!enforcesTimeLimits()) return Number.POSITIVE_INFINITY
+  referenceMs ??= quickestMs(referenceWork)
+  return count * referenceMs
 }

@@ -5,7 +5,7 @@ import { engineWasm } from '../../../src/consensus/engine/generated/engine-wasm.
 import { loadEngine, MAX_FOOTPRINT_KEYS } from '../../../src/consensus/engine/index.ts'
 import { type EngineExports, engineImports, WasmEngine } from '../../../src/consensus/engine/wasm.ts'
 import { throws } from '../../support/throws.ts'
-import { assertWithin } from '../../support/time-limits.ts'
+import { assertWithin, references } from '../../support/time-limits.ts'
 import { reduced } from '../../support/volumes.ts'
 import { barrier, engines, read, write } from './engines.ts'
 
@@ -13,7 +13,7 @@ const backlog = suite('engine: backlog')
 
 /** Long enough for quadratic work to take minutes, while the limit leaves room for a loaded machine. */
 const LENGTH = 100_000
-const LIMIT_MS = 10_000
+const LIMIT_MS = references(600)
 
 const stories: Record<string, (engine: Engine, length: number) => number> = {
   'a chain committed from its end': (engine, length) => {

@@ -14,8 +14,8 @@ import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { partsOf, restore, snapshotOf } from '../../support/machines/sessions.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
-import { assertWithin, quickestMs } from '../../support/time-limits.ts'
-import { volume } from '../../support/volumes.ts'
+import { assertWithin, quickestMs, references } from '../../support/time-limits.ts'
+import { reduced, volume } from '../../support/volumes.ts'
 
 const test = suite('sweeps of sessions')
 
@@ -38,7 +38,8 @@ test('a sweep does not depend on the order in which sessions were added, and the
   const seed = freshSeed()
   const random = new Random(seed)
   let swept = 0
-  for (let round = 0; round < 200; round++) {
+  const count = reduced(200, 40)
+  for (let round = 0; round < count; round++) {
     const limits = {
       bytes: 2000 + random.below(4000),
       numbers: 20 + random.below(40),
@@ -74,7 +75,7 @@ test('a sweep does not depend on the order in which sessions were added, and the
       swept += resultsDropped.length + cut.length + expired.length
     }
   }
-  assert.ok(swept > 1000, `seed ${seed}: ${swept}`)
+  assert.ok(swept > 5 * count, `seed ${seed}: ${swept}`)
   volume('sessions swept', swept)
 })
 
@@ -233,7 +234,7 @@ test('hashing a registry of 176 sessions with 3.4 MB each takes no time', () => 
   const result = new Uint8Array(3_400_000)
   for (let i = 0; i < 176; i++) (registry.open(`s${i}`) as Session).enter(1, result)
   const tookMs = quickestMs(() => registry.hash())
-  assertWithin(tookMs, 5, 'the hash')
+  assertWithin(tookMs, references(0.3), 'the hash')
 })
 
 test.run()

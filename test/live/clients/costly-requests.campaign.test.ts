@@ -8,14 +8,14 @@ import { Client, encodeCommand } from '../../server/redis/compatibility/conversa
 import { PROGRAM } from '../../support/cli.ts'
 import { requiring } from '../../support/requirements.ts'
 import { cpuMs } from '../../support/running.ts'
-import { assertWithin } from '../../support/time-limits.ts'
+import { assertWithin, references } from '../../support/time-limits.ts'
 import { LiveCluster, until } from '../cluster.ts'
 
 /** Every replica executes a write, and again after a restart: one small request must not bring down the cluster. */
 const tests = suite('live cluster, small requests that cost much')
 const test = requiring(tests, '/proc')
 
-const MAX_CPU_MS = 3000
+const MAX_CPU_MS = references(300)
 const PASSWORD = 'correct horse'
 const SMALL_HEAP = { program: () => [process.execPath, '--max-old-space-size=300', PROGRAM] }
 

@@ -20,8 +20,10 @@ const KEYS = 200_000
 const TTL_MS = 6000 + KEYS / 20
 
 const MAX_SLOWDOWN = 5
-const MAX_GONE_MS = 5000
-const MAX_LOCKED_MS = 1000
+
+/** The delays of the last expiry and of the lock, as shares of the time that it took to set the keys. */
+const MAX_GONE_SHARE = 1
+const MAX_LOCKED_SHARE = 0.2
 
 /** Measures the 99th percentile latency of sequential increments, in ms. */
 async function latency(client: Client, isOver: () => boolean): Promise<number> {
@@ -49,6 +51,7 @@ for (const [kind, ttl] of [
         const keys = Array.from({ length: Math.min(left, 5000) }, (_, i) => `herd${left - i}`)
         await Promise.all(keys.map((key) => writer.execute(setCommand(key, 'v', { ttl: ttl(endMs) }))))
       }
+      const setMs = Date.now() - (endMs - TTL_MS)
       // With equal TTLs, the last key expires later by as much as it was set later.
       const lastMs = kind === 'one deadline' ? endMs : Date.now() + TTL_MS
       const lockMs = Math.floor((endMs + lastMs) / 2)
@@ -65,10 +68,10 @@ for (const [kind, ttl] of [
       const [herdMs, lockedMs] = [await herd, await lock]
       const increments = Number(await writer.get('n'))
       const ended = (await cluster.status(1)).counts.commands - counts.commands - increments
-      console.log(kind, { usualMs, herdMs, goneMs, lockedMs, ended })
+      console.log(kind, { setMs, usualMs, herdMs, goneMs, lockedMs, ended })
       assertWithin(herdMs, MAX_SLOWDOWN * usualMs, 'the 99th percentile of increments')
-      assertWithin(goneMs, MAX_GONE_MS, 'the delay of the last expiry')
-      assertWithin(lockedMs, MAX_LOCKED_MS, 'the delay until the lock is free')
+      assertWithin(goneMs, MAX_GONE_SHARE * setMs, 'the delay of the last expiry')
+      assertWithin(lockedMs, MAX_LOCKED_SHARE * setMs, 'the delay until the lock is free')
       assert.ok(ended < 1.01 * KEYS + 100, `${ended} expiries for ${KEYS} keys`)
       volume('keys that expired', KEYS)
       redis.close()

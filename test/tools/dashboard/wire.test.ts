@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { pack, StreamEventReader, unpack } from '../../../src/tools/dashboard/wire.ts'
-import { assertWithin } from '../../support/time-limits.ts'
+import { assertWithin, quickestMs, references } from '../../support/time-limits.ts'
 import { eventOf } from './events.ts'
 
 const test = suite('the stream of events')
@@ -30,13 +30,8 @@ test('an event arrives as it was sent, however the stream is cut', () => {
 
 test('encoding 1,000 instances a second takes a small part of a turn', () => {
   const events = Array.from({ length: 500 }, (_, i) => eventOf(`1.${i + 1}`, { ...EVENT, row: 1, slot: i + 1 }))
-  const times = Array.from({ length: 20 }, () => {
-    const beganMs = performance.now()
-    assert.ok(JSON.stringify(events.map(pack)).length < 64_000)
-    return performance.now() - beganMs
-  })
-  // The fastest one: others may use the processor, too.
-  assertWithin(Math.min(...times), 5, 'encoding 500 instances')
+  const tookMs = quickestMs(() => assert.ok(JSON.stringify(events.map(pack)).length < 64_000))
+  assertWithin(tookMs, references(0.3), 'encoding 500 instances')
 })
 
 test.run()

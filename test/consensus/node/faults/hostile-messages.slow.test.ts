@@ -11,7 +11,7 @@ import { putCommand } from '../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
 import { freePorts } from '../../../support/ports.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
-import { assertWithin } from '../../../support/time-limits.ts'
+import { assertWithin, references } from '../../../support/time-limits.ts'
 import { until } from '../../../support/until.ts'
 import { rounds, volume } from '../../../support/volumes.ts'
 import { message, messageTypes } from '../../codec/samples.ts'
@@ -40,8 +40,8 @@ const EXTREMES = [
   2 ** 53 - 1,
 ]
 
-/** No turn may hold the others up for as long as a suspicion takes. */
-const LONGEST_TURN_MS = 450
+/** No turn may hold the others up for as long as a suspicion takes, which this is on a slow machine. */
+const LONGEST_TURN_MS = references(30)
 
 type Fields = Record<string, unknown>
 

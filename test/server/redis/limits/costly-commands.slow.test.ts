@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { apply } from '../../../support/machines/apply.ts'
 import { DEFAULT_ALLOWANCE, MeteredStore } from '../../../support/machines/metered.ts'
 import { strayTrees } from '../../../support/store/stray-trees.ts'
-import { assertWithin } from '../../../support/time-limits.ts'
+import { assertWithin, references } from '../../../support/time-limits.ts'
 import { LocalClient } from '../local-client.ts'
 
 /** Every replica executes a command, and again after a restart: none may take hours, or all memory. */
@@ -135,8 +135,8 @@ test('commands with many keys are not too costly: their time is not quadratic', 
     new LocalClient().ask(command)
     return process.cpuUsage(before).user / 1000
   }
-  // Some 100 ms; with the square it was 3,000.
-  assertWithin(Math.min(cpuMs(), cpuMs(), cpuMs()), 1000, 'CPU time of SUNION')
+  // Quadratic work takes thirty times as long as linear work, and three times the limit.
+  assertWithin(Math.min(cpuMs(), cpuMs(), cpuMs()), references(65), 'CPU time of SUNION')
 })
 
 test('fields that are due together expire in several commands', () => {

@@ -1,7 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { assertWithin } from '../../../support/time-limits.ts'
+import { assertWithin, references } from '../../../support/time-limits.ts'
 import { until } from '../../../support/until.ts'
 import { type Client, encodeCommand } from '../compatibility/conversation.ts'
 import { client, times, useCluster } from './flooded-cluster.ts'
@@ -10,8 +10,8 @@ import { client, times, useCluster } from './flooded-cluster.ts'
 const test = suite('turns of the Redis port under a flood')
 useCluster(test)
 
-/** A longer turn would be taken for a process pause. */
-const MAX_TURN_CPU_MS = 1000
+/** This is about a second on a slow machine. A longer turn would be taken for a process pause. */
+const MAX_TURN_CPU_MS = references(65)
 
 async function send(to: Client, words: readonly string[], replies = 1): Promise<void> {
   to.write(encodeCommand(words))

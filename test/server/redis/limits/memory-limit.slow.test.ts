@@ -6,7 +6,7 @@ import { jsonMachine, KeyValueStore } from '../../../../src/embedded/key-value-s
 import type { Replica } from '../../../../src/embedded/replica.ts'
 import { serveRedis } from '../../../../src/server/redis/index.ts'
 import { Replicas, type ReplicasOptions } from '../../../support/clusters/replicas.ts'
-import { assertWithin } from '../../../support/time-limits.ts'
+import { assertWithin, references } from '../../../support/time-limits.ts'
 import { until } from '../../../support/until.ts'
 import { Client } from '../compatibility/conversation.ts'
 
@@ -80,7 +80,7 @@ test('a pipeline of 1,000 SETBITs that would add 1 GB gets what fits, and OOM fo
     const before = process.cpuUsage()
     const replies = await pipeline(client, 1000, (i) => `setbit seen:${i} 8000000 1`)
     const { user, system } = process.cpuUsage(before)
-    assertWithin((user + system) / 1000 / 3, 3000, 'CPU time per replica')
+    assertWithin((user + system) / 1000 / 3, references(200), 'CPU time per replica')
     assert.equal(replies, [...new Array(33).fill(':0'), ...new Array(967).fill(OOM)])
     assert.ok(used(1) <= 32 * MIB)
     assert.is(await redis(2).ask('getbit seen:32 8000000'), ':1')

@@ -2,14 +2,14 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MAX_KEPT_ARGUMENTS } from '../../../../src/server/redis/resp/parser.ts'
 import { DEFAULT_ALLOWANCE, MeteredStore } from '../../../support/machines/metered.ts'
-import { assertWithin } from '../../../support/time-limits.ts'
+import { assertWithin, references } from '../../../support/time-limits.ts'
 import { LocalClient } from '../local-client.ts'
 
 /** A command that blocks its replica for as long as an outage makes a proxy move the clients, who then resend it. */
 const test = suite('the slowest commands that the default limits allow')
 
-/** Half of the time after which a busy replica counts as down. */
-const MAX_CPU_MS = 1250
+/** The slowest command takes about 110. */
+const MAX_CPU_MS = references(160)
 
 /** These loops take the most CPU time for their counted work. `n` visits the integers in a scattered order. */
 const LOOPS = {

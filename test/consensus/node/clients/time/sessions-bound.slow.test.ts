@@ -5,7 +5,7 @@ import { SESSION_LIMITS } from '../../../../../src/consensus/execution/sweep.ts'
 import { readTransactionResult } from '../../../../../src/store/encoding/command-results.ts'
 import { getCommand, putCommand, transactionCommand } from '../../../../../src/store/encoding/commands.ts'
 import { Replicas } from '../../../../support/clusters/replicas.ts'
-import { assertWithin, quickestMs } from '../../../../support/time-limits.ts'
+import { assertWithin, quickestMs, references } from '../../../../support/time-limits.ts'
 import { until } from '../../../../support/until.ts'
 
 const test = suite('the limit on cached session results')
@@ -33,7 +33,7 @@ test('176 sessions with 3 MiB of results each stay within the bound, and the sta
     }
     const tookMs = quickestMs(() => replicas.replica(1).status())
     const { sessions } = replicas.replica(1).status()
-    assertWithin(tookMs, 50, 'the status')
+    assertWithin(tookMs, references(3), 'the status')
     assert.equal([sessions.open, sessions.requests], [SESSIONS, SESSIONS])
 
     // A request whose result was swept is not applied again, and fails; a cached result is returned again.
