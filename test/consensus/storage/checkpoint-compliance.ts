@@ -263,7 +263,7 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
       }
       await store.close()
     }
-    assert.ok(outcomes.found > 5, `${JSON.stringify(outcomes)}, seed ${seed}`)
+    assert.ok(outcomes.found > corruptions / 12, `${JSON.stringify(outcomes)}, seed ${seed}`)
     volume('corrupt checkpoints', outcomes.found + outcomes.harmless)
   })
 
