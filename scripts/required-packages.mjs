@@ -12,6 +12,9 @@ const { dependencies } = require('../package.json')
 /** When loaded with `require`, lmdb does not find its binary under a path that contains `#` or `%`. */
 const IMPORTED = ['lmdb']
 
+/** What must be loaded before a package. Bundles that share chunks do not keep the order of their imports. */
+const PRELOADED = { '@peculiar/x509': ['reflect-metadata'] }
+
 /** Since Node.js 22, an `import` of this module runs its getters, which load undici: a sixth of the startup time. */
 const HTTP = 'node:http'
 const HTTP_GETTERS = ['WebSocket', 'CloseEvent', 'MessageEvent']
@@ -28,7 +31,8 @@ export const requiredPackages = {
     onLoad({ filter: /./, namespace: 'required' }, ({ path }) => {
       const omitted = path === HTTP ? HTTP_GETTERS : ['default']
       const names = Object.keys(require(path)).filter((name) => !omitted.includes(name))
-      const load = `import { createRequire } from 'node:module'; const all = createRequire(import.meta.url)('${path}')`
+      const loads = [...(PRELOADED[path] ?? []), path].map((name) => `createRequire(import.meta.url)('${name}')`)
+      const load = `import { createRequire } from 'node:module'; const all = (${loads})`
       return { contents: `${load}; export default all; export const { ${names} } = all` }
     })
   },

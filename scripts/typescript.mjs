@@ -2,7 +2,7 @@
  * Runs TypeScript without a build: `node --import ./scripts/typescript.mjs FILE.ts`. A program and its imports are
  * bundled into one module, cached in build/typescript until a source changes, so the many test processes start in less
  * than half the time that hundreds of modules take. A dynamically imported module has its own copies of the imports
- * that it shares with the program.
+ * that it shares with the program. Programs that are bundled together, as test files are, import shared chunks.
  */
 import { register } from 'node:module'
 
