@@ -17,9 +17,10 @@ export function serversFor(title: string): readonly ChosenServer[] {
   return available
 }
 
-let running = available[0] as ChosenServer
+/** The default is node, because the timeouts of uWebSockets.js are native: they ignore the time of the fast tier. */
+let running = available.at(-1) as ChosenServer
 
-/** The server of the {@link serverSuite} that is running; in other suites uws if it loads. */
+/** The server of the {@link serverSuite} that is running; in other suites node, or uws with `EPAXOS_ONLY_UWS`. */
 export function runningServer(): ChosenServer {
   return running
 }

@@ -81,10 +81,12 @@ test('invalid new files are a warning until they are valid', async () => {
     const { security } = watched(tls)
     // A certificate from a CA whose clock is ahead of ours.
     let early = own
-    const isValid = () => Date.now() >= Date.parse(new X509Certificate(early.cert).validFrom)
+    // OpenSSL reads the real time, as `new Date()` does; in the fast tier, `Date.now()` may be behind.
+    const realMs = () => Number(new Date())
+    const isValid = () => realMs() >= Date.parse(new X509Certificate(early.cert).validFrom)
     // It must be loaded before it becomes valid, so a slow machine needs a longer lead.
     for (let leadMs = 2000; isValid(); leadMs *= 2) {
-      early = await ca.sign(['a'], { notBefore: new Date(Date.now() + leadMs) })
+      early = await ca.sign(['a'], { notBefore: new Date(realMs() + leadMs) })
       writeFileSync(cert, `${early.cert}${early.key} `)
       await security.refresh()
     }
