@@ -81,7 +81,7 @@ test('invalid new files are a warning until they are valid', async () => {
     const { security } = watched(tls)
     // A certificate from a CA whose clock is ahead of ours.
     let early = own
-    // OpenSSL reads the real time, as `new Date()` does; in the fast tier, `Date.now()` may be behind.
+    // biome-ignore lint/complexity/useDateNow: OpenSSL reads the real time, and in the fast tier `Date.now()` lags.
     const realMs = () => Number(new Date())
     const isValid = () => realMs() >= Date.parse(new X509Certificate(early.cert).validFrom)
     // It must be loaded before it becomes valid, so a slow machine needs a longer lead.
