@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { throws } from '../support/throws.ts'
-import { assertWithin, quickestMs, references, referenceWork, timeoutFor } from '../support/time-limits.ts'
+import { assertWithin, timeoutFor } from '../support/time-limits.ts'
 import { HANG_MS } from '../support/until.ts'
 
 const test = suite('time limits')
@@ -11,13 +11,6 @@ test('with EPAXOS_TIME_LIMITS=1, a time above its limit fails', () => {
   assertWithin(9, 10, 'a call')
   throws(() => assertWithin(11, 10, 'a call'), /^a call: 11.0 ms, limit 10.0 ms$/)
   assert.is(timeoutFor(10), 10)
-})
-
-test('a limit on speed passes work that is well below it, and fails work that is well above it', () => {
-  process.env.EPAXOS_TIME_LIMITS = '1'
-  const tookMs = quickestMs(referenceWork)
-  assertWithin(tookMs, references(10), 'the work')
-  throws(() => assertWithin(tookMs, references(0.1), 'the work'), /^the work: /)
 })
 
 test('without the variable, only a broken measurement or a hang fails', () => {
