@@ -5,14 +5,15 @@ import { engineWasm } from '../../../src/consensus/engine/generated/engine-wasm.
 import { loadEngine, MAX_FOOTPRINT_KEYS } from '../../../src/consensus/engine/index.ts'
 import { type EngineExports, engineImports, WasmEngine } from '../../../src/consensus/engine/wasm.ts'
 import { throws } from '../../support/throws.ts'
-import { assertWithin } from '../../support/time-limits.ts'
+import { assertWithin, references } from '../../support/time-limits.ts'
+import { reduced } from '../../support/volumes.ts'
 import { barrier, engines, read, write } from './engines.ts'
 
 const backlog = suite('engine: backlog')
 
 /** Long enough for quadratic work to take minutes, while the limit leaves room for a loaded machine. */
 const LENGTH = 100_000
-const LIMIT_MS = 10_000
+const LIMIT_MS = references(600)
 
 const stories: Record<string, (engine: Engine, length: number) => number> = {
   'a chain committed from its end': (engine, length) => {
@@ -79,7 +80,7 @@ const stories: Record<string, (engine: Engine, length: number) => number> = {
 }
 
 for (const { name, open } of engines) {
-  const length = name === 'wasm' ? LENGTH : 200
+  const length = name === 'wasm' ? LENGTH : reduced(200, 50)
   for (const [story, run] of Object.entries(stories)) {
     backlog(`${name}: ${story}, ${length} instances`, async () => {
       const engine = await open(3)
