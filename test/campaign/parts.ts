@@ -23,7 +23,9 @@ export const PARTS: readonly Part[] = [
   {
     name: 'volume',
     summary: 'randomized tests at volume 4, and every case of the tests that sample',
-    steps: [tests([...ALL_TIERS, '--containing', 'import .*\\b(rounds|some)\\b.*/volumes'], { EPAXOS_VOLUME: '4' })],
+    steps: [
+      tests([...ALL_TIERS, '--containing', 'import .*\\b(reduced|rounds|some)\\b.*/volumes'], { EPAXOS_VOLUME: '4' }),
+    ],
   },
   {
     name: 'long',

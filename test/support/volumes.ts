@@ -14,6 +14,11 @@ export function rounds(count: number): number {
   return Math.ceil(count * VOLUME)
 }
 
+/** Returns `few` up to volume 1, and `full` above it: the length of a loop that is too long for every run. */
+export function reduced(full: number, few: number): number {
+  return VOLUME > 1 ? full : few
+}
+
 /**
  * Up to volume 1, returns an evenly spread sample of the cases that depends on the seed; above 1, all cases. The
  * number of skipped cases is reported with the volumes.
