@@ -5,10 +5,19 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { NODES } from './nodes.ts'
 import { until } from './until.ts'
 
 /** The package's command, as published. */
 export const PROGRAM = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
+
+/**
+ * The processes of test files share their compiled code, which takes a tenth off a replica's startup time. Those of
+ * benchmarks and other measurements start as a user's do.
+ */
+const COMPILE_CACHE = globalThis.EPAXOS_ON_TEST_EVENT && {
+  NODE_COMPILE_CACHE: fileURLToPath(new URL('../../build/compile-cache', import.meta.url)),
+}
 
 export interface CliOptions {
   /** Added to the environment, which otherwise has no variable of this package. */
@@ -32,7 +41,7 @@ export interface CliResult {
  */
 export function plainEnvironment(): NodeJS.ProcessEnv {
   const others = Object.entries(process.env).filter(([name]) => !/^(EPAXOS_|NODE_EXTRA_CA_CERTS$)/.test(name))
-  return { ...Object.fromEntries(others), EPAXOS_WARM_UP_MS: '0' }
+  return { ...Object.fromEntries(others), EPAXOS_WARM_UP_MS: '0', ...COMPILE_CACHE }
 }
 
 const running = new Set<Cli>()
@@ -56,9 +65,11 @@ export class Cli {
     const line = program.length > 0 ? [...program, ...args] : [process.execPath, PROGRAM, ...args]
     if (line.includes(PROGRAM) && !existsSync(PROGRAM)) throw new Error('dist/ is missing: npm run build')
     const [file, ...rest] = line
+    // The gate's options name a startup snapshot, which only its own version of Node.js can load.
+    const ofVersion = NODES.some((node) => line.includes(node) && node !== process.execPath) ? { NODE_OPTIONS: '' } : {}
     this.process = spawn(file as string, rest, {
       stdio: ['ignore', 'pipe', 'pipe'],
-      env: { ...plainEnvironment(), ...env },
+      env: { ...plainEnvironment(), ...ofVersion, ...env },
       detached: group,
       ...(cwd === undefined ? {} : { cwd }),
     })

@@ -47,7 +47,8 @@ async function endOf(
     const port = await reservePortRange(2)
     const where = ['--peers', `127.0.0.1:${port}`, '--client', `127.0.0.1:${port + 1}`, '--data', join(folder, '0')]
     const how = ['--journal', journal, '--request-timeout-ms', String(requestTimeoutMs)]
-    const cli = new Cli(['replica', '--id', '0', ...where, ...how])
+    // Node.js writes its compile cache when the process ends, which would hang too.
+    const cli = new Cli(['replica', '--id', '0', ...where, ...how], { env: { NODE_DISABLE_COMPILE_CACHE: '1' } })
     await until(() => /"ready"/.test(cli.stderr), 'the replica')
     const strace = await hang(cli.pid)
     try {
