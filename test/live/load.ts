@@ -2,7 +2,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { type Client, CommandError } from '../../src/client/index.ts'
 
 /** A lane's pause between two calls; without it, the load starves replicas that are starting. */
-const REST_MS = 10
+export const REST_MS = 10
 
 /** The outcomes of the commands of one client. */
 export interface Tally {

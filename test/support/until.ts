@@ -9,10 +9,12 @@ export async function until(
   what: string,
   timeoutMs = HANG_MS,
 ): Promise<void> {
-  const deadline = performance.now() + timeoutMs
+  const startMs = performance.now()
   while (!(await condition())) {
-    if (performance.now() > deadline) throw new Error(`timed out after ${timeoutMs} ms waiting for: ${what}`)
-    await pause(5)
+    const waitedMs = performance.now() - startMs
+    if (waitedMs > timeoutMs) throw new Error(`timed out after ${timeoutMs} ms waiting for: ${what}`)
+    // Frequent polls would take CPU time from the processes that a long wait is for.
+    await pause(Math.min(25, 5 + waitedMs / 50))
   }
 }
 

@@ -80,10 +80,11 @@ test('all three are killed at once: every acknowledged write survives (scenario 
     await pause(1500)
     ended = true
     await Promise.all(cluster.ids.map((id) => cluster.stop(id, 'SIGKILL')))
-    await Promise.all(loads)
-    await closeAll(clients)
     for (const id of cluster.ids) cluster.start(id)
     await cluster.allReady()
+    // Without a cluster, the calls in flight would end only at their timeout.
+    await Promise.all(loads)
+    await closeAll(clients)
     await cluster.converged()
     const reader = await connect(cluster.urls())
     const values = await Promise.all(acknowledged.map((key) => reader.get(key)))

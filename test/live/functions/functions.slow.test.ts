@@ -1,3 +1,4 @@
+import { setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -9,6 +10,7 @@ import { freshSeed, Random } from '../../support/random.ts'
 import { rejects } from '../../support/throws.ts'
 import { volume } from '../../support/volumes.ts'
 import { LiveCluster } from '../cluster.ts'
+import { REST_MS } from '../load.ts'
 import type { RELEASES } from './bank.ts'
 
 const test = suite('live cluster of functions')
@@ -44,6 +46,7 @@ test('replicas are killed and get a new release, on several versions of Node, an
           if (reason !== undefined) codes.add(reason.code)
           versions.add(/Node\.js v\d+/.exec(reason?.message)?.[0] ?? '')
         }
+        await pause(REST_MS)
       }
     })
     for (const id of cluster.ids) {
