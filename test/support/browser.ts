@@ -1,4 +1,5 @@
-import { chromium, type Locator, type Page } from 'playwright-core'
+import { type Browser, chromium, type Locator, type Page } from 'playwright-core'
+import type { Test } from 'uvu'
 import { chromiumPath } from './requirements.ts'
 import { HANG_MS } from './until.ts'
 
@@ -7,11 +8,33 @@ import { HANG_MS } from './until.ts'
  * Security Policy.
  */
 export async function withPage<T>(use: (page: Page) => Promise<T>): Promise<T> {
+  const browser = await launch()
+  try {
+    return await withPageOf(browser, use)
+  } finally {
+    await browser.close()
+  }
+}
+
+/** Returns a {@link withPage} that launches one browser for the whole suite. Its pages share no cookies or storage. */
+export function sharingBrowser(test: Test): typeof withPage {
+  let browser: Browser | undefined
+  test.after(() => browser?.close())
+  return async (use) => {
+    browser ??= await launch()
+    return await withPageOf(browser, use)
+  }
+}
+
+function launch(): Promise<Browser> {
   const executablePath = chromiumPath()
   if (executablePath === null) throw new Error('Chromium not found: put chromium on PATH, or set CHROMIUM to its path')
-  const browser = await chromium.launch({ executablePath, args: ['--disable-gpu'], timeout: HANG_MS })
+  return chromium.launch({ executablePath, args: ['--disable-gpu'], timeout: HANG_MS })
+}
+
+async function withPageOf<T>(browser: Browser, use: (page: Page) => Promise<T>): Promise<T> {
+  const page = await browser.newPage({ reducedMotion: 'reduce' })
   try {
-    const page = await browser.newPage({ reducedMotion: 'reduce' })
     page.setDefaultTimeout(HANG_MS)
     const errors: string[] = []
     page.on('pageerror', (error) => errors.push(String(error)))
@@ -25,7 +48,7 @@ export async function withPage<T>(use: (page: Page) => Promise<T>): Promise<T> {
     if (errors.length > 0) throw new Error(`the page reported: ${errors.join('\n')}`)
     return result
   } finally {
-    await browser.close()
+    await page.close()
   }
 }
 

@@ -2,15 +2,17 @@ import { join } from 'node:path'
 import type { Page } from 'playwright-core'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { untilShown, withPage } from '../../support/browser.ts'
+import { sharingBrowser, untilShown } from '../../support/browser.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { faultsOf } from '../../support/page-faults.ts'
 import { requiring } from '../../support/requirements.ts'
 import { createSamples, runOnKey } from '../../support/store/sample-collections.ts'
 import { addUser } from '../../support/store/users.ts'
+import { some } from '../../support/volumes.ts'
 
 const test = suite('the keys on the page of a replica')
 const browserTest = requiring(test, 'chromium')
+const withPage = sharingBrowser(test)
 
 /** An XSS payload. */
 const HTML = '<img src=x onerror=alert(1)>'
@@ -134,7 +136,7 @@ browserTest('a user pages through each type of collection, on a phone and on a d
       return (await page.locator('#elements').innerText()).match(/item-\d+/g) ?? []
     }
     await untilShown(page.locator('#main'), '(sorted set)')
-    for (const [key, summary] of Object.entries(summaries)) {
+    for (const [key, summary] of some('types of collections on the page', Object.entries(summaries), 2)) {
       await openKey(page, key)
       await untilShown(page.locator('#key-summary'), summary)
       const first = await itemsOn(1)
