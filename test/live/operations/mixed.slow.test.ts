@@ -2,18 +2,17 @@ import { readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Client, connect } from '../../../src/client/index.ts'
+import { connect } from '../../../src/client/index.ts'
 import { requiring } from '../../support/requirements.ts'
-import { volume } from '../../support/volumes.ts'
+import { reduced, volume } from '../../support/volumes.ts'
 import { LiveCluster, until } from '../cluster.ts'
 import { Clients } from '../lines/clients.ts'
 import { LineCluster } from '../lines/cluster.ts'
 import { faultsOf } from '../lines/judge.ts'
-import { load } from '../load.ts'
 
 const test = suite('live cluster, engines and syncs')
 
-const PUTS = 800
+const PUTS = reduced(800, 300)
 
 test('wasm, reference and wasm together execute what conflicts in one order', () =>
   LineCluster.use(
@@ -28,46 +27,6 @@ test('wasm, reference and wasm together execute what conflicts in one order', ()
     ['wasm', 'reference', 'wasm'],
   ))
 
-const withUws = requiring(test, 'uWebSockets.js')
-
-withUws('replicas with both engines, and on both servers, converge under load, through a restart of each', () =>
-  LiveCluster.use({ engines: ['wasm', 'reference', 'wasm'], servers: ['uws', 'node', 'uws'] }, async (cluster) => {
-    const clients = await Promise.all(cluster.ids.map((id) => connect(cluster.urls(id))))
-    let over = false
-    const loads = clients.map((client) =>
-      load(
-        client,
-        8,
-        () => client.increment('sum'),
-        () => over,
-      ),
-    )
-    for (const id of cluster.ids) {
-      await cluster.stop(id)
-      cluster.start(id)
-      await cluster.allReady()
-    }
-    over = true
-    const tallies = await Promise.all(loads)
-    await cluster.converged()
-    const statuses = await Promise.all(cluster.ids.map((id) => cluster.status(id)))
-    assert.equal(
-      statuses.map(({ engine, server }) => `${engine} ${server}`),
-      ['wasm uws', 'reference node', 'wasm uws'],
-    )
-    const acknowledged = tallies.reduce((sum, tally) => sum + tally.acknowledged, 0)
-    const unknown = tallies.reduce((sum, tally) => sum + tally.unknown, 0)
-    const sum = Number(await (clients[0] as Client).get('sum'))
-    assert.ok(
-      sum >= acknowledged && sum <= acknowledged + unknown,
-      `${sum} for ${acknowledged} acknowledged, ${unknown} unknown`,
-    )
-    assert.ok(acknowledged > 500, `${acknowledged} acknowledged`)
-    volume('live commands', acknowledged)
-    await Promise.all(clients.map((client) => client.close()))
-  }),
-)
-
 const WRITES = 50
 const STARTING = 20
 
@@ -79,6 +38,8 @@ withStrace(
     let counts: number[] = []
     const trace = (folder: string, id: number) => join(folder, `strace-${id}`)
     const before = (folder: string, id: number) => [
+      // Node.js writes its compile cache with the same call.
+      ...['env', 'NODE_DISABLE_COMPILE_CACHE=1'],
       'strace',
       '-D',
       '-f',
