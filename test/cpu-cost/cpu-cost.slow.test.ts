@@ -1,5 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { some } from '../support/volumes.ts'
 import { countCosts, readBaseline, regressionsOf } from './count.ts'
 
 const test = suite('the CPU cost of a command')
@@ -21,7 +22,7 @@ const LOOPS = [
   { file: 'server/websocket/client-websockets.ts', from: 'const connectionsToFlush = this.#connectionsToFlush' },
 ]
 
-for (const { file, from } of LOOPS) {
+for (const { file, from } of some('planted loops over connections', LOOPS, 1)) {
   test(`a loop over all connections in each turn is found, although it calls nothing: ${file}`, async () => {
     const to = `for (const connection of this.#connections) if (!connection) break\n${from}`
     for await (const counted of countCosts([{ file, from, to }])) {

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
 import type { World } from '../simulator/cluster/world.ts'
-import { rounds } from '../support/volumes.ts'
+import { rounds, some } from '../support/volumes.ts'
 import { add, ask, bootstrapped, idsOf, load, type Replica, reached, settled, startLearner } from './steps.ts'
 
 /** Epoch rollovers, which drop the backlog for members that are down (protocol.md §11). */
@@ -62,7 +62,7 @@ async function proposer(world: World): Promise<Replica> {
 }
 
 test('the member that starts a rollover may crash during it', async () => {
-  for (const ms of [0.5, 2, 6]) {
+  for (const ms of some('moments of a crash during a rollover', [0.5, 2, 6], 1)) {
     const world = await bootstrapped(5, { backlogLimitBytes: 20_000 })
     const four = world.replicas[4] as Replica
     const unload = load(world)

@@ -9,6 +9,7 @@ import { type ClientServer, serveClients } from '../../../src/server/http/server
 import { type CliResult, killAllCli, runCli } from '../../support/cli.ts'
 import { FakeRequests, fakeMember } from '../../support/clusters/fake-requests.ts'
 import { freePorts } from '../../support/ports.ts'
+import { some } from '../../support/volumes.ts'
 
 const test = suite('epaxos members')
 
@@ -103,7 +104,7 @@ test('add waits for an unreachable replica until its time limit, but never repea
 })
 
 test('a usage error is 2, and sends no request', async () => {
-  const cases: [args: string[], why: RegExp][] = [
+  const all: [args: string[], why: RegExp][] = [
     [['ad', 'a:1'], /add, remove or replace, got ad/],
     [['add'], /the address HOST:PORT of a new member is missing/],
     [['add', 'a'], /invalid address: must be HOST:PORT, got a/],
@@ -119,6 +120,7 @@ test('a usage error is 2, and sends no request', async () => {
     [['replace', '1', 'a:1', 'x'], /unexpected argument x/],
     [['--force'], /--force requires add/],
   ]
+  const cases = some('wrong command lines of members', all, 4)
   const results = await Promise.all(cases.map(([args]) => members(...args)))
   for (const [i, [args, why]] of cases.entries()) {
     const { code, stdout, stderr } = results[i] as CliResult

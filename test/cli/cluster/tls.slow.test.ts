@@ -5,6 +5,7 @@ import * as assert from 'uvu/assert'
 import { Cli, killAllCli, runCli, withFolder } from '../../support/cli.ts'
 import { reservePortRange } from '../../support/ports.ts'
 import { until } from '../../support/until.ts'
+import { some } from '../../support/volumes.ts'
 
 const test = suite('TLS on the command line')
 
@@ -30,7 +31,8 @@ test('`certs` makes what is missing, for its owner only, and overwrites nothing'
     const half = await make('a')
     assert.is(half.code, 1)
     assert.match(half.stderr, /a\.key exists without .*a\.crt/)
-    for (const wrong of ['', 'a b', '-a', '*.example.org', '../a', 'ca', 'a,', 'http://a']) {
+    const invalid = ['', 'a b', '-a', '*.example.org', '../a', 'ca', 'a,', 'http://a']
+    for (const wrong of some('invalid names of certificates', invalid, 2)) {
       assert.is((await make(...(wrong.startsWith('-') ? ['--', wrong] : [wrong]))).code, 2, wrong)
     }
   }))

@@ -5,6 +5,7 @@ import * as assert from 'uvu/assert'
 import { type Client, connect } from '../../../src/client/index.ts'
 import { Cli, type CliResult, killAllCli, PROGRAM, runCli, withFolder } from '../../support/cli.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
+import { some } from '../../support/volumes.ts'
 
 const test = suite('epaxos keys, watch, and values of put')
 const SECRET = 'a long word'
@@ -56,7 +57,7 @@ test('put --ttl takes units, and the key is gone afterwards', async () => {
   assert.is((await epaxos('put', 'short', 'x', '--ttl', '1h')).code, 0)
   const ttlMs = (await store.ttl('short')) as number
   assert.ok(ttlMs > 3_500_000 && ttlMs <= 3_600_000, String(ttlMs))
-  for (const time of ['0', '1w', '-1', '1e3', '2000000d']) {
+  for (const time of some('invalid TTLs', ['0', '1w', '-1', '1e3', '2000000d'], 2)) {
     const { code, stderr } = await epaxos('put', 'short', 'x', `--ttl=${time}`)
     assert.is(code, 2)
     assert.match(stderr, /--ttl must be a duration from 1ms to 36500d/)

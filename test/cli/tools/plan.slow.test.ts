@@ -4,6 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { PlanResult } from '../../../src/cli/tools/plan.ts'
 import { runCli, withFolder } from '../../support/cli.ts'
+import { some } from '../../support/volumes.ts'
 
 const test = suite('epaxos plan')
 
@@ -65,7 +66,7 @@ const WRONG = [
 ] as const
 
 test('reports an invalid command line, with exit code 2', async () => {
-  for (const [args, why] of WRONG) {
+  for (const [args, why] of some('wrong command lines of plan', WRONG, 3)) {
     const { code, stdout, stderr } = await runCli(args)
     assert.is(code, 2, args.join(' '))
     assert.match(stderr, why)

@@ -8,12 +8,12 @@ import { contentsOf } from '../../../src/cli/diagnostics/inspect.ts'
 import { DataDirectory } from '../../../src/consensus/storage/directory.ts'
 import { InspectedDirectory } from '../../../src/consensus/storage/inspected.ts'
 import { JOURNAL_KINDS, type Journal } from '../../../src/consensus/storage/journal.ts'
-import { rounds, volume } from '../../support/volumes.ts'
+import { reduced, rounds, volume } from '../../support/volumes.ts'
 import { owner, testValue, withDirectory } from './processes.ts'
 
 const inspected = suite('a data directory that is read while it is used')
 
-const VISITS = rounds(40)
+const VISITS = rounds(reduced(40, 15))
 
 /** Uses a RAM disk if possible, so that one inspection overlaps many transactions. */
 const DIRECTORY = existsSync('/dev/shm') ? '/dev/shm' : tmpdir()

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, connect } from '../../../src/client/index.ts'
-import { volume } from '../../support/volumes.ts'
+import { reduced, volume } from '../../support/volumes.ts'
 import { LiveCluster, until } from '../cluster.ts'
 import { load, type Tally } from '../load.ts'
 
@@ -21,9 +21,9 @@ interface Kind {
 }
 
 const KINDS: readonly Kind[] = [
-  { key: 'one by one', session: true, outstanding: 1, each: INCREMENTS || 300 },
-  { key: 'pipelined', session: true, outstanding: 16, each: INCREMENTS || 1500 },
-  { key: 'without sessions', session: false, outstanding: 16, each: INCREMENTS || 1500 },
+  { key: 'one by one', session: true, outstanding: 1, each: INCREMENTS || reduced(300, 60) },
+  { key: 'pipelined', session: true, outstanding: 16, each: INCREMENTS || reduced(1500, 600) },
+  { key: 'without sessions', session: false, outstanding: 16, each: INCREMENTS || reduced(1500, 600) },
 ]
 
 interface Outcome {

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { freshSeed } from '../../support/random.ts'
-import { volume } from '../../support/volumes.ts'
+import { reduced, volume } from '../../support/volumes.ts'
 import { Clients, describe } from '../lines/clients.ts'
 import { LineCluster } from '../lines/cluster.ts'
 import { faultsOf, type LineOperation } from '../lines/judge.ts'
@@ -23,12 +23,12 @@ interface Case {
  * slow.
  */
 const CASES: readonly Case[] = [
-  { proposers: 1, conflicts: false, commands: 1024, pauseMs: 0 },
-  { proposers: 3, conflicts: false, commands: 3072, pauseMs: 0 },
-  { proposers: 3, conflicts: false, commands: 6144, pauseMs: 4 },
-  { proposers: 2, conflicts: true, commands: 2046, pauseMs: 0 },
-  { proposers: 3, conflicts: true, commands: 3069, pauseMs: 0 },
-  { proposers: 3, conflicts: true, commands: 3069, pauseMs: 4 },
+  { proposers: 1, conflicts: false, commands: reduced(1024, 256), pauseMs: 0 },
+  { proposers: 3, conflicts: false, commands: reduced(3072, 768), pauseMs: 0 },
+  { proposers: 3, conflicts: false, commands: reduced(6144, 1536), pauseMs: 4 },
+  { proposers: 2, conflicts: true, commands: reduced(2046, 1024), pauseMs: 0 },
+  { proposers: 3, conflicts: true, commands: reduced(3069, 1023), pauseMs: 0 },
+  { proposers: 3, conflicts: true, commands: reduced(3069, 1023), pauseMs: 4 },
 ]
 
 /** A case runs up to this many times, until it has conflicts or has none, as intended. Each run is checked. */

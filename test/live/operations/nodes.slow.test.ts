@@ -6,13 +6,13 @@ import { runCli } from '../../support/cli.ts'
 import { NODES } from '../../support/nodes.ts'
 import { requiring } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
-import { volume } from '../../support/volumes.ts'
+import { reduced, volume } from '../../support/volumes.ts'
 import { LiveCluster } from '../cluster.ts'
 import { load } from '../load.ts'
 
 const test = suite('live cluster, versions of Node')
 
-const INCREMENTS = 1500
+const INCREMENTS = reduced(1500, 400)
 
 const title = 'replicas on several versions of Node end with equal state, one of them after kill -9'
 requiring(test, 'three versions of Node')(title, () =>

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { wasmEngine } from '../../support/clusters/engine-makers.ts'
 import { freshSeed } from '../../support/random.ts'
-import { rounds, volume } from '../../support/volumes.ts'
+import { reduced, rounds, some, volume } from '../../support/volumes.ts'
 import { drawOptions, type Options } from '../options.ts'
 import { failureText } from '../report.ts'
 import { runWith, Series } from '../series.ts'
@@ -27,7 +27,7 @@ function* drawn(first: number): Generator<Options, void> {
 
 test('keep their order, their transactions and their jobs, from a fresh seed on', async () => {
   const series = new Series([wasmEngine], DURATION_MS, altered)
-  for (const { seed } of [...drawn(freshSeed())].slice(0, rounds(2))) {
+  for (const { seed } of [...drawn(freshSeed())].slice(0, rounds(reduced(2, 1)))) {
     const outcome = await series.run(seed)
     volume('simulated clusters with applications', 1)
     assert.is(outcome.failure, null, outcome.failure === null ? '' : failureText(outcome))
@@ -37,7 +37,8 @@ test('keep their order, their transactions and their jobs, from a fresh seed on'
 test('produce the same trace from the same seed', async () => {
   const all = [...drawn(1)]
   const withEveryScenario = all.find(({ applications }) => applications?.scenarios.length === 6)
-  for (const options of [withEveryScenario, all.find(({ machine }) => machine === 'json')] as Options[]) {
+  const cases = [withEveryScenario, all.find(({ machine }) => machine === 'json')] as Options[]
+  for (const options of some('repeated simulations of applications', cases, 1)) {
     const [first, second] = [await runWith(options, [wasmEngine]), await runWith(options, [wasmEngine])]
     assert.is(second.traceHash, first.traceHash)
     assert.is(second.events, first.events)

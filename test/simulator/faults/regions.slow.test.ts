@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { wasmEngine } from '../../support/clusters/engine-makers.ts'
 import { freshSeed } from '../../support/random.ts'
-import { rounds } from '../../support/volumes.ts'
+import { reduced, rounds } from '../../support/volumes.ts'
 import { failureText } from '../report.ts'
 import { Series } from '../series.ts'
 import { withApplications, withChanges, withStrings } from '../variants.ts'
@@ -22,7 +22,7 @@ test('keep every guarantee under faults, from a fresh seed on', async () => {
     acrossRegions(withChanges(withApplications(withStrings({ ...options, machine: 'kv' })))),
   )
   const first = freshSeed()
-  for (let seed = first; seed < first + rounds(2); seed++) await run(series, seed)
+  for (let seed = first; seed < first + rounds(reduced(2, 1)); seed++) await run(series, seed)
 })
 
 test.run()

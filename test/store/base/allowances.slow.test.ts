@@ -7,7 +7,7 @@ import { randomCommand, randomMix } from '../../server/redis/compatibility/rando
 import { LocalClient } from '../../server/redis/local-client.ts'
 import { applyMetered, MeteredStore } from '../../support/machines/metered.ts'
 import { freshSeed, Random } from '../../support/random.ts'
-import { rounds, volume } from '../../support/volumes.ts'
+import { reduced, rounds, volume } from '../../support/volumes.ts'
 
 const test = suite('random commands with small allowances')
 
@@ -46,7 +46,7 @@ function randomLimit(random: Random): Partial<Allowance> {
 }
 
 test('a command completes or leaves no trace, and is charged the same whether its result is kept or dropped', () => {
-  const runs = rounds(24)
+  const runs = rounds(reduced(24, 8))
   let rolledBack = 0
   for (let run = 0; run < runs; run++) {
     const seed = freshSeed()

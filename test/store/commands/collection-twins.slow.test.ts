@@ -12,7 +12,7 @@ import { entryOf } from '../../../src/store/tree/entries.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { suite } from '../../support/suite.ts'
 import { throws } from '../../support/throws.ts'
-import { volume } from '../../support/volumes.ts'
+import { reduced, volume } from '../../support/volumes.ts'
 
 /** Stores with equal contents and different layouts: nothing that a client or another replica sees may differ. */
 const test = suite('collections in different layouts')
@@ -113,7 +113,7 @@ function seeded(): { random: Random; store: KeyValueMachine; where: string } {
 
 test('a twin that is restored between commands has the same replies, charges, sizes, hashes and snapshots', () => {
   const { random, store, where } = seeded()
-  const rounds = 1200
+  const rounds = reduced(1200, 400)
   for (let round = 0; round < rounds; round++) {
     const twin = restored(store.snapshot())
     const command = drawStamped(random, store)
@@ -128,7 +128,8 @@ test('wherever the meter stops a command, the store equals one that never ran it
   const { random, store, where } = seeded()
   const model = restored(store.snapshot())
   let stopped = 0
-  for (let round = 0; round < 2000; round++) {
+  const rounds = reduced(2000, 700)
+  for (let round = 0; round < rounds; round++) {
     const command = drawStamped(random, store)
     const before = stateOf(model)
     const expected = run(model, command)
@@ -144,14 +145,14 @@ test('wherever the meter stops a command, the store equals one that never ran it
     assert.is(store.largeCollections, model.largeCollections, `${where} round ${round}`)
     if (round % 50 === 0) assert.ok(bytesOf(model).equals(bytesOf(store)), `${where} round ${round}: snapshots`)
   }
-  assert.ok(stopped > 1000, `${stopped} were stopped`)
+  assert.ok(stopped > rounds / 2, `${stopped} were stopped`)
   volume('commands stopped by the meter', stopped)
 })
 
 test('an incremental snapshot has the state at its start, whatever is changed or rolled back while it is read', () => {
   const { random, store, where } = seeded()
   const filler = Array.from({ length: 2000 }, (_, i) => `${i}`.padEnd(100))
-  const rounds = 25
+  const rounds = reduced(25, 8)
   for (let round = 0; round < rounds; round++) {
     run(store, dataCommand('ltrim', ['l0'], ['0', '100']))
     run(store, dataCommand('rpush', ['l0'], filler))

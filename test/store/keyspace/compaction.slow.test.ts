@@ -11,6 +11,7 @@ import { POSITIONS } from '../../../src/store/keyspace/records/hash-index.ts'
 import { readKeyspace } from '../../../src/store/keyspace/snapshot.ts'
 import { apply } from '../../support/machines/apply.ts'
 import { freshSeed, Random } from '../../support/random.ts'
+import { some } from '../../support/volumes.ts'
 import { text, utf8 } from '../support.ts'
 
 const test = suite('compaction of a keyspace')
@@ -36,7 +37,7 @@ function keyOf({ records }: Keyspace, entry: number): string {
   return text(records.bytes(entry).subarray(records.keyStart(entry), records.valueStart(entry)))
 }
 
-for (const survivors of [0, 0.02]) {
+for (const survivors of some('shares of surviving keys', [0, 0.02], 1)) {
   test(`16 MiB in 16 value sizes in turn stay bounded without an idle turn, if ${100 * survivors} % survive`, () => {
     const keyspace = new Keyspace()
     const maintenance = new KeyspaceMaintenance([keyspace])

@@ -5,7 +5,7 @@ import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { apply } from '../../support/machines/apply.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
-import { volume } from '../../support/volumes.ts'
+import { reduced, volume } from '../../support/volumes.ts'
 import { encodeStep, Model, randomStep, text } from '../support.ts'
 
 const test = suite('incremental snapshot of the key-value machine')
@@ -52,7 +52,7 @@ test('contains the state at its start, whatever changes while it is read', () =>
   const seed = freshSeed()
   const random = new Random(seed)
   let steps = 0
-  for (let round = 0; round < 60; round++) {
+  for (let round = 0; round < reduced(60, 15); round++) {
     const subject = new Subject(random, random.pick([3, 40, 3000]))
     subject.steps(random.below(4000))
     for (let incrementals = 1 + random.below(3); incrementals > 0; incrementals--) {

@@ -16,7 +16,7 @@ import {
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
-import { volume } from '../../support/volumes.ts'
+import { reduced, volume } from '../../support/volumes.ts'
 import { utf8 } from '../support.ts'
 
 const test = suite('keys in order')
@@ -66,10 +66,10 @@ function randomKey(random: Random): string {
 test('pages are what a sorted array gives, while the order is built and afterwards', () => {
   const seed = freshSeed()
   const random = new Random(seed)
-  for (let round = 0; round < 30; round++) {
+  for (let round = 0; round < reduced(30, 5); round++) {
     const store = new KeyValueMachine()
     const model = new Map<string, string>()
-    const size = 10 ** random.below(5)
+    const size = 10 ** (round % 5)
     let asked = 0
     for (let i = 0; i < 3 * size; i++) {
       const key = randomKey(random)

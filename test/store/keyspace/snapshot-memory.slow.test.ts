@@ -7,6 +7,7 @@ import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { Keyspace } from '../../../src/store/keyspace/keyspace.ts'
 import { apply } from '../../support/machines/apply.ts'
 import { freshSeed, Random } from '../../support/random.ts'
+import { reduced } from '../../support/volumes.ts'
 
 const test = suite('the memory that a snapshot in progress retains')
 
@@ -111,7 +112,7 @@ for (const [name, { fill, remove, change }] of Object.entries(CASES)) {
 test('pinned records survive rollbacks, compaction and a clear, and end with the snapshot', () => {
   const seed = freshSeed()
   const random = new Random(seed)
-  for (let round = 0; round < 12; round++) {
+  for (let round = 0; round < reduced(12, 4); round++) {
     const keyspace = new Keyspace()
     const store = new KeyValueMachine(makeFirst(keyspace))
     const keys = Array.from({ length: 3000 }, (_, i) => Buffer.from(`${i}`))

@@ -9,6 +9,7 @@ import { programLine } from '../../../support/program.ts'
 import { sideBySide } from '../../../support/side-by-side.ts'
 import { rejects } from '../../../support/throws.ts'
 import { until } from '../../../support/until.ts'
+import { reduced } from '../../../support/volumes.ts'
 import { overflow, poisonMachine } from './poison-machine.ts'
 
 const test = sideBySide('a poison command in a real process', 2)
@@ -32,7 +33,10 @@ async function withMembers(folder: string, peers: string[], ids: number[], actio
   }
 }
 
-for (const kind of ['throws', 'exhausts the heap', 'never returns']) {
+/** A command that throws is also the subject of the tests of running clusters below, so it is the one to leave out. */
+const KINDS = ['exhausts the heap', 'never returns', 'throws'].slice(0, reduced(3, 2))
+
+for (const kind of KINDS) {
   test(`a command that ${kind} is named after two failed starts, and a new cluster works without it`, () =>
     withFolder(async (folder) => {
       const [data, file, peers] = [join(folder, '0'), join(folder, 'last.backup'), await freePeers(3)]

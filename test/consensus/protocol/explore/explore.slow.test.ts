@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type EngineMaker, engineMakers, referenceEngine, wasmEngine } from '../../../support/clusters/engine-makers.ts'
 import { freshSeed } from '../../../support/random.ts'
-import { rounds, volume } from '../../../support/volumes.ts'
+import { reduced, rounds, volume } from '../../../support/volumes.ts'
 import { duel } from '../duel.ts'
 import { runWithLostWrites } from '../durability/lost-writes.ts'
 import { explore } from './explore.ts'
@@ -63,21 +63,21 @@ const fresh = freshSeed()
 
 for (const maker of engineMakers) {
   test(`clusters under loss, reordering and crashes stay safe and come to rest (${maker.kind})`, () => {
-    series(1, rounds(25), exploreWith(maker))
-    series(fresh, rounds(15), exploreWith(maker))
+    series(1, rounds(reduced(25, 10)), exploreWith(maker))
+    series(fresh, rounds(reduced(15, 5)), exploreWith(maker))
   })
 }
 
 test('many recoverers of a few interfering instances decide one outcome (scenario 22, reference)', () => {
-  series(1, rounds(500), duelWith(referenceEngine))
+  series(1, rounds(reduced(500, 150)), duelWith(referenceEngine))
 })
 
 test('many recoverers decide one outcome, from a fresh seed (scenario 22, wasm)', () => {
-  series(fresh, rounds(125), duelWith(wasmEngine))
+  series(fresh, rounds(reduced(125, 50)), duelWith(wasmEngine))
 })
 
 test('records lost in a restart change no outcome, from a fresh seed (reference)', () => {
-  series(fresh, rounds(125), (seed) => runWithLostWrites(seed, referenceEngine.make))
+  series(fresh, rounds(reduced(125, 50)), (seed) => runWithLostWrites(seed, referenceEngine.make))
 })
 
 test('both engines lead to the same run', () => {

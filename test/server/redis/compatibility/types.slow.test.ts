@@ -5,7 +5,7 @@ import { DEFINITIONS } from '../../../../src/store/commands/command-table.ts'
 import type { RespVersion } from '../../../../src/store/encoding/resp-writer.ts'
 import { Random } from '../../../support/random.ts'
 import { requiring } from '../../../support/requirements.ts'
-import { rounds, volume } from '../../../support/volumes.ts'
+import { reduced, rounds, volume } from '../../../support/volumes.ts'
 import { LocalClient } from '../local-client.ts'
 import { RealRedis, redisBinary } from '../real-redis.ts'
 import { Differential } from './differential.ts'
@@ -19,7 +19,7 @@ import { keysIn, mayRound, randomCommand, randomMix } from './random-commands.ts
 const test = suite('all types reply like a real Redis')
 
 /** Each round starts without keys, and has its own mix of commands. */
-const ROUNDS = rounds(40)
+const ROUNDS = rounds(reduced(40, 12))
 const COMMANDS = 200
 
 const program = redisBinary() as string
