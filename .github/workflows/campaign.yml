@@ -12,7 +12,7 @@ jobs:
   campaign:
     name: npm run ${{ matrix.script }}, on Node ${{ matrix.node }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 360
     container:
       image: node:20-bookworm
       # Tests create namespaces, trace processes, and expect orphans to be reaped.

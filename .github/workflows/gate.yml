@@ -29,6 +29,8 @@ jobs:
     name: npm test and npm start, on ${{ matrix.runner }}
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 20
+    env:
+      EPAXOS_SEED: 20261226
     strategy:
       fail-fast: false
       matrix:

@@ -60,7 +60,7 @@ priorityClassName: ""
 serviceAccountName: ""
 podLabels: {}
 podAnnotations: {}
-# This is merged into the default, which prefers a different zone and node for each pod.
+# This is merged into the default, which prefers a different zone and node for each pod. A list replaces the default's.
 affinity: {}
 # Each constraint selects the pods of this cluster. Any constraint replaces the default ones of the scheduler.
 topologySpreadConstraints: []

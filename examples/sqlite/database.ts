@@ -40,9 +40,9 @@ export function transaction(db: DatabaseSync, run: () => object[]): { rows?: obj
   } catch (error) {
     if (db.isTransaction) db.exec('ROLLBACK')
     const { code, errcode = 0, message } = error as Error & { code?: string; errcode?: number }
-    // With this code, node:sqlite itself refuses a statement: an empty one, or one with both `:name` and `@name`.
-    const isRefused = error instanceof Refusal || code === 'ERR_INVALID_STATE'
-    if (isRefused || DETERMINISTIC_ERRORS.includes(errcode % 256)) return { error: message }
+    // node:sqlite itself refuses an empty statement, and `:name` beside `@name`, in words that depend on its version.
+    if (code === 'ERR_INVALID_STATE' || code === 'ERR_INVALID_ARG_VALUE') return { error: 'invalid statement' }
+    if (error instanceof Refusal || DETERMINISTIC_ERRORS.includes(errcode % 256)) return { error: message }
     throw error
   }
 }
@@ -53,7 +53,7 @@ export function execute(db: DatabaseSync, sql: string, parameters: Record<string
   statement.setAllowUnknownNamedParameters(true)
   // `iterate` binds without running. In the expanded SQL, each parameter that is still unbound then adds a NULL.
   statement.iterate(Object.fromEntries(Object.keys(parameters).map((key) => [key, 0])))
-  const nulls = (text: string) => text.split('NULL').length
+  const nulls = (text: string) => text.split(/(?<![:@$]\w*)NULL/).length
   if (nulls(statement.expandedSQL) > nulls(statement.sourceSQL)) throw new Refusal(`missing parameter of ${sql}`)
   return statement.all(parameters)
 }

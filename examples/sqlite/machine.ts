@@ -66,7 +66,8 @@ export function sqliteMachine(versions: readonly Version[]): StateMachine & { is
   return {
     isRead,
 
-    // An invalid command throws here, and never reaches the log. With one key, all writes execute in the same order.
+    // An unknown statement or an invalid value throws here, and never reaches the log. With one key, all writes execute
+    // in the same order.
     footprint(bytes, start, end, keys) {
       const [name, given] = JSON.parse(new TextDecoder().decode(bytes.subarray(start, end)))
       check(name, given)

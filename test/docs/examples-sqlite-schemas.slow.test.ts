@@ -172,6 +172,7 @@ test('SQLite decides what is a parameter, and no statement stops a replica', () 
     otherPrefix: 'INSERT INTO t VALUES (@n)',
     anonymous: 'INSERT INTO t VALUES (?)',
     twoPrefixes: 'INSERT INTO t VALUES (:n + @n)',
+    missing: 'INSERT INTO t VALUES (:isNULL)',
     empty: '-- nothing',
     all: 'SELECT group_concat(quote(n)) AS n FROM t',
   }
@@ -180,7 +181,8 @@ test('SQLite decides what is a parameter, and no statement stops a replica', () 
       assert.equal(await cluster.call(0, name, { n, other: 9 }), { rows: [] }, name)
     assert.equal(await cluster.call(0, 'inComment', { n: null }), { rows: [] })
     assert.match((await cluster.call(0, 'inComment', { other: 9 })).error ?? '', 'missing parameter')
-    for (const name of ['anonymous', 'twoPrefixes', 'empty']) assert.ok((await cluster.call(0, name, { n: 9 })).error)
+    for (const name of ['anonymous', 'twoPrefixes', 'missing', 'empty'])
+      assert.ok((await cluster.call(0, name, { n: 9 })).error)
     await cluster.expect('all', [{ n: '0,1,2,3,NULL' }])
   })
 })

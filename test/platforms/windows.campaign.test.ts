@@ -8,6 +8,7 @@ import * as assert from 'uvu/assert'
 import { connect } from '../../src/client/index.ts'
 import { JOURNAL_KINDS } from '../../src/consensus/storage/journal.ts'
 import { LiveCluster, until } from '../live/cluster.ts'
+import { findTests, tierOf } from '../runner/selection.ts'
 import { Cli, withFolder } from '../support/cli.ts'
 import { freePorts, reservePortRange } from '../support/ports.ts'
 import { requiring } from '../support/requirements.ts'
@@ -19,6 +20,8 @@ const ROOT = join(import.meta.dirname, '../..')
 const WINE = join(import.meta.dirname, 'wine.sh')
 /** Under Wine, a build takes several times as long. */
 const BUILD_MS = 600_000
+/** Wine's server has crashed in a long run of tests, so it is restarted in between. */
+const FILES_PER_SERVER = 40
 
 let clone: string | undefined
 
@@ -108,9 +111,14 @@ for (const journal of JOURNAL_KINDS) {
   })
 }
 
-withWine('the fast tier passes', async () => {
-  const output = await run('npm', 'test', '--', '--timeout', '900')
-  console.log(output.slice(output.lastIndexOf('slowest files:')))
+withWine('the fast tier passes, and skips only what runner/allowed-skips.ts explains', async () => {
+  const all = findTests({ folder: 'test', words: [], containing: undefined })
+  const files = all.filter((file) => tierOf(file) === 'fast')
+  while (files.length > 0) {
+    const output = await run('npm', 'test', '--', '--timeout', '900', ...files.splice(0, FILES_PER_SERVER))
+    console.log(output.match(/^( {2}skipped|\d+ passed).*/gm)?.join('\n'))
+    execFileSync(WINE, ['stop'])
+  }
 })
 
 test.after(() => {

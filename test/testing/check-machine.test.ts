@@ -408,7 +408,7 @@ test('passes the store', () => {
       dataCommand('lmove', ['list', 'other'], ['left', 'right']),
       dataCommand('xadd', ['stream'], ['*', 'f', 'v']),
       dataCommand('flushall', []),
-    ].slice(0, reduced(13, 6)),
+    ].filter((_, i) => i % reduced(1, 2) === 0),
   )
   assert.ok(pairs > reduced(50, 8))
 })

@@ -9,6 +9,9 @@ metadata:
 spec:
   backoffLimit: 0
   template:
+    metadata:
+      labels: {{ toJson .Values.podLabels }}
+      annotations: {{ toJson .Values.podAnnotations }}
     spec:
       {{- include "epaxos.pod" . | nindent 6 }}
       restartPolicy: Never

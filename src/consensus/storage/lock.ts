@@ -5,7 +5,7 @@ import { connect, createServer, type Server } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { EpaxosError, ErrorCode } from '../base/errors.ts'
-import { syncDirectory } from './files.ts'
+import { makeDirectory, syncDirectory } from './files.ts'
 
 /** The directory of the lock's generations, and the prefix of temporary directories that are renamed to it. */
 export const LOCK_DIRECTORY = 'lock'
@@ -100,10 +100,10 @@ export async function isLocked(directory: string): Promise<boolean> {
   const lockDirectory = join(resolve(directory), LOCK_DIRECTORY)
   const numbers = await generations(lockDirectory).catch(() => [])
   if (numbers.length === 0) return false
-  if (process.platform in LOCKING_OPEN) return !canOpenLocked(join(lockDirectory, '0'))
-  const holder = withShortPath(lockDirectory, (short) => holderOf(join(short, `${Math.max(...numbers)}`)))
-  // Without permission to connect to the socket, assume that the lock is held.
-  return (await holder.catch(() => 'alive')) === 'alive'
+  const isAlive = async (short: string) => (await holderOf(join(short, `${Math.max(...numbers)}`))) === 'alive'
+  const isHeld = process.platform in LOCKING_OPEN ? isOpenLocked(lockDirectory) : withShortPath(lockDirectory, isAlive)
+  // Without permission to check, assume that the lock is held.
+  return await isHeld.catch(() => true)
 }
 
 function inUse(path: string): EpaxosError {
@@ -116,31 +116,34 @@ function ineffective(): Error {
 }
 
 async function acquireByOpen(path: string): Promise<Unlock> {
-  const file = join(path, LOCK_DIRECTORY, '0')
-  await succeeds(mkdir(join(path, LOCK_DIRECTORY), { mode: 0o700 }), 'EEXIST')
-  let descriptor: number
+  const lockDirectory = join(path, LOCK_DIRECTORY)
+  makeDirectory(lockDirectory)
+  const descriptor = openLocked(lockDirectory)
+  if (descriptor === null) throw inUse(path)
   try {
-    descriptor = openLocked(file, constants.O_CREAT)
+    if (await isOpenLocked(lockDirectory)) return async () => closeSync(descriptor)
+    throw ineffective()
   } catch (error) {
-    throw ['EBUSY', 'EAGAIN'].includes((error as NodeJS.ErrnoException).code ?? '') ? inUse(path) : error
+    closeSync(descriptor)
+    throw error
   }
-  if (!canOpenLocked(file)) return async () => closeSync(descriptor)
-  closeSync(descriptor)
-  throw ineffective()
 }
 
-function openLocked(file: string, flags = 0): number {
-  return openSync(file, constants.O_RDONLY | flags | (LOCKING_OPEN[process.platform] as number), 0o600)
+/** Returns the descriptor that holds the lock; null if another one does. */
+function openLocked(lockDirectory: string): number | null {
+  try {
+    return openSync(join(lockDirectory, '0'), constants.O_CREAT | (LOCKING_OPEN[process.platform] as number), 0o600)
+  } catch (error) {
+    if (['EBUSY', 'EAGAIN'].includes((error as NodeJS.ErrnoException).code ?? '')) return null
+    throw error
+  }
 }
 
-/** Whether the lock of the file is free. It holds the lock for a moment; a missing file is free. */
-function canOpenLocked(file: string): boolean {
-  try {
-    closeSync(openLocked(file))
-    return true
-  } catch (error) {
-    return (error as NodeJS.ErrnoException).code === 'ENOENT'
-  }
+/** If the lock is free, this holds it for a moment. */
+async function isOpenLocked(lockDirectory: string): Promise<boolean> {
+  const descriptor = openLocked(lockDirectory)
+  if (descriptor !== null) closeSync(descriptor)
+  return descriptor === null
 }
 
 async function acquireIn(lockDirectory: string, path: string): Promise<Unlock> {

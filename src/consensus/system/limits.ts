@@ -72,7 +72,11 @@ let limitOfShell: number | undefined
 /** Asks a shell, once. Node's diagnostic report has the limit too, but blocks on a reverse lookup for each socket. */
 function descriptorsOfShell(): number {
   if (process.platform === 'win32') return Number.POSITIVE_INFINITY
-  const { spawnSync } = process.getBuiltinModule('node:child_process')
-  limitOfShell ??= Number(spawnSync('/bin/sh', ['-c', 'ulimit -n']).stdout) || Number.POSITIVE_INFINITY
-  return limitOfShell
+  try {
+    const { execSync } = process.getBuiltinModule('node:child_process')
+    limitOfShell ??= Number(execSync('ulimit -n')) || Number.POSITIVE_INFINITY
+  } catch {
+    // The process may not start others, or has no descriptor left.
+  }
+  return limitOfShell ?? Number.POSITIVE_INFINITY
 }

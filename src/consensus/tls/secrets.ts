@@ -7,6 +7,9 @@ import { EpaxosError, ErrorCode } from '../base/errors.ts'
 /** A shorter secret is refused: an empty one, from an unset variable, would authenticate anyone. */
 export const MIN_SECRET_BYTES = 8
 
+/** Matches `name=value` and `name: value`, but not the padding of base64. */
+const SETTING = /^[\w .-]+(=[^=]|: )/
+
 /** One fixed cluster secret, those of a file, or none. */
 export type Secrets = Uint8Array | SecretFile | null
 
@@ -96,7 +99,9 @@ export function secretLines(text: string): string[] {
 export function whyNotSecretFile(lines: readonly string[]): string | null {
   const remedy = 'generate a secret with openssl rand -hex 32'
   if (lines.some((line) => line.startsWith('-----'))) return `a PEM file is not a secret: ${remedy}`
-  return lines.length > 2 ? `it has ${lines.length} lines, but must hold one secret, or two during a rotation` : null
+  if (lines.length > 2) return `it has ${lines.length} lines, but must hold one secret, or two during a rotation`
+  const hasSettings = lines.length === 2 && lines.some((line) => SETTING.test(line))
+  return hasSettings ? `each line would be a secret, but one is a setting or a comment: ${remedy}` : null
 }
 
 /** Returns why HTTP would not carry the secret unchanged; null if it would. */

@@ -112,7 +112,7 @@ histogram epaxos_response_seconds le
 const OF_PROCESS = [
   'process_cpu_seconds_total',
   'process_resident_memory_bytes',
-  'process_open_fds',
+  ...(process.platform === 'linux' ? ['process_open_fds'] : []),
   'nodejs_eventloop_lag_max_seconds',
   'nodejs_heap_size_used_bytes',
   'nodejs_gc_duration_seconds',

@@ -17,6 +17,8 @@ const OTHER_FILES: readonly [what: string, contents: string, why: RegExp][] = [
   ['the start of a PEM key', KEY.split('\n', 2).join('\n'), /a PEM file is not a secret/],
   ['a secret followed by a PEM key', `the-old-secret\n${KEY}`, /a PEM file is not a secret/],
   ['an environment file', 'NODE_ENV=production\nLOG_LEVEL=info\nSECRET=the-new-secret\n', /it has 3 lines/],
+  ['a short environment file', 'NODE_ENV=production\nSECRET=the-new-secret\n', /one is a setting/],
+  ['a key after a comment', 'untrusted comment: secret key\nthe-new-secret\n', /one is a setting or a comment/],
 ]
 
 for (const [what, contents, why] of OTHER_FILES) {
@@ -32,5 +34,11 @@ for (const [what, contents, why] of OTHER_FILES) {
       assert.is(Buffer.concat(file.accepted).toString(), 'the-old-secret')
     }))
 }
+
+test('two secrets in base64 are accepted', () =>
+  withFolder(async (folder) => {
+    await writeFile(join(folder, 'secret'), 'b2xkIHNlY3JldA==\nYSBuZXcgb25lISE=\n')
+    assert.is((await SecretFile.open(join(folder, 'secret'))).accepted.length, 2)
+  }))
 
 test.run()

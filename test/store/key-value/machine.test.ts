@@ -209,7 +209,7 @@ test('random commands give what a plain model gives, touch only their footprint,
     const expected = model.apply(step)
     assert.is(describe(step, apply(machine, encodeStep(step))), expected, `seed ${seed}, step ${i}`)
     seen.add(expected.split(' ')[0] as string)
-    if (i % 5000 === 0) {
+    if (i % 1000 === 0) {
       const copy = checkedKeyValueStore()
       copy.restore(machine.snapshot())
       assert.is(copy.checksums?.stateHash(), machine.checksums?.stateHash(), `seed ${seed}, step ${i}`)
