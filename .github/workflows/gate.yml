@@ -14,7 +14,7 @@ concurrency:
 jobs:
   gate:
     runs-on: ubuntu-24.04
-    timeout-minutes: 40
+    timeout-minutes: 60
     container:
       image: node:20-bookworm
       # Tests create namespaces, trace processes, and expect orphans to be reaped.

@@ -11,17 +11,17 @@ import { LiveCluster, until } from '../live/cluster.ts'
 import { findTests, tierOf } from '../runner/selection.ts'
 import { Cli, withFolder } from '../support/cli.ts'
 import { freePorts, reservePortRange } from '../support/ports.ts'
-import { requiring } from '../support/requirements.ts'
+import { IN_PID_NAMESPACE, requiring } from '../support/requirements.ts'
 
 const test = suite('Windows, under Wine')
-const withWine = requiring(test, 'Wine')
+const withWine = requiring(test, 'Wine', 'process namespaces')
 
 const ROOT = join(import.meta.dirname, '../..')
 const WINE = join(import.meta.dirname, 'wine.sh')
 /** Under Wine, a build takes several times as long. */
 const BUILD_MS = 600_000
-/** Wine's server has crashed in a long run of tests, so it is restarted in between. */
-const FILES_PER_SERVER = 40
+/** Wine's server crashes now and then. A run is then repeated, so it should be short. */
+const FILES_PER_RUN = 30
 
 let clone: string | undefined
 
@@ -36,10 +36,15 @@ function cloned(): string {
 const read = (log: string) => (existsSync(log) ? readFileSync(log, 'utf8') : '')
 
 /** Runs a program in the clone, and returns its output. Fails unless it exits with 0. */
-function run(program: 'node' | 'npm', ...args: string[]): Promise<string> {
+function run(args: readonly string[], tries = 4): Promise<string> {
   return withFolder(async (folder) => {
-    const log = join(folder, 'log')
-    const { code } = await new Cli([program, log, ...args], { cwd: cloned(), env: { CI: 'true' } }, [WINE]).exited()
+    const [log, [program = '', ...rest]] = [join(folder, 'log'), args]
+    // After a crash of Wine's server its processes hang. The namespace ends them all.
+    const cli = new Cli([program, log, ...rest], { cwd: cloned(), env: { CI: 'true' } }, [...IN_PID_NAMESPACE, WINE])
+    const hasCrashed = () => read(log).includes('wineserver crashed')
+    await until(`${args.join(' ')} ends`, async () => cli.ended || hasCrashed(), BUILD_MS)
+    const { code } = await cli.kill()
+    if (hasCrashed() && tries > 1) return await run(args, tries - 1)
     assert.is(code, 0, read(log))
     return read(log)
   })
@@ -65,7 +70,7 @@ withWine('npm start builds without changing a tracked file, and serves', () =>
 withWine("the README's program runs twice, and keeps its state", async () => {
   const [, program = ''] = /^```js\n(.*?)^```/ms.exec(readFileSync(join(cloned(), 'README.md'), 'utf8')) ?? []
   writeFileSync(join(cloned(), 'seats.mjs'), program.replace(':7201', `:${await reservePortRange(1)}`))
-  for (const output of ['true\n', 'false\n']) assert.is(await run('node', 'seats.mjs'), output)
+  for (const output of ['true\n', 'false\n']) assert.is(await run(['node', 'seats.mjs']), output)
 })
 
 for (const journal of JOURNAL_KINDS) {
@@ -115,9 +120,8 @@ withWine('the fast tier passes, and skips only what runner/allowed-skips.ts expl
   const all = findTests({ folder: 'test', words: [], containing: undefined })
   const files = all.filter((file) => tierOf(file) === 'fast')
   while (files.length > 0) {
-    const output = await run('npm', 'test', '--', '--timeout', '900', ...files.splice(0, FILES_PER_SERVER))
+    const output = await run(['npm', 'test', '--', ...files.splice(0, FILES_PER_RUN)])
     console.log(output.match(/^( {2}skipped|\d+ passed).*/gm)?.join('\n'))
-    execFileSync(WINE, ['stop'])
   }
 })
 
