@@ -10,7 +10,7 @@ import { LiveCluster, until } from '../cluster.ts'
 const test = suite('live cluster, passive listeners')
 
 /** What happens to a listener at replica 0: it keeps receiving updates, or its connection closes. */
-type Disconnection = 'hears' | 'ends'
+type Disconnection = 'hears' | 'ends' | 'hears|ends'
 
 const subscribed = (line: string) => (cluster: LiveCluster) => new Ear(cluster.redisPort(0), `${line}\r\n`)
 const asked = (path: string) => (cluster: LiveCluster) =>
@@ -19,7 +19,8 @@ const asked = (path: string) => (cluster: LiveCluster) =>
 /** The client library fails over to another replica; a browser or a Redis client does so when its connection closes. */
 const LISTENERS: readonly (readonly [(cluster: LiveCluster) => Listening, Record<Situation, Disconnection>])[] = [
   [(cluster) => new LibraryEar(cluster), { cutOff: 'hears', paused: 'hears', removed: 'hears', closed: 'hears' }],
-  [asked('/watch?prefix=k'), { cutOff: 'ends', paused: 'hears', removed: 'ends', closed: 'ends' }],
+  // A watch is closed after 3 to 6 s without readiness, and the pause ends within that range.
+  [asked('/watch?prefix=k'), { cutOff: 'ends', paused: 'hears|ends', removed: 'ends', closed: 'ends' }],
   // This stream reports that there is no quorum.
   [asked('/events'), { cutOff: 'hears', paused: 'hears', removed: 'ends', closed: 'ends' }],
   ...['subscribe news', 'psubscribe n*', 'ssubscribe news', 'subscribe __keyevent@0__:set', 'subscribe +switch-master']
@@ -115,10 +116,10 @@ for (const situation of Object.keys(SITUATIONS) as Situation[]) {
           return received > (before[i] as number) + 2 ? 'hears' : null
         })
       const expected = LISTENERS.map(([, outcomes]) => outcomes[situation])
-      await until(`${expected}, not ${endings()}`, async () => {
+      await until(`${expected}`, async () => {
         await news.tell()
-        return endings().join() === expected.join()
-      })
+        return endings().every((ending, i) => ending !== null && expected[i]?.includes(ending))
+      }).catch(({ message }) => assert.unreachable(`${message}, but got ${endings()}`))
       if (situation === 'removed') await until('its process ends', async () => !cluster.isRunning(0))
       if (situation === 'cutOff') {
         const waited = listening.flatMap(({ endedMs }) => (endedMs === null ? [] : [endedMs - sinceMs]))

@@ -1,5 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { OUTAGE_SILENCE_MS } from '../../../../src/consensus/protocol/timing.ts'
 import { MAX_KEPT_ARGUMENTS } from '../../../../src/server/redis/resp/parser.ts'
 import { DEFAULT_ALLOWANCE, MeteredStore } from '../../../support/machines/metered.ts'
 import { assertWithin, references } from '../../../support/time-limits.ts'
@@ -8,8 +9,8 @@ import { LocalClient } from '../local-client.ts'
 /** A command that blocks its replica for as long as an outage makes a proxy move the clients, who then resend it. */
 const test = suite('the slowest commands that the default limits allow')
 
-/** The slowest command takes about 110. */
-const MAX_CPU_MS = references(160)
+/** The slowest command takes about 110 references. On no machine may it last as long as an outage. */
+const MAX_CPU_MS = Math.min(references(160), OUTAGE_SILENCE_MS)
 
 /** These loops take the most CPU time for their counted work. `n` visits the integers in a scattered order. */
 const LOOPS = {
