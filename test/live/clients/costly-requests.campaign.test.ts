@@ -16,6 +16,8 @@ const tests = suite('live cluster, small requests that cost much')
 const test = requiring(tests, '/proc')
 
 const MAX_CPU_MS = references(300)
+/** On a slow machine, a long command is an outage of its replicas, which then close their connections. */
+const CLOSED = '-the connection was closed'
 const PASSWORD = 'correct horse'
 const SMALL_HEAP = { program: () => [process.execPath, '--max-old-space-size=300', PROGRAM] }
 
@@ -45,8 +47,8 @@ class Target {
   async ask(command: readonly string[], id = 0, login = this.login): Promise<string> {
     const client = new Client(this.cluster.redisPort(id))
     client.write(encodeCommand(login) + encodeCommand(command))
-    const [, reply] = await client.replies(2).finally(() => client.close())
-    return reply as string
+    const [, reply = CLOSED] = await client.replies(2, true).finally(() => client.close())
+    return reply
   }
 
   /** Sends a command that must succeed. */

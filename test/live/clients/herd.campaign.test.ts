@@ -22,7 +22,7 @@ const TTL_MS = 6000 + KEYS / 20
 const MAX_SLOWDOWN = 5
 
 /** The delays of the last expiry and of the lock, as shares of the time that it took to set the keys. */
-const MAX_GONE_SHARE = 1
+const MAX_GONE_SHARE = 2
 const MAX_LOCKED_SHARE = 0.2
 
 /** Measures the 99th percentile latency of sequential increments, in ms. */

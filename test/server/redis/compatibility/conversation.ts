@@ -71,8 +71,8 @@ export class Client {
     }
   }
 
-  /** Resolves with so many replies, each in one line. */
-  async replies(count: number): Promise<string[]> {
+  /** Resolves with so many replies, each in one line; if `mayClose`, with fewer once the connection has closed. */
+  async replies(count: number, mayClose = false): Promise<string[]> {
     const replies: string[] = []
     let at = 0
     const readNext = () => {
@@ -80,7 +80,7 @@ export class Client {
         replies.push(shown(this.#received.slice(at, end)))
         at = end
       }
-      return replies.length >= count
+      return replies.length >= count || (mayClose && this.isClosed)
     }
     await until(readNext, `${count} replies`)
     this.#received = this.#received.slice(at)
