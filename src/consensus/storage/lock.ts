@@ -162,22 +162,31 @@ async function takeOver(lockDirectory: string, current: number): Promise<Unlock 
   const starting = join(lockDirectory, `${STARTING}${randomBytes(6).toString('hex')}`)
   const server = await listen(starting)
   const unlock = () => new Promise((done) => server.close(done))
+  let isHeld = false
+  try {
+    isHeld = await claim(lockDirectory, starting, current)
+    return isHeld ? unlock : null
+  } finally {
+    if (!isHeld) await unlock()
+  }
+}
+
+/** Links the listening socket as the generation after `current`. Resolves with whether the lock is then held. */
+async function claim(lockDirectory: string, starting: string, current: number): Promise<boolean> {
   const own = join(lockDirectory, `${current + 1}`)
   const linked = await succeeds(link(starting, own), 'EEXIST', 'ENOENT')
   await succeeds(unlink(starting), 'ENOENT')
-  const isDead = linked && (await holderOf(own)) === 'dead'
-  if (linked) {
-    await syncDirectory(lockDirectory)
-    const isNext = !isDead && (await succeeds(stat(join(lockDirectory, `${current}`)), 'ENOENT'))
-    if (isNext && Math.max(...(await generations(lockDirectory))) === current + 1) {
-      await removeLower(lockDirectory, current)
-      return unlock
-    }
-    await succeeds(unlink(own), 'ENOENT')
+  if (!linked) return false
+  const isDead = (await holderOf(own)) === 'dead'
+  await syncDirectory(lockDirectory)
+  const isNext = !isDead && (await succeeds(stat(join(lockDirectory, `${current}`)), 'ENOENT'))
+  if (isNext && Math.max(...(await generations(lockDirectory))) === current + 1) {
+    await removeLower(lockDirectory, current)
+    return true
   }
-  await unlock()
+  await succeeds(unlink(own), 'ENOENT')
   if (isDead) throw ineffective()
-  return null
+  return false
 }
 
 /** Atomically creates the lock directory with generation 0 in it. A rename never replaces a non-empty directory. */

@@ -53,6 +53,15 @@ onLinux('a file system on which a hard link to a socket is dead is refused, and 
   }),
 )
 
+onLinux('a start that fails after it has linked its socket does not keep the lock', () =>
+  withFolder(async (folder) => {
+    const { link } = fs.promises
+    const failsLate = (from: string, to: string) => link(from, to).then(() => Promise.reject(new Error('I/O error')))
+    await replacing(fs.promises, 'link', failsLate, () => rejects(DirectoryLock.acquire(folder), 'storage'))
+    await (await DirectoryLock.acquire(folder)).release()
+  }),
+)
+
 onLinux('a file system that ignores a locking open is refused', () =>
   withFolder((folder) =>
     replacing(process, 'platform', 'darwin', () => rejects(DirectoryLock.acquire(folder), INEFFECTIVE)),
