@@ -4,6 +4,9 @@ import type { LoopClock } from './scheduler.ts'
 /** One upload is admitted in this time even without room, so that smaller writes cannot keep all of them out. */
 const MAX_GAP_MS = 500
 
+/** The iterations of the event loop that a prompt upload may need, because a new socket buffers only part of it. */
+const READ_ITERATIONS = 16
+
 /** The bytes that the queue of writes can take without refusing any, and the time in which it takes as many again. */
 export interface WriteRoom {
   readonly bytes: number
@@ -48,9 +51,13 @@ export class Uploads {
     this.#admittedMs = nowMs
     this.bytes += bytes
     // A slow upload counts only for one flight. Even so, uploads start no faster than the queue takes them.
-    const expire = () => (upload.bytes > 0 && client.isWaiting ? wait() : this.#release(upload))
-    const wait = (): void => this.#clock.after(Math.min(room.flightMs + 10, MAX_GAP_MS), expire)
-    wait()
+    // The flight passes in steps, each in its own iteration: a busy replica must not take prompt uploads for slow ones.
+    const stepMs = Math.min(room.flightMs + 10, MAX_GAP_MS) / READ_ITERATIONS
+    const wait = (steps: number): void => {
+      if (steps === 0 || upload.bytes === 0) this.#release(upload)
+      else this.#clock.after(stepMs, () => wait(client.isWaiting ? READ_ITERATIONS : steps - 1))
+    }
+    wait(READ_ITERATIONS)
     return true
   }
 

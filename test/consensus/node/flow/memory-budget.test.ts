@@ -8,10 +8,11 @@ const test = suite('the memory budget')
 
 const MIB = 1 << 20
 
-/** A budget of 96 MiB, of which 32 MiB are shared. */
-function setUp() {
+/** A budget of 96 MiB, of which 32 MiB are shared. No timer fires sooner than after `iterationMs`. */
+function setUp(iterationMs = 0) {
   const time = new VirtualTime()
-  const clock = { now: () => time.now, soon: (act: () => void) => time.after(0, act), after: time.after.bind(time) }
+  const after = (ms: number, act: () => void) => time.after(Math.max(ms, iterationMs), act)
+  const clock = { now: () => time.now, soon: (act: () => void) => time.after(0, act), after }
   const budget = new MemoryBudget({ clientBudgetBytes: 96 * MIB, requestTimeoutMs: 2000, clock })
   const events: string[] = []
   const connect = (name: string, mib = 0, pinnedBytes = () => Number.POSITIVE_INFINITY) => {
@@ -106,6 +107,13 @@ test('a slow upload keeps the next one out for one flight, and a full queue for 
   assert.equal([await pass(100), await pass(20)], ['', 'b'])
   room.bytes = 0
   assert.equal([await pass(450), await pass(500)], ['', 'c'])
+})
+
+test('long iterations of the event loop do not make an upload count as slow', async () => {
+  const { budget, events, connect, pass } = setUp(20)
+  budget.uploads.room = () => ({ bytes: MIB, flightMs: 0 })
+  for (const name of 'abc') connect(name).reserve(MIB, () => events.push(name), MIB)
+  assert.equal([await pass(300), await pass(40)], ['', 'b'])
 })
 
 test('a small account and one largest reply have room while large requests wait', async () => {
