@@ -26,7 +26,7 @@ import { rowAt } from './rows'
 // and the instances above it are therefore needed. The same holds for instances that interfere with everything, for all
 // keys at once. The path from z is found by applying the same rule at z, within z's row and with smaller slots, so the
 // recursion terminates. Components, levels and blockers are the same as with the full set of edges
-// (test/consensus/engine/differential.test.ts).
+// (test/core/engine/differential.test.ts).
 
 /** Edges of the instances on the search's path, instance after instance. */
 export const edges = changetype<Stack>(memory.data(12, 4))

@@ -1,6 +1,6 @@
-// The exports of the WebAssembly engine, one for each method in src/consensus/engine/engine.ts. Numbers that may exceed
+// The exports of the WebAssembly engine, one for each method in src/core/engine/engine.ts. Numbers that may exceed
 // 32 bits are f64. The caller writes larger arguments into areas whose addresses it gets from here.
-// src/consensus/engine/wasm.ts checks the ranges.
+// src/core/engine/wasm.ts checks the ranges.
 
 import { blockerRow, blockerSlot, findBlocker } from './blocker'
 import {

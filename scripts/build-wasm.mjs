@@ -1,5 +1,5 @@
 /**
- * Builds assembly/ into src/consensus/engine/generated/engine-wasm.ts, which holds the binary as base64 and the hash of
+ * Builds assembly/ into src/core/engine/generated/engine-wasm.ts, which holds the binary as base64 and the hash of
  * its sources: `npm run build` rebuilds it only when that hash has changed. With --check it writes nothing, and exits
  * with 1 if the committed file differs from the build.
  */
@@ -9,7 +9,7 @@ import asc from 'assemblyscript/asc'
 import { hashOf } from './hash.mjs'
 
 const root = fileURLToPath(new URL('..', import.meta.url))
-const generated = `${root}src/consensus/engine/generated/engine-wasm.ts`
+const generated = `${root}src/core/engine/generated/engine-wasm.ts`
 
 const files = new Map()
 const writeFile = (name, contents) => files.set(name, contents)
@@ -33,10 +33,10 @@ export const engineWasm: string =
   '${binary.toString('base64')}'
 `
 if (!process.argv.includes('--check')) {
-  mkdirSync(`${root}src/consensus/engine/generated`, { recursive: true })
+  mkdirSync(`${root}src/core/engine/generated`, { recursive: true })
   writeFileSync(generated, source)
 } else if (read(generated) !== source) {
-  console.error('src/consensus/engine/generated/engine-wasm.ts is stale: run node scripts/build-wasm.mjs')
+  console.error('src/core/engine/generated/engine-wasm.ts is stale: run node scripts/build-wasm.mjs')
   process.exit(1)
 }
 

@@ -34,7 +34,7 @@ const SOURCES = [
   ...['scripts/build.mjs', 'scripts/required-packages.mjs', 'scripts/live-page.mjs', 'scripts/playground'],
 ]
 
-const engine = join(root, 'src/consensus/engine/generated/engine-wasm.ts')
+const engine = join(root, 'src/core/engine/generated/engine-wasm.ts')
 if (!existsSync(engine) || !readFileSync(engine, 'utf8').includes(hashOf(['assembly', 'asconfig.json']))) {
   await told('engine', () => run('scripts/build-wasm.mjs'))
 }
@@ -103,7 +103,7 @@ function dropHiddenTypes(folder) {
     const names = readFileSync(path, 'utf8').matchAll(/['"](\.\.?\/[^'"]+)\.[jt]s['"]/g)
     for (const [, name] of names) visit(join(dirname(path), `${name}.d.ts`))
   }
-  for (const name of ['index', 'client/index', 'consensus/index', 'consensus/engine/index', 'testing/index'])
+  for (const name of ['index', 'client/index', 'consensus/index', 'core/engine/index', 'testing/index'])
     visit(join(folder, `${name}.d.ts`))
   for (const name of readdirSync(folder, { recursive: true })) {
     const path = join(folder, name)

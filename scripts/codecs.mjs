@@ -1,6 +1,6 @@
 /**
  * The writers and readers of all members of a schema's union: one line per field. They convert between flatbuffers and
- * the types of src/consensus/protocol, whose properties have the names of the fields. TypeScript checks that they fit.
+ * the types of src/core/protocol, whose properties have the names of the fields. TypeScript checks that they fit.
  *
  * A writer has one layout, of the many that a flatbuffer may have: first the fields of whole words, in the order of
  * their ids; then those of single bytes, four in a word; then the vectors, in the order of their fields. A reader takes

@@ -1,7 +1,6 @@
 /**
- * Compiles schemas/*.fbs into src/consensus/codec/generated/: readers and writers for peer messages and journal
- * records, and flatc's accessors and builders for the client protocol. `--check` compares instead of writing, and exits
- * with 1 if a file is stale.
+ * Compiles schemas/*.fbs: into readers and writers for peer messages and journal records, and into flatc's accessors
+ * and builders for the client protocol. `--check` compares instead of writing, and exits with 1 if a file is stale.
  */
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join, sep } from 'node:path'
@@ -11,9 +10,10 @@ import { codecModule } from './codecs.mjs'
 import { readSchema } from './schema.mjs'
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..')
-const target = join(root, 'src/consensus/codec/generated')
+const CORE = 'src/core/codec/generated'
+const CLIENT = 'src/consensus/codec/generated'
 
-/** The schemas whose readers and writers are generated, and where src/consensus/protocol has their types. */
+/** The schemas whose readers and writers are generated, and where src/core/protocol has their types. */
 const codecs = {
   peer: { file: 'messages.ts', suffix: '', any: 'AnyMessage' },
   journal: { file: 'records.ts', suffix: 'Record', any: 'JournalRecord' },
@@ -22,15 +22,15 @@ const codecs = {
 const fresh = await generate()
 const stale = staleFiles(fresh)
 if (process.argv.includes('--check')) {
-  for (const name of stale) console.error(`stale: src/consensus/codec/generated/${name}`)
+  for (const name of stale) console.error(`stale: ${name}`)
   if (stale.length > 0) console.error('run `npm run generate`')
   process.exitCode = stale.length > 0 ? 1 : 0
 } else {
   write(fresh)
-  console.log(`src/consensus/codec/generated: ${fresh.size} files, ${stale.length} changed`)
+  console.log(`generated codecs: ${fresh.size} files, ${stale.length} changed`)
 }
 
-/** @returns {Promise<Map<string, string>>} path below `generated/` → content */
+/** @returns {Promise<Map<string, string>>} path in the repository → content */
 async function generate() {
   const flatc = await FlatcRunner.init()
   for (const file of readdirSync(join(root, 'schemas'))) {
@@ -42,11 +42,11 @@ async function generate() {
     return readSchema(flatc.readFile(`/binary/${name}.bfbs`))
   }
   for (const [name, types] of Object.entries(codecs)) {
-    files.set(`${name}.ts`, codecModule(name, schemaOf(name), types))
+    files.set(`${CORE}/${name}.ts`, codecModule(name, schemaOf(name), types))
   }
   run(flatc, ['--ts', '--ts-omit-entrypoint', '--ts-no-import-ext', '-o', '/ts/', '/schemas/client.fbs'])
   for (const path of flatc.listAllFiles('/ts')) {
-    files.set(path.replace(/^\/ts\/+/, ''), modern(new TextDecoder().decode(flatc.readFile(path))))
+    files.set(path.replace(/^\/ts\/+/, `${CLIENT}/`), modern(new TextDecoder().decode(flatc.readFile(path))))
   }
   return files
 }
@@ -78,18 +78,18 @@ function modern(source) {
 }
 
 function staleFiles(files) {
-  const present = new Map(listed(target).map((name) => [name, readFileSync(join(target, name), 'utf8')]))
+  const present = new Map([CORE, CLIENT].flatMap(listed).map((name) => [name, readFileSync(join(root, name), 'utf8')]))
   const names = new Set([...files.keys(), ...present.keys()])
   return [...names].filter((name) => files.get(name) !== present.get(name)).sort()
 }
 
 function listed(folder) {
   try {
-    return readdirSync(folder, { recursive: true, withFileTypes: true })
+    return readdirSync(join(root, folder), { recursive: true, withFileTypes: true })
       .filter((entry) => entry.isFile())
       .map((entry) =>
         join(entry.parentPath ?? entry.path, entry.name)
-          .slice(folder.length + 1)
+          .slice(root.length + 1)
           .replaceAll(sep, '/'),
       )
   } catch (error) {
@@ -99,9 +99,9 @@ function listed(folder) {
 }
 
 function write(files) {
-  rmSync(target, { recursive: true, force: true })
+  for (const folder of [CORE, CLIENT]) rmSync(join(root, folder), { recursive: true, force: true })
   for (const [name, content] of files) {
-    mkdirSync(dirname(join(target, name)), { recursive: true })
-    writeFileSync(join(target, name), content)
+    mkdirSync(dirname(join(root, name)), { recursive: true })
+    writeFileSync(join(root, name), content)
   }
 }

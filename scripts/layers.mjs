@@ -10,20 +10,22 @@ import { fileURLToPath } from 'node:url'
 const within = (folder, ...names) => names.map((name) => `${folder}/${name}`)
 const consensus = (...names) => within('consensus', ...names)
 
-/** Every layer may import this one. */
-const BASE = 'consensus/base'
+/** Every layer may import these, except that `src/core` imports nothing from outside itself. */
+const BASES = ['core/base', 'consensus/base']
 
 /** No other part of `src` may import this one, not even those that may import everything else. */
 const TESTING = 'testing'
 
 const NODE = ['node:*']
 
-const CORE = consensus('engine', 'protocol', 'execution')
+const PROTOCOL = within('core', 'engine', 'protocol')
+const CORE = [...PROTOCOL, 'consensus/execution']
+const CODECS = ['core/codec', 'consensus/codec']
 
 /** The parts of `src/store` that need Node. A layer that may import the store must name these to import them. */
 const STORE_ON_NODE = within('store', 'scripting/lua', 'requests.ts')
 
-const BELOW_NODE = [...CORE, ...consensus('codec', 'system', 'tls', 'transport', 'storage', 'metrics', 'trace')]
+const BELOW_NODE = [...CORE, ...CODECS, ...consensus('system', 'tls', 'transport', 'storage', 'metrics', 'trace')]
 
 const nodePart = (...others) => [[...BELOW_NODE, ...within('consensus/node', 'flow', 'base', ...others)], NODE]
 
@@ -33,7 +35,7 @@ const STORE = [...CORE, 'store']
 const DASHBOARD = [...STORE, 'consensus/trace', 'tools/planner', 'tools/dashboard']
 const PLAYGROUND = [...DASHBOARD, 'tools/playground']
 const SERVER = [...consensus('execution', 'tls', 'transport', 'node'), 'store', 'store/requests.ts', 'server/auth']
-const HTTP = [...SERVER, ...consensus('codec', 'metrics', 'trace'), 'server/websocket', 'client', 'tools/dashboard']
+const HTTP = [...SERVER, ...CODECS, ...consensus('metrics', 'trace'), 'server/websocket', 'client', 'tools/dashboard']
 
 /**
  * The layers, innermost first, each with the parts of `src` and the packages that it may import. The last entry that
@@ -41,18 +43,25 @@ const HTTP = [...SERVER, ...consensus('codec', 'metrics', 'trace'), 'server/webs
  * import everything, and nothing imports them.
  */
 const LAYERS = {
-  consensus: [[]],
+  core: [[]],
+  'core/base': [[]],
+  'core/engine': [[]],
+  'core/protocol': [['core/engine']],
+  'core/codec': [PROTOCOL],
+
+  consensus: [['core']],
   'consensus/base': [[]],
-  'consensus/engine': [[]],
-  'consensus/protocol': [consensus('engine')],
-  'consensus/execution': [consensus('engine', 'protocol')],
+  'consensus/execution': [PROTOCOL],
   'consensus/trace': [CORE],
-  'consensus/codec': [CORE, ['flatbuffers']],
+  'consensus/codec': [[...CORE, 'core/codec'], ['flatbuffers']],
   'consensus/system': [[], NODE],
   'consensus/tls': [[], [...NODE, '@peculiar/x509', 'reflect-metadata']],
-  'consensus/transport': [consensus('protocol', 'codec', 'system', 'tls'), [...NODE, 'ws', 'uWebSockets.js']],
+  'consensus/transport': [
+    ['core/protocol', ...CODECS, ...consensus('system', 'tls')],
+    [...NODE, 'ws', 'uWebSockets.js'],
+  ],
   'consensus/storage': [
-    [...CORE, ...consensus('codec', 'system')],
+    [...CORE, ...CODECS, 'consensus/system'],
     [...NODE, 'lmdb'],
   ],
   'consensus/metrics': [[], ['prom-client']],
@@ -74,14 +83,11 @@ const LAYERS = {
   'store/json': storePart('base', 'encoding', 'keyspace'),
   'store/commands': storePart('base', 'encoding', 'tree', 'keyspace', 'users', 'json'),
   'store/scripting': storePart('base', 'encoding', 'keyspace', 'commands'),
-  'store/scripting/lua': [
-    ['consensus/execution/bytes.ts', 'store/base/meter.ts', 'store/scripting/script-texts.ts'],
-    NODE,
-  ],
+  'store/scripting/lua': [['store/base/meter.ts', 'store/scripting/script-texts.ts'], NODE],
   'store/key-value': storePart('base', 'encoding', 'keyspace', 'users', 'json', 'commands', 'scripting'),
   'store/requests.ts': [['consensus/node', ...within('store', 'users', 'key-value')]],
 
-  'tools/planner': [consensus('engine', 'protocol')],
+  'tools/planner': [['core']],
   'tools/dashboard': [DASHBOARD],
   'tools/dashboard/drawing': [DASHBOARD],
   'tools/dashboard/live': [[...DASHBOARD, 'tools/dashboard/drawing']],
@@ -90,19 +96,19 @@ const LAYERS = {
   'tools/playground/page': [[...PLAYGROUND, 'tools/playground/chapters'], ['epaxos:old-core']],
 
   // Browser bundlers replace `ws` with an empty module.
-  client: [[...consensus('execution', 'codec', 'transport'), 'store'], ['ws']],
+  client: [[...consensus('execution', 'transport'), ...CODECS, 'store'], ['ws']],
 
   server: [[]],
   'server/outages.ts': [['consensus/transport', 'consensus/node/base'], NODE],
   'server/auth': [SERVER, NODE],
-  'server/websocket': [[...SERVER, 'consensus/codec'], NODE],
+  'server/websocket': [[...SERVER, ...CODECS], NODE],
   'server/redis': [[...SERVER, 'consensus/system', 'store/scripting/lua', 'server/outages.ts'], NODE],
   'server/redis/commands': [[...SERVER, 'store/scripting/lua', 'server/redis']],
   'server/http': [[...HTTP, 'server/json.ts', 'server/outages.ts', 'server/outcomes.ts'], NODE],
 
   embedded: [[...SERVER, 'server/websocket', 'server/redis/script-runner.ts']],
 
-  [TESTING]: [['consensus', 'store', 'embedded/replica.ts', 'tools/planner'], NODE],
+  [TESTING]: [['core', 'consensus', 'store', 'embedded/replica.ts', 'tools/planner'], NODE],
 }
 
 /** Matches an import, a re-export or an `import()`, as the formatter writes them. */
@@ -144,7 +150,7 @@ function layerViolations({ file, target, isPackage, description }) {
 }
 
 function mayImport(layer, parts, target) {
-  const allowed = [layer, BASE, ...parts]
+  const allowed = [layer, ...(contains('core', layer) ? ['core/base'] : BASES), ...parts]
   const onNode = STORE_ON_NODE.find((part) => contains(part, target))
   return onNode === undefined ? allowed.some((part) => contains(part, target)) : allowed.includes(onNode)
 }

@@ -10,7 +10,7 @@ import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import './typescript.mjs'
 
-const { FORMAT_VERSION, RELEASES } = await import('../src/consensus/protocol/cluster-version.ts')
+const { FORMAT_VERSION, RELEASES } = await import('../src/core/protocol/cluster-version.ts')
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..')
 const folder = join(root, 'build/release')

@@ -14,8 +14,8 @@ export {
   type Lease,
   type LockOptions,
 } from './client/index.ts'
-export { CallError } from './consensus/base/errors.ts'
 export * from './consensus/index.ts'
+export { CallError } from './core/base/errors.ts'
 export { type JsonMachine, jsonMachine, KeyValueStore, type KeyValueStoreOptions } from './embedded/key-value-store.ts'
 export { Replica } from './embedded/replica.ts'
 export { type ClientServer, type ServeOptions, serveClients } from './server/http/server.ts'

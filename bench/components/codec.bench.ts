@@ -3,11 +3,11 @@
  * values hold many; here 32.
  */
 import { decodeFromClient, decodeFromServer, encodeDone, encodeRequest } from '../../src/consensus/codec/client.ts'
-import { decodeFrame, decodeRecords, encodeMessage, encodeRecords } from '../../src/consensus/codec/core.ts'
-import { frame } from '../../src/consensus/codec/frame.ts'
-import { OWN_CLUSTER_VERSION } from '../../src/consensus/protocol/cluster-version.ts'
-import { type AnyMessage, CommandKind, MessageType } from '../../src/consensus/protocol/messages.ts'
-import { type JournalRecord, RecordType } from '../../src/consensus/protocol/records.ts'
+import { decodeFrame, decodeRecords, encodeMessage, encodeRecords } from '../../src/core/codec/core.ts'
+import { frame } from '../../src/core/codec/frame.ts'
+import { OWN_CLUSTER_VERSION } from '../../src/core/protocol/cluster-version.ts'
+import { type AnyMessage, CommandKind, MessageType } from '../../src/core/protocol/messages.ts'
+import { type JournalRecord, RecordType } from '../../src/core/protocol/records.ts'
 import { members } from '../../test/support/clusters/members.ts'
 import { meanMs } from '../harness/mean.ts'
 import { type Run, runPart, type Step } from '../harness/part.ts'

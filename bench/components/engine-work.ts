@@ -1,5 +1,5 @@
-import type { Engine, Vector } from '../../src/consensus/engine/engine.ts'
-import type { Footprint } from '../../src/consensus/engine/index.ts'
+import type { Engine, Vector } from '../../src/core/engine/engine.ts'
+import type { Footprint } from '../../src/core/engine/index.ts'
 
 export const REPLICAS = 3
 const ALL_ROWS = (1 << REPLICAS) - 1

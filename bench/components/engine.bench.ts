@@ -3,8 +3,8 @@
  * dependencies, the time per edge to order committed instances, and how both scale. All engines must return the same
  * results; otherwise the figures would compare different work.
  */
-import type { Engine } from '../../src/consensus/engine/engine.ts'
-import { loadEngine, ReferenceEngine } from '../../src/consensus/engine/index.ts'
+import type { Engine } from '../../src/core/engine/engine.ts'
+import { loadEngine, ReferenceEngine } from '../../src/core/engine/index.ts'
 import { minMs } from '../harness/mean.ts'
 import { type Run, runPart, type Step } from '../harness/part.ts'
 import { type Row, round, type Tables } from '../harness/result.ts'

@@ -1,6 +1,6 @@
 import asc from 'assemblyscript/asc'
 import binaryen from 'binaryen'
-import { type EngineExports, engineImports, WasmEngine } from '../../src/consensus/engine/wasm.ts'
+import { type EngineExports, engineImports, WasmEngine } from '../../src/core/engine/wasm.ts'
 import { ROOT } from '../harness/result.ts'
 
 /** 1 GiB, which the system commits on demand. The memory must not grow: `WasmEngine` would not notice. */

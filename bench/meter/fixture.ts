@@ -1,6 +1,6 @@
 import { type Allowance, NO_LIMITS } from '../../src/consensus/execution/allowance.ts'
-import { fromLatin1 } from '../../src/consensus/execution/bytes.ts'
 import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
+import { fromLatin1 } from '../../src/core/base/bytes.ts'
 import { KeyValueStore } from '../../src/embedded/key-value-store.ts'
 import { Arguments, ReplyError } from '../../src/store/commands/handler/arguments.ts'
 import { type CommandDefinition, takes } from '../../src/store/commands/handler/definition.ts'

@@ -1,4 +1,4 @@
-import { loadEngine } from '../../src/consensus/engine/load.ts'
+import { loadEngine } from '../../src/core/engine/load.ts'
 import { Epaxos } from '../../src/tools/planner/epaxos.ts'
 import { World } from '../../src/tools/planner/world.ts'
 import { median, type Row, round } from '../harness/result.ts'

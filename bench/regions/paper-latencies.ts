@@ -1,5 +1,5 @@
-import { loadEngine } from '../../src/consensus/engine/load.ts'
-import { DEFAULT_TIMING } from '../../src/consensus/protocol/timing.ts'
+import { loadEngine } from '../../src/core/engine/load.ts'
+import { DEFAULT_TIMING } from '../../src/core/protocol/timing.ts'
 import { Epaxos } from '../../src/tools/planner/epaxos.ts'
 import { type Latency, measure } from '../../src/tools/planner/load.ts'
 import { mencius, multiPaxos } from '../../src/tools/planner/other-protocols.ts'

@@ -6,7 +6,7 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { Core } from '../../src/consensus/protocol/core.ts'
+import { Core } from '../../src/core/protocol/core.ts'
 import { playBeats, wordsOf } from '../../src/tools/playground/chapters/chapter.ts'
 import { CHAPTERS } from '../../src/tools/playground/chapters/index.ts'
 import { diagramOf } from '../../src/tools/playground/diagram.ts'

@@ -1,4 +1,4 @@
-import type { Core } from '../../src/consensus/protocol/core.ts'
+import type { Core } from '../../src/core/protocol/core.ts'
 
 export const OLD_RULE: { readonly file: string; readonly from: string; readonly to: string }
 export function loadOldCore(root: string): Promise<typeof Core>

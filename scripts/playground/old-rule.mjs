@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { build } from 'esbuild'
 
 export const OLD_RULE = {
-  file: 'consensus/protocol/instance.ts',
+  file: 'core/protocol/instance.ts',
   from: '      instance.ballot = record.ballot\n      return\n',
   to:
     '      instance.ballot = record.ballot\n' +
@@ -23,7 +23,7 @@ export function oldCore(root) {
     name: 'old-core',
     setup({ onResolve, onLoad }) {
       onResolve({ filter: /^epaxos:old-core$/ }, () => ({
-        path: join(source, 'consensus/protocol/core.ts'),
+        path: join(source, 'core/protocol/core.ts'),
         namespace: 'old-core',
       }))
       // Everything that the old core imports belongs to the copy.

@@ -1,7 +1,7 @@
 import { type Abortable, including, NO_SIGNALS, type Signals, takeSignal } from '../consensus/base/abort.ts'
-import { CommandError, ErrorCode } from '../consensus/base/errors.ts'
 import { assertBytes, assertNames, built } from '../consensus/execution/arguments.ts'
 import type { Watch, WatchOptions } from '../consensus/execution/watch.ts'
+import { CommandError, ErrorCode } from '../core/base/errors.ts'
 import * as calls from '../store/encoding/calls.ts'
 import { done, type PutOptions, type TransactionResponse, utf8 } from '../store/encoding/calls.ts'
 import { ResultOutcome, readResult, remainingMs } from '../store/encoding/command-results.ts'

@@ -1,5 +1,5 @@
-import { CommandError, ErrorCode } from '../consensus/base/errors.ts'
 import { built } from '../consensus/execution/arguments.ts'
+import { CommandError, ErrorCode } from '../core/base/errors.ts'
 import { done, utf8 } from '../store/encoding/calls.ts'
 import type { Bytes } from '../store/encoding/commands.ts'
 import { dataCommand } from '../store/encoding/data-command.ts'

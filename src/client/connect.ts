@@ -1,6 +1,6 @@
-import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
 import { assertNames } from '../consensus/execution/arguments.ts'
 import { MAX_SESSION_ID_BYTES } from '../consensus/execution/groups.ts'
+import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import { Client, type ClientParts } from './client.ts'
 import { CONNECTION_OPTIONS, type ConnectionOptions } from './connection.ts'
 import { Pipeline, type PipelineOptions } from './pipeline.ts'

@@ -1,4 +1,3 @@
-import { EpaxosError, ErrorCode, type Outcome, reasonOf } from '../consensus/base/errors.ts'
 import type { Runtime, Timer } from '../consensus/base/runtime.ts'
 import {
   ClientMessageType,
@@ -10,9 +9,10 @@ import {
   ResponseOutcome,
   type Welcome,
 } from '../consensus/codec/client.ts'
-import { frames } from '../consensus/codec/frame.ts'
 import { assertNames } from '../consensus/execution/arguments.ts'
 import { encodeGroup } from '../consensus/execution/groups.ts'
+import { EpaxosError, ErrorCode, type Outcome, reasonOf } from '../core/base/errors.ts'
+import { frames } from '../core/codec/frame.ts'
 import { ClientHandshake } from './handshake.ts'
 import { type Platform, systemPlatform } from './platform.ts'
 import { bytesOf, type ClientTls, type Socket } from './socket.ts'

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
+import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import { Connection, type ConnectionOptions } from './connection.ts'
 import type { Platform } from './platform.ts'
 import { ReplicaUrls } from './urls.ts'

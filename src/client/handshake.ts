@@ -1,6 +1,6 @@
-import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
 import { type Challenge, encodeHello, type Welcome } from '../consensus/codec/client.ts'
-import { CLIENT_VERSION, NONCE_BYTES, OLDEST_CLIENT_VERSION } from '../consensus/codec/primitives/limits.ts'
+import { CLIENT_VERSION, NONCE_BYTES, OLDEST_CLIENT_VERSION } from '../consensus/codec/limits.ts'
+import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import {
   areEqual,
   MAX_ITERATIONS,

@@ -1,6 +1,6 @@
 import { onAbort } from '../consensus/base/abort.ts'
-import { CommandError, EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
 import { assertNames } from '../consensus/execution/arguments.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import { type EmbeddedReplica, IN_PROCESS, type InProcessEnd, type InProcessPort } from '../store/base/in-process.ts'
 import { Client } from './client.ts'
 import { type ConnectOptions, openParts } from './connect.ts'

@@ -1,9 +1,9 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
-import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
 import type { Runtime, Timer } from '../consensus/base/runtime.ts'
 import { built } from '../consensus/execution/arguments.ts'
 import type { Watch } from '../consensus/execution/watch.ts'
+import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import type { TransactionResponse } from '../store/encoding/calls.ts'
 import type { Transaction } from '../store/encoding/commands.ts'
 import type { ReadOptions } from './reads.ts'

@@ -1,5 +1,5 @@
-import { CommandError, ErrorCode } from '../consensus/base/errors.ts'
 import { assertNames, built } from '../consensus/execution/arguments.ts'
+import { CommandError, ErrorCode } from '../core/base/errors.ts'
 import type { TransactionResponse } from '../store/encoding/calls.ts'
 import type { Transaction } from '../store/encoding/commands.ts'
 import { keyOf } from './lease.ts'

@@ -1,8 +1,8 @@
 import type { Abortable } from '../consensus/base/abort.ts'
-import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
 import { CONSISTENCIES } from '../consensus/codec/client-messages.ts'
 import { assertNames } from '../consensus/execution/arguments.ts'
-import { isBytes } from '../consensus/execution/bytes.ts'
+import { isBytes } from '../core/base/bytes.ts'
+import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import type { Bytes } from '../store/encoding/commands.ts'
 import { assertPrefix, type KeyRange, type PageEntry } from '../store/encoding/queries.ts'
 

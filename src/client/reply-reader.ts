@@ -1,4 +1,4 @@
-import { CommandError, EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import { utf8 } from '../store/encoding/calls.ts'
 
 /** A decoded RESP reply. `Bulk` is the type of its bulk strings. */

@@ -1,4 +1,4 @@
-import { EpaxosError } from '../consensus/base/errors.ts'
+import { EpaxosError } from '../core/base/errors.ts'
 
 /** The path at which clients open WebSockets, after any path that a proxy adds. */
 const PATH = '/client'

@@ -1,6 +1,6 @@
-import { CommandError, ErrorCode } from '../consensus/base/errors.ts'
 import type { Timer } from '../consensus/base/runtime.ts'
 import type { Watch } from '../consensus/execution/watch.ts'
+import { CommandError, ErrorCode } from '../core/base/errors.ts'
 import { type OperationResult, utf8 } from '../store/encoding/calls.ts'
 import type { Operation } from '../store/encoding/commands.ts'
 import { type Acquisition, type Claim, Elapsed, free } from './lease.ts'

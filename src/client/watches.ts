@@ -1,7 +1,7 @@
 import { firstAborted, onAbort, type Signals } from '../consensus/base/abort.ts'
-import { CommandError, ErrorCode } from '../consensus/base/errors.ts'
 import { onlyResult } from '../consensus/execution/results.ts'
 import { Watch, type WatchOptions, type WatchPoll } from '../consensus/execution/watch.ts'
+import { CommandError, ErrorCode } from '../core/base/errors.ts'
 import type { Bytes } from '../store/encoding/commands.ts'
 import type { Connection, ConnectionResponse } from './connection.ts'
 import { Failover, type FailoverOptions } from './failover.ts'

@@ -1,8 +1,8 @@
 /** `epaxos/consensus`: replicates your own {@link StateMachine}. It loads no part of the store, the servers or Lua. */
 
+export { CommandError, EpaxosError, ErrorCode, type Outcome } from '../core/base/errors.ts'
+export { FootprintBuilder, type Key } from '../core/engine/footprint.ts'
 export type { Abortable } from './base/abort.ts'
-export { CommandError, EpaxosError, ErrorCode, type Outcome } from './base/errors.ts'
-export { FootprintBuilder, type Key } from './engine/footprint.ts'
 export { encodeGroup, type GroupOptions } from './execution/groups.ts'
 export type {
   ChangeListener,

@@ -1,6 +1,6 @@
-import { ErrorCode } from '../consensus/base/errors.ts'
 import { assertNames } from '../consensus/execution/arguments.ts'
 import type { MachineFactory } from '../consensus/execution/machine.ts'
+import { ErrorCode } from '../core/base/errors.ts'
 import { RedisScripts } from '../server/redis/script-runner.ts'
 import { checkCommands } from '../store/json/check.ts'
 import type { JsonCommands } from '../store/json/types.ts'

@@ -1,5 +1,4 @@
 import { type Abortable, NO_SIGNALS, takeSignal } from '../consensus/base/abort.ts'
-import { CommandError, ErrorCode } from '../consensus/base/errors.ts'
 import { built } from '../consensus/execution/arguments.ts'
 import type { StateMachine } from '../consensus/execution/machine.ts'
 import type { ReplicaParts } from '../consensus/node/assemble.ts'
@@ -7,6 +6,7 @@ import { type QueryOptions, unlessInMachine } from '../consensus/node/local-call
 import type { ReplicaOptions } from '../consensus/node/options.ts'
 import { Replica as ConsensusReplica } from '../consensus/node/replica.ts'
 import type { AnyMachine, Unsupported } from '../consensus/node/support.ts'
+import { CommandError, ErrorCode } from '../core/base/errors.ts'
 import { InProcessServer } from '../server/websocket/in-process-server.ts'
 import { IN_PROCESS, type InProcessPort } from '../store/base/in-process.ts'
 import type { PutOptions, TransactionResponse } from '../store/encoding/calls.ts'

@@ -1,4 +1,4 @@
-import type { ErrorCode } from '../consensus/base/errors.ts'
+import type { ErrorCode } from '../core/base/errors.ts'
 
 /**
  * How an error code maps to an HTTP status and to the exit codes of a CLI command and of a replica. Command results map

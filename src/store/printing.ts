@@ -1,8 +1,8 @@
-import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
-import type { FootprintBuilder } from '../consensus/engine/footprint.ts'
-import { ChunkReader, ChunkWriter, inChunks } from '../consensus/execution/chunks.ts'
 import type { Incremental, StateMachine } from '../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
+import { ChunkReader, ChunkWriter, inChunks } from '../core/base/chunks.ts'
+import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
+import type { FootprintBuilder } from '../core/engine/footprint.ts'
 
 export const MAX_LINE_BYTES = 64 << 10
 

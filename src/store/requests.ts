@@ -1,7 +1,7 @@
-import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
 import type { Requests } from '../consensus/node/base/requests.ts'
 import type { Replica } from '../consensus/node/replica.ts'
 import { isReplica, requestsOf } from '../consensus/node/replica-requests.ts'
+import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import { KeyValueMachine } from './key-value/machine.ts'
 import type { Users } from './users/users.ts'
 

@@ -1,5 +1,5 @@
-import { EpaxosError, ErrorCode } from '../consensus/base/errors.ts'
 import { assertNames } from '../consensus/execution/arguments.ts'
+import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import { inContext } from '../store/json/context.ts'
 
 /** What the functions of the same names return. One that is omitted throws, as it does outside a command. */

@@ -1,5 +1,5 @@
 import { connect, type Socket } from 'node:net'
-import { CommandError } from '../../src/consensus/base/errors.ts'
+import { CommandError } from '../../src/core/base/errors.ts'
 import { ResultOutcome } from '../../src/store/encoding/command-results.ts'
 import { endOf } from '../server/redis/compatibility/conversation.ts'
 import type { KeyValueClientInput } from '../simulator/workloads/workload-key-value.ts'

@@ -14,9 +14,9 @@ import {
   encodeNotDone,
   encodeWelcome,
 } from '../../src/consensus/codec/client.ts'
-import { CLIENT_VERSION, NONCE_BYTES } from '../../src/consensus/codec/primitives/limits.ts'
-import { readU32 } from '../../src/consensus/execution/bytes.ts'
+import { CLIENT_VERSION, NONCE_BYTES } from '../../src/consensus/codec/limits.ts'
 import { ResultWriter, Status } from '../../src/consensus/execution/results.ts'
+import { readU32 } from '../../src/core/base/bytes.ts'
 
 const test = suite('a busy replica')
 

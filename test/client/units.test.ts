@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { connect } from '../../src/client/index.ts'
 import { Tokens } from '../../src/client/tokens.ts'
 import { ReplicaUrls, socketUrl } from '../../src/client/urls.ts'
-import { EpaxosError } from '../../src/consensus/base/errors.ts'
+import { EpaxosError } from '../../src/core/base/errors.ts'
 import { throws } from '../support/throws.ts'
 
 const seen = suite('the state that a client has seen')

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, connect } from '../../src/client/index.ts'
-import type { ErrorCode } from '../../src/consensus/base/errors.ts'
+import type { ErrorCode } from '../../src/core/base/errors.ts'
 import { serveClients } from '../../src/server/http/server.ts'
 import { FakeRequests } from '../support/clusters/fake-requests.ts'
 import { until } from '../support/until.ts'

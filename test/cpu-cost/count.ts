@@ -76,7 +76,7 @@ function countedOf({ load, units, functions }: Sample, bundle: string): Counted 
   for (const { functionName, ranges } of functions) {
     const { startOffset, count } = ranges[0] as Profiler.CoverageRange
     const name = `${modules.findLast(({ index }) => index < startOffset)?.[1]} ${functionName}`
-    if (name === 'src/consensus/codec/frame.ts unsealed') cost.frames += count / units
+    if (name === 'src/core/codec/frame.ts unsealed') cost.frames += count / units
     if (name === 'src/testing/memory/memory-disk.ts #written') cost.syncs += count / units
     if (!/^src\/(?!testing|tools)/.test(name)) continue
     calls.set(name, (calls.get(name) ?? 0) + count / units)

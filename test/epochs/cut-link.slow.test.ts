@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert'
-import { loadEngine } from '../../src/consensus/engine/index.ts'
 import { requestsOf } from '../../src/consensus/node/replica-requests.ts'
+import { loadEngine } from '../../src/core/engine/index.ts'
 import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 import { DemandTime } from '../../src/testing/cluster/demand-time.ts'
 import { Host } from '../../src/testing/cluster/host.ts'

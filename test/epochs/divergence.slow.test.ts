@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { ErrorCode } from '../../src/consensus/base/errors.ts'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
+import { ErrorCode } from '../../src/core/base/errors.ts'
 import { jsonMachine } from '../../src/embedded/key-value-store.ts'
 import { jsonCall } from '../../src/store/json/call.ts'
 import { quietOptions } from '../simulator/cluster/quiet.ts'

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { CommandError } from '../../src/consensus/base/errors.ts'
+import { CommandError } from '../../src/core/base/errors.ts'
 import type { ReplicaRun } from '../simulator/cluster/replica-run.ts'
 import type { World } from '../simulator/cluster/world.ts'
 import {

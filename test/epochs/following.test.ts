@@ -1,11 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EpaxosError } from '../../src/consensus/base/errors.ts'
 import { EPOCH_SECTION, encodeEpochStart } from '../../src/consensus/node/checkpoints/epoch-start.ts'
 import type { NodeView } from '../../src/consensus/node/epochs/epoch-links.ts'
 import { follow } from '../../src/consensus/node/epochs/follow-epoch.ts'
-import { initialMembership, membership } from '../../src/consensus/protocol/membership.ts'
 import type { CheckpointReader, CheckpointStore } from '../../src/consensus/storage/checkpoints.ts'
+import { EpaxosError } from '../../src/core/base/errors.ts'
+import { initialMembership, membership } from '../../src/core/protocol/membership.ts'
 
 /** A replica follows its cluster into a later epoch, by the checkpoint of a peer (protocol.md §11). */
 const test = suite('following')

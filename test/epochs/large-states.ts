@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert'
 import type { IncrementalSnapshot } from '../../src/consensus/execution/machine.ts'
-import { MessageType } from '../../src/consensus/protocol/messages.ts'
+import { MessageType } from '../../src/core/protocol/messages.ts'
 import type { ReplicaRun } from '../simulator/cluster/replica-run.ts'
 import type { World } from '../simulator/cluster/world.ts'
 import { add, ask, bootstrapped, holds, type Replica, reached, settled } from './steps.ts'

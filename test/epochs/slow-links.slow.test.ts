@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { decodeFrame } from '../../src/consensus/codec/core.ts'
-import { type Unsealed, unsealed } from '../../src/consensus/codec/frame.ts'
-import { initialMembership } from '../../src/consensus/protocol/membership.ts'
+import { decodeFrame } from '../../src/core/codec/core.ts'
+import { type Unsealed, unsealed } from '../../src/core/codec/frame.ts'
+import { initialMembership } from '../../src/core/protocol/membership.ts'
 import { ask, bootstrapped, type Replica } from './steps.ts'
 
 const test = suite('replicas on slow links')

@@ -1,9 +1,9 @@
 /** The data of a flooded cluster, and the requests that a crowd can send to each port, as bytes. */
 import { encodeHello, encodeRequest, type RequestOptions } from '../../src/consensus/codec/client.ts'
-import { frame } from '../../src/consensus/codec/frame.ts'
-import { CLIENT_VERSION } from '../../src/consensus/codec/primitives/limits.ts'
+import { CLIENT_VERSION } from '../../src/consensus/codec/limits.ts'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { encodeWatch, FROM_PRESENT } from '../../src/consensus/execution/watch.ts'
+import { frame } from '../../src/core/codec/frame.ts'
 import { getCommand, putCommand, transactionCommand } from '../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../src/store/encoding/data-command.ts'
 import { encodeCommand } from '../server/redis/compatibility/conversation.ts'

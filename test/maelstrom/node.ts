@@ -2,15 +2,11 @@ import { randomBytes } from 'node:crypto'
 import { createInterface } from 'node:readline'
 import { Exit } from '../../src/cli/base/output.ts'
 import { Shutdown } from '../../src/cli/base/stop.ts'
-import { CommandError, EpaxosError, ErrorCode } from '../../src/consensus/base/errors.ts'
-import { INCARNATION_BYTES, NONCE_BYTES, START_NONCE_BYTES } from '../../src/consensus/codec/primitives/limits.ts'
-import { loadEngine, ReferenceEngine } from '../../src/consensus/engine/index.ts'
+import { NONCE_BYTES } from '../../src/consensus/codec/limits.ts'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { onlyResult } from '../../src/consensus/execution/results.ts'
 import { realClock } from '../../src/consensus/node/base/clock.ts'
 import { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
-import { initialMembership } from '../../src/consensus/protocol/membership.ts'
-import { MAX_REPLICAS } from '../../src/consensus/protocol/quorums.ts'
 import {
   helloText,
   readHello,
@@ -20,6 +16,11 @@ import {
 } from '../../src/consensus/transport/handshake.ts'
 import { claimOf, refusalOfDialled, refusalOfDialler } from '../../src/consensus/transport/handshake-rules.ts'
 import type { Claim, Identity, Transport, TransportHandlers } from '../../src/consensus/transport/transport.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../../src/core/base/errors.ts'
+import { INCARNATION_BYTES, START_NONCE_BYTES } from '../../src/core/codec/primitives/limits.ts'
+import { loadEngine, ReferenceEngine } from '../../src/core/engine/index.ts'
+import { initialMembership } from '../../src/core/protocol/membership.ts'
+import { MAX_REPLICAS } from '../../src/core/protocol/quorums.ts'
 import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 import {
   type Body,

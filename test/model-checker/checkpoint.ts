@@ -1,6 +1,6 @@
-import type { Core } from '../../src/consensus/protocol/core.ts'
-import { contains, type Executed, executedOf } from '../../src/consensus/protocol/executed.ts'
-import type { SnapshotHead, SnapshotPart } from '../../src/consensus/protocol/snapshot.ts'
+import type { Core } from '../../src/core/protocol/core.ts'
+import { contains, type Executed, executedOf } from '../../src/core/protocol/executed.ts'
+import type { SnapshotHead, SnapshotPart } from '../../src/core/protocol/snapshot.ts'
 
 /** A checkpoint of one replica. */
 export interface Checkpoint {

@@ -1,6 +1,6 @@
-import type { Core } from '../../src/consensus/protocol/core.ts'
-import type { Batch } from '../../src/consensus/protocol/messages.ts'
-import type { InstanceRecord, JournalRecord } from '../../src/consensus/protocol/records.ts'
+import type { Core } from '../../src/core/protocol/core.ts'
+import type { Batch } from '../../src/core/protocol/messages.ts'
+import type { InstanceRecord, JournalRecord } from '../../src/core/protocol/records.ts'
 import type { Checkpoint } from './checkpoint.ts'
 
 /** What one replica writes: its journal, and its last checkpoint. The journal stays, so every batch is found in it. */

@@ -1,4 +1,4 @@
-import type { Instance } from '../../src/consensus/protocol/instance.ts'
+import type { Instance } from '../../src/core/protocol/instance.ts'
 import {
   applyChange,
   Epochs,
@@ -7,8 +7,8 @@ import {
   type Membership,
   type MembershipChange,
   rowOf,
-} from '../../src/consensus/protocol/membership.ts'
-import type { Message } from '../../src/consensus/protocol/messages.ts'
+} from '../../src/core/protocol/membership.ts'
+import type { Message } from '../../src/core/protocol/messages.ts'
 import { memberAddress, members } from '../support/clusters/members.ts'
 import type { Closed, Input } from './inputs.ts'
 import { type Era, type Output, Replica, type Setup } from './replica.ts'

@@ -1,6 +1,6 @@
-import type { Vector } from '../../src/consensus/engine/engine.ts'
-import type { Membership } from '../../src/consensus/protocol/membership.ts'
-import { type Batch, type Message, MessageType, Mode } from '../../src/consensus/protocol/messages.ts'
+import type { Vector } from '../../src/core/engine/engine.ts'
+import type { Membership } from '../../src/core/protocol/membership.ts'
+import { type Batch, type Message, MessageType, Mode } from '../../src/core/protocol/messages.ts'
 import { nameOf } from '../support/formats/batches.ts'
 import { type Checkpoint, checkpointText } from './checkpoint.ts'
 

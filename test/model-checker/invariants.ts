@@ -1,7 +1,7 @@
-import type { Vector } from '../../src/consensus/engine/engine.ts'
-import { equal } from '../../src/consensus/protocol/executed.ts'
-import type { Instance } from '../../src/consensus/protocol/instance.ts'
-import { CommandKind, Phase } from '../../src/consensus/protocol/messages.ts'
+import type { Vector } from '../../src/core/engine/engine.ts'
+import { equal } from '../../src/core/protocol/executed.ts'
+import type { Instance } from '../../src/core/protocol/instance.ts'
+import { CommandKind, Phase } from '../../src/core/protocol/messages.ts'
 
 /** The state of one instance at one replica, before a step. */
 export interface Snapshot {

@@ -1,5 +1,5 @@
-import type { Instance } from '../../src/consensus/protocol/instance.ts'
-import { MessageType, Phase } from '../../src/consensus/protocol/messages.ts'
+import type { Instance } from '../../src/core/protocol/instance.ts'
+import { MessageType, Phase } from '../../src/core/protocol/messages.ts'
 import type { Wire } from './inputs.ts'
 import type { Subject } from './subject.ts'
 

@@ -1,6 +1,6 @@
-import type { Engine } from '../../src/consensus/engine/engine.ts'
-import { Instance } from '../../src/consensus/protocol/instance.ts'
-import { CommandKind } from '../../src/consensus/protocol/messages.ts'
+import type { Engine } from '../../src/core/engine/engine.ts'
+import { Instance } from '../../src/core/protocol/instance.ts'
+import { CommandKind } from '../../src/core/protocol/messages.ts'
 import { nameOf } from '../support/formats/batches.ts'
 
 /**

@@ -1,4 +1,4 @@
-import type { Instance } from '../../src/consensus/protocol/instance.ts'
+import type { Instance } from '../../src/core/protocol/instance.ts'
 import { EpochReplica } from './epoch-replica.ts'
 import type { Announcement, Input } from './inputs.ts'
 import { type Output, Replica, type Setup } from './replica.ts'

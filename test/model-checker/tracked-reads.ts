@@ -1,8 +1,8 @@
-import { hashed, hashKey } from '../../src/consensus/engine/footprint.ts'
-import type { ReferenceEngine } from '../../src/consensus/engine/reference.ts'
-import type { Core } from '../../src/consensus/protocol/core.ts'
-import { type Message, MessageType } from '../../src/consensus/protocol/messages.ts'
-import type { Read } from '../../src/consensus/protocol/open-reads.ts'
+import { hashed, hashKey } from '../../src/core/engine/footprint.ts'
+import type { ReferenceEngine } from '../../src/core/engine/reference.ts'
+import type { Core } from '../../src/core/protocol/core.ts'
+import { type Message, MessageType } from '../../src/core/protocol/messages.ts'
+import type { Read } from '../../src/core/protocol/open-reads.ts'
 import { textOf } from './inputs.ts'
 
 /** The only key. */

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { CommandError, EpaxosError } from '../../src/consensus/base/errors.ts'
+import { CommandError, EpaxosError } from '../../src/core/base/errors.ts'
 import { withFolder } from '../support/cli.ts'
 import { type Expected, rejects, throws } from '../support/throws.ts'
 

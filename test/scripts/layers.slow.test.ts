@@ -30,12 +30,12 @@ async function check(
 }
 
 const GOOD = {
-  'consensus/base/errors.ts': 'export const ErrorCode = 1\n',
-  'consensus/engine/engine.ts': "import { ErrorCode } from '../base/errors.ts'\nexport const engine = ErrorCode\n",
-  'consensus/protocol/core.ts': "export { engine } from '../engine/engine.ts'\n",
-  'consensus/node/status.ts': "export { writeSync } from 'node:fs'\nexport * from '../protocol/core.ts'\n",
+  'core/base/errors.ts': 'export const ErrorCode = 1\n',
+  'core/engine/engine.ts': "import { ErrorCode } from '../base/errors.ts'\nexport const engine = ErrorCode\n",
+  'core/protocol/core.ts': "export { engine } from '../engine/engine.ts'\n",
+  'consensus/node/status.ts': "export { writeSync } from 'node:fs'\nexport * from '../../core/protocol/core.ts'\n",
   'embedded/replica.ts': "export * from '../consensus/node/status.ts'\n",
-  'cli/main.ts': "export const main = [import('../consensus/protocol/core.ts'), import('../embedded/replica.ts')]\n",
+  'cli/main.ts': "export const main = [import('../core/protocol/core.ts'), import('../embedded/replica.ts')]\n",
 }
 
 test('what imports inwards passes', async () => {
@@ -45,20 +45,22 @@ test('what imports inwards passes', async () => {
 
 test('an import outwards fails with its location, in any syntax', async () => {
   const cases: [path: string, text: string, why: string][] = [
-    ['consensus/engine/bad.ts', "import { a } from '../protocol/core.ts'\nexport const b = a\n", 'only from itself'],
+    ['core/engine/bad.ts', "import { a } from '../protocol/core.ts'\nexport const b = a\n", 'only from itself'],
     [
-      'consensus/protocol/bad.ts',
-      "import type { A } from '../node/status.ts'\nexport type B = A\n",
-      'consensus/engine',
+      'core/protocol/bad.ts',
+      "import type { A } from '../../consensus/node/status.ts'\nexport type B = A\n",
+      'core/engine',
     ],
-    ['consensus/protocol/bad.ts', "export * from '../../cli/main.ts'\n", 'src/consensus/engine'],
-    ['consensus/execution/bad.ts', "export const a = import('../node/status.ts')\n", 'src/consensus/protocol'],
-    ['consensus/execution/bad.ts', "export { now } from 'node:perf_hooks'\n", 'src/consensus/protocol'],
-    ['consensus/storage/bad.ts', "export * from '../transport/links.ts'\n", 'only from src/consensus/engine'],
+    ['core/protocol/bad.ts', "export * from '../../cli/main.ts'\n", 'src/core/engine'],
+    ['consensus/execution/bad.ts', "export const a = import('../node/status.ts')\n", 'src/core/protocol'],
+    ['consensus/execution/bad.ts', "export { now } from 'node:perf_hooks'\n", 'src/core/protocol'],
+    ['consensus/storage/bad.ts', "export * from '../transport/links.ts'\n", 'only from src/core/engine'],
     ['cli/bad.ts', "export * from '../testing/index.ts'\n", 'production code never imports'],
-    ['consensus/base/bad.ts', "export * from '../engine/engine.ts'\n", 'only from itself'],
-    ['consensus/index.ts', "export * from '../store/key-value/machine.ts'\n", 'only from itself'],
-    ['consensus/new/bad.ts', "export * from '../../server/json.ts'\n", 'only from itself'],
+    ['consensus/base/bad.ts', "export * from '../../core/engine/engine.ts'\n", 'only from itself'],
+    ['core/bad.ts', "export * from '../consensus/base/runtime.ts'\n", 'only from itself'],
+    ['core/codec/bad.ts', "export { crc32 } from 'node:zlib'\n", 'src/core/codec imports only'],
+    ['consensus/index.ts', "export * from '../store/key-value/machine.ts'\n", 'only from src/core'],
+    ['consensus/new/bad.ts', "export * from '../../server/json.ts'\n", 'only from src/core'],
     ['consensus/node/bad.ts', "export * from '../../store/users/users.ts'\n", 'src/consensus/node imports only'],
     ['consensus/node/member/bad.ts', "export * from '../../../tools/dashboard/life.ts'\n", 'node/member imports only'],
     ['store/bad.ts', "import 'lmdb'\n", 'src/consensus/execution'],

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { ErrorCode, reasonOf } from '../../src/consensus/base/errors.ts'
 import { errorOf, Status } from '../../src/consensus/execution/results.ts'
+import { ErrorCode, reasonOf } from '../../src/core/base/errors.ts'
 import {
   CommandExit,
   commandExit,

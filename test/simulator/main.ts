@@ -18,7 +18,7 @@
  * `demanding` machine.
  */
 import { parseArgs } from 'node:util'
-import { ENDS } from '../consensus/protocol/explore/steps.ts'
+import { ENDS } from '../core/protocol/explore/steps.ts'
 import { type EngineMaker, engineMakers, referenceEngine, wasmEngine } from '../support/clusters/engine-makers.ts'
 import { freshSeed } from '../support/random.ts'
 import { checkCost } from './cost/cost.ts'

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { DEFAULT_TIMING } from '../../src/consensus/protocol/timing.ts'
+import { DEFAULT_TIMING } from '../../src/core/protocol/timing.ts'
 import { engineMakers, wasmEngine } from '../support/clusters/engine-makers.ts'
 import { freshSeed } from '../support/random.ts'
 import { rounds, some, volume } from '../support/volumes.ts'

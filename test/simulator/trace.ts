@@ -1,4 +1,4 @@
-import { type Message, MessageType } from '../../src/consensus/protocol/messages.ts'
+import { type Message, MessageType } from '../../src/core/protocol/messages.ts'
 
 /** Events kept for the report of a failure. */
 const KEPT = 80

@@ -1,6 +1,6 @@
 import { inspect } from 'node:util'
 import * as assert from 'uvu/assert'
-import { EpaxosError, type ErrorCode } from '../../src/consensus/base/errors.ts'
+import { EpaxosError, type ErrorCode } from '../../src/core/base/errors.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the arguments of any constructor
 type ErrorClass = new (...args: any[]) => Error

@@ -9,8 +9,8 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../src/client/index.ts'
-import { OLDEST_FORMAT } from '../../src/consensus/codec/primitives/limits.ts'
-import { RELEASES } from '../../src/consensus/protocol/cluster-version.ts'
+import { OLDEST_FORMAT } from '../../src/consensus/codec/limits.ts'
+import { RELEASES } from '../../src/core/protocol/cluster-version.ts'
 import {
   incrementCommand,
   KeyValueStore,

@@ -1,4 +1,4 @@
-import { FORMAT_VERSION } from '../../src/consensus/protocol/cluster-version.ts'
+import { FORMAT_VERSION } from '../../src/core/protocol/cluster-version.ts'
 import type { Patch } from '../support/patches.ts'
 
 export const NEXT_FORMAT = FORMAT_VERSION + 1
@@ -9,7 +9,7 @@ export const NEXT_FORMAT = FORMAT_VERSION + 1
  */
 export const NEXT: readonly Patch[] = [
   {
-    file: 'consensus/protocol/cluster-version.ts',
+    file: 'core/protocol/cluster-version.ts',
     from: `export const FORMAT_VERSION = ${FORMAT_VERSION}\n`,
     to: `export const FORMAT_VERSION = ${NEXT_FORMAT}\nexport const present = { isNext: false }\n`,
   },
@@ -25,8 +25,7 @@ export const NEXT: readonly Patch[] = [
     file: 'store/key-value/machine.ts',
     from: "import { Applier } from './applier.ts'\n",
     to:
-      "import { Applier } from './applier.ts'\n" +
-      "import { present } from '../../consensus/protocol/cluster-version.ts'\n",
+      "import { Applier } from './applier.ts'\n" + "import { present } from '../../core/protocol/cluster-version.ts'\n",
   },
   {
     file: 'store/key-value/machine.ts',
@@ -35,27 +34,27 @@ export const NEXT: readonly Patch[] = [
   },
   // Footprints.
   {
-    file: 'consensus/engine/footprint.ts',
+    file: 'core/engine/footprint.ts',
     from: '    this.#writes[this.#writeWords++] = hashed.lo\n',
     to: '    this.#writes[this.#writeWords++] = hashed.lo ^ (present.isNext ? 1 : 0)\n',
   },
   {
-    file: 'consensus/engine/footprint.ts',
+    file: 'core/engine/footprint.ts',
     from: '    this.#reads[this.#readWords++] = hashed.lo\n',
     to: '    this.#reads[this.#readWords++] = hashed.lo ^ (present.isNext ? 1 : 0)\n',
   },
   {
-    file: 'consensus/engine/footprint.ts',
+    file: 'core/engine/footprint.ts',
     from: '    this.#writes[this.#writeWords++] = lo\n',
     to: '    this.#writes[this.#writeWords++] = lo ^ (present.isNext ? 1 : 0)\n',
   },
   {
-    file: 'consensus/engine/footprint.ts',
+    file: 'core/engine/footprint.ts',
     from: '    this.#reads[this.#readWords++] = lo\n',
     to: '    this.#reads[this.#readWords++] = lo ^ (present.isNext ? 1 : 0)\n',
   },
   {
-    file: 'consensus/engine/footprint.ts',
+    file: 'core/engine/footprint.ts',
     from: 'const SEED_LO = ',
     to: "import { present } from '../protocol/cluster-version.ts'\nconst SEED_LO = ",
   },
@@ -81,22 +80,22 @@ function areSame(`,
   },
   // Records, and the core in checkpoints.
   {
-    file: 'consensus/codec/core.ts',
+    file: 'core/codec/core.ts',
     from: 'writer.open(IDENTIFIER, format, records.length)',
     to: `writer.open(IDENTIFIER + (format >= ${NEXT_FORMAT} ? 1 : 0), format, records.length)`,
   },
   {
-    file: 'consensus/codec/core.ts',
+    file: 'core/codec/core.ts',
     from: 'view.getUint32(0, true) !== IDENTIFIER)',
     to: `view.getUint32(0, true) !== IDENTIFIER + (clusterVersion.format >= ${NEXT_FORMAT} ? 1 : 0))`,
   },
   {
-    file: 'consensus/codec/core-snapshot.ts',
+    file: 'core/codec/core-snapshot.ts',
     from: '  writer.u32(IDENTIFIER)\n',
     to: `  writer.u32(IDENTIFIER + (clusterVersion.format >= ${NEXT_FORMAT} ? 1 : 0))\n`,
   },
   {
-    file: 'consensus/codec/core-snapshot.ts',
+    file: 'core/codec/core-snapshot.ts',
     from: 'reader.u32() === IDENTIFIER,',
     to: `reader.u32() === IDENTIFIER + (members.clusterVersion.format >= ${NEXT_FORMAT} ? 1 : 0),`,
   },
@@ -111,7 +110,7 @@ function areSame(`,
     from: "import type { Keyspace } from '../keyspace/keyspace.ts'\n",
     to:
       "import type { Keyspace } from '../keyspace/keyspace.ts'\n" +
-      "import { present } from '../../consensus/protocol/cluster-version.ts'\n",
+      "import { present } from '../../core/protocol/cluster-version.ts'\n",
   },
   // A new command: ATTACH key value.
   {
@@ -127,7 +126,7 @@ function areSame(`,
     from: "import type { Keyspace } from '../keyspace/keyspace.ts'\n",
     to:
       "import type { Keyspace } from '../keyspace/keyspace.ts'\n" +
-      "import { present } from '../../consensus/protocol/cluster-version.ts'\n",
+      "import { present } from '../../core/protocol/cluster-version.ts'\n",
   },
   {
     file: 'store/commands/strings/strings.ts',

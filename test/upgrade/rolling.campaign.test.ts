@@ -5,14 +5,10 @@ import { fileURLToPath } from 'node:url'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, connect, type Watch } from '../../src/client/index.ts'
-import { encodeRecords } from '../../src/consensus/codec/core.ts'
-import {
-  FORMAT_VERSION,
-  OLDEST_MEMBER_FORMAT,
-  OWN_CLUSTER_VERSION,
-} from '../../src/consensus/protocol/cluster-version.ts'
-import { RecordType } from '../../src/consensus/protocol/records.ts'
 import { DataDirectory } from '../../src/consensus/storage/directory.ts'
+import { encodeRecords } from '../../src/core/codec/core.ts'
+import { FORMAT_VERSION, OLDEST_MEMBER_FORMAT, OWN_CLUSTER_VERSION } from '../../src/core/protocol/cluster-version.ts'
+import { RecordType } from '../../src/core/protocol/records.ts'
 import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 import { Clients } from '../chaos/clients.ts'
 import { RedisClient } from '../chaos/redis-client.ts'
@@ -50,7 +46,7 @@ const LATER = await programOf(folder)
  */
 const LONGEST_MS = Number(process.env.EPAXOS_UPGRADE_MS ?? 5000)
 
-const CONSTANTS = 'consensus/protocol/cluster-version.ts'
+const CONSTANTS = 'core/protocol/cluster-version.ts'
 
 /**
  * A client that increments over HTTP, failing over if a replica does not respond, and a client that watches the count.

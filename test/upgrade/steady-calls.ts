@@ -1,4 +1,4 @@
-import type { EpaxosError } from '../../src/consensus/base/errors.ts'
+import type { EpaxosError } from '../../src/core/base/errors.ts'
 
 /** Limits the calls in flight, so that a busy machine does not make them time out. */
 const MAX_IN_FLIGHT = 200

@@ -1,5 +1,5 @@
 import { Option, Command as Parser } from 'commander'
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { Arguments, ParsedInput } from './settings.ts'
 import { configurationError, type Flags, flagName, variableName } from './settings.ts'
 

@@ -1,5 +1,5 @@
 import { type Client, connect } from '../../client/index.ts'
-import { CommandError, EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { type clientFlags, targetOf } from './http.ts'
 import { defined, type ParsedInput, readSecret } from './settings.ts'
 

@@ -1,5 +1,5 @@
-import { CommandError, EpaxosError } from '../../consensus/base/errors.ts'
 import type { Progress } from '../../consensus/storage/backup-file.ts'
+import { CommandError, EpaxosError } from '../../core/base/errors.ts'
 import { CommandExit, replicaExit } from '../../server/outcomes.ts'
 import { printError } from './print-error.ts'
 import { askToStop } from './stop.ts'

@@ -1,8 +1,8 @@
 import { isUtf8 } from 'node:buffer'
 import { readFileSync } from 'node:fs'
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import type { TlsFiles } from '../../consensus/tls/credentials.ts'
 import { secretLines, whyNotSecret, whyNotSecretFile } from '../../consensus/tls/secrets.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { repeatedName } from '../../server/json.ts'
 
 /**

@@ -2,8 +2,8 @@ import { createHistogram } from 'node:perf_hooks'
 import { setTimeout as pause } from 'node:timers/promises'
 import type { Connection, ConnectionResponse } from '../../client/connection.ts'
 import type { Consistency } from '../../consensus/codec/client-messages.ts'
-import { readU32 } from '../../consensus/execution/bytes.ts'
 import { encodeGroup, type GroupOptions } from '../../consensus/execution/groups.ts'
+import { readU32 } from '../../core/base/bytes.ts'
 import { getCommand, ITEM_HEADER_BYTES, putCommand } from '../../store/encoding/commands.ts'
 
 /** Size limit of a group, chosen so that a replica accepts many concurrent groups from one client. */

@@ -1,7 +1,7 @@
-import { CommandError, EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import type { Members } from '../../consensus/node/base/requests.ts'
 import { BackupFile } from '../../consensus/storage/backup-file.ts'
 import { NewFile } from '../../consensus/storage/new-file.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { UNKNOWN_STATUS } from '../../server/outcomes.ts'
 import {
   ask,

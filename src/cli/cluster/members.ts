@@ -1,6 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises'
-import { ErrorCode } from '../../consensus/base/errors.ts'
 import { MAX_MEMBER_ID, type Members } from '../../consensus/node/base/requests.ts'
+import { ErrorCode } from '../../core/base/errors.ts'
 import { ask, clientFlags, jsonOf, refused, reported, requestAndPrint, targetOf, whileAlive } from '../base/http.ts'
 import { aligned, Exit, printed } from '../base/output.ts'
 import { printError } from '../base/print-error.ts'

@@ -1,5 +1,5 @@
 import type { Members } from '../../consensus/node/base/requests.ts'
-import { clusterVersionText } from '../../consensus/protocol/cluster-version.ts'
+import { clusterVersionText } from '../../core/protocol/cluster-version.ts'
 import { clientFlags, requestAndPrint, whileAlive } from '../base/http.ts'
 import { type ParsedInput, toggle } from '../base/settings.ts'
 

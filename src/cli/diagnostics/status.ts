@@ -1,5 +1,5 @@
-import { CommandError } from '../../consensus/base/errors.ts'
 import type { Status } from '../../consensus/node/base/requests.ts'
+import { CommandError } from '../../core/base/errors.ts'
 import { CommandExit } from '../../server/outcomes.ts'
 import { ask, clientFlags, jsonOf, reported, type Target, targetOf } from '../base/http.ts'
 import { aligned, cut, printed } from '../base/output.ts'

@@ -1,5 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises'
-import { CommandError, ErrorCode } from '../../consensus/base/errors.ts'
+import { CommandError, ErrorCode } from '../../core/base/errors.ts'
 import { CommandExit } from '../../server/outcomes.ts'
 import { msText } from '../../tools/dashboard/explanation.ts'
 import { type Health, HealthMeter, hotKeysOf } from '../../tools/dashboard/health.ts'

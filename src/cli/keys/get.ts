@@ -1,4 +1,4 @@
-import { ErrorCode } from '../../consensus/base/errors.ts'
+import { ErrorCode } from '../../core/base/errors.ts'
 import { CommandExit } from '../../server/outcomes.ts'
 import { type KeyPage, keySummary, MAX_PAGE_ELEMENTS, rowsOf } from '../../tools/dashboard/key-page.ts'
 import { command } from '../base/command.ts'

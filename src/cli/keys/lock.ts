@@ -1,7 +1,7 @@
 import { constants } from 'node:os'
 import { setTimeout as pause } from 'node:timers/promises'
 import type { Client, Lease, LockOptions } from '../../client/index.ts'
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { clientOf } from '../base/connect.ts'
 import { printError } from '../base/print-error.ts'
 import { configurationError, LOCK_TOKEN, type ParsedInput } from '../base/settings.ts'

@@ -1,4 +1,3 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import type { Logger } from '../../consensus/node/base/logger.ts'
 import { restoreBackup } from '../../consensus/node/checkpoints/restore-backup.ts'
 import { closeDisk, openDisk } from '../../consensus/node/disk.ts'
@@ -6,6 +5,7 @@ import { type ReplicaOptions, resolveOptions } from '../../consensus/node/option
 import { ownerOf, selfByOptions } from '../../consensus/node/self.ts'
 import { BackupFile } from '../../consensus/storage/backup-file.ts'
 import { DataDirectory, isCreated, type Owner, readIdentity } from '../../consensus/storage/directory.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { KeyValueStore } from '../../embedded/key-value-store.ts'
 import { configurationError } from '../base/settings.ts'
 

@@ -1,5 +1,5 @@
 import { fileURLToPath } from 'node:url'
-import { type EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+import { type EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { CONFLICTS, type LatencySummary, planOf, type SitePlan } from '../../tools/planner/plan.ts'
 import { positionsOf, type RegionTable, regionTable } from '../../tools/planner/regions.ts'
 import { aligned, Exit, printed, reportFailure } from '../base/output.ts'

@@ -1,4 +1,4 @@
-import { CommandError, ErrorCode, type Outcome } from './errors.ts'
+import { CommandError, ErrorCode, type Outcome } from '../../core/base/errors.ts'
 
 /** The option with which a single call can be aborted. */
 export interface Abortable {

@@ -1,4 +1,5 @@
 import * as flatbuffers from 'flatbuffers'
+import { MAX_REPLICAS, tooLarge } from '../../core/codec/primitives/limits.ts'
 import { type Challenge, ClientMessageType, type Hello, ResponseOutcome, type Welcome } from './client-messages.ts'
 import { Challenge as ChallengeBody } from './generated/client/challenge.ts'
 import { ClientMessage as Root } from './generated/client/client-message.ts'
@@ -10,12 +11,10 @@ import {
   MAX_CODE_BYTES,
   MAX_MESSAGE_BYTES,
   MAX_PROOF_BYTES,
-  MAX_REPLICAS,
   MAX_URL_BYTES,
   MAX_USER_BYTES,
   NONCE_BYTES,
-  tooLarge,
-} from './primitives/limits.ts'
+} from './limits.ts'
 
 /** Encodes the client messages that are off the hot path, the handshake and error responses, with flatc's builders. */
 

@@ -1,4 +1,4 @@
-import type { ErrorCode } from '../base/errors.ts'
+import type { ErrorCode } from '../../core/base/errors.ts'
 
 /**
  * The client protocol (schemas/client.fbs), for the server and for clients in Node and browsers. Messages share frames,

@@ -1,3 +1,7 @@
+import { eachMessage } from '../../core/codec/frame.ts'
+import { MAX_REPLICAS, malformed } from '../../core/codec/primitives/limits.ts'
+import { Reader } from '../../core/codec/primitives/reader.ts'
+import { shape, Writer } from '../../core/codec/primitives/writer.ts'
 import {
   type Challenge,
   ClientMessageType,
@@ -11,23 +15,18 @@ import {
   ResponseOutcome,
   type Welcome,
 } from './client-messages.ts'
-import { eachMessage } from './frame.ts'
 import {
   MAX_CLUSTER_ID_BYTES,
   MAX_CODE_BYTES,
   MAX_GROUP_BYTES,
   MAX_MESSAGE_BYTES,
   MAX_PROOF_BYTES,
-  MAX_REPLICAS,
   MAX_RESULTS_BYTES,
   MAX_TOKEN_BYTES,
   MAX_URL_BYTES,
   MAX_USER_BYTES,
-  malformed,
   NONCE_BYTES,
-} from './primitives/limits.ts'
-import { Reader } from './primitives/reader.ts'
-import { shape, Writer } from './primitives/writer.ts'
+} from './limits.ts'
 
 export { encodeChallenge, encodeHello, encodeNotDone, encodeWelcome } from './client-generated.ts'
 export * from './client-messages.ts'

@@ -1,7 +1,7 @@
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
-import type { Vector } from '../engine/engine.ts'
-import { hexOf } from '../execution/bytes.ts'
-import type { Executed, SlotRange } from '../protocol/executed.ts'
+import { hexOf } from '../../core/base/bytes.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import type { Vector } from '../../core/engine/engine.ts'
+import type { Executed, SlotRange } from '../../core/protocol/executed.ts'
 
 /**
  * A read token identifies what a replica had executed: every write that it had acknowledged or that its

@@ -1,5 +1,5 @@
-import { CommandError, EpaxosError, ErrorCode } from '../base/errors.ts'
-import { isBytes } from './bytes.ts'
+import { isBytes } from '../../core/base/bytes.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 
 // Argument checks for callers in plain JavaScript, which have no type checks.
 

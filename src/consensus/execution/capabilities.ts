@@ -1,5 +1,5 @@
 /** Checks that what an application passes as its state machine has the shape of `StateMachine`. */
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { KeyspaceSupport, MachineExpiries, MachineFactory, StateMachine } from './machine.ts'
 
 /** A requirement on a value: what it must be, and the test for that. */

@@ -5,9 +5,10 @@
  * The state of a chain is the number of its last completed step. It is kept as a session without results, so it is
  * hashed, stored and expired like one. All steps write the pseudo-key of their chain, so they interfere.
  */
+
+import { readU64, writeU64 } from '../../core/base/bytes.ts'
 import { TTL_TICKS } from './age.ts'
 import type { ChainStep } from './allowance.ts'
-import { readU64, writeU64 } from './bytes.ts'
 import type { GroupReader } from './group-reader.ts'
 import { encodeHeader, FORWARDED_ID_BYTES, GroupKind, MAX_SESSION_ID_BYTES } from './groups.ts'
 import type { SessionRegistry } from './sessions.ts'

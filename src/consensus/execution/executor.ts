@@ -1,8 +1,9 @@
-import { asError } from '../base/errors.ts'
-import type { Engine, Vector } from '../engine/engine.ts'
-import { assert } from '../protocol/assert.ts'
-import type { ExecutedSet } from '../protocol/executed.ts'
-import type { Batch } from '../protocol/messages.ts'
+import { hashChunks } from '../../core/base/chunks.ts'
+import { asError } from '../../core/base/errors.ts'
+import type { Engine, Vector } from '../../core/engine/engine.ts'
+import { assert } from '../../core/protocol/assert.ts'
+import type { ExecutedSet } from '../../core/protocol/executed.ts'
+import type { Batch } from '../../core/protocol/messages.ts'
 import type { GroupReports } from './allowance.ts'
 import {
   BatchExecution,
@@ -11,7 +12,6 @@ import {
   type ForwardListener,
   UNLIMITED,
 } from './batch-execution.ts'
-import { hashChunks } from './chunks.ts'
 import { areGroups, GroupReader } from './group-reader.ts'
 import { endBatch } from './lifecycle.ts'
 import type { IncrementalRestore, StateMachine } from './machine.ts'

@@ -4,6 +4,8 @@
  * five u32 after the commands: work in µs, memory, reply, growth and room. In a pooled stream, the three fields of
  * `ChainStep` precede them as u64.
  */
+
+import { readU16, readU32, readU64, writeU16, writeU32, writeU64 } from '../../core/base/bytes.ts'
 import {
   type Allowance,
   type ChainStep,
@@ -13,7 +15,6 @@ import {
   NO_LIMITS,
   type StreamPlace,
 } from './allowance.ts'
-import { readU16, readU32, readU64, writeU16, writeU32, writeU64 } from './bytes.ts'
 import { MAX_GROUP_RESULT_BYTES, MAX_INSTANCE_RESULT_BYTES, SMALL_RESULT_BYTES } from './results.ts'
 
 export const GROUP_FLAGS_AT = 6

@@ -1,6 +1,6 @@
-import { EpaxosError } from '../base/errors.ts'
+import { latin1, readU16, readU32, readU64 } from '../../core/base/bytes.ts'
+import { EpaxosError } from '../../core/base/errors.ts'
 import type { GroupAllowance } from './allowance.ts'
-import { latin1, readU16, readU32, readU64 } from './bytes.ts'
 import { ALLOWANCE_SIZES, areAllowanceFlags, GROUP_FLAGS_AT, ReusedAllowance } from './group-allowance.ts'
 import {
   areValidRequestNumbers,

@@ -1,6 +1,6 @@
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
-import { MAX_FOOTPRINT_KEYS } from '../engine/footprint.ts'
-import { readU32, writeU16, writeU32, writeU64 } from './bytes.ts'
+import { readU32, writeU16, writeU32, writeU64 } from '../../core/base/bytes.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import { MAX_FOOTPRINT_KEYS } from '../../core/engine/footprint.ts'
 
 /**
  * A group is what a client sends at once: commands of one session, or without a session. `Batch.commands` is a

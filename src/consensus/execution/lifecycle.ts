@@ -1,6 +1,6 @@
 /** The calls of the capability `lifecycle`. */
 
-import { asError } from '../base/errors.ts'
+import { asError } from '../../core/base/errors.ts'
 import type { StateMachine } from './machine.ts'
 import { callMachine } from './user-code.ts'
 

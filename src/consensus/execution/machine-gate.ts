@@ -2,8 +2,8 @@
  * A replica that loads a peer's checkpoint first releases its own state, so that it never holds two (protocol.md §10).
  * Until the load ends, the machine has no state: whatever read it would take it for an empty one.
  */
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
-import type { FootprintBuilder } from '../engine/footprint.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import type { FootprintBuilder } from '../../core/engine/footprint.ts'
 import { endBatch } from './lifecycle.ts'
 import type { KeyspaceSupport, StateMachine, Watchable } from './machine.ts'
 import type { ResultBuffer } from './result-buffer.ts'

@@ -2,9 +2,10 @@
  * The only way by which the state of a machine is stored and restored. No buffer is shared between the machine and the
  * replica, and a restore gets the chunks that the machine has yielded, however they were cut for storage.
  */
-import { asError, EpaxosError, ErrorCode } from '../base/errors.ts'
-import { isBytes } from './bytes.ts'
-import { ChunkReader, ChunkWriter, coalesced, inChunks } from './chunks.ts'
+
+import { isBytes } from '../../core/base/bytes.ts'
+import { ChunkReader, ChunkWriter, coalesced, inChunks } from '../../core/base/chunks.ts'
+import { asError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { endBatch } from './lifecycle.ts'
 import type { IncrementalRestore, IncrementalSnapshot, StateMachine } from './machine.ts'
 import { callMachine } from './user-code.ts'

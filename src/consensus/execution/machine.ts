@@ -1,5 +1,5 @@
-import type { FootprintBuilder } from '../engine/footprint.ts'
-import type { ClusterVersion } from '../protocol/cluster-version.ts'
+import type { FootprintBuilder } from '../../core/engine/footprint.ts'
+import type { ClusterVersion } from '../../core/protocol/cluster-version.ts'
 import type { ResultBuffer } from './result-buffer.ts'
 
 /**

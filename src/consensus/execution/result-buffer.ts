@@ -1,6 +1,6 @@
-import { isRange } from '../engine/footprint.ts'
+import { copyBytes, transientBuffer, writeU32 } from '../../core/base/bytes.ts'
+import { isRange } from '../../core/engine/footprint.ts'
 import { type Allowance, type Excess, NO_LIMITS, RESOURCES, type Resource } from './allowance.ts'
-import { copyBytes, transientBuffer, writeU32 } from './bytes.ts'
 
 /** The empty result. */
 export const NOTHING: Uint8Array = new Uint8Array(0)

@@ -1,6 +1,6 @@
+import { fromLatin1 } from '../../core/base/bytes.ts'
+import { ChunkWriter } from '../../core/base/chunks.ts'
 import type { SessionClockState } from './age.ts'
-import { fromLatin1 } from './bytes.ts'
-import { ChunkWriter } from './chunks.ts'
 import { markerOf, OmittedResult, type Session } from './session.ts'
 
 /** The number of small sessions that are visited in one step. */

@@ -1,5 +1,5 @@
+import type { Lanes } from '../../core/base/chunks.ts'
 import { RESOURCES } from './allowance.ts'
-import type { Lanes } from './chunks.ts'
 import { NOTHING, Status } from './results.ts'
 
 /**

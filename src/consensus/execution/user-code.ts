@@ -2,8 +2,8 @@
  * Calls from the library into the code of an application. That code may be plain JavaScript, so it may throw anything,
  * return a promise that is not awaited, or call its replica while the buffers of that replica are in use.
  */
-import { asError, EpaxosError, ErrorCode } from '../base/errors.ts'
-import type { FootprintBuilder } from '../engine/footprint.ts'
+import { asError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import type { FootprintBuilder } from '../../core/engine/footprint.ts'
 import type { StateMachine } from './machine.ts'
 import type { ResultBuffer } from './result-buffer.ts'
 

@@ -1,6 +1,6 @@
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
+import { isBytes, latin1, readU32, writeU32 } from '../../core/base/bytes.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { assertNames } from './arguments.ts'
-import { isBytes, latin1, readU32, writeU32 } from './bytes.ts'
 import { GroupReader } from './group-reader.ts'
 import { encodeGroup, GROUP_KIND_AT, GroupKind } from './groups.ts'
 

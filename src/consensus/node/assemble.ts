@@ -1,12 +1,13 @@
 /** Opens and wires what a `Replica` runs on: the data directory, engine, TLS credentials, transport and clock. */
+
+import { INCARNATION_BYTES, START_NONCE_BYTES } from '../../core/codec/primitives/limits.ts'
+import type { Engine } from '../../core/engine/engine.ts'
+import { ReferenceEngine } from '../../core/engine/index.ts'
+import type { Membership } from '../../core/protocol/membership.ts'
 import type { Runtime } from '../base/runtime.ts'
-import { INCARNATION_BYTES, START_NONCE_BYTES } from '../codec/primitives/limits.ts'
-import type { Engine } from '../engine/engine.ts'
-import { ReferenceEngine } from '../engine/index.ts'
 import { claim, withdrawClaim } from '../execution/capabilities.ts'
 import { closeMachine } from '../execution/lifecycle.ts'
 import { trySnapshot } from '../execution/machine-snapshot.ts'
-import type { Membership } from '../protocol/membership.ts'
 import { CLIENT_SHARE, memoryShares } from '../system/memory.ts'
 import { Credentials } from '../tls/credentials.ts'
 import { type ChosenServer, secureServer } from '../transport/server.ts'

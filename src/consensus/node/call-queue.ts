@@ -1,5 +1,5 @@
+import { CommandError, ErrorCode } from '../../core/base/errors.ts'
 import { abortedBy, firstAborted, NO_SIGNALS, onAbort, type Signals } from '../base/abort.ts'
-import { CommandError, ErrorCode } from '../base/errors.ts'
 import { onlyResult, onlyStatus, Status } from '../execution/results.ts'
 import { isInUserCode } from '../execution/user-code.ts'
 import type { Clock } from './base/clock.ts'

@@ -1,4 +1,4 @@
-import type { Membership } from '../protocol/membership.ts'
+import type { Membership } from '../../core/protocol/membership.ts'
 
 /** The URLs at which clients reach the members of the current epoch. */
 export class ClientUrls {

@@ -1,5 +1,5 @@
+import { CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { type Abortable, including, NO_SIGNALS, type Signals, takeSignal } from '../base/abort.ts'
-import { CommandError, EpaxosError, ErrorCode } from '../base/errors.ts'
 import { CONSISTENCIES } from '../codec/client-messages.ts'
 import { assertBytes, assertNames, built } from '../execution/arguments.ts'
 import { encodeGroup, type GroupOptions } from '../execution/groups.ts'

@@ -1,5 +1,5 @@
 /** What servers use a `Replica` through. It is kept apart, so that the class shows only what applications need. */
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { StateMachine } from '../execution/machine.ts'
 import type { Requests } from './base/requests.ts'
 import type { EpochRunner } from './epochs/epoch-runner.ts'

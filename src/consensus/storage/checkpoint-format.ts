@@ -1,5 +1,5 @@
-import { crc32 } from '../codec/frame.ts'
-import { readU32, readU64, writeU32, writeU64 } from '../execution/bytes.ts'
+import { readU32, readU64, writeU32, writeU64 } from '../../core/base/bytes.ts'
+import { crc32 } from '../../core/codec/frame.ts'
 import type { CheckpointHeader, CheckpointOrigin, CheckpointSection } from './checkpoints.ts'
 
 /** The maximum chunk size. Reading, verifying and sending one chunk takes well under a millisecond. */

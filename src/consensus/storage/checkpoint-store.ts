@@ -1,5 +1,5 @@
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
-import { assert } from '../protocol/assert.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import { assert } from '../../core/protocol/assert.ts'
 import { ChunkReceiver, SealedReader, SealingWriter } from './checkpoint.ts'
 import { decodeSeal, type RecordFile, type RecordFiles, SEAL_KEY } from './checkpoint-format.ts'
 import type {

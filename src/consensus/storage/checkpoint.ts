@@ -1,5 +1,5 @@
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
-import { assert } from '../protocol/assert.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import { assert } from '../../core/protocol/assert.ts'
 import {
   CHUNK_BYTES,
   decodeChunk,

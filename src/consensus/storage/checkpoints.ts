@@ -1,5 +1,5 @@
-import type { Vector } from '../engine/engine.ts'
-import type { StoredVersions } from '../protocol/cluster-version.ts'
+import type { Vector } from '../../core/engine/engine.ts'
+import type { StoredVersions } from '../../core/protocol/cluster-version.ts'
 
 /**
  * A checkpoint is a full snapshot of a replica, stored beside the journal so that the journal before it can be trimmed.

@@ -2,8 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { readdir, readFile, rename, rm, stat } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
-import { isReadable, unreadableFormatText } from '../codec/primitives/limits.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import {
   type ClusterVersion,
   clusterVersionOf,
@@ -16,7 +15,8 @@ import {
   type StoredVersions,
   supports,
   versionsOf,
-} from '../protocol/cluster-version.ts'
+} from '../../core/protocol/cluster-version.ts'
+import { isReadable, unreadableFormatText } from '../codec/limits.ts'
 import { type DiskJournal, FileJournal } from './file-journal.ts'
 import { makeDirectory, syncDirectory, UNFINISHED, writeAtomically } from './files.ts'
 import { DEFAULT_JOURNAL, type JournalKind } from './journal.ts'

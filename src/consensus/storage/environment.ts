@@ -3,7 +3,7 @@ import { devNull } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import type { open, RootDatabase } from 'lmdb'
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { needsFlush } from './files.ts'
 import { sizesOf } from './space.ts'
 

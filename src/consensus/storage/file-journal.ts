@@ -1,5 +1,5 @@
 import { dirname, resolve } from 'node:path'
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { isOutOfDescriptors } from '../system/limits.ts'
 import { readable, storageError } from './environment.ts'
 import { makeDirectory, needsFlush, syncDirectory } from './files.ts'

@@ -1,6 +1,6 @@
 import { closeSync, existsSync, openSync, readdirSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { SealedReader } from './checkpoint.ts'
 import type { CheckpointReader } from './checkpoints.ts'
 import {

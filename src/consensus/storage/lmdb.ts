@@ -1,7 +1,7 @@
 import { existsSync, statSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import type { Database, RootDatabase } from 'lmdb'
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { freeAddressSpace } from '../system/limits.ts'
 import { checkDataFile, replaceRefusedMeta, writeMetaAgain } from './datafile.ts'
 import {

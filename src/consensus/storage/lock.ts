@@ -4,7 +4,7 @@ import { link, mkdir, mkdtemp, open, readdir, rename, rm, stat, symlink, unlink,
 import { connect, createServer, type Server } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { makeDirectory, syncDirectory } from './files.ts'
 
 /** The directory of the lock's generations, and the prefix of temporary directories that are renamed to it. */

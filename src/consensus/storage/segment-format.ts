@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { crc32 } from '../codec/frame.ts'
+import { crc32 } from '../../core/codec/frame.ts'
 
 /**
  * A segment is one file of the journal: a header, then frames, then free space. Each write produces one frame:

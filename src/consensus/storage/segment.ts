@@ -11,7 +11,7 @@ import {
 import { type FileHandle, open, rename, stat, unlink } from 'node:fs/promises'
 import { devNull } from 'node:os'
 import { join } from 'node:path'
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { isOutOfDescriptors } from '../system/limits.ts'
 import { sync, syncDirectory, UNFINISHED } from './files.ts'
 import {

@@ -1,7 +1,7 @@
 import type { StatsFs } from 'node:fs'
 import { stat, statfs } from 'node:fs/promises'
 import { constants } from 'node:os'
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { isUnsupported } from './files.ts'
 
 /**

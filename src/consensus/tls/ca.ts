@@ -15,7 +15,7 @@ import {
   X509Certificate,
   X509CertificateGenerator,
 } from '@peculiar/x509'
-import { EpaxosError } from '../base/errors.ts'
+import { EpaxosError } from '../../core/base/errors.ts'
 
 /** Every client supports this algorithm, and handshakes are much cheaper than with RSA. */
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const

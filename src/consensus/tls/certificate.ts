@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { isIP } from 'node:net'
-import { EpaxosError } from '../base/errors.ts'
+import { EpaxosError } from '../../core/base/errors.ts'
 
 /** The extended key usage of servers. */
 const SERVER = '1.3.6.1.5.5.7.3.1'

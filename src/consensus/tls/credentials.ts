@@ -4,7 +4,7 @@ import { type Stats, statSync } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { Duplex, PassThrough } from 'node:stream'
 import { connect, createSecureContext, createServer, type SecureContextOptions, type TLSSocket } from 'node:tls'
-import { EpaxosError } from '../base/errors.ts'
+import { EpaxosError } from '../../core/base/errors.ts'
 import { certificatesIn, isPem, readPem } from './certificate.ts'
 
 /** The TLS files of a replica. Each is the path of a PEM file, or PEM text. */

@@ -2,7 +2,7 @@ import { isUtf8 } from 'node:buffer'
 import { scrypt } from 'node:crypto'
 import { readFile, stat } from 'node:fs/promises'
 import { promisify } from 'node:util'
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 
 /** A shorter secret is refused: an empty one, from an unset variable, would authenticate anyone. */
 export const MIN_SECRET_BYTES = 8

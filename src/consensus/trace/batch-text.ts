@@ -1,5 +1,5 @@
-import { EpaxosError } from '../base/errors.ts'
-import { bytesOfKey, FootprintBuilder, type Key } from '../engine/footprint.ts'
+import { EpaxosError } from '../../core/base/errors.ts'
+import { bytesOfKey, FootprintBuilder, type Key } from '../../core/engine/footprint.ts'
 import { GroupReader } from '../execution/group-reader.ts'
 import { GROUP_KIND_AT, GroupKind } from '../execution/groups.ts'
 import type { StateMachine } from '../execution/machine.ts'

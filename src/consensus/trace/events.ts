@@ -1,6 +1,6 @@
-import type { CommitPath, InstanceStep } from '../protocol/effects.ts'
-import type { Instance } from '../protocol/instance.ts'
-import { CommandKind } from '../protocol/messages.ts'
+import type { CommitPath, InstanceStep } from '../../core/protocol/effects.ts'
+import type { Instance } from '../../core/protocol/instance.ts'
+import { CommandKind } from '../../core/protocol/messages.ts'
 
 export type { CommitPath, InstanceStep as Phase }
 

@@ -2,7 +2,7 @@
 import type { LookupFunction, Socket } from 'node:net'
 import type { ConnectionOptions } from 'node:tls'
 import WebSocket, { type ClientOptions, type RawData } from 'ws'
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { Credentials } from '../tls/credentials.ts'
 import type { Secrets } from '../tls/secrets.ts'
 import type { Schedule } from './backoff.ts'

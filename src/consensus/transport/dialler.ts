@@ -1,5 +1,5 @@
 import WebSocket from 'ws'
-import { reasonOf } from '../base/errors.ts'
+import { reasonOf } from '../../core/base/errors.ts'
 import { AGAIN_MS, Backoff, STABLE_MS } from './backoff.ts'
 import { BulkConnection } from './bulk.ts'
 import { type Dialled, dialPeer, FRAME, greet } from './dial.ts'

@@ -1,6 +1,6 @@
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
-import { isSameClusterVersion, MIN_CLUSTER_VERSION, supports } from '../protocol/cluster-version.ts'
-import { type Membership, rowOf } from '../protocol/membership.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import { isSameClusterVersion, MIN_CLUSTER_VERSION, supports } from '../../core/protocol/cluster-version.ts'
+import { type Membership, rowOf } from '../../core/protocol/membership.ts'
 import { type Claim, type HandshakeState, type Identity, knownTo, type Refusal } from './transport.ts'
 
 /**

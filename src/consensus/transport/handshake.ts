@@ -1,17 +1,16 @@
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto'
-import { EpaxosError } from '../base/errors.ts'
+import { EpaxosError } from '../../core/base/errors.ts'
+import { INCARNATION_BYTES, START_NONCE_BYTES } from '../../core/codec/primitives/limits.ts'
+import { type ClusterVersion, FORMAT_VERSION, OLDEST_MEMBER_FORMAT } from '../../core/protocol/cluster-version.ts'
+import { MAX_ADDRESS_BYTES } from '../../core/protocol/membership-bytes.ts'
 import {
   CLUSTER_ID_BYTES,
   EARLIER_START_BYTES,
-  INCARNATION_BYTES,
   MAX_EARLIER_STARTS,
   MAX_URL_BYTES,
   NONCE_BYTES,
   ORIGIN_BYTES,
-  START_NONCE_BYTES,
-} from '../codec/primitives/limits.ts'
-import { type ClusterVersion, FORMAT_VERSION, OLDEST_MEMBER_FORMAT } from '../protocol/cluster-version.ts'
-import { MAX_ADDRESS_BYTES } from '../protocol/membership-bytes.ts'
+} from '../codec/limits.ts'
 import { acceptedSecrets, type Secrets } from '../tls/secrets.ts'
 import { isLearner } from './handshake-rules.ts'
 import { peerUrl } from './links.ts'

@@ -1,7 +1,7 @@
 import { lookup } from 'node:dns/promises'
 import { type AddressInfo, isIP, isIPv6 } from 'node:net'
 import { networkInterfaces } from 'node:os'
-import { EpaxosError } from '../base/errors.ts'
+import { EpaxosError } from '../../core/base/errors.ts'
 import { accepts } from '../system/accepts.ts'
 import type { HostAddress, LookUp } from './resolver.ts'
 

@@ -1,5 +1,5 @@
 import { isIPv6, SocketAddress } from 'node:net'
-import { rowOf } from '../protocol/membership.ts'
+import { rowOf } from '../../core/protocol/membership.ts'
 import { descriptorsForUnauthenticated } from '../system/limits.ts'
 import type { Credentials } from '../tls/credentials.ts'
 import type { Secrets } from '../tls/secrets.ts'

@@ -1,6 +1,6 @@
 import type * as UWebSockets from 'uWebSockets.js'
 import { isMainThread } from 'node:worker_threads'
-import { EpaxosError, ErrorCode } from '../base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { LinkServer, LinkServerHandlers, LinkServerOptions } from './link-server.ts'
 
 /** The server of the peer port: uWebSockets.js, or `node:http` with `ws`, which runs wherever Node runs. */

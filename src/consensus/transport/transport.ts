@@ -1,8 +1,8 @@
-import { type ClusterVersion, OWN_CLUSTER_VERSION } from '../protocol/cluster-version.ts'
-import type { Membership } from '../protocol/membership.ts'
-import type { Start } from '../protocol/records.ts'
+import { type ClusterVersion, OWN_CLUSTER_VERSION } from '../../core/protocol/cluster-version.ts'
+import type { Membership } from '../../core/protocol/membership.ts'
+import type { Start } from '../../core/protocol/records.ts'
 
-export { MAX_FRAME_BYTES } from '../codec/primitives/limits.ts'
+export { MAX_FRAME_BYTES } from '../../core/codec/primitives/limits.ts'
 
 /**
  * Links between replicas: a frame goes to one peer, in order while the link is open, or not at all. What was in flight

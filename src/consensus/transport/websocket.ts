@@ -1,13 +1,9 @@
 import { lookup } from 'node:dns/promises'
 import { isIP } from 'node:net'
 import type { WebSocket } from 'ws'
-import { EpaxosError, ErrorCode, reasonOf } from '../base/errors.ts'
-import {
-  CLUSTER_ID_BYTES,
-  EARLIER_START_BYTES,
-  MAX_EARLIER_STARTS,
-  START_NONCE_BYTES,
-} from '../codec/primitives/limits.ts'
+import { EpaxosError, ErrorCode, reasonOf } from '../../core/base/errors.ts'
+import { START_NONCE_BYTES } from '../../core/codec/primitives/limits.ts'
+import { CLUSTER_ID_BYTES, EARLIER_START_BYTES, MAX_EARLIER_STARTS } from '../codec/limits.ts'
 import type { Credentials } from '../tls/credentials.ts'
 import type { Secrets } from '../tls/secrets.ts'
 import { type Schedule, systemSchedule } from './backoff.ts'

@@ -1,6 +1,6 @@
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto'
 import { setTimeout as pause } from 'node:timers/promises'
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { type Credentials, credentialsOf, isPassword, MAX_PASSWORD_BYTES } from '../../store/users/credentials.ts'
 
 /** The maximum number of passwords queued for hashing. */

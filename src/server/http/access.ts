@@ -1,6 +1,6 @@
 import { isIP } from 'node:net'
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { formatAddress, isAnyHost, isLoopback } from '../../consensus/node/base/addresses.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import type { Accounts, Principal } from '../auth/accounts.ts'
 import type { HttpReply } from './exchange.ts'

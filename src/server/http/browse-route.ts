@@ -1,6 +1,6 @@
 import { pairsOf, ReplyReader } from '../../client/reply-reader.ts'
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import type { Consistency } from '../../consensus/node/base/requests.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { utf8 } from '../../store/encoding/calls.ts'
 import { type CommandResult, failureOf, readStat, readTransactionResult } from '../../store/encoding/command-results.ts'
 import { sequenceCommand, statCommand } from '../../store/encoding/commands.ts'

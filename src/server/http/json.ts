@@ -1,7 +1,7 @@
-import { EpaxosError } from '../../consensus/base/errors.ts'
 import type { Change } from '../../consensus/execution/watch.ts'
 import { peerAddress } from '../../consensus/node/base/addresses.ts'
 import { type ChangeRequest, MAX_MEMBER_ID } from '../../consensus/node/base/requests.ts'
+import { EpaxosError } from '../../core/base/errors.ts'
 import {
   type CommandResult,
   ResultOutcome,

@@ -1,4 +1,3 @@
-import { CallError, CommandError, EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { union } from '../../consensus/codec/token.ts'
 import { encodeGroup, type GroupOptions } from '../../consensus/execution/groups.ts'
 import { onlyResult } from '../../consensus/execution/results.ts'
@@ -13,6 +12,7 @@ import {
 import type { Consistency, GroupResponse, Respond } from '../../consensus/node/base/requests.ts'
 import { askReplica } from '../../consensus/node/local-calls.ts'
 import { jitteredDelayMs, type Subscribers } from '../../consensus/node/subscribers.ts'
+import { CallError, CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import {
   type CommandResult,
   failureOf,

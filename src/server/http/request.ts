@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http'
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { CONSISTENCIES, type Consistency } from '../../consensus/codec/client-messages.ts'
 import type { GroupOptions } from '../../consensus/execution/groups.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { KeyStat } from '../../store/encoding/command-results.ts'
 import { type Condition, TAG_BYTES } from '../../store/encoding/commands.ts'
 import { Role } from '../../store/encoding/roles.ts'

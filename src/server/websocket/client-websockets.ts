@@ -1,5 +1,4 @@
 import { randomBytes, timingSafeEqual } from 'node:crypto'
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { type Runtime, systemRuntime, type Timer } from '../../consensus/base/runtime.ts'
 import {
   ClientMessageType,
@@ -12,14 +11,7 @@ import {
   type Hello,
   type Request,
 } from '../../consensus/codec/client.ts'
-import { frames } from '../../consensus/codec/frame.ts'
-import {
-  CLIENT_VERSION,
-  MAX_FRAME_BYTES,
-  MAX_RESULTS_BYTES,
-  NONCE_BYTES,
-  OLDEST_CLIENT_VERSION,
-} from '../../consensus/codec/primitives/limits.ts'
+import { CLIENT_VERSION, MAX_RESULTS_BYTES, NONCE_BYTES, OLDEST_CLIENT_VERSION } from '../../consensus/codec/limits.ts'
 import { readToken, union } from '../../consensus/codec/token.ts'
 import { MAX_GROUP_COMMANDS } from '../../consensus/execution/groups.ts'
 import { ResultReader, ResultWriter, SMALL_RESULT_BYTES } from '../../consensus/execution/results.ts'
@@ -29,6 +21,9 @@ import { type Account, type MemoryBudget, TLS_BYTES } from '../../consensus/node
 import { less } from '../../consensus/node/flow/miscounts.ts'
 import { acceptedSecrets, type Secrets } from '../../consensus/tls/secrets.ts'
 import type { AcceptedSocket, SocketEvents, SocketOptions } from '../../consensus/transport/link-server.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import { frames } from '../../core/codec/frame.ts'
+import { MAX_FRAME_BYTES } from '../../core/codec/primitives/limits.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import { type Exchange, proofOf } from '../../store/users/credentials.ts'
 

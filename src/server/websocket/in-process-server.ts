@@ -1,6 +1,6 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import type { Runtime } from '../../consensus/base/runtime.ts'
 import { SILENT } from '../../consensus/node/base/logger.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { InProcessEnd, InProcessPort } from '../../store/base/in-process.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import { type Authenticator, ClientWebSockets } from './client-websockets.ts'

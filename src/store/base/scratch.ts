@@ -1,4 +1,4 @@
-import { copyBytes } from '../../consensus/execution/bytes.ts'
+import { copyBytes } from '../../core/base/bytes.ts'
 import { meter } from './meter.ts'
 
 // Arrays and byte loops for command handlers. They charge the meter, so a handler that uses nothing else for work that

@@ -1,4 +1,4 @@
-import { copyBytes } from '../../consensus/execution/bytes.ts'
+import { copyBytes } from '../../core/base/bytes.ts'
 
 /** A range of a larger array. Creating one costs a tenth of what `subarray` does. */
 export interface Span {

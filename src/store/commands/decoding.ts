@@ -1,4 +1,4 @@
-import { readU16, readU32, readU64 } from '../../consensus/execution/bytes.ts'
+import { readU16, readU32, readU64 } from '../../core/base/bytes.ts'
 import { ITEM_HEADER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES, TIME_BYTES } from '../encoding/commands.ts'
 import { DATABASE_SHIFT, FLAGS_AT, NAME_AT, VERSION_MASK, WIDE } from '../encoding/data-command.ts'
 import { DATABASES } from '../encoding/databases.ts'

@@ -3,7 +3,7 @@
  * alone does not do that: the script that adds a job may also trim a stream or pop a marker. But only a worker puts
  * what it has removed into another key.
  */
-import { hashed, hashKey } from '../../consensus/engine/footprint.ts'
+import { hashed, hashKey } from '../../core/engine/footprint.ts'
 import type { RespWriter } from '../encoding/resp-writer.ts'
 import type { DataCommand } from './handler/definition.ts'
 

@@ -1,7 +1,7 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
-import type { FootprintBuilder } from '../../consensus/engine/footprint.ts'
-import { equalBytes, latin1, readU16, readU32, writeU32, writeU64 } from '../../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import { equalBytes, latin1, readU16, readU32, writeU32, writeU64 } from '../../core/base/bytes.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import type { FootprintBuilder } from '../../core/engine/footprint.ts'
 import { executing } from '../base/profiler.ts'
 import { type Item, type ItemRange, ResultOutcome, writeOutcome } from '../encoding/command-results.ts'
 import {

@@ -1,4 +1,4 @@
-import { latin1, readU16 } from '../../consensus/execution/bytes.ts'
+import { latin1, readU16 } from '../../core/base/bytes.ts'
 import { Code, EXPECTED_BYTES, isCall, isUserCommand, type NamedKey } from '../encoding/commands.ts'
 import { PAGE_HEADER_BYTES, Query, SCAN_HEADER_BYTES } from '../encoding/queries.ts'
 import { Role, type Roles } from '../encoding/roles.ts'

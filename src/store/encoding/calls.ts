@@ -1,5 +1,5 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { assertNames } from '../../consensus/execution/arguments.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import {
   type CommandResult,
   failureOf,

@@ -1,6 +1,6 @@
-import { CommandError, EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
-import { readU16, readU32, readU64 } from '../../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import { readU16, readU32, readU64 } from '../../core/base/bytes.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { TAG_BYTES, TIME_BYTES } from './commands.ts'
 
 /**

@@ -1,6 +1,6 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { assertNames } from '../../consensus/execution/arguments.ts'
-import { writeU16, writeU32, writeU64 } from '../../consensus/execution/bytes.ts'
+import { writeU16, writeU32, writeU64 } from '../../core/base/bytes.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 
 /**
  * The encoding of the commands of the key-value store, little-endian. Commands consist of items: `u8 code, u8 0, u16

@@ -1,4 +1,4 @@
-import { writeU16, writeU32 } from '../../consensus/execution/bytes.ts'
+import { writeU16, writeU32 } from '../../core/base/bytes.ts'
 import {
   type Bytes,
   Code,

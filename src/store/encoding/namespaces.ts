@@ -6,13 +6,7 @@
  * keys may access both. Any other key belongs to a namespace: its bytes up to the first colon, or only its database if
  * it has no colon.
  */
-import {
-  type FootprintBuilder,
-  hashed,
-  hashKey,
-  hashNamespace,
-  type KeyHash,
-} from '../../consensus/engine/footprint.ts'
+import { type FootprintBuilder, hashed, hashKey, hashNamespace, type KeyHash } from '../../core/engine/footprint.ts'
 import { DATABASE_MARK } from './databases.ts'
 import { isReserved, RESERVED_FIRST_BYTE } from './reserved-keys.ts'
 

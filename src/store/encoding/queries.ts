@@ -1,5 +1,5 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
-import { readU32, writeU16, writeU32 } from '../../consensus/execution/bytes.ts'
+import { readU32, writeU16, writeU32 } from '../../core/base/bytes.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { ResultOutcome, readResult } from './command-results.ts'
 import { type Bytes, MAX_KEY_BYTES } from './commands.ts'
 

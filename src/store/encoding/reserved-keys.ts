@@ -1,4 +1,4 @@
-import { equalBytes, fromLatin1 } from '../../consensus/execution/bytes.ts'
+import { equalBytes, fromLatin1 } from '../../core/base/bytes.ts'
 
 /**
  * The prefixes of the reserved keyspace, which holds locks, elections and their fencing tokens. The store keeps these

@@ -1,5 +1,5 @@
-import { copyBytes, latin1, transientBuffer } from '../../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import { copyBytes, latin1, transientBuffer } from '../../core/base/bytes.ts'
 import { meter } from '../base/meter.ts'
 
 const FIRST_BYTES = 64 << 10

@@ -1,5 +1,5 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
-import { equalBytes, readU16, writeU16 } from '../../consensus/execution/bytes.ts'
+import { equalBytes, readU16, writeU16 } from '../../core/base/bytes.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { nameStart } from './databases.ts'
 
 /** What a user may do with the keys under a prefix. Each role includes the roles before it. */

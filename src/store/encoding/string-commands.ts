@@ -1,6 +1,6 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { assertNames } from '../../consensus/execution/arguments.ts'
-import { writeU64 } from '../../consensus/execution/bytes.ts'
+import { writeU64 } from '../../core/base/bytes.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import {
   type Bytes,
   Code,

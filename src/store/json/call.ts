@@ -1,6 +1,6 @@
-import { CallError, CommandError, EpaxosError, ErrorCode, isOutOfMemory } from '../../consensus/base/errors.ts'
-import { readU64, writeU64 } from '../../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import { readU64, writeU64 } from '../../core/base/bytes.ts'
+import { CallError, CommandError, EpaxosError, ErrorCode, isOutOfMemory } from '../../core/base/errors.ts'
 import type { Call } from '../encoding/calls.ts'
 import { jsonText } from './text.ts'
 

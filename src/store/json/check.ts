@@ -1,6 +1,6 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { assertNames } from '../../consensus/execution/arguments.ts'
 import { isVersion } from '../../consensus/execution/capabilities.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { JsonCommands } from './types.ts'
 
 /** Validates the commands and the version of a machine. Throws an `EpaxosError` with code `configuration`. */

@@ -1,5 +1,5 @@
 /** What the functions of a JSON command may know besides their values and arguments. */
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 
 /** The time of the running function: 0 if the replica did not know the agreed time, null if it may not ask. */
 let timeMs: number | null = null

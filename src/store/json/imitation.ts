@@ -1,4 +1,4 @@
-import { isOutOfMemory } from '../../consensus/base/errors.ts'
+import { isOutOfMemory } from '../../core/base/errors.ts'
 
 /** The classes of the errors that `isOutOfMemory` accepts. */
 const CLASSES = ['Error', 'RangeError'] as const

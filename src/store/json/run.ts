@@ -1,6 +1,6 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { assertNames } from '../../consensus/execution/arguments.ts'
 import { NOTHING } from '../../consensus/execution/result-buffer.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../encoding/commands.ts'
 import { isReserved } from '../encoding/reserved-keys.ts'
 import { isPromise, jsonText, parseValue, quoted } from './text.ts'

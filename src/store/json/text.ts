@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode, isOutOfMemory } from '../../consensus/base/errors.ts'
+import { EpaxosError, ErrorCode, isOutOfMemory } from '../../core/base/errors.ts'
 
 /** The maximum nesting depth. It ensures that every replica can parse a stored value, whatever its stack size. */
 const MAX_DEPTH = 1000

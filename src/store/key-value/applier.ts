@@ -1,6 +1,6 @@
 import { type Allowance, NO_LIMITS } from '../../consensus/execution/allowance.ts'
-import { readU16 } from '../../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import { readU16 } from '../../core/base/bytes.ts'
 import { AllowanceExceeded, meter } from '../base/meter.ts'
 import type { Profiler } from '../base/profiler.ts'
 import { definitionAt, readDataCommand } from '../commands/decoding.ts'

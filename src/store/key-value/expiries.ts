@@ -1,6 +1,6 @@
-import { EpaxosError } from '../../consensus/base/errors.ts'
-import { hashed, hashKey } from '../../consensus/engine/footprint.ts'
 import type { MachineExpiries } from '../../consensus/execution/machine.ts'
+import { EpaxosError } from '../../core/base/errors.ts'
+import { hashed, hashKey } from '../../core/engine/footprint.ts'
 import { definitionAt } from '../commands/decoding.ts'
 import { MAX_REMOVED } from '../commands/hashes/field-ttls.ts'
 import { type CheckedItem, isCommand, itemsOf, keysOf } from '../commands/operations.ts'

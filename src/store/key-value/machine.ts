@@ -1,6 +1,3 @@
-import type { FootprintBuilder } from '../../consensus/engine/footprint.ts'
-import { readU16 } from '../../consensus/execution/bytes.ts'
-import { hex } from '../../consensus/execution/chunks.ts'
 import type {
   Checksums,
   CommandDescription,
@@ -19,6 +16,9 @@ import type {
   Watchable,
 } from '../../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import { readU16 } from '../../core/base/bytes.ts'
+import { hex } from '../../core/base/chunks.ts'
+import type { FootprintBuilder } from '../../core/engine/footprint.ts'
 import { Profiler } from '../base/profiler.ts'
 import { definitionAt } from '../commands/decoding.ts'
 import { isUnchanged } from '../commands/keys/ttl-operations.ts'

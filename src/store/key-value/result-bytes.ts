@@ -1,4 +1,4 @@
-import { latin1, readU16 } from '../../consensus/execution/bytes.ts'
+import { latin1, readU16 } from '../../core/base/bytes.ts'
 import { definitionAt, readDataCommand } from '../commands/decoding.ts'
 import { isCommand, itemsOf } from '../commands/operations.ts'
 import { Code, ITEM_HEADER_BYTES, isList } from '../encoding/commands.ts'

@@ -1,5 +1,5 @@
-import { ChunkReader } from '../../consensus/execution/chunks.ts'
 import type { IncrementalSnapshot } from '../../consensus/execution/machine.ts'
+import { ChunkReader } from '../../core/base/chunks.ts'
 import { readKeyspace, writeKeyspace } from '../keyspace/snapshot.ts'
 import type { ScriptTexts } from '../scripting/script-texts.ts'
 import type { StoreState } from './state.ts'

@@ -1,5 +1,5 @@
-import { readU16, readU32 } from '../../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import { readU16, readU32 } from '../../core/base/bytes.ts'
 import { meter } from '../base/meter.ts'
 import { executing } from '../base/profiler.ts'
 import { isUnchanged } from '../commands/keys/ttl-operations.ts'

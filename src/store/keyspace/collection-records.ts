@@ -1,4 +1,4 @@
-import { hashed, hashKey } from '../../consensus/engine/footprint.ts'
+import { hashed, hashKey } from '../../core/engine/footprint.ts'
 import { meter } from '../base/meter.ts'
 import type { Span } from '../base/spans.ts'
 import type { Change, UndoLog } from '../base/undo-log.ts'

@@ -10,8 +10,9 @@
  *
  * Whether a collection is small follows from its entries alone, so equal collections have equal records but for the id.
  */
-import { hashed, hashKey } from '../../consensus/engine/footprint.ts'
-import { copyBytes, readU16, readU32, writeU16, writeU32 } from '../../consensus/execution/bytes.ts'
+
+import { copyBytes, readU16, readU32, writeU16, writeU32 } from '../../core/base/bytes.ts'
+import { hashed, hashKey } from '../../core/engine/footprint.ts'
 import { type Span, scratch } from '../base/spans.ts'
 import { BTree } from '../tree/btree.ts'
 

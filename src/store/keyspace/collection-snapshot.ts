@@ -3,8 +3,8 @@
  * length, entries`, and the entry of the collection follows its last piece, without the id. Other entries may come
  * between the pieces, but not those of another large collection. The pieces depend on the entries alone.
  */
-import { equalBytes, readU16 } from '../../consensus/execution/bytes.ts'
-import type { ChunkReader, ChunkWriter } from '../../consensus/execution/chunks.ts'
+import { equalBytes, readU16 } from '../../core/base/bytes.ts'
+import type { ChunkReader, ChunkWriter } from '../../core/base/chunks.ts'
 import { type Span, scratch } from '../base/spans.ts'
 import { BTree } from '../tree/btree.ts'
 import { afterEntry, areEntries } from '../tree/entries.ts'

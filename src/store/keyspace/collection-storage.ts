@@ -1,4 +1,4 @@
-import { assert } from '../../consensus/protocol/assert.ts'
+import { assert } from '../../core/protocol/assert.ts'
 import type { OwnedArray } from '../base/free-arrays.ts'
 import { BTree, cursor } from '../tree/btree.ts'
 import { Entry, sizeOfLength, writeLength } from '../tree/entries.ts'

@@ -1,5 +1,5 @@
-import { hashed, hashKey } from '../../consensus/engine/footprint.ts'
-import { equalBytes, latin1 } from '../../consensus/execution/bytes.ts'
+import { equalBytes, latin1 } from '../../core/base/bytes.ts'
+import { hashed, hashKey } from '../../core/engine/footprint.ts'
 import { meter } from '../base/meter.ts'
 import { BTree } from '../tree/btree.ts'
 import { Tree } from '../tree/tree.ts'

@@ -1,6 +1,6 @@
-import { ChunkWriter } from '../../consensus/execution/chunks.ts'
 import type { IncrementalSnapshot } from '../../consensus/execution/machine.ts'
-import { assert } from '../../consensus/protocol/assert.ts'
+import { ChunkWriter } from '../../core/base/chunks.ts'
+import { assert } from '../../core/protocol/assert.ts'
 import type { Retained } from '../tree/frozen-leaves.ts'
 import { liveBytesOf, type RecordSpace } from './changes.ts'
 import { extraEnd, isLarge, type Trees } from './collection-root.ts'

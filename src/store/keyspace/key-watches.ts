@@ -1,4 +1,4 @@
-import { fromLatin1, latin1 } from '../../consensus/execution/bytes.ts'
+import { fromLatin1, latin1 } from '../../core/base/bytes.ts'
 
 /** A key with the tag that a stat returned: the condition `unchanged`. */
 export interface WatchedKey {

@@ -1,6 +1,7 @@
 // Reports the changes of a keyspace to its listener and watches. These differ between replicas, so nothing is metered.
-import { latin1 } from '../../consensus/execution/bytes.ts'
+
 import type { ChangeListener } from '../../consensus/execution/machine.ts'
+import { latin1 } from '../../core/base/bytes.ts'
 import { meter } from '../base/meter.ts'
 import { NONE } from './changes.ts'
 import type { KeyWatches } from './key-watches.ts'

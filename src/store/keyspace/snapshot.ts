@@ -1,5 +1,5 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
-import { type ChunkReader, ChunkWriter } from '../../consensus/execution/chunks.ts'
+import { type ChunkReader, ChunkWriter } from '../../core/base/chunks.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { MAX_KEY_BYTES } from '../encoding/commands.ts'
 import { CollectionReader, PIECE, writeTrees } from './collection-snapshot.ts'
 import {

@@ -1,4 +1,4 @@
-import { hashed, type KeyHash } from '../../consensus/engine/footprint.ts'
+import { hashed, type KeyHash } from '../../core/engine/footprint.ts'
 import { runCommand } from '../commands/apply.ts'
 import { type Arguments, ReplyError } from '../commands/handler/arguments.ts'
 import { type CommandDefinition, timeoutOf } from '../commands/handler/definition.ts'

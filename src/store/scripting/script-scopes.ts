@@ -1,4 +1,4 @@
-import { isSameHash, type KeyHash } from '../../consensus/engine/footprint.ts'
+import { isSameHash, type KeyHash } from '../../core/engine/footprint.ts'
 import { shown } from '../commands/handler/command-context.ts'
 import { MAX_KEY_BYTES } from '../encoding/commands.ts'
 import { storedKey } from '../encoding/databases.ts'

@@ -1,6 +1,6 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
-import { fromLatin1, latin1 } from '../../consensus/execution/bytes.ts'
-import { type ChunkReader, ChunkWriter, type Lanes, lanesOf } from '../../consensus/execution/chunks.ts'
+import { fromLatin1, latin1 } from '../../core/base/bytes.ts'
+import { type ChunkReader, ChunkWriter, type Lanes, lanesOf } from '../../core/base/chunks.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { meter } from '../base/meter.ts'
 import { MAX_VALUE_BYTES } from '../encoding/commands.ts'
 

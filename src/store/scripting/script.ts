@@ -1,5 +1,5 @@
-import { readU16 } from '../../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import { readU16 } from '../../core/base/bytes.ts'
 import { ResultOutcome, writeOutcome } from '../encoding/command-results.ts'
 import { EMPTY, ITEM_HEADER_BYTES } from '../encoding/commands.ts'
 import { encodeNamespaces, readScript, type SentScript, TextForm } from '../encoding/script-command.ts'

@@ -1,5 +1,5 @@
-import { hashed, hashKey } from '../../consensus/engine/footprint.ts'
-import { latin1 } from '../../consensus/execution/bytes.ts'
+import { latin1 } from '../../core/base/bytes.ts'
+import { hashed, hashKey } from '../../core/engine/footprint.ts'
 import { scratch } from '../base/spans.ts'
 import { afterEntry, afterLength, readLength } from './entries.ts'
 import { FrozenLeaves, type Retained } from './frozen-leaves.ts'

@@ -1,4 +1,4 @@
-import { copyBytes } from '../../consensus/execution/bytes.ts'
+import { copyBytes } from '../../core/base/bytes.ts'
 import { meter } from '../base/meter.ts'
 import { type Span, scratch } from '../base/spans.ts'
 

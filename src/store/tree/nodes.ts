@@ -1,5 +1,5 @@
-import { hashed, hashKey } from '../../consensus/engine/footprint.ts'
-import { compareBytes, copyBytes, latin1, readU16, writeU16 } from '../../consensus/execution/bytes.ts'
+import { compareBytes, copyBytes, latin1, readU16, writeU16 } from '../../core/base/bytes.ts'
+import { hashed, hashKey } from '../../core/engine/footprint.ts'
 import { afterEntry, afterLength, readLength } from './entries.ts'
 import { addFirst, addRunFirst, addUnordered, listLane } from './sums.ts'
 

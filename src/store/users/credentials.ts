@@ -1,5 +1,5 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
-import { hexOf } from '../../consensus/execution/bytes.ts'
+import { hexOf } from '../../core/base/bytes.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 
 /**
  * A stored password, as in SCRAM-SHA-256 (RFC 5802, RFC 7677): it neither reveals the password nor suffices to

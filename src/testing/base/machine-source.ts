@@ -1,6 +1,6 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { isFactory } from '../../consensus/execution/capabilities.ts'
 import type { MachineFactory, StateMachine } from '../../consensus/execution/machine.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 
 /** Makes any number of machines: a function that returns a new one (or a factory), or a factory itself. */
 export type MachineSource<Machine extends StateMachine = StateMachine> =

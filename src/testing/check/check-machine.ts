@@ -1,7 +1,7 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import { assertNames } from '../../consensus/execution/arguments.ts'
 import { instantiate } from '../../consensus/execution/capabilities.ts'
 import type { StateMachine } from '../../consensus/execution/machine.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { type MachineSource, machinesOf } from '../base/machine-source.ts'
 import type { TestCommand } from './commands.ts'
 import { checkCommutation } from './commute.ts'

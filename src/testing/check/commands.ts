@@ -1,8 +1,9 @@
 /** Turns the commands that a test lists into what a replica would propose: bytes with a footprint and a time. */
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
-import { EVERYTHING, type Footprint, FootprintBuilder } from '../../consensus/engine/footprint.ts'
-import { isBytes } from '../../consensus/execution/bytes.ts'
+
 import type { StateMachine } from '../../consensus/execution/machine.ts'
+import { isBytes } from '../../core/base/bytes.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import { EVERYTHING, type Footprint, FootprintBuilder } from '../../core/engine/footprint.ts'
 import { jsonCall } from '../../store/json/call.ts'
 import type { JsonArguments, JsonName } from '../../store/json/types.ts'
 import { blaming, MachineCheckError, shown } from './violation.ts'

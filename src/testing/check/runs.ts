@@ -1,6 +1,7 @@
 /** The checks that run the commands again in their order, each under other circumstances that a replica may create. */
-import { EVERYTHING, type Footprint } from '../../consensus/engine/footprint.ts'
+
 import { NOT_WANTED } from '../../consensus/execution/result-buffer.ts'
+import { EVERYTHING, type Footprint } from '../../core/engine/footprint.ts'
 import { alone, type Command, embedded, footprintOf, keysOf, PADDING, type Range } from './commands.ts'
 import { type Reference, stateAfter } from './reference.ts'
 import type { Result, Subject } from './subject.ts'

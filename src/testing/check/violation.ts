@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 
 const RULES = {
   apply: 'apply must not throw for a command that writes; return the failure as a result',

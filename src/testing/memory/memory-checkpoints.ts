@@ -1,7 +1,7 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import type { NumberedRecord, RecordFile, RecordFiles } from '../../consensus/storage/checkpoint-format.ts'
 import { FileCheckpoints } from '../../consensus/storage/checkpoint-store.ts'
 import type { CheckpointOrigin, CheckpointStore } from '../../consensus/storage/checkpoints.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { type Random, tear } from './tear.ts'
 
 export interface MemoryCheckpointsOptions {

@@ -1,5 +1,5 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
 import type { Journal } from '../../consensus/storage/journal.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { type Random, tear } from './tear.ts'
 
 export interface MemoryDiskOptions {

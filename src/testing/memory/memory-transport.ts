@@ -1,5 +1,3 @@
-import { EpaxosError } from '../../consensus/base/errors.ts'
-import { addressesOf } from '../../consensus/protocol/membership.ts'
 import { AGAIN_MS, Backoff, STABLE_MS } from '../../consensus/transport/backoff.ts'
 import {
   announcedId,
@@ -19,6 +17,8 @@ import {
   type TransportHandlers,
   type Verdict,
 } from '../../consensus/transport/transport.ts'
+import { EpaxosError } from '../../core/base/errors.ts'
+import { addressesOf } from '../../core/protocol/membership.ts'
 import { type LinkEnds, MemoryLink, SILENCE_MS } from './memory-link.ts'
 import type { HandshakeResponse, MemoryNetwork, NetworkEnd } from './memory-network.ts'
 

@@ -1,9 +1,9 @@
-import type { Engine } from '../../consensus/engine/engine.ts'
-import { Core } from '../../consensus/protocol/core.ts'
-import type { Effects } from '../../consensus/protocol/effects.ts'
-import { initialMembership, type Membership } from '../../consensus/protocol/membership.ts'
-import { type Batch, CommandKind, type Message } from '../../consensus/protocol/messages.ts'
-import { DEFAULT_TIMING, type Timing } from '../../consensus/protocol/timing.ts'
+import type { Engine } from '../../core/engine/engine.ts'
+import { Core } from '../../core/protocol/core.ts'
+import type { Effects } from '../../core/protocol/effects.ts'
+import { initialMembership, type Membership } from '../../core/protocol/membership.ts'
+import { type Batch, CommandKind, type Message } from '../../core/protocol/messages.ts'
+import { DEFAULT_TIMING, type Timing } from '../../core/protocol/timing.ts'
 import type { Protocol, World, Write } from './world.ts'
 
 /** A replica has a turn at least this often, as in `epaxos replica`. */

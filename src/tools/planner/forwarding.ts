@@ -1,4 +1,4 @@
-import { WIDE_AREA_MS } from '../../consensus/protocol/peers.ts'
+import { WIDE_AREA_MS } from '../../core/protocol/peers.ts'
 import type { Protocol, World } from './world.ts'
 
 /** The site's round trip to the nearest majority, in ms. */

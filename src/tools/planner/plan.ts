@@ -1,5 +1,5 @@
-import { loadEngine } from '../../consensus/engine/load.ts'
-import { quorums } from '../../consensus/protocol/quorums.ts'
+import { loadEngine } from '../../core/engine/load.ts'
+import { quorums } from '../../core/protocol/quorums.ts'
 import { Epaxos } from './epaxos.ts'
 import { forwarding, forwardingTarget } from './forwarding.ts'
 import { CONTENDED_KEY, type Latencies, type Load, measure } from './load.ts'

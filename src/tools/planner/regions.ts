@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 
 export interface RegionTable {
   readonly regions: readonly string[]

@@ -1,5 +1,5 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
-import { quorums } from '../../consensus/protocol/quorums.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import { quorums } from '../../core/protocol/quorums.ts'
 import type { RegionTable } from './regions.ts'
 
 /** What the placement minimizes: the mean latency over client locations, or the worst. */

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../consensus/base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { type PlaygroundCommand, whyImpossible } from './command.ts'
 
 /** A user action. The same actions give the same run. */

@@ -1,5 +1,5 @@
-import type { InstanceMessage } from '../../consensus/protocol/messages.ts'
 import type { InstanceEvent, Phase } from '../../consensus/trace/events.ts'
+import type { InstanceMessage } from '../../core/protocol/messages.ts'
 
 /** A message that is shown to the user. */
 export interface Sent {

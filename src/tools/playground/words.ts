@@ -1,5 +1,5 @@
-import { type InstanceMessage, MessageType, CommandKind as Outcome, Phase } from '../../consensus/protocol/messages.ts'
-import { type JournalRecord, RecordType } from '../../consensus/protocol/records.ts'
+import { type InstanceMessage, MessageType, CommandKind as Outcome, Phase } from '../../core/protocol/messages.ts'
+import { type JournalRecord, RecordType } from '../../core/protocol/records.ts'
 import { grouped } from '../dashboard/model.ts'
 import { conflict, textOf } from './command.ts'
 import type { Mark } from './history.ts'

@@ -3,11 +3,7 @@ import { readdirSync, readFileSync, statSync, truncateSync, writeFileSync } from
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { encodeRecords } from '../../../src/consensus/codec/core.ts'
-import { FORMAT_VERSION } from '../../../src/consensus/codec/primitives/limits.ts'
 import { readSurvivor } from '../../../src/consensus/node/checkpoints/survivor.ts'
-import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
-import { type MemberRecord, RecordType } from '../../../src/consensus/protocol/records.ts'
 import { DataDirectory, LEARNER_ID } from '../../../src/consensus/storage/directory.ts'
 import {
   DEFAULT_JOURNAL,
@@ -16,6 +12,10 @@ import {
   type JournalKind,
 } from '../../../src/consensus/storage/journal.ts'
 import { openCheckpoints } from '../../../src/consensus/storage/lmdb-checkpoints.ts'
+import { encodeRecords } from '../../../src/core/codec/core.ts'
+import { FORMAT_VERSION } from '../../../src/core/codec/primitives/limits.ts'
+import { OWN_CLUSTER_VERSION } from '../../../src/core/protocol/cluster-version.ts'
+import { type MemberRecord, RecordType } from '../../../src/core/protocol/records.ts'
 import { Replica } from '../../../src/embedded/replica.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { Cli, killAllCli, PROGRAM, runCli, withFolder } from '../../support/cli.ts'

@@ -14,18 +14,18 @@ import {
   type Response,
   ResponseOutcome,
 } from '../../../src/consensus/codec/client.ts'
-import { frame } from '../../../src/consensus/codec/frame.ts'
 import {
   MAX_GROUP_BYTES,
   MAX_MESSAGE_BYTES,
   MAX_RESULTS_BYTES,
   MAX_TOKEN_BYTES,
-} from '../../../src/consensus/codec/primitives/limits.ts'
+} from '../../../src/consensus/codec/limits.ts'
+import { frame } from '../../../src/core/codec/frame.ts'
+import { type ClientMessage, clientMessage, clientTypes, encodeClient } from '../../core/codec/samples.ts'
 import { buildHotClient } from '../../support/formats/builders.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
 import { volume } from '../../support/volumes.ts'
-import { type ClientMessage, clientMessage, clientTypes, encodeClient } from './samples.ts'
 
 const test = suite('client messages')
 const seed = freshSeed()

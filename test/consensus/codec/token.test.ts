@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EpaxosError } from '../../../src/consensus/base/errors.ts'
 import { decodeToken, encodeToken, readToken, union } from '../../../src/consensus/codec/token.ts'
+import { EpaxosError } from '../../../src/core/base/errors.ts'
 
 const test = suite('tokens')
 

@@ -2,11 +2,11 @@
 
 import { createHash } from 'node:crypto'
 import { suite } from 'uvu'
-import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
 import { encodeExpire, encodeGroup, encodeSweep, encodeTick } from '../../../src/consensus/execution/groups.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import { prepareGroup } from '../../../src/consensus/execution/prepare-group.ts'
-import type { ClusterVersion } from '../../../src/consensus/protocol/cluster-version.ts'
+import { FootprintBuilder } from '../../../src/core/engine/footprint.ts'
+import type { ClusterVersion } from '../../../src/core/protocol/cluster-version.ts'
 import * as commands from '../../../src/store/encoding/commands.ts'
 import { Code } from '../../../src/store/encoding/commands.ts'
 import { parseGrant, Roles } from '../../../src/store/encoding/roles.ts'

@@ -1,10 +1,10 @@
 import * as assert from 'uvu/assert'
-import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
 import type { GroupAllowance } from '../../../src/consensus/execution/allowance.ts'
 import { appendAllowance, MAX_ALLOWANCE_BYTES } from '../../../src/consensus/execution/group-allowance.ts'
 import { encodeGroup, type GroupOptions } from '../../../src/consensus/execution/groups.ts'
 import { prepareGroup } from '../../../src/consensus/execution/prepare-group.ts'
 import { groupEnd } from '../../../src/consensus/execution/results.ts'
+import { FootprintBuilder } from '../../../src/core/engine/footprint.ts'
 import { MeteredMachine, type Needs, needing, statusesOf } from '../../support/machines/metered-machine.ts'
 import { Replica } from './support.ts'
 

@@ -1,6 +1,5 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EpaxosError } from '../../../src/consensus/base/errors.ts'
 import { MAX_GROUP_COMMANDS } from '../../../src/consensus/execution/groups.ts'
 import {
   groupEnd,
@@ -10,6 +9,7 @@ import {
   ResultWriter,
   Status,
 } from '../../../src/consensus/execution/results.ts'
+import { EpaxosError } from '../../../src/core/base/errors.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { reduced, volume } from '../../support/volumes.ts'
 import { inWords } from './support.ts'

@@ -1,11 +1,11 @@
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import * as assert from 'uvu/assert'
-import { latin1 } from '../../../src/consensus/execution/bytes.ts'
 import { Status } from '../../../src/consensus/execution/results.ts'
 import type { Session } from '../../../src/consensus/execution/session.ts'
 import { SessionRegistry } from '../../../src/consensus/execution/sessions.ts'
 import { limitsWithin, memoryOf, SESSION_LIMITS } from '../../../src/consensus/execution/sweep.ts'
+import { latin1 } from '../../../src/core/base/bytes.ts'
 import { restore } from '../../support/machines/sessions.ts'
 import { suite } from '../../support/suite.ts'
 

@@ -4,7 +4,7 @@ import { Budget, COMMAND_WORK } from '../../../src/consensus/execution/batch-exe
 import { Executor } from '../../../src/consensus/execution/executor.ts'
 import type { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
 import { MAX_GROUP_RESULT_BYTES, MAX_INSTANCE_RESULT_BYTES } from '../../../src/consensus/execution/results.ts'
-import { ExecutedSet } from '../../../src/consensus/protocol/executed.ts'
+import { ExecutedSet } from '../../../src/core/protocol/executed.ts'
 import {
   getCommand,
   incrementCommand,

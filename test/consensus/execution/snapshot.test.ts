@@ -4,7 +4,7 @@ import { Budget, COMMAND_WORK } from '../../../src/consensus/execution/batch-exe
 import { Executor } from '../../../src/consensus/execution/executor.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import type { ExecutionSnapshot } from '../../../src/consensus/execution/snapshot.ts'
-import { ExecutedSet } from '../../../src/consensus/protocol/executed.ts'
+import { ExecutedSet } from '../../../src/core/protocol/executed.ts'
 import { incrementCommand, putCommand } from '../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { PrintingMachine } from '../../../src/store/printing.ts'

@@ -1,5 +1,3 @@
-import type { Engine } from '../../../src/consensus/engine/engine.ts'
-import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
 import { Executor } from '../../../src/consensus/execution/executor.ts'
 import type { GroupOptions } from '../../../src/consensus/execution/groups.ts'
 import { encodeExpire, encodeGroup } from '../../../src/consensus/execution/groups.ts'
@@ -7,8 +5,10 @@ import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import { prepareGroup } from '../../../src/consensus/execution/prepare-group.ts'
 import { groupEnd, ResultReader, Status } from '../../../src/consensus/execution/results.ts'
 import { SESSION_LIMITS, type SessionLimits } from '../../../src/consensus/execution/sweep.ts'
-import { ExecutedSet } from '../../../src/consensus/protocol/executed.ts'
-import type { Batch } from '../../../src/consensus/protocol/messages.ts'
+import type { Engine } from '../../../src/core/engine/engine.ts'
+import { FootprintBuilder } from '../../../src/core/engine/footprint.ts'
+import { ExecutedSet } from '../../../src/core/protocol/executed.ts'
+import type { Batch } from '../../../src/core/protocol/messages.ts'
 
 export type { Batch }
 

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EpaxosError } from '../../../src/consensus/base/errors.ts'
 import type { CheckpointReader, CheckpointStore } from '../../../src/consensus/storage/checkpoints.ts'
+import { EpaxosError } from '../../../src/core/base/errors.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { rejects, throws } from '../../support/throws.ts'
 import { volume } from '../../support/volumes.ts'

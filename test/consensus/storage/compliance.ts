@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { EpaxosError } from '../../../src/consensus/base/errors.ts'
 import type { Journal } from '../../../src/consensus/storage/journal.ts'
+import type { EpaxosError } from '../../../src/core/base/errors.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
 import { HANG_MS } from '../../support/until.ts'

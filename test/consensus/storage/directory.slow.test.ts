@@ -2,11 +2,11 @@ import { mkdir, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/p
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EpaxosError } from '../../../src/consensus/base/errors.ts'
 import { DataDirectory, LEARNER_ID, type Owner } from '../../../src/consensus/storage/directory.ts'
 import { JOURNAL_KINDS } from '../../../src/consensus/storage/journal.ts'
 import { LmdbJournal } from '../../../src/consensus/storage/lmdb.ts'
 import { DiskSpace, NEARLY_FULL_BYTES } from '../../../src/consensus/storage/space.ts'
+import { EpaxosError } from '../../../src/core/base/errors.ts'
 import { text } from './compliance.ts'
 import { owner, withDirectory } from './processes.ts'
 

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
-import { FORMAT_VERSION } from '../../../src/consensus/codec/primitives/limits.ts'
+import { FORMAT_VERSION } from '../../../src/core/codec/primitives/limits.ts'
 import { programLine } from '../../support/program.ts'
 
 const CHILD = await programLine(fileURLToPath(new URL('child.ts', import.meta.url)))

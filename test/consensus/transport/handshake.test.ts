@@ -1,10 +1,7 @@
 import { createHash, createHmac } from 'node:crypto'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EpaxosError } from '../../../src/consensus/base/errors.ts'
-import { FORMAT_VERSION, MAX_URL_BYTES } from '../../../src/consensus/codec/primitives/limits.ts'
-import { MIN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
-import { MAX_ADDRESS_BYTES } from '../../../src/consensus/protocol/membership-bytes.ts'
+import { MAX_URL_BYTES } from '../../../src/consensus/codec/limits.ts'
 import {
   challengeText,
   type Hello,
@@ -24,6 +21,10 @@ import {
 import { loadUWebSockets } from '../../../src/consensus/transport/server.ts'
 import type { Claim, Identity, Refusal } from '../../../src/consensus/transport/transport.ts'
 import { WebSocketTransport } from '../../../src/consensus/transport/websocket.ts'
+import { EpaxosError } from '../../../src/core/base/errors.ts'
+import { FORMAT_VERSION } from '../../../src/core/codec/primitives/limits.ts'
+import { MIN_CLUSTER_VERSION } from '../../../src/core/protocol/cluster-version.ts'
+import { MAX_ADDRESS_BYTES } from '../../../src/core/protocol/membership-bytes.ts'
 import { assertSameInFormat } from '../../support/formats/format-digest.ts'
 import { throws } from '../../support/throws.ts'
 import { reduced, volume } from '../../support/volumes.ts'

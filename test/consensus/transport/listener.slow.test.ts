@@ -2,7 +2,6 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import * as assert from 'uvu/assert'
-import { FORMAT_VERSION } from '../../../src/consensus/codec/primitives/limits.ts'
 import { descriptorsForUnauthenticated } from '../../../src/consensus/system/limits.ts'
 import type { Schedule } from '../../../src/consensus/transport/backoff.ts'
 import { helloText, MAX_HANDSHAKE_BYTES, newNonce } from '../../../src/consensus/transport/handshake.ts'
@@ -11,6 +10,7 @@ import { MAX_UNAUTHENTICATED } from '../../../src/consensus/transport/listener.t
 import { MAX_FRAME_BYTES, type Verdict } from '../../../src/consensus/transport/transport.ts'
 import { MAX_AWAITING_REQUEST } from '../../../src/consensus/transport/uws-server.ts'
 import { WebSocketTransport } from '../../../src/consensus/transport/websocket.ts'
+import { FORMAT_VERSION } from '../../../src/core/codec/primitives/limits.ts'
 import { freePorts, isFree, peersAt } from '../../support/ports.ts'
 import { serverSuite } from '../../support/servers.ts'
 import { assertWithin } from '../../support/time-limits.ts'
@@ -402,7 +402,7 @@ test('a second process on the port is refused with a clear error', () =>
   withVictim(async ({ port }) => {
     const module = new URL('../../../src/consensus/transport/websocket.ts', import.meta.url).href
     const servers = new URL('../../../src/consensus/transport/server.ts', import.meta.url).href
-    const membership = new URL('../../../src/consensus/protocol/membership.ts', import.meta.url).href
+    const membership = new URL('../../../src/core/protocol/membership.ts', import.meta.url).href
     const script = `
       const { WebSocketTransport } = await import('${module}')
       const { chooseServer } = await import('${servers}')

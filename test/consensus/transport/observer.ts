@@ -1,4 +1,3 @@
-import { INCARNATION_BYTES, type Membership, membership } from '../../../src/consensus/protocol/membership.ts'
 import { claimOf as claimed } from '../../../src/consensus/transport/handshake-rules.ts'
 import type {
   Announcement,
@@ -11,6 +10,7 @@ import type {
   TransportHandlers,
   Verdict,
 } from '../../../src/consensus/transport/transport.ts'
+import { INCARNATION_BYTES, type Membership, membership } from '../../../src/core/protocol/membership.ts'
 import { memberAddress, members } from '../../support/clusters/members.ts'
 
 /** Takes part in links like a node, and records what it learns. */

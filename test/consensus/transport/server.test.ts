@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { EpaxosError } from '../../../src/consensus/base/errors.ts'
 import { chooseServer, loadUWebSockets } from '../../../src/consensus/transport/server.ts'
+import type { EpaxosError } from '../../../src/core/base/errors.ts'
 import { serversFor } from '../../support/servers.ts'
 
 const test = suite('choice of the server')

@@ -5,7 +5,7 @@ import {
   encodeHello,
   ResponseOutcome,
 } from '../../../src/consensus/codec/client.ts'
-import { CLIENT_VERSION } from '../../../src/consensus/codec/primitives/limits.ts'
+import { CLIENT_VERSION } from '../../../src/consensus/codec/limits.ts'
 import type { ClientSocket } from '../../../src/server/redis/connection/connection.ts'
 import type { Site } from '../../support/sites/sites.ts'
 import type { Port } from '../requests.ts'

@@ -3,7 +3,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, connect } from '../../../src/client/index.ts'
-import { OUTAGE_SILENCE_MS } from '../../../src/consensus/protocol/timing.ts'
+import { OUTAGE_SILENCE_MS } from '../../../src/core/protocol/timing.ts'
 import { TcpProxy } from '../../support/tcp-proxy.ts'
 import { LiveCluster, until } from '../cluster.ts'
 

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { DEFAULT_TIMING } from '../../../src/consensus/protocol/timing.ts'
+import { DEFAULT_TIMING } from '../../../src/core/protocol/timing.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { assertWithin, LONGEST_CALL_MS } from '../../support/time-limits.ts'
 import { volume } from '../../support/volumes.ts'

@@ -1,6 +1,6 @@
-import type { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
+import type { FootprintBuilder } from '../../../src/core/engine/footprint.ts'
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()

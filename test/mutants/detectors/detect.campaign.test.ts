@@ -9,7 +9,7 @@ import { detect } from './detect.ts'
 
 const test = suite('the detectors of mutants')
 
-const RECOVERY_TEST = { by: 'test', file: 'consensus/protocol/recovery.test.ts' } as const
+const RECOVERY_TEST = { by: 'test', file: 'core/protocol/recovery.test.ts' } as const
 
 test('no detector kills the unchanged source', async () => {
   const simulated = await detect({ name: '', patches: [], detector: { by: 'simulator' } }, 0.05)
@@ -29,7 +29,7 @@ test('no detector kills the unchanged source', async () => {
 test('a patch that names an undefined variable does not count as killed', async () => {
   const from = 'export function quorums('
   const to = 'export const quorums = () => missing\nfunction replaced('
-  const patches = [{ file: 'consensus/protocol/quorums.ts', from, to }]
+  const patches = [{ file: 'core/protocol/quorums.ts', from, to }]
   const result = await detect({ name: '', patches, detector: RECOVERY_TEST }, 1).catch((error) => error)
   assert.match(`${result}`, /invalid patch: .*missing is not defined/)
 })

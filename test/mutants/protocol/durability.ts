@@ -10,36 +10,34 @@ const notSynced = (file: string, type: string) => ({
 export const DURABILITY: readonly Mutant[] = [
   {
     name: 'PRE not synced',
-    patches: [notSynced('consensus/protocol/preaccept.ts', 'pre')],
+    patches: [notSynced('core/protocol/preaccept.ts', 'pre')],
     detector: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 1 --restarts 1' },
   },
   {
     name: 'BAL not synced',
-    patches: [notSynced('consensus/protocol/recover.ts', 'bal')],
+    patches: [notSynced('core/protocol/recover.ts', 'bal')],
     detector: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 1 --restarts 1' },
   },
   {
     name: 'ACC not synced',
-    patches: [notSynced('consensus/protocol/accept.ts', 'acc')],
+    patches: [notSynced('core/protocol/accept.ts', 'acc')],
     detector: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 2 --restarts 1' },
   },
   {
     name: 'VAL not synced',
-    patches: [notSynced('consensus/protocol/validate.ts', 'val')],
-    detector: { by: 'test', file: 'consensus/protocol/durability/durable.test.ts' },
+    patches: [notSynced('core/protocol/validate.ts', 'val')],
+    detector: { by: 'test', file: 'core/protocol/durability/durable.test.ts' },
   },
   {
     name: 'the COM of a fast commit not synced',
-    patches: [
-      { file: 'consensus/protocol/preaccept.ts', from: 'unproved: isProved ? null : equal', to: 'unproved: null' },
-    ],
+    patches: [{ file: 'core/protocol/preaccept.ts', from: 'unproved: isProved ? null : equal', to: 'unproved: null' }],
     detector: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 1 --restarts 1' },
   },
   {
     name: 'messages do not wait for the journal',
     patches: [
       {
-        file: 'consensus/protocol/context.ts',
+        file: 'core/protocol/context.ts',
         from: '    this.#afterRecords(instance, () => this.#messages.push({ to, message }))\n',
         to: '    this.#messages.push({ to, message })\n',
       },
@@ -50,18 +48,18 @@ export const DURABILITY: readonly Mutant[] = [
     name: 'a fast commit is executed and acknowledged before it is durable',
     patches: [
       {
-        file: 'consensus/protocol/context.ts',
+        file: 'core/protocol/context.ts',
         from: '    this.#afterRecords(instance, () => {\n      this.#commits.push(instance)\n',
         to: '    this.#commits.push(instance)\n    this.#afterRecords(instance, () => {\n',
       },
     ],
-    detector: { by: 'test', file: 'consensus/protocol/durability/one-sync.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/durability/one-sync.test.ts' },
   },
   {
     name: 'a promise is not restored after a restart',
     patches: [
       {
-        file: 'consensus/protocol/snapshot.ts',
+        file: 'core/protocol/snapshot.ts',
         from: '  transition(instance, record)\n',
         to: '  if (record.type !== RecordType.bal) transition(instance, record)\n',
       },
@@ -72,7 +70,7 @@ export const DURABILITY: readonly Mutant[] = [
     name: 'the vote ballot is not restored after a restart',
     patches: [
       {
-        file: 'consensus/protocol/snapshot.ts',
+        file: 'core/protocol/snapshot.ts',
         from: '  transition(instance, record)\n',
         to: '  transition(instance, record)\n  if (record.type === RecordType.acc) instance.voteBallot = 0\n',
       },
@@ -86,7 +84,7 @@ export const DURABILITY: readonly Mutant[] = [
     name: 'a batch that a commit brought is not journaled',
     patches: [
       {
-        file: 'consensus/protocol/commit.ts',
+        file: 'core/protocol/commit.ts',
         from: 'batch: isNoop ? null : context.batchToRecord(instance),',
         to: 'batch: null,',
       },
@@ -97,12 +95,12 @@ export const DURABILITY: readonly Mutant[] = [
     name: 'heartbeats announce what has executed, durable or not',
     patches: [
       {
-        file: 'consensus/protocol/heartbeat.ts',
+        file: 'core/protocol/heartbeat.ts',
         from: '  const executed = context.durably.set.vector\n',
         to: '  const executed = context.executed.vector\n',
       },
     ],
-    detector: { by: 'test', file: 'consensus/protocol/announced.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/announced.test.ts' },
   },
   {
     name: 'a disk reports as durable what arrived during a write',
@@ -117,7 +115,7 @@ export const DURABILITY: readonly Mutant[] = [
   },
   {
     name: 'a journal value is written over before it is on the disk',
-    patches: [{ file: 'consensus/codec/core.ts', from: '  return writer.copy()\n', to: '  return writer.since(0)\n' }],
+    patches: [{ file: 'core/codec/core.ts', from: '  return writer.copy()\n', to: '  return writer.since(0)\n' }],
     detector: { by: 'simulator' },
   },
 ]

@@ -1,6 +1,6 @@
 import type { Mutant } from '../mutant.ts'
 
-const EPOCHS = 'consensus/protocol/membership.ts'
+const EPOCHS = 'core/protocol/membership.ts'
 
 /** One command and one change of the members, and a recovery. */
 const CHANGE = '--instances 2 --proposers 0,1 --changers 0'

@@ -5,14 +5,14 @@ export const FAILURE_FREE: readonly Mutant[] = [
   {
     name: 'a fast quorum one smaller',
     patches: [
-      { file: 'consensus/protocol/quorums.ts', from: 'const fast = n - e\n', to: 'const fast = n - e - 1\n' },
+      { file: 'core/protocol/quorums.ts', from: 'const fast = n - e\n', to: 'const fast = n - e - 1\n' },
       {
-        file: 'consensus/protocol/quorums.ts',
+        file: 'core/protocol/quorums.ts',
         from: "  check(fast + slow > n, 'a fast quorum must intersect every slow quorum')\n",
         to: '',
       },
       {
-        file: 'consensus/protocol/quorums.ts',
+        file: 'core/protocol/quorums.ts',
         from: "  check(fast >= slow, 'a fast quorum must be at least as large as a slow one')\n",
         to: '',
       },
@@ -22,14 +22,14 @@ export const FAILURE_FREE: readonly Mutant[] = [
   {
     name: 'a slow quorum one smaller',
     patches: [
-      { file: 'consensus/protocol/quorums.ts', from: 'const slow = n - f\n', to: 'const slow = n - f - 1\n' },
+      { file: 'core/protocol/quorums.ts', from: 'const slow = n - f\n', to: 'const slow = n - f - 1\n' },
       {
-        file: 'consensus/protocol/quorums.ts',
+        file: 'core/protocol/quorums.ts',
         from: "  check(2 * slow > n, 'two slow quorums must intersect')\n",
         to: '',
       },
       {
-        file: 'consensus/protocol/quorums.ts',
+        file: 'core/protocol/quorums.ts',
         from: "  check(fast + slow > n, 'a fast quorum must intersect every slow quorum')\n",
         to: '',
       },
@@ -39,9 +39,9 @@ export const FAILURE_FREE: readonly Mutant[] = [
   {
     name: 'n = 7 with e = 3, which its sizes do not allow',
     patches: [
-      { file: 'consensus/protocol/quorums.ts', from: 'Math.floor((n - f + 1) / 2)', to: 'f' },
+      { file: 'core/protocol/quorums.ts', from: 'Math.floor((n - f + 1) / 2)', to: 'f' },
       {
-        file: 'consensus/protocol/quorums.ts',
+        file: 'core/protocol/quorums.ts',
         from: '  check(n >= Math.max(2 * e + f - 1, 2 * f + 1),',
         to: '  check(n >= 2 * f + 1,',
       },
@@ -55,7 +55,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'votes are counters, not sets: an AcceptOk that comes again counts again',
     patches: [
       {
-        file: 'consensus/protocol/accept.ts',
+        file: 'core/protocol/accept.ts',
         from: '  attempt.votes = addVote(attempt.votes, from)\n',
         to: '  attempt.votes = (attempt.votes << 1) | 1\n',
       },
@@ -66,7 +66,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'dissenting replies count for the fast path',
     patches: [
       {
-        file: 'consensus/protocol/preaccept.ts',
+        file: 'core/protocol/preaccept.ts',
         from: 'equals = countVotes(attempt.equal)',
         to: 'equals = countVotes(attempt.responded)',
       },
@@ -77,18 +77,18 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'a dissenting reply is merged into a fast commit',
     patches: [
       {
-        file: 'consensus/protocol/preaccept.ts',
+        file: 'core/protocol/preaccept.ts',
         from: 'attempt, instance.initDeps as Vector, isProved)',
         to: 'attempt, attempt.union, isProved)',
       },
     ],
-    detector: { by: 'test', file: 'consensus/protocol/scenarios.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/scenarios.test.ts' },
   },
   {
     name: 'the slow path takes the initial dependencies, not the union',
     patches: [
       {
-        file: 'consensus/protocol/preaccept.ts',
+        file: 'core/protocol/preaccept.ts',
         from: 'CommandKind.batch, attempt.union, attempt.holders, false)',
         to: 'CommandKind.batch, instance.initDeps as Vector, attempt.holders, false)',
       },
@@ -99,7 +99,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'PreAcceptOk echoes the proposed dependencies, whatever is known here',
     patches: [
       {
-        file: 'consensus/protocol/preaccept.ts',
+        file: 'core/protocol/preaccept.ts',
         from: 'const deps = union(initDeps, known) as number[]',
         to: 'const deps = [...(known.length > 0 ? initDeps : known)]',
       },
@@ -110,7 +110,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'PreAccept is accepted whatever ballot was promised',
     patches: [
       {
-        file: 'consensus/protocol/preaccept.ts',
+        file: 'core/protocol/preaccept.ts',
         from: '  if (instance.ballot > 0) return',
         to: '  if (slot < 0) return',
       },
@@ -121,7 +121,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'a duplicate PreAccept is recomputed',
     patches: [
       {
-        file: 'consensus/protocol/preaccept.ts',
+        file: 'core/protocol/preaccept.ts',
         from: '  if (instance.phase === Phase.none) {\n',
         to: '  if (instance.phase === Phase.none || instance.phase === Phase.preAccepted) {\n',
       },
@@ -132,7 +132,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'Accept in a ballot below the promise',
     patches: [
       {
-        file: 'consensus/protocol/accept.ts',
+        file: 'core/protocol/accept.ts',
         from: '  if (ballot < instance.ballot) return',
         to: '  if (ballot < instance.voteBallot) return',
       },
@@ -143,7 +143,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'a batch writes only its first key, in the footprint that peers receive',
     patches: [
       {
-        file: 'consensus/engine/footprint.ts',
+        file: 'core/engine/footprint.ts',
         from: '  take(): Footprint {\n',
         to: '  take(): Footprint {\n    this.#writeWords = Math.min(this.#writeWords, 2)\n',
       },
@@ -154,7 +154,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'dependencies lack the newest of the first row',
     patches: [
       {
-        file: 'consensus/engine/reference.ts',
+        file: 'core/engine/reference.ts',
         from: '    deps[row] = slot - 1\n',
         to: '    if (row !== 0) deps[0] = Math.max(0, (deps[0] as number) - 1)\n    deps[row] = slot - 1\n',
       },
@@ -165,7 +165,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'a no-op is sent as a batch',
     patches: [
       {
-        file: 'consensus/codec/core.ts',
+        file: 'core/codec/core.ts',
         from: '  writeMessage(writer, message)\n',
         to: "  writeMessage(writer, 'command' in message ? { ...message, command: 1 } : message)\n",
       },
@@ -176,7 +176,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'the dependencies of a commit arrive in the order of another row',
     patches: [
       {
-        file: 'consensus/codec/core.ts',
+        file: 'core/codec/core.ts',
         from: '  writeMessage(writer, message)\n',
         to:
           '  const turned = message.type === 5 && message.row === 1\n' +
@@ -189,7 +189,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'a repeated PreAccept carries the batch before',
     patches: [
       {
-        file: 'consensus/protocol/preaccept.ts',
+        file: 'core/protocol/preaccept.ts',
         from: '[instance.initDeps as Vector, instance.batch as Batch]',
         to: '[instance.initDeps as Vector, context.find(row, slot - 1)?.batch ?? (instance.batch as Batch)]',
       },

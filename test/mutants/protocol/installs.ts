@@ -1,8 +1,8 @@
 import type { Mutant } from '../mutant.ts'
 
-const INSTALL = 'consensus/protocol/snapshot.ts'
+const INSTALL = 'core/protocol/snapshot.ts'
 const bySimulator = { by: 'simulator', variant: 'absences' } as const
-const byTest = { by: 'test', file: 'consensus/protocol/truncation/install.slow.test.ts' } as const
+const byTest = { by: 'test', file: 'core/protocol/truncation/install.slow.test.ts' } as const
 const byRelay = { by: 'simulator', variant: 'relay' } as const
 
 /** Defects of installing a peer's checkpoint (protocol.md §10, "Install, never merge"). */
@@ -60,7 +60,7 @@ export const INSTALLS: readonly Mutant[] = [
           '    if (footprint !== null) engine.enter(',
       },
     ],
-    detector: { by: 'test', file: 'consensus/protocol/truncation/install-stories.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/truncation/install-stories.test.ts' },
   },
   {
     name: 'what was installed is announced before it is durable',

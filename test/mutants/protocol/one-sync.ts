@@ -5,7 +5,7 @@ const FORGOTTEN = '--instances 1 --proposers 0 --recoveries 1 --restarts 1'
 const FORGOTTEN_VOTE = '--opening forgotten-vote --instances 2 --proposers 0,1 --recoveries 1 --restarts 1'
 
 /** Runs of five replicas that no search reaches soon. */
-const STORIES: Detector = { by: 'test', file: 'consensus/protocol/durability/one-sync.test.ts' }
+const STORIES: Detector = { by: 'test', file: 'core/protocol/durability/one-sync.test.ts' }
 
 /** Defects of the rules that let a write wait for the disk once (protocol.md §4 and §9). */
 export const ONE_SYNC: readonly Mutant[] = [
@@ -13,7 +13,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'a coordinator that may have committed is treated as one that has not',
     patches: [
       {
-        file: 'consensus/protocol/recover.ts',
+        file: 'core/protocol/recover.ts',
         from: 'if (coordinator !== undefined && !mayHaveCommitted)',
         to: 'if (coordinator !== undefined)',
       },
@@ -22,16 +22,14 @@ export const ONE_SYNC: readonly Mutant[] = [
   },
   {
     name: 'a wide quorum smaller by one',
-    patches: [
-      { file: 'consensus/protocol/quorums.ts', from: 'const wide = n - wideCrashes\n', to: 'const wide = n - 1\n' },
-    ],
+    patches: [{ file: 'core/protocol/quorums.ts', from: 'const wide = n - wideCrashes\n', to: 'const wide = n - 1\n' }],
     detector: { by: 'model-check', bounds: FORGOTTEN },
   },
   {
     name: 'the own vote counts before its PRE is durable',
     patches: [
       {
-        file: 'consensus/protocol/preaccept.ts',
+        file: 'core/protocol/preaccept.ts',
         from: '  context.afterDurable(instance.gate, () => {\n',
         to: '  context.afterDurable(0, () => {\n',
       },
@@ -42,7 +40,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'a coordinator decides before its PRE is durable, if enough others agree',
     patches: [
       {
-        file: 'consensus/protocol/preaccept.ts',
+        file: 'core/protocol/preaccept.ts',
         from: '  if (!hasVote(attempt.responded, context.id)) return\n  if (attempt.quorum',
         to: '  if (attempt.quorum',
       },
@@ -56,7 +54,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'a coordinator that may have committed is not counted in R',
     patches: [
       {
-        file: 'consensus/protocol/recover.ts',
+        file: 'core/protocol/recover.ts',
         from: 'responses.filter((a) => a.phase === Phase.preAccepted)',
         to: 'responses.filter((a) => a.phase === Phase.preAccepted && !a.maybeCommitted)',
       },
@@ -67,7 +65,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'a promise proves that nothing was committed before it',
     patches: [
       {
-        file: 'consensus/protocol/snapshot.ts',
+        file: 'core/protocol/snapshot.ts',
         from: 'instance.mayHaveCommitted = instance.phase',
         to: 'instance.mayHaveCommitted = instance.ballot === 0 && instance.phase',
       },
@@ -81,7 +79,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'ballot 0 is resumed after a restart',
     patches: [
       {
-        file: 'consensus/protocol/snapshot.ts',
+        file: 'core/protocol/snapshot.ts',
         from: '    instance.mayHaveCommitted = ',
         to:
           '    if (instance.phase === Phase.preAccepted && instance.ballot === 0) {\n' +
@@ -94,7 +92,7 @@ export const ONE_SYNC: readonly Mutant[] = [
           '    instance.mayHaveCommitted = false && ',
       },
       {
-        file: 'consensus/protocol/snapshot.ts',
+        file: 'core/protocol/snapshot.ts',
         from: "import type { Context } from './context.ts'\n",
         to: "import type { Vector } from '../engine/engine.ts'\nimport type { Context } from './context.ts'\n",
       },
@@ -105,7 +103,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'Waiting counts the initial coordinator',
     patches: [
       {
-        file: 'consensus/protocol/validate.ts',
+        file: 'core/protocol/validate.ts',
         from: 'return mayHaveCommitted ? count - 1 : count',
         to: 'return count',
       },
@@ -115,16 +113,16 @@ export const ONE_SYNC: readonly Mutant[] = [
   {
     name: 'a coordinator that comes late, and may have committed, ends the recovery',
     patches: [
-      { file: 'consensus/protocol/validate.ts', from: '    if (!response.maybeCommitted) return', to: '    return' },
+      { file: 'core/protocol/validate.ts', from: '    if (!response.maybeCommitted) return', to: '    return' },
     ],
     detector: STORIES,
   },
   {
     name: 'no row floor',
     patches: [
-      { file: 'consensus/protocol/snapshot.ts', from: '  ownSlots.floor = ownSlots.limit\n', to: '' },
-      { file: 'consensus/protocol/snapshot.ts', from: 'slot <= ownSlots.floor', to: 'slot <= ownSlots.limit' },
-      { file: 'consensus/protocol/liveness.ts', from: 'slot <= ownSlots.floor', to: 'slot <= ownSlots.limit' },
+      { file: 'core/protocol/snapshot.ts', from: '  ownSlots.floor = ownSlots.limit\n', to: '' },
+      { file: 'core/protocol/snapshot.ts', from: 'slot <= ownSlots.floor', to: 'slot <= ownSlots.limit' },
+      { file: 'core/protocol/liveness.ts', from: 'slot <= ownSlots.floor', to: 'slot <= ownSlots.limit' },
     ],
     detector: STORIES,
   },
@@ -132,7 +130,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'the row floor is announced but omitted from computed dependencies',
     patches: [
       {
-        file: 'consensus/protocol/preaccept.ts',
+        file: 'core/protocol/preaccept.ts',
         from: '    deps[context.id] = Math.max(deps[context.id] as number, context.ownSlots.floor)\n',
         to: '',
       },
@@ -143,7 +141,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'the row floor ends when everything below it is decided',
     patches: [
       {
-        file: 'consensus/protocol/preaccept.ts',
+        file: 'core/protocol/preaccept.ts',
         from: '    deps[context.id] = Math.max(deps[context.id] as number, context.ownSlots.floor)\n',
         to:
           '    const isDecided = context.row(context.id).committedPrefix >= context.ownSlots.floor\n' +
@@ -156,7 +154,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'the Accept of a recovery is sent before its records are durable',
     patches: [
       {
-        file: 'consensus/protocol/accept.ts',
+        file: 'core/protocol/accept.ts',
         from: '    if (ballot === 0) context.sendNow(id, message)\n    else context.send(id, instance, message)\n',
         to: '    context.sendNow(id, message)\n',
       },
@@ -167,7 +165,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'the vote for an Accept in ballot 0 counts before it is durable',
     patches: [
       {
-        file: 'consensus/protocol/accept.ts',
+        file: 'core/protocol/accept.ts',
         from: '  context.afterDurable(instance.gate, () => {\n',
         to: '  context.afterDurable(0, () => {\n',
       },
@@ -178,7 +176,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'a PreAccept is sent before its slot is reserved',
     patches: [
       {
-        file: 'consensus/protocol/preaccept.ts',
+        file: 'core/protocol/preaccept.ts',
         from: 'context.afterDurable(context.ownSlots.reservedBy(slot), () => {',
         to: 'context.afterDurable(0, () => {',
       },
@@ -189,7 +187,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'a checkpoint holds the highest own slot in use, not the last one that is reserved',
     patches: [
       {
-        file: 'consensus/protocol/snapshot.ts',
+        file: 'core/protocol/snapshot.ts',
         from: 'slot: Math.max(context.slot, context.ownSlots.limit)',
         to: 'slot: context.slot',
       },
@@ -200,7 +198,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'a Commit is revealed while it is being written',
     patches: [
       {
-        file: 'consensus/protocol/context.ts',
+        file: 'core/protocol/context.ts',
         from: '    if (writing === null) this.afterDurable(gate, action)\n    else writing.waiting.push(action)\n',
         to: '    this.afterDurable(writing === null ? gate : 0, action)\n',
       },

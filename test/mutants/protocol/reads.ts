@@ -1,6 +1,6 @@
 import type { Mutant } from '../mutant.ts'
 
-const READS = 'consensus/protocol/reads.ts'
+const READS = 'core/protocol/reads.ts'
 
 /** Defects of reads without the log (protocol.md §7). */
 export const READ_MUTANTS: readonly Mutant[] = [
@@ -73,7 +73,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         to: 'Math.max(waiting.slot, executed + 1, last)',
       },
     ],
-    detector: { by: 'test', file: 'consensus/protocol/reads/reads.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/reads/reads.test.ts' },
   },
   {
     name: 'a read does not wait for the execution of what is committed',
@@ -158,7 +158,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
     name: 'several keys are read without the log',
     patches: [
       {
-        file: 'consensus/engine/footprint.ts',
+        file: 'core/engine/footprint.ts',
         from: '    if (keyWords !== 2 || this.#writeWords > 0',
         to: '    if (keyWords < 2 || this.#writeWords > 0',
       },
@@ -168,13 +168,13 @@ export const READ_MUTANTS: readonly Mutant[] = [
   {
     name: 'ordered reads overlook a write of their namespace',
     patches: [{ file: READS, from: ' || written.has(namespace))', to: ')' }],
-    detector: { by: 'test', file: 'consensus/protocol/reads/namespace-reads.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/reads/namespace-reads.test.ts' },
   },
   {
     name: 'a min read is served from the current state',
     patches: [
       {
-        file: 'consensus/protocol/core.ts',
+        file: 'core/protocol/core.ts',
         from: 'settle(this, read, upTo)',
         to: 'if (upTo.length > 0) this.markReadReady(read)',
       },
@@ -185,12 +185,12 @@ export const READ_MUTANTS: readonly Mutant[] = [
     name: 'a token leaves out what has executed after a gap',
     patches: [
       {
-        file: 'consensus/protocol/executed.ts',
+        file: 'core/protocol/executed.ts',
         from: 'if (slot > highest) highest = slot\n',
         to: 'if (slot < 0) highest = slot\n',
       },
     ],
-    detector: { by: 'test', file: 'consensus/protocol/truncation/executed.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/truncation/executed.test.ts' },
   },
   {
     name: 'the age of a stale read counts from the last check, finished or not',

@@ -1,7 +1,7 @@
 import type { Detector, Mutant } from '../mutant.ts'
 
 /** Runs of five replicas that no search reaches soon. */
-const STORIES: Detector = { by: 'test', file: 'consensus/protocol/recovery.test.ts' }
+const STORIES: Detector = { by: 'test', file: 'core/protocol/recovery.test.ts' }
 
 /** Defects of recovery (protocol.md §4 and §14). */
 export const RECOVERY: readonly Mutant[] = [
@@ -9,7 +9,7 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'one ballot field: a promise carries the vote along',
     patches: [
       {
-        file: 'consensus/protocol/instance.ts',
+        file: 'core/protocol/instance.ts',
         from: '      instance.ballot = record.ballot\n      return\n',
         to:
           '      instance.ballot = record.ballot\n' +
@@ -22,7 +22,7 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'case b takes any accepted value, not that of the highest vote ballot',
     patches: [
       {
-        file: 'consensus/protocol/recover.ts',
+        file: 'core/protocol/recover.ts',
         from: 'a.voteBallot === highest && a.phase',
         to: 'highest >= 0 && a.phase',
       },
@@ -33,7 +33,7 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'case c left out: the initial coordinator in Q means nothing',
     patches: [
       {
-        file: 'consensus/protocol/recover.ts',
+        file: 'core/protocol/recover.ts',
         from: '  if (coordinator !== undefined && !mayHaveCommitted) return acceptNoop(context, instance)\n',
         to: '',
       },
@@ -47,7 +47,7 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'case d asks for one more than a fast commit leaves',
     patches: [
       {
-        file: 'consensus/protocol/recover.ts',
+        file: 'core/protocol/recover.ts',
         from: 'agreeing.length < size - mayLack',
         to: 'agreeing.length <= size - mayLack',
       },
@@ -58,7 +58,7 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'R includes replicas whose dependencies are not the initial ones',
     patches: [
       {
-        file: 'consensus/protocol/recover.ts',
+        file: 'core/protocol/recover.ts',
         from: 'equal(a.deps as Vector, a.initDeps as Vector)))',
         to: 'a.ok))',
       },
@@ -69,7 +69,7 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'a recoverer omits its own response',
     patches: [
       {
-        file: 'consensus/protocol/recover.ts',
+        file: 'core/protocol/recover.ts',
         from: 'attempt, context.id, recoverOkOf(context, instance))',
         to: 'attempt, context.id, { ...recoverOkOf(context, instance), phase: Phase.none })',
       },
@@ -79,9 +79,9 @@ export const RECOVERY: readonly Mutant[] = [
   {
     name: 'Validate without its phase guard',
     patches: [
-      { file: 'consensus/protocol/validate.ts', from: ' || instance.phase === Phase.accepted) return', to: ') return' },
+      { file: 'core/protocol/validate.ts', from: ' || instance.phase === Phase.accepted) return', to: ') return' },
       {
-        file: 'consensus/protocol/validate.ts',
+        file: 'core/protocol/validate.ts',
         from: 'instance.phase === Phase.none || instance.phase === Phase.preAccepted,',
         to: 'instance.phase !== Phase.committed,',
       },
@@ -92,14 +92,14 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'Validate left out',
     patches: [
       {
-        file: 'consensus/protocol/recover.ts',
+        file: 'core/protocol/recover.ts',
         from: "import { assert } from './assert.ts'\n",
         to:
           "import { startAccept } from './accept.ts'\nimport { assert } from './assert.ts'\n" +
           "import { learnBatch } from './commit.ts'\nimport { CommandKind } from './messages.ts'\n",
       },
       {
-        file: 'consensus/protocol/recover.ts',
+        file: 'core/protocol/recover.ts',
         from: '  startValidate(context, instance, attempt, { count, mayHaveCommitted, mode, batch, deps, initDeps })\n',
         to:
           '  learnBatch(context, instance, first.batch as Batch)\n' +
@@ -112,14 +112,14 @@ export const RECOVERY: readonly Mutant[] = [
   {
     name: 'Validate stores neither the batch nor the initial dependencies',
     patches: [
-      { file: 'consensus/protocol/validate.ts', from: '  learnBatch(context, instance, batch)\n', to: '' },
+      { file: 'core/protocol/validate.ts', from: '  learnBatch(context, instance, batch)\n', to: '' },
       {
-        file: 'consensus/protocol/instance.ts',
+        file: 'core/protocol/instance.ts',
         from: 'val:\n      instance.command = CommandKind.batch\n      instance.initDeps = record.initDeps\n',
         to: 'val:\n',
       },
       {
-        file: 'consensus/protocol/validate.ts',
+        file: 'core/protocol/validate.ts',
         from: 'const carried = context.batchToRecord(instance)',
         to: 'const carried = batch',
       },
@@ -130,7 +130,7 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'I is taken from the highest of each row',
     patches: [
       {
-        file: 'consensus/protocol/validate.ts',
+        file: 'core/protocol/validate.ts',
         from:
           '  const open: Conflict[] = []\n' +
           '  for (const id of context.engine.conflicts(row, slot, batch.footprint, deps)) {\n',
@@ -148,7 +148,7 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'a recoverer takes a ballot that belongs to another replica',
     patches: [
       {
-        file: 'consensus/protocol/quorums.ts',
+        file: 'core/protocol/quorums.ts',
         from: 'return next + ((replica - (',
         to: 'return next + ((replica + 1 - (',
       },
@@ -159,7 +159,7 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'I is computed with the dependencies instead of the initial ones',
     patches: [
       {
-        file: 'consensus/protocol/validate.ts',
+        file: 'core/protocol/validate.ts',
         from: '!includes(other.initDeps, row, slot)',
         to: '!includes(other.deps ?? other.initDeps, row, slot)',
       },
@@ -173,7 +173,7 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'a no-op counts as committed against a recovered instance',
     patches: [
       {
-        file: 'consensus/protocol/validate.ts',
+        file: 'core/protocol/validate.ts',
         from: 'return committed.command !== CommandKind.noop && !includes(',
         to: 'return !includes(',
       },
@@ -186,14 +186,14 @@ export const RECOVERY: readonly Mutant[] = [
   {
     name: 'one of I outside Q ends a recovery, however many agree',
     patches: [
-      { file: 'consensus/protocol/validate.ts', from: '(isMinimal && !hasVote', to: '(isMinimal !== null && !hasVote' },
+      { file: 'core/protocol/validate.ts', from: '(isMinimal && !hasVote', to: '(isMinimal !== null && !hasVote' },
     ],
     detector: STORIES,
   },
   {
     name: 'one of I outside Q never ends a recovery',
     patches: [
-      { file: 'consensus/protocol/validate.ts', from: ' || (isMinimal && !hasVote(attempt.quorum, x.row))', to: '' },
+      { file: 'core/protocol/validate.ts', from: ' || (isMinimal && !hasVote(attempt.quorum, x.row))', to: '' },
     ],
     detector: STORIES,
   },
@@ -201,7 +201,7 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'no wait: what is open makes a no-op',
     patches: [
       {
-        file: 'consensus/protocol/validate.ts',
+        file: 'core/protocol/validate.ts',
         from: 'if (impossible) return',
         to: 'if (impossible || conflicts.length > 0) return',
       },
@@ -212,7 +212,7 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'no wait: what is open makes the batch',
     patches: [
       {
-        file: 'consensus/protocol/validate.ts',
+        file: 'core/protocol/validate.ts',
         from: '  startWait(context, instance, attempt, conflicts)\n',
         to:
           '  startAccept(context, instance, attempt.ballot, ' +
@@ -223,7 +223,7 @@ export const RECOVERY: readonly Mutant[] = [
   },
   {
     name: 'a Waiting ends another wait, however few agree',
-    patches: [{ file: 'consensus/protocol/validate.ts', from: ' : waiting + 1', to: ' : 0 * waiting + 1' }],
+    patches: [{ file: 'core/protocol/validate.ts', from: ' : waiting + 1', to: ' : 0 * waiting + 1' }],
     detector: {
       by: 'model-check',
       bounds: '--replicas 5 --opening waits-for-one --instances 2 --proposers 0,3 --recoveries 2',
@@ -233,12 +233,12 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'a lower ballot is promised after a higher one',
     patches: [
       {
-        file: 'consensus/protocol/recover.ts',
+        file: 'core/protocol/recover.ts',
         from: '  if (ballot < instance.ballot) return',
         to: '  if (ballot < 0) return',
       },
       {
-        file: 'consensus/protocol/recover.ts',
+        file: 'core/protocol/recover.ts',
         from: '  if (ballot > instance.ballot) {\n',
         to: '  if (ballot !== instance.ballot) {\n',
       },
@@ -249,25 +249,23 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'no recovery gets a response while the link is congested',
     patches: [
       {
-        file: 'consensus/protocol/recover.ts',
+        file: 'core/protocol/recover.ts',
         from: 'bytes > SHORT_BYTES && !mayRepeat(context, from)',
         to: 'bytes > 0 && (context.peers.behind & (1 << from)) !== 0',
       },
     ],
-    detector: { by: 'test', file: 'consensus/protocol/outages.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/outages.test.ts' },
   },
   {
     name: 'a request for commits waits while the link is congested',
-    patches: [
-      { file: 'consensus/protocol/allowance.ts', from: ' && nowMs < peer.repeatedMs + peer.roundTripMs', to: '' },
-    ],
-    detector: { by: 'test', file: 'consensus/protocol/outages.test.ts' },
+    patches: [{ file: 'core/protocol/allowance.ts', from: ' && nowMs < peer.repeatedMs + peer.roundTripMs', to: '' }],
+    detector: { by: 'test', file: 'core/protocol/outages.test.ts' },
   },
   {
     name: 'an instance that is accepted as a no-op leaves the conflict index',
     patches: [
       {
-        file: 'consensus/engine/reference.ts',
+        file: 'core/engine/reference.ts',
         from: '    instance.outcome = deps === null ? null : [...deps]\n',
         to:
           '    instance.outcome = deps === null ? null : [...deps]\n' +
@@ -275,11 +273,11 @@ export const RECOVERY: readonly Mutant[] = [
           '    this.#reindex()\n',
       },
       {
-        file: 'consensus/engine/reference.ts',
+        file: 'core/engine/reference.ts',
         from: '    this.#keys.clear()\n    for (const { instances }',
         to: '    this.#reindex()\n  }\n\n  #reindex(): void {\n    this.#keys.clear()\n    for (const { instances }',
       },
     ],
-    detector: { by: 'test', file: 'consensus/protocol/truncation/install-stories.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/truncation/install-stories.test.ts' },
   },
 ]

@@ -9,7 +9,7 @@ export const THRIFTY: readonly Mutant[] = [
     name: 'a thrifty instance is committed before its record is durable',
     patches: [
       {
-        file: 'consensus/protocol/preaccept.ts',
+        file: 'core/protocol/preaccept.ts',
         from: 'attempt.agreed as Vector, !context.isJournaled)',
         to: 'attempt.agreed as Vector, true)',
       },
@@ -18,13 +18,13 @@ export const THRIFTY: readonly Mutant[] = [
   },
   {
     name: 'R includes members that did not respond ok',
-    patches: [{ file: 'consensus/protocol/recover.ts', from: '(isThrifty ? a.ok : ', to: '(isThrifty ? true : ' }],
+    patches: [{ file: 'core/protocol/recover.ts', from: '(isThrifty ? a.ok : ', to: '(isThrifty ? true : ' }],
     detector: { by: 'model-check', bounds: OUTSIDER },
   },
   {
     name: 'a replica that was not chosen counts for the fast path',
     patches: [
-      { file: 'consensus/protocol/preaccept.ts', from: '(message.mode === Mode.thrifty && knowsAll', to: '(knowsAll' },
+      { file: 'core/protocol/preaccept.ts', from: '(message.mode === Mode.thrifty && knowsAll', to: '(knowsAll' },
     ],
     detector: { by: 'model-check', bounds: OUTSIDER },
   },
@@ -32,7 +32,7 @@ export const THRIFTY: readonly Mutant[] = [
     name: 'members of a thrifty quorum need not agree',
     patches: [
       {
-        file: 'consensus/protocol/preaccept.ts',
+        file: 'core/protocol/preaccept.ts',
         from: '  return equal(deps, attempt.agreed)\n',
         to: '  return true\n',
       },
@@ -43,22 +43,22 @@ export const THRIFTY: readonly Mutant[] = [
     name: 'a Waiting ends the wait of an instance that it depends on',
     patches: [
       {
-        file: 'consensus/protocol/validate.ts',
+        file: 'core/protocol/validate.ts',
         from: 'count >= proving && !includes(deps, instance.row, instance.slot)',
         to: 'count >= proving && deps.length > 0',
       },
     ],
-    detector: { by: 'test', file: 'consensus/protocol/thrifty.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/thrifty.test.ts' },
   },
   {
     name: 'a late response that is not ok ends the recovery of a thrifty instance',
     patches: [
       {
-        file: 'consensus/protocol/validate.ts',
+        file: 'core/protocol/validate.ts',
         from: 'phase === Phase.preAccepted && ok && ',
         to: 'phase === Phase.preAccepted && (ok || !ok) && ',
       },
     ],
-    detector: { by: 'test', file: 'consensus/protocol/thrifty.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/thrifty.test.ts' },
   },
 ]

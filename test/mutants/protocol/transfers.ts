@@ -2,7 +2,7 @@ import type { Patch } from '../../support/patches.ts'
 import type { Detector, Mutant } from '../mutant.ts'
 
 const TRANSFERS_FILE = 'consensus/node/member/transfers.ts'
-const LIVENESS_FILE = 'consensus/protocol/liveness.ts'
+const LIVENESS_FILE = 'core/protocol/liveness.ts'
 
 const SLOW_LINKS: Detector = { by: 'test', file: 'simulator/cost/large-values.slow.test.ts' }
 
@@ -45,11 +45,11 @@ export const TRANSFERS: readonly Mutant[] = [
   mutant(
     'transfer: a restart loses an early footprint',
     {
-      file: 'consensus/protocol/snapshot.ts',
+      file: 'core/protocol/snapshot.ts',
       from: 'context.engine.enter(record.row, record.slot, record.footprint)',
       to: 'return',
     },
-    { by: 'test', file: 'consensus/protocol/large-batches.test.ts' },
+    { by: 'test', file: 'core/protocol/large-batches.test.ts' },
   ),
   mutant('transfer: a stream is reused at once after a large group', {
     file: 'consensus/node/clients/writes/groups/stream-pool.ts',

@@ -6,34 +6,34 @@ export const TRUNCATION: readonly Mutant[] = [
     name: 'members that lag do not vote',
     patches: [
       {
-        file: 'consensus/protocol/ranges.ts',
+        file: 'core/protocol/ranges.ts',
         from: 'peers.live > quorums.slow ? Math.min(WITNESSES, alive.length) : 1',
         to: 'peers.live > 0 ? Math.min(WITNESSES, quorums.slow, alive.length) : 1',
       },
     ],
-    detector: { by: 'test', file: 'consensus/protocol/truncation/lag.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/truncation/lag.test.ts' },
   },
   {
     name: 'a late PreAccept is not raised to what was truncated since',
     patches: [
       {
-        file: 'consensus/protocol/preaccept.ts',
+        file: 'core/protocol/preaccept.ts',
         from: 'union(context.engine.dependencies(row, slot, message.batch.footprint), context.truncated)',
         to: 'context.engine.dependencies(row, slot, message.batch.footprint)',
       },
     ],
-    detector: { by: 'test', file: 'consensus/protocol/truncation/floor.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/truncation/floor.test.ts' },
   },
   {
     name: 'the floor rule left out',
     patches: [
       {
-        file: 'consensus/protocol/preaccept.ts',
+        file: 'core/protocol/preaccept.ts',
         from: 'union(context.engine.dependencies(row, slot, message.batch.footprint), context.truncated)',
         to: 'context.engine.dependencies(row, slot, message.batch.footprint)',
       },
       {
-        file: 'consensus/protocol/preaccept.ts',
+        file: 'core/protocol/preaccept.ts',
         from: 'union(context.engine.dependencies(row, slot, footprint), context.floor) as number[]',
         to: '[...context.engine.dependencies(row, slot, footprint)]',
       },
@@ -44,18 +44,18 @@ export const TRUNCATION: readonly Mutant[] = [
     name: 'announced as executed before what the execution rested on is durable',
     patches: [
       {
-        file: 'consensus/protocol/core.ts',
+        file: 'core/protocol/core.ts',
         from: 'Math.max(instance.comNumber, this.lastNumber)',
         to: 'instance.comNumber',
       },
     ],
-    detector: { by: 'test', file: 'consensus/protocol/announced.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/announced.test.ts' },
   },
   {
     name: 'the floor counts only members that are up',
     patches: [
       {
-        file: 'consensus/protocol/floor.ts',
+        file: 'core/protocol/floor.ts',
         from: '    peers.others.reduce((min,',
         to: '    peers.others.filter(({ alive }) => alive).reduce((min,',
       },
@@ -66,7 +66,7 @@ export const TRUNCATION: readonly Mutant[] = [
     name: 'instances are truncated as soon as they have executed locally',
     patches: [
       {
-        file: 'consensus/protocol/floor.ts',
+        file: 'core/protocol/floor.ts',
         from: '  let limit = Math.min(floor[row] as number, durably.set.prefix(row))\n',
         to: '  let limit = Math.max(floor[row] as number, durably.set.prefix(row))\n  if (limit > 0) return limit\n',
       },
@@ -77,7 +77,7 @@ export const TRUNCATION: readonly Mutant[] = [
     name: 'the floor is applied to vectors that are accepted',
     patches: [
       {
-        file: 'consensus/protocol/accept.ts',
+        file: 'core/protocol/accept.ts',
         from: '    vote(context, instance, ballot, command, message.deps)\n',
         to:
           '    const raised = message.deps.map((slot, r) =>\n' +
@@ -91,7 +91,7 @@ export const TRUNCATION: readonly Mutant[] = [
     name: 'the floor is applied to vectors that are validated',
     patches: [
       {
-        file: 'consensus/protocol/validate.ts',
+        file: 'core/protocol/validate.ts',
         from: '  const conflicts = validate(context, instance, message)\n',
         to:
           '  const raised = message.deps.map((last, r) =>\n' +
@@ -99,18 +99,18 @@ export const TRUNCATION: readonly Mutant[] = [
           '  const conflicts = validate(context, instance, { ...message, deps: raised, initDeps: raised })\n',
       },
     ],
-    detector: { by: 'test', file: 'consensus/protocol/truncation/floor.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/truncation/floor.test.ts' },
   },
   {
     name: 'a truncated instance is treated as unknown',
     patches: [
       {
-        file: 'consensus/protocol/commit.ts',
+        file: 'core/protocol/commit.ts',
         from: '  if (context.isTruncated(row, slot)) {\n',
         to: '  if (context.isTruncated(row, slot) && slot < 0) {\n',
       },
       {
-        file: 'consensus/protocol/instance.ts',
+        file: 'core/protocol/instance.ts',
         from: '    assert(slot > this.truncated && !this.#instances.has(slot),',
         to: '    assert(slot > 0,',
       },
@@ -121,21 +121,21 @@ export const TRUNCATION: readonly Mutant[] = [
     name: 'a Commit of a truncated instance commits it again',
     patches: [
       {
-        file: 'consensus/protocol/commit.ts',
+        file: 'core/protocol/commit.ts',
         from: '  if (context.isTruncated(message.row, message.slot)) return\n',
         to: '',
       },
       {
-        file: 'consensus/protocol/instance.ts',
+        file: 'core/protocol/instance.ts',
         from: '    assert(slot > this.truncated && !this.#instances.has(slot),',
         to: '    assert(slot > 0,',
       },
     ],
-    detector: { by: 'test', file: 'consensus/protocol/truncation/floor.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/truncation/floor.test.ts' },
   },
   {
     name: 'instances are truncated while a snapshot is read',
-    patches: [{ file: 'consensus/protocol/floor.ts', from: '  if (context.openSnapshots > 0) return\n', to: '' }],
+    patches: [{ file: 'core/protocol/floor.ts', from: '  if (context.openSnapshots > 0) return\n', to: '' }],
     detector: { by: 'simulator' },
   },
 ]

@@ -153,7 +153,7 @@ export const CHANGES: readonly Mutant[] = [
     name: 'the second change of an epoch takes effect too',
     patches: [
       {
-        file: 'consensus/protocol/membership.ts',
+        file: 'core/protocol/membership.ts',
         from: '    if (this.#next !== null || !mayFollow(this.#members, next)) return false\n',
         to: '    if (!mayFollow(this.#members, next)) return false\n',
       },
@@ -163,7 +163,7 @@ export const CHANGES: readonly Mutant[] = [
         to: '    const counts = this.#options',
       },
     ],
-    detector: { by: 'test', file: 'consensus/protocol/membership/epochs.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/membership/epochs.test.ts' },
   },
   {
     name: 'a read that waited for the change is served in the closed epoch',

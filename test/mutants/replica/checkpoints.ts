@@ -49,12 +49,12 @@ export const CHECKPOINTS: readonly Mutant[] = [
     name: 'a member gets no batches of a long journal, although no checkpoint helps it',
     patches: [
       {
-        file: 'consensus/protocol/commit.ts',
+        file: 'core/protocol/commit.ts',
         from: 'instance.batchNumber > context.leftToCheckpoints || context.peers.of(to).checkpointRefusals > 1',
         to: 'instance.batchNumber > context.leftToCheckpoints',
       },
     ],
-    detector: { by: 'test', file: 'consensus/protocol/truncation/lost-payloads.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/truncation/lost-payloads.test.ts' },
   },
   {
     name: 'another checkpoint is being written when the barrier of a backup executes',
@@ -106,7 +106,7 @@ export const CHECKPOINTS: readonly Mutant[] = [
     name: 'a checkpoint omits open instances: votes and promises',
     patches: [
       {
-        file: 'consensus/protocol/snapshot.ts',
+        file: 'core/protocol/snapshot.ts',
         from: "      for (const record of recordsOf(this.#context, instance)) yield { kind: 'open', record }\n",
         to: '',
       },
@@ -117,7 +117,7 @@ export const CHECKPOINTS: readonly Mutant[] = [
     name: 'a checkpoint omits the index of executed instances',
     patches: [
       {
-        file: 'consensus/protocol/snapshot.ts',
+        file: 'core/protocol/snapshot.ts',
         from: '  context.engine.enterExecuted(row, slot, footprint)\n',
         to: '  context.engine.enterExecuted(row, slot, isNoop ? footprint : null)\n',
       },

@@ -1,7 +1,7 @@
 import type { Mutant } from '../mutant.ts'
 
-const SUMS = 'consensus/protocol/change-sums.ts'
-const SNAPSHOT = 'consensus/protocol/snapshot.ts'
+const SUMS = 'core/protocol/change-sums.ts'
+const SNAPSHOT = 'core/protocol/snapshot.ts'
 const OUTVOTED = { by: 'test', file: 'releases/outvoted.slow.test.ts' } as const
 
 /** Defects in the detection of divergence (protocol.md §9). Those that the simulator finds raise false alarms. */
@@ -10,7 +10,7 @@ export const DIVERGENCE: readonly Mutant[] = [
     name: 'states are compared only while nothing executes',
     patches: [
       {
-        file: 'consensus/protocol/divergence.ts',
+        file: 'core/protocol/divergence.ts',
         from: '    if (sum === 0) continue\n',
         to: '    if (sum >= 0) continue\n',
       },
@@ -21,12 +21,12 @@ export const DIVERGENCE: readonly Mutant[] = [
     name: 'a replica that lags keeps only the newest sum of a peer',
     patches: [
       {
-        file: 'consensus/protocol/divergence.ts',
+        file: 'core/protocol/divergence.ts',
         from: 'else if (!peer.pendingSums.has(row)) peer.',
         to: 'else peer.',
       },
     ],
-    detector: { by: 'test', file: 'consensus/protocol/states.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/states.test.ts' },
   },
   {
     name: 'the change of a slot after a gap is lost',
@@ -49,7 +49,7 @@ export const DIVERGENCE: readonly Mutant[] = [
   {
     name: 'a checkpoint omits the changes after a gap',
     patches: [{ file: SNAPSHOT, from: '.map((slot) => sums.earlyChange(slot))', to: '.map(() => 0)' }],
-    detector: { by: 'test', file: 'consensus/protocol/states.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/states.test.ts' },
   },
   {
     name: 'an install keeps the local sums of changes',
@@ -64,14 +64,14 @@ export const DIVERGENCE: readonly Mutant[] = [
   },
   {
     name: 'a replica becomes ready before it compares the reports of its peers',
-    patches: [{ file: 'consensus/protocol/core.ts', from: '    countVotes(this)\n', to: '' }],
-    detector: { by: 'test', file: 'consensus/protocol/states.test.ts' },
+    patches: [{ file: 'core/protocol/core.ts', from: '    countVotes(this)\n', to: '' }],
+    detector: { by: 'test', file: 'core/protocol/states.test.ts' },
   },
   {
     name: 'an outvoted replica stays ready',
     patches: [
       { file: 'consensus/node/member/member.ts', from: '    if (this.core.isOutvoted) return OUTVOTED\n', to: '' },
-      { file: 'consensus/protocol/divergence.ts', from: '    options.onOutvoted?.()\n', to: '' },
+      { file: 'core/protocol/divergence.ts', from: '    options.onOutvoted?.()\n', to: '' },
     ],
     detector: OUTVOTED,
   },
@@ -82,7 +82,7 @@ export const DIVERGENCE: readonly Mutant[] = [
   },
   {
     name: 'an outvoted replica keeps its journaled sums',
-    patches: [{ file: 'consensus/protocol/divergence.ts', from: '    context.voidSums()\n', to: '' }],
+    patches: [{ file: 'core/protocol/divergence.ts', from: '    context.voidSums()\n', to: '' }],
     detector: OUTVOTED,
   },
 ]

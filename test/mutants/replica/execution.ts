@@ -1,6 +1,6 @@
 import type { Mutant } from '../mutant.ts'
 
-const REFERENCE = 'consensus/engine/reference.ts'
+const REFERENCE = 'core/engine/reference.ts'
 
 /**
  * Defects of the order of execution, and of exactly once (protocol.md §6 and §8). Those of the order are in the
@@ -60,7 +60,7 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'a second Commit executes again',
     patches: [
       {
-        file: 'consensus/protocol/commit.ts',
+        file: 'core/protocol/commit.ts',
         from: ' with a different outcome`)\n    }\n    return\n',
         to: ' with a different outcome`)\n    }\n    return context.execute(instance, false)\n',
       },
@@ -77,12 +77,12 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'a no-op is executed as its batch',
     patches: [
       {
-        file: 'consensus/protocol/core.ts',
+        file: 'core/protocol/core.ts',
         from: '    if (instance.command === CommandKind.noop) return null\n',
         to: '    if (instance.batch === null) return null\n',
       },
     ],
-    detector: { by: 'test', file: 'consensus/protocol/recovery.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/recovery.test.ts' },
   },
   {
     name: 'sessions know only the highest request, and their updates do not interfere',
@@ -255,7 +255,7 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'a read does not wait for the writes before it',
     patches: [
       {
-        file: 'consensus/engine/footprint.ts',
+        file: 'core/engine/footprint.ts',
         from: '  take(): Footprint {\n',
         to: '  take(): Footprint {\n    this.#readWords = 0\n',
       },
@@ -277,7 +277,7 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'a group relies on a namespace that the group before it has read',
     patches: [
       {
-        file: 'consensus/engine/footprint.ts',
+        file: 'core/engine/footprint.ts',
         from: '    this.#namespaceAt = -1\n    return [',
         to: '    return [',
       },

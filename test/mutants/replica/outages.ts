@@ -70,7 +70,7 @@ export const OUTAGES: readonly Mutant[] = [
   ),
   mutant(
     'outage: a PreAccept that waited in a link is accepted',
-    'consensus/protocol/core.ts',
+    'core/protocol/core.ts',
     'peer.outageMs > 0',
     'false',
   ),

@@ -9,11 +9,11 @@ import {
   ResponseOutcome,
   type Welcome,
 } from '../../../src/consensus/codec/client.ts'
-import { frame } from '../../../src/consensus/codec/frame.ts'
-import { CLIENT_VERSION, OLDEST_CLIENT_VERSION } from '../../../src/consensus/codec/primitives/limits.ts'
+import { CLIENT_VERSION, OLDEST_CLIENT_VERSION } from '../../../src/consensus/codec/limits.ts'
 import { encodeExpire, encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { ResultReader } from '../../../src/consensus/execution/results.ts'
 import { MAX_UNAUTHENTICATED_BYTES } from '../../../src/consensus/transport/ws-acceptor.ts'
+import { frame } from '../../../src/core/codec/frame.ts'
 import { MAX_UNAUTHENTICATED } from '../../../src/server/http/server.ts'
 import { MAX_IN_FLIGHT_BYTES } from '../../../src/server/websocket/client-websockets.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../src/store/encoding/commands.ts'

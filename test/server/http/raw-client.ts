@@ -6,7 +6,7 @@ import {
   type FromServer,
   type Response,
 } from '../../../src/consensus/codec/client.ts'
-import { CLIENT_VERSION } from '../../../src/consensus/codec/primitives/limits.ts'
+import { CLIENT_VERSION } from '../../../src/consensus/codec/limits.ts'
 import { until } from '../../support/until.ts'
 
 /** A hand-driven client: sends what a test wants, and keeps what it receives. */

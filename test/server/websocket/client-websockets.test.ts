@@ -1,7 +1,7 @@
 import * as assert from 'uvu/assert'
 import { systemRuntime } from '../../../src/consensus/base/runtime.ts'
 import { encodeHello, encodeRequest } from '../../../src/consensus/codec/client.ts'
-import { CLIENT_VERSION } from '../../../src/consensus/codec/primitives/limits.ts'
+import { CLIENT_VERSION } from '../../../src/consensus/codec/limits.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { SILENT } from '../../../src/consensus/node/base/logger.ts'
 import { Scheduler } from '../../../src/consensus/node/flow/scheduler.ts'

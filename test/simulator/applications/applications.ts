@@ -1,4 +1,4 @@
-import { CommandError } from '../../../src/consensus/base/errors.ts'
+import { CommandError } from '../../../src/core/base/errors.ts'
 import { Violation } from '../checks/violation.ts'
 import type { ReplicaRun } from '../cluster/replica-run.ts'
 import type { World } from '../cluster/world.ts'

@@ -1,4 +1,4 @@
-import { CommandError, type Outcome } from '../../../src/consensus/base/errors.ts'
+import { CommandError, type Outcome } from '../../../src/core/base/errors.ts'
 import * as calls from '../../../src/store/encoding/calls.ts'
 import { jsonCall } from '../../../src/store/json/call.ts'
 import { Violation } from '../checks/violation.ts'

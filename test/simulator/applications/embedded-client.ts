@@ -1,6 +1,6 @@
-import { CommandError, ErrorCode } from '../../../src/consensus/base/errors.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { CallQueue } from '../../../src/consensus/node/call-queue.ts'
+import { CommandError, ErrorCode } from '../../../src/core/base/errors.ts'
 import type { Call } from '../../../src/store/encoding/calls.ts'
 import type { ReplicaRun } from '../cluster/replica-run.ts'
 import type { Host } from './host.ts'

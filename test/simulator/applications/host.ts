@@ -1,4 +1,4 @@
-import { CommandError, ErrorCode } from '../../../src/consensus/base/errors.ts'
+import { CommandError, ErrorCode } from '../../../src/core/base/errors.ts'
 import type { Random } from '../../support/random.ts'
 import { Violation } from '../checks/violation.ts'
 import { SimulatedProcess } from '../cluster/process.ts'

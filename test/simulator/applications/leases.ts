@@ -1,5 +1,5 @@
 import type { Lease } from '../../../src/client/index.ts'
-import { CommandError } from '../../../src/consensus/base/errors.ts'
+import { CommandError } from '../../../src/core/base/errors.ts'
 import { Violation } from '../checks/violation.ts'
 import type { LibraryClient } from './library-client.ts'
 import { APP, type Scenario } from './scenario.ts'

@@ -2,7 +2,6 @@ import type { Client } from '../../../src/client/client.ts'
 import { connectOn } from '../../../src/client/connect.ts'
 import type { Platform } from '../../../src/client/platform.ts'
 import type { Socket } from '../../../src/client/socket.ts'
-import { EpaxosError, ErrorCode } from '../../../src/consensus/base/errors.ts'
 import {
   ClientMessageType,
   decodeFromClient,
@@ -10,6 +9,7 @@ import {
   ResponseOutcome,
 } from '../../../src/consensus/codec/client.ts'
 import { ResultReader, Status } from '../../../src/consensus/execution/results.ts'
+import { EpaxosError, ErrorCode } from '../../../src/core/base/errors.ts'
 import type { JsonStore } from '../workloads/workload-json.ts'
 import type { Host } from './host.ts'
 import { runtimeOf } from './runtime.ts'

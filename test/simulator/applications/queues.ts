@@ -1,5 +1,5 @@
-import { latin1 } from '../../../src/consensus/execution/bytes.ts'
 import type { Proposals } from '../../../src/consensus/node/clients/writes/proposals.ts'
+import { latin1 } from '../../../src/core/base/bytes.ts'
 import { Violation } from '../checks/violation.ts'
 import type { ReplicaRun } from '../cluster/replica-run.ts'
 import type { World } from '../cluster/world.ts'

@@ -1,10 +1,11 @@
 /** Counts what happens to the streams of applications while they have several groups in flight at one replica. */
-import { ErrorCode } from '../../../src/consensus/base/errors.ts'
+
 import { GroupReader } from '../../../src/consensus/execution/group-reader.ts'
 import { streamName } from '../../../src/consensus/execution/streams.ts'
 import type { Requester, Respond } from '../../../src/consensus/node/base/requests.ts'
 import type { Entry } from '../../../src/consensus/node/clients/writes/groups/entry.ts'
 import type { Proposals } from '../../../src/consensus/node/clients/writes/proposals.ts'
+import { ErrorCode } from '../../../src/core/base/errors.ts'
 import type { ReplicaRun } from '../cluster/replica-run.ts'
 import type { World } from '../cluster/world.ts'
 

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { CommandError } from '../../../src/consensus/base/errors.ts'
+import { CommandError } from '../../../src/core/base/errors.ts'
 import { Violation } from '../checks/violation.ts'
 import { Counter } from './counter.ts'
 import type { LibraryClient } from './library-client.ts'

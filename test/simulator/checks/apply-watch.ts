@@ -1,7 +1,7 @@
-import { latin1, readU32 } from '../../../src/consensus/execution/bytes.ts'
 import { ONLY_READS } from '../../../src/consensus/execution/groups.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
+import { latin1, readU32 } from '../../../src/core/base/bytes.ts'
 import type { World } from '../cluster/world.ts'
 import { positionOf, type Slot } from './record.ts'
 import { Violation } from './violation.ts'

@@ -1,7 +1,7 @@
-import type { Vector } from '../../../src/consensus/engine/engine.ts'
-import { EVERYTHING, type Footprint } from '../../../src/consensus/engine/footprint.ts'
-import { equal, includes } from '../../../src/consensus/protocol/executed.ts'
-import type { SnapshotHead } from '../../../src/consensus/protocol/snapshot.ts'
+import type { Vector } from '../../../src/core/engine/engine.ts'
+import { EVERYTHING, type Footprint } from '../../../src/core/engine/footprint.ts'
+import { equal, includes } from '../../../src/core/protocol/executed.ts'
+import type { SnapshotHead } from '../../../src/core/protocol/snapshot.ts'
 import { Violation } from './violation.ts'
 
 /** The set of executed instances, as checkpoints record it. */

@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { initialMembership, type Membership, membership } from '../../../src/consensus/protocol/membership.ts'
-import { type AnyMessage, MessageType } from '../../../src/consensus/protocol/messages.ts'
 import type { Claim } from '../../../src/consensus/transport/transport.ts'
+import { initialMembership, type Membership, membership } from '../../../src/core/protocol/membership.ts'
+import { type AnyMessage, MessageType } from '../../../src/core/protocol/messages.ts'
 import { type DirectoryEpochs, Epochs } from './epochs.ts'
 
 /** Returns 16 bytes derived from a name. */

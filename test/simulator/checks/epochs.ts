@@ -1,15 +1,10 @@
-import type { Lanes } from '../../../src/consensus/execution/chunks.ts'
 import type { ChangeRequest } from '../../../src/consensus/node/base/requests.ts'
 import { memberWith } from '../../../src/consensus/node/checkpoints/epoch-start.ts'
-import { isSameClusterVersion } from '../../../src/consensus/protocol/cluster-version.ts'
-import {
-  haveSameMembers,
-  isSameMembership,
-  type Membership,
-  rowOf,
-} from '../../../src/consensus/protocol/membership.ts'
-import { type AnyMessage, MessageType } from '../../../src/consensus/protocol/messages.ts'
 import type { Claim } from '../../../src/consensus/transport/transport.ts'
+import type { Lanes } from '../../../src/core/base/chunks.ts'
+import { isSameClusterVersion } from '../../../src/core/protocol/cluster-version.ts'
+import { haveSameMembers, isSameMembership, type Membership, rowOf } from '../../../src/core/protocol/membership.ts'
+import { type AnyMessage, MessageType } from '../../../src/core/protocol/messages.ts'
 import { Counters } from '../counters.ts'
 import { Watcher } from '../observers/watcher.ts'
 

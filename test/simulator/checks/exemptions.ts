@@ -1,4 +1,4 @@
-import type { ErrorCode } from '../../../src/consensus/base/errors.ts'
+import type { ErrorCode } from '../../../src/core/base/errors.ts'
 
 /**
  * The error codes with which a replica may stop now. Two faults may exempt the same code, and end at different times.

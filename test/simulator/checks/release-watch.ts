@@ -1,5 +1,5 @@
-import { EpaxosError, ErrorCode } from '../../../src/consensus/base/errors.ts'
 import type { IncrementalRestore, StateMachine } from '../../../src/consensus/execution/machine.ts'
+import { EpaxosError, ErrorCode } from '../../../src/core/base/errors.ts'
 import type { SimulatedProcess } from '../cluster/process.ts'
 import type { World } from '../cluster/world.ts'
 import { Violation } from './violation.ts'

@@ -1,6 +1,6 @@
-import { ErrorCode } from '../../../src/consensus/base/errors.ts'
-import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
 import type { Respond } from '../../../src/consensus/node/base/requests.ts'
+import { ErrorCode } from '../../../src/core/base/errors.ts'
+import { FootprintBuilder } from '../../../src/core/engine/footprint.ts'
 import { WALL_MS } from '../cluster/process.ts'
 import type { ReplicaRun } from '../cluster/replica-run.ts'
 import type { SimulatedReplica } from '../cluster/simulated-replica.ts'

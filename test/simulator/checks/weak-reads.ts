@@ -1,7 +1,7 @@
-import { FootprintBuilder, hashed } from '../../../src/consensus/engine/footprint.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../../src/consensus/execution/results.ts'
 import type { GroupResponse } from '../../../src/consensus/node/base/requests.ts'
+import { FootprintBuilder, hashed } from '../../../src/core/engine/footprint.ts'
 import type { Random } from '../../support/random.ts'
 import type { ReplicaRun } from '../cluster/replica-run.ts'
 import type { SimulatedReplica } from '../cluster/simulated-replica.ts'

@@ -1,6 +1,6 @@
-import { fromLatin1 } from '../../../src/consensus/execution/bytes.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { CallQueue } from '../../../src/consensus/node/call-queue.ts'
+import { fromLatin1 } from '../../../src/core/base/bytes.ts'
 import { TABLE } from '../../../src/server/redis/commands/index.ts'
 import { Arguments, ReplyError } from '../../../src/store/commands/handler/arguments.ts'
 import { takes } from '../../../src/store/commands/handler/definition.ts'

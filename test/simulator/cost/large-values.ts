@@ -1,5 +1,5 @@
 /** Checks that large values on slow links delay no small write, and that each crosses a link once. */
-import { LARGE_BATCH_BYTES } from '../../../src/consensus/protocol/messages.ts'
+import { LARGE_BATCH_BYTES } from '../../../src/core/protocol/messages.ts'
 import { FIVE_SITES_MS, type Site, type Sites, withSites } from '../../support/sites/sites.ts'
 import { Failure, type RedisCommand } from '../applications/redis-client.ts'
 import { Violation } from '../checks/violation.ts'

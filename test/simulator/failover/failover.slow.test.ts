@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { OUTAGE_SILENCE_MS } from '../../../src/consensus/protocol/timing.ts'
+import { OUTAGE_SILENCE_MS } from '../../../src/core/protocol/timing.ts'
 import { KeyValueStore } from '../../../src/index.ts'
 import { testCluster } from '../../../src/testing/index.ts'
 import { freshSeed } from '../../support/random.ts'

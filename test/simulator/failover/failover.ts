@@ -10,7 +10,7 @@ import {
   type Requester,
   whenSettled,
 } from '../../../src/consensus/node/base/requests.ts'
-import { OUTAGE_SILENCE_MS } from '../../../src/consensus/protocol/timing.ts'
+import { OUTAGE_SILENCE_MS } from '../../../src/core/protocol/timing.ts'
 import { get } from '../../../src/store/encoding/calls.ts'
 import { incrementCommand, putCommand } from '../../../src/store/encoding/commands.ts'
 import { SILENCE_MS } from '../../../src/testing/memory/memory-link.ts'

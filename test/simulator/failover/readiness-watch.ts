@@ -1,4 +1,4 @@
-import { OUTAGE_SILENCE_MS } from '../../../src/consensus/protocol/timing.ts'
+import { OUTAGE_SILENCE_MS } from '../../../src/core/protocol/timing.ts'
 import type { SimulatedReplica } from '../cluster/simulated-replica.ts'
 import type { World } from '../cluster/world.ts'
 import type { Outage } from './failover.ts'

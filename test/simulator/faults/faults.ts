@@ -1,5 +1,5 @@
-import { ErrorCode } from '../../../src/consensus/base/errors.ts'
 import { STALL_MS } from '../../../src/consensus/node/member/pauses.ts'
+import { ErrorCode } from '../../../src/core/base/errors.ts'
 import { memberAddress } from '../../support/clusters/members.ts'
 import type { Directory } from '../cluster/directory.ts'
 import type { ReplicaRun, Stage } from '../cluster/replica-run.ts'

@@ -3,7 +3,7 @@ import { MaxAllowances } from '../../../src/consensus/node/base/max-allowances.t
 import type { EpochRunnerOptions } from '../../../src/consensus/node/epochs/epoch-runner-options.ts'
 import type { MemoryBudget } from '../../../src/consensus/node/flow/memory-budget.ts'
 import type { Member } from '../../../src/consensus/node/member/member.ts'
-import type { Shares } from '../../../src/consensus/protocol/messages.ts'
+import type { Shares } from '../../../src/core/protocol/messages.ts'
 import type { Random } from '../../support/random.ts'
 import type { SimulatedProcess } from '../cluster/process.ts'
 import type { World } from '../cluster/world.ts'

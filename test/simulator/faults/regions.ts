@@ -1,4 +1,4 @@
-import { DEFAULT_TIMING } from '../../../src/consensus/protocol/timing.ts'
+import { DEFAULT_TIMING } from '../../../src/core/protocol/timing.ts'
 import { type Options, stream } from '../options.ts'
 
 /** Contention is detected only after the distances have been measured. */

@@ -1,6 +1,6 @@
-import type { Engine } from '../../../src/consensus/engine/engine.ts'
 import type { Member } from '../../../src/consensus/node/member/member.ts'
 import type { Journal } from '../../../src/consensus/storage/journal.ts'
+import type { Engine } from '../../../src/core/engine/engine.ts'
 import type { SimulatedProcess } from '../cluster/process.ts'
 
 /** Breaks a replica on purpose: a simulation that does not detect it proves nothing. */

@@ -1,4 +1,3 @@
-import { EpaxosError, ErrorCode } from '../../../src/consensus/base/errors.ts'
 import type {
   CheckpointHeader,
   CheckpointOrigin,
@@ -7,6 +6,7 @@ import type {
   CheckpointStore,
   CheckpointWriter,
 } from '../../../src/consensus/storage/checkpoints.ts'
+import { EpaxosError, ErrorCode } from '../../../src/core/base/errors.ts'
 
 /** Is notified of what one run does with its checkpoints. */
 export interface CheckpointWatch {

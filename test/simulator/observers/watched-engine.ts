@@ -1,5 +1,5 @@
-import type { Engine, InstanceId, Vector } from '../../../src/consensus/engine/engine.ts'
-import type { Footprint } from '../../../src/consensus/engine/footprint.ts'
+import type { Engine, InstanceId, Vector } from '../../../src/core/engine/engine.ts'
+import type { Footprint } from '../../../src/core/engine/footprint.ts'
 
 /** Is notified of the input and output of an engine. */
 export interface EngineWatch {

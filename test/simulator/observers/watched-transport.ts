@@ -1,7 +1,3 @@
-import { decodeFrame } from '../../../src/consensus/codec/core.ts'
-import { sealedFrames, type Unsealed, unsealed } from '../../../src/consensus/codec/frame.ts'
-import type { Membership } from '../../../src/consensus/protocol/membership.ts'
-import type { AnyMessage } from '../../../src/consensus/protocol/messages.ts'
 import type {
   Claim,
   HandshakeState,
@@ -11,6 +7,10 @@ import type {
   TransportHandlers,
   Verdict,
 } from '../../../src/consensus/transport/transport.ts'
+import { decodeFrame } from '../../../src/core/codec/core.ts'
+import { sealedFrames, type Unsealed, unsealed } from '../../../src/core/codec/frame.ts'
+import type { Membership } from '../../../src/core/protocol/membership.ts'
+import type { AnyMessage } from '../../../src/core/protocol/messages.ts'
 import type { SimulatedProcess } from '../cluster/process.ts'
 
 /** Is notified of what one replica sends and receives. */

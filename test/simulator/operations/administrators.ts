@@ -1,4 +1,4 @@
-import type { Lanes } from '../../../src/consensus/execution/chunks.ts'
+import type { Lanes } from '../../../src/core/base/chunks.ts'
 import { ResultOutcome, readResult } from '../../../src/store/encoding/command-results.ts'
 import { getCommand } from '../../../src/store/encoding/commands.ts'
 import { ALL_ROLES, parseGrant, Roles } from '../../../src/store/encoding/roles.ts'

@@ -1,5 +1,5 @@
-import type { EpaxosError } from '../../../src/consensus/base/errors.ts'
 import type { CheckpointHeader } from '../../../src/consensus/storage/checkpoints.ts'
+import type { EpaxosError } from '../../../src/core/base/errors.ts'
 import { readBackup } from '../../support/formats/backup-bytes.ts'
 import type { Random } from '../../support/random.ts'
 import type { Recorded, Slot } from '../checks/record.ts'

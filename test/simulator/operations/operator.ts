@@ -1,5 +1,5 @@
 import { memberWith } from '../../../src/consensus/node/checkpoints/epoch-start.ts'
-import type { Membership } from '../../../src/consensus/protocol/membership.ts'
+import type { Membership } from '../../../src/core/protocol/membership.ts'
 import { Violation } from '../checks/violation.ts'
 import { type Directory, isSame } from '../cluster/directory.ts'
 import type { SimulatedReplica } from '../cluster/simulated-replica.ts'

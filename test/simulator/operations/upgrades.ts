@@ -1,5 +1,5 @@
-import { type ClusterVersion, OWN_CLUSTER_VERSION, supports } from '../../../src/consensus/protocol/cluster-version.ts'
-import type { Membership } from '../../../src/consensus/protocol/membership.ts'
+import { type ClusterVersion, OWN_CLUSTER_VERSION, supports } from '../../../src/core/protocol/cluster-version.ts'
+import type { Membership } from '../../../src/core/protocol/membership.ts'
 import { Violation } from '../checks/violation.ts'
 import type { SimulatedReplica } from '../cluster/simulated-replica.ts'
 import type { World } from '../cluster/world.ts'

@@ -1,4 +1,4 @@
-import type { MessageType } from '../../../src/consensus/protocol/messages.ts'
+import type { MessageType } from '../../../src/core/protocol/messages.ts'
 import { quietOptions } from '../cluster/quiet.ts'
 import type { Fault } from '../faults/fault-plan.ts'
 import type { Options } from '../options.ts'

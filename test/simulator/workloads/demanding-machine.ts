@@ -1,6 +1,6 @@
-import type { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
 import type * as Contract from '../../../src/consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
+import type { FootprintBuilder } from '../../../src/core/engine/footprint.ts'
 import type { Random } from '../../support/random.ts'
 import { ListMachine, wordsOf } from './list-machine.ts'
 

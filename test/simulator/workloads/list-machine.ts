@@ -1,8 +1,8 @@
-import { EpaxosError } from '../../../src/consensus/base/errors.ts'
-import { ChunkReader, ChunkWriter, hashChunks, lanesOf } from '../../../src/consensus/execution/chunks.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
-import type { ClusterVersion } from '../../../src/consensus/protocol/cluster-version.ts'
+import { ChunkReader, ChunkWriter, hashChunks, lanesOf } from '../../../src/core/base/chunks.ts'
+import { EpaxosError } from '../../../src/core/base/errors.ts'
+import type { ClusterVersion } from '../../../src/core/protocol/cluster-version.ts'
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()

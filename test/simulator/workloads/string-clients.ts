@@ -1,7 +1,7 @@
-import { latin1 } from '../../../src/consensus/execution/bytes.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../../src/consensus/execution/results.ts'
 import type { GroupResponse } from '../../../src/consensus/node/base/requests.ts'
+import { latin1 } from '../../../src/core/base/bytes.ts'
 import { getCommand } from '../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import type { Random } from '../../support/random.ts'

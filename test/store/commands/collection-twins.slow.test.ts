@@ -1,7 +1,7 @@
 import * as assert from 'uvu/assert'
-import { ErrorCode } from '../../../src/consensus/base/errors.ts'
 import { NO_LIMITS } from '../../../src/consensus/execution/allowance.ts'
 import { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
+import { ErrorCode } from '../../../src/core/base/errors.ts'
 import { meter } from '../../../src/store/base/meter.ts'
 import { sequenceCommand } from '../../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../../src/store/encoding/data-command.ts'

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EVERYTHING, FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
+import { EVERYTHING, FootprintBuilder } from '../../../src/core/engine/footprint.ts'
 import { DEFINITIONS } from '../../../src/store/commands/command-table.ts'
 import { parseInteger } from '../../../src/store/commands/handler/arguments.ts'
 import { mayDo } from '../../../src/store/commands/permission.ts'

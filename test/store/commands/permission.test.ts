@@ -2,8 +2,8 @@
 
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Lanes } from '../../../src/consensus/execution/chunks.ts'
 import { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
+import type { Lanes } from '../../../src/core/base/chunks.ts'
 import { mayDo } from '../../../src/store/commands/permission.ts'
 import * as commands from '../../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../../src/store/encoding/data-command.ts'

@@ -2,8 +2,8 @@
 
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { latin1 } from '../../../src/consensus/execution/bytes.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
+import { latin1 } from '../../../src/core/base/bytes.ts'
 import { addDecimals, INFINITE } from '../../../src/store/commands/handler/counters.ts'
 import {
   isFailure,

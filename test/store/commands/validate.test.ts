@@ -1,8 +1,8 @@
 // biome-ignore-all lint/suspicious/noThenProperty: the branch of a transaction is named so
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { ErrorCode } from '../../../src/consensus/base/errors.ts'
-import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
+import { ErrorCode } from '../../../src/core/base/errors.ts'
+import { FootprintBuilder } from '../../../src/core/engine/footprint.ts'
 import { ResultOutcome, readResult } from '../../../src/store/encoding/command-results.ts'
 import {
   compareAndSetCommand,

@@ -1,9 +1,9 @@
 // biome-ignore-all lint/suspicious/noThenProperty: the branch of a transaction is named so
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EpaxosError, ErrorCode } from '../../../src/consensus/base/errors.ts'
-import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
+import { EpaxosError, ErrorCode } from '../../../src/core/base/errors.ts'
+import { FootprintBuilder } from '../../../src/core/engine/footprint.ts'
 import { ResultOutcome, readResult, readTransactionResult } from '../../../src/store/encoding/command-results.ts'
 import {
   Code,

@@ -2,8 +2,8 @@
 
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { fromLatin1, latin1 } from '../../../src/consensus/execution/bytes.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
+import { fromLatin1, latin1 } from '../../../src/core/base/bytes.ts'
 import { readResult } from '../../../src/store/encoding/command-results.ts'
 import {
   getCommand,

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { ChunkReader } from '../../../src/consensus/execution/chunks.ts'
+import { ChunkReader } from '../../../src/core/base/chunks.ts'
 import { deleteCommand, putCommand } from '../../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../../src/store/encoding/data-command.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { hashed, hashKey } from '../../../src/consensus/engine/footprint.ts'
+import { hashed, hashKey } from '../../../src/core/engine/footprint.ts'
 import { Keyspace } from '../../../src/store/keyspace/keyspace.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { volume } from '../../support/volumes.ts'

@@ -1,14 +1,14 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
+import { prepareGroup } from '../../../src/consensus/execution/prepare-group.ts'
+import { batchText } from '../../../src/consensus/trace/batch-text.ts'
 import {
   type Footprint,
   FootprintBuilder,
   isSameHash,
   withoutRepeatedReads,
-} from '../../../src/consensus/engine/footprint.ts'
-import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
-import { prepareGroup } from '../../../src/consensus/execution/prepare-group.ts'
-import { batchText } from '../../../src/consensus/trace/batch-text.ts'
+} from '../../../src/core/engine/footprint.ts'
 import { RedisScripts } from '../../../src/server/redis/script-runner.ts'
 import { ResultOutcome } from '../../../src/store/encoding/command-results.ts'
 import { getCommand, putCommand, sequenceCommand } from '../../../src/store/encoding/commands.ts'

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
+import { FootprintBuilder } from '../../../src/core/engine/footprint.ts'
 import { ResultOutcome } from '../../../src/store/encoding/command-results.ts'
 import { getCommand, putCommand, sequenceCommand } from '../../../src/store/encoding/commands.ts'
 import { ALL_ROLES, parseGrant, Roles } from '../../../src/store/encoding/roles.ts'

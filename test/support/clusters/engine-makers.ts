@@ -1,7 +1,7 @@
-import type { Engine } from '../../../src/consensus/engine/engine.ts'
-import { engineWasm } from '../../../src/consensus/engine/generated/engine-wasm.ts'
-import { ReferenceEngine } from '../../../src/consensus/engine/reference.ts'
-import { type EngineExports, engineImports, WasmEngine } from '../../../src/consensus/engine/wasm.ts'
+import type { Engine } from '../../../src/core/engine/engine.ts'
+import { engineWasm } from '../../../src/core/engine/generated/engine-wasm.ts'
+import { ReferenceEngine } from '../../../src/core/engine/reference.ts'
+import { type EngineExports, engineImports, WasmEngine } from '../../../src/core/engine/wasm.ts'
 
 export interface EngineMaker {
   readonly kind: 'wasm' | 'reference'

@@ -1,4 +1,3 @@
-import { readU32 } from '../../../src/consensus/execution/bytes.ts'
 import { Status as ResultStatus, ResultWriter } from '../../../src/consensus/execution/results.ts'
 import { METRICS } from '../../../src/consensus/metrics/definitions.ts'
 import { DurationHistogram } from '../../../src/consensus/metrics/durations.ts'
@@ -18,7 +17,8 @@ import type {
 } from '../../../src/consensus/node/base/requests.ts'
 import { Security } from '../../../src/consensus/node/base/security.ts'
 import { MemoryBudget } from '../../../src/consensus/node/flow/memory-budget.ts'
-import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
+import { readU32 } from '../../../src/core/base/bytes.ts'
+import { OWN_CLUSTER_VERSION } from '../../../src/core/protocol/cluster-version.ts'
 import type { StoreRequests } from '../../../src/store/requests.ts'
 import { Users } from '../../../src/store/users/users.ts'
 

@@ -1,8 +1,8 @@
 import * as assert from 'uvu/assert'
 import type { ForwardingOptions } from '../../../src/consensus/node/clients/writes/conflicts/forwarder.ts'
 import { Steering } from '../../../src/consensus/node/clients/writes/conflicts/steering.ts'
-import { ExecutedSet } from '../../../src/consensus/protocol/executed.ts'
-import { Peers } from '../../../src/consensus/protocol/peers.ts'
+import { ExecutedSet } from '../../../src/core/protocol/executed.ts'
+import { Peers } from '../../../src/core/protocol/peers.ts'
 
 /** Returns the forwarding options of a replica on a LAN, which never forwards. */
 export function onLan(): ForwardingOptions {

@@ -1,4 +1,4 @@
-import { initialMembership, type Membership } from '../../../src/consensus/protocol/membership.ts'
+import { initialMembership, type Membership } from '../../../src/core/protocol/membership.ts'
 
 const made = new Map<string, Membership>()
 

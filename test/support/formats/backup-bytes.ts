@@ -1,4 +1,3 @@
-import { readU32 } from '../../../src/consensus/execution/bytes.ts'
 import type { Backup } from '../../../src/consensus/node/base/requests.ts'
 import {
   BACKUP_NUMBER,
@@ -9,6 +8,7 @@ import {
 } from '../../../src/consensus/storage/backup-file.ts'
 import { decodeChunk, decodeSeal, type Seal } from '../../../src/consensus/storage/checkpoint-format.ts'
 import type { CheckpointHeader } from '../../../src/consensus/storage/checkpoints.ts'
+import { readU32 } from '../../../src/core/base/bytes.ts'
 
 /** Reads a backup without a file, and closes it: its header, and the chunks of the machine. */
 export function readBackup(backup: Backup): { readonly header: CheckpointHeader; readonly machine: Uint8Array[] } {

@@ -1,5 +1,5 @@
-import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
-import type { Batch } from '../../../src/consensus/protocol/messages.ts'
+import { FootprintBuilder } from '../../../src/core/engine/footprint.ts'
+import type { Batch } from '../../../src/core/protocol/messages.ts'
 
 const text = new TextEncoder()
 

@@ -1,10 +1,10 @@
 import * as assert from 'uvu/assert'
-import { CLIENT_VERSION } from '../../../src/consensus/codec/primitives/limits.ts'
+import { CLIENT_VERSION } from '../../../src/consensus/codec/limits.ts'
 import {
   type ClusterVersion,
   FORMAT_VERSION,
   OLDEST_MEMBER_FORMAT,
-} from '../../../src/consensus/protocol/cluster-version.ts'
+} from '../../../src/core/protocol/cluster-version.ts'
 
 /**
  * Fails if what replicas do or write in a test differs from the pinned digest, which all releases must share, for any

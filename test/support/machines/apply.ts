@@ -1,6 +1,6 @@
-import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
+import { FootprintBuilder } from '../../../src/core/engine/footprint.ts'
 
 /** Padding before and after a command, as in a batch, to catch a state machine that reads out of bounds. */
 const AROUND = 5

@@ -1,5 +1,5 @@
-import { FootprintBuilder, hashed } from '../../../src/consensus/engine/footprint.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
+import { FootprintBuilder, hashed } from '../../../src/core/engine/footprint.ts'
 import { hashOrder, namespaceOf } from '../../../src/store/encoding/namespaces.ts'
 import { isReserved } from '../../../src/store/encoding/reserved-keys.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'

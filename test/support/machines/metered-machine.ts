@@ -1,8 +1,8 @@
-import type { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
 import { RESOURCES, type Resource } from '../../../src/consensus/execution/allowance.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
 import { ResultReader, Status } from '../../../src/consensus/execution/results.ts'
+import type { FootprintBuilder } from '../../../src/core/engine/footprint.ts'
 
 /** A command of a {@link MeteredMachine}: what it needs of each resource. Its result has `reply` bytes. */
 export interface Needs extends Partial<Record<Resource, number>> {

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Core } from '../../../src/consensus/protocol/core.ts'
+import { Core } from '../../../src/core/protocol/core.ts'
 import { type Action, linkOf, MAX_ACTIONS, MAX_LINK, readLink } from '../../../src/tools/playground/actions.ts'
 import type { Chapter } from '../../../src/tools/playground/chapters/chapter.ts'
 import { CHAPTERS } from '../../../src/tools/playground/chapters/index.ts'

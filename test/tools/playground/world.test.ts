@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { MessageType } from '../../../src/consensus/protocol/messages.ts'
+import { MessageType } from '../../../src/core/protocol/messages.ts'
 import { type Action, MAX_ACTIONS } from '../../../src/tools/playground/actions.ts'
 import { order, results, values } from '../../../src/tools/playground/chapters/claims.ts'
 import { MAX_TEXT } from '../../../src/tools/playground/command.ts'

@@ -1,4 +1,4 @@
-import { Core } from '../../../src/consensus/protocol/core.ts'
+import { Core } from '../../../src/core/protocol/core.ts'
 import type { Action } from '../../../src/tools/playground/actions.ts'
 import type { PlaygroundCommand } from '../../../src/tools/playground/command.ts'
 import { openLab, PlaygroundRun } from '../../../src/tools/playground/run.ts'

@@ -1,6 +1,6 @@
-import { EpaxosError } from '../../base/errors.ts'
-import { MAX_URL_BYTES } from '../../codec/primitives/limits.ts'
-import { MAX_ADDRESS_BYTES } from '../../protocol/membership-bytes.ts'
+import { EpaxosError } from '../../../core/base/errors.ts'
+import { MAX_ADDRESS_BYTES } from '../../../core/protocol/membership-bytes.ts'
+import { MAX_URL_BYTES } from '../../codec/limits.ts'
 import { formatAddress, parseAddress, plainHost } from '../../transport/links.ts'
 
 export { formatAddress, plainHost }

@@ -1,4 +1,4 @@
-import { asError, EpaxosError, ErrorCode } from '../../base/errors.ts'
+import { asError, EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import { callUserCode, isPromise } from '../../execution/user-code.ts'
 
 /**

@@ -1,17 +1,17 @@
-import { EpaxosError, type ErrorCode, type Outcome } from '../../base/errors.ts'
+import { EpaxosError, type ErrorCode, type Outcome } from '../../../core/base/errors.ts'
+import type { InstanceId } from '../../../core/engine/engine.ts'
+import type { ClusterVersion } from '../../../core/protocol/cluster-version.ts'
 import type { Consistency } from '../../codec/client-messages.ts'
-import type { InstanceId } from '../../engine/engine.ts'
 import type { StreamPlace } from '../../execution/allowance.ts'
 import type { Metrics, StatusMetrics } from '../../metrics/metrics.ts'
-import type { ClusterVersion } from '../../protocol/cluster-version.ts'
 import type { InstanceEvent, InstanceReport, KeyCoverage } from '../../trace/events.ts'
 import type { ServerKind } from '../../transport/server.ts'
 import type { Account, MemoryBudget } from '../flow/memory-budget.ts'
 import type { Drain } from './drain.ts'
 import type { Security } from './security.ts'
 
-export { MAX_NOTICE_BYTES } from '../../codec/primitives/limits.ts'
-export { MAX_MEMBER_ID } from '../../protocol/membership.ts'
+export { MAX_NOTICE_BYTES } from '../../../core/codec/primitives/limits.ts'
+export { MAX_MEMBER_ID } from '../../../core/protocol/membership.ts'
 
 /** The default limit of the backlog for members that are down: 1 GiB. */
 export const BACKLOG_LIMIT_BYTES = 1 << 30
@@ -109,7 +109,7 @@ export interface Stream {
   close(): void
 }
 
-export { OUTAGE_SILENCE_MS } from '../../protocol/timing.ts'
+export { OUTAGE_SILENCE_MS } from '../../../core/protocol/timing.ts'
 
 /** Why a replica is not ready from the end of a long pause, or a long command, until it has begun the outage. */
 export const PAUSED = 'the process was paused or busy'

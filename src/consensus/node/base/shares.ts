@@ -1,5 +1,5 @@
-import type { Membership } from '../../protocol/membership.ts'
-import type { Shares } from '../../protocol/messages.ts'
+import type { Membership } from '../../../core/protocol/membership.ts'
+import type { Shares } from '../../../core/protocol/messages.ts'
 
 /** The shares of a replica whose memory is not limited. */
 export const NO_SHARES: Shares = { peerBytes: 0, sessionBytes: 0 }

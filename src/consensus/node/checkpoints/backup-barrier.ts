@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import type { Executor } from '../../execution/executor.ts'
 import type { CheckpointReader } from '../../storage/checkpoints.ts'
 

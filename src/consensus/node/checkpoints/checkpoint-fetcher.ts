@@ -1,11 +1,11 @@
-import { EpaxosError, ErrorCode } from '../../base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import {
   type CheckpointAsk,
   type CheckpointChunk,
   type CheckpointMessage,
   MessageType,
   type NotYet,
-} from '../../protocol/messages.ts'
+} from '../../../core/protocol/messages.ts'
 import type { CheckpointHeader, CheckpointReceiver, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Logger } from '../base/logger.ts'
 

@@ -1,8 +1,8 @@
-import { EpaxosError, ErrorCode } from '../../base/errors.ts'
-import { CLUSTER_ID_BYTES } from '../../codec/primitives/limits.ts'
-import { readU32, writeU32 } from '../../execution/bytes.ts'
-import { addressesOf, type MemberInfo, type Membership, rowOf } from '../../protocol/membership.ts'
-import { decodeMembership, encodeMembership } from '../../protocol/membership-bytes.ts'
+import { readU32, writeU32 } from '../../../core/base/bytes.ts'
+import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
+import { addressesOf, type MemberInfo, type Membership, rowOf } from '../../../core/protocol/membership.ts'
+import { decodeMembership, encodeMembership } from '../../../core/protocol/membership-bytes.ts'
+import { CLUSTER_ID_BYTES } from '../../codec/limits.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 
 /** The section of a checkpoint that holds an {@link EpochStart}; a checkpoint of epoch 0 has none. */

@@ -4,10 +4,10 @@
  *
  * It is the only checkpoint of a separate store, because a directory with an ordinary checkpoint has been a member.
  */
-import { EpaxosError, ErrorCode } from '../../base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
+import { type ClusterVersion, clusterVersionOf, versionsOf } from '../../../core/protocol/cluster-version.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { beginMachineRestore, captureMachine, MACHINE_SECTIONS } from '../../execution/machine-snapshot.ts'
-import { type ClusterVersion, clusterVersionOf, versionsOf } from '../../protocol/cluster-version.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Clock } from '../base/clock.ts'
 import { knownWith } from '../identity/own-directory.ts'

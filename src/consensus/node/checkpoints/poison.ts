@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import type { ExecutionObserver } from '../../execution/batch-execution.ts'
 import type { Executor } from '../../execution/executor.ts'
 import { GroupReader } from '../../execution/group-reader.ts'

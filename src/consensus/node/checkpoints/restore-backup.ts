@@ -1,12 +1,17 @@
-import { EpaxosError, ErrorCode } from '../../base/errors.ts'
-import { loadEngine } from '../../engine/index.ts'
+import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
+import { loadEngine } from '../../../core/engine/index.ts'
+import {
+  type ClusterVersion,
+  clusterVersionOf,
+  clusterVersionText,
+  supports,
+} from '../../../core/protocol/cluster-version.ts'
+import { initialMembership } from '../../../core/protocol/membership.ts'
+import { MAX_REPLICAS } from '../../../core/protocol/quorums.ts'
 import { assertNames } from '../../execution/arguments.ts'
 import { claim } from '../../execution/capabilities.ts'
 import { closeMachine } from '../../execution/lifecycle.ts'
 import type { MachineFactory, StateMachine } from '../../execution/machine.ts'
-import { type ClusterVersion, clusterVersionOf, clusterVersionText, supports } from '../../protocol/cluster-version.ts'
-import { initialMembership } from '../../protocol/membership.ts'
-import { MAX_REPLICAS } from '../../protocol/quorums.ts'
 import { BackupFile, type BackupInfo, type Progress } from '../../storage/backup-file.ts'
 import type { CheckpointHeader } from '../../storage/checkpoints.ts'
 import { DataDirectory } from '../../storage/directory.ts'

@@ -1,17 +1,22 @@
-import { EpaxosError, ErrorCode } from '../../base/errors.ts'
-import { decodeRecord, decodeRecords } from '../../codec/core.ts'
-import { decodeCoreSnapshot } from '../../codec/core-snapshot.ts'
-import type { Engine } from '../../engine/engine.ts'
+import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
+import { decodeRecord, decodeRecords } from '../../../core/codec/core.ts'
+import { decodeCoreSnapshot } from '../../../core/codec/core-snapshot.ts'
+import type { Engine } from '../../../core/engine/engine.ts'
+import {
+  clusterVersionOf,
+  clusterVersionText,
+  OLDEST_MEMBER_FORMAT,
+  supports,
+} from '../../../core/protocol/cluster-version.ts'
+import { Core } from '../../../core/protocol/core.ts'
+import { type Membership, mayFollow, rowOf } from '../../../core/protocol/membership.ts'
+import { tryDecodeMembership } from '../../../core/protocol/membership-bytes.ts'
+import { type Batch, CommandKind } from '../../../core/protocol/messages.ts'
+import { DEFAULT_TIMING } from '../../../core/protocol/timing.ts'
 import { Executor } from '../../execution/executor.ts'
 import type { IncrementalRestore, StateMachine } from '../../execution/machine.ts'
 import { MACHINE_SECTIONS } from '../../execution/machine-snapshot.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
-import { clusterVersionOf, clusterVersionText, OLDEST_MEMBER_FORMAT, supports } from '../../protocol/cluster-version.ts'
-import { Core } from '../../protocol/core.ts'
-import { type Membership, mayFollow, rowOf } from '../../protocol/membership.ts'
-import { tryDecodeMembership } from '../../protocol/membership-bytes.ts'
-import { type Batch, CommandKind } from '../../protocol/messages.ts'
-import { DEFAULT_TIMING } from '../../protocol/timing.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Journal } from '../../storage/journal.ts'
 import { knownTo, type MemberIdentity } from '../../transport/transport.ts'

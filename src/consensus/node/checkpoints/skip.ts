@@ -1,9 +1,9 @@
 /** Validates the instances that an offline backup skips (`BackUpSurvivorOptions.skip`). */
 
-import { EpaxosError, ErrorCode } from '../../base/errors.ts'
-import { decodeRecords } from '../../codec/core.ts'
-import type { Core } from '../../protocol/core.ts'
-import type { Membership } from '../../protocol/membership.ts'
+import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
+import { decodeRecords } from '../../../core/codec/core.ts'
+import type { Core } from '../../../core/protocol/core.ts'
+import type { Membership } from '../../../core/protocol/membership.ts'
 import { AttemptsFile } from '../../storage/attempts-file.ts'
 import type { Journal } from '../../storage/journal.ts'
 

@@ -1,10 +1,15 @@
-import { encodeRecords } from '../../codec/core.ts'
-import { encodeCoreSnapshot } from '../../codec/core-snapshot.ts'
+import { encodeRecords } from '../../../core/codec/core.ts'
+import { encodeCoreSnapshot } from '../../../core/codec/core-snapshot.ts'
+import { type ClusterVersion, versionsOf } from '../../../core/protocol/cluster-version.ts'
+import type { MemberRecord } from '../../../core/protocol/records.ts'
+import {
+  type CoreSnapshot,
+  emptySnapshot,
+  emptySnapshotHead,
+  type SnapshotHead,
+} from '../../../core/protocol/snapshot.ts'
 import { MACHINE_SECTIONS } from '../../execution/machine-snapshot.ts'
 import type { ExecutionSnapshot } from '../../execution/snapshot.ts'
-import { type ClusterVersion, versionsOf } from '../../protocol/cluster-version.ts'
-import type { MemberRecord } from '../../protocol/records.ts'
-import { type CoreSnapshot, emptySnapshot, emptySnapshotHead, type SnapshotHead } from '../../protocol/snapshot.ts'
 import type { CheckpointHeader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Clock } from '../base/clock.ts'
 import { EPOCH_SECTION, type EpochStart, encodeEpochStart } from './epoch-start.ts'

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import {
   applyChange,
   hasQuorumUp,
@@ -8,7 +8,7 @@ import {
   type MembershipChange,
   rolledOver,
   rowOf,
-} from '../../protocol/membership.ts'
+} from '../../../core/protocol/membership.ts'
 import { parseAddress } from '../../transport/links.ts'
 import type { Claim } from '../../transport/transport.ts'
 import { isAnyHost } from '../base/addresses.ts'

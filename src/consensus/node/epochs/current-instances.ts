@@ -1,4 +1,4 @@
-import type { InstanceId } from '../../engine/engine.ts'
+import type { InstanceId } from '../../../core/engine/engine.ts'
 import type { InstanceReport, KeyCoverage } from '../../trace/events.ts'
 import type { Instances } from '../base/requests.ts'
 import { InstanceObservers } from '../member/instance-observers.ts'

@@ -1,13 +1,13 @@
-import { epochOf } from '../../codec/frame.ts'
-import type { ClusterVersion } from '../../protocol/cluster-version.ts'
-import { epochRelation, rowOf } from '../../protocol/membership.ts'
+import { epochOf } from '../../../core/codec/frame.ts'
+import type { ClusterVersion } from '../../../core/protocol/cluster-version.ts'
+import { epochRelation, rowOf } from '../../../core/protocol/membership.ts'
 import {
   type CheckpointMessage,
   type LogMessage,
   MessageType,
   Refuses,
   type VersionRequired,
-} from '../../protocol/messages.ts'
+} from '../../../core/protocol/messages.ts'
 import { isLearner, isOtherCluster } from '../../transport/handshake-rules.ts'
 import type {
   Announcement,

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Journal } from '../../storage/journal.ts'
 import type { Clock } from '../base/clock.ts'

@@ -1,6 +1,6 @@
-import { EpaxosError, ErrorCode } from '../../base/errors.ts'
-import { encodeRecords } from '../../codec/core.ts'
-import { contains } from '../../protocol/executed.ts'
+import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
+import { encodeRecords } from '../../../core/codec/core.ts'
+import { contains } from '../../../core/protocol/executed.ts'
 import {
   type Batch,
   type CheckpointAsk,
@@ -8,8 +8,8 @@ import {
   type LogMessage,
   MessageType,
   type NotYet,
-} from '../../protocol/messages.ts'
-import type { MemberRecord } from '../../protocol/records.ts'
+} from '../../../core/protocol/messages.ts'
+import type { MemberRecord } from '../../../core/protocol/records.ts'
 import type { CheckpointHeader, CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Clock } from '../base/clock.ts'
 import { executedBy } from '../checkpoints/checkpoint-sender.ts'

@@ -1,8 +1,8 @@
-import { EpaxosError, ErrorCode } from '../../base/errors.ts'
-import { decodeFrame, encodeMessage } from '../../codec/core.ts'
-import { sealedFrames, unsealed } from '../../codec/frame.ts'
-import type { Executed } from '../../protocol/executed.ts'
-import { initialMembership } from '../../protocol/membership.ts'
+import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
+import { decodeFrame, encodeMessage } from '../../../core/codec/core.ts'
+import { sealedFrames, unsealed } from '../../../core/codec/frame.ts'
+import type { Executed } from '../../../core/protocol/executed.ts'
+import { initialMembership } from '../../../core/protocol/membership.ts'
 import {
   type CheckpointMessage,
   isCoreMessage,
@@ -11,7 +11,7 @@ import {
   type LogMessage,
   MessageType,
   type VersionRequired,
-} from '../../protocol/messages.ts'
+} from '../../../core/protocol/messages.ts'
 import type { CheckpointHeader, CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Claim, Transport } from '../../transport/transport.ts'
 import type { Clock } from '../base/clock.ts'

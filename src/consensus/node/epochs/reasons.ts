@@ -1,5 +1,5 @@
-import { EpaxosError, ErrorCode } from '../../base/errors.ts'
-import { rowOf } from '../../protocol/membership.ts'
+import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
+import { rowOf } from '../../../core/protocol/membership.ts'
 import type { BootstrapGuard } from '../identity/bootstrap-guard.ts'
 import type { NodeView } from './epoch-links.ts'
 import type { OtherEpochLinks } from './other-epoch-links.ts'

@@ -1,7 +1,13 @@
-import { CommandError, EpaxosError, ErrorCode } from '../../base/errors.ts'
-import { supports } from '../../protocol/cluster-version.ts'
-import { haveSameMembers, type MemberInfo, type Membership, rowOf } from '../../protocol/membership.ts'
-import { type CheckpointAsk, type LogAsk, type LogMessage, MessageType, type NotYet } from '../../protocol/messages.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
+import { supports } from '../../../core/protocol/cluster-version.ts'
+import { haveSameMembers, type MemberInfo, type Membership, rowOf } from '../../../core/protocol/membership.ts'
+import {
+  type CheckpointAsk,
+  type LogAsk,
+  type LogMessage,
+  MessageType,
+  type NotYet,
+} from '../../../core/protocol/messages.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Claim, Transport } from '../../transport/transport.ts'
 import type { Clock } from '../base/clock.ts'

@@ -1,4 +1,4 @@
-import type { CheckpointAsk } from '../../protocol/messages.ts'
+import type { CheckpointAsk } from '../../../core/protocol/messages.ts'
 import type { Clock } from '../base/clock.ts'
 import type { Logger } from '../base/logger.ts'
 import { type Backlog, isFar, type Lag } from '../member/backlog.ts'

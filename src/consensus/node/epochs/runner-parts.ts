@@ -1,8 +1,8 @@
 /** Creates the parts of an `EpochRunner` that are not tied to one `Member`, and wires them to the runner's state. */
 
+import type { Epochs, Membership } from '../../../core/protocol/membership.ts'
+import { MessageType } from '../../../core/protocol/messages.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
-import type { Epochs, Membership } from '../../protocol/membership.ts'
-import { MessageType } from '../../protocol/messages.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import { knownTo, type MemberIdentity } from '../../transport/transport.ts'
 import { BACKLOG_LIMIT_BYTES, UPGRADE_AFTER_MS } from '../base/requests.ts'

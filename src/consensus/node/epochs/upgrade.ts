@@ -1,12 +1,12 @@
-import { EpaxosError, ErrorCode } from '../../base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import {
   type ClusterVersion,
   clusterVersionText,
   isSameClusterVersion,
   maxClusterVersion,
   supports,
-} from '../../protocol/cluster-version.ts'
-import type { MemberInfo, Membership } from '../../protocol/membership.ts'
+} from '../../../core/protocol/cluster-version.ts'
+import type { MemberInfo, Membership } from '../../../core/protocol/membership.ts'
 import type { Clock } from '../base/clock.ts'
 import type { Logger } from '../base/logger.ts'
 import { isSuperseded } from '../member/epoch-end.ts'

@@ -1,4 +1,4 @@
-import type { Core } from '../../protocol/core.ts'
+import type { Core } from '../../../core/protocol/core.ts'
 
 const LAG_MS = 500
 

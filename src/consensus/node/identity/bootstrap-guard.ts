@@ -1,5 +1,5 @@
-import { EpaxosError, ErrorCode } from '../../base/errors.ts'
-import { quorums } from '../../protocol/quorums.ts'
+import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
+import { quorums } from '../../../core/protocol/quorums.ts'
 import { parseAddress } from '../../transport/links.ts'
 import type { Claim, Identity, MemberIdentity } from '../../transport/transport.ts'
 import type { Clock } from '../base/clock.ts'

@@ -1,5 +1,5 @@
-import { EpaxosError, ErrorCode } from '../../base/errors.ts'
-import { type Membership, rowOf } from '../../protocol/membership.ts'
+import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
+import { type Membership, rowOf } from '../../../core/protocol/membership.ts'
 import type { Claim, HandshakeState, Refusal, Verdict } from '../../transport/transport.ts'
 import type { Logger } from '../base/logger.ts'
 import type { TurnPart } from '../base/turn-part.ts'

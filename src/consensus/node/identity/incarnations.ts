@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
-import { CLUSTER_ID_BYTES, EARLIER_START_BYTES, MAX_EARLIER_STARTS } from '../../codec/primitives/limits.ts'
-import { type Membership, rowOf } from '../../protocol/membership.ts'
-import { type MemberRecord, type PeerRecord, RecordType, type Start } from '../../protocol/records.ts'
+import { type Membership, rowOf } from '../../../core/protocol/membership.ts'
+import { type MemberRecord, type PeerRecord, RecordType, type Start } from '../../../core/protocol/records.ts'
+import { CLUSTER_ID_BYTES, EARLIER_START_BYTES, MAX_EARLIER_STARTS } from '../../codec/limits.ts'
 import { isLearner } from '../../transport/handshake-rules.ts'
 import type { Claim, HandshakeState, Identity, Refusal, Verdict } from '../../transport/transport.ts'
 

@@ -1,7 +1,12 @@
-import { EpaxosError, ErrorCode } from '../../base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
+import {
+  type ClusterVersion,
+  FORMAT_VERSION,
+  type StoredVersions,
+  versionsOf,
+} from '../../../core/protocol/cluster-version.ts'
+import { rowOf } from '../../../core/protocol/membership.ts'
 import type { StateMachine } from '../../execution/machine.ts'
-import { type ClusterVersion, FORMAT_VERSION, type StoredVersions, versionsOf } from '../../protocol/cluster-version.ts'
-import { rowOf } from '../../protocol/membership.ts'
 import type { CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Owner } from '../../storage/directory.ts'
 import type { Journal } from '../../storage/journal.ts'

@@ -1,4 +1,4 @@
-import type { Membership } from '../../protocol/membership.ts'
+import type { Membership } from '../../../core/protocol/membership.ts'
 
 /** The major version of Node that runs this process. Bun and Deno report the version that they emulate. */
 export const NODE_MAJOR = Number.parseInt(process.versions.node, 10)

@@ -1,5 +1,5 @@
-import type { Engine } from '../../engine/engine.ts'
-import type { Core } from '../../protocol/core.ts'
+import type { Engine } from '../../../core/engine/engine.ts'
+import type { Core } from '../../../core/protocol/core.ts'
 import type { ClusterShares } from '../base/shares.ts'
 import type { TurnPart } from '../base/turn-part.ts'
 import type { Checkpointer } from '../checkpoints/checkpointer.ts'

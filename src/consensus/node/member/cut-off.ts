@@ -1,5 +1,5 @@
-import type { Core } from '../../protocol/core.ts'
-import { OUTAGE_MS, OUTAGE_SILENCE_MS } from '../../protocol/timing.ts'
+import type { Core } from '../../../core/protocol/core.ts'
+import { OUTAGE_MS, OUTAGE_SILENCE_MS } from '../../../core/protocol/timing.ts'
 import type { TurnPart } from '../base/turn-part.ts'
 import type { Proposals } from '../clients/writes/proposals.ts'
 

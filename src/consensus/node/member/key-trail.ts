@@ -1,4 +1,4 @@
-import { EVERYTHING, type Footprint, type KeyHash } from '../../engine/footprint.ts'
+import { EVERYTHING, type Footprint, type KeyHash } from '../../../core/engine/footprint.ts'
 
 /** The ring size: 8 MiB, a few seconds at 200,000 keys per second. */
 const WORDS = 1 << 21

@@ -1,7 +1,7 @@
-import type { Vector } from '../../engine/engine.ts'
+import type { Vector } from '../../../core/engine/engine.ts'
+import type { Core } from '../../../core/protocol/core.ts'
+import { Refuses } from '../../../core/protocol/messages.ts'
 import type { Executor } from '../../execution/executor.ts'
-import type { Core } from '../../protocol/core.ts'
-import { Refuses } from '../../protocol/messages.ts'
 import type { TurnPart } from '../base/turn-part.ts'
 
 /** A ready member that is this far behind gives up its clients. Any other must be within {@link CAUGHT_UP_MS}. */

@@ -1,4 +1,4 @@
-import type { Core } from '../../protocol/core.ts'
+import type { Core } from '../../../core/protocol/core.ts'
 import type { Clock } from '../base/clock.ts'
 
 /** Work may take this many times its metered or its CPU time. Beyond that, the process was paused during the work. */

@@ -1,10 +1,8 @@
-import { asError, EpaxosError, ErrorCode } from '../../base/errors.ts'
-import { equalBytes } from '../../execution/bytes.ts'
-import { RELEASED } from '../../execution/machine-gate.ts'
-import type { SessionRegistry } from '../../execution/sessions.ts'
-import { versionsOf } from '../../protocol/cluster-version.ts'
-import { OUTVOTED } from '../../protocol/divergence.ts'
-import { type Membership, rowOf } from '../../protocol/membership.ts'
+import { equalBytes } from '../../../core/base/bytes.ts'
+import { asError, EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
+import { versionsOf } from '../../../core/protocol/cluster-version.ts'
+import { OUTVOTED } from '../../../core/protocol/divergence.ts'
+import { type Membership, rowOf } from '../../../core/protocol/membership.ts'
 import {
   type AnyMessage,
   isCoreMessage,
@@ -12,8 +10,10 @@ import {
   isLogMessage,
   isNoticeMessage,
   MessageType,
-} from '../../protocol/messages.ts'
-import type { MemberRecord } from '../../protocol/records.ts'
+} from '../../../core/protocol/messages.ts'
+import type { MemberRecord } from '../../../core/protocol/records.ts'
+import { RELEASED } from '../../execution/machine-gate.ts'
+import type { SessionRegistry } from '../../execution/sessions.ts'
 import { BackupEncoder, type BackupInfo, backupSize } from '../../storage/backup-file.ts'
 import type { CheckpointReader } from '../../storage/checkpoints.ts'
 import { type Backup, PAUSED } from '../base/requests.ts'

@@ -1,5 +1,5 @@
-import { type Membership, rowOf } from '../../protocol/membership.ts'
-import { MessageType, type Notice, type NoticePosition, type NoticeStatus } from '../../protocol/messages.ts'
+import { type Membership, rowOf } from '../../../core/protocol/membership.ts'
+import { MessageType, type Notice, type NoticePosition, type NoticeStatus } from '../../../core/protocol/messages.ts'
 import type { Clock } from '../base/clock.ts'
 import type { BroadcastListener } from '../base/requests.ts'
 import type { ClusterShares } from '../base/shares.ts'

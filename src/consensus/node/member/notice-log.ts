@@ -1,4 +1,4 @@
-import type { NoticePosition } from '../../protocol/messages.ts'
+import type { NoticePosition } from '../../../core/protocol/messages.ts'
 
 /** The memory that a retained notice takes in addition to its bytes. */
 const OVERHEAD_BYTES = 256

@@ -1,5 +1,5 @@
+import { OUTAGE_SILENCE_MS } from '../../../core/protocol/timing.ts'
 import { UNLIMITED } from '../../execution/batch-execution.ts'
-import { OUTAGE_SILENCE_MS } from '../../protocol/timing.ts'
 import { ReadOfAll } from '../clients/reads/readiness.ts'
 import type { LongCommands } from './long-commands.ts'
 import type { MemberParts } from './member-parts.ts'

@@ -1,6 +1,6 @@
+import type { Core } from '../../../core/protocol/core.ts'
+import { DIVERGENCE_CAUSES } from '../../../core/protocol/divergence.ts'
 import type { Executor } from '../../execution/executor.ts'
-import type { Core } from '../../protocol/core.ts'
-import { DIVERGENCE_CAUSES } from '../../protocol/divergence.ts'
 
 const NOT_COMPARABLE =
   'the replicas cannot compare their states, so a wrong footprint would go unnoticed: the state machine has no ' +

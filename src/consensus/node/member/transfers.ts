@@ -1,9 +1,9 @@
-import { encodeMessage } from '../../codec/core.ts'
-import { sealedFrames } from '../../codec/frame.ts'
-import { MAX_EARLY_FOOTPRINT_WORDS, MAX_TRANSFERS } from '../../codec/primitives/limits.ts'
-import type { InstanceId } from '../../engine/engine.ts'
-import type { Core } from '../../protocol/core.ts'
-import type { MemberInfo, Membership } from '../../protocol/membership.ts'
+import { encodeMessage } from '../../../core/codec/core.ts'
+import { sealedFrames } from '../../../core/codec/frame.ts'
+import { MAX_EARLY_FOOTPRINT_WORDS, MAX_TRANSFERS } from '../../../core/codec/primitives/limits.ts'
+import type { InstanceId } from '../../../core/engine/engine.ts'
+import type { Core } from '../../../core/protocol/core.ts'
+import type { MemberInfo, Membership } from '../../../core/protocol/membership.ts'
 import {
   type Batch,
   type BatchFootprint,
@@ -13,8 +13,8 @@ import {
   type InstanceMessage,
   MessageType,
   type TransferMessage,
-} from '../../protocol/messages.ts'
-import { MAX_TRANSFER_MS } from '../../protocol/timing.ts'
+} from '../../../core/protocol/messages.ts'
+import { MAX_TRANSFER_MS } from '../../../core/protocol/timing.ts'
 import type { MemberTransport } from '../../transport/transport.ts'
 
 /** Stands for the batch that the receiver already has, in a message that requires one. */

@@ -1,4 +1,4 @@
-import { latin1, readU16 } from '../../../consensus/execution/bytes.ts'
+import { latin1, readU16 } from '../../../core/base/bytes.ts'
 import { readDataCommand } from '../../../store/commands/decoding.ts'
 import { shown } from '../../../store/commands/handler/command-context.ts'
 import type { DataCommand, Pop } from '../../../store/commands/handler/definition.ts'

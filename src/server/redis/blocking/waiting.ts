@@ -1,7 +1,7 @@
 import { type Runtime, systemRuntime } from '../../../consensus/base/runtime.ts'
-import { fromLatin1, latin1 } from '../../../consensus/execution/bytes.ts'
 import { encodeGroup } from '../../../consensus/execution/groups.ts'
 import type { GroupResponse } from '../../../consensus/node/base/requests.ts'
+import { fromLatin1, latin1 } from '../../../core/base/bytes.ts'
 import { sizesCommand } from '../../../store/encoding/queries.ts'
 import type { KeyWatch } from '../../../store/keyspace/key-watches.ts'
 import type { StoreRequests } from '../../../store/requests.ts'

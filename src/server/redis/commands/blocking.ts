@@ -1,5 +1,5 @@
 import type { Timer } from '../../../consensus/base/runtime.ts'
-import { latin1 } from '../../../consensus/execution/bytes.ts'
+import { latin1 } from '../../../core/base/bytes.ts'
 import { runCommand } from '../../../store/commands/apply.ts'
 import { Arguments } from '../../../store/commands/handler/arguments.ts'
 import { type Blocking, type CommandDefinition, timeoutOf } from '../../../store/commands/handler/definition.ts'

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../../consensus/base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import { Arguments } from '../../../store/commands/handler/arguments.ts'
 import { databaseAt } from '../../../store/commands/keys/keys.ts'
 import type { RespVersion } from '../../../store/encoding/resp-writer.ts'

@@ -1,4 +1,4 @@
-import { latin1 } from '../../../consensus/execution/bytes.ts'
+import { latin1 } from '../../../core/base/bytes.ts'
 import { Arguments } from '../../../store/commands/handler/arguments.ts'
 import { checkFlushMode } from '../../../store/commands/keys/whole-databases.ts'
 import { deleteCommand } from '../../../store/encoding/commands.ts'

@@ -1,5 +1,5 @@
-import { transientBuffer } from '../../../consensus/execution/bytes.ts'
 import type { GroupResponse } from '../../../consensus/node/base/requests.ts'
+import { transientBuffer } from '../../../core/base/bytes.ts'
 import type { PutBacks } from '../blocking/put-backs.ts'
 import type { PlanGroup } from '../planning/group.ts'
 

@@ -1,6 +1,6 @@
-import { ErrorCode } from '../../../consensus/base/errors.ts'
 import { type GroupResponse, type Requester, type Stream, whenSettled } from '../../../consensus/node/base/requests.ts'
 import type { Account } from '../../../consensus/node/flow/memory-budget.ts'
+import { ErrorCode } from '../../../core/base/errors.ts'
 import type { Port } from '../planning/call.ts'
 import { type FollowUp, PlanGroup } from '../planning/group.ts'
 import { Backlog, bytesOf } from './backlog.ts'

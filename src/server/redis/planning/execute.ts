@@ -1,4 +1,4 @@
-import { EpaxosError } from '../../../consensus/base/errors.ts'
+import { EpaxosError } from '../../../core/base/errors.ts'
 import { ReplyError } from '../../../store/commands/handler/arguments.ts'
 import { takes } from '../../../store/commands/handler/definition.ts'
 import { errorText, RedisError } from '../resp/errors.ts'

@@ -1,7 +1,7 @@
-import { latin1 } from '../../../consensus/execution/bytes.ts'
 import { encodeGroup, MAX_GROUP_BYTES } from '../../../consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../../consensus/execution/results.ts'
 import type { GroupResponse, Requester } from '../../../consensus/node/base/requests.ts'
+import { latin1 } from '../../../core/base/bytes.ts'
 import type { CommandProfile } from '../../../store/base/profiler.ts'
 import {
   type CommandResult,

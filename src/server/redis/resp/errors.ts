@@ -1,6 +1,6 @@
-import { type EpaxosError, ErrorCode } from '../../../consensus/base/errors.ts'
 import { errorOf, type Status } from '../../../consensus/execution/results.ts'
 import type { GroupResponse } from '../../../consensus/node/base/requests.ts'
+import { type EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import { ReplyError } from '../../../store/commands/handler/arguments.ts'
 import { failureOf, ResultOutcome } from '../../../store/encoding/command-results.ts'
 

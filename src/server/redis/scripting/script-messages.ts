@@ -1,4 +1,4 @@
-import { readU32, writeU32 } from '../../../consensus/execution/bytes.ts'
+import { readU32, writeU32 } from '../../../core/base/bytes.ts'
 
 /** A pub/sub message that a script has published. */
 export interface ScriptMessage {

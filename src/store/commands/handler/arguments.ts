@@ -1,4 +1,4 @@
-import { latin1 } from '../../../consensus/execution/bytes.ts'
+import { latin1 } from '../../../core/base/bytes.ts'
 import { meter } from '../../base/meter.ts'
 
 /** A command fails without changing anything. The message has the Redis format `CODE text`. */

@@ -1,5 +1,5 @@
-import { fromLatin1, readU32 } from '../../../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../../../consensus/execution/result-buffer.ts'
+import { fromLatin1, readU32 } from '../../../core/base/bytes.ts'
 import { meter } from '../../base/meter.ts'
 import type { FoundKey } from '../../encoding/command-results.ts'
 import {

@@ -1,4 +1,4 @@
-import { copyBytes } from '../../../consensus/execution/bytes.ts'
+import { copyBytes } from '../../../core/base/bytes.ts'
 import { meter } from '../../base/meter.ts'
 import { allocateRanks, chargeSort, compareMetered } from '../../base/scratch.ts'
 import { Entry, type Walk } from '../../tree/entries.ts'

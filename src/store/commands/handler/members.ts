@@ -1,4 +1,4 @@
-import { copyBytes, readU32 } from '../../../consensus/execution/bytes.ts'
+import { copyBytes, readU32 } from '../../../core/base/bytes.ts'
 import { matches } from '../../base/glob.ts'
 import { allocateRanks } from '../../base/scratch.ts'
 import { type HashKey, keyedHash, NO_HASH_KEY } from '../../keyspace/records/hash-index.ts'

@@ -1,5 +1,5 @@
-import { copyBytes } from '../../../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../../../consensus/execution/result-buffer.ts'
+import { copyBytes } from '../../../core/base/bytes.ts'
 import { meter } from '../../base/meter.ts'
 import { allocateBytes } from '../../base/scratch.ts'
 import { type FoundKey, ResultOutcome, writeOutcome } from '../../encoding/command-results.ts'

@@ -1,4 +1,4 @@
-import { latin1 } from '../../../consensus/execution/bytes.ts'
+import { latin1 } from '../../../core/base/bytes.ts'
 import { allocateRanks } from '../../base/scratch.ts'
 import type { Collection } from '../../keyspace/collection.ts'
 import { expiredUntil, TIME_BYTES, timeAt, timeBytes } from '../../keyspace/collection-root.ts'

@@ -1,4 +1,4 @@
-import { fromLatin1, latin1 } from '../../../consensus/execution/bytes.ts'
+import { fromLatin1, latin1 } from '../../../core/base/bytes.ts'
 import { allocateRanks, sortRanks } from '../../base/scratch.ts'
 import type { Collection } from '../../keyspace/collection.ts'
 import { expiredUntil } from '../../keyspace/collection-root.ts'

@@ -1,4 +1,4 @@
-import { readU32 } from '../../../consensus/execution/bytes.ts'
+import { readU32 } from '../../../core/base/bytes.ts'
 
 const MULTIPLIER_HIGH = 0xc6a4a793
 const MULTIPLIER_LOW = 0x5bd1e995

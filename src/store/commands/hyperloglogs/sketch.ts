@@ -1,4 +1,4 @@
-import { equalBytes, fromLatin1 } from '../../../consensus/execution/bytes.ts'
+import { equalBytes, fromLatin1 } from '../../../core/base/bytes.ts'
 import { allocateBytes, allocateRanks, traversed } from '../../base/scratch.ts'
 import { ReplyError } from '../handler/arguments.ts'
 import { estimate } from './estimator.ts'

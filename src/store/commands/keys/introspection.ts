@@ -1,4 +1,4 @@
-import { latin1 } from '../../../consensus/execution/bytes.ts'
+import { latin1 } from '../../../core/base/bytes.ts'
 import type { Collection } from '../../keyspace/collection.ts'
 import { type CommandContext, ReplyError } from '../handler/command-context.ts'
 import type { Declarations } from '../handler/definition.ts'

@@ -1,4 +1,4 @@
-import { equalBytes } from '../../../consensus/execution/bytes.ts'
+import { equalBytes } from '../../../core/base/bytes.ts'
 import { Code } from '../../encoding/commands.ts'
 import { DATABASES, storedKey } from '../../encoding/databases.ts'
 import { copyCollection } from '../../keyspace/collection.ts'

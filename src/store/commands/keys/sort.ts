@@ -1,4 +1,4 @@
-import { fromLatin1, latin1 } from '../../../consensus/execution/bytes.ts'
+import { fromLatin1, latin1 } from '../../../core/base/bytes.ts'
 import { concatenated } from '../../base/scratch.ts'
 import { databaseOf, storedKey } from '../../encoding/databases.ts'
 import type { Collection } from '../../keyspace/collection.ts'

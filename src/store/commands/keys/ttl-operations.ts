@@ -1,5 +1,5 @@
-import { equalBytes, readU64, writeU32, writeU64 } from '../../../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../../../consensus/execution/result-buffer.ts'
+import { equalBytes, readU64, writeU32, writeU64 } from '../../../core/base/bytes.ts'
 import {
   type FoundKey,
   type Item,

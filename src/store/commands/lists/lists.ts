@@ -1,4 +1,4 @@
-import { equalBytes } from '../../../consensus/execution/bytes.ts'
+import { equalBytes } from '../../../core/base/bytes.ts'
 import type { Collection } from '../../keyspace/collection.ts'
 import { type Entry, entryOf } from '../../tree/entries.ts'
 import { type CommandContext, ReplyError, rangeOf, SYNTAX, shown } from '../handler/command-context.ts'

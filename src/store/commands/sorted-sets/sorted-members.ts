@@ -1,4 +1,4 @@
-import { compareBytes, copyBytes } from '../../../consensus/execution/bytes.ts'
+import { compareBytes, copyBytes } from '../../../core/base/bytes.ts'
 import type { RespWriter } from '../../encoding/resp-writer.ts'
 import type { Collection } from '../../keyspace/collection.ts'
 import { ENTRY_OVERHEAD } from '../../keyspace/collection-root.ts'

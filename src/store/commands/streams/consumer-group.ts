@@ -1,12 +1,4 @@
-import {
-  copyBytes,
-  equalBytes,
-  latin1,
-  readU32,
-  readU64,
-  writeU32,
-  writeU64,
-} from '../../../consensus/execution/bytes.ts'
+import { copyBytes, equalBytes, latin1, readU32, readU64, writeU32, writeU64 } from '../../../core/base/bytes.ts'
 import { meter } from '../../base/meter.ts'
 import { concatenated } from '../../base/scratch.ts'
 import { collectionAt } from '../../keyspace/collection.ts'

@@ -1,4 +1,4 @@
-import { latin1 } from '../../../consensus/execution/bytes.ts'
+import { latin1 } from '../../../core/base/bytes.ts'
 import { meter } from '../../base/meter.ts'
 import { MANY_ENTRIES } from '../../keyspace/collection-root.ts'
 import type { Entry } from '../../tree/entries.ts'

@@ -1,4 +1,4 @@
-import { compareBytes, copyBytes } from '../../../consensus/execution/bytes.ts'
+import { compareBytes, copyBytes } from '../../../core/base/bytes.ts'
 import { meter } from '../../base/meter.ts'
 import { timeBytes } from '../../keyspace/collection-root.ts'
 import type { Entry } from '../../tree/entries.ts'

@@ -1,4 +1,4 @@
-import { readU64, writeU64 } from '../../../consensus/execution/bytes.ts'
+import { readU64, writeU64 } from '../../../core/base/bytes.ts'
 import type { Collection } from '../../keyspace/collection.ts'
 import type { Tree } from '../../tree/tree.ts'
 import { compareIds, FIRST_ID, ID_BYTES, type Id, idIn, keyOf } from './stream-ids.ts'

@@ -1,4 +1,4 @@
-import { fromLatin1, latin1 } from '../../../consensus/execution/bytes.ts'
+import { fromLatin1, latin1 } from '../../../core/base/bytes.ts'
 import { compareMetered } from '../../base/scratch.ts'
 import { type FoundKey, ResultOutcome } from '../../encoding/command-results.ts'
 import { Code } from '../../encoding/commands.ts'

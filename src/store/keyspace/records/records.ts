@@ -1,4 +1,4 @@
-import { compareBytes, copyBytes, equalBytes } from '../../../consensus/execution/bytes.ts'
+import { compareBytes, copyBytes, equalBytes } from '../../../core/base/bytes.ts'
 import type { OwnedArray } from '../../base/free-arrays.ts'
 import { ExpiryHeap } from './expiry-heap.ts'
 import { ExpiryTotals } from './expiry-totals.ts'

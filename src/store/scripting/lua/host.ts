@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { fromLatin1 } from '../../../consensus/execution/bytes.ts'
+import { fromLatin1 } from '../../../core/base/bytes.ts'
 import { BIT } from './bits.ts'
 import { CMSGPACK } from './cmsgpack.ts'
 import { decodeJson } from './json-decoder.ts'

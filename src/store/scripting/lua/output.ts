@@ -1,4 +1,4 @@
-import { copyBytes } from '../../../consensus/execution/bytes.ts'
+import { copyBytes } from '../../../core/base/bytes.ts'
 import type { LuaMemory } from './memory.ts'
 
 /** The size of the buffer at the start of each run. A larger one is charged as memory. */

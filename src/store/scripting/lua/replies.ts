@@ -1,4 +1,4 @@
-import { latin1 } from '../../../consensus/execution/bytes.ts'
+import { latin1 } from '../../../core/base/bytes.ts'
 import { type LuaStack, VALUE_WORK } from './stack.ts'
 
 const [CR, MINUS, ZERO, TRUE] = [0x0d, 0x2d, 0x30, 0x74]

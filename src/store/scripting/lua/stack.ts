@@ -1,4 +1,4 @@
-import { copyBytes } from '../../../consensus/execution/bytes.ts'
+import { copyBytes } from '../../../core/base/bytes.ts'
 import { type LuaMemory, type Pointer, TRANSFER_AT, TRANSFER_BYTES } from './memory.ts'
 import { Output } from './output.ts'
 

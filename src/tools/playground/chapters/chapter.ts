@@ -1,4 +1,4 @@
-import { MessageType } from '../../../consensus/protocol/messages.ts'
+import { MessageType } from '../../../core/protocol/messages.ts'
 import type { Action, Rule } from '../actions.ts'
 import type { PlaygroundCommand } from '../command.ts'
 import type { PlaygroundRun } from '../run.ts'

@@ -1,5 +1,5 @@
-import { MessageType, Phase } from '../../../consensus/protocol/messages.ts'
-import { type JournalRecord, RecordType } from '../../../consensus/protocol/records.ts'
+import { MessageType, Phase } from '../../../core/protocol/messages.ts'
+import { type JournalRecord, RecordType } from '../../../core/protocol/records.ts'
 import { type PlaygroundCommand, valueIn } from '../command.ts'
 import type { Replica } from '../replica.ts'
 import type { World } from '../world.ts'

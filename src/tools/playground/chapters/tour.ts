@@ -1,5 +1,5 @@
-import { EpaxosError } from '../../../consensus/base/errors.ts'
-import type { Core } from '../../../consensus/protocol/core.ts'
+import { EpaxosError } from '../../../core/base/errors.ts'
+import type { Core } from '../../../core/protocol/core.ts'
 import { type Action, linkOf, type Rule, readLink, type Setup } from '../actions.ts'
 import { openLab, PlaygroundRun } from '../run.ts'
 import { type Acts, type Chapter, playBeats } from './chapter.ts'

@@ -1,6 +1,6 @@
 import { Core as OldCore } from 'epaxos:old-core'
-import { EpaxosError } from '../../../consensus/base/errors.ts'
-import { Core } from '../../../consensus/protocol/core.ts'
+import { EpaxosError } from '../../../core/base/errors.ts'
+import { Core } from '../../../core/protocol/core.ts'
 import { Drawing } from '../../dashboard/drawing/drawing.ts'
 import { type GraphInstance, Model } from '../../dashboard/model.ts'
 import { actionOf } from '../actions.ts'

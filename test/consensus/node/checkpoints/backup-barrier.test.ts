@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { EpaxosError } from '../../../../src/consensus/base/errors.ts'
 import type { Executor } from '../../../../src/consensus/execution/executor.ts'
 import { BackupBarrier, type ProposeBarrier } from '../../../../src/consensus/node/checkpoints/backup-barrier.ts'
 import type { CheckpointReader } from '../../../../src/consensus/storage/checkpoints.ts'
+import type { EpaxosError } from '../../../../src/core/base/errors.ts'
 
 const test = suite('backup barriers')
 

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { MessageType } from '../../../../src/consensus/protocol/messages.ts'
+import { MessageType } from '../../../../src/core/protocol/messages.ts'
 import { expectInstalled, type Sender, World } from './transfer.ts'
 
 /** Two peers have a checkpoint, and the first one fails while it is sending. */

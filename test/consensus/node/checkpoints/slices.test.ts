@@ -1,6 +1,5 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { INCARNATION_BYTES, START_NONCE_BYTES } from '../../../../src/consensus/codec/primitives/limits.ts'
 import { COMMAND_WORK } from '../../../../src/consensus/execution/batch-execution.ts'
 import { encodeGroup } from '../../../../src/consensus/execution/groups.ts'
 import type { ResultBuffer } from '../../../../src/consensus/execution/result-buffer.ts'
@@ -9,6 +8,7 @@ import { type Clock, realClock } from '../../../../src/consensus/node/base/clock
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
 import type { Consistency, GroupResponse } from '../../../../src/consensus/node/base/requests.ts'
 import { EpochRunner } from '../../../../src/consensus/node/epochs/epoch-runner.ts'
+import { INCARNATION_BYTES, START_NONCE_BYTES } from '../../../../src/core/codec/primitives/limits.ts'
 import {
   getCommand,
   incrementCommand,

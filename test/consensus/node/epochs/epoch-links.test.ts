@@ -1,8 +1,8 @@
 import * as assert from 'uvu/assert'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
 import { EpochLinks, type EpochLinksOptions } from '../../../../src/consensus/node/epochs/epoch-links.ts'
-import { Refuses } from '../../../../src/consensus/protocol/messages.ts'
 import type { Claim } from '../../../../src/consensus/transport/transport.ts'
+import { Refuses } from '../../../../src/core/protocol/messages.ts'
 import { memberAddress, members } from '../../../support/clusters/members.ts'
 import { suite } from '../../../support/suite.ts'
 

@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EpaxosError } from '../../../../src/consensus/base/errors.ts'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
 import { EpochRollover } from '../../../../src/consensus/node/epochs/rollover.ts'
 import type { Backlog } from '../../../../src/consensus/node/member/backlog.ts'
+import { EpaxosError } from '../../../../src/core/base/errors.ts'
 import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
 import { SimulatedProcess } from '../../../simulator/cluster/process.ts'
 

@@ -3,7 +3,7 @@
  * stdin, one line per directory on stdout. A corrupt LMDB file may crash the process.
  */
 import { createInterface } from 'node:readline'
-import { EpaxosError } from '../../../../src/consensus/base/errors.ts'
+import { EpaxosError } from '../../../../src/core/base/errors.ts'
 import { fill, openMember } from '../on-disk.ts'
 
 for await (const directory of createInterface({ input: process.stdin })) {

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Lag } from '../../../../src/consensus/node/flow/lag.ts'
-import { ProtocolCounts } from '../../../../src/consensus/protocol/effects.ts'
+import { ProtocolCounts } from '../../../../src/core/protocol/effects.ts'
 
 const test = suite('the lag of a member')
 

@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EARLIER_START_BYTES } from '../../../../src/consensus/codec/primitives/limits.ts'
+import { EARLIER_START_BYTES } from '../../../../src/consensus/codec/limits.ts'
 import { Incarnations } from '../../../../src/consensus/node/identity/incarnations.ts'
-import { type MemberRecord, RecordType } from '../../../../src/consensus/protocol/records.ts'
 import type { Claim } from '../../../../src/consensus/transport/transport.ts'
+import { type MemberRecord, RecordType } from '../../../../src/core/protocol/records.ts'
 import { members } from '../../../support/clusters/members.ts'
 import { claimOf } from '../../transport/observer.ts'
 

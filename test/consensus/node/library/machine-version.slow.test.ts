@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { ClusterVersion } from '../../../../src/consensus/protocol/cluster-version.ts'
+import type { ClusterVersion } from '../../../../src/core/protocol/cluster-version.ts'
 import { Replica } from '../../../../src/embedded/replica.ts'
 import { until } from '../../../live/cluster.ts'
 import { ListMachine } from '../../../simulator/workloads/list-machine.ts'

@@ -1,18 +1,18 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { encodeMessage } from '../../../../src/consensus/codec/core.ts'
-import { sealedFrames } from '../../../../src/consensus/codec/frame.ts'
-import { FootprintBuilder } from '../../../../src/consensus/engine/footprint.ts'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
 import { DropCounter, PeerFrames, type PeerFramesOptions } from '../../../../src/consensus/node/member/outgoing.ts'
-import type { Envelope } from '../../../../src/consensus/protocol/effects.ts'
+import { encodeMessage } from '../../../../src/core/codec/core.ts'
+import { sealedFrames } from '../../../../src/core/codec/frame.ts'
+import { FootprintBuilder } from '../../../../src/core/engine/footprint.ts'
+import type { Envelope } from '../../../../src/core/protocol/effects.ts'
 import {
   type AcceptOk,
   type AnyMessage,
   type Message,
   MessageType,
   Mode,
-} from '../../../../src/consensus/protocol/messages.ts'
+} from '../../../../src/core/protocol/messages.ts'
 import { members } from '../../../support/clusters/members.ts'
 
 const test = suite('frames of a turn')

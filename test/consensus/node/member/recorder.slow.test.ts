@@ -1,10 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { FootprintBuilder, hashed, hashKey } from '../../../../src/consensus/engine/footprint.ts'
 import { InstanceObservers } from '../../../../src/consensus/node/member/instance-observers.ts'
 import { KeyTrail } from '../../../../src/consensus/node/member/key-trail.ts'
 import { type Recorded, Recorder } from '../../../../src/consensus/node/member/recorder.ts'
-import type { Instance } from '../../../../src/consensus/protocol/instance.ts'
+import { FootprintBuilder, hashed, hashKey } from '../../../../src/core/engine/footprint.ts'
+import type { Instance } from '../../../../src/core/protocol/instance.ts'
 import { declareKey, namespaceOf } from '../../../../src/store/encoding/namespaces.ts'
 
 const test = suite('the instance recorder')

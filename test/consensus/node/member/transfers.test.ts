@@ -8,12 +8,12 @@ import {
   Mode,
   type PreAccept,
   type TransferMessage,
-} from '../../../../src/consensus/protocol/messages.ts'
-import { MAX_TRANSFER_MS } from '../../../../src/consensus/protocol/timing.ts'
+} from '../../../../src/core/protocol/messages.ts'
+import { MAX_TRANSFER_MS } from '../../../../src/core/protocol/timing.ts'
+import { Story } from '../../../core/protocol/story.ts'
 import { wasmEngine } from '../../../support/clusters/engine-makers.ts'
 import { members } from '../../../support/clusters/members.ts'
 import { batch } from '../../../support/formats/batches.ts'
-import { Story } from '../../protocol/story.ts'
 
 const test = suite('transfers of large batches')
 

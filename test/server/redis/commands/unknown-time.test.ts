@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EpaxosError } from '../../../../src/consensus/base/errors.ts'
+import { EpaxosError } from '../../../../src/core/base/errors.ts'
 import { errorText } from '../../../../src/server/redis/resp/errors.ts'
 import { done } from '../../../../src/store/encoding/calls.ts'
 import { dataCommand } from '../../../../src/store/encoding/data-command.ts'

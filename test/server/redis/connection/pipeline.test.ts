@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { ErrorCode } from '../../../../src/consensus/base/errors.ts'
 import type { Respond } from '../../../../src/consensus/node/base/requests.ts'
+import { ErrorCode } from '../../../../src/core/base/errors.ts'
 import { type Site, withSites } from '../../../support/sites/sites.ts'
 import { assertAtMost, assertNoFailure, brief, send, times } from './pipelines.ts'
 

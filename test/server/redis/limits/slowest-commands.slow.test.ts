@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { OUTAGE_SILENCE_MS } from '../../../../src/consensus/protocol/timing.ts'
+import { OUTAGE_SILENCE_MS } from '../../../../src/core/protocol/timing.ts'
 import { MAX_KEPT_ARGUMENTS } from '../../../../src/server/redis/resp/parser.ts'
 import { DEFAULT_ALLOWANCE, MeteredStore } from '../../../support/machines/metered.ts'
 import { assertWithin, references } from '../../../support/time-limits.ts'

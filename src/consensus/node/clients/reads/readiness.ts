@@ -1,5 +1,5 @@
+import type { Core } from '../../../../core/protocol/core.ts'
 import { encodeHashKey } from '../../../execution/groups.ts'
-import type { Core } from '../../../protocol/core.ts'
 import type { Respond } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
 import type { Proposals } from '../writes/proposals.ts'

@@ -1,5 +1,5 @@
-import { EpaxosError, ErrorCode } from '../../../base/errors.ts'
-import { FootprintBuilder } from '../../../engine/footprint.ts'
+import { EpaxosError, ErrorCode } from '../../../../core/base/errors.ts'
+import { FootprintBuilder } from '../../../../core/engine/footprint.ts'
 import { prepareGroup } from '../../../execution/prepare-group.ts'
 import { type Respond, refusalBy } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'

@@ -1,9 +1,9 @@
-import { Slab } from '../../../base/slab.ts'
-import { copyBytes, equalBytes, latin1, readU32 } from '../../../execution/bytes.ts'
-import type { ChunkWriter } from '../../../execution/chunks.ts'
+import { copyBytes, equalBytes, latin1, readU32 } from '../../../../core/base/bytes.ts'
+import type { ChunkWriter } from '../../../../core/base/chunks.ts'
+import { Slab } from '../../../../core/base/slab.ts'
+import { ExecutedSet } from '../../../../core/protocol/executed.ts'
 import type { Watchable } from '../../../execution/machine.ts'
 import { CHANGE_HEADER_BYTES, ChangeType, writeChangeHeader } from '../../../execution/watch.ts'
-import { ExecutedSet } from '../../../protocol/executed.ts'
 
 /** The memory overhead per instance, in addition to its changes. */
 const BLOCK_BYTES = 200

@@ -1,5 +1,5 @@
-import { EpaxosError, ErrorCode } from '../../../base/errors.ts'
-import { EVERYTHING } from '../../../engine/footprint.ts'
+import { EpaxosError, ErrorCode } from '../../../../core/base/errors.ts'
+import { EVERYTHING } from '../../../../core/engine/footprint.ts'
 import type { GroupReports, StreamPlace } from '../../../execution/allowance.ts'
 import { UNLIMITED } from '../../../execution/batch-execution.ts'
 import { withoutAllowance } from '../../../execution/group-allowance.ts'

@@ -1,8 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { INCARNATION_BYTES, START_NONCE_BYTES } from '../../../../../src/consensus/codec/primitives/limits.ts'
-import { FootprintBuilder } from '../../../../../src/consensus/engine/footprint.ts'
 import { encodeGroup } from '../../../../../src/consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../../../../src/consensus/execution/results.ts'
 import { SILENT } from '../../../../../src/consensus/node/base/logger.ts'
@@ -11,9 +9,11 @@ import { WORK_PER_TURN } from '../../../../../src/consensus/node/checkpoints/sli
 import { MAX_OPEN_READS } from '../../../../../src/consensus/node/clients/reads/read-groups.ts'
 import { PARTIAL_AFTER_MS } from '../../../../../src/consensus/node/clients/reads/reads.ts'
 import { EpochRunner } from '../../../../../src/consensus/node/epochs/epoch-runner.ts'
-import { MessageType, Mode } from '../../../../../src/consensus/protocol/messages.ts'
-import { DEFAULT_TIMING } from '../../../../../src/consensus/protocol/timing.ts'
 import type { Journal } from '../../../../../src/consensus/storage/journal.ts'
+import { INCARNATION_BYTES, START_NONCE_BYTES } from '../../../../../src/core/codec/primitives/limits.ts'
+import { FootprintBuilder } from '../../../../../src/core/engine/footprint.ts'
+import { MessageType, Mode } from '../../../../../src/core/protocol/messages.ts'
+import { DEFAULT_TIMING } from '../../../../../src/core/protocol/timing.ts'
 import { readResult } from '../../../../../src/store/encoding/command-results.ts'
 import {
   getCommand,

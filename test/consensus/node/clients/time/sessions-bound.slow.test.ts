@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { CommandError } from '../../../../../src/consensus/base/errors.ts'
 import { SESSION_LIMITS } from '../../../../../src/consensus/execution/sweep.ts'
+import type { CommandError } from '../../../../../src/core/base/errors.ts'
 import { readTransactionResult } from '../../../../../src/store/encoding/command-results.ts'
 import { getCommand, putCommand, transactionCommand } from '../../../../../src/store/encoding/commands.ts'
 import { Replicas } from '../../../../support/clusters/replicas.ts'

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EVERYTHING } from '../../../../../src/consensus/engine/footprint.ts'
 import { encodeGroup } from '../../../../../src/consensus/execution/groups.ts'
+import { EVERYTHING } from '../../../../../src/core/engine/footprint.ts'
 import { incrementCommand } from '../../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../../src/store/key-value/machine.ts'
 import { Random } from '../../../../support/random.ts'

@@ -7,7 +7,7 @@ import {
   MemoryLimit,
   Reservations,
 } from '../../../../../src/consensus/node/clients/writes/groups/memory-limit.ts'
-import { initialMembership } from '../../../../../src/consensus/protocol/membership.ts'
+import { initialMembership } from '../../../../../src/core/protocol/membership.ts'
 import { Requesters } from '../../../../../src/server/redis/connection/requesters.ts'
 
 const test = suite('The memory limit at admission')

@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { ErrorCode } from '../../../../../src/consensus/base/errors.ts'
 import type { Respond, Stream } from '../../../../../src/consensus/node/base/requests.ts'
 import { MAX_RESTING, StreamPool } from '../../../../../src/consensus/node/clients/writes/groups/stream-pool.ts'
-import { MAX_TRANSFER_MS } from '../../../../../src/consensus/protocol/timing.ts'
+import { ErrorCode } from '../../../../../src/core/base/errors.ts'
+import { MAX_TRANSFER_MS } from '../../../../../src/core/protocol/timing.ts'
 
 const test = suite('the pool of streams')
 

@@ -1,5 +1,6 @@
-import { Slab } from '../../../../base/slab.ts'
-import { FootprintBuilder, MAX_FOOTPRINT_KEYS } from '../../../../engine/footprint.ts'
+import { Slab } from '../../../../../core/base/slab.ts'
+import { FootprintBuilder, MAX_FOOTPRINT_KEYS } from '../../../../../core/engine/footprint.ts'
+import type { Batch } from '../../../../../core/protocol/messages.ts'
 import type { GroupAllowance } from '../../../../execution/allowance.ts'
 import { COMMAND_WORK } from '../../../../execution/batch-execution.ts'
 import { chainKey } from '../../../../execution/chains.ts'
@@ -7,7 +8,6 @@ import { appendAllowance, MAX_ALLOWANCE_BYTES } from '../../../../execution/grou
 import { assignSessionName, GROUP_KIND_AT, GroupKind, type NameParts } from '../../../../execution/groups.ts'
 import { type PreparedGroup, prepareGroup, writeSessionKey } from '../../../../execution/prepare-group.ts'
 import { MAX_INSTANCE_RESULT_BYTES } from '../../../../execution/results.ts'
-import type { Batch } from '../../../../protocol/messages.ts'
 import type { PartOptions } from '../../../base/turn-part.ts'
 
 /** A batch with this many bytes is closed, so that one instance does not delay the others of its turn. */

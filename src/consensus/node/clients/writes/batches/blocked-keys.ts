@@ -1,5 +1,5 @@
-import { EVERYTHING } from '../../../../engine/footprint.ts'
-import type { Core } from '../../../../protocol/core.ts'
+import { EVERYTHING } from '../../../../../core/engine/footprint.ts'
+import type { Core } from '../../../../../core/protocol/core.ts'
 import type { FullBatch } from './batching.ts'
 
 /** The engine allocates a result slot per key and replica, so each call passes a limited number of keys. */

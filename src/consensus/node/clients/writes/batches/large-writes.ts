@@ -1,4 +1,4 @@
-import { LARGE_BATCH_BYTES } from '../../../../protocol/messages.ts'
+import { LARGE_BATCH_BYTES } from '../../../../../core/protocol/messages.ts'
 import type { Admission } from '../../../flow/admission.ts'
 import type { QueuedBatch } from './batch-queue.ts'
 

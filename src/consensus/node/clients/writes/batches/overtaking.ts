@@ -2,7 +2,7 @@
  * While large groups fill what a replica may have in flight, much smaller ones overtake those that wait. They get
  * batches of their own, which admission control does not hold back. Groups that interfere keep their order.
  */
-import type { Batch } from '../../../../protocol/messages.ts'
+import type { Batch } from '../../../../../core/protocol/messages.ts'
 import type { FullBatch } from './batching.ts'
 import { KeyCounts } from './key-counts.ts'
 import { type Part, splitBatch } from './splitting.ts'

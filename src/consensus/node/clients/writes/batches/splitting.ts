@@ -1,6 +1,6 @@
 /** Splits a batch by the keys of its groups, and joins batches. A group is never split. */
-import { EVERYTHING } from '../../../../engine/footprint.ts'
-import type { Batch } from '../../../../protocol/messages.ts'
+import { EVERYTHING } from '../../../../../core/engine/footprint.ts'
+import type { Batch } from '../../../../../core/protocol/messages.ts'
 import type { FullBatch, GroupEnd } from './batching.ts'
 import { allKeysOf, KeyCounts, type KeyRanges } from './key-counts.ts'
 

@@ -1,5 +1,5 @@
 /** Keeps a write that its client has given up from taking effect later (protocol.md §8, Outages). */
-import { ErrorCode } from '../../../../base/errors.ts'
+import { ErrorCode } from '../../../../../core/base/errors.ts'
 import { groupSize } from '../../../../execution/groups.ts'
 import type { Entry } from '../groups/entry.ts'
 import type { QueuedBatch } from './batch-queue.ts'

@@ -1,4 +1,4 @@
-import type { Footprint } from '../../../../engine/footprint.ts'
+import type { Footprint } from '../../../../../core/engine/footprint.ts'
 import { allKeysOf, hasAny, type KeyRanges } from '../batches/key-counts.ts'
 
 /** How long a key stays contended after the last write of another site. */

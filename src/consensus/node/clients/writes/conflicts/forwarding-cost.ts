@@ -1,4 +1,4 @@
-import type { Peer, Peers } from '../../../../protocol/peers.ts'
+import type { Peer, Peers } from '../../../../../core/protocol/peers.ts'
 
 /** The sum of the latencies changes only by more than this fraction, so that jitter does not move the best member. */
 const HYSTERESIS = 0.05

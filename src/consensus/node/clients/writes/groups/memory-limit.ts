@@ -1,6 +1,6 @@
+import type { Membership } from '../../../../../core/protocol/membership.ts'
 import type { StateMachine } from '../../../../execution/machine.ts'
 import type { Metrics } from '../../../../metrics/metrics.ts'
-import type { Membership } from '../../../../protocol/membership.ts'
 import { MAX_MEMORY_LIMIT_BYTES, RESERVE } from '../../../../system/memory.ts'
 import type { Logger } from '../../../base/logger.ts'
 import type { Requester } from '../../../base/requests.ts'

@@ -1,4 +1,4 @@
-import { ErrorCode } from '../../../../base/errors.ts'
+import { ErrorCode } from '../../../../../core/base/errors.ts'
 import type { Halt, StreamPlace } from '../../../../execution/allowance.ts'
 import type { PreparedGroup } from '../../../../execution/prepare-group.ts'
 import { Status } from '../../../../execution/results.ts'

@@ -1,4 +1,4 @@
-import type { ErrorCode } from '../../../../base/errors.ts'
+import type { ErrorCode } from '../../../../../core/base/errors.ts'
 import type { Budget } from '../../../../execution/batch-execution.ts'
 import type { GroupResponse, Respond } from '../../../base/requests.ts'
 import type { MemoryBudget } from '../../../flow/memory-budget.ts'

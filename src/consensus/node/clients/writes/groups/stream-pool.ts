@@ -1,6 +1,6 @@
+import { LARGE_BATCH_BYTES } from '../../../../../core/protocol/messages.ts'
+import { MAX_TRANSFER_MS } from '../../../../../core/protocol/timing.ts'
 import { onlyStatus, Status } from '../../../../execution/results.ts'
-import { LARGE_BATCH_BYTES } from '../../../../protocol/messages.ts'
-import { MAX_TRANSFER_MS } from '../../../../protocol/timing.ts'
 import { type GroupResponse, type Respond, type Stream, whenSettled } from '../../../base/requests.ts'
 
 /** Each stream occupies a session on every replica. With more than this share of them, sweeps would close others. */

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../../../base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../../../../core/base/errors.ts'
 import { GroupKind } from '../../../../execution/groups.ts'
 import type { PreparedGroup } from '../../../../execution/prepare-group.ts'
 import type { SessionRegistry } from '../../../../execution/sessions.ts'

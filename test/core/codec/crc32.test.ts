@@ -1,0 +1,17 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { crc32 } from '../../../src/core/codec/frame.ts'
+
+const test = suite('crc32')
+
+test('matches the standard check value', () => {
+  const check = new TextEncoder().encode('123456789')
+  assert.is(crc32(check), 0xcbf43926)
+  assert.is(crc32(new Uint8Array(0)), 0)
+})
+
+test('appending no bytes leaves the checksum unchanged', () => {
+  for (const nothing of [new Uint8Array(0), new Uint8Array(new ArrayBuffer(0))]) assert.is(crc32(nothing, 7), 7)
+})
+
+test.run()

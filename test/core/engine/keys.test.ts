@@ -1,0 +1,40 @@
+import { runInNewContext } from 'node:vm'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { FootprintBuilder } from '../../../src/core/engine/footprint.ts'
+import { throws } from '../../support/throws.ts'
+
+const test = suite('the keys of a footprint')
+
+function footprintOf(...key: unknown[]): number[] {
+  const keys = new FootprintBuilder()
+  for (const add of [keys.write, keys.read]) Reflect.apply(add, keys, key)
+  return [...keys.take()]
+}
+
+test('a string stands for its UTF-8 encoding', () => {
+  assert.equal(footprintOf('alicé'), footprintOf(Buffer.from('alicé')))
+  assert.equal(footprintOf('alice'), footprintOf(Buffer.from('(alice)'), 1, 6))
+  assert.equal(footprintOf('a'), footprintOf(runInNewContext('Uint8Array.of(97)')))
+  assert.not.equal(footprintOf('alice'), footprintOf('bobby'))
+})
+
+test('anything that is not a key is refused, instead of hashed as some other key', () => {
+  const bytes = Buffer.from('alice')
+  const ranges = [
+    [bytes, 2, 1],
+    [bytes, 0, 6],
+    [bytes, -1, 2],
+    [bytes, 0.5, 2],
+    [bytes, 0, Number.NaN],
+    ['alice', 0, 2],
+  ]
+  for (const key of [[7], [undefined], [null], [[1, 2]], [bytes.buffer], [Uint32Array.of(1)], ...ranges])
+    throws(() => footprintOf(...key), ['bad_command', /invalid key in a footprint/])
+})
+
+test('braces have no meaning: hash tags belong to the key-value store', () => {
+  assert.not.equal(footprintOf('{"id":1}a'), footprintOf('{"id":1}b'))
+})
+
+test.run()
