@@ -103,7 +103,7 @@ function dropHiddenTypes(folder) {
     const names = readFileSync(path, 'utf8').matchAll(/['"](\.\.?\/[^'"]+)\.[jt]s['"]/g)
     for (const [, name] of names) visit(join(dirname(path), `${name}.d.ts`))
   }
-  for (const name of ['index', 'client/index', 'consensus/index', 'core/engine/index', 'testing/index'])
+  for (const name of ['index', 'client/index', 'consensus/index', 'core/index', 'core/engine/index', 'testing/index'])
     visit(join(folder, `${name}.d.ts`))
   for (const name of readdirSync(folder, { recursive: true })) {
     const path = join(folder, name)

@@ -111,6 +111,13 @@ If no replica provides a backup, the exit code is ${CommandExit.refused}.`,
     },
   },
   {
+    title: 'A host misuses the core',
+    text: 'Only `epaxos/core` throws this error. [Its page](core.md#errors) says what the other codes mean there.',
+    columns: [],
+    figures: () => [],
+    advice: { misuse: 'Fix the call: see [the effects](core.md#effects).' },
+  },
+  {
     title: 'A test fails',
     text: 'Only `epaxos/testing` throws this error.',
     columns: [],

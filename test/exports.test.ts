@@ -1,12 +1,14 @@
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { gzipSync } from 'node:zlib'
 import { build } from 'esbuild'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import * as client from '../src/client/index.ts'
 import * as consensus from '../src/consensus/index.ts'
 import * as engine from '../src/core/engine/index.ts'
+import * as core from '../src/core/index.ts'
 import * as epaxos from '../src/index.ts'
 import { PrintingMachine } from '../src/store/printing.ts'
 import * as testing from '../src/testing/index.ts'
@@ -72,6 +74,7 @@ test('each entry point exports exactly these values', () => {
     'connect',
     'encodeGroup',
   ])
+  assertExports(core, ['EpaxosError', 'ErrorCode', 'RawNode', 'ReferenceEngine', 'loadEngine'])
   assertExports(testing, ['MachineCheckError', 'checkMachine', 'testCluster', 'withContext'])
   assertExports(engine, [
     'EVERYTHING',
@@ -88,7 +91,7 @@ test('each entry point exports exactly these values', () => {
 })
 
 test('epaxos/consensus loads no module of the store, the server or Lua', async () => {
-  const outside = (paths: string[]) => paths.filter((path) => !path.startsWith('dist/consensus/'))
+  const outside = (paths: string[]) => paths.filter((path) => !/^dist\/(core|consensus)\//.test(path))
   const library = await modulesOf('consensus/index.js')
   assert.ok(library.includes('dist/consensus/node/replica.js'))
   assert.equal(outside(library), [])
@@ -97,6 +100,13 @@ test('epaxos/consensus loads no module of the store, the server or Lua', async (
   for (const path of ['store/key-value/machine.js', 'server/http/server.js', 'store/scripting/lua/interpreter.js']) {
     assert.ok(rest.includes(`dist/${path}`), path)
   }
+})
+
+test('epaxos/core bundles for a browser, to at most 60 kB gzipped', async () => {
+  const entryPoints = [join(ROOT, 'dist/core/index.js')]
+  const { outputFiles } = await build({ entryPoints, bundle: true, minify: true, format: 'esm', write: false })
+  const { length } = gzipSync(outputFiles[0]!.contents)
+  assert.ok(length <= 60_000, `${length} bytes`)
 })
 
 test('the declarations do not show how the store is implemented', () => {

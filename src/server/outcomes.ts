@@ -99,6 +99,7 @@ export const ERROR_MAPPINGS: { readonly [code in ErrorCode]: ErrorMapping } = {
   no_quorum: { status: 503, command: refused, replica: internal },
   removed: { status: 503, command: refused, replica: refusedByPeers },
   outdated: { status: 503, command: refused, replica: directory },
+  misuse: { status: 500, command: refused, replica: internal },
   broken_rule: { status: 500, command: refused, replica: internal },
   unsupported_platform: { status: 500, command: refused, replica: configuration },
 }

@@ -4,6 +4,7 @@ import { EPOCH_RULES } from './protocol/epochs.ts'
 import { FAILURE_FREE } from './protocol/failure-free.ts'
 import { INSTALLS } from './protocol/installs.ts'
 import { ONE_SYNC } from './protocol/one-sync.ts'
+import { RAW_NODE } from './protocol/raw-node.ts'
 import { READ_MUTANTS } from './protocol/reads.ts'
 import { RECOVERY } from './protocol/recovery.ts'
 import { THRIFTY } from './protocol/thrifty.ts'
@@ -35,6 +36,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...THRIFTY,
   ...TRANSFERS,
   ...TRUNCATION,
+  ...RAW_NODE,
   ...CHECKPOINTS,
   ...STATE_TRANSFER,
   ...INSTALLS,

@@ -96,6 +96,8 @@ export const ErrorCode = {
   unsupportedPlatform: 'unsupported_platform',
   /** `checkMachine` has found that a state machine breaks a rule on which replication depends. */
   brokenRule: 'broken_rule',
+  /** A method of `RawNode` was called out of order, or with an invalid argument. Nothing was changed. */
+  misuse: 'misuse',
 } as const
 export type ErrorCode = (typeof ErrorCode)[keyof typeof ErrorCode]
 

@@ -33,7 +33,7 @@ const BALLOTED = 8
 
 /** Encodes the whole snapshot, then releases it. The caller may consume the chunks over many turns. */
 export function* encodeCoreSnapshot(
-  snapshot: Pick<CoreSnapshot, 'head' | 'parts' | 'release'>,
+  snapshot: Pick<CoreSnapshot, 'head' | 'release'> & { parts(): Iterable<SnapshotPart> },
   clusterVersion: ClusterVersion,
 ): Generator<Uint8Array> {
   const writer = new ChunkWriter()

@@ -110,7 +110,7 @@ export function eachMessage(view: DataView, handle: (start: number, end: number)
 
 type Builtin = (name: 'node:zlib') => { crc32(bytes: Uint8Array, before: number): number }
 
-/** Loaded without an import, so that this module also works in browsers, which need no checksums. */
+/** Loaded without an import, so that this module also works in browsers. */
 const zlib = (globalThis as { process?: { getBuiltinModule?: Builtin } }).process?.getBuiltinModule?.('node:zlib')
 
 /**
@@ -118,6 +118,22 @@ const zlib = (globalThis as { process?: { getBuiltinModule?: Builtin } }).proces
  * @param before the checksum of the preceding bytes, to continue from
  */
 export function crc32(bytes: Uint8Array, before = 0): number {
+  if (zlib === undefined) return portableCrc32(bytes, before)
   // Node 20 and 22 ignore `before` for empty input.
-  return bytes.length === 0 ? before : (zlib as ReturnType<Builtin>).crc32(bytes, before)
+  return bytes.length === 0 ? before : zlib.crc32(bytes, before)
+}
+
+let crcTable: Int32Array | undefined
+
+/** Like {@link crc32}, for runtimes without `node:zlib`. */
+export function portableCrc32(bytes: Uint8Array, before = 0): number {
+  crcTable ??= Int32Array.from({ length: 256 }, (_, byte) => {
+    let crc = byte
+    for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (crc & 1 ? 0xedb8_8320 : 0)
+    return crc
+  })
+  let crc = ~before
+  for (let at = 0; at < bytes.length; at++)
+    crc = (crc >>> 8) ^ (crcTable[(crc ^ (bytes[at] as number)) & 255] as number)
+  return ~crc >>> 0
 }

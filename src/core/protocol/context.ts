@@ -37,10 +37,12 @@ export interface CoreOptions {
   readonly random: () => number
   /**
    * Reads a batch from the journal, given the number of the journal value and the index of the record in it; batches
-   * leave memory once they have executed. The function returns null if the journal no longer has the value. Without a
-   * journal the option is null, and batches stay in memory until every member has executed them.
+   * leave memory once they have executed. The function returns null if the journal no longer has the value. If the
+   * option is null, batches stay in memory until every member has executed them.
    */
   readonly readBatch: ((number: number, index: number) => Batch | null) | null
+  /** Whether the driver keeps the records. Default: whether there is a {@link readBatch}. */
+  readonly isJournaled?: boolean
   /** Identifies this run among all runs of this replica: a random number below 2^53. */
   readonly start: number
   /** Returns a hash (1 to below 2^53) of the state after exactly the executed prefixes, or 0 if none is available. */
@@ -105,6 +107,8 @@ export class Context {
   readonly timing: Timing
   readonly random: () => number
   readonly readBatch: CoreOptions['readBatch']
+  /** Whether this replica has a journal. Without one it cannot restart, and can come back only as a new replica. */
+  readonly isJournaled: boolean
   readonly progress: Progress | undefined
   /** The fraction of own proposals, from 0 to 1, to which other replicas added dependencies. */
   conflictRate = 0
@@ -197,6 +201,7 @@ export class Context {
     this.#hungAfterMs = options.timing.suspectMs
     this.random = options.random
     this.readBatch = options.readBatch
+    this.isJournaled = options.isJournaled ?? options.readBatch !== null
     this.progress = options.progress
     this.executed = new ExecutedSet(replicas)
     this.durably = new DurablyExecuted(replicas)
@@ -207,7 +212,9 @@ export class Context {
     this.reads = new OpenReads(replicas)
     const { openBatchBytes } = options
     this.openBatches =
-      openBatchBytes !== undefined && this.isJournaled ? new OpenBatches(openBatchBytes, this.id, replicas) : null
+      openBatchBytes !== undefined && this.readBatch !== null
+        ? new OpenBatches(openBatchBytes, this.id, replicas)
+        : null
     // After a restart the row continues after the reserved slots, which must be within the reach that peers allow.
     const max = Math.min(MAX_RESERVED, Math.floor((options.slotsAhead ?? Number.POSITIVE_INFINITY) / 4))
     this.ownSlots = new OwnSlots(options.slotsReserved ?? max)
@@ -251,11 +258,6 @@ export class Context {
       const row = this.rows[r] as Row
       if ((deps[r] as number) > row.highest) row.highest = deps[r] as number
     }
-  }
-
-  /** Whether this replica has a journal. Without one it cannot restart, and can come back only as a new replica. */
-  get isJournaled(): boolean {
-    return this.readBatch !== null
   }
 
   /** Own slots are reserved before they are used (protocol.md §9). */

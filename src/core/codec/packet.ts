@@ -1,0 +1,109 @@
+import { isBytes, readU32, readU64, writeU32, writeU64 } from '../base/bytes.ts'
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
+import type { Membership } from '../protocol/membership.ts'
+import type { SnapshotHead, SnapshotPart } from '../protocol/snapshot.ts'
+import { decodeCoreSnapshot, encodeCoreSnapshot } from './core-snapshot.ts'
+import { crc32 } from './frame.ts'
+import { FORMAT_VERSION } from './primitives/limits.ts'
+
+/**
+ * A packet is a message or a record of a `RawNode`. It identifies itself, because the host has no handshake and no data
+ * directory that would:
+ *
+ * ```
+ * u32 CRC-32 of the rest · u32 format version · u32 hash of the cluster's name · u8 members · u8 kind · u8 from ·
+ * u8 to · u32 epoch · u64 number · body
+ * ```
+ */
+export interface Packet {
+  readonly kind: number
+  /** The sender and the receiver of a message. In a record, both are the member itself. */
+  readonly from: number
+  readonly to: number
+  readonly epoch: number
+  /** The number of a record. In a message, a number that changes with each start of the sender. */
+  readonly number: number
+  readonly body: Uint8Array
+}
+
+/**
+ * The body of `protocol` is a frame or a journal value. That of `snapshot` is the size of the host's state as a u32,
+ * that state, and the snapshot of the protocol. `snapshotAsk` has none.
+ */
+export const PacketKind = { protocol: 0, snapshot: 1, snapshotAsk: 2 } as const
+
+const HEADER_BYTES = 28
+
+/** Encodes and decodes the packets of one member. */
+export class PacketCodec {
+  readonly #cluster: number
+  readonly #members: number
+  readonly #id: number
+
+  constructor(cluster: string, members: number, id: number) {
+    this.#cluster = crc32(new TextEncoder().encode(cluster))
+    this.#members = members
+    this.#id = id
+  }
+
+  encode({ kind, to, epoch, number }: Omit<Packet, 'from' | 'body'>, body: readonly Uint8Array[]): Uint8Array {
+    const bytes = new Uint8Array(body.reduce((size, part) => size + part.length, HEADER_BYTES))
+    writeU32(bytes, 4, FORMAT_VERSION)
+    writeU32(bytes, 8, this.#cluster)
+    bytes.set([this.#members, kind, this.#id, to], 12)
+    writeU32(bytes, 16, epoch)
+    writeU64(bytes, 20, number)
+    let at = HEADER_BYTES
+    for (const part of body) {
+      bytes.set(part, at)
+      at += part.length
+    }
+    writeU32(bytes, 0, crc32(bytes.subarray(4)))
+    return bytes
+  }
+
+  /** Throws an `EpaxosError` unless the bytes are an intact packet for this member. The body is a copy. */
+  decode(bytes: Uint8Array, what: 'message' | 'record'): Packet {
+    const isRecord = what === 'record'
+    const invalid = (code: ErrorCode, why: string) => new EpaxosError(code, `invalid ${what}: ${why}`)
+    const damaged = isRecord ? ErrorCode.corrupt : ErrorCode.malformed
+    const foreign = isRecord ? ErrorCode.foreignDirectory : ErrorCode.foreignCluster
+    if (!isBytes(bytes)) throw invalid(ErrorCode.misuse, 'must be a Uint8Array')
+    if (bytes.length < HEADER_BYTES || crc32(bytes.subarray(4)) !== readU32(bytes, 0))
+      throw invalid(damaged, 'checksum mismatch')
+    const format = readU32(bytes, 4)
+    if (format !== FORMAT_VERSION)
+      throw invalid(ErrorCode.wrongFormat, `must have format ${FORMAT_VERSION}, got ${format}`)
+    const [members, kind = 0, from = 0, to = 0] = bytes.subarray(12, 16)
+    if (readU32(bytes, 8) !== this.#cluster || members !== this.#members)
+      throw invalid(foreign, 'it belongs to a cluster with another name or size')
+    if (to !== this.#id) throw invalid(foreign, `must be for member ${this.#id}, got one for member ${to}`)
+    if (from >= members || (from === to) !== isRecord || kind > PacketKind.snapshotAsk)
+      throw invalid(damaged, `it is not a ${what}`)
+    const body = new Uint8Array(bytes.subarray(HEADER_BYTES))
+    return { kind, from, to, epoch: readU32(bytes, 16), number: readU64(bytes, 20), body }
+  }
+}
+
+/** The state of the host, and that of the protocol after the same instances. The first part is the head. */
+export interface Snapshot {
+  readonly state: Uint8Array
+  readonly parts: readonly SnapshotPart[]
+}
+
+export function headOf([first]: readonly SnapshotPart[]): SnapshotHead {
+  if (first?.kind !== 'head') throw new EpaxosError(ErrorCode.corrupt, 'corrupt snapshot: it has no head')
+  return first.head
+}
+
+export function encodeSnapshot({ state, parts }: Snapshot, { clusterVersion }: Membership): Uint8Array[] {
+  const size = new Uint8Array(4)
+  writeU32(size, 0, state.length)
+  return [size, state, ...encodeCoreSnapshot({ head: headOf(parts), parts: () => parts, release() {} }, clusterVersion)]
+}
+
+/** Throws an `EpaxosError` with code `corrupt`. */
+export function decodeSnapshot(body: Uint8Array, members: Membership): Snapshot {
+  const end = 4 + readU32(body, 0)
+  return { parts: [...decodeCoreSnapshot([body.subarray(end)], members)], state: body.slice(4, end) }
+}

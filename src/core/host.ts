@@ -1,0 +1,58 @@
+import type { Outcome } from './base/errors.ts'
+import type { Engine } from './engine/engine.ts'
+import type { Key } from './engine/footprint.ts'
+
+export interface RawNodeOptions {
+  /** The name of the cluster. Messages and records of another cluster are refused. */
+  readonly cluster: string
+  /** This member, from 0 to `engine.replicas - 1`. */
+  readonly id: number
+  /** It determines the number of members. The node resets it, and a node that used it before stops. */
+  readonly engine: Engine
+  /** The bytes of all durable records that are not truncated, in order; none at the first start. */
+  readonly records: Iterable<Uint8Array>
+  /** Returns monotonic time in ms, such as `performance.now()`. Safety does not depend on it. */
+  readonly clock: () => number
+  /** Returns a number in [0, 1), for the jitter of retries. Default: `Math.random`. */
+  readonly random?: (() => number) | undefined
+  /** A snapshot is due when the records after the last one exceed both its size and this. Default: 4 MiB. */
+  readonly logBytes?: number | undefined
+  /** The memory for commands that some member has not applied. Beyond it, that one needs a snapshot. Default: 32 MiB. */
+  readonly backlogBytes?: number | undefined
+}
+
+/** The keys that a command may access. Two commands interfere if one writes a key that the other reads or writes. */
+export interface Keys {
+  readonly reads?: readonly Key[] | undefined
+  readonly writes?: readonly Key[] | undefined
+}
+
+/** Something that the host must do. The host owns all bytes, and may keep, change or transfer them. */
+export type Effect =
+  /** Append a record to the log, and call `durable(number)` once it and all earlier ones are durable. */
+  | { readonly type: 'persist'; readonly number: number; readonly bytes: Uint8Array }
+  /** Delete the records whose numbers are below `before`, now or later. */
+  | { readonly type: 'truncate'; readonly before: number }
+  /** Send a message, for `receive` at the member `to`. It may be lost, delayed, reordered or duplicated. */
+  | { readonly type: 'send'; readonly to: number; readonly bytes: Uint8Array }
+  /** Apply a command to the state. `request` is what `propose` returned, or null if another node proposed it. */
+  | { readonly type: 'apply'; readonly command: Uint8Array; readonly request: number | null }
+  /** Serve a read from the state. `request` is what `read` returned. */
+  | { readonly type: 'read'; readonly request: number }
+  /** A proposal has ended without an `apply`. If it is `refused`, no member applies it, and it may be proposed again. */
+  | { readonly type: 'fail'; readonly request: number; readonly outcome: Outcome }
+  /** Serialize the state, and pass it to `snapshot`. No `apply` or `restore` follows until then. */
+  | { readonly type: 'snapshot' }
+  /** Replace the state with one that this member or a peer has passed to `snapshot`. */
+  | { readonly type: 'restore'; readonly state: Uint8Array }
+
+export interface RawNodeStatus {
+  /** Whether a majority is up, as far as this member knows. Without one, requests wait. */
+  readonly hasQuorum: boolean
+  /** The number of proposals and reads that have not ended. */
+  readonly pending: number
+  /** The estimated memory of the commands that some member has not applied. */
+  readonly backlogBytes: number
+  /** How often the cluster has discarded its backlog, as far as this member knows. */
+  readonly epoch: number
+}

@@ -1,0 +1,176 @@
+/** Hosts of `epaxos/core` on virtual time. They use only its public API. */
+import * as assert from 'uvu/assert'
+import { type Effect, type Engine, type Outcome, RawNode, type RawNodeOptions } from '../../../src/core/index.ts'
+import { VirtualTime } from '../../../src/tools/planner/world.ts'
+import { Random } from '../../support/random.ts'
+
+/** Sets `key` to a value that no other command has, and reads `other`. */
+export interface Command {
+  readonly key: string
+  readonly value: number
+  readonly other?: string
+}
+
+/** Per key: its value, and a hash of all that its writers have written and read. */
+export type State = Record<string, readonly [value: number, hash: number]>
+
+/** Gets the state before the command, or the outcome of its failure. A crash ends a request as unknown. */
+type Respond = (result: State | Outcome) => void
+
+const encode = (value: unknown) => Buffer.from(JSON.stringify(value))
+const decode = (bytes: Uint8Array) => JSON.parse(Buffer.from(bytes).toString())
+
+export class Cluster {
+  readonly time = new VirtualTime()
+  readonly random: Random
+  readonly hosts: Host[]
+  readonly limits: Pick<RawNodeOptions, 'logBytes' | 'backlogBytes'>
+  /** Returns the delay of each copy of a message. */
+  delaysMs: (from: number, to: number) => number[] = () => [1]
+  diskMs: (id: number) => number = () => 1
+  /** The time that a host takes to serialize its state. */
+  snapshotMs: () => number = () => 0
+  /** The values of the commands that any host has applied. */
+  readonly applied = new Set<number>()
+  readonly counts = { snapshots: 0, installs: 0, crashes: 0 }
+
+  constructor(engines: readonly Engine[], limits: Cluster['limits'] = {}, random = new Random(1)) {
+    this.random = random
+    this.limits = limits
+    this.hosts = engines.map((engine, id) => new Host(this, engine, id))
+    for (const host of this.hosts) host.start()
+  }
+
+  run(ms: number): void {
+    this.time.run(this.time.nowMs + ms)
+  }
+}
+
+export class Host {
+  readonly id: number
+  node: RawNode | null = null
+  state: State = {}
+  log: { readonly number: number; readonly bytes: Uint8Array }[] = []
+  /** The last record that was reported as durable. */
+  durable = 0
+  readonly #cluster: Cluster
+  readonly #engine: Engine
+  readonly #requests = new Map<number, Respond>()
+  /** The values that were applied since the last start. */
+  readonly #applied = new Set<number>()
+  #startedMs = 0
+  #diskMs = 0
+
+  constructor(cluster: Cluster, engine: Engine, id: number) {
+    this.#cluster = cluster
+    this.#engine = engine
+    this.id = id
+  }
+
+  start(): void {
+    const { time, random, limits } = this.#cluster
+    const records = this.log.map(({ bytes }) => bytes)
+    const options = { cluster: 'test', id: this.id, engine: this.#engine, records, random: random.next }
+    this.node = new RawNode({ ...options, ...limits, clock: () => time.nowMs })
+    this.state = {}
+    this.#applied.clear()
+    this.#startedMs = this.#diskMs = time.nowMs
+    const tick = () => this.#after(10, tick)
+    this.#after(0, tick)
+  }
+
+  /** Stops the member. Its disk keeps the records up to `kept`. */
+  crash(kept = this.durable): void {
+    this.node = null
+    this.log = this.log.filter(({ number }) => number <= kept)
+    this.durable = this.log.at(-1)?.number ?? 0
+    for (const respond of this.#requests.values()) respond('unknown')
+    this.#requests.clear()
+    this.#cluster.counts.crashes++
+  }
+
+  propose(command: Command, respond: Respond = () => {}, hasKeys = true): void {
+    const keys = { writes: [command.key], reads: [command.other ?? []].flat() }
+    const bytes = encode(command)
+    this.#requests.set(this.node!.propose(bytes, hasKeys ? keys : undefined), respond)
+    bytes.fill(0)
+    this.#drain()
+  }
+
+  read(key: string, respond: Respond): void {
+    this.#requests.set(this.node!.read(key), respond)
+    this.#drain()
+  }
+
+  /** Runs the action later, unless the member has crashed. */
+  #after(ms: number, action: (node: RawNode) => void): void {
+    const { node } = this
+    this.#cluster.time.after(ms, () => {
+      if (node === null || node !== this.node) return
+      action(node)
+      this.#drain()
+    })
+  }
+
+  #drain(): void {
+    for (const effect of this.node?.effects() ?? []) this.#handle(effect)
+  }
+
+  #handle(effect: Effect): void {
+    const { time, counts, hosts, random, delaysMs, diskMs, snapshotMs } = this.#cluster
+    switch (effect.type) {
+      case 'persist':
+        this.log.push(effect)
+        this.#diskMs = Math.max(this.#diskMs, time.nowMs + diskMs(this.id))
+        return this.#after(this.#diskMs - time.nowMs, (node) => {
+          this.durable = Math.max(this.durable, effect.number)
+          node.durable(effect.number)
+        })
+      case 'truncate':
+        // A crash may interrupt a truncation, which then leaves any of the records.
+        this.log = this.log.filter(({ number }) => number >= effect.before || random.chance(0.05))
+        return
+      case 'send':
+        for (const ms of delaysMs(this.id, effect.to)) time.after(ms, () => hosts[effect.to]!.#receive(effect.bytes))
+        return
+      case 'apply':
+        if (effect.request !== null) this.#respond(effect.request, { ...this.state })
+        this.#apply(decode(effect.command))
+        return void effect.command.fill(0)
+      case 'read':
+        return this.#respond(effect.request, { ...this.state })
+      case 'fail':
+        return this.#respond(effect.request, effect.outcome)
+      case 'snapshot':
+        counts.snapshots++
+        return this.#after(snapshotMs(), (node) => node.snapshot(encode(this.state)))
+      case 'restore':
+        if (time.nowMs > this.#startedMs) counts.installs++
+        this.state = decode(effect.state)
+        effect.state.fill(0)
+    }
+  }
+
+  #receive(bytes: Uint8Array): void {
+    // Like a socket, the host passes an unaligned view, and reuses it.
+    const view = Buffer.concat([Buffer.alloc(1), bytes]).subarray(1)
+    this.node?.receive(view)
+    view.fill(0)
+    this.#drain()
+  }
+
+  #apply({ key, value, other = key }: Command): void {
+    assert.not.ok(this.#applied.has(value), 'a command is applied once')
+    this.#applied.add(value)
+    this.#cluster.applied.add(value)
+    const hashOf = (name: string) => this.state[name]?.[1] ?? 0
+    this.state[key] = [value, (Math.imul(hashOf(key), 1_000_003) + Math.imul(hashOf(other), 30) + value) | 0]
+  }
+
+  #respond(request: number, result: State | Outcome): void {
+    const respond = this.#requests.get(request)
+    assert.ok(respond, 'a request ends once')
+    this.#requests.delete(request)
+    respond(result)
+  }
+}

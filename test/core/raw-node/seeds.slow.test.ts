@@ -1,0 +1,35 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { freshSeed } from '../../support/random.ts'
+import { reduced, volume } from '../../support/volumes.ts'
+import { simulate } from './simulation.ts'
+
+const test = suite('RawNode under faults')
+
+const FIRST_SEED = freshSeed()
+
+test('histories are linearizable, with 3 and 5 members and both engines', async () => {
+  const sums = new Map<string, number>()
+  for (let seed = FIRST_SEED; seed < FIRST_SEED + reduced(1000, 24); seed++) {
+    const counts = await simulate(seed).catch((error: Error) => {
+      error.message = `EPAXOS_SEED=${seed}: ${error.message}`
+      throw error
+    })
+    for (const [name, count] of Object.entries({ ...counts, seeds: 1 })) sums.set(name, (sums.get(name) ?? 0) + count)
+  }
+  for (const [name, count] of sums) {
+    assert.ok(count > 0, `the runs include ${name}`)
+    volume(`RawNode: ${name}`, count)
+  }
+})
+
+test('a disk that loses durable records gives a history that is not linearizable', async () => {
+  // In most runs, a member notices the loss first, and stops.
+  for (let seed = FIRST_SEED; seed < FIRST_SEED + 2000; seed++) {
+    const failure = await simulate(seed, true).then(() => '', String)
+    if (failure.includes('not linearizable')) return
+  }
+  assert.unreachable('the checker has rejected no history')
+})
+
+test.run()

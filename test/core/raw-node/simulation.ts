@@ -1,0 +1,163 @@
+import * as assert from 'uvu/assert'
+import { loadEngine, type Outcome, ReferenceEngine } from '../../../src/core/index.ts'
+import { check } from '../../linearizability/checker.ts'
+import type { Model, Operation } from '../../linearizability/history.ts'
+import { Random } from '../../support/random.ts'
+import { Cluster, type Host, type State } from './hosts.ts'
+
+/** A read, or a write that returns the previous value. */
+interface Access {
+  readonly key: string
+  readonly value?: number
+}
+
+const registers: Model<Access, number, number> = {
+  partition: ({ key }) => key,
+  initial: 0,
+  key: String,
+  step: (state, { value = state }, output) => (output === null || output === state ? { state: value } : null),
+  describe: ({ value }, output) => `${value === undefined ? 'read' : `write ${value}`} -> ${output ?? '?'}`,
+}
+
+const KEYS = ['a', 'b', 'c', 'd']
+const FAULTS_MS = 8000
+
+/** After the faults, every request must end within this time. */
+const HEALING_MS = 60_000
+
+/**
+ * Runs clients against a cluster under the faults that the seed draws, heals it, and throws unless the history is
+ * linearizable, every request has ended, and all states are equal. Returns counts of what happened.
+ *
+ * @param losesRecords in a crash, the disk loses its last durable records
+ */
+export async function simulate(seed: number, losesRecords = false): Promise<Record<string, number>> {
+  const random = new Random(seed)
+  const replicas = seed & 1 ? 3 : 5
+  const engineOf = () => (seed & 2 ? loadEngine({ replicas }) : new ReferenceEngine(replicas))
+  const limits = { logBytes: random.pick([2000, 20_000, 1e9]), backlogBytes: random.pick([10_000, 40_000, 1e9]) }
+  const cluster = new Cluster(await Promise.all(Array.from({ length: replicas }, engineOf)), limits, random)
+  const { hosts, time, applied } = cluster
+  const clients = new Clients(cluster)
+  const faults = new Faults(cluster, losesRecords)
+  while (time.nowMs < FAULTS_MS) {
+    if (random.chance(0.04)) faults.inject()
+    const host = random.pick(hosts)
+    if (host.node !== null && host.node.status.pending < 4) clients.call(host)
+    cluster.run(random.pick([0, 1, 10, 50]))
+  }
+  faults.heal()
+  // A command without keys follows all others. After the second round, no command of a crashed member is still open.
+  for (let round = 0; round < 2; round++) {
+    for (const host of hosts) clients.call(host, 'everything')
+    settle(cluster)
+  }
+  for (const host of hosts) for (const key of KEYS) clients.read(host, key)
+  settle(cluster)
+
+  // An unknown write that no member has applied has had no effect. Leaving it out keeps the search short.
+  const history = clients.history.filter(({ input, output }) => output !== null || applied.has(input.value ?? 0))
+  const verdict = check(registers, history)
+  if (!verdict.linearizable) throw new Error(`the history is not linearizable:\n${verdict.window}`)
+  assert.not.ok(
+    clients.refused.some((value) => applied.has(value)),
+    'a refused command is never applied',
+  )
+  for (const { state } of hosts) assert.equal(state, hosts[0]?.state, 'all states are equal')
+  const rollovers = hosts[0]?.node?.status.epoch ?? 0
+  return { ...cluster.counts, rollovers, operations: history.length, refusals: clients.refused.length }
+}
+
+function settle(cluster: Cluster): void {
+  do {
+    cluster.run(200)
+    assert.ok(cluster.time.nowMs < FAULTS_MS + HEALING_MS, 'every request ends after the faults')
+  } while (cluster.hosts.some(({ node }) => node?.status.pending !== 0))
+}
+
+class Clients {
+  readonly history: Operation<Access, number>[] = []
+  readonly refused: number[] = []
+  readonly #random: Random
+  /** Orders all calls and responses, also those at the same virtual time. */
+  #step = 0
+
+  constructor({ random }: Cluster) {
+    this.#random = random
+  }
+
+  call(
+    host: Host,
+    kind = this.#random.chance(0.03) ? 'everything' : this.#random.pick(['read', 'write', 'both']),
+  ): void {
+    const key = this.#random.pick(KEYS)
+    if (kind === 'read') return this.read(host, key)
+    const other = kind === 'write' ? key : this.#random.pick(KEYS)
+    const value = ++this.#step
+    const accesses = other === key ? [{ key, value }] : [{ key, value }, { key: other }]
+    host.propose({ key, value, other }, this.#recorder(host, accesses), kind !== 'everything')
+  }
+
+  read(host: Host, key: string): void {
+    host.read(key, this.#recorder(host, [{ key }]))
+  }
+
+  #recorder(host: Host, accesses: readonly Access[]): (result: State | Outcome) => void {
+    const call = { process: host.id, calledAt: ++this.#step }
+    return (result) => {
+      for (const input of accesses) {
+        if (result === 'unknown') this.history.push({ ...call, input, output: null, returnedAt: Infinity })
+        else if (result !== 'refused')
+          this.history.push({ ...call, input, output: result[input.key]?.[0] ?? 0, returnedAt: ++this.#step })
+        else if (input.value !== undefined) this.refused.push(input.value)
+      }
+    }
+  }
+}
+
+class Faults {
+  readonly #cluster: Cluster
+  readonly #losesRecords: boolean
+  /** Until when the messages from a member, and those to it, are lost. */
+  readonly #muteMs: number[] = []
+  readonly #deafMs: number[] = []
+
+  constructor(cluster: Cluster, losesRecords: boolean) {
+    const { random, time } = cluster
+    const [loss, networkMs, diskMs] = [random.pick([0, 0.02, 0.15]), random.pick([1, 10, 60]), random.pick([1, 5, 60])]
+    const delayMs = (usualMs: number) => random.next() * (random.chance(0.01) ? 1000 : usualMs)
+    this.#cluster = cluster
+    this.#losesRecords = losesRecords
+    cluster.delaysMs = (from, to) => {
+      if (time.nowMs < Math.max(this.#muteMs[from] ?? 0, this.#deafMs[to] ?? 0) || random.chance(loss)) return []
+      return random.chance(0.05) ? [delayMs(networkMs), delayMs(2000)] : [delayMs(networkMs)]
+    }
+    cluster.diskMs = () => (random.chance(0.2) ? delayMs(diskMs) : diskMs / 2)
+    cluster.snapshotMs = () => random.pick([0, delayMs(50)])
+  }
+
+  inject(): void {
+    const { random, hosts, time } = this.#cluster
+    const [host, ms] = [random.pick(hosts), random.pick([1, 100, 700, 2500])]
+    const kind = random.pick(['crash', 'crash', 'crash', 'power loss', 'cut', 'mute', 'deaf', 'compact', 'compact'])
+    if (kind === 'crash') this.#crash(host, ms)
+    if (kind === 'power loss') for (const each of hosts) this.#crash(each, random.below(200))
+    if (kind === 'cut' || kind === 'mute') this.#muteMs[host.id] = time.nowMs + ms
+    if (kind === 'cut' || kind === 'deaf') this.#deafMs[host.id] = time.nowMs + ms
+    if (kind === 'compact') host.node?.compact()
+  }
+
+  heal(): void {
+    const cluster = this.#cluster
+    cluster.delaysMs = () => [cluster.random.next() * 5]
+    cluster.diskMs = cluster.snapshotMs = () => 1
+    for (const host of cluster.hosts) if (host.node === null) host.start()
+  }
+
+  #crash(host: Host, ms: number): void {
+    const { random, time } = this.#cluster
+    if (host.node === null) return
+    host.crash(host.durable + (this.#losesRecords ? -8 : random.pick([0, 0, 1, 3])))
+    time.after(ms, () => host.node ?? host.start())
+  }
+}
