@@ -117,6 +117,17 @@ test('a member is silent in an epoch until its snapshot is durable, and its open
   assert.equal([outcomes.at(-1), c.state, sent], ['unknown', a.state, 0])
 })
 
+test('a read that is open at a rollover sees the writes of the next epoch', () => {
+  const { cluster, a, c, write } = threeHosts({ backlogBytes: 5000 })
+  cluster.delaysMs = (_, to) => [to === 2 ? 300 : 1]
+  write(a, 15)
+  assert.equal([a.node?.status.epoch, c.node?.status.epoch, a.state.k?.[0]], [1, 0, 15])
+  const results: unknown[] = []
+  c.read('k', (state) => results.push(state))
+  cluster.run(3000)
+  assert.equal(results, [a.state])
+})
+
 test('a member that returns without its disk stops, if its peers can tell', () => {
   for (const backlogBytes of [1e9, 5000]) {
     const { cluster, a, c, write } = threeHosts({ backlogBytes })

@@ -24,7 +24,13 @@ export const RAW_NODE: readonly Mutant[] = [
     '',
     'raw-node',
   ),
-  mutant('commands execute during a snapshot', 'raw-node', 'if (!mayChangeState) return', '', 'raw-node'),
+  mutant(
+    'commands execute during a snapshot',
+    'raw-node',
+    'if (!mayChangeState) return',
+    'if (!mayChangeState) return epoch.execute()',
+    'raw-node',
+  ),
   mutant('an install refuses the open proposals', 'raw-node', "close('unknown')", "close('refused')", 'raw-node'),
   mutant('the core acts as without a journal', 'raw-epoch', 'isJournaled: true', 'isJournaled: false'),
   mutant('instances execute after a rollover', 'raw-epoch', 'if (closes) return', 'if (closes)'),
@@ -39,5 +45,6 @@ export const RAW_NODE: readonly Mutant[] = [
     'raw-epoch',
     'this.#options.queue.unshift(...this.#reads)',
     "for (const { request } of this.#reads) this.#options.emit({ type: 'read', request })",
+    'raw-node',
   ),
 ]
