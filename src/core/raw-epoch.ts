@@ -6,7 +6,7 @@ import type { Effect } from './host.ts'
 import { contradiction } from './protocol/assert.ts'
 import type { CoreOptions } from './protocol/context.ts'
 import { Core } from './protocol/core.ts'
-import { type Batch, CommandKind, type Message, MessageType } from './protocol/messages.ts'
+import { type Batch, batchBytes, CommandKind, type Message, MessageType } from './protocol/messages.ts'
 import type { Read } from './protocol/open-reads.ts'
 import type { CoreRecord } from './protocol/records.ts'
 import type { SnapshotPart } from './protocol/snapshot.ts'
@@ -17,6 +17,9 @@ const ROLLOVER: Batch = { footprint: Uint32Array.of(EVERYTHING), commands: new U
 
 /** The estimated memory of a retained instance beyond its bytes: the objects of its batch, and its index entries. */
 const INSTANCE_BYTES = 512
+
+/** No proposal starts while this much has not executed. That bounds a record, and what heartbeats wait behind. */
+const FLIGHT_BYTES = 512 << 10
 
 /** Protocol messages are combined up to this size. */
 const FRAME_BYTES = 32 << 10
@@ -43,11 +46,12 @@ export class RawEpoch {
   /** Once this is set, the core is not used any more. */
   isClosed = false
   readonly #options: Omit<RawEpochOptions, 'parts' | 'values' | 'nowMs'>
-  /** The request of each own instance that has not ended, by slot; null for a rollover. */
-  readonly #proposals = new Map<number, number | null>()
+  /** The own instances that have not ended, by slot. A rollover has no request. */
+  readonly #proposals = new Map<number, { readonly request: number | null; readonly bytes: number }>()
+  #flightBytes = 0
   readonly #reads = new Set<Request>()
   /** By peer, the start that sent its last message. */
-  readonly #starts: number[] = []
+  readonly starts: number[] = []
   #rolloverSlot = 0
 
   constructor({ parts, values, nowMs, ...options }: RawEpochOptions) {
@@ -76,8 +80,8 @@ export class RawEpoch {
 
   receive(from: number, start: number, messages: readonly Message[]): void {
     const { core } = this
-    if (this.#starts[from] !== start) core.linkUp(from)
-    this.#starts[from] = start
+    if (this.starts[from] !== start) core.linkUp(from)
+    this.starts[from] = start
     for (const message of messages) {
       // A floor covers only what this member has reported as durably executed.
       if (
@@ -95,14 +99,20 @@ export class RawEpoch {
     if (!core.hasQuorum || this.#isRollingOver) return
     const reads: (Request & Read)[] = []
     for (const request of this.#options.queue.splice(0)) {
-      if ('commands' in request) this.#proposals.set(core.propose(request).slot, request.request)
-      else reads.push(request)
+      if (!('commands' in request)) reads.push(request)
+      else if (this.#flightBytes < FLIGHT_BYTES) this.#propose(request, request.request)
+      else this.#options.queue.push(request)
     }
     for (const read of reads) this.#reads.add(read)
     core.read(reads)
-    if (this.backlogBytes <= maxBacklogBytes) return
-    this.#rolloverSlot = core.propose(ROLLOVER, false).slot
-    this.#proposals.set(this.#rolloverSlot, null)
+    if (this.backlogBytes > maxBacklogBytes) this.#rolloverSlot = this.#propose(ROLLOVER, null)
+  }
+
+  #propose(batch: Batch, request: number | null): number {
+    const [{ slot }, bytes] = [this.core.propose(batch), batchBytes(batch)]
+    this.#proposals.set(slot, { request, bytes })
+    this.#flightBytes += bytes
+    return slot
   }
 
   /** Passes on the effects of the core, which has held back all that depend on a record that is not durable. */
@@ -163,7 +173,8 @@ export class RawEpoch {
   }
 
   #end(slot: number): number | null {
-    const request = this.#proposals.get(slot) ?? null
+    const { request = null, bytes = 0 } = this.#proposals.get(slot) ?? {}
+    this.#flightBytes -= bytes
     this.#proposals.delete(slot)
     return request
   }

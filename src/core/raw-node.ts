@@ -10,7 +10,7 @@ import {
   PacketKind,
   type Snapshot,
 } from './codec/packet.ts'
-import { MAX_BATCH_BYTES, MAX_BATCH_KEYS, malformed, tooLarge } from './codec/primitives/limits.ts'
+import { malformed, tooLarge } from './codec/primitives/limits.ts'
 import type { Engine } from './engine/engine.ts'
 import {
   bytesOfKey,
@@ -31,6 +31,10 @@ import { LOST_RECORDS, RawEpoch, type Request } from './raw-epoch.ts'
 
 /** The limit on open requests also bounds the size of a component (protocol.md §6). */
 const MAX_PENDING = 1024
+
+/** A message that blocks its link for seconds would be resent before it has arrived, so commands are small. */
+const MAX_COMMAND_BYTES = 1 << 20
+const MAX_KEYS = 1 << 16
 
 /**
  * A member that hears from a later epoch waits this long before it requests a snapshot, because it may be about to
@@ -76,8 +80,8 @@ export class RawNode {
   #snapshotStep: 'none' | 'due' | 'emitted' | 'taken' = 'none'
   /** The peers in earlier epochs that wait for a snapshot. */
   readonly #askers = new Set<number>()
-  /** When to request a snapshot, and the last wait for that; null unless a peer is in a later epoch. */
-  #ask: { readonly dueMs: number; readonly waitMs: number } | null = null
+  /** When to request a snapshot, the last wait, and the peers that were tried; null unless one is in a later epoch. */
+  #ask: { readonly dueMs: number; readonly waitMs: number; readonly tried: readonly number[] } | null = null
   /** A peer's snapshot that waits to be installed. */
   #received: Snapshot | null = null
   #failure: Error | null = null
@@ -116,7 +120,7 @@ export class RawNode {
   }
 
   /**
-   * Proposes a command of 1 byte to 8 MiB, which is copied. Without `keys`, it interferes with every other command.
+   * Proposes a command of 1 byte to 1 MiB, which is copied. Without `keys`, it interferes with every other command.
    * Returns the number of the request, which ends with one `apply` or `fail` effect.
    *
    * @throws `bad_command` or `too_large`; `busy` while 1,024 requests are pending
@@ -124,7 +128,7 @@ export class RawNode {
   propose(command: Uint8Array, keys?: Keys): number {
     if (!isBytes(command) || command.length === 0)
       throw new EpaxosError(ErrorCode.badCommand, 'invalid command: must be a Uint8Array that is not empty')
-    if (command.length > MAX_BATCH_BYTES) throw tooLarge('command size', command.length, MAX_BATCH_BYTES)
+    if (command.length > MAX_COMMAND_BYTES) throw tooLarge('command size', command.length, MAX_COMMAND_BYTES)
     return this.#enqueue({ footprint: footprintOf(keys), commands: new Uint8Array(command) })
   }
 
@@ -154,12 +158,13 @@ export class RawNode {
         messages.push(message)
       })
     } else if (headOf(snapshot.parts).epoch !== epoch) throw malformed('a snapshot of another epoch')
-    this.#run(({ core, isClosed }) => {
+    this.#run(({ core, isClosed, starts }) => {
       if (epoch > core.epoch) {
         if (snapshot === null) this.#askForSnapshot(from, core.nowMs)
         else this.#received = snapshot
       } else if (epoch < core.epoch) {
-        if (kind === PacketKind.snapshotAsk) this.#askers.add(from)
+        // The request is outdated if the peer has already spoken in this epoch.
+        if (kind === PacketKind.snapshotAsk && starts[from] !== number) this.#askers.add(from)
       } else if (!isClosed) this.#epoch.receive(from, number, messages)
     })
   }
@@ -228,7 +233,7 @@ export class RawNode {
     const mayChangeState = this.#snapshotStep === 'none' || this.#snapshotStep === 'due'
     if (mayChangeState && this.#received !== null) this.#install(this.#received)
     const epoch = this.#epoch
-    if (epoch.isClosed || this.#durableRecord < this.#epochRecord) return
+    if (epoch.isClosed || this.#isEntering) return
     epoch.core.tick(epoch.core.nowMs)
     epoch.startRequests(backlogBytes)
     epoch.flush()
@@ -270,6 +275,10 @@ export class RawNode {
     return this.#lastRecord - this.#onDurable.length
   }
 
+  get #isEntering(): boolean {
+    return this.#durableRecord < this.#epochRecord
+  }
+
   #enqueue(request: Batch | Read): number {
     if (this.#epoch.pending + this.#queue.length >= MAX_PENDING)
       throw new EpaxosError(ErrorCode.busy, `${MAX_PENDING} requests are pending`)
@@ -299,12 +308,14 @@ export class RawNode {
   }
 
   #askForSnapshot(peer: number, nowMs: number): void {
-    if (this.#ask !== null) {
-      if (nowMs < this.#ask.dueMs || this.#epoch.isClosed) return
-      this.#send(PacketKind.snapshotAsk, peer, [])
-    }
-    const waitMs = this.#ask === null ? FIRST_ASK_MS : Math.min(4 * this.#ask.waitMs, MAX_ASK_MS)
-    this.#ask = { dueMs: nowMs + waitMs, waitMs }
+    this.#ask ??= { dueMs: nowMs + FIRST_ASK_MS, waitMs: FIRST_ASK_MS, tried: [] }
+    const { dueMs, waitMs, tried } = this.#ask
+    // A peer that was tried may be unable to receive, so the others get the time of a heartbeat to go first.
+    const isTried = tried.includes(peer)
+    if (nowMs < dueMs + (isTried ? FIRST_ASK_MS : 0) || this.#epoch.isClosed || this.#isEntering) return
+    this.#send(PacketKind.snapshotAsk, peer, [])
+    const nextMs = Math.min(4 * waitMs, MAX_ASK_MS)
+    this.#ask = { dueMs: nowMs + nextMs, waitMs: nextMs, tried: isTried ? [peer] : [...tried, peer] }
   }
 
   /** Follows the peers into a later epoch. This member has no votes there, so nothing has to be merged. */
@@ -374,7 +385,7 @@ function footprintOf(keys: Keys | undefined): Footprint {
   const count = Array.isArray(reads) && Array.isArray(writes) ? reads.length + writes.length : 0
   if (count === 0 || Object.keys(unknown).length > 0)
     throw new EpaxosError(ErrorCode.badCommand, 'invalid keys: must be { reads, writes }, arrays with at least one key')
-  if (count > MAX_BATCH_KEYS) throw tooLarge('keys', count, MAX_BATCH_KEYS)
+  if (count > MAX_KEYS) throw tooLarge('keys', count, MAX_KEYS)
   builder.clear()
   for (const key of writes) builder.write(key)
   for (const key of reads) builder.read(key)
@@ -402,7 +413,7 @@ function checkOptions(options: RawNodeOptions): void {
   check('id', Number.isInteger(id) && id >= 0 && id < engine.replicas, `an integer from 0 to ${engine.replicas - 1}`)
   check('records', typeof records?.[Symbol.iterator] === 'function', 'an iterable of Uint8Array')
   check('clock', typeof clock === 'function' && Number.isFinite(clock()), 'a function that returns ms')
-  check('random', typeof random === 'function', 'a function')
+  check('random', typeof random === 'function' && random() < 1, 'a function that returns a number in [0, 1)')
   check('logBytes', typeof logBytes === 'number' && logBytes > 0, 'a positive number')
   check('backlogBytes', typeof backlogBytes === 'number' && backlogBytes > 0, 'a positive number')
 }

@@ -9,6 +9,7 @@ export interface Command {
   readonly key: string
   readonly value: number
   readonly other?: string
+  readonly padding?: string
 }
 
 /** Per key: its value, and a hash of all that its writers have written and read. */
@@ -26,7 +27,7 @@ export class Cluster {
   readonly hosts: Host[]
   readonly limits: Pick<RawNodeOptions, 'logBytes' | 'backlogBytes'>
   /** Returns the delay of each copy of a message. */
-  delaysMs: (from: number, to: number) => number[] = () => [1]
+  delaysMs: (from: number, to: number, size: number) => number[] = () => [1]
   diskMs: (id: number) => number = () => 1
   /** The time that a host takes to serialize its state. */
   snapshotMs: () => number = () => 0
@@ -131,7 +132,8 @@ export class Host {
         this.log = this.log.filter(({ number }) => number >= effect.before || random.chance(0.05))
         return
       case 'send':
-        for (const ms of delaysMs(this.id, effect.to)) time.after(ms, () => hosts[effect.to]!.#receive(effect.bytes))
+        for (const ms of delaysMs(this.id, effect.to, effect.bytes.length))
+          time.after(ms, () => hosts[effect.to]!.#receive(effect.bytes))
         return
       case 'apply':
         if (effect.request !== null) this.#respond(effect.request, { ...this.state })

@@ -128,6 +128,55 @@ test('a read that is open at a rollover sees the writes of the next epoch', () =
   assert.equal(results, [a.state])
 })
 
+/** Member 2 has just returned, and is an epoch behind. */
+function afterAbsence() {
+  const hosts = threeHosts({ backlogBytes: 5000 })
+  hosts.c.crash()
+  hosts.write(hosts.a, 15)
+  hosts.cluster.run(2000)
+  hosts.c.start()
+  return hosts
+}
+
+test('a member gets its snapshot from another peer if one cannot receive', () => {
+  for (const deaf of [0, 1]) {
+    const { cluster, a, c } = afterAbsence()
+    cluster.delaysMs = (_, to) => (to === deaf ? [] : [1])
+    cluster.run(3000)
+    assert.equal(c.state, a.state)
+  }
+})
+
+test('late duplicates of a request cause no snapshots', () => {
+  const { cluster } = afterAbsence()
+  const before = cluster.counts.snapshots
+  cluster.delaysMs = () => [1, 500, 1000]
+  cluster.run(3000)
+  assert.is(cluster.counts.snapshots, before + 1)
+})
+
+test('a member whose disk hangs does not queue one snapshot after another', () => {
+  const { cluster, a, write } = afterAbsence()
+  cluster.diskMs = (id) => (id === 2 ? 1e6 : 1)
+  write(a, 150)
+  assert.is(cluster.counts.installs, 1)
+})
+
+test('a burst of the largest commands passes links of 20 Mbit/s that deliver in order', () => {
+  const { cluster, a } = threeHosts({ logBytes: 1e9 })
+  const freeMs: number[] = []
+  cluster.delaysMs = (from, to, size) => {
+    const [link, { nowMs }] = [3 * from + to, cluster.time]
+    freeMs[link] = Math.max(freeMs[link] ?? 0, nowMs) + size / 2500
+    return [1 + freeMs[link] - nowMs]
+  }
+  for (let value = 1; value <= 4; value++) a.propose({ key: 'k', value, padding: 'x'.repeat(1_048_000) })
+  cluster.run(10)
+  assert.ok(freeMs[1]! < cluster.time.nowMs + 500, 'only one command is in flight')
+  cluster.run(8000)
+  assert.is(cluster.applied.size, 4)
+})
+
 test('a member that returns without its disk stops, if its peers can tell', () => {
   for (const backlogBytes of [1e9, 5000]) {
     const { cluster, a, c, write } = threeHosts({ backlogBytes })
@@ -177,7 +226,7 @@ test('invalid requests and options get a coded error, and change nothing', () =>
   for (const command of ['text', null, new Uint8Array(0)]) throws(() => node.propose(command as never), 'bad_command')
   for (const keys of [null, {}, 'k', ['k'], { writes: 'k' }, { reads: ['a'], write: ['k'] }, { writes: ['k', 1] }])
     throws(() => node.propose(COMMAND, keys as never), 'bad_command')
-  throws(() => node.propose(new Uint8Array((8 << 20) + 1)), 'too_large')
+  throws(() => node.propose(new Uint8Array((1 << 20) + 1)), 'too_large')
   throws(() => node.read(undefined as never), 'bad_command')
   for (const number of [-1, 0.5, 2, '1', undefined]) throws(() => node.durable(number as never), 'misuse')
   const invalid = { id: 1, cluster: '', engine: Promise.resolve(engine), records: null, clock: () => 0n, random: 1 }
