@@ -16,6 +16,10 @@ const BASES = ['core/base', 'consensus/base']
 /** No other part of `src` may import this one, not even those that may import everything else. */
 const TESTING = 'testing'
 
+/** The protocol's mutable state. Only `src/core` and the tools that simulate it may import these files. */
+const CORE_STATE = within('core/protocol', 'core.ts', 'context.ts', 'instance.ts', 'attempt.ts', 'peers.ts')
+const SEES_CORE_STATE = ['core', ...within('tools', 'planner', 'playground')]
+
 const NODE = ['node:*']
 
 const PROTOCOL = within('core', 'engine', 'protocol')
@@ -141,6 +145,8 @@ function contains(part, path) {
 function layerViolations({ file, target, isPackage, description }) {
   if (!isPackage && contains(TESTING, target) && !contains(TESTING, file))
     return [`${description}, but production code never imports from src/${TESTING}`]
+  if (CORE_STATE.includes(target) && !SEES_CORE_STATE.some((part) => contains(part, file)))
+    return [`${description}, but the state of the protocol is visible only through src/core/protocol/handle.ts`]
   const layer = Object.keys(LAYERS).findLast((part) => contains(part, file))
   if (layer === undefined) return []
   const [parts, packages = []] = LAYERS[layer]

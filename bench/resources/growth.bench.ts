@@ -67,5 +67,5 @@ function report(minute: number): void {
 
 /** Counts the instances of all rows that a replica has not truncated. */
 function heldBy({ member: { core } }: EpochRunner): number {
-  return core.committed.reduce((sum, slot, row) => sum + slot - (core.truncated[row] as number), 0)
+  return core.backlog.instances
 }

@@ -3,6 +3,7 @@ import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { limitsWithin, memoryOf, SESSION_LIMITS } from '../../src/consensus/execution/sweep.ts'
 import type { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
 import type { Member } from '../../src/consensus/node/member/member.ts'
+import type { Core } from '../../src/core/protocol/core.ts'
 import type { Shares } from '../../src/core/protocol/messages.ts'
 import type { World } from '../simulator/cluster/world.ts'
 import { suite } from '../support/suite.ts'
@@ -33,7 +34,7 @@ function memberOf({ runner }: Replica): Member {
 
 /** The size of the batches in memory that have not executed. */
 function openBytes(replica: Replica): number {
-  const open = memberOf(replica).core.rows.flatMap((row) => [...row.open])
+  const open = (memberOf(replica).core as Core).rows.flatMap((row) => [...row.open])
   return open.reduce((sum, { batch }) => sum + (batch?.commands.length ?? 0), 0)
 }
 

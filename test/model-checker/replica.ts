@@ -405,7 +405,7 @@ export class Replica {
         this.said = { committed: message.committed, executed: message.executed, floor: message.floor }
       }
     }
-    for (const instance of effects.commits) this.#commit(instance)
+    for (const instance of effects.commits) this.#commit(instance as Instance)
     if (effects.commits.length > 0) this.#execute()
     for (const read of effects.reads) this.#reads.completed(read, this.executed)
     // What has executed may be what reads waited for.

@@ -32,10 +32,10 @@ async function check(
 const GOOD = {
   'core/base/errors.ts': 'export const ErrorCode = 1\n',
   'core/engine/engine.ts': "import { ErrorCode } from '../base/errors.ts'\nexport const engine = ErrorCode\n",
-  'core/protocol/core.ts': "export { engine } from '../engine/engine.ts'\n",
-  'consensus/node/status.ts': "export { writeSync } from 'node:fs'\nexport * from '../../core/protocol/core.ts'\n",
+  'core/protocol/handle.ts': "export { engine } from '../engine/engine.ts'\n",
+  'consensus/node/status.ts': "export { writeSync } from 'node:fs'\nexport * from '../../core/protocol/handle.ts'\n",
   'embedded/replica.ts': "export * from '../consensus/node/status.ts'\n",
-  'cli/main.ts': "export const main = [import('../core/protocol/core.ts'), import('../embedded/replica.ts')]\n",
+  'cli/main.ts': "export const main = [import('../core/protocol/handle.ts'), import('../embedded/replica.ts')]\n",
 }
 
 test('what imports inwards passes', async () => {
@@ -55,6 +55,8 @@ test('an import outwards fails with its location, in any syntax', async () => {
     ['consensus/execution/bad.ts', "export const a = import('../node/status.ts')\n", 'src/core/protocol'],
     ['consensus/execution/bad.ts', "export { now } from 'node:perf_hooks'\n", 'src/core/protocol'],
     ['consensus/storage/bad.ts', "export * from '../transport/links.ts'\n", 'only from src/core/engine'],
+    ['consensus/node/bad.ts', "import type { Core } from '../../core/protocol/core.ts'\n", 'visible only through'],
+    ['cli/bad.ts', "export * from '../core/protocol/peers.ts'\n", 'visible only through'],
     ['cli/bad.ts', "export * from '../testing/index.ts'\n", 'production code never imports'],
     ['consensus/base/bad.ts', "export * from '../../core/engine/engine.ts'\n", 'only from itself'],
     ['core/bad.ts', "export * from '../consensus/base/runtime.ts'\n", 'only from itself'],

@@ -2,7 +2,7 @@ import { hashChunks } from '../../core/base/chunks.ts'
 import { asError } from '../../core/base/errors.ts'
 import type { Engine, Vector } from '../../core/engine/engine.ts'
 import { assert } from '../../core/protocol/assert.ts'
-import type { ExecutedSet } from '../../core/protocol/executed.ts'
+import type { ExecutedView } from '../../core/protocol/handle.ts'
 import type { Batch } from '../../core/protocol/messages.ts'
 import type { GroupReports } from './allowance.ts'
 import {
@@ -25,7 +25,7 @@ import type { SessionLimits } from './sweep.ts'
 interface ExecutorOptions {
   readonly engine: Engine
   /** The instances that have executed on this replica. {@link onExecuted} must add each instance. */
-  readonly executed: ExecutedSet
+  readonly executed: ExecutedView
   readonly machine: StateMachine
   /** The row of this replica. Results are built only for the instances of this row. */
   readonly ownRow: number
@@ -138,7 +138,7 @@ export class Executor {
     this.#batch.hasWaiter = (group) => options.hasWaiter?.((this.#current as CurrentInstance).slot, group) !== false
   }
 
-  get executed(): ExecutedSet {
+  get executed(): ExecutedView {
     return this.#options.executed
   }
 

@@ -1,5 +1,4 @@
-import type { CommitPath, InstanceStep } from '../../core/protocol/effects.ts'
-import type { Instance } from '../../core/protocol/instance.ts'
+import type { CommitPath, InstanceStep, InstanceView } from '../../core/protocol/effects.ts'
 import { CommandKind } from '../../core/protocol/messages.ts'
 
 export type { CommitPath, InstanceStep as Phase }
@@ -39,7 +38,7 @@ export type EventContext = Pick<InstanceEvent, 'atMs' | 'replica' | 'component' 
 
 /** The event for a call of `CoreOptions.progress`. */
 export function eventOf(
-  instance: Instance,
+  instance: InstanceView,
   phase: InstanceStep,
   path: CommitPath | null,
   context: EventContext,

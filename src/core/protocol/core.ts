@@ -153,6 +153,11 @@ export class Core extends Context {
     p.checkpointRefusals = isAhead ? p.checkpointRefusals + 1 : 0
   }
 
+  /** Sets {@link leftToCheckpoints}. */
+  leaveToCheckpoints(number: number): void {
+    this.leftToCheckpoints = number
+  }
+
   /** For one of {@link peersWithCheckpoint}, returns the open instance that it has truncated; otherwise null. */
   lackingFrom(peer: number): InstanceId | null {
     return lackingFrom(this, peer)
@@ -160,6 +165,12 @@ export class Core extends Context {
 
   instance(row: number, slot: number): Instance | undefined {
     return this.rows[row]?.find(slot)
+  }
+
+  /** Returns the batch of an instance that has not executed; null if it is unknown. */
+  knownBatch(row: number, slot: number): Batch | null {
+    const instance = this.rows[row]?.find(slot)
+    return instance === undefined ? null : this.openBatch(instance)
   }
 
   /** The age of the oldest known uncommitted instance, in ms; 0 if there is none. */

@@ -3,6 +3,11 @@ import type { Message } from './messages.ts'
 import type { Read } from './open-reads.ts'
 import type { JournalRecord } from './records.ts'
 
+/** What a driver may read of an instance. */
+export interface InstanceView
+  extends Readonly<Pick<Instance, 'row' | 'slot' | 'phase' | 'ballot' | 'command' | 'initDeps' | 'deps'>>,
+    Readonly<Pick<Instance, 'committed' | 'committedMs' | 'known' | 'batch' | 'batchNumber' | 'batchIndex'>> {}
+
 export interface Envelope {
   readonly to: number
   /** The same object for every receiver of a broadcast, so that it is encoded once. */
@@ -21,9 +26,9 @@ export interface Effects {
   /** The messages to send, in order for each receiver. Every record that they depend on is durable. */
   readonly messages: readonly Envelope[]
   /** The committed instances to execute, in order and each once. Every record that they depend on is durable. */
-  readonly commits: readonly Instance[]
+  readonly commits: readonly InstanceView[]
   /** Own instances that became no-ops. Their batches were certainly not executed, and may be proposed again. */
-  readonly rejected: readonly Instance[]
+  readonly rejected: readonly InstanceView[]
   /** The reads that may now use the local state: it reflects every write acknowledged before they started. */
   readonly reads: readonly Read[]
 }
@@ -43,7 +48,7 @@ export type CommitPath = 'fast' | 'slow' | 'recovered'
  *
  * @param path set for `committed` on the replica that made the decision, and null otherwise
  */
-export type Progress = (instance: Instance, step: InstanceStep, path: CommitPath | null) => void
+export type Progress = (instance: InstanceView, step: InstanceStep, path: CommitPath | null) => void
 
 /**
  * Why a message was dropped: it belongs to another epoch, its slot is beyond the reach of its row, another field is out

@@ -205,6 +205,11 @@ export class Peers {
     if (peer.alive) peer.lastReceivedMs = nowMs
   }
 
+  /** Notes that a long command caused the peer's last silence, which therefore must not lengthen its timeout. */
+  onWasBusy(id: number): void {
+    this.of(id).suspicionTimeout.reset()
+  }
+
   /** Whether a peer that is up has announced that it is transferring the batch of an instance. */
   isTransferring(row: number, slot: number): boolean {
     return this.others.some(

@@ -2,8 +2,7 @@ import { Executor } from '../../consensus/execution/executor.ts'
 import { type CommitPath, eventOf, type InstanceEvent, type Phase } from '../../consensus/trace/events.ts'
 import type { Engine } from '../../core/engine/engine.ts'
 import type { Core } from '../../core/protocol/core.ts'
-import type { Effects } from '../../core/protocol/effects.ts'
-import type { Instance } from '../../core/protocol/instance.ts'
+import type { Effects, InstanceView } from '../../core/protocol/effects.ts'
 import type { Membership } from '../../core/protocol/membership.ts'
 import { type Batch, type Message, CommandKind as Outcome } from '../../core/protocol/messages.ts'
 import { type InstanceRecord, type JournalRecord, RecordType } from '../../core/protocol/records.ts'
@@ -218,7 +217,7 @@ export class Replica {
     }
   }
 
-  #note(instance: Instance, phase: Phase, path: CommitPath | null): void {
+  #note(instance: InstanceView, phase: Phase, path: CommitPath | null): void {
     const component = phase === 'executed' ? this.#executor.cycle : 0
     const commands = instance.command === Outcome.noop ? 0 : 1
     this.#steps.push(eventOf(instance, phase, path, { atMs: 0, replica: this.id, component, commands, keys: [] }))
@@ -260,7 +259,7 @@ export class Replica {
     }
   }
 
-  #execute(commits: readonly Instance[]): number {
+  #execute(commits: readonly InstanceView[]): number {
     for (const { row, slot, command, deps } of commits) {
       this.#executor.commit(row, slot, command === Outcome.noop ? null : deps)
     }

@@ -59,7 +59,8 @@ export class WatchedMember {
   begin(serving: ServingParts): void {
     // The member passes itself.
     this.#parts = serving as Member
-    const { core, executor } = this.#parts
+    const { executor } = this.#parts
+    const core = this.core as Core
     this.#world.sabotage.member?.({ executor })
     this.#world.sweeps.watch(executor.sessions, () => !this.#of.isOvertaken())
     this.#watched = this.#watcher.startRun(this.#of.row, core, this.#of.isOwn)
@@ -87,7 +88,7 @@ export class WatchedMember {
   }
 
   get core(): Core | null {
-    return this.#parts?.core ?? null
+    return (this.#parts?.core as Core | undefined) ?? null
   }
 
   get executor(): Executor | null {
@@ -272,7 +273,7 @@ export class WatchedMember {
   /** Whether the member votes although it lags by more than the reach of a row, and every running member is needed. */
   #lags(message: Message): boolean {
     if (message.type !== MessageType.preAcceptOk && message.type !== MessageType.acceptOk) return false
-    const { core } = this.#parts as { core: Core }
+    const core = this.core as Core
     const up = core.committed.filter((_, row) => core.alive(row)).length
     const reach = (core.committed[message.row] as number) + this.#world.options.slotsAhead
     return up === core.quorums.slow && message.slot > reach

@@ -222,8 +222,8 @@ export class TestReplica {
       if (effects.number !== this.#journal.length) throw new Error('the journal numbers of core and disk differ')
     }
     for (const { to, message } of effects.messages) this.cluster.send({ from: this.id, to, message })
-    for (const instance of effects.commits) this.#commit(instance)
-    for (const instance of effects.rejected) this.cluster.onRejected(this, instance)
+    for (const instance of effects.commits) this.#commit(instance as Instance)
+    for (const instance of effects.rejected) this.cluster.onRejected(this, instance as Instance)
     for (const read of effects.reads) this.#completeRead(read as TestRead)
     const executed = this.#execute()
     this.cluster.watch?.stepped(this)
@@ -281,7 +281,7 @@ export class TestReplica {
 
   /** As in journal replay, everything committed so far executes before the next value is read. */
   #executeReplayed(): void {
-    for (const instance of this.core.take().commits) this.#commit(instance)
+    for (const instance of this.core.take().commits) this.#commit(instance as Instance)
     this.#execute()
   }
 

@@ -1,5 +1,5 @@
 import type { ErrorCode } from '../../../core/base/errors.ts'
-import type { Core } from '../../../core/protocol/core.ts'
+import type { CoreHandle } from '../../../core/protocol/handle.ts'
 import type { Executor } from '../../execution/executor.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import type { MemberIdentity } from '../../transport/transport.ts'
@@ -40,7 +40,7 @@ export interface TurnPart {
 
 /** The dependencies that all parts of a member share. */
 export interface PartOptions {
-  readonly core: Core
+  readonly core: CoreHandle
   readonly executor: Executor
   readonly machine: StateMachine
   readonly identity: MemberIdentity

@@ -88,7 +88,7 @@ export class CatchUp implements TurnPart {
       logger,
       send,
       failed: options.failed,
-      senders: () => core.peersWithCheckpoint.filter((row) => core.alive(row)),
+      senders: () => core.peersWithCheckpoint.filter((row) => core.peers.alive(row)),
       needed: (row) => {
         const lacking = core.lackingFrom(row)
         return lacking === null ? null : { lacking, executed: coarse(this.#executed, MAX_RUNS) }

@@ -525,7 +525,7 @@ export class Checkpointer implements TurnPart {
     this.#trimmedTo = upTo
     if (this.#owedFrom > this.#number) this.#unowedExecutionMs = this.#executionMs
     const isSlow = this.#executionMs - this.#unowedExecutionMs > limits.longFactor * this.#dueExecutionMs
-    core.leftToCheckpoints = isSlow || journal.bytes > limits.longFactor * this.#dueBytes ? this.#number : 0
+    core.leaveToCheckpoints(isSlow || journal.bytes > limits.longFactor * this.#dueBytes ? this.#number : 0)
   }
 }
 

@@ -8,7 +8,7 @@ import {
   OLDEST_MEMBER_FORMAT,
   supports,
 } from '../../../core/protocol/cluster-version.ts'
-import { Core } from '../../../core/protocol/core.ts'
+import { CoreHandle } from '../../../core/protocol/handle.ts'
 import { type Membership, mayFollow, rowOf } from '../../../core/protocol/membership.ts'
 import { tryDecodeMembership } from '../../../core/protocol/membership-bytes.ts'
 import { type Batch, CommandKind } from '../../../core/protocol/messages.ts'
@@ -213,7 +213,7 @@ function takeOver({ identity, core, incarnations }: RestoreOptions, reader: Chec
 }
 
 interface ReplayTarget extends Pick<RestoreOptions, 'onMismatch'> {
-  readonly core: Core
+  readonly core: CoreHandle
   readonly incarnations: Pick<Incarnations, 'restore'>
   readonly clock: Clock
   /** Executes one turn's worth of committed instances. Returns true if nothing remains. */
@@ -282,12 +282,13 @@ export interface OfflineReplicaOptions {
 
 /** The core and executor of an offline replica: the state in its data directory, without links or clients. */
 export class OfflineReplica {
-  readonly core: Core
+  readonly core: CoreHandle
   readonly executor: Executor
 
   constructor({ members, row, engine, machine, sessions, readBatch, skip }: OfflineReplicaOptions) {
     machine.versioning?.useVersion(members.clusterVersion)
-    this.core = new Core({ id: row, members, engine, random: Math.random, timing: DEFAULT_TIMING, start: 1, readBatch })
+    const options = { id: row, members, engine, random: Math.random, timing: DEFAULT_TIMING, start: 1, readBatch }
+    this.core = new CoreHandle(options)
     this.executor = new Executor({
       engine,
       machine,

@@ -2,7 +2,7 @@
 
 import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import { decodeRecords } from '../../../core/codec/core.ts'
-import type { Core } from '../../../core/protocol/core.ts'
+import type { CoreStatus } from '../../../core/protocol/handle.ts'
 import type { Membership } from '../../../core/protocol/membership.ts'
 import { AttemptsFile } from '../../storage/attempts-file.ts'
 import type { Journal } from '../../storage/journal.ts'
@@ -20,7 +20,7 @@ interface BeforeReplay {
   readonly directory: string
   readonly members: Membership
   /** The core, restored from the checkpoint. */
-  readonly core: Core
+  readonly core: CoreStatus
   readonly journal: Journal
   /** The checkpoint covers the journal up to this value. */
   readonly after: number
@@ -47,7 +47,7 @@ export function assertSkippable(skip: ReadonlySet<string>, state: BeforeReplay):
     if (isRow && core.executed.has(row, slot)) {
       throw cannotSkip(name, `it has executed in epoch ${members.epoch}, and its effects are in the checkpoint`)
     }
-    if (missing.has(name) && !(isRow && core.find(row, slot) !== undefined)) {
+    if (missing.has(name) && !(isRow && core.instance(row, slot) !== undefined)) {
       throw cannotSkip(name, `${directory} has no record of it in epoch ${members.epoch}`)
     }
   }

@@ -1,7 +1,7 @@
 import { CommandError, EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import type { Vector } from '../../../core/engine/engine.ts'
 import { FootprintBuilder } from '../../../core/engine/footprint.ts'
-import type { Core } from '../../../core/protocol/core.ts'
+import type { CoreStatus } from '../../../core/protocol/handle.ts'
 import { decodeToken, encodeToken } from '../../codec/token.ts'
 import type { Executor } from '../../execution/executor.ts'
 import { GROUP_HEADER_BYTES } from '../../execution/groups.ts'
@@ -35,7 +35,7 @@ import type { Proposals } from './writes/proposals.ts'
 /** The parts of a member that serve client requests in one epoch. */
 export interface ServingParts {
   readonly options: { readonly machine: StateMachine }
-  readonly core: Pick<Core, 'executed' | 'quorums' | 'peers'>
+  readonly core: Pick<CoreStatus, 'executed' | 'quorums' | 'peers'>
   readonly executor: Pick<Executor, 'unfinished'>
   readonly expiries: Pick<Expiries, 'before'>
   readonly shares: { readonly sessionBytes: number }

@@ -110,7 +110,7 @@ export class EpochLinks {
     const { identity, member, leaving } = this.#options.current
     if (identity.members === null || member === null || leaving !== null) return this.#linked.has(id)
     const row = rowIn(member, id)
-    return row >= 0 && member.core.alive(row)
+    return row >= 0 && member.core.peers.alive(row)
   }
 
   /** Which client requests a member refuses (one of `Refuses`), as far as this replica knows. */

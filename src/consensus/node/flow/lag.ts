@@ -1,4 +1,4 @@
-import type { Core } from '../../../core/protocol/core.ts'
+import type { CoreStatus } from '../../../core/protocol/handle.ts'
 
 const LAG_MS = 500
 
@@ -13,7 +13,11 @@ export class Lag {
   #untilMs = 0
 
   /** Returns whether the member is behind. Call it at short intervals while instances are open. */
-  check(core: Pick<Core, 'durableNumber' | 'nextNumber' | 'counts'>, isExecuting: boolean, nowMs: number): boolean {
+  check(
+    core: Pick<CoreStatus, 'durableNumber' | 'nextNumber' | 'counts'>,
+    isExecuting: boolean,
+    nowMs: number,
+  ): boolean {
     if (core.durableNumber >= this.#number) [this.#number, this.#journalMs] = [core.nextNumber - 1, nowMs]
     if (nowMs - this.#journalMs > LAG_MS || core.counts.deferred > this.#deferred) this.#untilMs = nowMs + 2 * LAG_MS
     this.#deferred = core.counts.deferred

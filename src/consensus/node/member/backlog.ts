@@ -1,5 +1,5 @@
 import type { Engine } from '../../../core/engine/engine.ts'
-import type { Core } from '../../../core/protocol/core.ts'
+import type { CoreStatus } from '../../../core/protocol/handle.ts'
 import type { ClusterShares } from '../base/shares.ts'
 import type { TurnPart } from '../base/turn-part.ts'
 import type { Checkpointer } from '../checkpoints/checkpointer.ts'
@@ -29,7 +29,11 @@ export interface Lag {
  * The approximate size of everything that is committed and not truncated: the index, outcomes and batches in memory,
  * and the part of the journal that is retained only for its batches.
  */
-export function backlogBytes(core: Core, engine: Engine, checkpointer: Pick<Checkpointer, 'owedBytes'> | null): number {
+export function backlogBytes(
+  core: CoreStatus,
+  engine: Engine,
+  checkpointer: Pick<Checkpointer, 'owedBytes'> | null,
+): number {
   return engine.bytes + core.backlog.bytes + (checkpointer?.owedBytes ?? 0)
 }
 
@@ -53,7 +57,7 @@ const STEP = 1 / 8
 const CHECK_MS = 5
 
 export interface BacklogMemoryOptions {
-  readonly core: Pick<Core, 'backlog' | 'lags'>
+  readonly core: Pick<CoreStatus, 'backlog' | 'lags'>
   readonly engine: Pick<Engine, 'bytes'>
   readonly shares: Pick<ClusterShares, 'backlogBytes'>
   /** False if the operator has disabled the limit of the backlog. */

@@ -1,4 +1,4 @@
-import type { Core } from '../../../core/protocol/core.ts'
+import type { CoreStatus } from '../../../core/protocol/handle.ts'
 import { OUTAGE_MS, OUTAGE_SILENCE_MS } from '../../../core/protocol/timing.ts'
 import type { TurnPart } from '../base/turn-part.ts'
 import type { Proposals } from '../clients/writes/proposals.ts'
@@ -6,7 +6,7 @@ import type { Proposals } from '../clients/writes/proposals.ts'
 const CUT_OFF = 'the replica was cut off from its peers or its disk during the request'
 
 interface CutOffOptions {
-  readonly core: Core
+  readonly core: CoreStatus
   readonly proposals: Pick<Proposals, 'proposer' | 'abandonRemote'>
   /** Whether the epoch is ending, so that its peers leave. */
   readonly isEnding: () => boolean

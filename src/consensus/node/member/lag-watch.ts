@@ -1,5 +1,5 @@
 import type { Vector } from '../../../core/engine/engine.ts'
-import type { Core } from '../../../core/protocol/core.ts'
+import type { CoreStatus } from '../../../core/protocol/handle.ts'
 import { Refuses } from '../../../core/protocol/messages.ts'
 import type { Executor } from '../../execution/executor.ts'
 import type { TurnPart } from '../base/turn-part.ts'
@@ -32,7 +32,7 @@ export interface LagHistory {
 }
 
 interface LagWatchOptions {
-  readonly core: Pick<Core, 'executed' | 'peers' | 'quorums'>
+  readonly core: Pick<CoreStatus, 'executed' | 'peers' | 'quorums'>
   readonly executor: Pick<Executor, 'isBehind'>
   readonly history?: LagHistory | undefined
   readonly isReady: () => boolean

@@ -1,4 +1,4 @@
-import type { Core } from '../../../core/protocol/core.ts'
+import type { CoreHandle } from '../../../core/protocol/handle.ts'
 import type { Clock } from '../base/clock.ts'
 
 /** Work may take this many times its metered or its CPU time. Beyond that, the process was paused during the work. */
@@ -38,7 +38,7 @@ interface LongCommandsOptions {
   readonly clock: Pick<Clock, 'now' | 'cpu' | 'soon'>
   /** The number of peers that this replica needs for a quorum. */
   readonly quorumPeers: number
-  readonly core: Pick<Core, 'isDiskHung' | 'worked'>
+  readonly core: Pick<CoreHandle, 'isDiskHung' | 'worked'>
   /** Postpones all running timeouts by this many ms. */
   readonly discount: (ms: number) => void
   /** Schedules a turn. */

@@ -1,6 +1,6 @@
 import type { Engine } from '../../../core/engine/engine.ts'
-import type { CoreOptions } from '../../../core/protocol/context.ts'
-import type { Instance } from '../../../core/protocol/instance.ts'
+import type { InstanceView } from '../../../core/protocol/effects.ts'
+import type { CoreOptions } from '../../../core/protocol/handle.ts'
 import { OPEN_PER_ROW } from '../../../core/protocol/liveness.ts'
 import type { Epochs, Membership } from '../../../core/protocol/membership.ts'
 import type { CheckpointAsk } from '../../../core/protocol/messages.ts'
@@ -139,7 +139,7 @@ if (4 * WIDE_WINDOWS * WINDOW > OPEN_PER_ROW)
 export const BEHIND_BYTES = 64 << 10
 
 /** An instance, and the location of its batch in the journal. */
-export type JournaledInstance = Pick<Instance, 'row' | 'slot' | 'batchNumber' | 'batchIndex'>
+export type JournaledInstance = Pick<InstanceView, 'row' | 'slot' | 'batchNumber' | 'batchIndex'>
 
 export interface ExecutionListener {
   /** The lowest journal value that must not be trimmed, because the listener will read a batch from it. */

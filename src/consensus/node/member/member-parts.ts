@@ -1,9 +1,9 @@
 import { createHmac } from 'node:crypto'
 import { ErrorCode } from '../../../core/base/errors.ts'
 import { EVERYTHING } from '../../../core/engine/footprint.ts'
-import { Core } from '../../../core/protocol/core.ts'
 import { DIVERGENCE_CAUSES } from '../../../core/protocol/divergence.ts'
-import type { Instance } from '../../../core/protocol/instance.ts'
+import type { InstanceView } from '../../../core/protocol/effects.ts'
+import { CoreHandle } from '../../../core/protocol/handle.ts'
 import { type MemberInfo, rowOf } from '../../../core/protocol/membership.ts'
 import { LARGE_BATCH_BYTES, MessageType, Refuses } from '../../../core/protocol/messages.ts'
 import { DEFAULT_TIMING } from '../../../core/protocol/timing.ts'
@@ -46,7 +46,7 @@ import { Transfers } from './transfers.ts'
 export abstract class MemberParts implements LongCommandListener {
   readonly options: MemberOptions
   readonly recorder: Recorder
-  readonly core: Core
+  readonly core: CoreHandle
   readonly executor: Executor
   /** Counts the input that was dropped before it reached the core. */
   readonly drops: DropCounter
@@ -122,7 +122,7 @@ export abstract class MemberParts implements LongCommandListener {
     const linkBytes = () => shares.linkBytes(members.members.length)
     const readBatch = journal === null ? null : batchReader(journal, members)
     this.recorder = new Recorder(this)
-    this.core = new Core({
+    this.core = new CoreHandle({
       progress: this.recorder.step,
       wallClocks: { now: () => clock.wall(), onPeerClocks: (...heard) => this.time.heard(...heard) },
       memoryLimits: {
@@ -185,7 +185,7 @@ export abstract class MemberParts implements LongCommandListener {
       batchOf: (row, slot) => {
         const batch = this.core.batchToExecute(row, slot)
         if (batch !== null) {
-          options.listener.feed?.executes(this.core.instance(row, slot) as Instance, batch.commands)
+          options.listener.feed?.executes(this.core.instance(row, slot) as InstanceView, batch.commands)
           this.expiries.executes(row, batch.commands)
         }
         return batch

@@ -465,7 +465,7 @@ export class Member extends MemberParts implements ServingParts {
     if (isCatchingUp) return this.#turns.yieldUntil(clock.now() + YIELD_MS - ageMs)
     // The silence says nothing about the peer's usual turns, so it must not slow down the detection of its next one.
     const wasBusy = equalBytes(bytes, 0, bytes.length, WAS_BUSY, 0, WAS_BUSY.length)
-    if (wasBusy) return this.core.peers.of(rowOf(identity.members, from)).suspicionTimeout.reset()
+    if (wasBusy) return this.core.peers.onWasBusy(rowOf(identity.members, from))
     onBroadcast?.(from, bytes, ageMs)
   }
 }

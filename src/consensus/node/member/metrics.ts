@@ -41,10 +41,10 @@ export function metricsOf(
   const { instances, commands, halted, cycles, voidBatches } = executor.counts
   const { sessions, numbers: sessionRequests, bytes: sessionBytes, tombstones } = executor.sessions.kept
   const { members } = identity.members
-  const up = members.map(({ id }, row) => [id, Number(core.alive(row))] as const)
+  const up = members.map(({ id }, row) => [id, Number(core.peers.alive(row))] as const)
   // The core keeps its last measurement of a peer that is down.
   const trips = members.map(
-    ({ id }, row) => [id, core.alive(row) ? tenths(core.peers.of(row).roundTripMs) : 0] as const,
+    ({ id }, row) => [id, core.peers.alive(row) ? tenths(core.peers.of(row).roundTripMs) : 0] as const,
   )
   return {
     ...own,

@@ -2,8 +2,8 @@ import { readU32 } from '../../../core/base/bytes.ts'
 import { EpaxosError } from '../../../core/base/errors.ts'
 import type { Engine, InstanceId } from '../../../core/engine/engine.ts'
 import { FootprintBuilder, hashed } from '../../../core/engine/footprint.ts'
-import type { Core } from '../../../core/protocol/core.ts'
-import type { Instance } from '../../../core/protocol/instance.ts'
+import type { InstanceView } from '../../../core/protocol/effects.ts'
+import type { CoreStatus } from '../../../core/protocol/handle.ts'
 import { type Batch, CommandKind } from '../../../core/protocol/messages.ts'
 import type { Executor } from '../../execution/executor.ts'
 import { GROUP_HEADER_BYTES, groupSize } from '../../execution/groups.ts'
@@ -59,7 +59,7 @@ const WAIT_MS = 1
 
 /** The member whose instances are recorded. Only its options exist when the recorder is constructed. */
 export interface Recorded {
-  readonly core: Core
+  readonly core: CoreStatus
   readonly executor: Pick<Executor, 'cycle'>
   readonly time: Pick<AgreedTime, 'now'>
   readonly options: Pick<PartOptions, 'machine' | 'clock'> & {
@@ -92,7 +92,7 @@ export class Recorder {
   }
 
   /** See `CoreOptions.progress`. */
-  readonly step = (instance: Instance, phase: Phase, path: CommitPath | null): void => {
+  readonly step = (instance: InstanceView, phase: Phase, path: CommitPath | null): void => {
     const { executor, options } = this.#member
     const nowMs = options.clock.now()
     const at = this.#entryOf(instance, nowMs)
@@ -123,7 +123,7 @@ export class Recorder {
   }
 
   /** Returns the offset of the instance's entry, and creates the entry if there is none. */
-  #entryOf(instance: Instance, nowMs: number): number {
+  #entryOf(instance: InstanceView, nowMs: number): number {
     const { row, slot } = instance
     let at = this.#offset(row, slot)
     if (this.#entries[at] === row && this.#entries[at + At.slot] === slot) return at
@@ -147,7 +147,7 @@ export class Recorder {
     }
   }
 
-  #begin(at: number, { row, slot }: Instance, nowMs: number): void {
+  #begin(at: number, { row, slot }: InstanceView, nowMs: number): void {
     this.#completeSinceMs = Math.max(this.#completeSinceMs, this.#entries[at + At.begun] as number)
     this.#entries.fill(0, at, at + this.#fields)
     this.#entries[at] = row
@@ -156,7 +156,7 @@ export class Recorder {
     this.#entries[at + At.trail] = UNKNOWN
   }
 
-  #event(instance: Instance, phase: Phase, path: CommitPath | null, nowMs: number): InstanceEvent {
+  #event(instance: InstanceView, phase: Phase, path: CommitPath | null, nowMs: number): InstanceEvent {
     const { core, executor, options } = this.#member
     const { batch } = instance
     const isFirst = phase === 'preaccepted' || phase === 'accepted'
@@ -197,7 +197,7 @@ export class Recorder {
     return { replica, state: 'open', events, waitsFor: instance.committed ? nameOf(engine.blocker(row, slot)) : '' }
   }
 
-  #eventsAt(at: number, instance: Instance | undefined): InstanceEvent[] {
+  #eventsAt(at: number, instance: InstanceView | undefined): InstanceEvent[] {
     const { core, options } = this.#member
     const [replica, { engine }] = [core.id, options]
     const entry = this.#entries.subarray(at, at + this.#fields)

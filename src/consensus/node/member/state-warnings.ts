@@ -1,5 +1,5 @@
-import type { Core } from '../../../core/protocol/core.ts'
 import { DIVERGENCE_CAUSES } from '../../../core/protocol/divergence.ts'
+import type { CoreStatus } from '../../../core/protocol/handle.ts'
 import type { Executor } from '../../execution/executor.ts'
 
 const NOT_COMPARABLE =
@@ -7,7 +7,7 @@ const NOT_COMPARABLE =
   'checksums, and its snapshot is incremental, larger than 256 KiB, or has failed'
 
 /** Returns the status warnings of a member whose state differs from that of a peer, or cannot be compared with it. */
-export function stateWarnings({ core, executor }: { readonly core: Core; readonly executor: Executor }): string[] {
+export function stateWarnings({ core, executor }: Readonly<{ core: CoreStatus; executor: Executor }>): string[] {
   const { others } = core.peers
   const differing = others.filter(({ differences }) => differences.size > 0).length
   if (differing > 0) {

@@ -2,7 +2,7 @@ import { encodeMessage } from '../../../core/codec/core.ts'
 import { sealedFrames } from '../../../core/codec/frame.ts'
 import { MAX_EARLY_FOOTPRINT_WORDS, MAX_TRANSFERS } from '../../../core/codec/primitives/limits.ts'
 import type { InstanceId } from '../../../core/engine/engine.ts'
-import type { Core } from '../../../core/protocol/core.ts'
+import type { CoreHandle } from '../../../core/protocol/handle.ts'
 import type { MemberInfo, Membership } from '../../../core/protocol/membership.ts'
 import {
   type Batch,
@@ -30,7 +30,10 @@ type BatchMessage = Extract<InstanceMessage, { readonly batch: Batch | null }>
 export interface TransfersOptions {
   readonly transport: Pick<MemberTransport, 'sendBulk' | 'bulkInFlight'>
   readonly members: Membership
-  readonly core: Pick<Core, 'nowMs' | 'find' | 'isTruncated' | 'openBatch' | 'receive' | 'learnFootprint' | 'peers'>
+  readonly core: Pick<
+    CoreHandle,
+    'nowMs' | 'instance' | 'isTruncated' | 'knownBatch' | 'receive' | 'learnFootprint' | 'peers'
+  >
   /** A batch above this size is large. */
   readonly largeBytes: number
   readonly sendOnMain: (row: number, message: TransferMessage) => void
@@ -138,8 +141,7 @@ export class Transfers {
       // The batch may be gone, and every request about a decided instance gets the same response.
       core.receive(from, { type: MessageType.tryRecover, epoch, row, slot })
     } else {
-      const instance = core.find(row, slot)
-      const own = instance === undefined ? null : core.openBatch(instance)
+      const own = core.knownBatch(row, slot)
       if (own === null) this.#reportIfMissing(from, message)
       else core.receive(from, { ...message, batch: own })
     }
@@ -222,7 +224,7 @@ export class Transfers {
   /** Returns whether the batch is missing. */
   #reportIfMissing(to: number, { epoch, row, slot }: InstanceMessage): boolean {
     const { core, sendOnMain } = this.#options
-    if (core.find(row, slot)?.known === true || this.#isDecided({ row, slot })) return false
+    if (core.instance(row, slot)?.known === true || this.#isDecided({ row, slot })) return false
     sendOnMain(to, { type: MessageType.batchMissing, epoch, row, slot })
     return true
   }
@@ -261,7 +263,7 @@ export class Transfers {
 
   #isDecided({ row, slot }: InstanceId): boolean {
     const { core } = this.#options
-    return core.isTruncated(row, slot) || core.find(row, slot)?.committed === true
+    return core.isTruncated(row, slot) || core.instance(row, slot)?.committed === true
   }
 
   #of(row: number): PeerTransfers {

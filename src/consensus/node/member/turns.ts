@@ -1,5 +1,5 @@
-import type { Core } from '../../../core/protocol/core.ts'
 import type { Effects } from '../../../core/protocol/effects.ts'
+import type { CoreStatus } from '../../../core/protocol/handle.ts'
 import { CommandKind } from '../../../core/protocol/messages.ts'
 import type { Budget } from '../../execution/batch-execution.ts'
 import type { Clock } from '../base/clock.ts'
@@ -332,7 +332,7 @@ const POLL_MS = 25
 
 interface PaceOptions {
   readonly clock: Clock
-  readonly core: Pick<Core, 'dueMs'>
+  readonly core: Pick<CoreStatus, 'dueMs'>
   readonly parts: readonly TurnPart[]
   readonly turn: () => void
   readonly poll: () => void

@@ -13,6 +13,7 @@ import { DataDirectory } from '../../../../src/consensus/storage/directory.ts'
 import { openCheckpoints } from '../../../../src/consensus/storage/lmdb-checkpoints.ts'
 import { EpaxosError } from '../../../../src/core/base/errors.ts'
 import { FORMAT_VERSION, START_NONCE_BYTES } from '../../../../src/core/codec/primitives/limits.ts'
+import type { Core } from '../../../../src/core/protocol/core.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
 import { MemoryNetwork, MemoryTransport } from '../../../../src/testing/memory/memory-links.ts'
 import { wasmEngine } from '../../../support/clusters/engine-makers.ts'
@@ -128,7 +129,7 @@ test('after a long outage, a member installs a checkpoint from a peer, and all m
     const states = () => new Set([0, 1, 2].map((id) => trio.member(id).stateHash))
     await until(() => states().size === 1, 'equal states')
     const isTruncated = (id: number) => {
-      const { truncated, executed } = trio.member(id).member.core
+      const { truncated, executed } = trio.member(id).member.core as Core
       return truncated.every((slot, row) => slot === executed.vector[row])
     }
     await until(() => [0, 1, 2].every(isTruncated), 'everything to be forgotten')

@@ -1,4 +1,4 @@
-import type { Core } from '../../../../core/protocol/core.ts'
+import type { CoreHandle } from '../../../../core/protocol/handle.ts'
 import { encodeHashKey } from '../../../execution/groups.ts'
 import type { Respond } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
@@ -40,14 +40,14 @@ export class ReadOfAll implements OwnedRead {
  * peer.
  */
 export class Freshness implements TurnPart {
-  readonly #core: Pick<Core, 'bootstrapped' | 'read'>
+  readonly #core: Pick<CoreHandle, 'bootstrapped' | 'read'>
   /** When the last completed check started, in ms of the local clock; null before the first one. */
   #freshMs: number | null = null
   #begunMs = Number.NEGATIVE_INFINITY
   #running: ReadOfAll | null = null
   #asked = false
 
-  constructor(core: Pick<Core, 'bootstrapped' | 'read'>) {
+  constructor(core: Pick<CoreHandle, 'bootstrapped' | 'read'>) {
     this.#core = core
   }
 

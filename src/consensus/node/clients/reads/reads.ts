@@ -1,8 +1,7 @@
 import { EpaxosError, ErrorCode } from '../../../../core/base/errors.ts'
 import type { Vector } from '../../../../core/engine/engine.ts'
 import { FootprintBuilder, hashed, isSameHash, type KeyHash } from '../../../../core/engine/footprint.ts'
-import type { Core } from '../../../../core/protocol/core.ts'
-import type { ExecutedSet } from '../../../../core/protocol/executed.ts'
+import type { CoreHandle, ExecutedView } from '../../../../core/protocol/handle.ts'
 import { type Budget, COMMAND_WORK } from '../../../execution/batch-execution.ts'
 import { GroupReader } from '../../../execution/group-reader.ts'
 import type { Queries, StateMachine } from '../../../execution/machine.ts'
@@ -46,9 +45,9 @@ interface ReadsOptions
     PartOptions,
     'machine' | 'maxAllowances' | 'memoryBudget' | 'time' | 'clock' | 'arm' | 'requestTimeoutMs'
   > {
-  readonly core: Pick<Core, 'read' | 'readUpTo' | 'countUnwritten'> & {
-    readonly executed: Pick<ExecutedSet, 'vector'>
-    readonly peers: Pick<Core['peers'], 'floorMs'>
+  readonly core: Pick<CoreHandle, 'read' | 'readUpTo' | 'countUnwritten'> & {
+    readonly executed: Pick<ExecutedView, 'vector'>
+    readonly peers: Pick<CoreHandle['peers'], 'floorMs'>
   }
 }
 

@@ -1,5 +1,5 @@
 import { EpaxosError } from '../../../../core/base/errors.ts'
-import type { Core } from '../../../../core/protocol/core.ts'
+import type { CoreStatus } from '../../../../core/protocol/handle.ts'
 import { GroupReader } from '../../../execution/group-reader.ts'
 import { encodeGroup } from '../../../execution/groups.ts'
 import type { MachineExpiries, StateMachine } from '../../../execution/machine.ts'
@@ -45,7 +45,7 @@ export interface ExpiriesOptions extends Pick<PartOptions, 'notReady' | 'arm'> {
   readonly machine: Pick<StateMachine, 'timestamps'>
   readonly time: Pick<AgreedTime, 'now' | 'passed'>
   readonly clock: Pick<Clock, 'now'>
-  readonly core: Pick<Core, 'id'> & { readonly peers: Pick<Core['peers'], 'alive' | 'farthestMs'> }
+  readonly core: Pick<CoreStatus, 'id'> & { readonly peers: Pick<CoreStatus['peers'], 'alive' | 'farthestMs'> }
   readonly members: number
   readonly proposals: Pick<Proposals, 'submit'>
 }

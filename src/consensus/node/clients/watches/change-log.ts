@@ -2,6 +2,7 @@ import { copyBytes, equalBytes, latin1, readU32 } from '../../../../core/base/by
 import type { ChunkWriter } from '../../../../core/base/chunks.ts'
 import { Slab } from '../../../../core/base/slab.ts'
 import { ExecutedSet } from '../../../../core/protocol/executed.ts'
+import type { ExecutedView } from '../../../../core/protocol/handle.ts'
 import type { Watchable } from '../../../execution/machine.ts'
 import { CHANGE_HEADER_BYTES, ChangeType, writeChangeHeader } from '../../../execution/watch.ts'
 
@@ -45,7 +46,7 @@ export class ChangeLog {
   readonly #limitBytes: number
 
   /** @param executed the instances that have executed so far */
-  constructor(executed: ExecutedSet, limitBytes: number) {
+  constructor(executed: ExecutedView, limitBytes: number) {
     const { vector } = executed
     this.#limitBytes = limitBytes
     this.evicted = new ExecutedSet(vector.length)

@@ -2,8 +2,8 @@ import { ChunkWriter } from '../../../../core/base/chunks.ts'
 import { EpaxosError, ErrorCode } from '../../../../core/base/errors.ts'
 import { isRange } from '../../../../core/engine/footprint.ts'
 import { ProtocolError } from '../../../../core/protocol/assert.ts'
-import type { Core } from '../../../../core/protocol/core.ts'
 import { contains, type Executed, has, type SlotRange, united } from '../../../../core/protocol/executed.ts'
+import type { CoreStatus } from '../../../../core/protocol/handle.ts'
 import { decodeWatchToken, encodeWatchToken, type WatchPosition } from '../../../codec/token.ts'
 import type { Executor } from '../../../execution/executor.ts'
 import type { ChangeListener, Watchable } from '../../../execution/machine.ts'
@@ -63,7 +63,7 @@ interface WatchRequest {
 }
 
 export interface WatchesOptions extends Pick<PartOptions, 'machine' | 'clock' | 'arm' | 'memoryBudget'> {
-  readonly core: Pick<Core, 'executed'>
+  readonly core: Pick<CoreStatus, 'executed'>
   readonly executor: Pick<Executor, 'unfinished'>
   readonly random: () => number
   readonly epoch: number

@@ -1,5 +1,5 @@
 import { ErrorCode } from '../../../../core/base/errors.ts'
-import type { Core } from '../../../../core/protocol/core.ts'
+import type { CoreHandle } from '../../../../core/protocol/handle.ts'
 import { type Batch, batchBytes, LARGE_BATCH_BYTES } from '../../../../core/protocol/messages.ts'
 import type { GroupReports } from '../../../execution/allowance.ts'
 import type { ExceededCounts } from '../../../execution/results.ts'
@@ -29,7 +29,7 @@ const LAGGED = {
 } as const
 
 export interface ProposerOptions extends BatchQueueOptions, Pick<PartOptions, 'clock' | 'arm' | 'requestTimeoutMs'> {
-  readonly core: Pick<Core, 'id' | 'bootstrapped' | 'propose' | 'withdraw' | 'unexecutedWriters'>
+  readonly core: Pick<CoreHandle, 'id' | 'bootstrapped' | 'propose' | 'withdraw' | 'unexecutedWriters'>
   /** The number of own unexecuted instances that are proposed without pacing: of free batches, and of held ones. */
   readonly window: number
   readonly forwarding: ForwardingOptions

@@ -1,6 +1,6 @@
 import { EpaxosError, ErrorCode } from '../../../../../core/base/errors.ts'
 import { EVERYTHING } from '../../../../../core/engine/footprint.ts'
-import type { Core } from '../../../../../core/protocol/core.ts'
+import type { CoreStatus } from '../../../../../core/protocol/handle.ts'
 import type { Batch } from '../../../../../core/protocol/messages.ts'
 import type { GroupAllowance } from '../../../../execution/allowance.ts'
 import type { PreparedGroup } from '../../../../execution/prepare-group.ts'
@@ -58,7 +58,7 @@ export function queuedBatch(
 }
 
 export interface BatchQueueOptions extends BatchBuilderOptions {
-  readonly core: Pick<Core, 'id' | 'unexecutedWriters'>
+  readonly core: Pick<CoreStatus, 'id' | 'unexecutedWriters'>
   /** A group that must execute before the group of a client, in the same batch; null for none. */
   readonly before?: (group: Uint8Array) => Uint8Array | null
 }

@@ -1,5 +1,5 @@
 import { EVERYTHING } from '../../../../../core/engine/footprint.ts'
-import type { Core } from '../../../../../core/protocol/core.ts'
+import type { CoreStatus } from '../../../../../core/protocol/handle.ts'
 import type { FullBatch } from './batching.ts'
 
 /** The engine allocates a result slot per key and replica, so each call passes a limited number of keys. */
@@ -14,7 +14,7 @@ const LARGE_GROUP_WORDS = 1 + 2 * 128
  */
 export function blockedKeys(
   { batch: { footprint }, ends }: FullBatch,
-  core: Pick<Core, 'id' | 'unexecutedWriters'>,
+  core: Pick<CoreStatus, 'id' | 'unexecutedWriters'>,
   isBlocked: (ownSlot: number) => boolean,
 ): Set<number> {
   const blocked = new Set<number>()

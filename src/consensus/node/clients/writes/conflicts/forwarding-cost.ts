@@ -1,4 +1,4 @@
-import type { Peer, Peers } from '../../../../../core/protocol/peers.ts'
+import type { PeersView, PeerView } from '../../../../../core/protocol/handle.ts'
 
 /** The sum of the latencies changes only by more than this fraction, so that jitter does not move the best member. */
 const HYSTERESIS = 0.05
@@ -49,18 +49,18 @@ class Delay {
 }
 
 /** Whether the peer is up, and has been heard from so recently that its cost is current. */
-export function isHeard({ alive, lastReceivedMs }: Peer, nowMs: number): boolean {
+export function isHeard({ alive, lastReceivedMs }: PeerView, nowMs: number): boolean {
   return alive && nowMs - lastReceivedMs <= SILENCE_MS
 }
 
 /** The recent failures of the link to one peer. */
 class LinkHistory {
-  readonly peer: Peer
+  readonly peer: PeerView
   /** Since when the peer has been up, in ms; null while it is down. */
   #upMs: number | null = null
   #failures = 0
 
-  constructor(peer: Peer) {
+  constructor(peer: PeerView) {
     this.peer = peer
   }
 
@@ -97,13 +97,13 @@ export interface Health {
 
 /** The cost of this member as a target: the sum, over all sites, of the latency of a write that they forward here. */
 export class ForwardingCost {
-  readonly #peers: Peers
+  readonly #peers: PeersView
   readonly #links: readonly LinkHistory[]
   readonly #delay = new Delay()
   /** The part of the cost for this site and those with stable links. */
   #linkedMs = 0
 
-  constructor(peers: Peers) {
+  constructor(peers: PeersView) {
     this.#peers = peers
     this.#links = peers.others.map((peer) => new LinkHistory(peer))
   }

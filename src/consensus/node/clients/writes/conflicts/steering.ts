@@ -1,8 +1,8 @@
 import type { Engine, Vector } from '../../../../../core/engine/engine.ts'
 import type { Footprint } from '../../../../../core/engine/footprint.ts'
-import { type ExecutedSet, equal, union } from '../../../../../core/protocol/executed.ts'
-import type { Instance } from '../../../../../core/protocol/instance.ts'
-import type { Peers } from '../../../../../core/protocol/peers.ts'
+import type { InstanceView } from '../../../../../core/protocol/effects.ts'
+import { equal, union } from '../../../../../core/protocol/executed.ts'
+import type { ExecutedView, PeersView } from '../../../../../core/protocol/handle.ts'
 import type { TurnPart } from '../../../base/turn-part.ts'
 import { allKeysOf, type KeyCounts } from '../batches/key-counts.ts'
 import { Contention } from './contention.ts'
@@ -23,9 +23,9 @@ const EXAMINED_KEYS = 1024
 
 export interface SteeringOptions {
   readonly row: number
-  readonly peers: Peers
+  readonly peers: PeersView
   readonly engine: Pick<Engine, 'writers' | 'writersBeyond'>
-  readonly executed: ExecutedSet
+  readonly executed: ExecutedView
   /** Whether instances may be waiting for time to execute, rather than for their dependencies. */
   readonly isExecutionBehind: () => boolean
   /** Whether this replica forwards batches, and proposes those of others. */
@@ -40,7 +40,7 @@ export interface SteeringOptions {
  */
 export class Steering implements TurnPart {
   readonly contention = new Contention()
-  readonly peers: Peers
+  readonly peers: PeersView
   readonly #options: SteeringOptions
   readonly #ownCost: ForwardingCost
   /** The cost that was last announced. */
@@ -140,7 +140,7 @@ export class Steering implements TurnPart {
    *
    * @param commands the number of commands that have executed so far, including its own
    */
-  executed({ row, batch, deps, initDeps, committedMs }: Instance, commands: number, nowMs: number): void {
+  executed({ row, batch, deps, initDeps, committedMs }: InstanceView, commands: number, nowMs: number): void {
     if (batch === null) return
     const { peers, contention } = this
     // A site that is farther away than the nearest majority also has a longer round trip to its own majority.
