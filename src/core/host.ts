@@ -17,7 +17,9 @@ export interface RawNodeOptions {
   readonly random?: (() => number) | undefined
   /** A snapshot is due when the records after the last one exceed both its size and this. Default: 4 MiB. */
   readonly logBytes?: number | undefined
-  /** The memory for commands that some member has not applied. Beyond it, that one needs a snapshot. Default: 32 MiB. */
+  /**
+   * The memory for commands that some member has not applied. Beyond it, that one needs a snapshot. Default: 32 MiB.
+   */
   readonly backlogBytes?: number | undefined
 }
 
@@ -39,7 +41,9 @@ export type Effect =
   | { readonly type: 'apply'; readonly command: Uint8Array; readonly request: number | null }
   /** Serve a read from the state. `request` is what `read` returned. */
   | { readonly type: 'read'; readonly request: number }
-  /** A proposal has ended without an `apply`. If it is `refused`, no member applies it, and it may be proposed again. */
+  /**
+   * A proposal has ended without an `apply`. If it is `refused`, no member applies it, and it may be proposed again.
+   */
   | { readonly type: 'fail'; readonly request: number; readonly outcome: Outcome }
   /** Serialize the state, and pass it to `snapshot`. No `apply` or `restore` follows until then. */
   | { readonly type: 'snapshot' }

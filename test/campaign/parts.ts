@@ -114,6 +114,11 @@ export const PARTS: readonly Part[] = [
     steps: [tests(['--tiers', 'campaign', 'test/runtimes/'])],
   },
   {
+    name: 'lua',
+    summary: 'the build of Lua from source, which must give the committed bytes',
+    steps: [tests(['--tiers', 'campaign', 'scripting/lua/build'])],
+  },
+  {
     name: 'reference',
     summary: 'the API reference, which must list every export',
     steps: [tests(['--tiers', 'campaign', 'test/docs/reference'])],

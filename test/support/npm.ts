@@ -8,7 +8,6 @@ const ROOT = join(import.meta.dirname, '../..')
 export const PACKAGE_DIRECTORIES = [
   'examples/bullmq',
   'examples/fastify',
-  'scripts/lua',
   'scripts/reference',
   'test/docs/node-24-types',
   'test/runtimes',

@@ -112,7 +112,10 @@ export class ScriptHost {
 
   /** Runs the command on the stack, and pushes its reply. Returns whether the reply is an error. */
   #call(): boolean {
-    const isError = this.#replies.push(this.#reply())
+    const reply = this.#reply()
+    // The arguments may fill the stack, and a nested reply needs room on it.
+    this.stack.pop(this.stack.size)
+    const isError = this.#replies.push(reply)
     if (isError) this.memory.spend(ERROR_WORK)
     return isError
   }

@@ -76,7 +76,6 @@ export class Interpreter {
   constructor() {
     const { lua } = this.#memory
     const stack = this.#stack
-    lua.construct()
     this.#L = stack.L = lua.luaL_newstate()
     lua.luaL_openlibs(this.#L)
     stack.pushBytes(Buffer.from(PRELUDE))

@@ -1,14 +1,5 @@
-import { luaWasm } from './generated/lua-wasm.ts'
+import { HEAP_END, luaWasm, STACK_BOTTOM, STACK_TOP } from './generated/lua-wasm.ts'
 import { isShortInteger, parseDecimal, parseShortDecimal, significant } from './numbers.ts'
-
-/** Addresses from scripts/lua/build.mjs: the bottom of the C stack, and where `sbrk` stores the end of the heap. */
-const STACK_BOTTOM = 20_512
-const HEAP_END = 16_344
-/** The top of the C stack, which grows downwards. A script that overflows this stack is aborted. */
-const STACK_TOP = STACK_BOTTOM + (384 << 10)
-/** A buffer between the C stack and the heap, through which short strings are passed to Lua. */
-export const TRANSFER_AT: number = STACK_TOP
-export const TRANSFER_BYTES = 4096
 
 const PAGE_BYTES = 64 << 10
 /** The heap cannot grow beyond this whatever the allowance is, so that no size overflows 32 bits. */
@@ -36,25 +27,21 @@ export interface LuaExports {
   readonly memory: WebAssembly.Memory
   /** The steps that are left of the current portion. */
   readonly steps: WebAssembly.Global<'i32'>
-  /** The address up to which the heap may grow without asking the host. */
-  readonly granted: WebAssembly.Global<'i32'>
-  /** The C stack pointer, and the lowest value that it has had. */
+  /** The C stack pointer, and the lowest address that the stack has used. */
   readonly stack: WebAssembly.Global<'i32'>
   readonly lowest: WebAssembly.Global<'i32'>
-  construct(): void
   malloc(size: number): Pointer
   free(bytes: Pointer): void
   /** Replaces the number on top of the Lua stack with the host function that has this number. */
   pushHostFunction(L: Pointer): void
-  /** `lua_next(L, -2)`. */
-  next(L: Pointer): number
+  /** The low 32 bits of `luaL_checkinteger`. */
+  checkInteger(L: Pointer, index: number): number
   luaL_newstate(): Pointer
   luaL_openlibs(L: Pointer): void
   luaL_loadbuffer(L: Pointer, text: Pointer, size: number, name: Pointer): number
   luaL_error(L: Pointer, format: Pointer, args: Pointer): never
   luaL_argerror(L: Pointer, index: number, problem: Pointer): never
   luaL_checknumber(L: Pointer, index: number): number
-  luaL_checkinteger(L: Pointer, index: number): number
   luaL_checklstring(L: Pointer, index: number, size: Pointer): Pointer
   lua_pcall(L: Pointer, args: number, results: number, handler: number): number
   lua_error(L: Pointer): never
@@ -65,6 +52,7 @@ export interface LuaExports {
   lua_checkstack(L: Pointer, size: number): number
   lua_pushlstring(L: Pointer, text: Pointer, size: number): void
   lua_createtable(L: Pointer, elements: number, fields: number): void
+  lua_next(L: Pointer, index: number): number
   lua_rawget(L: Pointer, index: number): void
   lua_rawgeti(L: Pointer, index: number, at: number): void
   lua_rawset(L: Pointer, index: number): void
@@ -145,7 +133,6 @@ export class LuaMemory {
     this.lua = new WebAssembly.Instance(module, { host }).exports as unknown as LuaExports
     this.#hasGrown = false
     this.#renewViews()
-    this.view.setUint32(HEAP_END, TRANSFER_AT + TRANSFER_BYTES, true)
     this.#resetCounters()
   }
 
@@ -183,7 +170,6 @@ export class LuaMemory {
     lua.lowest.value = STACK_TOP
     lua.steps.value = STEP_PORTION
     this.#granted = this.#heapEnd + HEAP_PORTION
-    lua.granted.value = this.#granted
   }
 
   /** Charges the steps of the current portion. */
@@ -233,13 +219,13 @@ export class LuaMemory {
     return STEP_PORTION
   }
 
-  /** Lets the heap grow to at least this address, and returns how far it may grow. */
-  #grant(end: number): number {
+  /** Lets the heap grow to at least this address. */
+  #grant(end: number): void {
+    if (end <= this.#granted) return
     const more = Math.ceil((end - this.#granted) / HEAP_PORTION) * HEAP_PORTION
     this.reserve(more)
     this.#granted += more
     this.#growTo(this.#granted)
-    return this.#granted
   }
 
   /** Throws a `RangeError` if the machine has no memory. That must stop the replica, because others may succeed. */

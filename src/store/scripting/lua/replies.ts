@@ -49,7 +49,7 @@ export class ReplyReader {
     const kind = this.#bytes[this.#at++]
     if (kind === Resp.integer) return stack.pushNumber(this.#integer())
     if (kind === Resp.bulk) return this.#bulk(this.#integer())
-    stack.hasRoom(6)
+    stack.checkRoom(6, 'the reply is nested too deeply')
     if (kind === Resp.array) return this.#array(this.#integer())
     if (kind === Resp.map || kind === Resp.set) return this.#fields(this.#integer(), kind === Resp.map)
     if (kind === Resp.verbatim) return this.#verbatim(this.#integer())

@@ -1,20 +1,24 @@
 import { copyBytes } from '../../../core/base/bytes.ts'
-import { type LuaMemory, type Pointer, TRANSFER_AT, TRANSFER_BYTES } from './memory.ts'
+import { TRANSFER_AT } from './generated/lua-wasm.ts'
+import type { LuaMemory, Pointer } from './memory.ts'
 import { Output } from './output.ts'
 
 /** The type codes of Lua values. `none` is the type of a missing argument. */
 export const Type = { none: -1, nil: 0, boolean: 1, lightUserdata: 2, number: 3, string: 4, table: 5 } as const
 const TYPE_NAMES = ['nil', 'boolean', 'userdata', 'number', 'string', 'table', 'function', 'userdata', 'thread']
 
-/** The layout of Lua's structures: the stack pointers of a state, a value, and a string. */
+/** The layouts that scripts/lua/glue.c asserts: the stack pointers of a state, a value, and a string. */
 const [TOP, BASE] = [8, 12]
 const [TYPE_TAG, VALUE_BYTES] = [8, 16]
 const [STRING_LENGTH, STRING_BYTES] = [12, 16]
 
+/** The size of the buffer at `TRANSFER_AT`, through which short strings are passed to Lua. */
+const TRANSFER_BYTES = 4096
+
 /** The cost of converting one value between Lua and the host, in ns, besides the steps that Lua takes for it. */
 export const VALUE_WORK = 40
 
-/** The bits of the only NaN that Lua sees, as in scripts/lua/build.mjs. */
+/** The bits of the only NaN that Lua sees, as in scripts/lua/instrument.mjs. */
 const NAN_BITS = 0xfff8n << 48n
 
 /**
@@ -132,7 +136,7 @@ export class LuaStack {
   /** Converts an argument to a 32-bit integer, or raises an error. With `fallback` the argument is optional. */
   checkInteger(index: number, fallback?: number): number {
     if (fallback !== undefined && this.type(index) <= Type.nil) return fallback
-    return this.memory.lua.luaL_checkinteger(this.L, index)
+    return this.memory.lua.checkInteger(this.L, index)
   }
 
   /** Pushes a value of this type, and returns the address of its contents. */
@@ -226,7 +230,7 @@ export class LuaStack {
    * After the last key it pops that key and returns false.
    */
   next(): boolean {
-    return this.memory.lua.next(this.L) !== 0
+    return this.memory.lua.lua_next(this.L, -2) !== 0
   }
 
   /** Moves the top value down to this index. */

@@ -160,7 +160,7 @@ test('addresses, the order of pairs, garbage collection and NaN are the same eve
 })
 
 test('charges and addresses are those that replicas agree on (docs/internals/store/scripts.md)', () => {
-  const known = { 'return 1': [20572, ':1'], 'return tostring({})': [21689, '$14 table: 0x69e40'] }
+  const known = { 'return 1': [18665, ':1'], 'return tostring({})': [19600, '$14 table: 0x738a0'] }
   for (const [program, expected] of Object.entries(known)) {
     const { work, reply } = end(program)
     assert.equal([work, reply.replace('\r\n', ' ').trim()], expected)
@@ -170,6 +170,12 @@ test('charges and addresses are those that replicas agree on (docs/internals/sto
 test('a numeric argument that is not a safe integer pays for its conversion to text', () => {
   const work = (number: string) => end(`for i = 1, 100 do redis.call('GET', ${number}) end`).work
   for (const number of ['0.1', '1e300']) assert.ok(work(number) - work('7') >= 100 * 900, number)
+})
+
+test('a subnormal operand or result pays for the time that processors take for it', () => {
+  const work = (a: string, b: string) => end(`local a, b = ${a}, ${b} for i = 1, 1000 do local x = a * b end`).work
+  for (const subnormal of [work('1e-310', '1e300'), work('1e-300', '1e-10')])
+    assert.ok(subnormal - work('1e-300', '1e300') > 1000 * 50)
 })
 
 test('random numbers depend on the seed of the run only', () => {

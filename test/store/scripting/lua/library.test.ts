@@ -1,7 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { luaWasm } from '../../../../src/store/scripting/lua/generated/lua-wasm.ts'
 import { Interpreter } from '../../../../src/store/scripting/lua/interpreter.ts'
 import { significant } from '../../../../src/store/scripting/lua/numbers.ts'
+import { NAN_SOURCES, nanProgram } from './programs.ts'
 import { type Input, run } from './runs.ts'
 
 const test = suite('the library of scripts')
@@ -132,6 +134,31 @@ test('globals and libraries are protected, and scripts see those of Redis only',
   for (const name of ['os', 'io', 'debug', 'print', 'dofile', 'loadfile', 'require', 'newproxy', 'collectgarbage']) {
     assert.match(error(`return ${name}`), `Script attempted to access nonexistent global variable '${name}'`)
   }
+})
+
+test('the module imports no system call', () => {
+  const imports = WebAssembly.Module.imports(new WebAssembly.Module(Buffer.from(luaWasm, 'base64')))
+  assert.equal(imports.map(({ name }) => name).sort(), ['call', 'format', 'grant', 'parse', 'refill'])
+})
+
+test('the limits of the stack and of the lexer are ordinary errors', () => {
+  assert.match(error('return unpack({}, 1, 9000)'), 'too many results to unpack')
+  assert.match(error('return [=x'), 'invalid long string delimiter')
+  assert.is(reply("return select(2, pcall(loadstring('error([==[a]==])', '=chunk')))"), '$10 chunk:1: a')
+})
+
+test('a nested reply has room on the stack after the most arguments that a call can take', () => {
+  const program = "local t = {} for i = 1, 7997 do t[i] = 'k' end return redis.call(unpack(t))"
+  assert.is(given('*1\r\n*1\r\n:1\r\n', program), '*1 *1 :1')
+})
+
+test('every NaN looks the same, and costs the same', () => {
+  for (const source of NAN_SOURCES) assert.is(reply(nanProgram(source)), reply(nanProgram('z/z')), source)
+  // The hash of a number decides how many nodes a lookup visits.
+  const lookups = `local t, x = {}, 0/0 x = ({x, -x})[redis.call('pick')]
+    for i = 1, 200 do t[i + 0.5] = t[x] or i end`
+  const [same, negated] = [1, 2].map((index) => run(lua, lookups, { call: () => Buffer.from(`:${index}\r\n`) }))
+  assert.equal(negated, same)
 })
 
 test('bytecode is read as text', () => {

@@ -101,3 +101,19 @@ export class Programs {
     ])()
   }
 }
+
+/** Expressions that give NaN. Natively, their signs and payloads differ. `z` is 0. */
+export const NAN_SOURCES: readonly string[] = [
+  ...['z/z', '-(z/z)', '1/z - 1/z', 'z * (1/z)', '1 % z', '(z - 1) ^ 0.3', "tonumber('nan')", "tonumber('-nan')"],
+  ...['abs(z/z)', 'sqrt(-1)', 'log(-1)', 'acos(2)', 'sin(1/z)', 'fmod(1, z)', 'modf(z/z)'].map(
+    (call) => `math.${call}`,
+  ),
+  ...['sinh', 'tanh', 'cosh', 'atan', 'floor', 'frexp'].map((name) => `math.${name}(z/z)`),
+  ...["cjson.decode('nan')", "struct.unpack('>d', '\\127\\248\\0\\0\\0\\0\\0\\1')"],
+]
+
+/** A script that shows a NaN in every way that could reveal its bits. */
+export function nanProgram(source: string): string {
+  return `local z = 0 local x = ${source}
+    return {tostring(x), ('%f %d %x'):format(x, x, x), struct.pack('df', x, x), cmsgpack.pack(x), bit.tobit(x), x}`
+}
