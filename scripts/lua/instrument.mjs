@@ -8,6 +8,8 @@ const STACK_POINTER = '__stack_pointer'
 const RED_ZONE_BYTES = 128
 /** Every function that can recurse uses this much of the C stack, so the stack size bounds the call depth. */
 const FRAME_BYTES = 256
+/** The time of an error grows with the frames that it unwinds, so it pays for their part of the C stack. */
+const UNWOUND_BYTES_PER_STEP = 2
 /** These functions are rarely called or do a lot of work, so they are the cheapest places to bound recursion. */
 const SELDOM = ['luaD_throw', 'luaG_runerror', 'luaD_call', 'luaY_parser', 'writer', 'generic_reader']
 
@@ -91,7 +93,12 @@ function defineExceptions() {
   module.addTag('error', none, none)
   define('wasm_throw', module.throw('error', []))
   const run = module.call_indirect('0', arg(0), [arg(1), arg(2)], binaryen.createType([i32, i32]), none)
-  const caught = module.try(null, run, ['error'], [module.global.set(STACK_POINTER, arg(3))])
+  const unwound = module.i32.div_u(module.i32.sub(arg(3), stackPointer()), int(UNWOUND_BYTES_PER_STEP))
+  const recover = module.block(null, [
+    module.call('wasm_pay', [unwound], none),
+    module.global.set(STACK_POINTER, arg(3)),
+  ])
+  const caught = module.try(null, run, ['error'], [recover])
   define('wasm_try', module.block(null, [module.local.set(3, stackPointer()), caught]), [i32])
 }
 

@@ -16,6 +16,7 @@ const MAX_CPU_MS = Math.min(references(160), OUTAGE_SILENCE_MS)
 const LOOPS = {
   powers: 'x = i ^ x ^ x ^ x ^ x ^ x ^ x % 1',
   'subnormal numbers': `local d = 1e-310 ${'x = d % d '.repeat(20)}`,
+  'errors in deep calls': 'pcall(string.find, ("a"):rep(150), ("a?"):rep(150) .. "%")',
   'new strings': "t['k' .. i] = i",
   'cmsgpack.pack': "t['k' .. i % 100] = {i / 7, 'a'} cmsgpack.pack(t)",
   'a large table': 't[n] = i x = t[n * 31 % 1000003]',

@@ -19,7 +19,7 @@ const test = suite('the effect of scripts')
 
 /** By the format version: a digest of Lua, and of all that some thousand scripts did. */
 const KNOWN: Readonly<Record<number, string>> = {
-  12: 'f11dc4db57ea36b384ea948bd9232dc2',
+  12: '796b160b96339416834ebf7ab2b6e828',
 }
 
 const CHANGED =

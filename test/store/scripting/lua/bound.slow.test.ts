@@ -178,6 +178,11 @@ test('a subnormal operand or result pays for the time that processors take for i
     assert.ok(subnormal - work('1e-300', '1e300') > 1000 * 50)
 })
 
+test('an error pays for the frames that it unwinds', () => {
+  const work = (last: string) => end(`pcall(string.find, ('a'):rep(150), ('a?'):rep(150) .. '${last}')`).work
+  assert.ok(work('%') - work('$') > 150 * 500)
+})
+
 test('random numbers depend on the seed of the run only', () => {
   const numbers = (seed: number) => run(first, 'return {tostring(math.random()), math.random(100)}', { seed }).reply
   assert.is(numbers(7), numbers(7))

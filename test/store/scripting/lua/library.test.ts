@@ -149,7 +149,7 @@ test('the limits of the stack and of the lexer are ordinary errors', () => {
 
 test('a nested reply has room on the stack after the most arguments that a call can take', () => {
   const program = "local t = {} for i = 1, 7997 do t[i] = 'k' end return redis.call(unpack(t))"
-  assert.is(given('*1\r\n*1\r\n:1\r\n', program), '*1 *1 :1')
+  assert.is(given(`${'*1\r\n'.repeat(300)}:1\r\n`, program), `${'*1 '.repeat(300)}:1`)
 })
 
 test('every NaN looks the same, and costs the same', () => {

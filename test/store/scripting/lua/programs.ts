@@ -108,6 +108,7 @@ export const NAN_SOURCES: readonly string[] = [
   ...['abs(z/z)', 'sqrt(-1)', 'log(-1)', 'acos(2)', 'sin(1/z)', 'fmod(1, z)', 'modf(z/z)'].map(
     (call) => `math.${call}`,
   ),
+  ...['z/z + -(z/z)', 'z/z * -(z/z)', 'math.fmod(z/z, -(z/z))'],
   ...['sinh', 'tanh', 'cosh', 'atan', 'floor', 'frexp'].map((name) => `math.${name}(z/z)`),
   ...["cjson.decode('nan')", "struct.unpack('>d', '\\127\\248\\0\\0\\0\\0\\0\\1')"],
 ]
