@@ -4,7 +4,7 @@ import type { SessionClockState } from './age.ts'
 import { markerOf, OmittedResult, type Session } from './session.ts'
 
 /** The number of small sessions that are visited in one step. */
-const SESSIONS_PER_STEP = 256
+const SESSIONS_PER_STEP = 32
 
 /** The length that stands for the first of the `MARKERS`. The others have the lengths below it. */
 export const MARKER_LENGTH = 0xffff_ffff

@@ -8,8 +8,8 @@ import { FrozenTrees } from './collection-snapshot.ts'
 import { type HashKey, NO_HASH_KEY } from './records/hash-index.ts'
 import type { Records } from './records/records.ts'
 
-/** The number of blocks that one step visits if they do not fill a chunk. */
-const BLOCKS_PER_STEP = 4096
+/** The number of blocks that one step visits if they do not fill a chunk. A step is short even in cold code. */
+const BLOCKS_PER_STEP = 32
 
 /** A smaller record is copied when it leaves the keyspace, because pinning it would save little. */
 const MIN_PINNED_BYTES = 256
@@ -155,7 +155,9 @@ export class IncrementalKeyspaceSnapshot implements IncrementalSnapshot {
 
   *#walk(): Iterable<Uint8Array> {
     for (let steps = 1; this.#open && this.#step(); steps++) {
-      if (this.#collectChunk() || steps % BLOCKS_PER_STEP === 0) yield* this.#take()
+      if (!this.#collectChunk() && steps < BLOCKS_PER_STEP) continue
+      steps = 0
+      yield* this.#take()
     }
     if (!this.#open) return
     assert(

@@ -56,6 +56,7 @@ export interface CheckpointerOptions extends PartOptions {
   readonly journalWriter: { readonly bytes: number }
   readonly store: CheckpointStore
   readonly limits: CheckpointLimits
+  readonly random: () => number
   /** See {@link restoreCheckpoint}. */
   readonly hasState: boolean
   readonly openInitialState?: OpenInitialState | undefined
@@ -106,6 +107,8 @@ export class Checkpointer implements TurnPart {
   #writing: CheckpointInProgress | null = null
   /** The counters at the last checkpoint. */
   #point: Point = { bytes: 0, instances: 0, executionMs: 0 }
+  /** The fraction of the thresholds at which the next checkpoint is due. */
+  #dueShare: number
   /** The time spent on execution since the start, including the replay of the journal. */
   #executionMs = 0
   /** Its value when no member last needed a batch from before the checkpoint. */
@@ -136,6 +139,7 @@ export class Checkpointer implements TurnPart {
 
   constructor(options: CheckpointerOptions) {
     this.#options = options
+    this.#dueShare = drawShare(options)
     this.#backupBarrier = new BackupBarrier({
       executor: options.executor,
       barrier: options.barrier,
@@ -413,12 +417,12 @@ export class Checkpointer implements TurnPart {
     if (nowMs < this.#retryMs || this.#options.core.sums.areVoid) return false
     if (this.#lacksState) return true
     if (this.#options.core.openBatches?.delaysCheckpoints === true) return false
-    const grownBytes = this.#grownBytes
+    const grownBytes = this.#grownBytes / this.#dueShare
     if (grownBytes >= this.#dueBytes) return true
     if (this.#executionMs - this.#point.executionMs >= this.#dueExecutionMs) return true
     const { executor, limits } = this.#options
     if (this.#lastBytes > limits.minBytes || grownBytes < this.#lastBytes / 2) return false
-    return executor.counts.instances - this.#point.instances >= limits.minInstances
+    return executor.counts.instances - this.#point.instances >= this.#dueShare * limits.minInstances
   }
 
   get #dueBytes(): number {
@@ -468,6 +472,7 @@ export class Checkpointer implements TurnPart {
       resume: null,
     }
     this.#wanted.begun()
+    this.#dueShare = drawShare(this.#options)
     this.#point = { bytes: journalWriter.bytes, instances: executor.counts.instances, executionMs: this.#executionMs }
     this.#blockedMs = 0
     this.#options.arm()
@@ -527,6 +532,10 @@ export class Checkpointer implements TurnPart {
     const isSlow = this.#executionMs - this.#unowedExecutionMs > limits.longFactor * this.#dueExecutionMs
     core.leaveToCheckpoints(isSlow || journal.bytes > limits.longFactor * this.#dueBytes ? this.#number : 0)
   }
+}
+
+function drawShare({ limits: { jitter }, random }: CheckpointerOptions): number {
+  return jitter === undefined ? 1 : 1 - jitter * random()
 }
 
 /** Whether the machine has failed to produce its snapshot, which leaves the replica intact. */

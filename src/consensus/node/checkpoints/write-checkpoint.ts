@@ -165,6 +165,8 @@ export interface CheckpointLimits {
    * the journal has grown by half the size of the last one. Replay time then depends more on instances than bytes.
    */
   readonly minInstances: number
+  /** Each checkpoint is early by a random fraction up to this, so that members take theirs at different times. */
+  readonly jitter?: number
   /** A slice ends when either limit is reached. */
   readonly sliceBytes: number
   readonly sliceMs: number
@@ -188,9 +190,10 @@ export interface CheckpointLimits {
 
 export const CHECKPOINT_LIMITS: CheckpointLimits = {
   minBytes: 64 << 20,
-  minInstances: 2000,
+  minInstances: 2700,
+  jitter: 0.25,
   sliceBytes: 64 << 10,
-  sliceMs: 3,
+  sliceMs: 1,
   bytesPerMs: 4 << 10,
   retainedBytes: 32 << 20,
   longFactor: 4,

@@ -336,6 +336,7 @@ export abstract class MemberParts implements LongCommandListener {
                 ended(response.outcome === 'done' ? null : response.message),
               ),
             neededByLearner: () => options.listener.feed?.oldestValue ?? Number.POSITIVE_INFINITY,
+            random,
             limits: options.checkpointLimits ?? CHECKPOINT_LIMITS,
           })
     this.catchUp =

@@ -71,6 +71,8 @@ for (const Machine of [Notes, IncrementalNotes]) {
       const open = (id: number, machine = new Machine()) => site.open({ ...site.options(machine, id, 3), ...often })
       const [first, second, third] = (await Promise.all([0, 1, 2].map((id) => open(id)))) as [Replica, Replica, Replica]
       await Promise.all([first.ready(), second.ready(), third.ready()])
+      // After these barriers, neither lacks a batch of the third, for which it would need a checkpoint itself.
+      for (const replica of [first, second]) (await replica.backup()).close()
       await third.close()
       // A peer is sent a checkpoint only if that is much smaller than the journal.
       await proposeAll(first, [...Array<string>(30).fill('!'.repeat(100_000)), ...TEXTS])
