@@ -89,6 +89,7 @@ export const commonFlags = {
     [0, 60_000],
     10_000,
   ),
+  tuning: toggle("set flags of V8's garbage collector, so that compiled code survives idle periods", true),
   drainTimeoutMs: integer(
     'MS',
     'time limit for moving clients to other replicas at shutdown; keep it above the duration of your jobs',

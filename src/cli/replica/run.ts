@@ -20,13 +20,12 @@ import { endBy, Shutdown, STOP_GRACE_MS } from '../base/stop.ts'
 import type { replica as description } from '../definitions/commands.ts'
 import { openLog } from './log.ts'
 import { restoreAtBootstrap } from './restore.ts'
-import { boundGarbage, optimizeEarly, tuneV8 } from './v8.ts'
+import { boundGarbage, tuneV8 } from './v8.ts'
 import { WARM_UP_DESCRIPTORS, warmUp } from './warm-up.ts'
 
 /** Runs one replica with the key-value store until it is asked to stop or fails; resolves with the exit code. */
 export async function runReplica(given: ParsedInput<typeof description.flags>): Promise<number> {
-  tuneV8()
-  if (given.settings.warmUpMs > 0) optimizeEarly()
+  if (given.settings.tuning) tuneV8()
   boundGarbage(given.settings.availableMemoryBytes ?? availableMemory())
   const logger = openLog(given.settings.logLevel, given.settings.id)
   for (const warning of given.warnings) logger.warn({}, warning)

@@ -1,5 +1,5 @@
 import { PerformanceObserver } from 'node:perf_hooks'
-import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8'
+import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { NODE_MAJOR } from '../../consensus/node/identity/runtimes.ts'
 
@@ -25,30 +25,27 @@ const KEPT = ['--retain-maps-for-n-gc=1000000000', '--no-flush-bytecode']
  */
 const EARLY_MINOR_GC = '--scavenger-max-new-space-capacity-mb=8'
 
-/** By default, the functions that run once per turn or per instance are not fully optimized after 30,000 commands. */
-const EARLY_TIERS = [
-  '--no-profile-guided-optimization',
-  '--minimum-invocations-after-ic-update=100',
-  '--invocation-count-for-maglev=150',
-  '--invocation-count-for-turbofan=1000',
-]
+/**
+ * The memory reducer collects the heap of an idle process, and discards code in spite of {@link KEPT}. So it runs only
+ * if there is much to return. From Node.js 22 on, `--no-memory-reducer` has an effect only on the command line.
+ */
+const REDUCER =
+  NODE_MAJOR === 20
+    ? { off: '--no-memory-reducer', on: '--memory-reducer' }
+    : { off: '--memory-reducer-gc-count=0', on: '--memory-reducer-gc-count=0' }
 
-/** How often the heap size is checked, and how long after startup the bytecode budget is lowered. */
+/** V8's flags are not a stable interface, so other versions of Node.js keep their defaults. */
+const TESTED_MAJORS = [20, 22, 24, 26]
+
+/** How often the heap size is checked. */
 const CHECK_INTERVAL_MS = 10_000
 
 /**
- * The amount of bytecode that a function runs before it may be optimized: less than half of V8's default. Of the
- * supported versions only Node.js 20 has this flag.
- *
- * It is not set at startup, because the first few thousand commands would use 25 % more CPU.
- */
-const BYTECODE_BUDGET = 30_000
-
-/**
- * Sets up V8 for the process of a replica, which takes about a tenth off its CPU per command. How much a large heap may
- * grow, and when it is collected, stays V8's own decision.
+ * Sets up V8's garbage collector for the process of a replica. How much a large heap may grow, and when it is
+ * collected, stays V8's own decision.
  */
 export function tuneV8(checkIntervalMs = CHECK_INTERVAL_MS): void {
+  if (!TESTED_MAJORS.includes(NODE_MAJOR)) return
   for (const flag of KEPT) setFlagsFromString(flag)
   if (NODE_MAJOR === 24) setFlagsFromString(EARLY_MINOR_GC)
   // The first detached buffer discards all code that uses typed arrays. The engine detaches one whenever it grows.
@@ -57,35 +54,10 @@ export function tuneV8(checkIntervalMs = CHECK_INTERVAL_MS): void {
   const check = () => {
     const { used_heap_size: own, external_memory: external } = getHeapStatistics()
     setFlagsFromString(`--heap-growing-percent=${growth(own)}`)
-    // The memory reducer is what collects the heap of an idle process.
-    setFlagsFromString(own + external < SMALL_HEAP_BYTES ? '--no-memory-reducer' : '--memory-reducer')
+    setFlagsFromString(own + external < SMALL_HEAP_BYTES ? REDUCER.off : REDUCER.on)
   }
   check()
   setInterval(check, checkIntervalMs).unref()
-  if (NODE_MAJOR !== 20) return
-  setTimeout(() => setFlagsFromString(`--interrupt-budget=${BYTECODE_BUDGET}`), checkIntervalMs).unref()
-}
-
-/**
- * Makes V8 optimize sooner, so that a warm-up restores the code that {@link shrinkHeap} discards. Without a warm-up,
- * the extra compilation competes with the first clients, and takes about 15 % off their throughput.
- */
-export function optimizeEarly(): void {
-  if (NODE_MAJOR >= 24) for (const flag of EARLY_TIERS) setFlagsFromString(flag)
-}
-
-/**
- * Returns the free pages of the heap to the system, and keeps the young generation small until `until` is aborted. It
- * pauses the process, and in spite of {@link KEPT} it discards the code that uses shapes without a live object
- * (findings/v8-forced-gc-drops-retained-maps.sh). So call it while requests are in flight, and more will follow.
- */
-export function shrinkHeap(until: AbortSignal): void {
-  const oldBytes = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'old_space')?.space_used_size ?? 0
-  // Older versions recompile too slowly, and a heap with much data would pause the replica for too long.
-  if (NODE_MAJOR < 24 || oldBytes > SMALL_HEAP_BYTES / 2) return
-  exposedGc()({ type: 'major', execution: 'sync', flavor: 'last-resort' })
-  setFlagsFromString('--semi-space-growth-factor=1')
-  until.addEventListener('abort', () => setFlagsFromString('--semi-space-growth-factor=2'))
 }
 
 /** Garbage is collected at once if the heap and the arrays take more than this share of the memory. */

@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { rm } from 'node:fs/promises'
+import { get } from 'node:http'
 import { connect } from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
@@ -15,12 +16,11 @@ import { RespWriter } from '../../store/encoding/resp-writer.ts'
 import { freePortRange } from '../base/ports.ts'
 import { defined } from '../base/settings.ts'
 import { untilAborted } from '../base/stop.ts'
-import { shrinkHeap } from './v8.ts'
 
 const HOST = '127.0.0.1'
 const REPLICAS = 3
 
-/** The number of client connections. Each has one write in flight. */
+/** The number of client connections. Each has one request in flight. */
 const CONNECTIONS = 30
 
 /** Every this many connections, one uses the client library, and one the Redis port. */
@@ -30,13 +30,17 @@ const KINDS = 3
 export const WARM_UP_DESCRIPTORS = 2 * CONNECTIONS + 24 * REPLICAS
 
 /**
- * The warm-up ends after this many writes. V8 counts calls, not time, and the functions that run once per turn are
+ * The warm-up ends after this many requests. V8 counts calls, not time, and the functions that run once per turn are
  * optimized last.
  */
-const WRITES = 10_000
+const REQUESTS = 12_000
 
-/** The heap is shrunk after this share of the writes or of the time. The rest recompiles what that has discarded. */
-const SHRINK_SHARE = 0.8
+/** The first scrape and the first checkpoint make V8 discard code, so they come early: after this many requests. */
+const RARE_AFTER = 200
+const RARE_PATHS = ['/metrics', '/status', '/backup']
+
+/** Sizes decide which code copies and stores a value. */
+const VALUES = [5, 100, 20, 300, 100, 1500, 60].map((size) => 'v'.repeat(size))
 
 /** Keys per connection: a few writes create a key, and most overwrite one. */
 const KEYS = 50
@@ -57,7 +61,7 @@ const RETRY_MS = 20
  * slower for hours. So the process runs a private cluster with everything that a real one has: servers, links, journals
  * and clients. It listens on loopback and has a random secret.
  *
- * Resolves after {@link WRITES} writes, after `ms`, or when `finished` is aborted. Rejects if the warm-up fails.
+ * Resolves after {@link REQUESTS} requests, after `ms`, or when `finished` is aborted. Rejects if the warm-up fails.
  *
  * @param hasRedis the replica serves Redis clients, so that path is warmed up as well as HTTP and WebSocket
  */
@@ -68,7 +72,6 @@ export async function warmUp(
   hasRedis = false,
 ): Promise<void> {
   const timer = setTimeout(() => finished.abort(), ms)
-  let shrinkMs: number | null = performance.now() + SHRINK_SHARE * ms
   const secret = randomUUID()
   const options = {
     secret,
@@ -98,23 +101,31 @@ export async function warmUp(
       await Promise.all(replicas.map((replica) => replica.start()))
       await Promise.all(replicas.map((replica) => replica.ready()))
       if (finished.signal.aborted) return
-      let writes = 0
-      const wrote = () => {
-        if (++writes === WRITES) finished.abort()
-        if (shrinkMs === null || (writes < SHRINK_SHARE * WRITES && performance.now() < shrinkMs)) return
-        shrinkMs = null
-        setImmediate(() => finished.signal.aborted || shrinkHeap(finished.signal))
+      let requests = 0
+      const responded = () => {
+        if (++requests === REQUESTS) finished.abort()
+      }
+      const doRareThings = async () => {
+        while (requests < RARE_AFTER && !finished.signal.aborted) await pause(RETRY_MS)
+        for (const path of RARE_PATHS)
+          await visit(`http://${HOST}:${firstPort + REPLICAS}${path}`, secret, finished.signal)
       }
       const loads = Array.from({ length: CONNECTIONS }, (_, connection) => {
         const [id, kind] = [connection % REPLICAS, Math.floor(connection / REPLICAS) % KINDS]
-        const load = { port: (servers[id] as ClientServer).port, connection, secret, finished: finished.signal, wrote }
+        const load = {
+          port: (servers[id] as ClientServer).port,
+          connection,
+          secret,
+          finished: finished.signal,
+          responded,
+        }
         const redis = redisServers[id]
-        if (kind === 1 && redis !== undefined) return writeRedis({ ...load, port: redis.port })
-        if (kind !== 2) return writeHttp(load)
-        libraryLoads.push(writeWithLibrary(load))
+        if (kind === 1 && redis !== undefined) return loadRedis({ ...load, port: redis.port })
+        if (kind !== 2) return loadHttp(load)
+        libraryLoads.push(loadLibrary(load))
         return libraryLoads.at(-1)
       })
-      await Promise.all(loads)
+      await Promise.all([...loads, doRareThings()])
     }
     await Promise.race([untilAborted(finished.signal), runLoad()])
   } finally {
@@ -127,48 +138,64 @@ export async function warmUp(
   }
 }
 
-/** The sequential writes of one connection. */
+/** Requests a URL, and discards the response. */
+function visit(url: string, secret: string, signal: AbortSignal): Promise<unknown> {
+  const options = { headers: { authorization: `Bearer ${secret}` }, agent: false, signal }
+  return new Promise((resolve) => get(url, options).on('error', resolve).on('close', resolve))
+}
+
+/** The sequential requests of one connection. */
 interface Load {
   readonly port: number
   readonly connection: number
   readonly secret: string
   readonly finished: AbortSignal
-  /** Called after each response. */
-  readonly wrote: () => void
+  readonly responded: () => void
 }
 
-function writeHttp(load: Load): Promise<void> {
-  const head = `Host: ${HOST}\r\nAuthorization: Bearer ${load.secret}\r\nContent-Length: 5`
-  return write(load, (key) => `PUT /kv/${key} HTTP/1.1\r\n${head}\r\n\r\nvalue`)
+/** Yields the key of each request, and its value unless it is a read. A few are for a key that all connections use. */
+function* requestsOf({ connection, finished }: Load): Generator<readonly [key: string, value?: string]> {
+  for (let i = connection; !finished.aborted; i++) {
+    const key = i % 101 === 0 ? 'shared' : `${connection}${i % 2 === 0 ? ':' : '-'}${i % KEYS}`
+    yield i % 4 === 3 ? [key] : [key, VALUES[i % VALUES.length] as string]
+  }
 }
 
-function writeRedis(load: Load): Promise<void> {
+function loadHttp(load: Load): Promise<void> {
+  const head = `HTTP/1.1\r\nHost: ${HOST}\r\nAuthorization: Bearer ${load.secret}\r\n`
+  return send(load, (key, value) =>
+    value === undefined
+      ? `GET /kv/${key} ${head}\r\n`
+      : `PUT /kv/${key} ${head}Content-Length: ${value.length}\r\n\r\n${value}`,
+  )
+}
+
+function loadRedis(load: Load): Promise<void> {
   const out = new RespWriter()
-  return write(load, (key, i) => {
-    out.texts(i === 0 ? ['AUTH', load.secret] : ['SET', key, 'value'])
+  out.texts(['AUTH', load.secret])
+  return send(load, (key, value) => {
+    out.texts(value === undefined ? ['GET', key] : ['SET', key, value])
     return out.take()
   })
 }
 
-async function write(load: Load, request: (key: string, i: number) => string | Uint8Array): Promise<void> {
-  const { port, connection, finished, wrote } = load
-  const socket = connect(port, HOST)
-  // The server may close the socket between two writes, and an unhandled error would crash the process.
+async function send(load: Load, encode: (key: string, value?: string) => string | Uint8Array): Promise<void> {
+  const socket = connect(load.port, HOST)
+  // The server may close the socket between two requests, and an unhandled error would crash the process.
   socket.on('error', () => {})
-  for (let i = 0; !finished.aborted; i++) {
-    socket.write(request(`${connection}-${i % KEYS}`, i))
+  for (const request of requestsOf(load)) {
+    socket.write(encode(...request))
     await once(socket, 'data')
-    wrote()
+    load.responded()
   }
 }
 
 /** Never rejects: a cold process may exceed the short timeouts, and the other connections go on. */
-async function writeWithLibrary({ port, connection, secret, finished, wrote }: Load): Promise<void> {
-  const options = { secret, learn: false, requestTimeoutMs: 2 * REQUEST_TIMEOUT_MS }
-  const db = await connectClient(`http://${HOST}:${port}`, options).catch(() => null)
+async function loadLibrary(load: Load): Promise<void> {
+  const options = { secret: load.secret, learn: false, requestTimeoutMs: 2 * REQUEST_TIMEOUT_MS }
+  const db = await connectClient(`http://${HOST}:${load.port}`, options).catch(() => null)
   if (db === null) return
-  for (let i = 0; !finished.aborted; i++) {
-    await db.put(`${connection}-${i % KEYS}`, 'value').then(wrote, () => pause(RETRY_MS))
-  }
+  for (const [key, value] of requestsOf(load))
+    await (value === undefined ? db.get(key) : db.put(key, value)).then(load.responded, () => pause(RETRY_MS))
   await db.close()
 }

@@ -13,9 +13,8 @@ test('a small heap may grow by about 80 MiB, a large one as V8 decides', () => {
 test('this version of Node.js knows them, and they keep no process running', () => {
   const file = new URL('../../../src/cli/replica/v8.ts', import.meta.url).href
   const code = `
-    const { optimizeEarly, tuneV8 } = await import(${JSON.stringify(file)})
+    const { tuneV8 } = await import(${JSON.stringify(file)})
     tuneV8(1)
-    optimizeEarly()
     setTimeout(() => {}, 100)`
   const { status, stderr } = spawnSync(process.execPath, [...process.execArgv, '--input-type=module', '--eval', code], {
     encoding: 'utf8',
@@ -24,26 +23,6 @@ test('this version of Node.js knows them, and they keep no process running', () 
   // V8 itself complains about what it does not know.
   assert.is(stderr, '')
   assert.is(status, 0)
-})
-
-test('from Node.js 24 on, the heap stays small after it is shrunk, until the warm-up has ended', () => {
-  const file = new URL('../../../src/cli/replica/v8.ts', import.meta.url).href
-  const code = `
-    const { shrinkHeap } = await import(${JSON.stringify(file)})
-    const { getHeapSpaceStatistics } = await import('node:v8')
-    const grows = () => {
-      const recent = []
-      for (let i = 0; i < 1e6; i++) recent[i % 50_000] = [{ i }]
-      return getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space').space_size > 8 << 20
-    }
-    const [warmUp, seen] = [new AbortController(), [grows()]]
-    shrinkHeap(warmUp.signal)
-    seen.push(grows())
-    warmUp.abort()
-    console.log(JSON.stringify([...seen, grows()]))`
-  const args = [...process.execArgv, '--input-type=module', '--eval', code]
-  const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8', timeout: 60_000 })
-  assert.equal([stderr, stdout.trim()], ['', `[true,${Number.parseInt(process.versions.node, 10) < 24},true]`])
 })
 
 test('short-lived arrays are freed early by minor GCs, however much data there is', () => {
