@@ -71,6 +71,12 @@ export const PARTS: readonly Part[] = [
       tests(['--tiers', 'campaign', 'test/chaos/']),
       { program: 'test/chaos/main.ts', args: ['--minutes', '2'] },
       { program: 'test/chaos/main.ts', args: ['--minutes', '1', '--members'] },
+      {
+        // On Debian 12, uWebSockets.js loads only on Node 20. The step fails if it does not load.
+        launcher: ['.ci/on-node', '20', 'node'],
+        program: 'test/chaos/main.ts',
+        args: ['--minutes', '2', '--server', 'uws', '--journal', 'lmdb'],
+      },
     ],
   },
   {
@@ -83,7 +89,7 @@ export const PARTS: readonly Part[] = [
   },
   {
     name: 'benchmarks',
-    summary: 'smoke runs of the benchmarks in the report, and of `epaxos bench`',
+    summary: 'smoke runs of every benchmark, and of `epaxos bench`',
     steps: [tests(['--tiers', 'campaign', 'test/bench/', 'test/cli/bench'])],
   },
   {

@@ -1,12 +1,14 @@
 /**
  * Runs real clusters under faults: `npm run chaos -- [--minutes M] [--seed N] [--faults NAME,…] [--replicas N]
- * [--folder DIR] [--members]`. It uses real processes, sockets and disks, on loopback. With `--members` the membership
- * changes continuously. The histories of all rounds are kept in the directory. Exits with 1 at the first violation.
+ * [--server KIND] [--journal KIND] [--folder DIR] [--members]`. It uses real processes, sockets and disks, on loopback.
+ * With `--members` the membership changes continuously. The histories of all rounds are kept in the directory. Exits
+ * with 1 at the first violation.
  */
 import { mkdirSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
+import { loadUWebSockets } from '../../src/consensus/transport/server.ts'
 import { freshSeed } from '../support/random.ts'
 import { FAULTS, hasSlowDisk } from './faults.ts'
 import { Violation } from './round.ts'
@@ -18,6 +20,8 @@ const { values } = parseArgs({
     seed: { type: 'string', default: String(freshSeed()) },
     faults: { type: 'string' },
     replicas: { type: 'string' },
+    server: { type: 'string' },
+    journal: { type: 'string' },
     folder: { type: 'string' },
     members: { type: 'boolean', default: false },
   },
@@ -27,6 +31,9 @@ const folder = resolve(values.folder ?? join(tmpdir(), `epaxos-chaos-${seed}`))
 const faults = values.faults?.split(',')
 const unknown = faults?.find((name) => FAULTS[name] === undefined)
 if (unknown !== undefined) throw new Error(`no fault ${unknown}; there are ${Object.keys(FAULTS).join(', ')}`)
+if (values.members && (values.server ?? values.journal)) throw new Error('--members takes no --server or --journal')
+// Without this check, a missing binary would only show as replicas that never become ready.
+if (values.server === 'uws') await loadUWebSockets()
 mkdirSync(folder, { recursive: true })
 
 console.log(`seed ${seed}, histories in ${folder}`)
@@ -39,6 +46,8 @@ try {
   const options = {
     seed,
     folder,
+    server: values.server,
+    journal: values.journal,
     log: console.log,
     goOn: (rounds: number) => rounds === 0 || performance.now() < end,
     ...(faults === undefined ? {} : { faults }),

@@ -1,6 +1,8 @@
+import { JOURNAL_KINDS } from '../../src/consensus/storage/journal.ts'
 import { ChangingCluster } from '../live/changing-cluster.ts'
 import { LiveCluster } from '../live/cluster.ts'
 import { Random } from '../support/random.ts'
+import { isAvailable } from '../support/requirements.ts'
 import { FAULTS } from './faults.ts'
 import { playGrowth } from './growth.ts'
 import { Links } from './links.ts'
@@ -19,6 +21,9 @@ export interface SeriesOptions extends GrowthSeriesOptions {
   /** The faults of each round; random if absent. */
   readonly faults?: readonly string[]
   readonly replicas?: number
+  /** The `--server` and `--journal` of all replicas; drawn for each cluster if absent. */
+  readonly server?: string | undefined
+  readonly journal?: string | undefined
 }
 
 export interface Summary {
@@ -78,10 +83,12 @@ function emptySummary(): Summary {
 async function playOnOneCluster(options: SeriesOptions, random: Random, summary: Summary): Promise<void> {
   const replicas = options.replicas ?? random.pick([3, 3, 3, 5])
   const engines = Array.from({ length: replicas }, () => random.pick(['wasm', 'wasm', 'wasm', 'reference'] as const))
+  const server = options.server ?? random.pick(['node', isAvailable('uWebSockets.js') ? 'uws' : 'node'])
+  const flags = ['--server', server, '--journal', options.journal ?? random.pick(JOURNAL_KINDS)]
   const links = new Links()
-  options.log(`${replicas} replicas, engines ${engines.join(' ')}`)
+  options.log(`${replicas} replicas, engines ${engines.join(' ')}, ${flags.join(' ')}`)
   try {
-    await LiveCluster.use({ replicas, engines, via: links.via, keepOnFailure: true }, async (cluster) => {
+    await LiveCluster.use({ replicas, engines, flags, via: links.via, keepOnFailure: true }, async (cluster) => {
       for (let n = 0; n < ROUNDS_PER_CLUSTER && options.goOn(summary.rounds); n++) {
         const faults = options.faults ?? drawFaults(random)
         const name = `r${summary.rounds}`
