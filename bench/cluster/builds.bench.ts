@@ -3,14 +3,16 @@
  * bench -- builds`. Both clusters are under load at the same time, so that a drift in the speed of the machine
  * cancels out. Without the variable, the build is compared with itself, which shows the noise.
  */
+
 import { RedisClient } from '../comparisons/drivers/redis.ts'
 import { measureClients } from '../comparisons/drivers/server.ts'
+import { sized } from '../harness/part.ts'
 import { PROGRAM, type Replicas, startReplicas, THIS_BUILD } from '../harness/replicas.ts'
 
 const CLIENTS = 50
-const PAIRS = 41
-const WARM_UP_SECONDS = 12
-const PAIR_SECONDS = 1
+const PAIRS = sized(41, 5)
+const WARM_UP_SECONDS = sized(12, 0.5)
+const PAIR_SECONDS = sized(1, 0.3)
 
 /** Returns the CPU time of all replicas per command, in µs. */
 async function measure({ redisPorts, pids }: Replicas, pipeline: number, seconds: number): Promise<number> {

@@ -4,6 +4,7 @@
  * of keys (100,000), `BENCH_RATE` the puts per second (2,000), and `BENCH_CHECKPOINTS` the number of checkpoints to
  * wait for (3).
  */
+
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -14,10 +15,11 @@ import { freePortRange } from '../../src/cli/base/ports.ts'
 import { Connection } from '../../src/client/connection.ts'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { putCommand } from '../../src/store/encoding/commands.ts'
+import { sized } from '../harness/part.ts'
 
-const KEYS = Number(process.env.BENCH_KEYS ?? 100_000)
+const KEYS = Number(process.env.BENCH_KEYS ?? sized(100_000, 1000))
 const RATE = Number(process.env.BENCH_RATE ?? 2000)
-const CHECKPOINTS = Number(process.env.BENCH_CHECKPOINTS ?? 3)
+const CHECKPOINTS = Number(process.env.BENCH_CHECKPOINTS ?? sized(3, 1))
 const VALUE_BYTES = 100
 /** Longer values in the puts that are measured, so that the next checkpoint is soon due. */
 const NEW_VALUE_BYTES = 1000

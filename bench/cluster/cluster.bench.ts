@@ -3,7 +3,7 @@
  * the base case in one parameter, and has three loads: saturation, half of that at a fixed rate, and one command in
  * flight per replica. The cases alternate, so that drift in the machine's speed affects all equally; the results are
  * medians. Then the rate of two cases increases in steps. Finally, every write conflicts with the previous ones, at
- * half load: latency must not grow over time.
+ * half load: latency must not grow over time. `--brief` runs only the base case, once.
  */
 import { setTimeout as pause } from 'node:timers/promises'
 import { Latencies } from '../../src/cli/bench/load.ts'
@@ -67,11 +67,30 @@ interface Span {
   readonly seconds: number
 }
 
-await runPart('cluster', measure)
+await runPart('cluster', (run) => (run.brief ? measureBase(run) : measureAll(run)), [
+  'The base case has three replica processes with fsync, and puts of 8 bytes without conflicts, which are batched.',
+  'The replicas and the load generator share this machine.',
+])
 
-async function measure({ smoke, steps }: Run): Promise<Tables> {
-  const span = smoke ? { warmup: 0.2, seconds: 0.6 } : { warmup: 1, seconds: 3 }
-  const warmSeconds = smoke ? 0.1 : WARM_SECONDS
+function durations(smoke: boolean): { span: Span; warmSeconds: number } {
+  if (smoke) return { span: { warmup: 0.2, seconds: 0.6 }, warmSeconds: 0.1 }
+  return { span: { warmup: 1, seconds: 3 }, warmSeconds: WARM_SECONDS }
+}
+
+async function measureBase({ smoke }: Run): Promise<Tables> {
+  const { span, warmSeconds } = durations(smoke)
+  const base: Row[] = []
+  await withCluster('base', warmSeconds, async (load) => {
+    for (const [kind, result] of Object.entries(await threeLoads(load, span))) {
+      const { commandsPerSecond, p50Ms, p99Ms, fastPathRatio, failed } = figuresOf([result])
+      base.push({ load: kind, commandsPerSecond, p50Ms, p99Ms, fastPathRatio, failed })
+    }
+  })
+  return { base }
+}
+
+async function measureAll({ smoke, steps }: Run): Promise<Tables> {
+  const { span, warmSeconds } = durations(smoke)
   const names = smoke ? ['base'] : Object.keys(CASES)
   const results = new Map<string, BenchResult[]>()
   const [rates, conflicts]: [Row[], Row[]] = [[], []]
@@ -172,7 +191,7 @@ async function overTime(urls: readonly string[], perSecond: number, seconds: num
 }
 
 /** Medians over the runs. The latencies are those of the writes, if there are any. */
-function figuresOf(runs: readonly BenchResult[]): Row {
+function figuresOf(runs: readonly BenchResult[]) {
   const of = (figure: (result: BenchResult) => number | null | undefined) => {
     const middle = median(runs.flatMap((result) => figure(result) ?? []))
     return middle === null ? null : round(middle)

@@ -4,17 +4,19 @@
  * the runs. Fails if the quorum reads wrote to a journal or created an instance. `BENCH_RUNS` is the number of runs
  * (3), and `BENCH_SECONDS` the duration of each (3).
  */
+
 import { setTimeout as pause } from 'node:timers/promises'
 import { CommandMaker, Lane, Latencies } from '../../src/cli/bench/load.ts'
 import { Connection } from '../../src/client/connection.ts'
 import type { Consistency } from '../../src/consensus/codec/client-messages.ts'
+import { sized } from '../harness/part.ts'
 import { startReplicas } from '../harness/replicas.ts'
 
-const RUNS = Number(process.env.BENCH_RUNS ?? 3)
-const SECONDS = Number(process.env.BENCH_SECONDS ?? 3)
+const RUNS = Number(process.env.BENCH_RUNS ?? sized(3, 1))
+const SECONDS = Number(process.env.BENCH_SECONDS ?? sized(3, 0.3))
 const WARM_UP_SECONDS = 0.5
 /** Writes before the first read, so that most keys are there. */
-const FILL_SECONDS = 10
+const FILL_SECONDS = sized(10, 0.5)
 /** Records that nothing waits for are written later. */
 const REST_MS = 500
 /** A slow replica must not be treated as down. */

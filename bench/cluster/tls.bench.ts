@@ -5,18 +5,21 @@
  * warmed up first. `BENCH_ROUNDS` is the number of rounds (5), `BENCH_OUTSTANDING` the numbers in flight (`1000,1`),
  * and `BENCH_DURABILITY` the replicas' durability (`memory`, where the relative cost of TLS is highest).
  */
+
 import { execFileSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { sized } from '../harness/part.ts'
 import { loadOn, PROGRAM, type Replicas, startReplicas } from '../harness/replicas.ts'
 import { MedianRows } from '../harness/result.ts'
 
-const ROUNDS = Number(process.env.BENCH_ROUNDS ?? 5)
-const LOADS = (process.env.BENCH_OUTSTANDING ?? '1000,1').split(',').map(Number)
+const ROUNDS = Number(process.env.BENCH_ROUNDS ?? sized(5, 1))
+const LOADS = (process.env.BENCH_OUTSTANDING ?? sized('1000,1', '1')).split(',').map(Number)
 const durability = (process.env.BENCH_DURABILITY ?? 'memory') as 'memory' | 'fsync'
 /** The warm-up time for each number in flight. */
-const WARMUP_SECONDS = 8
+const WARMUP_SECONDS = sized(8, 0.2)
+const SECONDS = sized(2, 0.2)
 
 const folder = mkdtempSync(join(tmpdir(), 'epaxos-tls-'))
 const clusters = new Map<string, Replicas>()
@@ -32,9 +35,9 @@ try {
   for (const outstanding of LOADS) {
     const load = async (links: string, warmup: number) => {
       const ca = links === 'tls' ? { 'tls-ca': tls.tlsCa } : {}
-      return loadOn(clusters.get(links) as Replicas, { outstanding, warmup, seconds: 2, ...ca })
+      return loadOn(clusters.get(links) as Replicas, { outstanding, warmup, seconds: SECONDS, ...ca })
     }
-    for (const links of clusters.keys()) await load(links, WARMUP_SECONDS - 2)
+    for (const links of clusters.keys()) await load(links, WARMUP_SECONDS - SECONDS)
     for (let round = 0; round < ROUNDS; round++) {
       for (const links of clusters.keys()) {
         const { commandsPerSecond, latencyMs, cpuMicrosPerCommand } = await load(links, 0.5)

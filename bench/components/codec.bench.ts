@@ -104,9 +104,11 @@ tasks['decode Response'] = () => decodeFromServer(responses, keep)
 
 await runPart('codec', measure)
 
-async function measure({ smoke, steps }: Run): Promise<Tables> {
+async function measure({ smoke, brief, steps }: Run): Promise<Tables> {
   const rows: Row[] = []
-  const planned = Object.entries(tasks).map(([name, task]): Step => {
+  // A brief run has the messages and records of the fast path.
+  const chosen = Object.entries(tasks).filter(([name]) => !brief || /PreAccept|Commit|PRE|COM/.test(name))
+  const planned = chosen.map(([name, task]): Step => {
     const run = () => {
       const ns = (meanMs(task, { smoke }) * 1e6) / PER_FRAME
       const [work = '', ...what] = name.split(' ')

@@ -9,7 +9,6 @@ import { minMs } from '../harness/mean.ts'
 import { type Run, runPart, type Step } from '../harness/part.ts'
 import { type Row, round, type Tables } from '../harness/result.ts'
 import { Dependencies, type EngineCase, type EngineWork, Order, REPLICAS } from './engine-work.ts'
-import { typedArrays } from './typed-arrays.ts'
 
 /** The reference searches everything in every call: more instances, or more keys in them, would take it minutes. */
 const MAX_FOR_REFERENCE = { instances: 1000, keys: 1e4 }
@@ -26,9 +25,31 @@ const cases = {
   ),
 }
 
-await runPart('engine', measure)
+/** Both engines run these cases of `--brief`. The ratio depends mostly on the number of instances in flight. */
+const briefCases = [10, 100, 1000].map((inFlight) => ({ keysPerInstance: 3, keys: 10 * inFlight, inFlight }))
 
-async function measure({ smoke, steps }: Run): Promise<Tables> {
+await runPart('engine', (run) => (run.brief ? measureRatios(run) : measureScaling(run)), [
+  'Three replicas propose in turn, and write random keys. Times are the fastest samples of tinybench.',
+  'The reference is written for clarity: a ratio compares algorithms, not only WebAssembly with JavaScript.',
+])
+
+async function measureRatios({ smoke, brief }: Run): Promise<Tables> {
+  const rows: Row[] = []
+  for (const [job, Work] of Object.entries({ 'dependencies, per key': Dependencies, 'order, per edge': Order })) {
+    for (const work of briefCases) {
+      const wasm = timed(new Work(await loadEngine({ replicas: REPLICAS }), work), { smoke, brief })
+      const reference = timed(new Work(new ReferenceEngine(REPLICAS), work), { smoke, brief })
+      if (wasm.hash !== reference.hash) throw new Error(`${job}, ${work.inFlight} in flight: the engines disagree`)
+      const ratio = round(reference.ns / wasm.ns, 2)
+      rows.push({ job, ...work, wasmNs: round(wasm.ns), referenceNs: round(reference.ns), ratio })
+    }
+  }
+  return { engines: rows }
+}
+
+async function measureScaling({ smoke, steps }: Run): Promise<Tables> {
+  // The compiler takes seconds to load, so a brief run does not import it.
+  const { typedArrays } = await import('./typed-arrays.ts')
   const inJavaScript = await typedArrays(smoke)
   const engines: Readonly<Record<string, () => Promise<Engine> | Engine>> = {
     wasm: () => loadEngine({ replicas: REPLICAS }),
@@ -46,7 +67,7 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
         const name = [job, ...Object.entries(work).map(([what, count]) => `${what} ${count}`), engine].join(', ')
         const run = async () => {
           const subject = job === 'order' ? new Order(await make(), work) : new Dependencies(await make(), work)
-          const { ns, hash } = timed(subject, smoke)
+          const { ns, hash } = timed(subject, { smoke })
           expectedHash ??= hash
           if (hash !== expectedHash) throw new Error(`${name}: results differ from those of the first engine`)
           tables[job].push(rowOf(job, engine, work, ns))
@@ -68,12 +89,12 @@ function rowOf(job: string, engine: string, work: EngineCase, ns: number): Row {
 }
 
 /** Returns the minimum time per key or edge, and the hash of the first results. */
-function timed(work: EngineWork, smoke: boolean): { ns: number; hash: number } {
+function timed(work: EngineWork, size: { smoke: boolean; brief?: boolean }): { ns: number; hash: number } {
   let first: number | null = null
   const sample = () => {
     work.sample()
     first ??= work.hash
   }
-  const ms = minMs(sample, { smoke, beforeEach: () => work.before(), afterEach: () => work.after() })
+  const ms = minMs(sample, { ...size, beforeEach: () => work.before(), afterEach: () => work.after() })
   return { ns: (ms * 1e6) / work.unitsPerSample, hash: first ?? 0 }
 }

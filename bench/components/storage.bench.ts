@@ -22,11 +22,12 @@ const cases = [200, 20_000, 1_000_000].flatMap((valueBytes) => [1, 4].map((inFli
 
 await runPart('storage', measure)
 
-async function measure({ smoke, steps }: Run): Promise<Tables> {
+async function measure({ smoke, brief, steps }: Run): Promise<Tables> {
   const [writes, reads]: [Row[], Row[]] = [[], []]
-  const seconds = smoke ? 0.05 : 3
+  const seconds = smoke ? 0.05 : brief ? 1 : 3
+  const chosen = cases.filter(({ valueBytes }) => !brief || valueBytes < 1_000_000)
   await steps(
-    cases.flatMap((work) =>
+    chosen.flatMap((work) =>
       Object.entries(journals).map(([journal, open]) => ({
         name: `${journal}, ${work.valueBytes} bytes, ${work.inFlight} in flight`,
         seconds: seconds + 1,

@@ -3,6 +3,7 @@
  * restored a checkpoint and counted all rows. It needs Node 24. `BENCH_MB` is the size of the snapshot (540), and
  * `BENCH_RUNS` the number of restarts (3). A row has about 100 bytes.
  */
+
 import { execFileSync } from 'node:child_process'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -11,9 +12,10 @@ import { Replica } from '../../src/consensus/index.ts'
 import { sqliteMachine } from '../../test/docs/sqlite-cluster.ts'
 import { freePorts } from '../../test/support/ports.ts'
 import { untilDone } from '../../test/support/until.ts'
+import { sized } from '../harness/part.ts'
 
-const MB = Number(process.env.BENCH_MB ?? 540)
-const RUNS = Number(process.env.BENCH_RUNS ?? 3)
+const MB = Number(process.env.BENCH_MB ?? sized(540, 2))
+const RUNS = Number(process.env.BENCH_RUNS ?? sized(3, 1))
 const ROWS_PER_MB = 10_000
 
 const VERSION = {
@@ -45,8 +47,9 @@ else {
 
 async function main(): Promise<void> {
   const data = await mkdtemp(join(tmpdir(), 'epaxos-sqlite-'))
+  const env = { ...process.env, BENCH_MB: `${MB}` }
   const inProcess = (name: string) =>
-    JSON.parse(`${execFileSync(process.execPath, [...process.execArgv, import.meta.filename, name, data])}`)
+    JSON.parse(`${execFileSync(process.execPath, [...process.execArgv, import.meta.filename, name, data], { env })}`)
   try {
     console.table([inProcess('fill')])
     console.table(Array.from({ length: RUNS }, () => inProcess('restart')))

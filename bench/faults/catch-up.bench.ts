@@ -6,18 +6,20 @@
  * Each of them has `BENCH_OUTSTANDING` commands in flight (500), which saturates two cores, so the third replica takes
  * CPU time from them. `BENCH_RATE` sets a fixed number of puts per second instead, over 100,000 keys.
  */
+
 import { setTimeout as pause } from 'node:timers/promises'
 import { CommandMaker, Lane, Latencies } from '../../src/cli/bench/load.ts'
 import { cpuMicros } from '../../src/cli/bench/run.ts'
 import { Connection } from '../../src/client/connection.ts'
+import { sized } from '../harness/part.ts'
 import { startReplicas } from '../harness/replicas.ts'
 import { SteadyLoad } from '../harness/steady-load.ts'
 
-const COMMANDS = Number(process.env.BENCH_COMMANDS ?? 1_000_000)
+const COMMANDS = Number(process.env.BENCH_COMMANDS ?? sized(1_000_000, 10_000))
 const OUTSTANDING = Number(process.env.BENCH_OUTSTANDING ?? 500)
 const RATE = Number(process.env.BENCH_RATE ?? 0)
 const KEYS = 100_000
-const MEASURED_MS = 5000
+const MEASURED_MS = sized(5000, 500)
 const POLL_MS = 20
 const SILENCE_MS = 300_000
 const VICTIM = 2

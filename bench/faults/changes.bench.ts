@@ -2,14 +2,16 @@
  * Measures how membership changes affect clients: two clients put sequentially at the remaining replicas, while one
  * replica is added and another is removed. `BENCH_MIB` is the size of the state (128).
  */
+
 import { spawn } from 'node:child_process'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { freePortRange } from '../../src/cli/base/ports.ts'
 import { allReady } from '../../src/cli/cluster/cluster.ts'
+import { sized } from '../harness/part.ts'
 import { PROGRAM, startReplicas } from '../harness/replicas.ts'
 
-const STATE_MIB = Number(process.env.BENCH_MIB ?? 128)
+const STATE_MIB = Number(process.env.BENCH_MIB ?? sized(128, 2))
 const CLIENTS = 2
 const PAUSE_MS = 5
 /** A change is acknowledged before all replicas have applied it. */

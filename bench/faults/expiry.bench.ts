@@ -12,6 +12,7 @@ import { connect } from '../../src/client/index.ts'
 import { Random } from '../../test/support/random.ts'
 import { RedisClient } from '../comparisons/drivers/redis.ts'
 import { isInstalled } from '../comparisons/drivers/server.ts'
+import { sized } from '../harness/part.ts'
 import { startReplicas } from '../harness/replicas.ts'
 
 const KEYS = 10_000
@@ -29,9 +30,12 @@ const JUMPS = ['+1h', '-1h', '+0', '-1h', '+0', '+1h']
 const JUMP_EVERY_MS = 2500
 
 const MAX_EARLY_MS = 200
-const MAX_LATE_MS = 1000
+/** This limit needs an idle machine, so a smoke run does not enforce it. */
+const MAX_LATE_MS = sized(1000, Number.POSITIVE_INFINITY)
 const MIN_TAKEN = 100
 const REST_MS = 10_000
+
+type Client = Pick<RedisClient, 'line' | 'close'>
 
 /** A TTL, as seen by the client that set it. */
 interface Lease {
@@ -61,8 +65,12 @@ const replicas = await startReplicas(
   {},
   { redis: true, environment: (id, folder) => (id === 2 ? jumping(folder) : {}) },
 )
+// An error in any client ends this process, which must not leave the replicas running.
+process.once('exit', () => void replicas.end())
 const clients = await Promise.all(replicas.urls.map((url) => connect([url], { learn: false })))
-for (const client of clients) void watch(client.watch('key'))
+// A watch that starts after a key has expired never sees that key.
+const watches = clients.map((client) => client.watch('key', { present: true }))
+await Promise.all(watches.map((changes) => new Promise<void>((resolve) => void watch(changes, resolve))))
 const jumps = jump()
 const contenders = Promise.all(Array.from({ length: 2 * replicas.urls.length }, contend))
 await Promise.all(Array.from({ length: LANES }, setKeys))
@@ -94,7 +102,7 @@ console.log(
   `late: half ${late[late.length >> 1]?.toFixed(0)} ms, 99 % ${late[Math.floor(0.99 * late.length)]?.toFixed(0)} ms`,
 )
 console.log(`locks taken: ${taken.length}, the soonest ${soonest.toFixed(0)} ms after the previous holder's TTL`)
-console.log(`refused while the agreed time was unknown: ${refused}`)
+console.log(`writes that were refused or whose outcome is unknown: ${refused}`)
 const isRight = missed === 0 && early <= MAX_EARLY_MS && latest <= MAX_LATE_MS
 // With too few acquisitions the run proves nothing.
 const haveOneHolder = taken.length >= MIN_TAKEN && soonest >= -MAX_EARLY_MS
@@ -125,28 +133,35 @@ async function jump(): Promise<void> {
   }
 }
 
-async function watch(changes: ReturnType<(typeof clients)[number]['watch']>): Promise<void> {
+async function watch(changes: ReturnType<(typeof clients)[number]['watch']>, onCurrent: () => void): Promise<void> {
   for await (const { type, keyBytes } of changes) {
+    if (type === 'current') onCurrent()
     if (type !== 'delete') continue
     const key = Buffer.from(keyBytes).toString()
     seen.set(key, [...(seen.get(key) ?? []), performance.now()])
   }
 }
 
-async function open(lane: number): Promise<RedisClient> {
-  return await RedisClient.open(replicas.redisPorts[lane % replicas.redisPorts.length] as number, false)
+/** A replica takes a forward jump of its clock for a suspension, and disconnects its clients. So they reconnect. */
+async function open(lane: number): Promise<Client> {
+  const dial = () => RedisClient.open(replicas.redisPorts[lane % replicas.redisPorts.length] as number, false)
+  let client = await dial()
+  const reconnect = async () => {
+    client = await dial()
+    return '-UNKNOWN'
+  }
+  return { line: (command) => client.line(command).catch(reconnect), close: () => client.close() }
 }
 
+/** A key whose write failed is not used again, because the write may still be applied. */
 async function setKeys(_: unknown, lane: number): Promise<void> {
   const client = await open(lane)
-  while (nextKey < KEYS) {
+  while (leases.size < KEYS) {
     const key = `key${nextKey++}`
     const ttlMs = MIN_TTL_MS + random.below(MORE_TTL_MS)
-    for (let isSet = false; !isSet; await pause(PACE_MS)) {
-      const { reply, lease } = await setFor(client, `SET ${key} v PX ${ttlMs}`, ttlMs)
-      isSet = reply === '+OK\r\n'
-      if (isSet) leases.set(key, lease)
-    }
+    const { reply, lease } = await setFor(client, `SET ${key} v PX ${ttlMs}`, ttlMs)
+    if (reply === '+OK\r\n') leases.set(key, lease)
+    await pause(PACE_MS)
   }
   client.close()
 }
@@ -163,10 +178,10 @@ async function contend(_: unknown, lane: number): Promise<void> {
   client.close()
 }
 
-async function setFor(client: RedisClient, command: string, ttlMs: number): Promise<{ reply: string; lease: Lease }> {
+async function setFor(client: Client, command: string, ttlMs: number): Promise<{ reply: string; lease: Lease }> {
   const sentMs = performance.now()
   const reply = await client.line(`${command}\r\n`)
-  if (reply.startsWith('-TRYAGAIN')) refused++
+  if (/^-(TRYAGAIN|LOADING|UNKNOWN)/.test(reply)) refused++
   else if (reply.startsWith('-')) throw new Error(`unexpected reply: ${reply}`)
   return { reply, lease: { sentMs, acknowledgedMs: performance.now(), ttlMs } }
 }

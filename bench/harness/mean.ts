@@ -2,6 +2,7 @@ import { Bench, type FnOptions, type Statistics } from 'tinybench'
 
 interface Options extends Pick<FnOptions, 'beforeEach' | 'afterEach'> {
   readonly smoke: boolean
+  readonly brief?: boolean
 }
 
 /**
@@ -20,9 +21,9 @@ export function minMs(call: () => void, options: Options): number {
   return latencyOf(call, options).min
 }
 
-function latencyOf(call: () => void, { smoke, ...hooks }: Options): Statistics {
+function latencyOf(call: () => void, { smoke, brief, ...hooks }: Options): Statistics {
   const bench = new Bench({
-    time: smoke ? 2 : 300,
+    time: smoke ? 2 : brief ? 100 : 300,
     warmupTime: smoke ? 0 : 100,
     iterations: 3,
     warmupIterations: 1,

@@ -20,14 +20,22 @@ export const WARM_SECONDS = 5
 export interface Run {
   /** Selects the smallest size that exercises all code. */
   readonly smoke: boolean
+  /** Selects a few cases, and measures them just long enough for meaningful figures. */
+  readonly brief: boolean
   steps(steps: readonly Step[]): Promise<void>
 }
 
 export const partFlags = {
   json: { type: 'boolean', default: false },
+  brief: { type: 'boolean', default: false },
   smoke: { type: 'boolean', default: false },
   save: { type: 'boolean', default: false },
 } as const
+
+/** Chooses a parameter of a standalone part: `smoke` with `--smoke`, as in the campaign, and otherwise `full`. */
+export function sized<T>(full: T, smoke: T): T {
+  return process.argv.includes('--smoke') ? smoke : full
+}
 
 /** Runs the part as a program: `--json` prints the result as one line, `--save` keeps it for the report. */
 export async function runPart(
@@ -35,13 +43,13 @@ export async function runPart(
   measure: (run: Run) => Promise<Tables>,
   notes: readonly string[] = [],
 ): Promise<void> {
-  const { json, smoke, save } = parseArgs({ options: partFlags }).values
+  const { json, brief, smoke, save } = parseArgs({ options: partFlags }).values
   const startedAt = new Date()
-  const tables = await measure({ smoke, steps: (steps) => runSteps(part, steps) })
+  const tables = await measure({ smoke, brief, steps: (steps) => runSteps(part, steps) })
   const result: PartResult = {
     part,
-    command: `npm run bench -- ${part}`,
-    size: smoke ? 'smoke' : 'full',
+    command: `npm run bench -- ${part}${brief ? ' --brief' : ''}`,
+    size: smoke ? 'smoke' : brief ? 'brief' : 'full',
     startedAt: startedAt.toISOString(),
     seconds: Math.round((Date.now() - startedAt.getTime()) / 1000),
     machine: machine(),

@@ -20,8 +20,8 @@ export type Tables = Readonly<Record<string, readonly Row[]>>
 export interface PartResult {
   readonly part: string
   readonly command: string
-  /** `smoke` shows that the part works; its figures mean nothing. */
-  readonly size: 'full' | 'smoke'
+  /** `brief` has fewer and shorter cases. `smoke` shows that the part works; its figures mean nothing. */
+  readonly size: 'full' | 'brief' | 'smoke'
   readonly startedAt: string
   readonly seconds: number
   readonly machine: Readonly<{ cpu: string; cores: number; memoryGiB: number; system: string }>

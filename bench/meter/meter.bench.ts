@@ -9,6 +9,7 @@
 import { DEFINITIONS } from '../../src/store/commands/command-table.ts'
 import type { CommandContext } from '../../src/store/commands/handler/command-context.ts'
 import type { CommandDefinition } from '../../src/store/commands/handler/definition.ts'
+import { sized } from '../harness/part.ts'
 import { median, round } from '../harness/result.ts'
 import { ALWAYS_FAIL, callsOf, type Shape } from './cases.ts'
 import { Fixture, typesFor } from './fixture.ts'
@@ -45,7 +46,7 @@ class Findings {
 }
 
 const fixtures = new Map<string, Fixture>()
-const filter = new RegExp(process.env.COMMANDS ?? '')
+const filter = new RegExp(process.env.COMMANDS ?? sized('', '^lrange$'))
 const definitions = DEFINITIONS.filter(({ name }) => filter.test(name))
 if (definitions.length === 0) throw new Error(`no command matches ${filter}`)
 const failures: string[] = []

@@ -3,14 +3,16 @@
  * figures do not depend on the machine. `CASES=REGEXP` selects cases by their label, and `SEED=N` draws other requests.
  * `CHART=1` redraws the chart of docs/performance.md from the selected cases.
  */
+
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type Comparison, compareWithLeader, KEYS, type Workload } from '../../test/support/sites/conflicts.ts'
 import { FIVE_SITES_MS } from '../../test/support/sites/sites.ts'
+import { sized } from '../harness/part.ts'
 import { ROOT } from '../harness/result.ts'
 import { CHART_STYLE, drawChart, type Series } from '../report/chart.ts'
 
-const { CASES = '', SEED = '1', CHART } = process.env
+const { CASES = sized('', '3 sites 300/s hot2 '), SEED = '1', CHART } = process.env
 const NAMES = Object.keys(KEYS) as (keyof typeof KEYS)[]
 const FIRST_MS = 5000
 

@@ -16,7 +16,7 @@ const { results: folder = RESULTS, page = join(ROOT, 'build', 'bench-report.html
 
 const results = savedResults(folder)
 if (results.length === 0) {
-  console.error(`no results in ${relative('', folder)}: npm run bench -- --save`)
+  console.error(`no results in ${relative('', folder)}: npm run bench -- compare --save`)
   process.exit(1)
 }
 mkdirSync(dirname(page), { recursive: true })

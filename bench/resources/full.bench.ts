@@ -10,11 +10,13 @@
  * Fails if a replica exceeds the bound that docs/memory.md states. Mapped checkpoint files do not count, because the
  * kernel reclaims them. Needs Linux, and `npm run build`.
  */
+
 import { readFileSync } from 'node:fs'
 import { connect, type Socket } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
 import { LiveCluster, until } from '../../test/live/cluster.ts'
 import { encodeCommand } from '../../test/server/redis/compatibility/conversation.ts'
+import { sized } from '../harness/part.ts'
 
 const MIB = 1 << 20
 const DATA_BYTES = Number(process.env.EPAXOS_DATA_MIB ?? 500) * MIB
@@ -220,7 +222,7 @@ const flags = Object.entries({
 }).flatMap(([name, value]) => [`--${name}`, `${value}`])
 
 const rows: Record<string, Record<string, number>> = {}
-for (const name of process.env.EPAXOS_SHAPES?.split(',') ?? Object.keys(SHAPES)) {
+for (const name of process.env.EPAXOS_SHAPES?.split(',') ?? sized(Object.keys(SHAPES), ['32kB'])) {
   const shape = SHAPES[name]
   if (shape === undefined) throw new Error(`invalid shape: must be one of ${Object.keys(SHAPES)}, got ${name}`)
   const sinceMs = performance.now()

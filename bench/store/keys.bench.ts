@@ -15,11 +15,12 @@ import { MAX_PAGE_KEYS, pageCommand, readPage, readScan, scanCommand } from '../
 import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 import { storeRequestsOf } from '../../src/store/requests.ts'
 import { freePorts } from '../../test/support/ports.ts'
+import { sized } from '../harness/part.ts'
 
-const KEYS = Number(process.env.BENCH_KEYS ?? 1_000_000)
+const KEYS = Number(process.env.BENCH_KEYS ?? sized(1_000_000, 10_000))
 const PAGE = MAX_PAGE_KEYS
 /** New keys whose time is measured, with and without the order. */
-const MORE = 100_000
+const MORE = sized(100_000, 1000)
 
 const machine = new KeyValueMachine()
 /** Keys are inserted out of order, as with random names. */

@@ -2,14 +2,15 @@
  * Measures the memory per entry of a collection with a million small entries, and per hash of 100,000 jobs: `npm run
  * bench -- memory`. For epaxos this is the store's heap and off-heap memory; for Redis it is `used_memory`.
  */
+
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { LocalClient } from '../../test/server/redis/local-client.ts'
 import { RealRedis, redisBinary } from '../../test/server/redis/real-redis.ts'
-import { runPart } from '../harness/part.ts'
+import { runPart, sized } from '../harness/part.ts'
 import { type Row, round } from '../harness/result.ts'
 
-const COUNT = 1_000_000
+const COUNT = sized(1_000_000, 10_000)
 const AT_ONCE = 1000
 
 type Add = (i: number) => readonly string[]
@@ -23,7 +24,7 @@ const ADDS: Readonly<Record<string, Add>> = {
 }
 
 /** Hashes like those of a queue library. */
-const JOBS = 100_000
+const JOBS = sized(100_000, 1000)
 const job = (dataBytes: number) => (i: number) => {
   const fields = {
     name: 'send',

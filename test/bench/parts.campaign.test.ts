@@ -1,10 +1,11 @@
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { PARTS, REPORTED } from '../../bench/harness/catalog.ts'
 import type { PartResult } from '../../bench/harness/result.ts'
 import { reportPage } from '../../bench/report/page.ts'
 import { Cli, killAllCli } from '../support/cli.ts'
-import { canRun } from '../support/requirements.ts'
+import { requiring } from '../support/requirements.ts'
 
 const test = suite('the benchmarks, at their smoke size')
 
@@ -59,26 +60,22 @@ const expected: Readonly<Record<string, Readonly<Record<string, readonly string[
     ],
     conflicts: ['seconds', 'donePerSecond', 'p50Ms', 'p99Ms'],
   },
-  ...(canRun('rates', 'go', 'etcd') && {
-    loopback: {
-      loads: ['system', 'load', 'work', ...RATE],
-      sets: ['system', 'clients', 'pipeline', ...RATE, 'cpuMicrosPerCommand'],
-    },
-    zones: {
-      loads: ['system', 'flags', 'readsPercent', 'rate', 'p50Ms', 'p99Ms', 'cpu0Percent', 'cpu1Percent', 'cpu2Percent'],
-    },
-    rates: { rates: ['system', 'replicas', 'load', 'writesPerSecond', 'p50Ms', 'p99Ms'] },
-  }),
-  ...(process.platform === 'linux' && {
-    density: { memory: ['system', 'dataMb', 'emptyMb', 'anonymousPerByte', 'residentPerByte'] },
-    traffic: { traffic: ['system', 'sites', 'idleMbPerHour', 'bytesPerWrite'] },
-    regions: {
-      latencies: ['system', 'keys', ...AT_SITE],
-      ycsb: ['system', 'workload', 'connections', ...AT_SITE],
-      slow: ['system', 'slow', 'keys', ...AT_SITE],
-      pauses: ['system', 'frozen', 'times', 'pauseMs', 'failed'],
-    },
-  }),
+  loopback: {
+    loads: ['system', 'load', 'work', ...RATE],
+    sets: ['system', 'clients', 'pipeline', ...RATE, 'cpuMicrosPerCommand'],
+  },
+  zones: {
+    loads: ['system', 'flags', 'readsPercent', 'rate', 'p50Ms', 'p99Ms', 'cpu0Percent', 'cpu1Percent', 'cpu2Percent'],
+  },
+  rates: { rates: ['system', 'replicas', 'load', 'writesPerSecond', 'p50Ms', 'p99Ms'] },
+  density: { memory: ['system', 'dataMb', 'emptyMb', 'anonymousPerByte', 'residentPerByte'] },
+  traffic: { traffic: ['system', 'sites', 'idleMbPerHour', 'bytesPerWrite'] },
+  regions: {
+    latencies: ['system', 'keys', ...AT_SITE],
+    ycsb: ['system', 'workload', 'connections', ...AT_SITE],
+    slow: ['system', 'slow', 'keys', ...AT_SITE],
+    pauses: ['system', 'frozen', 'times', 'pauseMs', 'failed'],
+  },
   failure: {
     gaps: ['scenario', 'times', 'medianMs', 'longestMs', 'cpuMicrosPerCommand', 'fastPathRatio'],
     events: ['scenario', 'seconds', 'event'],
@@ -101,11 +98,41 @@ const expected: Readonly<Record<string, Readonly<Record<string, readonly string[
     writes: ['system', 'clients', 'pipeline', 'commandsPerSecond', 'p50Ms', 'p99Ms', 'cpuMicrosPerCommand'],
   },
 }
+
+/** What a part needs besides Node and Linux. */
+const REQUIREMENTS: Readonly<Record<string, readonly string[]>> = {
+  loopback: ['go', 'etcd'],
+  zones: ['go', 'etcd'],
+  rates: ['go', 'etcd'],
+  expiry: ['faketime'],
+  memory: ['Redis 8'],
+  sqlite: ['node:sqlite of Node 24'],
+}
+const testOf = (part: string) => requiring(test, ...(REQUIREMENTS[part] ?? []))
+
+test('the default run measures both engines, the codec, both journals and a cluster, with only Node', async () => {
+  const { code, stdout, stderr } = await new Cli(['--smoke'], { env: { PATH: '' } }, RUN).exited()
+  assert.is(code, 0, stderr)
+  assert.match(stdout, /wasmNs.*referenceNs.*PreAccept.*'lmdb'.*'file'.*'saturation'/s)
+})
+
+// The parts are found on disk, so a new one is run without being listed here.
+for (const part of [...PARTS.keys()].filter((part) => !REPORTED.includes(part))) {
+  testOf(part)(`${part} prints figures`, async () => {
+    const { code, stdout, stderr } = await new Cli([part, '--smoke'], {}, RUN).exited()
+    assert.is(code, 0, stdout + stderr)
+    assert.match(stdout, /\d/)
+    assert.not(/NaN|Infinity|undefined/.test(stdout), stdout)
+  })
+}
+
 /** Filled by the tests. */
 const results: PartResult[] = []
 
-for (const [part, tables] of Object.entries(expected)) {
-  test(`${part} measures, and prints one line of JSON`, async () => {
+for (const part of REPORTED) {
+  testOf(part)(`${part} measures, and prints one line of JSON`, async () => {
+    const tables = expected[part]
+    assert.ok(tables, `the columns of ${part} are not listed`)
     // These parts saturate cold replicas and stop at the first error, so a busy machine must not cause timeouts.
     const env = ['redis', 'loopback'].includes(part) ? { EPAXOS_REQUEST_TIMEOUT_MS: '30000' } : {}
     const { code, stdout, stderr } = await new Cli([part, '--smoke', '--json'], { env }, RUN).exited()
@@ -141,7 +168,7 @@ test('the report accepts the results of the parts', () => {
 test('an unknown part and an unsupported flag are errors', async () => {
   const unknown = await new Cli(['nonsense'], {}, RUN).exited()
   assert.is(unknown.code, 2)
-  assert.match(unknown.stderr, /no part matches nonsense; available parts: .*engine/)
+  assert.match(unknown.stderr, /part nonsense not found; available: .*engine/)
   const plain = await new Cli(['tls', '--json'], {}, RUN).exited()
   assert.is(plain.code, 2)
   assert.match(plain.stderr, /--json is not supported by tls/)

@@ -3,13 +3,9 @@
 //
 //	load -system epaxos -at HOST:PORT,HOST:PORT -connections 3 -gap 200 -seconds 10
 //	load -system etcd   -at HOST:PORT,HOST:PORT -connections 64 -rate 3000 -seconds 10
-//	load -gap 66 -seconds 10 epaxos=HOST:PORT,HOST:PORT etcd=HOST:PORT,HOST:PORT
 //
 // With -gap each connection waits for its response, and then pauses. With -rate writes are sent at random times in an
 // open loop; waiting for a free connection counts as latency. With neither, each connection writes in a closed loop.
-//
-// The last form is paired: it sends one write to each cluster in turn, so that all meet the same noise. A round takes
-// -gap ms of rest in all. It prints one array for each cluster.
 package main
 
 import (
@@ -120,11 +116,6 @@ func main() {
 	seconds := flag.Float64("seconds", 10, "for how long writes are sent")
 	flag.Parse()
 	duration := time.Duration(*seconds * float64(time.Second))
-	if flag.NArg() > 0 {
-		end := time.Now().Add(duration)
-		check(json.NewEncoder(os.Stdout).Encode(paired(flag.Args(), time.Duration(*gap*float64(time.Millisecond)), end)))
-		return
-	}
 	dial, servers := dials[*system], strings.Split(*at, ",")
 	// Connecting must not count towards the duration. etcd's client completes it only with the first write.
 	connections := make([]connection, *count)
@@ -174,28 +165,6 @@ func main() {
 	}
 	running.Wait()
 	check(json.NewEncoder(os.Stdout).Encode(latencies))
-}
-
-// Writes to the clusters in a new random order in each round, and to the servers of a cluster in turn.
-func paired(clusters []string, gap time.Duration, end time.Time) [][]float64 {
-	connections, latencies := make([][]connection, len(clusters)), make([][]float64, len(clusters))
-	for i, cluster := range clusters {
-		system, servers, _ := strings.Cut(cluster, "=")
-		for _, server := range strings.Split(servers, ",") {
-			write, err := dials[system](server)
-			check(err)
-			connections[i] = append(connections[i], write)
-		}
-	}
-	for round := 0; time.Now().Before(end); round++ {
-		for _, i := range rand.Perm(len(clusters)) {
-			time.Sleep(gap / time.Duration(len(clusters)))
-			began := time.Now()
-			check(connections[i][round%len(connections[i])](fmt.Sprintf("%08d", round%10000)))
-			latencies[i] = append(latencies[i], time.Since(began).Seconds()*1000)
-		}
-	}
-	return latencies
 }
 
 // Says when each write is due: at random moments, so many a second on average.

@@ -46,17 +46,3 @@ export async function runLoad(
   const { stdout } = await promisify(execFile)(PROGRAM, args, { maxBuffer: 1 << 28 })
   return JSON.parse(stdout) as number[]
 }
-
-/**
- * Sends one write to each cluster in turn with `load.go`; returns the latencies in ms, by cluster.
- *
- * @param flags `gap`: the total rest in a round, in ms; `seconds`: the duration
- */
-export async function runPaired(
-  clusters: readonly { readonly system: 'epaxos' | 'etcd'; readonly at: readonly string[] }[],
-  { gap, seconds }: { readonly gap: number; readonly seconds: number },
-): Promise<number[][]> {
-  const args = [`-gap=${gap}`, `-seconds=${seconds}`, ...clusters.map(({ system, at }) => `${system}=${at.join()}`)]
-  const { stdout } = await promisify(execFile)(PROGRAM, args, { maxBuffer: 1 << 28 })
-  return JSON.parse(stdout) as number[][]
-}

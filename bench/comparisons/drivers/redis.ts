@@ -130,6 +130,7 @@ export class RedisClient implements Client {
     this.#write = write
     // An error that is thrown in a listener would end the benchmark, and leave its servers running.
     socket.on('error', (error) => this.#rejectReply(error))
+    socket.on('close', () => this.#rejectReply(new Error('the connection was closed')))
     socket.setEncoding('latin1').on('data', (text: string) => this.#onReply(text))
   }
 
@@ -167,6 +168,7 @@ export class RedisClient implements Client {
 
   /** Resolves with a reply of `lines` lines. */
   #ask(commands: string, lines: number, mayFail: boolean): Promise<string> {
+    if (this.#socket.destroyed) return Promise.reject(new Error('the connection was closed'))
     this.#lines = lines
     this.#mayFail = mayFail
     this.#socket.write(commands)
