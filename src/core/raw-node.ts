@@ -79,7 +79,7 @@ export class RawNode {
   /** The progress of the next snapshot: its effect is due, emitted, or taken by the host. */
   #snapshotStep: 'none' | 'due' | 'emitted' | 'taken' = 'none'
   /** The peers in earlier epochs that wait for a snapshot. */
-  readonly #askers = new Set<number>()
+  readonly #receivers = new Set<number>()
   /** When to request a snapshot, the last wait, and the peers that were tried; null unless one is in a later epoch. */
   #ask: { readonly dueMs: number; readonly waitMs: number; readonly tried: readonly number[] } | null = null
   /** A peer's snapshot that waits to be installed. */
@@ -164,7 +164,7 @@ export class RawNode {
         else this.#received = snapshot
       } else if (epoch < core.epoch) {
         // The request is outdated if the peer has already spoken in this epoch.
-        if (kind === PacketKind.snapshotAsk && starts[from] !== number) this.#askers.add(from)
+        if (kind === PacketKind.snapshotAsk && starts[from] !== number) this.#receivers.add(from)
       } else if (!isClosed) this.#epoch.receive(from, number, messages)
     })
   }
@@ -204,9 +204,9 @@ export class RawNode {
       if (epoch.isClosed) return this.#enter({ state, parts: this.#emptyEpoch(epoch.core.epoch + 1) })
       const parts = epoch.snapshot()
       this.#persistSnapshot({ state, parts })
-      for (const peer of this.#askers)
+      for (const peer of this.#receivers)
         this.#send(PacketKind.snapshot, peer, encodeSnapshot({ state, parts: withoutVotes(parts) }, this.#members))
-      this.#askers.clear()
+      this.#receivers.clear()
     })
   }
 
@@ -240,7 +240,7 @@ export class RawNode {
     if (!mayChangeState) return
     epoch.execute()
     const isLogLong = this.#logBytes > Math.max(logBytes, this.#snapshotBytes)
-    if (this.#snapshotStep === 'due' || isLogLong || epoch.isClosed || this.#askers.size > 0) {
+    if (this.#snapshotStep === 'due' || isLogLong || epoch.isClosed || this.#receivers.size > 0) {
       this.#snapshotStep = 'emitted'
       this.#newerEffects.push({ type: 'snapshot' })
     }

@@ -66,11 +66,11 @@ export class PacketCodec {
   decode(bytes: Uint8Array, what: 'message' | 'record'): Packet {
     const isRecord = what === 'record'
     const invalid = (code: ErrorCode, why: string) => new EpaxosError(code, `invalid ${what}: ${why}`)
-    const damaged = isRecord ? ErrorCode.corrupt : ErrorCode.malformed
+    const unreadable = isRecord ? ErrorCode.corrupt : ErrorCode.malformed
     const foreign = isRecord ? ErrorCode.foreignDirectory : ErrorCode.foreignCluster
     if (!isBytes(bytes)) throw invalid(ErrorCode.misuse, 'must be a Uint8Array')
     if (bytes.length < HEADER_BYTES || crc32(bytes.subarray(4)) !== readU32(bytes, 0))
-      throw invalid(damaged, 'checksum mismatch')
+      throw invalid(unreadable, 'checksum mismatch')
     const format = readU32(bytes, 4)
     if (format !== FORMAT_VERSION)
       throw invalid(ErrorCode.wrongFormat, `must have format ${FORMAT_VERSION}, got ${format}`)
@@ -79,7 +79,7 @@ export class PacketCodec {
       throw invalid(foreign, 'it belongs to a cluster with another name or size')
     if (to !== this.#id) throw invalid(foreign, `must be for member ${this.#id}, got one for member ${to}`)
     if (from >= members || (from === to) !== isRecord || kind > PacketKind.snapshotAsk)
-      throw invalid(damaged, `it is not a ${what}`)
+      throw invalid(unreadable, `it is not a ${what}`)
     const body = new Uint8Array(bytes.subarray(HEADER_BYTES))
     return { kind, from, to, epoch: readU32(bytes, 16), number: readU64(bytes, 20), body }
   }

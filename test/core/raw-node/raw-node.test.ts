@@ -264,7 +264,7 @@ test('an invalid message gets a coded error, and changes nothing', () => {
   assert.ok(node.status.hasQuorum)
 })
 
-test('a start refuses records that are missing, reordered, damaged or foreign', () => {
+test('a start refuses records that are missing, reordered, corrupt or foreign', () => {
   const node = nodeOf(1)
   const [first, second, third] = [1, 2, 3].flatMap(() => {
     node.propose(COMMAND)
