@@ -1,9 +1,10 @@
 /**
  * Measures the most common deployment beside etcd: three members that are 1 ms apart, as in the availability zones of
- * one region, at fixed rates. `npm run bench -- zones` takes three minutes, and works only on Linux.
+ * one region, at fixed rates. `npm run bench -- zones` takes seven minutes, and works only on Linux.
  */
 import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
+import { setTimeout as pause } from 'node:timers/promises'
 import { freePortRange } from '../../src/cli/base/ports.ts'
 import { cpuMicros } from '../../src/cli/bench/run.ts'
 import { type Run, runPart } from '../harness/part.ts'
@@ -15,7 +16,13 @@ import { endServers, IDS, installedOf, missingRow, pidsOf, startServers, withSer
 
 const ROUND_TRIP_MS = 1
 const CONNECTIONS = 48
-const LOADS = [0, 90].flatMap((readsPercent) => [1000, 300].map((rate) => ({ readsPercent, rate })))
+const LOADS = [
+  ...[0, 90].flatMap((readsPercent) => [1000, 300].map((rate) => ({ readsPercent, rate, reads: 'linearizable' }))),
+  { readsPercent: 90, rate: 300, reads: 'local' },
+]
+
+/** The rate and the duration of each phase in which an event is measured, and the duration of a burst or a lull. */
+const EVENTS = { rate: 200, seconds: 8, longSeconds: 25 }
 
 const FULL = { runs: 3, seconds: 3 }
 const SMOKE = { runs: 1, seconds: 0.3 }
@@ -36,9 +43,12 @@ type Cluster = Awaited<ReturnType<typeof startCluster>>
 
 await runPart('zones', measure, [
   `Relays add ${ROUND_TRIP_MS} ms to each round trip between the members. Requests arrive at random times, on ` +
-    `${CONNECTIONS} connections to all members: the Redis port, or etcd's Go client. Reads are linearizable.`,
+    `${CONNECTIONS} connections to all members: the Redis port, or etcd's Go client. Local reads use ` +
+    "`READONLY`, or etcd's serializable reads; the others are linearizable.",
   `The clusters take turns. Each figure is the median of ${FULL.runs} runs of ${FULL.seconds} s, after one for ` +
     "warm-up. CPU time is a percentage of one core; etcd's first member is its leader.",
+  `Events: a new cluster runs alone, once. Each phase lasts ${EVENTS.seconds} s: after its start, with its first ` +
+    `checkpoint, its first scrape and its first reads, after a burst, and after a lull of ${EVENTS.longSeconds} s.`,
   UWS_NODE === undefined
     ? 'uWebSockets.js could not be loaded.'
     : `uWebSockets.js ran on Node ${spawnSync(UWS_NODE, ['--version']).stdout.toString().trim().slice(1)}.`,
@@ -65,20 +75,60 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
   await withClusters(variants, relay, (clusters) =>
     steps(
       LOADS.map((load) => ({
-        name: `${load.rate} per second, ${load.readsPercent} % reads`,
+        name: `${load.rate} per second, ${load.readsPercent} % ${load.reads} reads`,
         seconds: clusters.length * (runs + 1) * seconds,
         run: () => compare(clusters, load),
       })),
     ),
   )
-  return { loads: table.rows, missing }
+  const events: Row[] = []
+  for (const variant of variants.filter(({ flags }) => flags === '')) {
+    console.error(`events: ${variant.system}`)
+    await withClusters([variant], relay, async ([cluster]) => {
+      events.push(...(await measureEvents(cluster as Cluster, smoke ? 0.03 : 1)))
+    })
+  }
+  return { loads: table.rows, events, missing }
+}
+
+/** Follows a new cluster through the ordinary events that can spoil its tail latency. `scale` shortens all times. */
+async function measureEvents(cluster: Cluster, scale: number): Promise<Row[]> {
+  const [seconds, longSeconds] = [scale * EVENTS.seconds, scale * EVENTS.longSeconds]
+  const load = { rate: EVENTS.rate, readsPercent: 0, reads: 'linearizable' }
+  const rows: Row[] = []
+  const phase = async (event: string, readsPercent = 0) =>
+    rows.push({
+      system: cluster.system,
+      event,
+      rate: load.rate,
+      ...(await measureLoad(cluster, { ...load, readsPercent }, seconds)),
+    })
+  const scrape = async (url: string, id: number) => {
+    await pause(250 * seconds * (id + 1))
+    await (await fetch(`${url}/metrics`)).text()
+  }
+  await phase('start')
+  await phase('first checkpoint')
+  await Promise.all([phase('first scrape'), ...cluster.urls.map(scrape)])
+  await phase('first reads', 50)
+  await measureLoad(cluster, { ...load, rate: 1500 }, longSeconds)
+  await phase('after a burst')
+  await pause(1000 * longSeconds)
+  await phase('after a lull')
+  return rows
 }
 
 async function measureLoad(cluster: Cluster, load: (typeof LOADS)[number], seconds: number): Promise<Row> {
   const { system, at, pids } = cluster
   const before = pids.map((pid) => cpuMicros([pid]))
   const startMs = performance.now()
-  const flags = { connections: CONNECTIONS, rate: load.rate, reads: load.readsPercent, seconds }
+  const flags = {
+    connections: CONNECTIONS,
+    rate: load.rate,
+    reads: load.readsPercent,
+    local: Number(load.reads === 'local'),
+    seconds,
+  }
   const latencies = await runLoad(system === 'etcd' ? 'etcd' : 'redis', at, flags)
   const ms = performance.now() - startMs
   const cpu = pids.map((pid, id) => [`cpu${id}Percent`, (cpuMicros([pid]) - (before[id] as number)) / ms / 10])
@@ -112,6 +162,7 @@ async function startCluster({ system, flags, program }: Variant, relay: string, 
     system,
     flags,
     at: system === 'epaxos' ? redis : clients,
+    urls,
     pids: pidsOf(servers),
     settle: () => SYSTEMS[system].settle(urls, 0),
     end: () => endServers([...servers, ...links]),

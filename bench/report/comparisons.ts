@@ -24,7 +24,9 @@ const RATE = 'per second'
 /** A smaller ratio between two figures is within the noise of a run. */
 export const MARGIN = 1.1
 
-/** The summary shows the members that are 1 ms apart at this many requests per second. */
+/**
+ * The summary shows the members that are 1 ms apart at this many requests per second, and their writes at all rates.
+ */
 const MAIN_RATE = 300
 
 const STATISTICS = { p50Ms: 'median', p99Ms: 'p99' }
@@ -45,21 +47,24 @@ const BY_PART: Readonly<Record<string, (tables: Tables) => Comparison[]>> = {
       compare(`${pauses[0]?.frozen} is frozen: pause of writes elsewhere`, pauses, 'pauseMs', 'ms', true),
     ]
   },
-  zones: ({ loads = [] }) =>
-    where(loads, { system: 'epaxos' }).flatMap((ours) => {
-      const { flags, rate = 0, readsPercent = 0 } = ours
-      const rows = [ours, ...where(loads, { system: 'etcd', rate, readsPercent })]
-      const requests = readsPercent === 0 ? 'writes/s' : `requests/s with ${readsPercent} % reads`
+  zones: ({ loads = [], events = [] }) => [
+    ...where(loads, { system: 'epaxos' }).flatMap((ours) => {
+      const { flags, rate = 0, readsPercent = 0, reads = null } = ours
+      const rows = [ours, ...where(loads, { system: 'etcd', rate, readsPercent, reads })]
+      const requests =
+        readsPercent === 0 ? 'writes/s' : `requests/s with ${readsPercent} % ${reads === 'local' ? 'local ' : ''}reads`
       const what = `1 ms apart, ${numberText(Number(rate))} ${requests}`
       const isMain = rate === MAIN_RATE
       if (flags !== '') return isMain ? [compare(`${what}, \`${flags}\`, median`, rows, 'p50Ms', 'ms', false)] : []
       const members = rows.flatMap((row) => [0, 1, 2].map((id) => ({ ...row, cpu: row[`cpu${id}Percent`] ?? null })))
       return [
-        compare(`${what}, median`, rows, 'p50Ms', 'ms', isMain),
+        compare(`${what}, median`, rows, 'p50Ms', 'ms', isMain || readsPercent === 0),
         compare(`${what}, p99`, rows, 'p99Ms', 'ms', false),
         compare(`${what}, CPU of each member`, members, 'cpu', '%', isMain && readsPercent === 0),
       ]
     }),
+    ...eventComparisons(events),
+  ],
   loopback({ loads = [] }) {
     const rate = (what: string, about: Row, isInSummary: boolean) =>
       compare(`${what} on loopback`, where(loads, about), 'commandsPerSecond', RATE, isInSummary)
@@ -115,6 +120,18 @@ export function numberText(value: number): string {
 /** Returns the rows that have all these values. */
 export function where(rows: readonly Row[], values: Row): Row[] {
   return rows.filter((row) => Object.entries(values).every(([column, value]) => row[column] === value))
+}
+
+function eventComparisons(events: readonly Row[]): Comparison[] {
+  const what = `1 ms apart, ${events[0]?.rate} requests/s`
+  const byTail = events.toSorted((a, b) => Number(b.p99Ms) - Number(a.p99Ms))
+  const worst = ['epaxos', 'etcd'].flatMap((system) => where(byTail, { system }).slice(0, 1))
+  return [
+    compare(`${what}, worst p99 of start, checkpoint, scrape and lull`, worst, 'p99Ms', 'ms', true),
+    ...where(events, { system: 'epaxos' }).map(({ event = null }) =>
+      compare(`${what}, p99: ${event}`, where(events, { event }), 'p99Ms', 'ms', false),
+    ),
+  ]
 }
 
 function bySite(what: string, rows: readonly Row[], isMedianInSummary: boolean): Comparison[] {

@@ -66,6 +66,7 @@ const expected: Readonly<Record<string, Readonly<Record<string, readonly string[
   },
   zones: {
     loads: ['system', 'flags', 'readsPercent', 'rate', 'p50Ms', 'p99Ms', 'cpu0Percent', 'cpu1Percent', 'cpu2Percent'],
+    events: ['system', 'event', 'p50Ms', 'p99Ms'],
   },
   rates: { rates: ['system', 'replicas', 'load', 'writesPerSecond', 'p50Ms', 'p99Ms'] },
   density: { memory: ['system', 'dataMb', 'emptyMb', 'anonymousPerByte', 'residentPerByte'] },

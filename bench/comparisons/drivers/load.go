@@ -31,7 +31,8 @@ type connection func(key string) error
 
 const value = "12345678"
 
-var reads = flag.Int("reads", 0, "the percentage of requests that are linearizable reads; not over HTTP")
+var reads = flag.Int("reads", 0, "the percentage of requests that are reads; not over HTTP")
+var local = flag.Bool("local", false, "read the state of one member, instead of linearizably")
 
 func isRead() bool {
 	return rand.Intn(100) < *reads
@@ -43,6 +44,12 @@ func connectToRedis(at string) (connection, error) {
 		return nil, err
 	}
 	reader := bufio.NewReader(socket)
+	if *local {
+		io.WriteString(socket, "READONLY\r\n")
+		if line, _ := reader.ReadString('\n'); line != "+OK\r\n" {
+			return nil, fmt.Errorf("reply %q", line)
+		}
+	}
 	return func(key string) error {
 		request := fmt.Sprintf("*3\r\n$3\r\nSET\r\n$%d\r\n%s\r\n$%d\r\n%s\r\n", len(key), key, len(value), value)
 		if isRead() {
@@ -91,9 +98,13 @@ func connectToEtcd(at string) (connection, error) {
 	if err != nil {
 		return nil, err
 	}
+	var options []clientv3.OpOption
+	if *local {
+		options = append(options, clientv3.WithSerializable())
+	}
 	return func(key string) error {
 		if isRead() {
-			_, err := client.Get(context.Background(), key)
+			_, err := client.Get(context.Background(), key, options...)
 			return err
 		}
 		_, err := client.Put(context.Background(), key, value)
