@@ -20,6 +20,8 @@ import type { MemberParts } from './member-parts.ts'
 export interface InFlight {
   readonly proposals: readonly UnexecutedGroup[]
   readonly reads: readonly CarriedReads[]
+  /** See `Expiries.passedMs`. */
+  readonly passedMs: number
 }
 
 /** Refuses pending requests that have not executed and never will. */
@@ -233,12 +235,13 @@ export class EpochEnd {
    * Removes and returns the pending requests that have certainly not executed. This member no longer responds to them.
    */
   handOver(): InFlight {
-    const { proposals, reads, executor } = this.#member
-    return { proposals: proposals.handOver(executor.closed), reads: reads.handOver() }
+    const { proposals, reads, executor, expiries } = this.#member
+    return { proposals: proposals.handOver(executor.closed), reads: reads.handOver(), passedMs: expiries.passedMs }
   }
 
   takeOver(carried: InFlight): void {
-    const { proposals, reads, options } = this.#member
+    const { proposals, reads, expiries, options } = this.#member
+    expiries.passedMs = carried.passedMs
     const nowMs = options.clock.now()
     for (const { group, deadlineMs, waiters, requester } of carried.proposals) {
       // No member notices a pause between two epochs, in which a remote client may have failed over.

@@ -58,6 +58,11 @@ export interface ExpiriesOptions extends Pick<PartOptions, 'notReady' | 'arm'> {
  * time, independently of the others. That leaves capacity for clients, and more of it the busier the cluster is.
  */
 export class Expiries implements TurnPart {
+  /**
+   * The agreed time that had passed at the last check that knew it, in ms. A group that is resent or carried into the
+   * next epoch while the time is unknown must not find a key that was already due when the group arrived.
+   */
+  passedMs: number = Number.NEGATIVE_INFINITY
   readonly #options: ExpiriesOptions
   readonly #group = new GroupReader()
   /** The earliest time of the next check. */
@@ -92,6 +97,7 @@ export class Expiries implements TurnPart {
     const expiries = this.#expiries
     if (this.#isRunning || expiries.nextMs === Number.POSITIVE_INFINITY || nowMs < this.#nextCheckMs) return
     const passedMs = time.passed()
+    if (passedMs !== Number.NEGATIVE_INFINITY) this.passedMs = passedMs
     const isDue = expiries.nextMs <= passedMs
     // Nothing was due until now, so the grace period of each member starts here.
     if (isDue && !this.#isDue) this.#endedMs.fill(nowMs)
@@ -166,7 +172,9 @@ export class Expiries implements TurnPart {
     const { time } = this.#options
     const expiries = this.#expiries
     if (expiries.nextMs === Number.POSITIVE_INFINITY) return null
-    const passedMs = time.passed()
+    const knownMs = time.passed()
+    if (knownMs !== Number.NEGATIVE_INFINITY) this.passedMs = knownMs
+    const { passedMs } = this
     if (expiries.nextMs > passedMs) return null
     const commands: Uint8Array[] = []
     const reader = this.#group
