@@ -48,6 +48,8 @@ export class StaleReads implements TurnPart {
    */
   submit(bytes: Uint8Array, respond: Respond, requester = ANY_REQUESTER): void {
     const { budget, arm } = this.#options
+    // The time since the last turn with stale reads was not spent on them.
+    if (!this.hasWork && !budget.spent) budget.renew()
     this.hasWork = true
     if (this.#waiting.groups.size === 0 && !budget.spent) return this.#serve({ bytes, respond, requester, room: null })
     try {
