@@ -22,6 +22,8 @@ export type Variant =
   | 'clocks apart'
   | 'changes'
   | 'two binaries'
+  | 'local across regions'
+  | 'unnoticed cut'
   | ScenarioName
   | 'json'
   | 'no time'

@@ -8,7 +8,9 @@ import type { ScenarioName } from '../../simulator/applications/applications.ts'
 import { withSmallLimits } from '../../simulator/faults/limits.ts'
 import { acrossRegions } from '../../simulator/faults/regions.ts'
 import { drawOptions, type Options, withRelay } from '../../simulator/options.ts'
+import { running } from '../../simulator/scenarios/applications.ts'
 import { LOADS } from '../../simulator/scenarios/loads.ts'
+import { isolate } from '../../simulator/scenarios/scenario.ts'
 import { DEMANDING } from '../../simulator/scenarios/storage.ts'
 import { STREAMS } from '../../simulator/scenarios/streams.ts'
 import { Simulation, type SimulationOutcome } from '../../simulator/simulation.ts'
@@ -52,6 +54,12 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   transactions: withScenario('transactions'),
   queues: withScenario('queues'),
   leases: withScenario('leases'),
+  local: withScenario('local'),
+  'local across regions': (drawn) => {
+    const options = drawn.replicas === 3 ? withScenario('local')(drawn) : null
+    return options && acrossRegions({ ...options, durationMs: 3 * DURATION_MS })
+  },
+  'unnoticed cut': withUnnoticedCut,
   'no time': withoutTime,
   limits: (options) => withSmallLimits(withStrings({ ...options, machine: 'kv' })),
   regions: (options) => (options.replicas < 3 || options.replicas > 5 ? null : acrossRegions(options)),
@@ -74,6 +82,15 @@ function withLostCommits(drawn: Options): Options | null {
   const network = { ...withoutFaults(options).network, distanceMs: 1, jitterMs: 1, lostCommit: 0.4, split: true }
   const applications = { ...options.applications, scenarios: ['reads'] as const, delayMs: 0.1 }
   return { ...options, network, applications, faults: [] }
+}
+
+/** A member that is cut off stays ready for longer than the staleness bound of local reads. */
+function withUnnoticedCut({ seed }: Options): Options {
+  const options = running(
+    { scenarios: ['local'], redis: 12, library: 0 },
+    { durationMs: 4000, requestTimeoutMs: 300, faults: [isolate(1000, 0, 2900)] },
+  )
+  return { ...options, seed, timing: { ...options.timing, suspectMs: 3000 } }
 }
 
 /** One member is cut off and the other two clocks differ, for so long that commands run without the agreed time. */

@@ -54,6 +54,46 @@ export const APPLICATIONS: readonly Mutant[] = [
     from: '      this.#isDraining = true\n      if (this.#flights.length > 0)',
     to: '      if (false)',
   }),
+  mutant(
+    'local read: a read overtakes a write of its connection',
+    'local across regions',
+    {
+      file: 'server/redis/planning/group.ts',
+      from: ' && !this.isLocal\n',
+      to: '\n',
+    },
+    { file: 'server/redis/connection/pipeline.ts', from: 'if (isFirst ||', to: 'if (true ||' },
+  ),
+  mutant('local read: a linearizable read is local beside a local one', 'local', {
+    file: 'server/redis/planning/group.ts',
+    from: '(this.isLocal || this.commands.length === 0)',
+    to: 'this.#reads && !this.holdsWrites',
+  }),
+  mutant('local read: a transaction is stale', 'local', {
+    file: 'server/redis/planning/execute.ts',
+    from: 'isPlainRead(command, plan, context)',
+    to: '((plan.isExec && plan.reads) || isPlainRead(command, plan, context))',
+  }),
+  mutant('local read: a read after WATCH is stale', 'unnoticed cut', {
+    file: 'server/redis/planning/execute.ts',
+    from: ' && session.watched === null',
+    to: '',
+  }),
+  mutant('local read: a replica that is not ready serves it', 'local', {
+    file: 'consensus/node/clients/client-requests.ts',
+    from: "isWatching ? 'linearizable' : consistency",
+    to: "isWatching ? 'linearizable' : mode === 'local' ? 'stale' : consistency",
+  }),
+  mutant('local read: an expired key is visible', 'local', {
+    file: 'consensus/node/clients/client-requests.ts',
+    from: 'to.expiries.before(group) === null',
+    to: "(mode === 'local' || to.expiries.before(group) === null)",
+  }),
+  mutant('local read: the state may have any age', 'unnoticed cut', {
+    file: 'consensus/node/clients/client-requests.ts',
+    from: '<= MAX_LOCAL_AGE_MS',
+    to: '>= 0',
+  }),
   mutant('application: a change of a key wakes no blocked client', 'queues', {
     file: 'server/redis/blocking/waiting.ts',
     from: '      this.#changed.add(queue)\n',

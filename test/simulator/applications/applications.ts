@@ -7,6 +7,7 @@ import { EmbeddedClient } from './embedded-client.ts'
 import { Host } from './host.ts'
 import { Leases } from './leases.ts'
 import { LibraryClient } from './library-client.ts'
+import { LocalReads } from './local-reads.ts'
 import { Queues } from './queues.ts'
 import { ReadOrder } from './read-order.ts'
 import { Failure, RedisClient, type RedisCommand, type Reply } from './redis-client.ts'
@@ -17,7 +18,7 @@ import { Transactions } from './transactions.ts'
 import { WakeUps } from './wake-ups.ts'
 import { WriteOrder } from './write-order.ts'
 
-export type ScenarioName = 'streams' | 'writes' | 'reads' | 'transactions' | 'queues' | 'leases'
+export type ScenarioName = 'streams' | 'writes' | 'reads' | 'transactions' | 'queues' | 'leases' | 'local'
 
 export interface ApplicationOptions {
   /** The number of Redis clients, and of clients of the library. */
@@ -58,6 +59,7 @@ export class Applications {
     this.#options = options
     this.#queues = new Queues(world)
     const streams = new CallOrder()
+    const local = new LocalReads(world)
     const all: Record<ScenarioName, Scenario> = {
       streams,
       writes: new WriteOrder(),
@@ -65,11 +67,15 @@ export class Applications {
       transactions: new Transactions(),
       queues: this.#queues,
       leases: new Leases(),
+      local,
     }
     this.#scenarios = [...new Set(options.scenarios)].map((name) => all[name])
     // Both the servers and the library continue in microtasks.
     world.time.unsettled++
-    world.onRun = (run) => this.#serve(run)
+    world.onRun = (run) => {
+      local.watch(run)
+      this.#serve(run)
+    }
     world.onMember = (run, { proposals }) => {
       this.#queues.watch(run, proposals)
       countProposals(world, proposals)

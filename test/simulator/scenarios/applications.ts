@@ -57,6 +57,18 @@ export const APPLICATIONS: readonly Scenario[] = [
     reaches: ['pipelined reads that overlap both writes'],
   },
   {
+    name: 'clients read locally while commits are lost, and a replica is cut off',
+    options: running(
+      { scenarios: ['local'], redis: 8, library: 0, delayMs: 0.1 },
+      { durationMs: 3000, network: { lostCommit: 0.1, split: true }, faults: [isolate(1800, 0, 1000)] },
+    ),
+    reaches: [
+      'local reads that are stale',
+      'local reads of expired keys',
+      'local reads at a replica that is not ready',
+    ],
+  },
+  {
     name: 'transactions contend',
     options: running(
       { scenarios: ['transactions'], redis: 6, thinkMs: 20 },

@@ -140,8 +140,14 @@ export type { Consistency }
  * `ordered` is `linearizable` for a pipeline: each read of the group behaves as if it had been submitted after the
  * response to the one before. That holds up to the first read without a result (`crowded`, for example); the caller
  * must repeat that read and all later ones.
+ *
+ * `local` reads the local state of a ready replica, which may lack the writes that other replicas have acknowledged in
+ * the last {@link MAX_LOCAL_AGE_MS}. If the state may be older, or a key is due to expire, the group is `ordered`.
  */
-export type ReadMode = Consistency | 'ordered'
+export type ReadMode = Consistency | 'ordered' | 'local'
+
+/** The staleness bound of `local` reads. It exceeds the age that the state of an idle, healthy replica reaches. */
+export const MAX_LOCAL_AGE_MS = 2000
 
 /** The contents of a backup file. */
 export interface Backup {

@@ -15,6 +15,7 @@ import { type Clock, realClock } from '../base/clock.ts'
 import {
   ANY_REQUESTER,
   type Consistency,
+  MAX_LOCAL_AGE_MS,
   type ReadMode,
   type Requester,
   type Respond,
@@ -112,7 +113,7 @@ export class ClientRequests {
   }
 
   read(group: Uint8Array, mode: ReadMode, respond: Respond, min = '', requester = ANY_REQUESTER): void {
-    const consistency = mode === 'ordered' ? 'linearizable' : mode
+    const consistency = mode === 'ordered' || mode === 'local' ? 'linearizable' : mode
     const counted = this.responses.counted(respond)
     const isWatching = isWatch(group)
     const reason = this.#whyNot(isWatching ? 'linearizable' : consistency)
@@ -169,7 +170,7 @@ export class ClientRequests {
     return reason === null && consistency === 'min' && this.#serving?.suspended === true ? 'the disk is full' : reason
   }
 
-  /** Throws an `EpaxosError` if the request is refused immediately; otherwise `respond` is called later. */
+  /** Throws an `EpaxosError` if the request is refused immediately; otherwise `respond` is called once. */
   #dispatchOrHold(
     to: ServingParts,
     group: Uint8Array,
@@ -203,8 +204,12 @@ export class ClientRequests {
     }
     // Only the log can order a read of several keys, or a command that names no key. A read of an expired key also goes
     // through the log, where the key is deleted first.
-    const isQuorumRead = mode !== 'log' && to.expiries.before(group) === null
-    if (isQuorumRead && to.reads.submit(group, nowMs, null, respond, mode === 'ordered', requester)) return
+    const mayBypassLog = mode !== 'log' && to.expiries.before(group) === null
+    if (mayBypassLog) {
+      if (mode === 'local' && (this.ageMs ?? Number.POSITIVE_INFINITY) <= MAX_LOCAL_AGE_MS)
+        return to.staleReads.submit(group, respond, requester)
+      if (to.reads.submit(group, nowMs, null, respond, mode !== 'linearizable', requester)) return
+    }
     if (requester.onlyReads === true && mayWrite(group, to.options.machine))
       throw new EpaxosError(ErrorCode.badCommand, 'a query must not write: propose this command instead')
     to.proposals.submit(group, nowMs, respond, requester)

@@ -79,7 +79,7 @@ export function clientLine(port: Port, session: RedisSession): string {
     name: session.name,
     age: seconds(session.sinceMs),
     idle: seconds(session.lastMs),
-    flags: flagOf(session),
+    flags: `${flagOf(session)}${session.readsLocally ? 'r' : ''}` || 'N',
     db: session.database,
     sub: session.channels.size,
     psub: session.patterns.size,
@@ -99,5 +99,5 @@ export function clientLine(port: Port, session: RedisSession): string {
 function flagOf(session: RedisSession): string {
   if (isSubscriber(session)) return 'P'
   if (session.endWait !== null) return 'b'
-  return session.queue === null ? 'N' : 'x'
+  return session.queue === null ? '' : 'x'
 }

@@ -28,6 +28,16 @@ export const CONNECTION: CommandGroup = {
     define(['auth', -2, 'fast no_auth sensitive'], ['[username] password', 'Authenticates the connection.'], auth),
     define(['select', 2, 'fast any_user'], ['index', 'Selects one of 16 databases.'], select),
     define(
+      ['readonly', 1, 'fast any_user no_multi'],
+      ['', 'Serves the reads of this connection from the local state, which may be stale. Writes still work.'],
+      (call) => setLocalReads(call, true),
+    ),
+    define(
+      ['readwrite', 1, 'fast any_user no_multi'],
+      ['', 'Makes the reads of this connection linearizable again.'],
+      (call) => setLocalReads(call, false),
+    ),
+    define(
       ['reset', 1, 'fast no_auth not_queued while_subscribed'],
       ['', 'Resets the connection to its initial state.'],
       reset,
@@ -177,10 +187,16 @@ function select(call: RedisCall): Plan {
   return OK
 }
 
+function setLocalReads({ session }: RedisCall, readsLocally: boolean): Plan {
+  session.readsLocally = readsLocally
+  return OK
+}
+
 function reset({ session, port }: RedisCall): Plan {
   session.queue = null
   endWatch(session, port)
   session.database = 0
+  session.readsLocally = false
   session.name = ''
   port.admitted(session, port.accounts.anonymous)
   return alone((out) => {

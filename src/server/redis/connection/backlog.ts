@@ -55,16 +55,15 @@ export class Backlog {
   }
 
   /**
-   * Moves the oldest plans into an empty group, as far as they fit and the credit lasts.
-   *
-   * @param isFirst all earlier commands have their replies, so the first plan needs no credit
+   * Moves the oldest plans into an empty group, as far as they fit and the credit lasts. The first plan of a group
+   * that {@link PlanGroup.isFirst} needs no credit.
    */
-  fill(group: PlanGroup, isFirst: boolean): void {
+  fill(group: PlanGroup): void {
     while (!this.isEmpty && !group.isFull) {
       const { plan, principal, isResend, startsGroup } = this.#stack.at(-1) as Waiting
       if (startsGroup && !group.isEmpty) return
       const cost = isResend ? bytesOf(plan) : 0
-      const isPaid = cost <= this.credit.bytes || (isFirst && group.isEmpty)
+      const isPaid = cost <= this.credit.bytes || (group.isFirst && group.isEmpty)
       if (!isPaid || !group.add(plan, principal)) return
       this.credit.spend(cost)
       this.#bytes -= bytesOf(plan)

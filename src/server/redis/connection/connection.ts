@@ -471,8 +471,8 @@ export class RedisConnection implements Wire {
     if (!this.#mayCollect) return false
     const group = pipeline.nextGroup()
     if (group === null) return false
-    if (pipeline.backlog.isEmpty) this.#addInput(group, pipeline.first === undefined)
-    if (group.isEmpty) return false
+    if (pipeline.backlog.isEmpty) this.#addInput(group)
+    if (group.isEmpty || (group.isLocal && pipeline.postpone(group))) return false
     pipeline.submit(group, this.#options.requesters.of(this.session))
     return true
   }
@@ -496,16 +496,15 @@ export class RedisConnection implements Wire {
     return !this.#parser.isLarge && this.#hasMuchInput && this.#reserve(GROUP_BYTES) ? GROUP_BYTES : smallBytes / 2
   }
 
-  /** @param isFirst the commands before the group have their replies */
-  #addInput(group: PlanGroup, isFirst: boolean): void {
+  #addInput(group: PlanGroup): void {
     const { session } = this
-    if (isFirst && group.isEmpty) session.commandBytes = 0
+    if (group.isFirst && group.isEmpty) session.commandBytes = 0
     const { backlog } = this.#pipeline
     const [restBytes, oldBytes] = [this.#parser.waiting - READ_AHEAD_BYTES, group.bytes]
     const roomBytes = this.#groupRoom
     try {
       while (this.#hasInput && !group.isFull && !session.isClosing && this.#parser.waiting > restBytes) {
-        const plan = this.#nextPlan(group, isFirst && group.isEmpty)
+        const plan = this.#nextPlan(group, group.isFirst && group.isEmpty)
         if (plan === null) break
         if (!group.add(plan, session.principal)) {
           backlog.prepend([plan], session.principal)

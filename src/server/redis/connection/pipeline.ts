@@ -21,6 +21,9 @@ const MAX_RESULT_BYTES = 8 << 20
  */
 const LINGER_MS = 5000
 
+/** Postponed reads are grouped again whenever input arrives. Beyond this many, later commands wait for them instead. */
+const MAX_POSTPONED = 256
+
 /** The number of plans over which the size of results is averaged. */
 const AVERAGED_PLANS = 16
 
@@ -41,7 +44,7 @@ export interface PipelineListener {
 /**
  * The groups that one connection has in flight, in order (protocol.md §7 and §8). On a LAN that is one at a time.
  * Across regions, callers that share a connection would wait for each other's round trips, so groups overlap: either
- * all are quorum reads, or all are in one stream.
+ * all are quorum reads, or all are in one stream. A group of local reads overlaps with no other.
  */
 export class Pipeline {
   readonly backlog = new Backlog()
@@ -104,8 +107,20 @@ export class Pipeline {
     if (this.#resultBytes + this.#expectedBytes >= MAX_RESULT_BYTES) return null
     const group = new PlanGroup()
     group.isRepeat = group.needsLog = this.#repeats !== null
-    this.backlog.fill(group, this.#flights.length === 0)
+    group.isFirst = this.#flights.length === 0
+    this.backlog.fill(group)
     return group
+  }
+
+  /**
+   * Returns local reads to the backlog if they must wait for earlier groups, and reports whether it did. A write that
+   * arrives meanwhile takes them into the stream: waiting for them would cost it another round trip.
+   */
+  postpone({ isFirst, plans, principal, argumentBytes }: PlanGroup): boolean {
+    // The backlog does not count the memory of arguments, so they must not pile up there.
+    if (isFirst || plans.length > MAX_POSTPONED || argumentBytes > 0) return false
+    this.backlog.prepend(plans, principal)
+    return true
   }
 
   /** Submits the group from {@link nextGroup}, or returns its plans to the backlog if it must wait. */

@@ -39,7 +39,8 @@ export function planOf(args: Args, isTooLong: boolean, context: CallContext, pen
     if (queue === null || command.flags.includes('not_queued')) {
       pending.args = args
       const plan = run(command, args, context)
-      return plan === null ? null : asOne(plan)
+      if (plan === null) return null
+      return asOne(session.readsLocally && isPlainRead(command, plan, context) ? { ...plan, isLocal: true } : plan)
     }
     if (command.flags.includes('no_multi')) throw new RedisError('ERR Command not allowed inside a transaction')
     queue.bytes += args.reduce((sum, { length }) => sum + length + COST_BYTES, COST_BYTES)
@@ -52,6 +53,11 @@ export function planOf(args: Args, isTooLong: boolean, context: CallContext, pen
     if (queue !== null) queue.isBroken = true
     return refusalOf(error)
   }
+}
+
+/** Blocking commands and scans run alone. The reads after a `WATCH` belong to its transaction. */
+function isPlainRead({ data }: RedisCommand, { reads, isAlone }: Plan, { session }: CallContext): boolean {
+  return data !== null && reads && isAlone !== true && session.watched === null
 }
 
 /** Plans a command without queueing it. Throws if its arguments are invalid or its keys are forbidden. */

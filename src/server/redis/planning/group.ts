@@ -55,6 +55,10 @@ export class PlanGroup {
   hasLaterWrite = false
   /** Whether the group writes, or has a read that no quorum read can serve. */
   needsLog = false
+  /** Whether the group reads the local state: it has store commands, and the plan of each {@link Plan.isLocal}. */
+  isLocal = false
+  /** All earlier commands have their replies, so local reads at the start of the group need not wait for anything. */
+  isFirst = false
   /** Whether a plan {@link Plan.holdsWrites}. */
   holdsWrites = false
   hasPops = false
@@ -119,11 +123,11 @@ export class PlanGroup {
 
   /**
    * Whether the group may be in flight together with others: it takes one step, and changes nothing about how later
-   * commands are handled.
+   * commands are handled. Local reads have no place in a stream, so only waiting orders them against writes.
    */
   get mayOverlap(): boolean {
     const [first] = this.plans
-    return first?.isAlone !== true && first?.leadsReads !== true
+    return first?.isAlone !== true && first?.leadsReads !== true && !this.isLocal
   }
 
   /** Whether the replies can be written without waiting. */
@@ -142,10 +146,12 @@ export class PlanGroup {
     // The follow-up plan will need a principal.
     if (plan.next !== undefined) this.principal = principal
     if (command !== undefined) {
+      if (this.isLocal && this.isFirst && plan.isLocal !== true) return false
       if (this.principal !== null && this.principal !== principal) return false
       const bytes = command.length + cachingBytes(plan)
       if (this.#bytes + bytes > 2 * MAX_BYTES && this.commands.length > 0) return false
       this.principal = principal
+      this.isLocal = plan.isLocal === true && !this.isRepeat && (this.isLocal || this.commands.length === 0)
       if (plan.caching !== undefined) this.commands.push(...plan.caching)
       this.commands.push(command)
       this.#bytes += bytes
@@ -168,7 +174,9 @@ export class PlanGroup {
     // A filtered plan bypasses authorization: its reply omits the keys that the client may not read.
     const isFiltered = this.plans[0]?.isFiltered === true
     const asked = isFiltered ? replica : (this.principal as Principal)
-    if (this.#reads) asked.read(group, this.isRepeat || requester.stream ? 'log' : 'ordered', respond, '', requester)
+    if (this.isLocal) asked.read(group, 'local', respond, '', requester)
+    else if (this.#reads)
+      asked.read(group, this.isRepeat || requester.stream ? 'log' : 'ordered', respond, '', requester)
     else asked.submit(group, respond, requester)
   }
 

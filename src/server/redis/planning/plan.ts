@@ -23,6 +23,8 @@ export interface Plan {
   readonly reads: boolean
   /** The plan reads several keys, so no quorum read can serve it. */
   readonly needsLog?: boolean
+  /** The plan may read the local state of the replica, even if it {@link needsLog} otherwise. */
+  readonly isLocal?: boolean
   /**
    * The plan has a read-only script, which may have to be sent again. Only this replica learns of that, so nothing in
    * the log stops the commands behind it: later writes wait for the reply.

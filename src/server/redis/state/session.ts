@@ -55,6 +55,8 @@ export class RedisSession {
   unsubscribe: () => void = () => {}
   version: RespVersion = 2
   database = 0
+  /** The client has sent `READONLY`, so its plain reads may be stale. */
+  readsLocally = false
   queue: Queue | null = null
   watched: Watched | null = null
   /** The connection is closing: further input is ignored. */

@@ -110,6 +110,13 @@ test('the keys of every command are checked, and others in the pipeline are done
   assert.is(await ann.ask('del w/2'), ':1')
 })
 
+test('READONLY needs a login but no role, and the keys of local reads are checked', async () => {
+  const client = open()
+  assert.is(await client.ask('readonly'), '-NOAUTH Authentication required.')
+  client.write('auth ann horse\r\nreadonly\r\nget r/1\r\nget x/1\r\nmget r/1 x/1\r\nreadwrite\r\n')
+  assert.equal(await client.replies(6), ['+OK', '+OK', '$1 v', NO_KEY, NO_KEY, '+OK'])
+})
+
 test('the keys of another database are not those of the prefix', async () => {
   assert.is(await ann.ask('select 1'), '+OK')
   assert.is(await ann.ask('get r/1'), NO_KEY)

@@ -60,4 +60,12 @@ withPackages('with its default timeout, valkey-glide gives up on increments that
   assert.ok(timeouts > 0 && counter > 60 - timeouts, `${timeouts} timeouts, and the counter is ${counter}`)
 })
 
+for (const readonly of [true, false]) {
+  withPackages(`with readonly: ${readonly}, a cache hit takes ${readonly ? 'no' : 'a'} round trip`, async () => {
+    const hitMs = await outcomeOf('caches.mjs', { readonly })
+    for (const name of ['ioredis', 'nodeRedis', 'cacheManager'])
+      assert.is(hitMs[name] < ROUND_TRIP_MS / 2, readonly, `${name}: ${hitMs[name]} ms`)
+  })
+}
+
 test.run()

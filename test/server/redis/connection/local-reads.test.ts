@@ -1,0 +1,145 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { MAX_LOCAL_AGE_MS } from '../../../../src/consensus/node/base/requests.ts'
+import type { Reply } from '../../../simulator/applications/redis-client.ts'
+import { type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
+import { assertAtMost, brief, ONE_ROUND_TRIP, send, times } from './pipelines.ts'
+
+const test = suite('READONLY on the Redis port, in virtual time')
+
+const parse = (text: string) => text.split('; ').map((command) => command.split(' '))
+
+interface Fixture extends Sites {
+  /** The farthest site. */
+  readonly site: Site
+  readonly connection: ReturnType<Site['redis']>
+  /** Sends a pipeline, and resolves with its last reply, and the number of round trips that it took. */
+  ask(text: string): Promise<[Reply, number]>
+}
+
+/** Defines a test with a connection that has sent `READONLY`, and has set `k` to `old`. */
+function withReadOnly(name: string, body: (fixture: Fixture) => Promise<void>): void {
+  test(name, () =>
+    withSites(async (cluster) => {
+      const site = cluster.sites[2]
+      const connection = site.redis()
+      assert.equal(await connection.pipeline(parse('READONLY; SET k old')), ['OK', 'OK'])
+      await cluster.sleep(4000)
+      const ask: Fixture['ask'] = async (text) => {
+        const { result, roundTrips } = await site.cost(() => connection.pipeline(parse(text)))
+        return [brief(result.at(-1) as Reply), Math.round(roundTrips)]
+      }
+      await body({ ...cluster, site, connection, ask })
+    }),
+  )
+}
+
+withReadOnly('plain reads take no round trip, even directly after a write', async ({ ask }) => {
+  await ask('HSET h f v; XADD s 1-1 f v')
+  assert.equal(await ask('GET k'), ['old', 0])
+  assert.equal(await ask('MGET k none'), [['old', null], 0])
+  assert.equal(await ask('XREAD STREAMS s 0; TTL k; PING; HGET h f'), ['v', 0])
+  assert.equal(await ask('SELECT 1; GET k'), [null, 0])
+})
+
+withReadOnly('transactions, scripts, blocking commands and scans still ask a quorum', async ({ ask }) => {
+  await ask('XADD s 1-1 f v')
+  const texts = ['MULTI; GET k; EXEC', 'EVAL_RO return(1) 1 k', 'XREAD BLOCK 1 STREAMS s 0', 'DBSIZE', 'WATCH s']
+  for (const text of [...texts, 'GET k']) assert.is((await ask(text))[1], 1, text)
+  assert.equal(await ask('UNWATCH; GET k'), ['old', 0])
+})
+
+withReadOnly('READWRITE and RESET end the mode, which CLIENT INFO shows', async ({ ask }) => {
+  for (const command of ['READWRITE', 'RESET']) {
+    assert.match(String(await ask('READONLY; CLIENT INFO')), ' flags=r ')
+    assert.equal(await ask(`GET k; ${command}; GET k`), ['old', 1])
+    assert.match(String(await ask('CLIENT INFO')), ' flags=N ')
+  }
+  assert.equal(await ask('MULTI; READONLY; EXEC'), ['EXECABORT', 0])
+  assert.equal(await ask('GET k'), ['old', 1])
+})
+
+for (const gapMs of [0, 5]) {
+  withReadOnly(`reads see exactly the earlier writes of their connection, ${gapMs} ms apart`, async (fixture) => {
+    const parts = times(20, (at) => [[at % 2 === 0 ? 'GET' : 'INCR', 'n']])
+    const { result, roundTrips } = await fixture.site.cost(() => send(fixture, fixture.connection, parts, gapMs))
+    assert.equal(
+      result.map(Number),
+      times(20, (at) => Math.ceil(at / 2)),
+    )
+    assertAtMost(roundTrips, ONE_ROUND_TRIP + (parts.length * gapMs) / fixture.site.floorMs, 'round trips')
+  })
+}
+
+withReadOnly('a read behind a write waits only for its reply', async ({ ask, sleep }) => {
+  const first = ask('SET k first')
+  await sleep(140)
+  const many = times(300, () => 'GET k').join('; ')
+  const [, ...replies] = await Promise.all([first, ask('GET k'), ask(many)])
+  for (const reply of replies) assert.equal(reply, ['first', 0])
+})
+
+withReadOnly('a burst of reads after a lull waits for no turn', async ({ site, ask }) => {
+  const startMs = site.process.now()
+  for (let count = 0; count < 200; count++) await ask('GET k')
+  assert.is(site.process.now(), startMs)
+})
+
+withReadOnly('a key is invisible as soon as its TTL has run out', async ({ ask, sleep }) => {
+  await ask('SET e v PX 500')
+  assert.equal(await ask('GET e'), ['v', 0])
+  await sleep(360)
+  assert.equal((await ask('MGET k e'))[0], ['old', null])
+})
+
+for (const mode of ['READONLY', 'READWRITE']) {
+  withReadOnly(`after ${mode}, a read that is carried into the next epoch sees no expired key`, async (fixture) => {
+    const { sites, site, ask, sleep } = fixture
+    // Only reads expire keys.
+    for (const { machine } of sites) Object.assign(machine.timestamps.expiries as object, { due: () => [] })
+    await ask(`${mode}; SET e v PX 1`)
+    const { member } = site.runner
+    member.proposals.turn = () => {}
+    const read = ask('GET e')
+    await sleep(1)
+    await sites[0].runner.change({ kind: 'writes', isReadOnly: true }, false)
+    assert.is((await read)[0], null)
+    assert.ok(site.runner.member !== member)
+  })
+}
+
+withReadOnly('reads whose replies exceed one response are all served', async ({ connection }) => {
+  await connection.call('SETRANGE', 'k', 999_999, 'x')
+  const replies = await connection.pipeline([...times(40, () => ['GET', 'k']), ['DEL', 'k']])
+  assert.equal(
+    replies.map((reply) => String(reply).length),
+    [...times(40, () => 1_000_000), 1],
+  )
+})
+
+withReadOnly('a ready replica that cannot confirm the age of its state asks a quorum', async (fixture) => {
+  const { sites, site, ask, sleep } = fixture
+  site.runner.member.freshness.turn = () => {}
+  await sleep(MAX_LOCAL_AGE_MS)
+  await sites[1].redis().call('SET', 'k', 'new')
+  assert.equal(await ask('GET k'), ['new', 1])
+})
+
+withReadOnly('a replica that is cut off refuses reads, and catches up before it serves them', async (fixture) => {
+  const { sites, site, network, ask, sleep } = fixture
+  for (const id of [0, 1]) {
+    network.cut(id, 2, 'silent')
+    network.cut(2, id, 'silent')
+  }
+  await sites[0].redis().call('SET', 'k', 'new')
+  assert.equal(await ask('GET k'), ['old', 0])
+  const read = async () => brief((await site.redis().pipeline(parse('READONLY; GET k')))[1] as Reply)
+  while (site.runner.notReady === null) await sleep(10)
+  assert.is(await read(), 'LOADING')
+  await sleep(3000)
+  network.healAll()
+  while (site.runner.notReady !== null) await sleep(1)
+  assert.is(await read(), 'new')
+})
+
+test.run()
