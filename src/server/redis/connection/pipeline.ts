@@ -60,6 +60,8 @@ export class Pipeline {
   #resultBytes = 0
   #expectedBytes = 0
   #writes = 0
+  /** The `argumentBytes` of the postponed plans, which the backlog does not count. */
+  #postponedBytes = 0
   /** The moving average of the result bytes per plan. */
   #usualBytes = 0
   #stream: Stream | null = null
@@ -97,7 +99,7 @@ export class Pipeline {
 
   /** The memory of the planned commands, and of their results, in bytes. */
   get heldBytes(): number {
-    return this.backlog.heldBytes + this.#groupBytes + this.#resultBytes
+    return this.backlog.heldBytes + this.#postponedBytes + this.#groupBytes + this.#resultBytes
   }
 
   /** Starts the next group with the plans of the backlog. Returns null if no group may be submitted now. */
@@ -108,6 +110,8 @@ export class Pipeline {
     const group = new PlanGroup()
     group.isRepeat = group.needsLog = this.#repeats !== null
     group.isFirst = this.#flights.length === 0
+    group.argumentBytes = this.#postponedBytes
+    this.#postponedBytes = 0
     this.backlog.fill(group)
     return group
   }
@@ -117,8 +121,8 @@ export class Pipeline {
    * arrives meanwhile takes them into the stream: waiting for them would cost it another round trip.
    */
   postpone({ isFirst, plans, principal, argumentBytes }: PlanGroup): boolean {
-    // The backlog does not count the memory of arguments, so they must not pile up there.
-    if (isFirst || plans.length > MAX_POSTPONED || argumentBytes > 0) return false
+    if (isFirst || plans.length > MAX_POSTPONED || argumentBytes > MAX_COMMAND_BYTES) return false
+    this.#postponedBytes = argumentBytes
     this.backlog.prepend(plans, principal)
     return true
   }

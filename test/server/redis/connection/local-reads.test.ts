@@ -79,6 +79,11 @@ withReadOnly('a read behind a write waits only for its reply', async ({ ask, sle
   for (const reply of replies) assert.equal(reply, ['first', 0])
 })
 
+withReadOnly('a write does not wait for earlier reads, nor for a PING among them', async ({ ask }) => {
+  const replies = await Promise.all(['INCR n', 'GET n', 'PING', 'INCR n'].map(ask))
+  assert.equal(replies.at(-1), [2, 1])
+})
+
 withReadOnly('a burst of reads after a lull waits for no turn', async ({ site, ask }) => {
   const startMs = site.process.now()
   for (let count = 0; count < 200; count++) await ask('GET k')
