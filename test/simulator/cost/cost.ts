@@ -39,6 +39,8 @@ export async function checkCost(seed: number, kind?: ClientKind, count?: number)
     const [setUp, send] = [await connect(site, 'Redis'), await connect(site, client)]
     for (const pipeline of drawPipelines(random, client === 'Redis').slice(0, count)) {
       await setUp(SETUP)
+      // An earlier `READONLY` would hide the cost of linearizable reads.
+      if (client === 'Redis') await send([['readwrite']])
       const [cost, bound] = [await measure(site, sleep, send, pipeline), boundOf(pipeline, client)]
       const excess = (['last', 'slowest', 'journalBytes'] as const).find((field) => cost[field] > bound[field])
       if (excess === undefined) continue
