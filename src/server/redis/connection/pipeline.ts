@@ -21,6 +21,9 @@ const MAX_RESULT_BYTES = 8 << 20
  */
 const LINGER_MS = 5000
 
+/** Postponed reads are grouped again whenever input arrives. Beyond this many, later commands wait for them instead. */
+const MAX_POSTPONED = 256
+
 /** The number of plans over which the size of results is averaged. */
 const AVERAGED_PLANS = 16
 
@@ -41,7 +44,7 @@ export interface PipelineListener {
 /**
  * The groups that one connection has in flight, in order (protocol.md §7 and §8). On a LAN that is one at a time.
  * Across regions, callers that share a connection would wait for each other's round trips, so groups overlap: either
- * all are quorum reads, or all are in one stream.
+ * all are quorum reads, or all are in one stream. A group of local reads overlaps with no other.
  */
 export class Pipeline {
   readonly backlog = new Backlog()
@@ -57,6 +60,8 @@ export class Pipeline {
   #resultBytes = 0
   #expectedBytes = 0
   #writes = 0
+  /** The `argumentBytes` of the postponed plans, which the backlog does not count. */
+  #postponedBytes = 0
   /** The moving average of the result bytes per plan. */
   #usualBytes = 0
   #stream: Stream | null = null
@@ -94,7 +99,7 @@ export class Pipeline {
 
   /** The memory of the planned commands, and of their results, in bytes. */
   get heldBytes(): number {
-    return this.backlog.heldBytes + this.#groupBytes + this.#resultBytes
+    return this.backlog.heldBytes + this.#postponedBytes + this.#groupBytes + this.#resultBytes
   }
 
   /** Starts the next group with the plans of the backlog. Returns null if no group may be submitted now. */
@@ -104,8 +109,22 @@ export class Pipeline {
     if (this.#resultBytes + this.#expectedBytes >= MAX_RESULT_BYTES) return null
     const group = new PlanGroup()
     group.isRepeat = group.needsLog = this.#repeats !== null
-    this.backlog.fill(group, this.#flights.length === 0)
+    group.isFirst = this.#flights.length === 0
+    group.argumentBytes = this.#postponedBytes
+    this.#postponedBytes = 0
+    this.backlog.fill(group)
     return group
+  }
+
+  /**
+   * Returns local reads to the backlog if they must wait for earlier groups, and reports whether it did. A write that
+   * arrives meanwhile takes them into the stream: waiting for them would cost it another round trip.
+   */
+  postpone({ isFirst, plans, principal, argumentBytes }: PlanGroup): boolean {
+    if (isFirst || plans.length > MAX_POSTPONED || argumentBytes > MAX_COMMAND_BYTES) return false
+    this.#postponedBytes = argumentBytes
+    this.backlog.prepend(plans, principal)
+    return true
   }
 
   /** Submits the group from {@link nextGroup}, or returns its plans to the backlog if it must wait. */
