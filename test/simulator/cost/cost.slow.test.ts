@@ -12,6 +12,14 @@ import { checkCost, MAX_ROUND_TRIPS } from './cost.ts'
 
 const test = suite('the cost of pipelines')
 
+test('only the first call of a script writes its text to the journal', () =>
+  withSites(async ({ sites: [site] }) => {
+    const connection = site.redis()
+    const call = () => site.cost(() => connection.pipeline([['eval', `return 1 --${'.'.repeat(5000)}`, '1', 'k']]))
+    assert.ok((await call()).journalBytes > 5000)
+    assert.ok((await call()).journalBytes < 1000)
+  }))
+
 for (const kind of CLIENT_KINDS) {
   // Only the Redis port has paths for particular commands, so a sample is enough for the other clients.
   const count = kind === 'Redis' ? undefined : 16
