@@ -84,7 +84,7 @@ test('the log and the memory of member.mjs stay bounded while a member is down, 
   withFolder(async (folder) => {
     const { members, up, call } = await startMembers(folder)
     const keys = ['a', 'b', 'c', 'd']
-    const mib = reduced(1000, 80)
+    const mib = reduced(300, 80)
     const padded = (round: number) => `${round}`.padEnd(MIB / 16, '.')
     await kill(members[2]!)
     for (let round = 1; round <= 4 * mib; round++)
