@@ -510,4 +510,4 @@ export class EpochRunner {
   }
 }
 
-const NOTHING: InFlight = { proposals: [], reads: [], passedMs: Number.NEGATIVE_INFINITY }
+const NOTHING: InFlight = { proposals: [], reads: [], time: null }

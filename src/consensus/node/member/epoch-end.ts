@@ -13,6 +13,7 @@ import type { Checkpointer } from '../checkpoints/checkpointer.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import { type FinalFields, writeFirstCheckpoint } from '../checkpoints/write-checkpoint.ts'
 import type { CarriedReads } from '../clients/reads/reads.ts'
+import type { KnownTime } from '../clients/time/expiries.ts'
 import type { UnexecutedGroup } from '../clients/writes/proposals.ts'
 import type { MemberParts } from './member-parts.ts'
 
@@ -20,8 +21,8 @@ import type { MemberParts } from './member-parts.ts'
 export interface InFlight {
   readonly proposals: readonly UnexecutedGroup[]
   readonly reads: readonly CarriedReads[]
-  /** See `Expiries.passedMs`. */
-  readonly passedMs: number
+  /** See `Expiries.lastKnown`. */
+  readonly time: KnownTime | null
 }
 
 /** Refuses pending requests that have not executed and never will. */
@@ -236,12 +237,12 @@ export class EpochEnd {
    */
   handOver(): InFlight {
     const { proposals, reads, executor, expiries } = this.#member
-    return { proposals: proposals.handOver(executor.closed), reads: reads.handOver(), passedMs: expiries.passedMs }
+    return { proposals: proposals.handOver(executor.closed), reads: reads.handOver(), time: expiries.lastKnown }
   }
 
   takeOver(carried: InFlight): void {
     const { proposals, reads, expiries, options } = this.#member
-    expiries.passedMs = carried.passedMs
+    expiries.lastKnown = carried.time
     const nowMs = options.clock.now()
     for (const { group, deadlineMs, waiters, requester } of carried.proposals) {
       // No member notices a pause between two epochs, in which a remote client may have failed over.

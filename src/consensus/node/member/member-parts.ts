@@ -267,7 +267,7 @@ export abstract class MemberParts implements LongCommandListener {
       limits: this.limits,
       sessions: this.executor.sessions,
       grants: this.grants,
-      before: (group) => this.expiries.before(group),
+      before: (group, isRepeated) => this.expiries.before(group, isRepeated),
       nameParts: (count) => {
         const { slot } = this.core
         const context = `${this.incarnations.handshakeState.clusterId} ${row} ${members.epoch} ${slot} ${count}`

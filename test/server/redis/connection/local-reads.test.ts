@@ -113,6 +113,17 @@ for (const mode of ['READONLY', 'READWRITE']) {
   })
 }
 
+withReadOnly(
+  'a replica without the agreed time expires no key by its time from before a jump',
+  async ({ site, ask }) => {
+    const { time, expiries } = site.runner.member
+    await ask('SET lock v PX 60000')
+    expiries.lastKnown = { passedMs: time.passed() + 3_600_000, atMs: Number.POSITIVE_INFINITY }
+    time.passed = () => Number.NEGATIVE_INFINITY
+    assert.is((await ask('GET lock'))[0], 'v')
+  },
+)
+
 withReadOnly('reads whose replies exceed one response are all served', async ({ connection }) => {
   await connection.call('SETRANGE', 'k', 999_999, 'x')
   const replies = await connection.pipeline([...times(40, () => ['GET', 'k']), ['DEL', 'k']])

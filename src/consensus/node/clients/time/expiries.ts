@@ -41,7 +41,13 @@ export const NO_EXPIRIES: MachineExpiries = {
   before: () => [],
 }
 
-export interface ExpiriesOptions extends Pick<PartOptions, 'notReady' | 'arm'> {
+/** The agreed time that had passed at a monotonic time, both in ms. */
+export interface KnownTime {
+  readonly passedMs: number
+  readonly atMs: number
+}
+
+export interface ExpiriesOptions extends Pick<PartOptions, 'notReady' | 'arm' | 'requestTimeoutMs'> {
   readonly machine: Pick<StateMachine, 'timestamps'>
   readonly time: Pick<AgreedTime, 'now' | 'passed'>
   readonly clock: Pick<Clock, 'now'>
@@ -58,11 +64,8 @@ export interface ExpiriesOptions extends Pick<PartOptions, 'notReady' | 'arm'> {
  * time, independently of the others. That leaves capacity for clients, and more of it the busier the cluster is.
  */
 export class Expiries implements TurnPart {
-  /**
-   * The agreed time that had passed at the last check that knew it, in ms. A group that is resent or carried into the
-   * next epoch while the time is unknown must not find a key that was already due when the group arrived.
-   */
-  passedMs: number = Number.NEGATIVE_INFINITY
+  /** A group that is resent or carried into the next epoch must not find a key that was due when it arrived. */
+  lastKnown: KnownTime | null = null
   readonly #options: ExpiriesOptions
   readonly #group = new GroupReader()
   /** The earliest time of the next check. */
@@ -97,7 +100,6 @@ export class Expiries implements TurnPart {
     const expiries = this.#expiries
     if (this.#isRunning || expiries.nextMs === Number.POSITIVE_INFINITY || nowMs < this.#nextCheckMs) return
     const passedMs = time.passed()
-    if (passedMs !== Number.NEGATIVE_INFINITY) this.passedMs = passedMs
     const isDue = expiries.nextMs <= passedMs
     // Nothing was due until now, so the grace period of each member starts here.
     if (isDue && !this.#isDue) this.#endedMs.fill(nowMs)
@@ -167,14 +169,13 @@ export class Expiries implements TurnPart {
   /**
    * The expiries that must execute before a client's group, because it accesses their keys. Null if there are none, or
    * if the group is malformed.
+   *
+   * @param isRepeated the group is resent, or comes from the previous epoch
    */
-  before(group: Uint8Array): Uint8Array | null {
-    const { time } = this.#options
+  before(group: Uint8Array, isRepeated = false): Uint8Array | null {
     const expiries = this.#expiries
     if (expiries.nextMs === Number.POSITIVE_INFINITY) return null
-    const knownMs = time.passed()
-    if (knownMs !== Number.NEGATIVE_INFINITY) this.passedMs = knownMs
-    const { passedMs } = this
+    const passedMs = this.#passedMs(isRepeated)
     if (expiries.nextMs > passedMs) return null
     const commands: Uint8Array[] = []
     const reader = this.#group
@@ -191,5 +192,14 @@ export class Expiries implements TurnPart {
       throw refusalOf(cause)
     }
     return commands.length === 0 ? null : encodeGroup(commands)
+  }
+
+  /** The time may be unknown because the clocks were set back. So its last value serves only the groups that had it. */
+  #passedMs(isRepeated: boolean): number {
+    const { time, clock, requestTimeoutMs } = this.#options
+    const passedMs = time.passed()
+    if (passedMs !== Number.NEGATIVE_INFINITY) this.lastKnown = { passedMs, atMs: clock.now() }
+    const last = this.lastKnown
+    return isRepeated && last !== null && clock.now() <= last.atMs + requestTimeoutMs ? last.passedMs : passedMs
   }
 }

@@ -98,6 +98,7 @@ test('a round that was stalled for long, as without a majority, is followed by t
     clock: { now: () => nowMs },
     core: { id: 0, peers: { alive: () => true, farthestMs: 0 } },
     members: 1,
+    requestTimeoutMs: 2000,
     notReady: () => null,
     arm: () => {},
     proposals: { submit: (_, __, respond) => void rounds.push(respond) },

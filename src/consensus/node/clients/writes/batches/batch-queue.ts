@@ -60,7 +60,7 @@ export function queuedBatch(
 export interface BatchQueueOptions extends BatchBuilderOptions {
   readonly core: Pick<CoreStatus, 'id' | 'unexecutedWriters'>
   /** A group that must execute before the group of a client, in the same batch; null for none. */
-  readonly before?: (group: Uint8Array) => Uint8Array | null
+  readonly before?: (group: Uint8Array, isRepeated: boolean) => Uint8Array | null
 }
 
 /** The other parts of `Proposer` that the queue uses. */
@@ -146,7 +146,7 @@ export class BatchQueue {
     const admittedBy = this.overtaking?.admit(group.length) === true ? this.overtaking : null
     if (this.#builder.length > 0 && (admittedBy !== this.#admittedBy || this.#isFull(group, nowMs))) this.close()
     this.#admittedBy = admittedBy
-    const first = this.#options.before?.(group) ?? null
+    const first = this.#options.before?.(group, isStamped) ?? null
     if (first !== null) {
       this.#builder.add(this.#prepareSomewhere(first), first.length, null, true)
       this.#entries.push(new Entry([], null, Number.POSITIVE_INFINITY, REPLICA_ITSELF))
