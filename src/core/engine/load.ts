@@ -60,7 +60,8 @@ async function compile(): Promise<WebAssembly.Module> {
 
 function exportsOf(module: WebAssembly.Module): EngineExports {
   try {
-    return new WebAssembly.Instance(module, engineImports).exports as unknown as EngineExports
+    // V8 gives the exports of each instance a shape of their own, so a new engine would deoptimize its callers.
+    return { ...new WebAssembly.Instance(module, engineImports).exports } as unknown as EngineExports
   } catch (cause) {
     throw noMemory((cause as Error).message, { cause })
   }
