@@ -39,6 +39,8 @@ const read = (log: string) => (existsSync(log) ? readFileSync(log, 'utf8') : '')
 function run(args: readonly string[], tries = 4): Promise<string> {
   return withFolder(async (folder) => {
     const [log, [program = '', ...rest]] = [join(folder, 'log'), args]
+    // A server that an earlier test has left outside the namespace would signal the wrong processes.
+    execFileSync(WINE, ['stop'])
     // After a crash of Wine's server its processes hang. The namespace ends them all.
     const cli = new Cli([program, log, ...rest], { cwd: cloned(), env: { CI: 'true' } }, [...IN_PID_NAMESPACE, WINE])
     const hasCrashed = () => read(log).includes('wineserver crashed')
