@@ -55,7 +55,7 @@ test('a new member is down, and no error, while the member of the previous epoch
     { alive: true, refuses: Refuses.nothing },
   ]
   const of = (row: number) => peers[row] as (typeof peers)[number]
-  const core = { alive: (row: number) => of(row).alive, refuses: (row: number) => of(row).refuses }
+  const core = { peers: { alive: (row: number) => of(row).alive }, refuses: (row: number) => of(row).refuses }
   const member = { core, options: { identity: { members: members(2) } } }
   const current = { identity: { members: members(3), id: 1 }, member, leaving: null }
   const replica = new EpochLinks({ current } as unknown as EpochLinksOptions)
