@@ -3,7 +3,7 @@
 # Actual: It is accepted, and has no effect.
 # Versions: Node 24.16.0.
 # Impact: A server that sets the flag to keep its compiled code loses that code when it becomes idle.
-# Workaround: Pass the flag on the command line, or set `--memory-reducer-gc-count=0`, which V8 reads at run time.
+# Workaround: Pass the flag on the command line, or set `--memory-reducer-gc-count=0` once, at startup.
 # Needs: micromamba; two minutes
 set -euo pipefail
 type micromamba >/dev/null

@@ -25,7 +25,9 @@ import { WARM_UP_DESCRIPTORS, warmUp } from './warm-up.ts'
 
 /** Runs one replica with the key-value store until it is asked to stop or fails; resolves with the exit code. */
 export async function runReplica(given: ParsedInput<typeof description.flags>): Promise<number> {
-  if (given.settings.tuning) tuneV8()
+  const machine = new KeyValueStore()
+  // The logical size includes large collections, and the allocated size falls only with compaction.
+  if (given.settings.tuning) tuneV8(() => Math.max(machine.liveBytes, machine.allocatedBytes))
   boundGarbage(given.settings.availableMemoryBytes ?? availableMemory())
   const logger = openLog(given.settings.logLevel, given.settings.id)
   for (const warning of given.warnings) logger.warn({}, warning)
@@ -33,7 +35,7 @@ export async function runReplica(given: ParsedInput<typeof description.flags>): 
   process.on('SIGHUP', () => hangUp())
   try {
     const shutdown = new Shutdown()
-    const options = await optionsOf(given, logger, (error) => shutdown.fail(error))
+    const options = await optionsOf(given, machine, logger, (error) => shutdown.fail(error))
     const spare = clientConnections(descriptorLimit(), options.peers?.length ?? MAX_REPLICAS)
     const shares = shareDescriptors(spare, given.settings.warmUpMs, logger)
     const { restore } = given.settings
@@ -152,6 +154,7 @@ function giveUp(limitMs: number, { failure }: Shutdown, logger: Logger): void {
 /** Rejects with an `EpaxosError` with code `configuration`. */
 async function optionsOf(
   given: ParsedInput<typeof description.flags>,
+  machine: KeyValueStore,
   logger: Logger,
   onFailure: (error: Error) => void,
 ): Promise<ReplicaOptions & { readonly logger: Logger }> {
@@ -190,7 +193,7 @@ async function optionsOf(
     }),
     ...identity,
     ...advertised(settings, address, identity, logger),
-    machine: new KeyValueStore(),
+    machine,
     logger,
     onFailure,
     requestTimeoutMs,

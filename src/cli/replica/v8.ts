@@ -26,13 +26,15 @@ const KEPT = ['--retain-maps-for-n-gc=1000000000', '--no-flush-bytecode']
 const EARLY_MINOR_GC = '--scavenger-max-new-space-capacity-mb=8'
 
 /**
- * The memory reducer collects the heap of an idle process, and discards code in spite of {@link KEPT}. So it runs only
- * if there is much to return. From Node.js 22 on, `--no-memory-reducer` has an effect only on the command line.
+ * The memory reducer collects the heap of an idle process, and discards code in spite of {@link KEPT}. From Node.js 22
+ * on, its own flag has an effect only on the command line. This is a startup setting: it applies only before the
+ * reducer's first timer, and must never change afterwards.
  */
-const REDUCER =
-  NODE_MAJOR === 20
-    ? { off: '--no-memory-reducer', on: '--memory-reducer' }
-    : { off: '--memory-reducer-gc-count=0', on: '--memory-reducer-gc-count=0' }
+const NO_REDUCER = NODE_MAJOR === 20 ? '--no-memory-reducer' : '--memory-reducer-gc-count=0'
+const STARTUP_MS = 7000
+
+/** In place of the reducer, a collection is forced when the data has shrunk to half its peak, and by this much. */
+const FREED_BYTES = 64 << 20
 
 /** V8's flags are not a stable interface, so other versions of Node.js keep their defaults. */
 const TESTED_MAJORS = [20, 22, 24, 26]
@@ -41,20 +43,27 @@ const TESTED_MAJORS = [20, 22, 24, 26]
 const CHECK_INTERVAL_MS = 10_000
 
 /**
- * Sets up V8's garbage collector for the process of a replica. How much a large heap may grow, and when it is
- * collected, stays V8's own decision.
+ * Sets up V8's garbage collector for the process of a replica. How much a large heap may grow stays V8's own decision.
+ *
+ * @param dataBytes returns the memory that the data takes
  */
-export function tuneV8(checkIntervalMs = CHECK_INTERVAL_MS): void {
+export function tuneV8(dataBytes: () => number, checkIntervalMs = CHECK_INTERVAL_MS): void {
   if (!TESTED_MAJORS.includes(NODE_MAJOR)) return
   for (const flag of KEPT) setFlagsFromString(flag)
+  if (performance.now() < STARTUP_MS) setFlagsFromString(NO_REDUCER)
   if (NODE_MAJOR === 24) setFlagsFromString(EARLY_MINOR_GC)
   // The first detached buffer discards all code that uses typed arrays. The engine detaches one whenever it grows.
   const detached = new ArrayBuffer(1)
   structuredClone(detached, { transfer: [detached] })
+  let peakBytes = 0
   const check = () => {
-    const { used_heap_size: own, external_memory: external } = getHeapStatistics()
-    setFlagsFromString(`--heap-growing-percent=${growth(own)}`)
-    setFlagsFromString(own + external < SMALL_HEAP_BYTES ? REDUCER.off : REDUCER.on)
+    setFlagsFromString(`--heap-growing-percent=${growth(getHeapStatistics().used_heap_size)}`)
+    const bytes = dataBytes()
+    peakBytes = Math.max(peakBytes, bytes)
+    if (peakBytes - bytes < Math.max(bytes, FREED_BYTES)) return
+    collect()
+    // A checkpoint in progress may still hold the data. Then the next check collects again.
+    peakBytes = Math.min(peakBytes, process.memoryUsage().arrayBuffers)
   }
   check()
   setInterval(check, checkIntervalMs).unref()
@@ -72,16 +81,12 @@ const GROWTH_SHARE = 1 / 32
  * chance to check, so an idle replica does no work for it.
  */
 export function boundGarbage(availableBytes: number): void {
-  let collect: NodeJS.GCFunction | undefined
   let lowestBytes = 0
   new PerformanceObserver(() => {
     const bytes = heldBytes()
     lowestBytes = Math.min(lowestBytes, bytes)
     if (bytes < FULL_SHARE * availableBytes || bytes - lowestBytes < GROWTH_SHARE * availableBytes) return
-    collect ??= exposedGc()
     collect()
-    // Dead arrays are freed in the background, and the next collection waits for that.
-    collect({ type: 'minor' })
     lowestBytes = heldBytes()
   }).observe({ entryTypes: ['gc'] })
 }
@@ -91,9 +96,14 @@ function heldBytes(): number {
   return heap + external
 }
 
-function exposedGc(): NodeJS.GCFunction {
+let gc: NodeJS.GCFunction | undefined
+
+function collect(): void {
   setFlagsFromString('--expose-gc')
-  return runInNewContext('gc')
+  gc ??= runInNewContext('gc') as NodeJS.GCFunction
+  gc()
+  // Dead arrays are freed in the background, and the next collection waits for that.
+  gc({ type: 'minor' })
 }
 
 /** The percentage by which a heap of this size may grow; 0 leaves it to V8. */

@@ -14,7 +14,7 @@ test('this version of Node.js knows them, and they keep no process running', () 
   const file = new URL('../../../src/cli/replica/v8.ts', import.meta.url).href
   const code = `
     const { tuneV8 } = await import(${JSON.stringify(file)})
-    tuneV8(1)
+    tuneV8(() => 0, 1)
     setTimeout(() => {}, 100)`
   const { status, stderr } = spawnSync(process.execPath, [...process.execArgv, '--input-type=module', '--eval', code], {
     encoding: 'utf8',
@@ -25,12 +25,30 @@ test('this version of Node.js knows them, and they keep no process running', () 
   assert.is(status, 0)
 })
 
+test('an idle process frees the memory of a large deletion, but does not pause for a small one', () => {
+  const file = new URL('../../../src/cli/replica/v8.ts', import.meta.url).href
+  const code = `
+    const { tuneV8 } = await import(${JSON.stringify(file)})
+    const data = Array.from({ length: 20 }, () => new Uint8Array(2 ** 24))
+    gc()
+    gc()
+    tuneV8(() => data.length * 2 ** 24, 1)
+    for (const left of [18, 2]) {
+      data.length = left
+      for (let i = 0; i < 5; i++) await new Promise((resolve) => setTimeout(resolve, 2))
+      console.log(process.memoryUsage().arrayBuffers >> 24)
+    }`
+  const args = [...process.execArgv, '--expose-gc', '--input-type=module', '--eval', code]
+  const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8', timeout: 60_000 })
+  assert.equal([stderr, stdout], ['', '20\n2\n'])
+})
+
 test('short-lived arrays are freed early by minor GCs, however much data there is', () => {
   const file = new URL('../../../src/cli/replica/v8.ts', import.meta.url).href
   const code = `
     const { tuneV8 } = await import(${JSON.stringify(file)})
     const { PerformanceObserver, constants } = await import('node:perf_hooks')
-    tuneV8(1)
+    tuneV8(() => 0, 1)
     const turn = () => new Promise((resolve) => setTimeout(resolve, 0))
     globalThis.data = new Uint8Array(2 ** 29)
     await turn()
