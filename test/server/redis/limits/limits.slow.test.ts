@@ -134,7 +134,7 @@ test('a pipeline of slow commands yields to the event loop', async () => {
   const [one, other] = [client(), client()]
   // A turn is limited by time, so the work must fill many turns on a fast machine too.
   await one.ask(`mset a ${'ab'.repeat(600)} b ${'ba'.repeat(600)}`)
-  one.write('lcs a b len\r\n'.repeat(200))
+  one.write('lcs a b len\r\n'.repeat(600))
   let turns = 0
   for (; !one.received.endsWith(':1199'); turns++) await other.ask('ping')
   assert.ok(turns > 10, `${turns} turns`)
